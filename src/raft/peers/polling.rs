@@ -15,6 +15,10 @@ use crate::raft::rpc::peer::DescribeRequest;
 use crate::raft::transport::{CONNECT_TIMEOUT, PeerConnection, root_cause};
 use crate::raft::types::NodeId;
 
+/// The time between two questions to the peers.
+const USUAL_PAUSE: Duration = Duration::from_secs(5);
+const SHORT_PAUSE: Duration = Duration::from_secs(1);
+
 /// The result of asking a peer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum PeerAnswer {
@@ -44,6 +48,12 @@ impl PeerAnswer {
             PeerAnswer::Reported(report) => Some(report),
             _ => None,
         }
+    }
+
+    /// When the peer is to be asked again: soon if it is silent or not ready, because it is shown as a trouble until then.
+    fn good_for(&self) -> Duration {
+        let serves = self.is_reached() && self.report().is_none_or(|report| report.not_ready.is_none());
+        if serves { USUAL_PAUSE } else { SHORT_PAUSE }
     }
 
     fn new(asked: &Result<PeerDescription, Status>, addr: &str) -> Self {
@@ -122,16 +132,32 @@ impl Peers {
         self.connections().into_iter().filter_map(answer).collect()
     }
 
-    /// Asks all peers again and again, sooner while one does not answer, and calls `on_descriptions` each time. Runs
-    /// until it is dropped.
+    /// Asks all peers again and again, and calls `on_descriptions` each time. Runs until it is dropped.
     pub async fn keep_asking(&self, mut on_descriptions: impl FnMut(&BTreeMap<NodeId, PeerDescription>)) {
-        const WHILE_SILENT: Duration = Duration::from_secs(1);
-        const AFTER: Duration = Duration::from_secs(5);
         loop {
             self.ask_all().await;
             on_descriptions(&self.descriptions());
-            let complete = self.answers().values().all(|(_, answer)| answer.is_reached());
-            tokio::time::sleep(if complete { AFTER } else { WHILE_SILENT }).await;
+            let pause = self.answers().values().map(|(_, answer)| answer.good_for()).min();
+            tokio::time::sleep(pause.unwrap_or(USUAL_PAUSE)).await;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_peer_that_does_not_serve_is_asked_again_sooner() {
+        let starting = NodeReport { not_ready: Some("no leader known".to_owned()), ..NodeReport::default() };
+        for (answer, pause) in [
+            (PeerAnswer::Reported(Box::default()), USUAL_PAUSE),
+            (PeerAnswer::OlderProgram, USUAL_PAUSE),
+            (PeerAnswer::Reported(Box::new(starting)), SHORT_PAUSE),
+            (PeerAnswer::Silent("no answer in time".to_owned()), SHORT_PAUSE),
+            (PeerAnswer::Refused("node 4 answers".to_owned()), SHORT_PAUSE),
+        ] {
+            assert_eq!(answer.good_for(), pause, "{answer:?}");
         }
     }
 }

@@ -20,8 +20,9 @@ const stops = (page) =>
 
 await browse(async (page) => {
   await seen(page, "#connection", "live");
-  // A node that has just started may take no part yet.
   await seen(page, "#verdict", "INVENTORY");
+  // A node that has just started may take no part yet, which is a line more for the keys.
+  await page.waitForFunction(() => document.querySelectorAll("#troubles li").length === 1);
   const told = await verdict(page);
   await seen(page, "#troubles li", "1 of 2 up. 1 says itself that it is down.");
   await seen(page, "#applications-rows tr:first-child", "INVENTORY");
