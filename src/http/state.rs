@@ -7,7 +7,7 @@ use tokio::sync::{Semaphore, watch};
 
 use super::following::held_requests::HeldRequests;
 use super::following::watchers::snapshot::Snapshots;
-use super::operators::live::{Live, SharedOverview};
+use super::operators::live::Live;
 use super::operators::look::LastLook;
 use crate::access::WriteRights;
 use crate::config::Config;
@@ -70,7 +70,6 @@ pub struct Operators {
     /// Places for requests that make a list.
     pub listings: Semaphore,
     pub last_look: LastLook,
-    pub overview: SharedOverview,
     /// The place for the one backup that is sent at a time.
     pub backups: Arc<Semaphore>,
 }
@@ -104,7 +103,6 @@ impl AppState {
             live: Live::default(),
             listings: Semaphore::new(LISTINGS_AT_ONCE),
             last_look: LastLook::default(),
-            overview: SharedOverview::default(),
             backups: Arc::new(Semaphore::new(1)),
         };
         Self {

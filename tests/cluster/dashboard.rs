@@ -144,7 +144,7 @@ fn the_overview_says_what_is_wrong_and_the_changes_what_became_different() {
         let document = Document::new("ORDERS", id).set("status", status.into());
         assert_eq!(document.register().expect(addr).status, 204);
     }
-    let overview = fetch("/api/applications").value();
+    let overview = fetch("/api/applications?fresh=yes").value();
     // Shortly after the start another node may still be among them.
     let mut troubles = overview["troubles"].as_array().into_iter().flatten();
     let trouble = troubles.find(|trouble| trouble["subject"] == "ORDERS");
@@ -164,6 +164,17 @@ fn the_overview_says_what_is_wrong_and_the_changes_what_became_different() {
     assert_eq!(changes["changes"][1]["instances"], 2);
     assert_eq!(changes["changes"][0]["fields"][0]["new"], "yes");
     assert_eq!(fetch("/api/changes?kind=other").status, 400);
+}
+
+#[test]
+fn a_fresh_overview_has_every_change() {
+    let cluster = Cluster::start(1);
+    let addr = cluster.addrs()[0];
+    for number in 1..=5 {
+        assert_eq!(Document::new("ORDERS", &format!("o-{number}")).register().expect(addr).status, 204);
+        let overview = Request::get("/api/applications?fresh=yes").expect(addr).value();
+        assert_eq!(overview["applications"][0]["counts"]["up"], number, "{overview}");
+    }
 }
 
 #[test]

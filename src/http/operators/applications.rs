@@ -1,7 +1,6 @@
 //! `GET /api/applications`, `GET /api/applications/{app}` and `GET /api/changes`: what there is, and what became different.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use axum::http::StatusCode;
 use serde::Serialize;
@@ -15,17 +14,13 @@ use crate::http::operators::admin;
 use crate::http::operators::dashboard::data;
 use crate::http::operators::events::{event_log, lease_clock, now_ms};
 use crate::http::operators::instances::{MAX_WAIT, busy};
-use crate::http::operators::look::look;
+use crate::http::operators::look::{fresh_look, look};
 use crate::http::operators::troubles::judgement;
 use crate::http::request::Parameters;
 use crate::http::state::AppState;
 use crate::registry::AppName;
 use crate::runtime::blocking;
-use crate::runtime::lock;
 use crate::troubles::Judgement;
-
-/// Everybody who asks within this time gets the same answer.
-const SHARED_FOR: Duration = Duration::from_millis(900);
 
 #[derive(Serialize)]
 struct Applications<'o> {
@@ -35,26 +30,18 @@ struct Applications<'o> {
     overview: &'o Overview,
 }
 
-pub async fn all(state: &Arc<AppState>) -> Answer {
+pub async fn all(state: &Arc<AppState>, query: Option<&str>) -> Answer {
+    let is_fresh = Parameters::new(query).first("fresh").is_some_and(|value| value == "yes");
     let Ok(Ok(_place)) = timeout(MAX_WAIT, state.operators.listings.acquire()).await else {
         return busy();
     };
-    let known = lock(&state.operators.overview).clone();
-    if let Some((_, overview)) = known.filter(|(made, _)| made.elapsed() < SHARED_FOR) {
-        return data(text(StatusCode::OK, "application/json", overview));
-    }
     let shared = state.clone();
     let made = blocking(move || {
+        let look = if is_fresh { fresh_look(&shared) } else { look(&shared) };
         let judgement = judgement(&shared, &admin::cluster_state(&shared));
-        serde_json::to_vec(&Applications { judgement, overview: &look(&shared).overview })
+        as_json(&Applications { judgement, overview: &look.overview })
     });
-    let Ok(Ok(overview)) = made.await else {
-        return empty(StatusCode::INTERNAL_SERVER_ERROR);
-    };
-    let overview = axum::body::Bytes::from(overview);
-    let made = Some((tokio::time::Instant::now(), overview.clone()));
-    *lock(&state.operators.overview) = made;
-    data(text(StatusCode::OK, "application/json", overview))
+    made.await.unwrap_or_else(|_| empty(StatusCode::INTERNAL_SERVER_ERROR))
 }
 
 /// # Errors

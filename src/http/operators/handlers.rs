@@ -67,7 +67,7 @@ pub async fn answer(state: &Arc<AppState>, target: Target, page: Page, request: 
         Page::DashboardEvents => events::watch(state, &head.extensions).await,
         Page::SignOut => sign_out::answer(&head),
         Page::Drain => drain::many(state, Request::from_parts(head, body)).await,
-        Page::Applications => applications::all(state).await,
+        Page::Applications => applications::all(state, head.uri.query()).await,
         Page::Application => applications::one(state, &first).await.unwrap_or_else(Answer::from),
         Page::Troubles => troubles::list(state).await,
         Page::TakeTrouble => troubles::take(state, Request::from_parts(head, body)).await,

@@ -4,16 +4,12 @@ use std::sync::{Arc, Mutex};
 
 use axum::body::Bytes;
 use tokio::sync::{Semaphore, watch};
-use tokio::time::Instant;
 
 use crate::dashboard::{Rates, Series};
 use crate::runtime::lock;
 use crate::troubles::{ClusterWatch, EventLog, LeaseRun, Noting};
 
 const MAX_VIEWERS: usize = 100;
-
-/// The last overview, and when it was made.
-pub type SharedOverview = Mutex<Option<(Instant, Bytes)>>;
 
 /// The latest event, and what the next ones are made from.
 pub struct Live {
