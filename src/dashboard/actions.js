@@ -7,14 +7,13 @@ import { count, moment, plural } from "./format.js";
 import { pathOf, requestFor, send } from "./override.js";
 import { Progress } from "./progress.js";
 import { asCommand, question } from "./question.js";
+import { Remaining } from "./remaining.js";
 import * as writes from "./writes.js";
 
 /** In characters, of which each may have three bytes. */
 const LONGEST_REASON = 100;
 /** A question names so many instances. */
 const MOST_NAMED = 8;
-/** What remains is said of so many applications, and names so many zones of each. */
-const MOST_DESCRIBED = 3;
 /** The first storage format in which an instance has its own status again without an override. */
 const FORMAT_WITH_OWN_STATUS = 2;
 /** The first one in which an operator's override outlives the process. */
@@ -57,15 +56,13 @@ const KINDS = {
   },
 };
 
-let applications;
 let format = 0;
 /** Why nothing can be changed; empty if that is not so. */
 let noWrite = "";
 let onWrite;
 
-/** `findApplications` returns the last known applications, or null. `written` is called after each change. */
-export function begin(findApplications, written) {
-  applications = findApplications;
+/** `written` is called after each change. */
+export function begin(written) {
   onWrite = written;
   writes.begin(written);
 }
@@ -77,32 +74,6 @@ export function setFormat(present) {
 /** Refuses to change anything, with the reason. */
 export function disable(reason) {
   noWrite = reason;
-}
-
-/** What remains of the applications without these instances; empty if that is not known. */
-export function rest(instances) {
-  const left = remaining(instances).filter(({ isKnown }) => isKnown);
-  const emptied = left.filter(({ stay, up }) => stay === 0 && up > 0);
-  if (emptied.length > 0) return `${emptied.map(({ app }) => app).join(", ")} will have nobody`;
-  return left.slice(0, MOST_DESCRIBED).map(({ app, stay, total, zones, emptied }) => {
-    const lost = emptied.length > MOST_DESCRIBED ? [`${emptied.length} zones`] : emptied;
-    const where = lost.length > 0 ? `, none in ${lost.join(" and ")}` : zones > 1 ? ` in ${zones} zones` : "";
-    return `${app} keeps ${count(stay)} of ${count(total)} up${where}`;
-  }).join("; ");
-}
-
-/** For each application of the instances: how many stay up, in how many zones, and the zones in which nobody does. */
-function remaining(instances) {
-  const known = applications() ?? [];
-  return [...new Set(instances.map(({ app }) => app))].map((app) => {
-    const found = known.find(({ name }) => name === app);
-    const going = instances.filter((one) => one.app === app && one.standing === "UP");
-    const up = found?.counts.up ?? 0;
-    const zones = Object.entries(found?.zones ?? {}).filter(([, [upThere]]) => upThere > 0);
-    const emptied = zones.filter(([name, [upThere]]) => going.filter(({ zone }) => zone === name).length >= upThere).map(([name]) => name);
-    const stay = Math.max(0, up - going.length);
-    return { app, up, total: found?.total ?? instances.length, stay, zones: zones.length, emptied, isKnown: found !== undefined };
-  });
 }
 
 /** The instances that a question is about; those to put back with who took them out, who may have had a reason. */
@@ -134,20 +105,12 @@ export function ask(kind, given, onDone = () => {}) {
   if (given.length === 0 || isRefused()) return;
   const instances = concerned(to, given);
   const others = given.length - instances.length;
-  const isRisky = kind !== "back";
-  const emptied = isRisky ? remaining(instances).filter(({ stay, up, isKnown }) => isKnown && stay === 0 && up > 0) : [];
-  const needed = emptied.length === 1 ? emptied[0].app : `${emptied.length} applications`;
-  const typed = element("input", { autocomplete: "off", spellcheck: false });
+  const remaining = kind === "back" ? null : new Remaining(instances);
   const reason = element("input", { maxLength: LONGEST_REASON, autocomplete: "off", id: "confirm-reason" });
   const commands = new Copyable();
   const showCommands = () => commands.show(commandsFor(kind, instances, reason.value.trim()));
   showCommands();
   reason.addEventListener("input", showCommands);
-  const warning = emptied.length === 0 ? [] : [
-    element("p", { className: "failed" }, `${instances.length === 1 ? "This is the last that is up. " : ""}${emptied.map(({ app }) => app).join(", ")} will have nobody.`),
-    element("label", {}, `Type ${needed} to go on`, typed),
-  ];
-  const kept = isRisky && emptied.length === 0 ? rest(instances) : "";
   const changes = instances.map(({ app, id }) => ({ app, id, to }));
   let failures = [];
   question({
@@ -156,19 +119,16 @@ export function ask(kind, given, onDone = () => {}) {
     text: text(instances.length === 1),
     parts: [
       instances.length > 1 ? namesOf(kind, instances) : "",
-      kept === "" ? "" : element("p", { className: "rest" }, `${kept}.`),
       others === 0 ? "" : element("p", { className: "quiet" }, describeOthers(others)),
-      ...warning,
+      remaining?.element,
       element("label", {}, "Reason, for the others (optional)", reason),
       asCommand(commands),
     ],
     action,
-    isDangerous: emptied.length > 0,
     async act(isAsked) {
-      if (emptied.length > 0 && typed.value.trim().toUpperCase() !== needed.toUpperCase()) {
-        typed.focus();
-        return `Type ${needed} first.`;
-      }
+      const objection = await remaining?.objection();
+      if (!isAsked()) return null;
+      if (objection) return objection;
       if (noWrite !== "") return noWrite;
       const { problem, failed } = await run(kind, changes, reason.value.trim(), isAsked);
       failures = failed;

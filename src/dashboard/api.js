@@ -34,6 +34,7 @@ export class Question {
   #onAnswer;
   #onFailure;
   #latest = 0;
+  #asking = null;
   #isPending = false;
   #answeredAt = 0;
   #took = 0;
@@ -51,8 +52,14 @@ export class Question {
     this.#onFailure = onFailure;
   }
 
-  /** With `mayBeMissing`, a 404 with JSON counts as an answer. */
+  /** Ends when this request or a later one is answered or has failed. With `mayBeMissing`, a 404 with JSON counts as an answer. */
   async ask(path, { mayBeMissing = false } = {}) {
+    this.#asking = this.#send(path, mayBeMissing);
+    do await this.#asking;
+    while (this.#isPending);
+  }
+
+  async #send(path, mayBeMissing) {
     this.#latest += 1;
     this.#isPending = true;
     this.#askedAt = connections;

@@ -57,7 +57,7 @@ macro_rules! script {
     };
 }
 
-pub static ASSETS: [Asset; 44] = [
+pub static ASSETS: [Asset; 45] = [
     asset!("/", "text/html; charset=utf-8", "page.html"),
     asset!("/dashboard/style.css", "text/css; charset=utf-8", "style.css"),
     asset!("/favicon.svg", "image/svg+xml", "favicon.svg"),
@@ -96,6 +96,7 @@ pub static ASSETS: [Asset; 44] = [
     script!("progress.js"),
     script!("question.js"),
     script!("readers.js"),
+    script!("remaining.js"),
     script!("replacement.js"),
     script!("selection.js"),
     script!("sheet.js"),

@@ -68,6 +68,9 @@ export function disable(reason) {
 /** The application and the id of the open instance, or null. */
 export const current = () => key;
 
+/** What the sheet says of an instance, if that is the open one. */
+export const standingOf = ({ app, id }) => (key?.[0] === app && key[1] === id ? received?.standing : undefined);
+
 /** Opens the instance with this application and id. Null closes the open one. */
 export function open(wanted) {
   const dialog = byId("detail");
@@ -107,17 +110,17 @@ export function connectionLost() {
 }
 
 /** Asks for the open instance again, after a change. */
-export function refresh() {
-  if (key !== null) load();
+export async function refresh() {
+  if (key !== null) await load();
 }
 
-function load() {
+async function load() {
   if (!isNameable(...key)) {
     sheet.showFailure(UNNAMEABLE);
     return;
   }
   askedIndex = node?.view_index ?? null;
-  question.ask(`api/instances/${key.map(encodeURIComponent).join("/")}`, { mayBeMissing: true });
+  await question.ask(`api/instances/${key.map(encodeURIComponent).join("/")}`, { mayBeMissing: true });
 }
 
 function show(answer) {

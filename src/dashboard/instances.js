@@ -194,7 +194,7 @@ function update({ scrollsTo = 0 } = {}) {
 
 export function refresh() {
   const sort = query.sort || (query.app === "" ? "application" : "status");
-  question.ask(`api/instances?${new URLSearchParams({ ...filters(), sort, order: query.order, offset, limit: LIMIT })}`);
+  return question.ask(`api/instances?${new URLSearchParams({ ...filters(), sort, order: query.order, offset, limit: LIMIT })}`);
 }
 
 function showFailure(failure) {
@@ -347,6 +347,9 @@ function showTimes() {
 
 /** The instance that the keyboard is at, or null. */
 export const focused = () => cards.items().find((card) => card.element.contains(document.activeElement))?.instance ?? null;
+
+/** What the list on the screen says of an instance, if it has it. */
+export const standingOf = ({ app, id }) => (isShown ? listed?.instances.find((one) => one.app === app && one.id === id)?.standing : undefined);
 
 /** The instance before or after another one in the list, or null. */
 export function neighbour([app, id], step) {

@@ -88,10 +88,10 @@ export function tick(state) {
   else drawTroubles();
 }
 
-/** Asks also while the page is hidden, for its title. */
-export function refresh() {
+/** Asks also while the page is hidden, for its title. Only an answer that `isFresh` is sure to have the last changes. */
+export function refresh({ isFresh = false } = {}) {
   askedIndex = node?.view_index ?? null;
-  question.ask("api/applications");
+  return question.ask(isFresh ? "api/applications?fresh=yes" : "api/applications");
 }
 
 export function connectionLost() {

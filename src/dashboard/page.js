@@ -21,6 +21,7 @@ import * as pinned from "./pinned.js";
 import * as plots from "./plots.js";
 import { Progress } from "./progress.js";
 import * as readers from "./readers.js";
+import * as remaining from "./remaining.js";
 import * as replacement from "./replacement.js";
 import * as selection from "./selection.js";
 import { Stream } from "./stream.js";
@@ -206,18 +207,23 @@ async function askOnceRead(kind, reading, onDone) {
 /** Where somebody is: the address, the open dialogs, and whether a search is typed. */
 const place = () => [location.hash, document.querySelectorAll("dialog[open]").length, document.activeElement === byId("search")].join();
 
-function refresh() {
-  for (const part of [instances, now, detail]) part.refresh();
+const refresh = () => Promise.all([instances.refresh(), now.refresh({ isFresh: true }), detail.refresh()]);
+
+/** Reads all that the page shows, and returns these instances as it shows them then. */
+async function readAgain(chosen) {
+  await refresh();
+  return chosen.map((one) => ({ ...one, standing: detail.standingOf(one) ?? instances.standingOf(one) ?? one.standing }));
 }
 
-actions.begin(() => now.current()?.applications ?? null, refresh);
+actions.begin(refresh);
+remaining.begin(() => now.current()?.applications ?? null, readAgain);
 selection.begin([
   ["Take out…", askAbout("out")],
   ["Drain…", askAbout("drain")],
   ["Put back…", askAbout("back")],
   ["Compare", compare],
   ["Copy as curl", (chosen) => copyText(actions.curlFor(chosen))],
-], actions.rest);
+], remaining.rest);
 detail.begin(address.leaveInstance, (step) => {
   const next = instances.neighbour(detail.current(), step);
   if (next) openInstance(next);

@@ -8,13 +8,13 @@ import { Progress } from "./progress.js";
  * somebody still waits for it: whoever closes the question cancels what was not done yet. It returns the problem, or null if it was
  * done. Then the question is closed, and `onDone` called.
  */
-export function question({ title, about, text, parts = [], action, isDangerous = false, act, onDone = () => {} }) {
+export function question({ title, about, text, parts = [], action, act, onDone = () => {} }) {
   const dialog = byId("confirm");
   // Somebody may be answering another question.
   if (dialog.open) return;
   const failure = element("p", { className: "failed", role: "alert" });
   const no = element("button", { type: "button", id: "confirm-no" }, "Cancel");
-  const yes = element("button", { type: "submit", id: "confirm-yes", className: isDangerous ? "danger" : "primary" }, action);
+  const yes = element("button", { type: "submit", id: "confirm-yes", className: "primary" }, action);
   no.addEventListener("click", () => dialog.close());
   const form = element("form", { method: "dialog" },
     element("h2", { id: "confirm-title" }, title),

@@ -157,6 +157,14 @@ fn instances_are_taken_out_drained_and_put_back_by_the_keyboard() {
 
 #[test]
 #[ignore = "needs Chromium: tests/dashboard/run.sh"]
+fn a_question_knows_the_last_instance_that_is_up_right_after_a_change() {
+    let cluster = Cluster::start(1);
+    register_services(cluster.addrs()[0]);
+    browse("remaining.js", &given(&cluster));
+}
+
+#[test]
+#[ignore = "needs Chromium: tests/dashboard/run.sh"]
 fn undo_and_cancel_concern_only_what_the_action_changes() {
     let cluster = Cluster::start(1);
     let addr = cluster.addrs()[0];

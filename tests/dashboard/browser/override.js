@@ -92,7 +92,7 @@ await browse(async (page) => {
   await seen(page, "#progress", "more for caches inside them");
   await picture(page, "drain");
   await press(page, "u");
-  await seen(page, "#progress", "is back.");
+  await seen(page, "#progress", "inventory-1.shop.internal:8080 is back.");
 
   // Without the override the instance has the status of its client, which is not UP.
   const sick = ["INVENTORY", "inventory-2.shop.internal:8080"];

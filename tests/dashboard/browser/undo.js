@@ -168,12 +168,7 @@ async function whatIsNotOnTheScreenIsReadAgain(page) {
   await toggle(page, both);
   await go(page, "#app=BILLING");
   await seen(page, "#rows a", "billing-3");
-  const isKnown = page.waitForResponse(async (answer) => {
-    if (!answer.url().endsWith("/api/applications")) return false;
-    return (await answer.json()).applications.find(({ name }) => name === "INVENTORY").counts.up === 1;
-  });
   await page.evaluate((path) => fetch(`${path}/status`, { method: "DELETE" }), `eureka/apps/INVENTORY/${both[0]}`);
-  await isKnown;
   await click(page, "#selection", "Take out…");
   await seen(page, "#confirm-text", "2 instances.");
   await seen(page, "#confirm .failed", "INVENTORY will have nobody.");

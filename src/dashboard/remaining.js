@@ -1,0 +1,91 @@
+// What remains of applications without some of their instances, and the warning if that is nobody.
+
+import { element } from "./elements.js";
+import { count } from "./format.js";
+
+/** What remains is said of so many applications, and names so many zones of each. */
+const MOST_DESCRIBED = 3;
+
+let applications;
+let readAgain;
+
+/**
+ * `findApplications` returns the last known applications, or null. `read` reads them again, and returns the instances that it is
+ * given as they are then.
+ */
+export function begin(findApplications, read) {
+  applications = findApplications;
+  readAgain = read;
+}
+
+/** The applications of which somebody is up, and nobody without these instances. */
+const leftEmpty = (instances) => remaining(instances).filter(({ stay, up }) => stay === 0 && up > 0).map(({ app }) => app);
+
+/** What remains of the applications without these instances; empty if that is not known. */
+export function rest(instances) {
+  const empty = leftEmpty(instances);
+  if (empty.length > 0) return `${empty.join(", ")} will have nobody`;
+  const left = remaining(instances).filter(({ isKnown }) => isKnown);
+  return left.slice(0, MOST_DESCRIBED).map(({ app, stay, total, zones, emptied }) => {
+    const lost = emptied.length > MOST_DESCRIBED ? [`${emptied.length} zones`] : emptied;
+    const where = lost.length > 0 ? `, none in ${lost.join(" and ")}` : zones > 1 ? ` in ${zones} zones` : "";
+    return `${app} keeps ${count(stay)} of ${count(total)} up${where}`;
+  }).join("; ");
+}
+
+/** For each application of the instances: how many stay up, in how many zones, and the zones in which nobody does. */
+function remaining(instances) {
+  const known = applications() ?? [];
+  return [...new Set(instances.map(({ app }) => app))].map((app) => {
+    const found = known.find(({ name }) => name === app);
+    const going = instances.filter((one) => one.app === app && one.standing === "UP");
+    const up = found?.counts.up ?? 0;
+    const zones = Object.entries(found?.zones ?? {}).filter(([, [upThere]]) => upThere > 0);
+    const emptied = zones.filter(([name, [upThere]]) => going.filter(({ zone }) => zone === name).length >= upThere).map(([name]) => name);
+    const stay = Math.max(0, up - going.length);
+    return { app, up, total: found?.total ?? instances.length, stay, zones: zones.length, emptied, isKnown: found !== undefined };
+  });
+}
+
+/**
+ * The part of a question that says what remains, and wants a name typed if that is nobody. The page's numbers may lack the last
+ * changes, so it shows them only until it has read them again.
+ */
+export class Remaining {
+  #typed = element("input", { autocomplete: "off", spellcheck: false });
+  /** What has to be typed; null if somebody remains. */
+  #needed = null;
+  #text = "";
+  #reading;
+  element = element("div", { className: "remaining" });
+
+  constructor(instances) {
+    this.#show(instances);
+    this.#reading = readAgain(instances).then((present) => this.#show(present));
+  }
+
+  #show(instances) {
+    const text = rest(instances);
+    // Somebody may be typing.
+    if (text === this.#text) return;
+    this.#text = text;
+    const empty = leftEmpty(instances);
+    if (empty.length === 0) {
+      this.#needed = null;
+      this.element.replaceChildren(text && element("p", { className: "rest" }, `${text}.`));
+      return;
+    }
+    this.#needed = empty.length === 1 ? empty[0] : `${empty.length} applications`;
+    this.element.replaceChildren(
+      element("p", { className: "failed" }, `${instances.length === 1 ? "This is the last that is up. " : ""}${text}.`),
+      element("label", {}, `Type ${this.#needed} to go on`, this.#typed));
+  }
+
+  /** Why the action must not begin yet, or null. */
+  async objection() {
+    await this.#reading;
+    if (this.#needed === null || this.#typed.value.trim().toUpperCase() === this.#needed.toUpperCase()) return null;
+    this.#typed.focus();
+    return `Type ${this.#needed} first.`;
+  }
+}
