@@ -16,7 +16,7 @@ use crate::raft::peer::peer_server::{Peer, PeerServer};
 use crate::raft::peer::{self, forward_response::Result as ForwardResult};
 use crate::raft::{
     Arrivals, CallClock, Consensus, Forwarded, IncomingError, MAX_MESSAGE_BYTES, MembershipChange, Peers,
-    Sender, answer_for_readers,
+    Sender, answer_for_readers, is_outvoted,
 };
 use crate::readers::Readers;
 use crate::runtime::blocking;
@@ -74,6 +74,7 @@ fn to_status(error: IncomingError) -> Status {
         IncomingError::BrokenOff(_) => Status::aborted(error.to_string()),
         IncomingError::Disk(_)
         | IncomingError::NotYet
+        | IncomingError::Outvoted
         | IncomingError::Stopped(_)
         | IncomingError::NotAdmitted(_) => Status::unavailable(error.to_string()),
     }
@@ -116,7 +117,9 @@ impl Peer for PeerService {
         request: Request<Streaming<peer::SnapshotChunk>>,
     ) -> Answer<peer::InstallSnapshotResponse> {
         self.check_cluster(&request)?;
-        self.consensus.install_snapshot(request.into_inner()).await.map(Response::new).map_err(to_status)
+        let is_outvoted = |leader| is_outvoted(leader, &self.consensus, &self.peers);
+        let installed = self.consensus.install_snapshot(request.into_inner(), is_outvoted).await;
+        installed.map(Response::new).map_err(to_status)
     }
 
     async fn fetch_snapshot(

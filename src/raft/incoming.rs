@@ -35,6 +35,8 @@ pub enum IncomingError {
     Disk(#[from] io::Error),
     #[error("there is no such snapshot yet; one is on its way")]
     NotYet,
+    #[error("the snapshot is refused: a majority of the voters has another state than its sender")]
+    Outvoted,
     #[error("Raft does not run on this node: {0}")]
     Stopped(String),
     #[error(transparent)]
@@ -207,10 +209,11 @@ impl Consensus {
     /// failure of this node's disk, and stops.
     ///
     /// # Errors
-    /// [`IncomingError`] if it breaks off, is malformed, cannot be written, or Raft has stopped.
+    /// [`IncomingError`] if it breaks off, is malformed or cannot be written, if its sender `is_outvoted`, or if Raft has stopped.
     pub async fn install_snapshot<S, E>(
         &self,
         chunks: S,
+        is_outvoted: impl FnOnce(NodeId) -> bool,
     ) -> Result<peer::InstallSnapshotResponse, IncomingError>
     where
         S: Stream<Item = Result<peer::SnapshotChunk, E>> + Unpin,
@@ -233,6 +236,11 @@ impl Consensus {
         let (head, incoming) = received?;
         let vote = vote_from_message(head.vote)?;
         self.admission.check_leader(vote.leader_id.term)?;
+        // With a copy here, the wrong state would have the majority, and stop the node that is right.
+        if is_outvoted(vote.leader_id.voted_for) {
+            tokio::time::sleep(REFUSAL_PAUSE).await;
+            return Err(IncomingError::Outvoted);
+        }
         let meta = SnapshotMetaOf::<TypeConfig> {
             last_log_id: head.last_log_id.as_ref().map(log_id_from_message),
             last_membership: stored_membership_from_message(head.membership)?,

@@ -42,6 +42,7 @@ fn a_node_that_deviates_is_stopped() {
     const DEVIANT: u64 = 2;
     let mut stopped = 0;
     // With seed 2 it leads while another node is cut off, which then needs its snapshot: those two outvote the third.
+    // With seed 5 that node knows of the difference, and has to refuse the snapshot.
     for seed in 3..=7 {
         let run = world::run(seed, PlantedBug::ProgramOf(DEVIANT, Bug::AppliesByOwnClock));
         assert_eq!(run.broken, Vec::<String>::new(), "seed {seed}");

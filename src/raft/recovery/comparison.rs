@@ -78,6 +78,16 @@ fn compare(
     comparison
 }
 
+/// Whether a majority of the voters agree on another state than a peer's, by what they last reported. The peer stops once it
+/// has asked them itself.
+pub fn is_outvoted(peer: NodeId, consensus: &Consensus, peers: &Peers) -> bool {
+    let (own, descriptions) = (consensus.machine().checkpoints(), peers.descriptions());
+    let reported = descriptions.iter().map(|(id, other)| (*id, other.checkpoints.as_slice()));
+    let mut others: BTreeMap<_, _> = reported.chain([(consensus.node_id(), own.as_slice())]).collect();
+    let of_peer = others.remove(&peer).unwrap_or_default();
+    compare(peer, of_peer, &others, &consensus.status().voters).deviation.is_some()
+}
+
 /// Compares the states whenever the peers have reported theirs, and logs differences.
 pub struct Comparer {
     consensus: Consensus,

@@ -8,7 +8,7 @@ mod seed;
 mod stopped_node;
 
 pub use backup::CapturedState;
-pub use comparison::{Comparer, Comparison, Deviation};
+pub use comparison::{Comparer, Comparison, Deviation, is_outvoted};
 pub use restore::restore;
 pub use seed::{SeedError, Seeded, seed};
 pub use stopped_node::{OnDisk, StoppedData};
