@@ -178,6 +178,21 @@ fn a_fresh_overview_has_every_change() {
 }
 
 #[test]
+fn a_fresh_overview_is_counted_anew_also_without_a_change() {
+    // Instances fall silent by time alone.
+    let cluster = Cluster::start(1);
+    let addr = cluster.addrs()[0];
+    assert_eq!(Document::new("ORDERS", "o-1").register().expect(addr).status, 204);
+    let time_of = |path| Request::get(path).expect(addr).value()["now_ms"].as_i64().expect("a time");
+    let first = time_of("/api/applications?fresh=yes");
+    until("the node's time has gone on", || match time_of("/api/instances") {
+        now if now > first + 100 => Ok(()),
+        now => Err(now.to_string()),
+    });
+    assert!(time_of("/api/applications?fresh=yes") > first);
+}
+
+#[test]
 fn no_node_takes_a_finished_drain_for_a_forgotten_override() {
     let cluster = Cluster::start(3);
     let document = Document::new("ORDERS", "o-1");

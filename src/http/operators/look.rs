@@ -35,20 +35,10 @@ pub struct Look {
 
 /// Looks at all instances, unless somebody just has. To be called from a blocking thread.
 pub fn look(state: &AppState) -> Arc<Look> {
-    look_within(state, SHARED_FOR)
-}
-
-/// As [`look`], with every change that this node has applied: for somebody who acts on the numbers.
-pub fn fresh_look(state: &AppState) -> Arc<Look> {
-    look_within(state, Duration::ZERO)
-}
-
-/// A look that lacks the changes of the last `lag` at most.
-fn look_within(state: &AppState, lag: Duration) -> Arc<Look> {
     let mut last = lock(&state.operators.last_look);
     let view = state.state_machine.view();
     let is_good = |look: &Arc<Look>| {
-        let good_for = if look.view_index == view.index() { UNCHANGED_FOR } else { lag };
+        let good_for = if look.view_index == view.index() { UNCHANGED_FOR } else { SHARED_FOR };
         look.at.elapsed() < good_for
     };
     if let Some(look) = last.as_ref().filter(|look| is_good(look)) {
@@ -71,6 +61,12 @@ fn look_within(state: &AppState, lag: Duration) -> Arc<Look> {
     });
     *last = Some(look.clone());
     look
+}
+
+/// As [`look`], but never one that was begun earlier: for somebody who acts on the numbers.
+pub fn fresh_look(state: &AppState) -> Arc<Look> {
+    *lock(&state.operators.last_look) = None;
+    look(state)
 }
 
 /// What the replicated state knows of troubles.
