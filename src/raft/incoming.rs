@@ -35,7 +35,10 @@ pub enum IncomingError {
     Disk(#[from] io::Error),
     #[error("there is no such snapshot yet; one is on its way")]
     NotYet,
-    #[error("the snapshot is refused: a majority of the voters has another state than its sender")]
+    #[error(
+        "the snapshot is refused: a majority of the voters has another state than the leader. The leader stops once it \
+         reaches them, and its next start repairs it; if it goes on, check its network to the other nodes"
+    )]
     Outvoted,
     #[error("Raft does not run on this node: {0}")]
     Stopped(String),
