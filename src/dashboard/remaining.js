@@ -18,14 +18,14 @@ export function begin(findApplications, read) {
   readAgain = read;
 }
 
-/** The applications of which somebody is up, and nobody without these instances. */
-const leftEmpty = (instances) => remaining(instances).filter(({ stay, up }) => stay === 0 && up > 0).map(({ app }) => app);
+/** The applications of which somebody is up, and nobody stays. */
+const leftEmpty = (left) => left.filter(({ stay, up }) => stay === 0 && up > 0).map(({ app }) => app);
 
 /** What remains of the applications without these instances; empty if that is not known. */
 export function rest(instances) {
-  const empty = leftEmpty(instances);
-  if (empty.length > 0) return `${empty.join(", ")} will have nobody`;
   const left = remaining(instances).filter(({ isKnown }) => isKnown);
+  const empty = leftEmpty(left);
+  if (empty.length > 0) return `${empty.join(", ")} will have nobody`;
   return left.slice(0, MOST_DESCRIBED).map(({ app, stay, total, zones, emptied }) => {
     const lost = emptied.length > MOST_DESCRIBED ? [`${emptied.length} zones`] : emptied;
     const where = lost.length > 0 ? `, none in ${lost.join(" and ")}` : zones > 1 ? ` in ${zones} zones` : "";
@@ -69,7 +69,7 @@ export class Remaining {
     // Somebody may be typing.
     if (text === this.#text) return;
     this.#text = text;
-    const empty = leftEmpty(instances);
+    const empty = leftEmpty(remaining(instances));
     if (empty.length === 0) {
       this.#needed = null;
       this.element.replaceChildren(text && element("p", { className: "rest" }, `${text}.`));
