@@ -2,6 +2,7 @@
 # Installs the tools that tests/chaos needs to inject faults, and runs it. With --no-run it is only built.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
+. tests/harness/suite.sh
 
 missing=()
 compgen -G '/usr/lib/*/faketime/libfaketimeMT.so.1' >/dev/null || missing+=(libfaketime)
@@ -18,6 +19,5 @@ fi
 ulimit -Sn "$(ulimit -Hn)"
 
 # Tests the program as it is released: optimized.
-test=(cargo test --profile quick --test chaos)
-[ "${1:-}" != --no-run ] || exec "${test[@]}" --no-run
-"${test[@]}" -- --ignored --nocapture --test-threads=2 "$@"
+[ "${1:-}" != --no-run ] || { build_system_tests; exit; }
+RUST_TEST_THREADS=2 run_suite chaos "$@"

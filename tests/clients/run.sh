@@ -2,11 +2,13 @@
 # Fetches and builds Eureka clients, and runs tests/clients with them: all tests, or those given as arguments.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
+. tests/harness/suite.sh
 
 tests/clients/build.sh
-clients=(cargo test --profile quick --test clients -- --ignored --nocapture)
+clients=(run_suite clients)
 if [ $# -gt 0 ]; then
-    exec "${clients[@]}" "$@"
+    "${clients[@]}" "$@"
+    exit
 fi
 
 # These take minutes, in which they mostly wait. One at a time runs beside the others.

@@ -3,6 +3,7 @@
 # of the manual are copied into docs/ with PICTURES=docs.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
+. tests/harness/suite.sh
 
 missing=()
 command -v chromium >/dev/null || missing+=(chromium fonts-dejavu-core)
@@ -24,7 +25,7 @@ if ! cmp -s tests/dashboard/browser/package-lock.json "$there/node_modules/insta
     cp "$there/package-lock.json" "$there/node_modules/installed.json"
 fi
 
-cargo test --profile quick --test dashboard -- --ignored --nocapture "$@"
+run_suite dashboard "$@"
 
 if [ "${PICTURES:-}" = docs ]; then
     for name in now application phone; do cp "$there/$name.png" "docs/dashboard-$name.png"; done

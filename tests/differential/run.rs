@@ -97,7 +97,7 @@ fn unused(tally: &Tally) -> Vec<&'static str> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::action::Action;
+    use crate::differential::action::Action;
 
     const SEEDS: u64 = 300;
 

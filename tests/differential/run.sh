@@ -2,8 +2,9 @@
 # Builds a real Eureka server and runs tests/differential against it.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
+. tests/harness/suite.sh
 
 tests/differential/build.sh
 export EUREKA_TEST_SERVER_JAR="$PWD/target/differential/server.jar"
 
-cargo test --profile quick --test differential -- --ignored --nocapture "$@"
+run_suite differential "$@"

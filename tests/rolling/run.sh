@@ -3,7 +3,8 @@
 # docs/rolling.csv and docs/rolling.svg.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
+. tests/harness/suite.sh
 
 tests/clients/build.sh spring
 tests/differential/build.sh
-cargo test --profile quick --test rolling -- --ignored --nocapture "$@"
+run_suite rolling "$@"

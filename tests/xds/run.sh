@@ -3,8 +3,8 @@
 # test is built.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
+. tests/harness/suite.sh
 
-test=(cargo test --profile quick --test xds)
-[ "${1:-}" != --no-run ] || exec "${test[@]}" --no-run
+[ "${1:-}" != --no-run ] || { build_system_tests; exit; }
 tests/xds/build.sh
-"${test[@]}" -- --ignored --nocapture --test-threads=1 "$@"
+RUST_TEST_THREADS=1 run_suite xds "$@"

@@ -11,8 +11,8 @@ use serde_json::json;
 
 use super::history::History;
 use super::plan::{Fault, Injection};
+use crate::chaos::network::Network;
 use crate::harness::Cluster;
-use crate::network::Network;
 
 pub struct Nemesis {
     file: File,

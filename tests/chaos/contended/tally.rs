@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
+use crate::chaos::trial::grouped;
 use crate::linearizability::{Action, Answer, Operation, Outcome};
-use crate::trial::grouped;
 
 #[derive(Default)]
 pub struct Tally {

@@ -3,11 +3,6 @@
 //! `tests/dashboard/run.sh` installs Chromium and runs these tests, which are ignored otherwise. Each test runs a
 //! script of `browser/`, whose failure fails the test.
 
-#[path = "../harness/mod.rs"]
-mod harness;
-#[expect(dead_code, reason = "bearer tokens and single nodes are for other tests")]
-#[path = "../cluster/secured/people.rs"]
-mod people;
 mod situations;
 
 use std::fs;
@@ -20,6 +15,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
+use crate::{harness, people};
 use harness::{Cluster, Document, Request, free_addr};
 
 /// The directory with the modules that control the browser, which `run.sh` installs. The scripts are copied there, as

@@ -4,10 +4,7 @@
 //! `tests/clients/run.sh` fetches and builds the clients in `target/clients` and runs these tests, which are ignored
 //! otherwise. `tests/clients/run.sh spring::` runs those of one module.
 
-#[path = "../harness/mod.rs"]
-mod harness;
-
-mod application;
+pub mod application;
 mod change_delay;
 mod client;
 mod deployment;
@@ -19,10 +16,12 @@ mod lanes;
 mod load;
 mod netflix;
 mod odd_instances;
-mod program;
+pub mod program;
 mod prometheus;
 mod python;
 mod registry_view;
 mod scenario;
 mod spring;
 mod watch;
+
+use crate::harness;

@@ -6,21 +6,6 @@
 //! `docs/rolling.csv`, and plots it as `docs/rolling.svg`; `ROLLING_DIR` is another folder for both. `cargo test -p
 //! rs-registry-watching` compares the two.
 
-#[path = "../harness/mod.rs"]
-mod harness;
-
-#[expect(dead_code, reason = "the applications are asked for little")]
-#[path = "../clients/application.rs"]
-mod application;
-#[expect(dead_code, reason = "only its paths are of use here")]
-#[path = "../clients/client.rs"]
-mod client;
-#[path = "../differential/process.rs"]
-mod process;
-#[expect(dead_code, reason = "one line of Spring Boot stands for all clients")]
-#[path = "../clients/program.rs"]
-mod program;
-
 mod calls;
 mod instance;
 mod plot;
@@ -39,6 +24,10 @@ use self::recorder::Recorder;
 use self::registry::Registry;
 use self::replacement::Stage;
 use self::timeline::Timeline;
+
+use crate::clients::{application, program};
+use crate::differential::process;
+use crate::harness;
 
 #[test]
 #[ignore = "needs a Eureka server and a client: tests/rolling/run.sh"]

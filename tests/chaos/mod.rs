@@ -14,11 +14,6 @@
 //! repeats the random choices of an earlier run, which prints its seed. The logs and data of a failed run are kept in
 //! `target/chaos`.
 
-#[path = "../harness/mod.rs"]
-mod harness;
-#[path = "../linearizability/mod.rs"]
-mod linearizability;
-
 mod client;
 mod clock_jump;
 mod contended;
@@ -45,6 +40,8 @@ mod watch;
 mod withdrawn;
 
 use std::time::Duration;
+
+use crate::{harness, linearizability};
 
 /// The lease duration of every instance.
 const LEASE: Duration = Duration::from_secs(LEASE_SECS as u64);

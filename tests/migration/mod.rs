@@ -9,18 +9,6 @@
 //! failed run prints what happened, the registry of each server, and the end of each log. The logs stay in
 //! `target/migration/NAME`.
 
-#[path = "../harness/mod.rs"]
-mod harness;
-
-#[expect(dead_code, reason = "clients are only asked for what they see here")]
-#[path = "../clients/application.rs"]
-mod application;
-#[expect(dead_code, reason = "what a library has calls for is of no interest here")]
-#[path = "../clients/client.rs"]
-mod client;
-#[path = "../clients/program.rs"]
-mod program;
-
 mod back;
 mod door;
 mod eureka_server;
@@ -39,3 +27,6 @@ mod retried;
 mod stage;
 mod story;
 mod there;
+
+use crate::clients::{application, program};
+use crate::harness;

@@ -3,9 +3,6 @@
 //! `tests/dns/run.sh` installs them and runs these tests, which are ignored otherwise. `tests/dns/run.sh proxies::` runs
 //! those of one module.
 
-#[path = "../harness/mod.rs"]
-mod harness;
-
 mod dig;
 mod program;
 mod proxies;
@@ -16,6 +13,7 @@ use std::net::SocketAddr;
 
 use serde_json::json;
 
+use crate::harness;
 use harness::{Cluster, Document, free_addr};
 
 /// A node that answers DNS questions, at the second address.

@@ -3,21 +3,9 @@
 //! `tests/xds/run.sh` installs them in `target/xds` and runs this test, which is ignored otherwise. All of them call the same
 //! backends without a pause. What each knew at any time shows in whom it called.
 
-#[path = "../harness/mod.rs"]
-mod harness;
-
 mod backend;
 mod caller;
-#[path = "../cluster/secured/certificates.rs"]
-#[allow(dead_code, reason = "other tests need more of it")]
-mod certificates;
 mod manual;
-#[path = "../cluster/secured/people.rs"]
-#[allow(dead_code, reason = "other tests need more of it")]
-mod people;
-#[path = "../../crates/support/src/tls/samples.rs"]
-#[allow(dead_code, reason = "other tests need more of it")]
-mod samples;
 mod secured;
 mod services;
 
@@ -33,6 +21,8 @@ use rand::{RngExt, SeedableRng};
 use backend::{Backend, Odd};
 use caller::{Call, Caller, now_us};
 use harness::{Cluster, Request, Samples, free_addr, until_within};
+
+use crate::{certificates, harness, people, samples};
 
 /// How many changes are made at random moments.
 const CHANGES: usize = 100;

@@ -30,8 +30,6 @@
 //! - objects and lists as metadata values, which that server splits up;
 //! - metadata keys with a colon, which make XML with an undeclared namespace.
 
-#[path = "../harness/mod.rs"]
-mod harness;
 #[path = "../wire/meaning.rs"]
 mod meaning;
 
@@ -42,7 +40,7 @@ mod document;
 mod line;
 mod member;
 mod play;
-mod process;
+pub mod process;
 mod reference;
 mod run;
 mod sequence;
@@ -50,3 +48,5 @@ mod step;
 mod subject;
 mod target;
 mod text;
+
+use crate::harness;

@@ -1,0 +1,64 @@
+# shellcheck shell=bash
+# Shared by the suites' run.sh scripts and by CI. Source it with the repository root as the working directory.
+
+# Cargo arguments for optimized test builds. TEST_PROFILE and TEST_FEATURES let a caller reuse a build it already has.
+optimized_build=(--profile "${TEST_PROFILE:-quick}" --features "${TEST_FEATURES:-}")
+
+# run_tests PREFIX CARGO_ARG... -- [FILTER | LIBTEST_OPTION]...
+#
+# Runs the tests whose names start with PREFIX and contain one of the filters. Unlike `cargo test`, it fails if any
+# filter matches no test, so a renamed test cannot drop out of CI unnoticed.
+run_tests() {
+    local prefix=$1 cargo=(cargo test) filters=() options=() selected=() listing filter name matches
+    shift
+    while [ "$1" != -- ]; do
+        cargo+=("$1")
+        shift
+    done
+    shift
+    while [ $# -gt 0 ]; do
+        case $1 in
+            --skip | --test-threads | --color)
+                options+=("$1" "$2")
+                shift
+                ;;
+            --exact)
+                echo "--exact is not supported: pass the full test name as a filter" >&2
+                return 2
+                ;;
+            -*) options+=("$1") ;;
+            *) filters+=("$1") ;;
+        esac
+        shift
+    done
+    [ "${#filters[@]}" -gt 0 ] || filters=("$prefix")
+
+    listing=$("${cargo[@]}" -- --list "${options[@]}") || return
+    for filter in "${filters[@]}"; do
+        matches=0
+        while read -r name; do
+            if [[ $name == "$prefix"* && $name == *"$filter"* ]]; then
+                selected+=("$name")
+                matches=$((matches + 1))
+            fi
+        done < <(sed -n 's/: test$//p' <<<"$listing")
+        if [ "$matches" -eq 0 ]; then
+            echo "no test matches \"$filter\" in: ${cargo[*]}" >&2
+            return 1
+        fi
+    done
+
+    # --exact would also apply to --skip, but the listing has already left those tests out.
+    "${cargo[@]}" -- "${options[@]}" --exact "${selected[@]}"
+}
+
+build_system_tests() {
+    cargo test "${optimized_build[@]}" --test system --no-run
+}
+
+# run_suite SUITE [FILTER | LIBTEST_OPTION]...: runs one module of tests/system, including its ignored tests.
+run_suite() {
+    local suite=$1
+    shift
+    run_tests "$suite::" "${optimized_build[@]}" --test system -- --include-ignored --nocapture "$@"
+}

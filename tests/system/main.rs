@@ -1,0 +1,34 @@
+//! The suites that need external clients, servers or fault injection tools. They share one test binary so that the
+//! harness is compiled and linked once. Run a suite with its script, for example `tests/chaos/run.sh`.
+
+#[path = "../harness/mod.rs"]
+mod harness;
+#[path = "../linearizability/mod.rs"]
+mod linearizability;
+
+#[path = "../cluster/secured/certificates.rs"]
+#[allow(dead_code, reason = "the cluster suite uses the rest")]
+mod certificates;
+#[path = "../cluster/secured/people.rs"]
+#[allow(dead_code, reason = "the cluster suite uses the rest")]
+mod people;
+#[path = "../../crates/support/src/tls/samples.rs"]
+#[allow(dead_code, reason = "the cluster suite uses the rest")]
+mod samples;
+
+#[path = "../chaos/mod.rs"]
+mod chaos;
+#[path = "../clients/mod.rs"]
+mod clients;
+#[path = "../dashboard/mod.rs"]
+mod dashboard;
+#[path = "../differential/mod.rs"]
+mod differential;
+#[path = "../dns/mod.rs"]
+mod dns;
+#[path = "../migration/mod.rs"]
+mod migration;
+#[path = "../rolling/mod.rs"]
+mod rolling;
+#[path = "../xds/mod.rs"]
+mod xds;
