@@ -1,13 +1,13 @@
 #!/usr/bin/env bash
-# Checks the files below deploy/ with the tools and schemas that will read them, and names the checks that it skips.
-# Needs Python; Go, by which it builds Helm, for the chart; Debian's apt, of which it takes promtool, for
+# Checks the files below deploy/ with the tools and schemas that will read them. A missing tool is an error.
+# Needs Python and systemd-analyze; Go, by which it builds Helm, for the chart; Debian's apt, of which it takes promtool, for
 # the alerts. All of it goes into target/deploy-check, but for what is installed already.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
 work=$PWD/target/deploy-check
 venv=$work/venv/bin
-skip() { echo "deploy: $1 is skipped: $2"; }
+require() { command -v "$1" >/dev/null || { echo "deploy: $1 not found; it is needed $2" >&2; exit 1; }; }
 done_with() { echo "deploy: $1 is good"; }
 
 python3 -m venv "$work/venv"
@@ -32,21 +32,19 @@ done_with "Dockerfile"
 done_with "compose"
 
 "$rs_registry" config check --settings-only --config deploy/systemd/node.toml >/dev/null
-if command -v systemd-analyze >/dev/null; then
-    # The only thing it may miss is the program.
-    complaints=$(systemd-analyze verify deploy/systemd/rs-registry.service 2>&1 | grep -v 'rs-registry is not executable' || true)
-    [ -z "$complaints" ] || { echo "$complaints" >&2; exit 1; }
-    systemd-analyze security --offline=true --threshold=15 deploy/systemd/rs-registry.service >"$work/security.txt" || {
-        cat "$work/security.txt" >&2
-        exit 1
-    }
-    done_with "systemd unit"
-else
-    skip "systemd unit" "systemd-analyze is missing"
-fi
+require systemd-analyze "to check the systemd unit"
+# The only thing it may miss is the program.
+complaints=$(systemd-analyze verify deploy/systemd/rs-registry.service 2>&1 | grep -v 'rs-registry is not executable' || true)
+[ -z "$complaints" ] || { echo "$complaints" >&2; exit 1; }
+systemd-analyze security --offline=true --threshold=15 deploy/systemd/rs-registry.service >"$work/security.txt" || {
+    cat "$work/security.txt" >&2
+    exit 1
+}
+done_with "systemd unit"
 
 promtool=$(command -v promtool || true)
-if [ -z "$promtool" ] && command -v apt-get >/dev/null; then
+if [ -z "$promtool" ]; then
+    require apt-get "to download promtool"
     promtool=$work/prometheus/usr/bin/promtool
     if [ ! -x "$promtool" ]; then
         mkdir -p "$work/prometheus"
@@ -56,24 +54,17 @@ if [ -z "$promtool" ] && command -v apt-get >/dev/null; then
         }
     fi
 fi
-if [ -n "$promtool" ]; then
-    "$promtool" check rules deploy/prometheus/alerts.yaml >/dev/null
-    "$promtool" test rules deploy/check/alerts.yaml >/dev/null
-    done_with "alerts"
-else
-    skip "alerts" "neither promtool nor apt-get is there"
-fi
+"$promtool" check rules deploy/prometheus/alerts.yaml >/dev/null
+"$promtool" test rules deploy/check/alerts.yaml >/dev/null
+done_with "alerts"
 
 helm=$(command -v helm || true)
-if [ -z "$helm" ] && command -v go >/dev/null; then
+if [ -z "$helm" ]; then
+    require go "to build Helm"
     helm=$work/bin/helm
     [ -x "$helm" ] || GOBIN=$work/bin go install helm.sh/helm/v3/cmd/helm@v3.19.5
 fi
-if [ -n "$helm" ]; then
-    "$venv/python" deploy/check/chart.py "$helm" "$rs_registry"
-    done_with "chart"
-    "$venv/python" deploy/check/sample.py "$helm" "$rs_registry"
-    done_with "sample"
-else
-    skip "chart" "neither helm nor go is there"
-fi
+"$venv/python" deploy/check/chart.py "$helm" "$rs_registry"
+done_with "chart"
+"$venv/python" deploy/check/sample.py "$helm" "$rs_registry"
+done_with "sample"

@@ -6,7 +6,6 @@ use std::thread;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use super::harness::{Document, NodeSpec, Request, until};
-use super::skip::print_skipped;
 use super::trial::{NODES, Trial};
 
 const LIBRARIES: &str = "/usr/lib";
@@ -21,7 +20,7 @@ const MOMENT: Duration = Duration::from_millis(1500);
 #[ignore = "takes minutes: tests/chaos/run.sh"]
 fn the_leader_s_clock_jumps_back_and_ahead() {
     let name = "wall clock of the leader, 1 h back and 1 h ahead";
-    let Some((mut trial, clocks)) = start(name) else { return };
+    let (mut trial, clocks) = start(name);
     trial.fault(|trial| {
         let leader = trial.cluster.leader();
         clocks.set(leader, -1);
@@ -44,7 +43,7 @@ fn the_leader_s_clock_jumps_back_and_ahead() {
 #[ignore = "takes minutes: tests/chaos/run.sh"]
 fn a_follower_s_clock_jumps_before_it_leads() {
     let name = "wall clock of a follower, which then leads";
-    let Some((mut trial, clocks)) = start(name) else { return };
+    let (mut trial, clocks) = start(name);
     // The clock of the next leader is ahead, and that of the one after it is behind the log.
     for hours in [1, -1] {
         trial.fault(|trial| {
@@ -85,11 +84,9 @@ impl Clocks {
     }
 }
 
-fn start(name: &str) -> Option<(Trial, Clocks)> {
-    let Some(library) = library() else {
-        print_skipped(name, &format!("there is no {LIBRARIES}/*/{LIBRARY}"));
-        return None;
-    };
+fn start(name: &str) -> (Trial, Clocks) {
+    let library =
+        library().unwrap_or_else(|| panic!("{LIBRARIES}/*/{LIBRARY} not found: install libfaketime"));
     let clocks = Clocks { dir: tempfile::tempdir().expect("a temporary directory") };
     (0..NODES as usize).for_each(|place| clocks.set(place, 0));
     let prepare = |specs: &mut [NodeSpec]| {
@@ -105,7 +102,7 @@ fn start(name: &str) -> Option<(Trial, Clocks)> {
             spec.environment.extend(variables.map(|(name, value)| (name.to_owned(), value)));
         }
     };
-    Some((Trial::start_prepared(name, NODES, prepare), clocks))
+    (Trial::start_prepared(name, NODES, prepare), clocks)
 }
 
 fn library() -> Option<PathBuf> {

@@ -2,7 +2,8 @@
 //! The answers must be linearizable.
 //!
 //! Each round has one fault and new instances, so that the history of each instance is short enough to be checked.
-//! Plain reads are not used, as they may be outdated. `CHAOS_MINUTES` sets the duration.
+//! Plain reads are not used, as they may be stale. `CHAOS_ROUNDS` sets the number of rounds; with
+//! `CHAOS_MINUTES`, rounds continue for at least that long.
 
 mod client;
 mod history;
@@ -12,6 +13,7 @@ mod session;
 mod tally;
 
 use std::fs;
+use std::num::NonZeroU64;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -31,12 +33,11 @@ use super::harness::{Cluster, applications, until};
 use super::linearizability::{Action, Operation, Verdict, check, first_unexplained};
 use super::network::Network;
 use super::replay;
-use super::skip::print_skipped;
 use super::trial::NODES;
 
 const NAME: &str = "contended";
-/// The duration if `CHAOS_MINUTES` is not set.
-const DURATION: Duration = Duration::from_secs(90);
+/// Enough to inject every fault twice.
+const DEFAULT_ROUNDS: u64 = 2 * Fault::ALL.len() as u64;
 /// The number of clients. The last one only reads.
 const CLIENTS_PER_NODE: u64 = 4;
 const INSTANCES: usize = 4;
@@ -48,26 +49,21 @@ const TOLD: usize = 40;
 #[test]
 #[ignore = "takes minutes: tests/chaos/run.sh"]
 fn contended_instances_are_linearizable() {
-    let duration = duration();
+    let rounds = env_number("CHAOS_ROUNDS").unwrap_or(DEFAULT_ROUNDS);
+    let min_duration = Duration::from_secs(60 * env_number("CHAOS_MINUTES").unwrap_or(0));
     let seed = replay::seed();
     println!("\nchaos: {NAME}: SEED={seed}");
     let mut contest = Contest::start(seed);
     let begin = Instant::now();
-    while begin.elapsed() < duration {
+    while contest.rounds < rounds || begin.elapsed() < min_duration {
         contest.round();
     }
     contest.finish();
 }
 
-fn duration() -> Duration {
-    match std::env::var("CHAOS_MINUTES") {
-        Ok(minutes) => {
-            let minutes: u32 =
-                minutes.parse().unwrap_or_else(|error| panic!("CHAOS_MINUTES={minutes}: {error}"));
-            Duration::from_secs(60) * minutes
-        }
-        Err(_) => DURATION,
-    }
+fn env_number(name: &str) -> Option<u64> {
+    let value = std::env::var(name).ok()?;
+    Some(value.parse::<NonZeroU64>().unwrap_or_else(|error| panic!("{name}={value}: {error}")).get())
 }
 
 struct Contest {
@@ -75,7 +71,7 @@ struct Contest {
     // Dropped before the nodes that it uses.
     runtime: Runtime,
     cluster: Cluster,
-    network: Option<Network>,
+    network: Network,
     nemesis: Nemesis,
     faults: Faults,
     history: Arc<History>,
@@ -86,16 +82,7 @@ struct Contest {
 impl Contest {
     fn start(seed: u64) -> Self {
         let network = Network::build();
-        if let Err(reason) = &network {
-            print_skipped(&format!("{NAME}: partitions"), reason);
-        }
-        let network = network.ok();
-        let wanted = if network.is_some() { |_| true } else { |fault: Fault| !fault.needs_network() };
-        let cluster = Cluster::start_in(replay::directory(NAME, seed), NODES, |specs| {
-            if let Some(network) = &network {
-                network.place(specs);
-            }
-        });
+        let cluster = Cluster::start_in(replay::directory(NAME, seed), NODES, |specs| network.place(specs));
         Self {
             seed,
             runtime: Builder::new_multi_thread().worker_threads(1).enable_all().build().expect("a runtime"),
@@ -103,7 +90,7 @@ impl Contest {
             history: Arc::new(History::create(&cluster.scratch("history.jsonl"))),
             cluster,
             network,
-            faults: Faults::new(seed, wanted),
+            faults: Faults::new(seed),
             tally: Tally::default(),
             rounds: 0,
         }
@@ -124,7 +111,7 @@ impl Contest {
             })
             .collect();
         let injection = self.faults.next().expect("faults without end");
-        self.nemesis.inject(injection, &mut self.cluster, self.network.as_ref(), &self.history);
+        self.nemesis.inject(injection, &mut self.cluster, &self.network, &self.history);
         self.cluster.leader();
         sleep(AFTERMATH);
         stop.store(true, Ordering::Relaxed);

@@ -5,7 +5,6 @@ use std::{fs, thread};
 
 use super::harness::{Cluster, until};
 use super::registering::Registering;
-use super::skip::print_skipped;
 use super::strace::Strace;
 use super::withdrawn::{Which, assert_restart_helps, assert_withdrawn, until_ready_but};
 
@@ -37,9 +36,7 @@ fn the_log_of_a_follower_gets_no_next_file() {
 }
 
 fn fail_log(name: &str, which: Which, calls: &str, bytes: usize, ids: usize) {
-    if let Err(reason) = Strace::try_out(calls, "error=EIO") {
-        return print_skipped(name, &reason);
-    }
+    Strace::require(calls, "error=EIO");
     let mut cluster = Cluster::start(3);
     let place = which.place(&mut cluster);
     let (addr, pid) = (cluster.addrs()[place], cluster.nodes[place].pid());
@@ -62,10 +59,7 @@ fn fail_log(name: &str, which: Which, calls: &str, bytes: usize, ids: usize) {
 #[ignore = "takes minutes: tests/chaos/run.sh"]
 fn entries_that_could_not_be_synced_are_gone_after_a_restart() {
     use super::harness::Document;
-    let name = "what could not be synced";
-    if let Err(reason) = Strace::try_out("fdatasync", "error=EIO") {
-        return print_skipped(name, &reason);
-    }
+    Strace::require("fdatasync", "error=EIO");
     let cluster = Cluster::start(1);
     let (addr, pid) = (cluster.addrs()[0], cluster.nodes[0].pid());
     assert_eq!(Document::new("DISK", "kept").register().expect(addr).status, 204);
@@ -148,9 +142,7 @@ fn fail_other_part(
     flags: &[&str],
     look: impl FnOnce(&Cluster),
 ) {
-    if let Err(reason) = Strace::try_out(calls, "error=ENOSPC") {
-        return print_skipped(name, &reason);
-    }
+    Strace::require(calls, "error=ENOSPC");
     let mut cluster = Cluster::start_with(3, flags);
     let places = [cluster.leader(), cluster.follower()];
     let addrs = cluster.addrs();

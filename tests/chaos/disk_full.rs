@@ -8,9 +8,9 @@ use std::process::{Command, Stdio};
 use serde_json::json;
 use tempfile::TempDir;
 
+use super::command::run;
 use super::harness::{Cluster, Document, Request, applications, until};
 use super::registering::Registering;
-use super::skip::{print_skipped, run};
 use super::withdrawn::{Which, assert_withdrawn, until_unready};
 
 const NO_SPACE: &str = "No space left on device (os error 28)";
@@ -28,10 +28,7 @@ fn the_disk_of_a_follower_is_full() {
 }
 
 fn fill_up(name: &str, which: Which) {
-    let disks = match small_disks() {
-        Ok(disks) => disks,
-        Err(reason) => return print_skipped(name, &reason),
-    };
+    let disks = small_disks();
     let mut cluster = start(&disks, &[]);
     let registering = Registering::start(&cluster.addrs(), 1000, 1000);
     let place = which.place(&mut cluster);
@@ -65,11 +62,7 @@ fn fill_up(name: &str, which: Which) {
 fn a_follower_has_no_space_for_the_snapshot_of_the_leader() {
     const BYTES: usize = 20_000;
     const INSTANCES: usize = 100;
-    let name = "no space for a snapshot that is received";
-    let disks = match small_disks() {
-        Ok(disks) => disks,
-        Err(reason) => return print_skipped(name, &reason),
-    };
+    let disks = small_disks();
     let mut cluster = start(&disks, &["--snapshot-entries", "100", "--snapshot-keep-entries", "10"]);
     let place = cluster.follower();
     let leader = cluster.leader();
@@ -137,10 +130,8 @@ impl Drop for SmallDisk {
     }
 }
 
-/// # Errors
-/// The reason why the machine cannot mount them.
-fn small_disks() -> Result<Vec<SmallDisk>, String> {
-    (0..3).map(|_| SmallDisk::mount()).collect()
+fn small_disks() -> Vec<SmallDisk> {
+    (0..3).map(|_| SmallDisk::mount().expect("this test needs permission to mount a tmpfs")).collect()
 }
 
 /// Starts three nodes, each on one of these disks.

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use super::skip::print_skipped;
 use super::strace::Strace;
 use super::trial::Trial;
 
@@ -34,9 +33,7 @@ fn the_disks_of_all_nodes_stall() {
 
 /// Stalls the disks of the nodes with these indexes, and calls `look` meanwhile.
 fn stall(name: &str, places: impl FnOnce(&mut Trial) -> Vec<usize>, look: impl FnOnce(&mut Trial)) {
-    if let Err(reason) = Strace::try_out(SYNCS, &delay()) {
-        return print_skipped(name, &reason);
-    }
+    Strace::require(SYNCS, &delay());
     let mut trial = Trial::start(name);
     trial.fault(|trial| {
         let places = places(trial);

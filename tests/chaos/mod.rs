@@ -10,12 +10,13 @@
 //! - [`contended`] checks that the operations of many clients on a few instances are linearizable.
 //!
 //! `tests/chaos/run.sh` installs the tools and runs these tests, which are ignored otherwise; `tests/chaos/run.sh
-//! pause::` runs those of one module. A test that the machine does not allow is skipped with a message. `SEED`
+//! pause::` runs those of one module. A test fails if a tool or privilege that it needs is missing. `SEED`
 //! repeats the random choices of an earlier run, which prints its seed. The logs and data of a failed run are kept in
 //! `target/chaos`.
 
 mod client;
 mod clock_jump;
+mod command;
 mod contended;
 mod disk_errors;
 mod disk_full;
@@ -32,7 +33,6 @@ mod record;
 mod registering;
 mod replay;
 mod rolling_restart;
-mod skip;
 mod slow_names;
 mod strace;
 mod trial;

@@ -8,8 +8,8 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::process;
 use std::sync::atomic::{AtomicU8, Ordering};
 
+use super::command::run;
 use super::harness::NodeSpec;
-use super::skip::run;
 use super::trial::NODES;
 
 const NOBODY: &str = "02:00:00:00:00:ff";
@@ -28,9 +28,11 @@ pub struct Network {
 }
 
 impl Network {
-    /// # Errors
-    /// The missing kernel feature or privilege.
-    pub fn build() -> Result<Self, String> {
+    pub fn build() -> Self {
+        Self::try_build().expect("partitions need iproute2 and permission to create network namespaces")
+    }
+
+    fn try_build() -> Result<Self, String> {
         let network = Self { number: NEXT.fetch_add(1, Ordering::Relaxed) };
         let bridge = &network.bridge();
         ip(&["link", "add", bridge, "type", "bridge"])?;

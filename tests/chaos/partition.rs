@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use super::LEASE;
 use super::network::Network;
-use super::skip::print_skipped;
 use super::trial::{NODES, Trial};
 
 /// Longer than a node may take for its answer.
@@ -29,10 +28,7 @@ fn messages_to_the_leader_are_lost() {
 }
 
 fn cut_off(name: &str, outgoing: bool, incoming: bool) {
-    let network = match Network::build() {
-        Ok(network) => network,
-        Err(reason) => return print_skipped(name, &reason),
-    };
+    let network = Network::build();
     let mut trial = Trial::start_prepared(name, NODES, |specs| network.place(specs));
     trial.fault(|trial| {
         let leader = trial.cluster.leader();

@@ -20,4 +20,5 @@ ulimit -Sn "$(ulimit -Hn)"
 
 # Tests the program as it is released: optimized.
 [ "${1:-}" != --no-run ] || { build_system_tests; exit; }
-RUST_TEST_THREADS=2 run_suite chaos "$@"
+# Isolated, so that an interrupted run leaves no bridges or mounts behind to break the next one.
+RUST_TEST_THREADS=2 run_isolated_suite chaos "$@"

@@ -4,8 +4,8 @@ use std::fs;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use super::command::run;
 use super::harness::NodeSpec;
-use super::skip::{print_skipped, run};
 use super::trial::{NODES, Trial};
 
 const SOURCE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/chaos/slow_names.c");
@@ -28,9 +28,8 @@ fn look_up_in(name: &str, slow_ms: u64) {
     let dir = tempfile::tempdir().expect("a directory");
     let (library, look_up_ms) = (dir.path().join("slow_names.so"), dir.path().join("look_up_ms"));
     let path = |path: &Path| path.display().to_string();
-    if let Err(reason) = run(&["cc", "-shared", "-fPIC", "-o", &path(&library), SOURCE, "-ldl"]) {
-        return print_skipped(name, &reason);
-    }
+    run(&["cc", "-shared", "-fPIC", "-o", &path(&library), SOURCE, "-ldl"])
+        .expect("this test needs a C compiler");
     let take = |ms: u64| fs::write(&look_up_ms, ms.to_string()).expect("a file");
     take(0);
     let mut trial = Trial::start_prepared(name, NODES, |specs| {

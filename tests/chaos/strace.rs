@@ -40,11 +40,12 @@ impl Strace {
         Ok(Self { strace, trace })
     }
 
-    /// Checks whether this machine allows such a fault.
-    ///
-    /// # Errors
-    /// The reason why it does not.
-    pub fn try_out(calls: &str, fault: &str) -> Result<(), String> {
+    /// Fails early, before a cluster is started, if this machine cannot inject the fault.
+    pub fn require(calls: &str, fault: &str) {
+        Self::try_out(calls, fault).expect("this test needs strace and permission to trace processes");
+    }
+
+    fn try_out(calls: &str, fault: &str) -> Result<(), String> {
         let dir = tempfile::tempdir().map_err(|error| error.to_string())?;
         let sleep = Command::new("sleep").arg("60").spawn();
         let mut sleep = sleep.map_err(|error| error.to_string())?;

@@ -4,7 +4,9 @@ set -euo pipefail
 cd "$(dirname "$0")/../.."
 . tests/harness/suite.sh
 
-tests/clients/build.sh
+# CLIENTS="spring python" builds only these, for a run whose filters need no others.
+read -ra only <<<"${CLIENTS:-}"
+tests/clients/build.sh "${only[@]}"
 clients=(run_suite clients)
 if [ $# -gt 0 ]; then
     "${clients[@]}" "$@"

@@ -399,6 +399,7 @@ fn a_command_that_cannot_be_started_has_the_exit_code_of_shells() {
 }
 
 #[test]
+#[ignore = "needs permission to create user and PID namespaces: .ci/run"]
 fn as_process_1_it_collects_orphans() {
     // The subshell leaves its sleep behind, which process 1 inherits.
     let script = "(sleep 0.2 &); sleep 1; grep -l '^State:.Z' /proc/[0-9]*/status | wc -l";
@@ -419,12 +420,9 @@ fn as_process_1_it_collects_orphans() {
             script,
         ])
         .stdin(Stdio::null())
-        .output();
-    match output {
-        Ok(output) if String::from_utf8_lossy(&output.stderr).contains("started sh") => {
-            assert_eq!(String::from_utf8_lossy(&output.stdout).trim(), "0");
-            assert!(output.status.success(), "{output:?}");
-        }
-        other => eprintln!("skipped: no process namespace can be made here: {other:?}"),
-    }
+        .output()
+        .expect("this test needs unshare");
+    assert!(output.status.success(), "{output:?}");
+    assert!(String::from_utf8_lossy(&output.stderr).contains("started sh"), "{output:?}");
+    assert_eq!(String::from_utf8_lossy(&output.stdout).trim(), "0");
 }

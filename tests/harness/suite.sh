@@ -62,3 +62,16 @@ run_suite() {
     shift
     run_tests "$suite::" "${optimized_build[@]}" --test system -- --include-ignored --nocapture "$@"
 }
+
+# Like run_suite, in new network and mount namespaces. Non-root users also get a user namespace.
+run_isolated_suite() {
+    local unshare=(unshare --net --mount)
+    [ "$(id -u)" -eq 0 ] || unshare+=(--user --map-root-user)
+    build_system_tests || return
+    # `ip netns` registers namespaces under /run, so that is private too.
+    CARGO_NET_OFFLINE=true PATH="$PATH:/usr/sbin" "${unshare[@]}" bash -ec '
+        mount -t tmpfs tmpfs /run
+        ip link set lo up
+        . tests/harness/suite.sh
+        run_suite "$@"' bash "$@"
+}

@@ -36,9 +36,7 @@ const THREADS: usize = 2;
 #[test]
 #[ignore = "takes minutes: cargo test --test power_cut -- --ignored"]
 fn the_log_has_all_acknowledged_writes_after_any_power_cut() {
-    if let Err(reason) = trace::try_out() {
-        return println!("power cut: log: skipped, {reason}");
-    }
+    require_strace();
     let seeds = number("POWER_CUT_SEEDS").unwrap_or(SEEDS);
     let (mut cut, states) = (0, AtomicUsize::new(0));
     for seed in 1..=seeds {
@@ -54,9 +52,7 @@ fn the_log_has_all_acknowledged_writes_after_any_power_cut() {
 #[test]
 #[ignore = "takes minutes: cargo test --test power_cut -- --ignored"]
 fn a_node_has_all_acknowledged_writes_after_any_power_cut() {
-    if let Err(reason) = trace::try_out() {
-        return println!("power cut: node: skipped, {reason}");
-    }
+    require_strace();
     let recording = node::Recording::make();
     let all = trace::places(&recording.operations);
     let count = number("POWER_CUT_NODE_PLACES").unwrap_or(NODE_PLACES);
@@ -71,9 +67,7 @@ fn a_node_has_all_acknowledged_writes_after_any_power_cut() {
 #[test]
 #[ignore = "takes minutes: cargo test --test power_cut -- --ignored"]
 fn missing_syncs_are_found() {
-    if let Err(reason) = trace::try_out() {
-        return println!("power cut: flaws: skipped, {reason}");
-    }
+    require_strace();
     type Flaw = fn(&mut Recording);
     let flaws: [(&str, Flaw); 3] = [
         ("files are not synced", |recording| recording.forget_syncs(is_file)),
@@ -89,6 +83,10 @@ fn missing_syncs_are_found() {
         println!("power cut: {flaw}: {found:?}");
         assert!(found.is_some(), "{flaw} is not found");
     }
+}
+
+fn require_strace() {
+    trace::try_out().expect("this test needs strace and permission to trace processes");
 }
 
 fn is_file(path: &Path) -> bool {

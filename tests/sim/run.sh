@@ -2,16 +2,17 @@
 # Runs the simulation, optimized and deterministic: a seed gives the same run to the millisecond.
 # SEED=7 runs one seed and prints everything that happens; SIM_SEEDS=1000 runs this many seeds and SIM_HOURS=100 this
 # many simulated hours, on all processors. FAULTS=usual,empty_disk chooses the faults, which tests/sim/events.rs lists.
-# With --no-run it is only built.
+# SIM_FIRST_SEED=K starts at seed K instead of 1. With --no-run it is only built.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
+. tests/harness/suite.sh
 
 # Only with tokio_unstable can a seed determine the order in which Tokio wakes tasks. Releases are built without it and
 # without the planted bugs.
 [[ "${RUSTFLAGS:-}" == *tokio_unstable* ]] || export RUSTFLAGS="${RUSTFLAGS:-} --cfg tokio_unstable"
-export CARGO_TARGET_DIR="${CARGO_TARGET_DIR:-target}/sim"
 export SIM_SEEDS="${SIM_SEEDS:-100}"
-test=(cargo test --profile quick --features planted-bugs --test sim)
-[ "${1:-}" != --no-run ] || exec "${test[@]}" --no-run
+# The target directory is shared with the other suites, so that dependencies are compiled once.
+build=(--profile "${TEST_PROFILE:-quick}" --features planted-bugs --test sim)
+[ "${1:-}" != --no-run ] || exec cargo test "${build[@]}" --no-run
 [ -z "${SEED:-}" ] || set -- clusters_keep_their_promises "$@"
-"${test[@]}" -- --nocapture "$@"
+run_tests "" "${build[@]}" -- --nocapture "$@"

@@ -31,7 +31,7 @@ impl Nemesis {
         &mut self,
         injection: Injection,
         cluster: &mut Cluster,
-        network: Option<&Network>,
+        network: &Network,
         history: &History,
     ) {
         let Injection { calm, fault, hold } = injection;
@@ -115,8 +115,7 @@ fn links(cluster: &Cluster, wanted: impl Fn(usize, usize) -> bool) -> Vec<(usize
     ways.filter(|(from, to)| from != to && wanted(*from, *to)).collect()
 }
 
-fn cut(network: Option<&Network>, links: &[(usize, usize)], hold: Duration) {
-    let network = network.expect("such a fault is only chosen if there is a network");
+fn cut(network: &Network, links: &[(usize, usize)], hold: Duration) {
     links.iter().for_each(|(from, to)| network.cut(*from, *to));
     sleep(hold);
     links.iter().for_each(|(from, to)| network.heal(*from, *to));

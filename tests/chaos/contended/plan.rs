@@ -47,7 +47,7 @@ pub enum Fault {
 }
 
 impl Fault {
-    const ALL: [Self; 15] = [
+    pub const ALL: [Self; 15] = [
         Self::KillLeader,
         Self::KillFollower,
         Self::KillTwo,
@@ -64,17 +64,6 @@ impl Fault {
         Self::RestartFollower,
         Self::RestartAll,
     ];
-
-    pub fn needs_network(self) -> bool {
-        matches!(
-            self,
-            Self::CutOffLeader
-                | Self::CutWhatLeaderSends
-                | Self::CutWhatLeaderGets
-                | Self::CutOffFollower
-                | Self::CutOffAll
-        )
-    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -88,12 +77,11 @@ pub struct Injection {
 pub struct Faults {
     rng: StdRng,
     deck: Vec<Fault>,
-    wanted: fn(Fault) -> bool,
 }
 
 impl Faults {
-    pub fn new(seed: u64, wanted: fn(Fault) -> bool) -> Self {
-        Self { rng: StdRng::seed_from_u64(seed), deck: Vec::new(), wanted }
+    pub fn new(seed: u64) -> Self {
+        Self { rng: StdRng::seed_from_u64(seed), deck: Vec::new() }
     }
 }
 
@@ -101,19 +89,14 @@ impl Iterator for Faults {
     type Item = Injection;
 
     fn next(&mut self) -> Option<Injection> {
-        loop {
-            if self.deck.is_empty() {
-                self.deck = Fault::ALL.to_vec();
-                self.deck.shuffle(&mut self.rng);
-            }
-            let fault = self.deck.pop()?;
-            let calm = Duration::from_millis(self.rng.random_range(CALM_MS));
-            let hold = Duration::from_millis(self.rng.random_range(HOLD_MS));
-            // A fault that is impossible here still uses its random numbers, so that the others stay the same.
-            if (self.wanted)(fault) {
-                return Some(Injection { calm, fault, hold });
-            }
+        if self.deck.is_empty() {
+            self.deck = Fault::ALL.to_vec();
+            self.deck.shuffle(&mut self.rng);
         }
+        let fault = self.deck.pop()?;
+        let calm = Duration::from_millis(self.rng.random_range(CALM_MS));
+        let hold = Duration::from_millis(self.rng.random_range(HOLD_MS));
+        Some(Injection { calm, fault, hold })
     }
 }
 
@@ -197,12 +180,9 @@ impl Iterator for Choices {
 
 #[test]
 fn a_seed_is_the_same_plan_again() {
-    let all = |seed| Faults::new(seed, |_| true).take(60).collect::<Vec<_>>();
+    let all = |seed| Faults::new(seed).take(60).collect::<Vec<_>>();
     assert_eq!(all(7), all(7));
     assert_ne!(all(7), all(8));
-    let without = Faults::new(7, |fault| !fault.needs_network()).take(20).collect::<Vec<_>>();
-    let left: Vec<Injection> = all(7).into_iter().filter(|it| !it.fault.needs_network()).take(20).collect();
-    assert_eq!(without, left);
 
     let choices =
         |round, client| Choices::new(7, round, (client, Role::DoesAll), 4).take(200).collect::<Vec<_>>();

@@ -1,4 +1,4 @@
-//! Skips tests that this machine does not allow, with a message.
+//! Runs the external tools that inject faults.
 
 use std::process::{Command, Output};
 
@@ -15,8 +15,4 @@ pub fn run(words: &[&str]) -> Result<Output, String> {
         let errors = String::from_utf8_lossy(&output.stderr);
         Err(format!("{}: {}, {}", words.join(" "), output.status, errors.trim()))
     }
-}
-
-pub fn print_skipped(name: &str, reason: &str) {
-    println!("\nchaos: {name}: skipped, {reason}");
 }
