@@ -1,0 +1,110 @@
+# shellcheck shell=bash
+# The environment and the step commands that .ci/run and .ci/full share.
+
+ci_dir=$(dirname "${BASH_SOURCE[0]}")
+# shellcheck source=.ci/runner.sh
+. "$ci_dir/runner.sh"
+cd "$ci_dir/.." || exit
+. tests/harness/suite.sh
+
+# Variables left over from a debugging session must not change what CI tests.
+unset CARGO_TARGET_DIR NODE_BINARY TEST_PROFILE CLIENTS SEED FAULTS
+unset "${!SIM_@}" "${!CHAOS_@}" "${!POWER_CUT_@}" "${!EUREKA_TEST_@}"
+# Panic messages include their line even without debug info.
+export CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=false
+# Only the simulation needs this flag. Setting it everywhere lets all builds share their dependencies.
+export RUSTFLAGS="--cfg tokio_unstable"
+export CARGO_TERM_COLOR=never PATH="$PATH:/usr/sbin"
+
+# install_tools [COMMAND=PACKAGE]...: installs the Debian packages that both tiers need, and those given, if missing.
+install_tools() {
+    local entry missing=() as_root=()
+    for entry in make=make cc=gcc javac=openjdk-17-jdk-headless mvn=maven node=nodejs npm=npm strace=strace \
+        ip=iproute2 "$@"; do
+        command -v "${entry%=*}" >/dev/null || missing+=("${entry#*=}")
+    done
+    python3 -c 'import ensurepip, venv' 2>/dev/null || missing+=(python3 python3-venv)
+    compgen -G '/usr/lib/*/faketime/libfaketimeMT.so.1' >/dev/null || missing+=(libfaketime)
+    if [ "${#missing[@]}" -gt 0 ]; then
+        [ "$(id -u)" -eq 0 ] || as_root=(sudo)
+        "${as_root[@]}" apt-get update -q
+        "${as_root[@]}" env DEBIAN_FRONTEND=noninteractive apt-get install -qy --no-install-recommends "${missing[@]}"
+    fi
+    # Also makes rustup install the pinned toolchain, which concurrent steps must not both attempt.
+    cargo fetch --locked
+}
+
+# The cache holds compiled third-party crates only, for checkouts without a target directory. Cargo checks their
+# fingerprints, so an outdated entry costs time but cannot change a result; the key only decides when to replace it.
+cache_root=${XDG_CACHE_HOME:-$HOME/.cache}/rs-registry/dependencies
+cache_entry() {
+    echo "$cache_root/$(cat Cargo.lock Cargo.toml rust-toolchain.toml .ci/common.sh | sha256sum | cut -c1-16)"
+}
+
+restore_cache() {
+    local entry
+    if [ ! -d target/debug ] && [ ! -d target/quick ]; then
+        for entry in "$cache_root"/*/; do
+            [ ! -d "$entry" ] || cp -a "$entry." target/
+        done
+    fi
+}
+
+save_cache() {
+    local entry staging=$cache_root.new profile
+    entry=$(cache_entry)
+    [ ! -d "$entry" ] || return 0
+    rm -rf "$staging"
+    mkdir -p "$staging"
+    cp -a target/debug target/quick "$staging/"
+    # Cargo tracks workspace crates by modification time, which is not reliable across checkouts.
+    for profile in dev quick; do
+        cargo clean --workspace --profile "$profile" --target-dir "$staging"
+    done
+    rm -rf "$staging"/*/incremental "$cache_root"
+    mkdir -p "$cache_root"
+    mv "$staging" "$entry"
+}
+
+clippy() {
+    cargo clippy --workspace --all-targets -- -D warnings
+    # --all-targets leaves out the targets with `test = false`.
+    cargo clippy --workspace --test '*' -- -D warnings
+    cargo clippy --workspace --features rs-registry/planted-bugs --lib --test sim -- -D warnings
+}
+
+# simulate FIRST_SEED SEEDS: all tests of the simulation.
+simulate() {
+    # The empty filter selects everything; the other one fails the step if the mutation tests are not in the build.
+    SIM_FIRST_SEED=$1 SIM_SEEDS=$2 tests/sim/run.sh '' finds_bugs::
+}
+
+# The tests in tests/system that need no external tools, such as those of the linearizability checker.
+system_unit_tests() {
+    cargo test "${optimized_build[@]}" --test system
+}
+
+# slow_cluster_tests [LIBTEST_ARG...]: the ignored tests of tests/cluster. Some generate more load than a debug build
+# of the server can handle.
+slow_cluster_tests() {
+    # Points target/quick/rs-registry at this tier's build; the simulation writes the same path.
+    build_system_tests
+    # The two skipped functions are entry points of subprocesses, not tests.
+    NODE_BINARY=$PWD/target/quick/rs-registry run_tests '' --test cluster -- --ignored \
+        --skip upgrade::as_the_next_program --skip run::as_a_service "$@"
+}
+
+# power_cuts LOG_SEEDS NODE_CUTS NODE_SEED
+power_cuts() {
+    # The skipped function is the entry point of a subprocess, not a test.
+    POWER_CUT_SEEDS=$1 POWER_CUT_NODE_PLACES=$2 POWER_CUT_SEED=$3 \
+        run_tests '' --test power_cut -- --include-ignored --nocapture --skip log::works_on_a_log
+}
+
+# The first steps of both tiers. They are quick, so that simple mistakes are reported before anything is compiled.
+declare_static_checks() {
+    step self-test 10m .ci/self-test
+    step fmt 5m cargo fmt --all --check
+    step lint 10m .ci/lint/run
+    step restore-cache 10m restore_cache
+}
