@@ -31,7 +31,7 @@ const STOP_LIMIT: Duration = Duration::from_secs(10);
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Program {
     Built,
-    /// The last release. Nodes of the built program must work with it.
+    /// The release that `tests/upgrade/run.sh` is testing against.
     Released,
     /// A stand-in for a future program with a newer storage format. It is the executable of `tests/cluster`, which runs
     /// the test `upgrade::as_the_next_program` and takes its command line from `NEXT_PROGRAM_WORDS`.

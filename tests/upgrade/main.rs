@@ -1,7 +1,7 @@
-//! Upgrades from the last release to this program: nodes of both work together, a rolling upgrade under load fails no
-//! request, and this program opens the data and backups of the release.
+//! Upgrades from a release to the current tree: both versions work in one cluster, a rolling upgrade under load fails no
+//! request, and the current version opens the release's data directories and backups.
 //!
-//! `tests/upgrade/run.sh` builds the released program and runs these tests, which are ignored otherwise.
+//! `tests/upgrade/run.sh` builds each release and runs these tests against it; they are ignored otherwise.
 
 #[path = "../harness/mod.rs"]
 mod harness;
@@ -11,6 +11,7 @@ mod harness;
 mod client;
 
 mod clients;
+mod leadership;
 mod mixed;
 mod programs;
 mod rolling;

@@ -2,7 +2,8 @@
 
 use super::harness::{Cluster, Program, applications, until};
 use super::programs::{
-    SHORT_LOG, assert_compared, assert_upgraded, replace_program, start_released, transfer_leadership,
+    SHORT_LOG, STABLE_LEADER, assert_compared, assert_upgraded, replace_program, start_released,
+    transfer_leadership,
 };
 use super::work::work;
 
@@ -12,7 +13,7 @@ const ROUNDS: usize = 40;
 #[test]
 #[ignore = "needs the released program: tests/upgrade/run.sh"]
 fn both_programs_lead_and_follow_each_other_across_snapshots() {
-    let mut cluster = start_released(&SHORT_LOG);
+    let mut cluster = start_released(&[&SHORT_LOG[..], &STABLE_LEADER].concat());
     // The released program leads nodes of both.
     let (old, new) = (cluster.leader(), cluster.follower());
     replace_program(&mut cluster, new, Program::Built);

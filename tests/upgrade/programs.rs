@@ -7,6 +7,16 @@ use super::harness::{Cluster, Node, Program, Request, until};
 /// Flags for frequent snapshots and a short log.
 pub const SHORT_LOG: [&str; 4] = ["--snapshot-entries", "100", "--snapshot-keep-entries", "20"];
 
+/// For tests that assert who leads: a busy machine must not trigger an election.
+pub const STABLE_LEADER: [&str; 6] = [
+    "--heartbeat-interval-ms",
+    "500",
+    "--election-timeout-min-ms",
+    "1500",
+    "--election-timeout-max-ms",
+    "2000",
+];
+
 /// Starts three nodes of the released program with these flags.
 pub fn start_released(flags: &[&str]) -> Cluster {
     Cluster::start_prepared(3, |specs| {
@@ -27,17 +37,23 @@ pub fn replace_program(cluster: &mut Cluster, place: usize, program: Program) {
     node.wait_ready();
 }
 
-/// Transfers the leadership to the node with this index.
+/// Transfers leadership to the node with this index, which must win the very next term.
 pub fn transfer_leadership(cluster: &mut Cluster, to: usize) {
+    let from = cluster.leader();
+    if from == to {
+        return;
+    }
+    let term = cluster.settled()[0].term;
     let body = json!({"to": cluster.nodes[to].spec.id}).to_string();
     let request = Request::post("/api/cluster/transfer-leader").json(body);
-    until("leadership is where it should be", || {
-        if cluster.leader() == to {
-            return Ok(());
-        }
-        let answer = request.expect(cluster.nodes[to].spec.http);
-        Err(format!("{} {}", answer.status, answer.text()))
+    // The leader rejects the request until the target has acknowledged its log.
+    until("the transfer is accepted", || match request.expect(cluster.nodes[from].spec.http) {
+        response if response.status == 200 => Ok(()),
+        response => Err(format!("{} {}", response.status, response.text())),
     });
+    let versions = [from, to].map(|index| cluster.nodes[index].spec.program);
+    assert_eq!(cluster.leader(), to, "another node won the transfer {versions:?}");
+    assert_eq!(cluster.settled()[0].term, term + 1, "the transfer {versions:?} took more than one election");
 }
 
 /// Waits until the cluster has an id and uses the newest storage format of this program, and checks that all nodes

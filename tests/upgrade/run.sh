@@ -1,31 +1,63 @@
 #!/usr/bin/env bash
-# Builds the last release, unless it is built already, and runs tests/upgrade with it. With --no-run both programs are
-# only built.
+# Runs tests/upgrade against each given release, or against all of them. Releases are built once and then cached.
+#
+# Usage: tests/upgrade/run.sh [--no-run] [COMMIT...]
+#   --no-run  Only build the releases and the tests.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
-# The commit of the last release.
-released=d99bf53
-export RELEASED_BINARY="${XDG_CACHE_HOME:-$HOME/.cache}/rs-registry/releases/$released/rs-registry"
+# Oldest first. Add the commit of each new release.
+all_releases=(d99bf53 3156618 40fcfd8)
+cache="${XDG_CACHE_HOME:-$HOME/.cache}/rs-registry/releases"
 
-if [ ! -x "$RELEASED_BINARY" ]; then
-    echo "--- building the released program, $released"
-    # A target directory of its own: cargo would mix up the two programs otherwise.
-    target="$(realpath -m "${CARGO_TARGET_DIR:-target}")/released"
-    mkdir -p "$target/source"
-    git archive "$released" | tar -x -C "$target/source" || {
-        echo "there is no commit $released here; fetch the whole history: git fetch --unshallow" >&2
+run=true
+releases=()
+for argument in "$@"; do
+    case "$argument" in
+    --no-run) run=false ;;
+    -* | "")
+        echo "invalid argument \"$argument\"; usage: $0 [--no-run] [COMMIT...]" >&2
+        exit 2
+        ;;
+    *) releases+=("$argument") ;;
+    esac
+done
+[ ${#releases[@]} -gt 0 ] || releases=("${all_releases[@]}")
+
+build_release() (
+    commit=$1
+    if ! git rev-parse --quiet --verify "$commit^{commit}" >/dev/null; then
+        echo "commit $commit not found; in a shallow clone, run: git fetch --unshallow" >&2
         exit 1
-    }
-    (
-        cd "$target/source"
-        CARGO_TARGET_DIR="$target" CARGO_PROFILE_DEV_DEBUG=false cargo build --bin rs-registry
-    )
-    mkdir -p "$(dirname "$RELEASED_BINARY")"
-    cp "$target/debug/rs-registry" "$RELEASED_BINARY.new"
-    mv "$RELEASED_BINARY.new" "$RELEASED_BINARY"
-fi
+    fi
+    echo "--- building release $commit"
+    # The releases share compiled dependencies with each other, but not with the current tree, whose binary they would
+    # overwrite.
+    target="$(realpath -m "${CARGO_TARGET_DIR:-target}")/released"
+    source="$(mktemp -d)"
+    trap 'rm -rf "$source"' EXIT
+    # Without fresh modification times (-m), cargo would reuse the crates of the previously built release.
+    git archive "$commit" | tar -x -m -C "$source"
+    cd "$source"
+    CARGO_TARGET_DIR="$target" CARGO_PROFILE_DEV_DEBUG=false CARGO_INCREMENTAL=0 cargo build --locked --bin rs-registry
+    mkdir -p "$cache/$commit"
+    cp "$target/debug/rs-registry" "$cache/$commit/rs-registry.$$"
+    mv "$cache/$commit/rs-registry.$$" "$cache/$commit/rs-registry"
+)
 
-test=(cargo test --profile quick --test upgrade)
-[ "${1:-}" != --no-run ] || exec "${test[@]}" --no-run
-"${test[@]}" -- --ignored --nocapture --test-threads=1 "$@"
+for release in "${releases[@]}"; do
+    # A branch or HEAD would move while its cached binary stays.
+    if [[ ! "$release" =~ ^[0-9a-f]{7,40}$ ]]; then
+        echo "invalid release \"$release\": pass a commit hash, such as ${all_releases[-1]}" >&2
+        exit 2
+    fi
+    [ -x "$cache/$release/rs-registry" ] || build_release "$release"
+done
+
+cargo test --test upgrade --no-run
+$run || exit 0
+
+for release in "${releases[@]}"; do
+    echo "upgrade: testing from $release"
+    RELEASED_BINARY="$cache/$release/rs-registry" cargo test --test upgrade -- --include-ignored --nocapture --test-threads=1
+done

@@ -6,7 +6,7 @@ use std::process::Command;
 use serde_json::Value;
 
 use super::harness::{
-    Applications, Cluster, Node, NodeSpec, Program, RELEASED, Request, applications, free_addr, run_ok,
+    Applications, Cluster, Node, NodeSpec, Program, RELEASED, Request, applications, free_addr, run_ok, until,
 };
 use super::programs::{SHORT_LOG, assert_upgraded, start_released};
 use super::work::work;
@@ -42,8 +42,10 @@ fn in_one_order(mut recent: Value) -> Value {
 fn start_worked() -> (Cluster, Shown) {
     let mut cluster = start_released(&SHORT_LOG);
     work(&cluster.addrs(), "STORED", 45);
-    let views = cluster.settled();
-    assert!(views.iter().all(|view| view.purged_index > Some(0)), "{views:?}");
+    until("every node has purged its log", || {
+        let views = cluster.settled();
+        views.iter().all(|view| view.purged_index > Some(0)).then_some(()).ok_or(format!("{views:?}"))
+    });
     let shown = shown(cluster.addrs()[0]);
     assert!(shown.applications["STORED"].len() > 10, "{shown:?}");
     assert!(!shown.recent.as_array().expect("a list").is_empty());
@@ -74,7 +76,8 @@ fn data_directories_open_with_everything_in_them() {
 #[ignore = "needs the released program: tests/upgrade/run.sh"]
 fn an_upgrade_can_be_taken_back_while_the_format_is_held() {
     let (mut cluster, _) = start_worked();
-    let held = ["--max-format".to_owned(), "1".to_owned()];
+    let format = Request::get("/api/cluster").expect(cluster.addrs()[0]).value()["format"].to_string();
+    let held = ["--max-format".to_owned(), format];
     let replace = |cluster: &mut Cluster, program: Program, flags: &[String]| {
         for node in &mut cluster.nodes {
             node.kill();
