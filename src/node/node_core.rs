@@ -5,7 +5,7 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::Stream;
+use futures_util::{Stream, TryStreamExt};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::watch;
 use tokio::task::{JoinHandle, JoinSet};
@@ -22,8 +22,8 @@ use crate::peer::{PeerService, RecipientCheck};
 use crate::propose::{Batcher, Proposer, Timeouts};
 use crate::raft::peer::peer_server::PeerServer;
 use crate::raft::{
-    Comparer, Comparison, Connector, Consensus, ConsensusError, Deviation, Identity, NodeLog, ObstacleKind,
-    Peers, restore,
+    Comparer, Comparison, Connector, Consensus, ConsensusError, Deviation, Identity, MeteredConnection,
+    NodeLog, ObstacleKind, Peers, restore,
 };
 use crate::runtime::{WallClock, blocking};
 use crate::standing::StandingKeeper;
@@ -197,7 +197,7 @@ impl NodeCore {
                 .http2_keepalive_interval(Some(PEER_KEEP_ALIVE))
                 .http2_keepalive_timeout(Some(PEER_KEEP_ALIVE))
                 .add_service(service)
-                .serve_with_incoming_shutdown(incoming, stopped);
+                .serve_with_incoming_shutdown(incoming.map_ok(MeteredConnection::new), stopped);
             if let Err(error) = serving.await {
                 tracing::error!(%error, "the peer service ended");
             }

@@ -16,7 +16,7 @@ use crate::raft::peer::peer_server::{Peer, PeerServer};
 use crate::raft::peer::{self, forward_response::Result as ForwardResult};
 use crate::raft::{
     Arrivals, CallClock, Consensus, Forwarded, IncomingError, MAX_MESSAGE_BYTES, MembershipChange, Peers,
-    Sender, answer_for_readers, is_outvoted,
+    ReceivedBytes, Sender, answer_for_readers, is_outvoted,
 };
 use crate::readers::Readers;
 use crate::runtime::blocking;
@@ -85,6 +85,7 @@ type Answer<T> = Result<Response<T>, Status>;
 #[tonic::async_trait]
 impl Peer for PeerService {
     type AppendStreamStream = BoxStream<'static, Result<peer::AppendResponse, Status>>;
+    type WatchProgressStream = BoxStream<'static, Result<peer::ProgressReport, Status>>;
     type ForwardStreamStream = BoxStream<'static, Result<peer::ForwardResponse, Status>>;
     type FetchSnapshotStream = BoxStream<'static, Result<peer::SnapshotChunk, Status>>;
 
@@ -100,6 +101,15 @@ impl Peer for PeerService {
         self.check_cluster(&request)?;
         let answers = self.consensus.append_stream(request.into_inner()).await.map_err(to_status)?;
         Ok(Response::new(answers.map(|answer| answer.map_err(to_status)).boxed()))
+    }
+
+    async fn watch_progress(
+        &self,
+        request: Request<Streaming<peer::WatchProgressRequest>>,
+    ) -> Answer<Self::WatchProgressStream> {
+        let received = request.extensions().get::<ReceivedBytes>().cloned();
+        let received = received.ok_or_else(|| Status::internal("the connection is not metered"))?;
+        Ok(Response::new(received.reports().map(Ok).boxed()))
     }
 
     async fn vote(&self, request: Request<peer::VoteRequest>) -> Answer<peer::VoteResponse> {

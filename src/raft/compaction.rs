@@ -1,42 +1,83 @@
-//! Limits the size of the log in bytes; openraft itself counts only entries.
+//! Purges the log after a snapshot, and limits its size in bytes; openraft itself counts only entries.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use openraft::LogIdOptionExt;
 use openraft::async_runtime::watch::WatchReceiver;
+use openraft::{LogIdOptionExt, ServerState};
 
 use super::consensus::{Consensus, RaftHandle};
+use super::transport::LogRetention;
 use crate::config::Config;
 
 /// At full load the log grows by some megabytes in this time. A snapshot takes seconds.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
+/// The log may grow to this multiple of its size limit while a follower is catching up. The node reserves file
+/// descriptors for a log of that size.
+const MAX_CATCH_UP_FACTOR: u64 = 2;
 
 pub struct Compaction {
     raft: RaftHandle,
     log_bytes: Arc<dyn Fn() -> u64 + Send + Sync>,
-    max_bytes: u64,
+    retention: LogRetention,
+    policy: Policy,
 }
 
-/// The next step to make the log shorter.
+struct Policy {
+    max_bytes: u64,
+    /// Entries to retain before the snapshot while the log is within `max_bytes`.
+    keep_entries: u64,
+    /// The highest index that was passed to openraft.
+    requested_purge: u64,
+    /// Only a leader postpones a purge.
+    requested_as_leader: bool,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct LogStatus {
+    bytes: u64,
+    applied: u64,
+    snapshot: u64,
+    purged: u64,
+    /// The highest index that snapshot transfers allow to be purged.
+    purge_limit: Option<u64>,
+    is_leader: bool,
+}
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Step {
-    /// Remove what a snapshot covers, up to this index.
+    /// Purge up to this index once no append stream reads the entries.
     Purge(u64),
-    /// Begin a snapshot. Has no effect while one is being made.
+    /// Purge up to this index, and end the append streams that read the entries.
+    ForcePurge(u64),
+    /// Start a snapshot. Has no effect while one is being built.
     Snapshot,
     Nothing,
 }
 
-/// First a snapshot, then the purge of all that it covers, however much was applied since. Only then is the next
-/// snapshot useful.
-fn next_step(applied: u64, snapshot: u64, purged: u64) -> Step {
-    if snapshot > purged {
-        Step::Purge(snapshot)
-    } else if applied > snapshot {
-        Step::Snapshot
-    } else {
-        Step::Nothing
+impl Policy {
+    /// An oversized log gets a snapshot and then a purge of everything it covers, however much was applied since. Only
+    /// then is another snapshot useful.
+    fn next_step(&mut self, log: LogStatus) -> Step {
+        let is_oversized = log.bytes > self.max_bytes;
+        let is_forced = log.bytes > self.max_bytes * MAX_CATCH_UP_FACTOR;
+        // openraft retries a postponed purge only as leader or after a snapshot.
+        let is_abandoned = self.requested_as_leader && !log.is_leader && self.requested_purge >= log.snapshot;
+        if is_oversized && (log.purged >= log.snapshot || is_abandoned) {
+            return if log.applied > log.snapshot { Step::Snapshot } else { Step::Nothing };
+        }
+        let keep_entries = if is_oversized { 0 } else { self.keep_entries };
+        let limit = log.purge_limit.filter(|_| !is_forced).unwrap_or(u64::MAX);
+        let index = log.snapshot.saturating_sub(keep_entries).min(limit);
+        let is_new = index > self.requested_purge.max(log.purged);
+        if is_new {
+            (self.requested_purge, self.requested_as_leader) = (index, log.is_leader);
+        }
+        match (is_forced, is_new) {
+            (true, _) => Step::ForcePurge(index),
+            (false, true) => Step::Purge(index),
+            (false, false) => Step::Nothing,
+        }
     }
 }
 
@@ -46,33 +87,51 @@ impl Consensus {
         Compaction {
             raft: self.raft.clone(),
             log_bytes: self.log_bytes.clone(),
-            max_bytes: config.snapshot_log_bytes,
+            retention: self.log_retention.clone(),
+            policy: Policy {
+                max_bytes: config.snapshot_log_bytes,
+                keep_entries: config.snapshot_keep_entries,
+                requested_purge: 0,
+                requested_as_leader: false,
+            },
         }
     }
 }
 
 impl Compaction {
     /// Runs until it is dropped, or Raft stops.
-    pub async fn run(self) {
+    pub async fn run(mut self) {
         loop {
             tokio::time::sleep(CHECK_INTERVAL).await;
-            if (self.log_bytes)() > self.max_bytes && self.shorten().await.is_err() {
+            let step = self.policy.next_step(self.log_status());
+            self.retention.set_forced_purge(if let Step::ForcePurge(index) = step {
+                Some(index)
+            } else {
+                None
+            });
+            let triggered = match step {
+                Step::Purge(index) | Step::ForcePurge(index) => self.raft.trigger().purge_log(index).await,
+                Step::Snapshot => self.raft.trigger().snapshot().await,
+                Step::Nothing => Ok(()),
+            };
+            if triggered.is_err() {
                 return;
             }
         }
     }
 
-    async fn shorten(&self) -> Result<(), openraft::errors::Fatal<super::types::TypeConfig>> {
-        let step = {
-            let metrics = self.raft.metrics();
-            let metrics = metrics.borrow_watched();
-            let index = |log_id: &Option<_>| LogIdOptionExt::index(log_id).unwrap_or(0);
-            next_step(index(&metrics.last_applied), index(&metrics.snapshot), index(&metrics.purged))
-        };
-        match step {
-            Step::Purge(covered) => self.raft.trigger().purge_log(covered).await,
-            Step::Snapshot => self.raft.trigger().snapshot().await,
-            Step::Nothing => Ok(()),
+    fn log_status(&self) -> LogStatus {
+        let (bytes, purge_limit) = ((self.log_bytes)(), self.retention.poll_purge_limit());
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        let index = |log_id: &Option<_>| LogIdOptionExt::index(log_id).unwrap_or(0);
+        LogStatus {
+            bytes,
+            applied: index(&metrics.last_applied),
+            snapshot: index(&metrics.snapshot),
+            purged: index(&metrics.purged),
+            purge_limit,
+            is_leader: metrics.state == ServerState::Leader,
         }
     }
 }
@@ -81,32 +140,60 @@ impl Compaction {
 mod tests {
     use super::*;
 
+    const MAX_BYTES: u64 = 1000;
+    const LEADER: LogStatus = LogStatus {
+        bytes: MAX_BYTES,
+        applied: 950,
+        snapshot: 900,
+        purged: 100,
+        purge_limit: None,
+        is_leader: true,
+    };
+
+    fn policy() -> Policy {
+        Policy { max_bytes: MAX_BYTES, keep_entries: 20, requested_purge: 0, requested_as_leader: false }
+    }
+
     #[test]
-    fn one_snapshot_shortens_the_log_however_long_it_takes_and_whatever_is_applied_meanwhile() {
-        const CHECKS_TO_MAKE_ONE: u32 = 10;
-        let (mut applied, mut snapshot, purged) = (1_000, 0, 0);
-        let (mut begun, mut making) = (0, None);
-        loop {
-            match next_step(applied, snapshot, purged) {
-                Step::Purge(covered) => break assert_eq!((covered, begun), (1_000, 1)),
-                Step::Snapshot if making.is_none() => {
-                    begun += 1;
-                    making = Some((applied, CHECKS_TO_MAKE_ONE));
-                }
-                Step::Snapshot | Step::Nothing => {}
-            }
-            assert!(begun < 3, "one after the other, and nothing is purged");
-            applied += 50;
-            making = match making {
-                Some((covered, 0)) => {
-                    snapshot = covered;
-                    None
-                }
-                Some((covered, left)) => Some((covered, left - 1)),
-                None => None,
-            };
-        }
-        assert_eq!(next_step(applied, snapshot, snapshot), Step::Snapshot, "the log may be too long again");
-        assert_eq!(next_step(applied, applied, applied), Step::Nothing);
+    fn entries_before_the_snapshot_are_retained_within_the_size_limit() {
+        let mut policy = policy();
+        assert_eq!(policy.next_step(LogStatus { snapshot: 15, purged: 0, ..LEADER }), Step::Nothing);
+        assert_eq!(policy.next_step(LEADER), Step::Purge(880));
+        assert_eq!(policy.next_step(LEADER), Step::Nothing);
+        assert_eq!(policy.next_step(LogStatus { bytes: MAX_BYTES + 1, ..LEADER }), Step::Purge(900));
+    }
+
+    #[test]
+    fn an_oversized_log_gets_one_snapshot_and_then_a_purge() {
+        let mut policy = policy();
+        let mut step = |applied, snapshot, purged| {
+            policy.next_step(LogStatus { bytes: MAX_BYTES + 1, applied, snapshot, purged, ..LEADER })
+        };
+        assert_eq!(step(1000, 0, 0), Step::Snapshot);
+        assert_eq!(step(1500, 1000, 0), Step::Purge(1000), "entries applied since must not start another");
+        assert_eq!(step(1550, 1000, 0), Step::Nothing);
+        assert_eq!(step(1600, 1000, 1000), Step::Snapshot, "the log is still oversized");
+        assert_eq!(step(1600, 1600, 1600), Step::Nothing);
+    }
+
+    #[test]
+    fn a_snapshot_transfer_retains_the_log_up_to_twice_the_size_limit() {
+        let mut policy = policy();
+        let mut step = |bytes| policy.next_step(LogStatus { bytes, purge_limit: Some(300), ..LEADER });
+        assert_eq!(step(MAX_BYTES), Step::Purge(300));
+        assert_eq!(step(2 * MAX_BYTES), Step::Nothing);
+        assert_eq!(step(2 * MAX_BYTES + 1), Step::ForcePurge(900));
+        assert_eq!(step(2 * MAX_BYTES + 1), Step::ForcePurge(900), "until the purge has happened");
+    }
+
+    #[test]
+    fn a_purge_that_was_postponed_before_a_leader_change_is_retried_with_a_snapshot() {
+        let (mut policy, oversized) = (policy(), LogStatus { bytes: MAX_BYTES + 1, ..LEADER });
+        assert_eq!(policy.next_step(oversized), Step::Purge(900));
+        let follower = LogStatus { is_leader: false, ..oversized };
+        assert_eq!(policy.next_step(follower), Step::Snapshot);
+        assert_eq!(policy.next_step(LogStatus { snapshot: 950, ..follower }), Step::Purge(950));
+        let purging = LogStatus { snapshot: 950, applied: 960, ..follower };
+        assert_eq!(policy.next_step(purging), Step::Nothing, "a follower's purge only takes time");
     }
 }

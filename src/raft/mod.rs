@@ -51,5 +51,8 @@ pub use recovery::{
     restore, seed,
 };
 pub use rpc::{MAX_MESSAGE_BYTES, peer};
-pub use transport::{AddressBook, AddressChange, Arrivals, CallClock, Connector, Forwarded, Resolver};
+pub use transport::{
+    AddressBook, AddressChange, Arrivals, CallClock, Connector, Forwarded, MeteredConnection, ReceivedBytes,
+    Resolver,
+};
 pub use types::{NodeId, TypeConfig};

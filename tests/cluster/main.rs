@@ -53,6 +53,7 @@ mod samples;
 mod secured;
 mod self_preservation;
 mod sites;
+mod slow_link;
 mod snapshot;
 mod start_errors;
 mod stop;

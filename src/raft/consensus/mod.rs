@@ -27,7 +27,7 @@ use super::identity::Identity;
 use super::log::NodeLog;
 use super::obstacles::Obstacles;
 use super::panics::Panics;
-use super::transport::{AddressBook, Connector, NetworkFactory};
+use super::transport::{AddressBook, Connector, LogRetention, NetworkFactory};
 use super::types::{Node, NodeId, RaftEntry, TypeConfig};
 use crate::cluster::{FormatError, StorageFormats};
 use crate::config::Config;
@@ -65,6 +65,7 @@ pub struct Consensus {
     pub(super) addresses: AddressBook,
     machine: StateMachine,
     pub(super) log_bytes: Arc<dyn Fn() -> u64 + Send + Sync>,
+    pub(super) log_retention: LogRetention,
     pub(super) log_failures: DiskFailures,
     pub(super) panics: Panics,
     pub(super) formats: StorageFormats,
@@ -109,8 +110,14 @@ impl Consensus {
         let had_state = machine.last_applied() > 0;
         let metrics = machine.metrics().clone();
         let addresses = AddressBook::default();
-        let network =
-            NetworkFactory { identity: identity.clone(), addresses: addresses.clone(), connector, metrics };
+        let log_retention = LogRetention::default();
+        let network = NetworkFactory {
+            identity: identity.clone(),
+            addresses: addresses.clone(),
+            connector,
+            metrics,
+            retention: log_retention.clone(),
+        };
         let raft = Raft::new(config.node_id, Arc::new(settings), network, log.clone(), machine.clone());
         let panics = Panics::default();
         Ok(Self {
@@ -119,6 +126,7 @@ impl Consensus {
             changes: Arc::default(),
             addresses,
             machine,
+            log_retention,
             log_failures: log.failures(),
             panics,
             formats: config.formats,

@@ -23,9 +23,9 @@ pub fn of(config: &Config) -> Result<openraft::Config, openraft::ConfigError> {
         enable_leader_restore: Some(false),
         max_payload_entries: 4096,
         snapshot_policy: SnapshotPolicy::LogsSinceLast(config.snapshot_entries),
-        max_in_snapshot_log_to_keep: config.snapshot_keep_entries,
+        // `Compaction` purges the log instead: openraft would purge the entries after a snapshot that it is still sending.
+        max_in_snapshot_log_to_keep: u64::MAX,
         replication_lag_threshold: config.snapshot_entries + config.snapshot_keep_entries,
-        install_snapshot_timeout: 600_000,
         // A node that has lost its disk is admitted only when a majority has the whole log without it, and then gets
         // the log anew.
         allow_log_reversion: Some(true),

@@ -27,8 +27,10 @@ use crate::trace::{self, Traces};
 
 /// The size from which on the next file is begun, unless a test needs many files.
 pub const LOG_FILE_BYTES: usize = 1 << 20;
-/// Most bytes of entries in one append to a follower; a single larger entry goes alone.
-const APPEND_BYTES: usize = 2 << 20;
+/// Maximum size of the entries in one append; a larger entry is sent alone. Appends are pipelined, so this does not limit
+/// throughput. It is small (0.5 s at 1 Mbit/s) because openraft finds the end of a follower's log by binary search, and
+/// every probe is a full append that the follower may discard.
+const APPEND_BYTES: usize = 64 << 10;
 
 /// A log that also answers the node's own questions, beside Raft's. Clones are the same log.
 pub trait NodeLog: RaftLogStorage<TypeConfig> + Clone {

@@ -14,7 +14,7 @@ use crate::raft::incoming::{IncomingError, receive_snapshot, stopped};
 use crate::raft::log::NodeLog;
 use crate::raft::peers::Peers;
 use crate::raft::rpc::peer;
-use crate::raft::transport::snapshot_chunks;
+use crate::raft::transport::{download_snapshot, snapshot_chunks};
 use crate::raft::types::{RaftLogId, log_id_at, log_id_to_message, stored_membership_to_message};
 use crate::state_machine::{LogPosition, StateMachine};
 use crate::storage::{SnapshotDir, SnapshotFile};
@@ -99,19 +99,14 @@ impl Peers {
     async fn fetch_snapshot(&self, least_index: u64, into: &SnapshotDir) -> Option<SnapshotFile> {
         for (id, connection) in self.connections() {
             let fetching = async {
-                let mut client = connection.client().await.map_err(|error| error.to_string())?;
-                let request = peer::FetchSnapshotRequest { least_index };
-                let chunks = client.fetch_snapshot(request).await.map_err(|status| status.to_string())?;
-                let (_, snapshot) =
-                    receive_snapshot(chunks.into_inner(), into).await.map_err(|error| error.to_string())?;
-                Ok::<_, String>(snapshot)
+                let chunks =
+                    download_snapshot(&connection, least_index).await.map_err(|status| status.to_string())?;
+                receive_snapshot(chunks, into).await.map_err(|error| error.to_string())
             };
-            match tokio::time::timeout(PATIENCE, fetching).await {
-                Ok(Ok(snapshot)) => return Some(snapshot),
-                Ok(Err(reason)) => tracing::info!(peer = id, reason, "no snapshot from this node yet"),
-                Err(_) => tracing::info!(peer = id, "no snapshot from this node in time"),
+            match fetching.await {
+                Ok((_, snapshot)) => return Some(snapshot),
+                Err(reason) => tracing::info!(peer = id, reason, "no snapshot from this node yet"),
             }
-            connection.reset();
         }
         None
     }

@@ -18,7 +18,7 @@ use crate::encoding::message;
 
 pub use consecutive::check_consecutive;
 
-/// Largest message that a node accepts from another: an append holds 2 MiB of entries, or one larger entry.
+/// Largest message that a node accepts from another: an append holds at least one whole entry.
 pub const MAX_MESSAGE_BYTES: usize = 32 << 20;
 
 /// The generated messages of `peer.proto`.

@@ -8,12 +8,16 @@ use std::time::Duration;
 
 use futures_util::stream::{self, BoxStream};
 use futures_util::{Stream, StreamExt};
+use openraft::LogIdOptionExt;
 use openraft::errors::{NetworkError, Unreachable};
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, StreamAppendResult};
+use prost::Message;
 use tokio::time::Instant;
 use tonic::{Request, Streaming};
 
 use super::connection::PeerConnection;
+use super::progress::ProgressWatch;
+use super::retention::LogRetention;
 use super::revocable::{RevokeOnDrop, revocable};
 use super::rpc_error::{RpcError, broken, malformed};
 use super::superseded::without_superseded;
@@ -26,6 +30,13 @@ use crate::runtime::lock;
 /// How often it is checked whether an answer is overdue.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
+pub enum StreamKind {
+    /// Log entries, which may take arbitrarily long to transfer.
+    Replication(LogRetention),
+    /// A heartbeat, with the histogram for its round-trip time.
+    Heartbeat(Histogram),
+}
+
 /// The appends that were sent and not answered yet, oldest first: answers come in the order of the requests.
 #[derive(Default)]
 struct Sent {
@@ -36,6 +47,8 @@ struct Sent {
 
 struct SentAppend {
     at: Instant,
+    /// The part of the message that no progress report has accounted for yet.
+    unreported_bytes: u64,
     prev: Option<RaftLogId>,
     last: Option<RaftLogId>,
 }
@@ -47,18 +60,29 @@ impl Sent {
             drop(self.refused.set(error.to_string()));
             return None;
         }
-        self.note(request);
-        Some(rpc::append_to_message(request))
-    }
-
-    fn note(&self, request: &AppendEntriesRequest<TypeConfig>) {
+        let message = rpc::append_to_message(request);
         let (at, prev) = (Instant::now(), request.prev_log_id);
         let last = request.entries.last().map_or(prev, |entry| Some(entry.log_id));
-        self.queue().push_back(SentAppend { at, prev, last });
+        self.queue().push_back(SentAppend { at, unreported_bytes: message.encoded_len() as u64, prev, last });
+        Some(message)
     }
 
-    fn oldest_is_older_than(&self, patience: Duration) -> bool {
-        self.queue().front().is_some_and(|oldest| oldest.at.elapsed() > patience)
+    /// Accounts for bytes that the peer has received, and returns whether the oldest append was still in transit. If not,
+    /// the peer has it and owes a response, so receiving later appends is not progress.
+    fn record_received(&self, bytes: u64) -> bool {
+        self.queue().front_mut().is_some_and(|oldest| {
+            let in_transit = oldest.unreported_bytes > 0;
+            oldest.unreported_bytes = oldest.unreported_bytes.saturating_sub(bytes);
+            in_transit
+        })
+    }
+
+    fn awaits_entry(&self, index: u64) -> bool {
+        self.queue().front().is_some_and(|oldest| oldest.prev.next_index() <= index)
+    }
+
+    fn oldest_is_older_than(&self, timeout: Duration) -> bool {
+        self.queue().front().is_some_and(|oldest| oldest.at.elapsed() > timeout)
     }
 
     fn queue(&self) -> MutexGuard<'_, VecDeque<SentAppend>> {
@@ -72,7 +96,7 @@ impl Sent {
 }
 
 /// Sends appends as they come, and returns a stream of their results in the same order. It ends with the first error,
-/// or if no answer comes for `patience`. `round_trip_seconds` observes how long each answer took.
+/// or when an append is outstanding and the peer has made no progress for `timeout`.
 ///
 /// `requests` are dropped together with the returned stream, and when it ends.
 ///
@@ -81,8 +105,8 @@ impl Sent {
 pub async fn append_stream<S>(
     connection: &PeerConnection,
     requests: S,
-    patience: Duration,
-    round_trip_seconds: Option<Histogram>,
+    timeout: Duration,
+    kind: StreamKind,
 ) -> Result<BoxStream<'static, Result<StreamAppendResult<TypeConfig>, RpcError>>, RpcError>
 where
     S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + 'static,
@@ -92,7 +116,8 @@ where
     let messages = without_superseded(requests).scan((), move |(), request| ready(noted.message(&request)));
     let (messages, requests) = revocable(messages);
     let mut client = connection.client().await.map_err(|error| RpcError::from(Unreachable::new(&error)))?;
-    let opening = tokio::time::timeout(patience, client.append_stream(Request::new(messages)));
+    let progress = matches!(kind, StreamKind::Replication(_)).then(|| ProgressWatch::start(client.clone()));
+    let opening = tokio::time::timeout(timeout, client.append_stream(Request::new(messages)));
     let answers = match opening.await {
         Ok(Ok(opened)) => opened.into_inner(),
         Ok(Err(status)) => {
@@ -107,8 +132,10 @@ where
     let open = Some(Answers {
         answers,
         sent,
-        patience,
-        round_trip_seconds,
+        timeout,
+        kind,
+        progress,
+        last_progress: Instant::now(),
         connection: connection.clone(),
         _requests: requests,
     });
@@ -130,8 +157,11 @@ where
 struct Answers {
     answers: Streaming<peer::AppendResponse>,
     sent: Arc<Sent>,
-    patience: Duration,
-    round_trip_seconds: Option<Histogram>,
+    timeout: Duration,
+    kind: StreamKind,
+    progress: Option<ProgressWatch>,
+    /// When the peer last responded, or reported receiving part of the oldest append.
+    last_progress: Instant,
     connection: PeerConnection,
     _requests: RevokeOnDrop<peer::AppendRequest>,
 }
@@ -139,12 +169,15 @@ struct Answers {
 impl Answers {
     async fn next(&mut self) -> Option<Result<StreamAppendResult<TypeConfig>, RpcError>> {
         loop {
-            let answer = match tokio::time::timeout(CHECK_INTERVAL, self.answers.message()).await {
+            if self.blocks_forced_purge() {
+                return Some(Err(broken("the follower is too far behind for the log size limit")));
+            }
+            let answer = match tokio::time::timeout(CHECK_INTERVAL, self.next_message()).await {
                 Ok(Ok(Some(answer))) => answer,
                 Ok(Ok(None)) if self.sent.queue().is_empty() => return self.sent.refused().map(Err),
                 Ok(Ok(None)) => return Some(Err(broken("the peer ended the stream of appends"))),
                 Ok(Err(status)) => return Some(Err(Unreachable::new(&status).into())),
-                Err(_) if self.sent.oldest_is_older_than(self.patience) => {
+                Err(_) if self.is_stalled() => {
                     return Some(Err(broken("no answer in time")));
                 }
                 Err(_) if self.sent.queue().is_empty() && self.sent.refused().is_some() => {
@@ -152,10 +185,11 @@ impl Answers {
                 }
                 Err(_) => continue,
             };
-            let Some(SentAppend { at, prev, last }) = self.sent.queue().pop_front() else {
+            let Some(SentAppend { at, prev, last, .. }) = self.sent.queue().pop_front() else {
                 return Some(Err(broken("an answer to nothing that was sent")));
             };
-            if let Some(seconds) = &self.round_trip_seconds {
+            self.last_progress = Instant::now();
+            if let StreamKind::Heartbeat(seconds) = &self.kind {
                 seconds.observe(at.elapsed());
             }
             return Some(match rpc::appended_from_message(answer) {
@@ -167,6 +201,33 @@ impl Answers {
                 Err(error) => Err(malformed(error)),
             });
         }
+    }
+
+    /// Waits for the next response, and records progress reports in the meantime. Cancel safe.
+    async fn next_message(&mut self) -> Result<Option<peer::AppendResponse>, tonic::Status> {
+        let Some(progress) = &mut self.progress else {
+            return self.answers.message().await;
+        };
+        loop {
+            tokio::select! {
+                biased;
+                message = self.answers.message() => return message,
+                bytes = progress.next() => {
+                    if self.sent.record_received(bytes) {
+                        self.last_progress = Instant::now();
+                    }
+                }
+            }
+        }
+    }
+
+    fn is_stalled(&self) -> bool {
+        self.sent.oldest_is_older_than(self.timeout) && self.last_progress.elapsed() > self.timeout
+    }
+
+    fn blocks_forced_purge(&self) -> bool {
+        let StreamKind::Replication(retention) = &self.kind else { return false };
+        retention.forced_purge().is_some_and(|index| self.sent.awaits_entry(index))
     }
 }
 
@@ -261,13 +322,42 @@ mod tests {
         PeerConnection::new(&Identity::named("test"), 2, "peer.test:1", Arc::new(Stalled)).unwrap()
     }
 
+    fn replication() -> StreamKind {
+        StreamKind::Replication(LogRetention::default())
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_stream_ends_if_it_blocks_a_forced_purge() {
+        for (forced_purge, reason) in [(7, "in time"), (8, "too far behind")] {
+            let retention = LogRetention::default();
+            retention.set_forced_purge(Some(forced_purge));
+            let requests = stream::iter([request(7, 1, 7)]).chain(stream::pending());
+            let kind = StreamKind::Replication(retention);
+            let mut results =
+                append_stream(&connection(), requests, Duration::from_secs(2), kind).await.unwrap();
+            let error = results.next().await.unwrap().unwrap_err().to_string();
+            assert!(error.contains(reason), "purge up to {forced_purge}: {error}");
+        }
+    }
+
+    #[test]
+    fn reports_are_progress_only_until_the_oldest_append_has_arrived() {
+        let sent = Sent::default();
+        assert!(!sent.record_received(1000));
+        let bytes = sent.message(&request(1, 500, 1)).unwrap().encoded_len() as u64;
+        sent.message(&request(501, 500, 1)).unwrap();
+        assert!(sent.record_received(bytes - 1));
+        assert!(sent.record_received(1000));
+        assert!(!sent.record_received(1000), "the peer has the append and is not responding");
+    }
+
     /// Raft reads from the same source for its next call, which the connection must not do for this one.
     #[tokio::test(start_paused = true)]
     async fn requests_are_gone_as_soon_as_no_answer_has_come_in_time() {
         const PATIENCE: Duration = Duration::from_secs(2);
         let (sender, mut requests) = mpsc::unbounded_channel();
         let requests = stream::poll_fn(move |context| requests.poll_recv(context));
-        let mut answers = append_stream(&connection(), requests, PATIENCE, None).await.unwrap();
+        let mut answers = append_stream(&connection(), requests, PATIENCE, replication()).await.unwrap();
         sender.send(request(1, 1, 1)).unwrap();
         assert!(answers.next().await.is_some_and(|answer| answer.is_err()));
         assert!(sender.is_closed());
@@ -279,7 +369,8 @@ mod tests {
         let mut gap = request(1, 2, 1);
         gap.entries.remove(0);
         let requests = stream::iter([gap]);
-        let mut answers = append_stream(&connection(), requests, Duration::from_secs(2), None).await.unwrap();
+        let mut answers =
+            append_stream(&connection(), requests, Duration::from_secs(2), replication()).await.unwrap();
         let error = answers.next().await.unwrap().unwrap_err().to_string();
         assert!(error.contains("entry 3 of term 1 does not follow entry 1 of term 1"), "{error}");
     }

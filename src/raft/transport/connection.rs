@@ -58,6 +58,7 @@ pub struct PeerConnection {
     addr: Arc<str>,
     headers: Headers,
     connector: Arc<dyn Connector>,
+    stream_window_bytes: u32,
     channel: Arc<Mutex<Option<Channel>>>,
 }
 
@@ -73,7 +74,13 @@ impl PeerConnection {
         let name = MetadataValue::try_from(identity.name())
             .map_err(|error| ConnectError { addr: addr.to_owned(), reason: error.to_string() })?;
         let headers = Headers { name, identity: identity.clone(), to: MetadataValue::from(to) };
-        Ok(Self { addr: addr.into(), headers, connector, channel: Arc::default() })
+        let stream_window_bytes = STREAM_WINDOW_BYTES;
+        Ok(Self { addr: addr.into(), headers, connector, stream_window_bytes, channel: Arc::default() })
+    }
+
+    /// A separate connection to the same node, on which each response has at most this many bytes in flight.
+    pub fn with_receive_window(&self, stream_window_bytes: u32) -> Self {
+        Self { stream_window_bytes, channel: Arc::default(), ..self.clone() }
     }
 
     pub fn addr(&self) -> &str {
@@ -134,7 +141,7 @@ impl PeerConnection {
             .tcp_nodelay(true)
             .http2_keep_alive_interval(KEEP_ALIVE)
             .keep_alive_timeout(KEEP_ALIVE)
-            .initial_stream_window_size(STREAM_WINDOW_BYTES)
+            .initial_stream_window_size(self.stream_window_bytes)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES))
     }
 

@@ -22,10 +22,12 @@ use openraft::raft::{
 use tonic::{Request, Response, Status};
 
 use super::address_book::AddressBook;
-use super::append_stream::append_stream;
+use super::append_stream::{StreamKind, append_stream};
 use super::connection::{Client, ConnectError, PeerConnection};
 use super::connector::Connector;
-use super::rpc_error::{RpcError, malformed};
+use super::progress::ProgressWatch;
+use super::retention::LogRetention;
+use super::rpc_error::{RpcError, broken, malformed};
 use crate::metrics::{Histogram, Metrics};
 use crate::raft::identity::Identity;
 use crate::raft::rpc;
@@ -46,8 +48,9 @@ const RETRY_AFTER: Duration = Duration::from_millis(100);
 /// would make that worse.
 const APPEND_TIMEOUT: Duration = Duration::from_secs(2);
 const SNAPSHOT_CHUNK_BYTES: usize = 1 << 20;
-/// Long enough for the largest snapshot.
-const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(600);
+/// Maximum time without progress, which must cover the installation of the largest snapshot. HTTP/2 keep-alive detects a
+/// dead or frozen peer much sooner.
+const SNAPSHOT_STALL_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Makes the connections of one node of one cluster.
 #[derive(Debug, Clone)]
@@ -56,6 +59,7 @@ pub struct NetworkFactory {
     pub addresses: AddressBook,
     pub connector: Arc<dyn Connector>,
     pub metrics: Arc<Metrics>,
+    pub retention: LogRetention,
 }
 
 impl RaftNetworkFactory<TypeConfig> for NetworkFactory {
@@ -151,6 +155,23 @@ impl Network {
         }
         Ok(result?.into_inner())
     }
+
+    /// Unlike [`Self::call`], this has no limit on the total time.
+    async fn send_snapshot(
+        &mut self,
+        chunks: impl Stream<Item = peer::SnapshotChunk> + Send + 'static,
+    ) -> Result<peer::InstallSnapshotResponse, RpcError> {
+        let connection = self.connection()?;
+        let mut client =
+            connection.client().await.map_err(|error| RpcError::from(Unreachable::new(&error)))?;
+        let mut progress = ProgressWatch::start(client.clone());
+        let result = tokio::select! {
+            biased;
+            result = client.install_snapshot(chunks) => result.map_err(|status| Unreachable::new(&status).into()),
+            () = progress.stalled(SNAPSHOT_STALL_TIMEOUT) => Err(broken("snapshot transfer stalled")),
+        };
+        result.map(Response::into_inner).inspect_err(|_| connection.reset())
+    }
 }
 
 impl RaftNetworkV2<TypeConfig> for Network {
@@ -174,16 +195,20 @@ impl RaftNetworkV2<TypeConfig> for Network {
     {
         Box::pin(async move {
             let (reachability, seconds) = (self.reachability.clone(), self.round_trip_seconds.clone());
+            let retention = self.factory.retention.clone();
             let connection = self.connection()?;
             let Some(reachability) = reachability else {
-                let opened = append_stream(connection, requests, APPEND_TIMEOUT, None).await;
+                let opened =
+                    append_stream(connection, requests, APPEND_TIMEOUT, StreamKind::Replication(retention))
+                        .await;
                 if opened.is_err() {
                     // Raft itself waits only when its next request is read, which needs a connection.
                     tokio::time::sleep(RETRY_AFTER).await;
                 }
                 return opened;
             };
-            let opened = append_stream(connection, requests, APPEND_TIMEOUT, Some(seconds)).await;
+            let opened =
+                append_stream(connection, requests, APPEND_TIMEOUT, StreamKind::Heartbeat(seconds)).await;
             let results = opened.inspect_err(|error| reachability.note(Some(error)))?;
             Ok(results.inspect(move |result| reachability.note(result.as_ref().err())).boxed())
         })
@@ -223,6 +248,7 @@ impl RaftNetworkV2<TypeConfig> for Network {
         cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
+        let _pin = self.factory.retention.pin_after(snapshot.meta.last_log_id.map_or(0, |last| last.index));
         let head = peer::SnapshotHead {
             vote: Some(vote_to_message(&vote)),
             last_log_id: snapshot.meta.last_log_id.as_ref().map(log_id_to_message),
@@ -231,9 +257,7 @@ impl RaftNetworkV2<TypeConfig> for Network {
         };
         let chunks =
             snapshot_chunks(head, &snapshot.snapshot).await.map_err(|error| NetworkError::new(&error))?;
-        let sending = self.call(chunks, SNAPSHOT_TIMEOUT, |mut client, request| async move {
-            client.install_snapshot(request).await
-        });
+        let sending = self.send_snapshot(chunks);
         let answer = tokio::select! {
             biased;
             answer = sending => answer?,
@@ -317,7 +341,8 @@ mod tests {
         const TRIES: u32 = 20;
         let (identity, connector) = (Identity::named("test"), Arc::new(Refused));
         let (addresses, metrics) = (AddressBook::default(), Arc::default());
-        let mut factory = NetworkFactory { identity, addresses, connector, metrics };
+        let retention = LogRetention::default();
+        let mut factory = NetworkFactory { identity, addresses, connector, metrics, retention };
         let node = Node { peer_addr: "peer.test:1".to_owned() };
         let option = RPCOption::new(Duration::from_millis(100));
         let took = async |mut network: Network| {

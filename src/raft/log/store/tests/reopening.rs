@@ -5,8 +5,6 @@ use proptest::sample::Index;
 
 use super::*;
 
-const MIB: usize = 1 << 20;
-
 #[derive(Debug, Clone)]
 enum Step {
     Append {
@@ -184,7 +182,8 @@ async fn files_go_when_everything_in_them_is_purged() {
 async fn a_read_for_a_follower_is_bounded_in_bytes_but_never_empty() {
     let dir = tempfile::tempdir().unwrap();
     let mut log = open(dir.path()).unwrap();
-    append(&mut log, [entry(1, 1, 3 * MIB), entry(1, 2, MIB), entry(1, 3, MIB / 2), entry(1, 4, MIB)]).await;
+    let kib = |index, size: usize| entry(1, index, size << 10);
+    append(&mut log, [kib(1, 3072), kib(2, 32), kib(3, 16), kib(4, 32)]).await;
     let mut read = async |from, to| {
         let entries = log.limited_get_log_entries(from, to).await.unwrap();
         entries.iter().map(|entry| entry.log_id.index).collect::<Vec<_>>()
