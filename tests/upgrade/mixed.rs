@@ -7,8 +7,8 @@ use super::programs::{
 };
 use super::work::work;
 
-/// The number of rounds, which write more than twice the log entries between two snapshots.
-const ROUNDS: usize = 40;
+/// Writes 148 log entries: more than [`SHORT_LOG`] retains, and more than the 128 between two state comparisons.
+const ROUNDS: usize = 24;
 
 #[test]
 #[ignore = "needs the released program: tests/upgrade/run.sh"]

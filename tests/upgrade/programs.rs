@@ -7,7 +7,7 @@ use super::harness::{Cluster, Node, Program, Request, until};
 /// Flags for frequent snapshots and a short log.
 pub const SHORT_LOG: [&str; 4] = ["--snapshot-entries", "100", "--snapshot-keep-entries", "20"];
 
-/// For tests that assert who leads: a busy machine must not trigger an election.
+/// Keeps a busy machine from triggering elections.
 pub const STABLE_LEADER: [&str; 6] = [
     "--heartbeat-interval-ms",
     "500",

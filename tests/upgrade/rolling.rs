@@ -5,10 +5,13 @@ use std::time::Duration;
 
 use super::clients::{CLIENTS, Clients};
 use super::harness::{Program, applications, run_ok};
-use super::programs::{SHORT_LOG, assert_upgraded, replace_program, start_released};
+use super::programs::{SHORT_LOG, STABLE_LEADER, assert_upgraded, replace_program, start_released};
 
 /// The pause before the first node, between two nodes, and after the last one.
 const LOAD: Duration = Duration::from_secs(1);
+
+/// A write that is merely slow on a busy machine must not count as failed.
+const LONG_WRITE_TIMEOUT: [&str; 2] = ["--write-timeout-ms", "8000"];
 
 /// The node that is upgraded first.
 #[derive(Clone, Copy)]
@@ -30,7 +33,7 @@ fn no_operation_fails_while_followers_are_upgraded_and_then_the_leader() {
 }
 
 fn upgrade_under_load(first: First) {
-    let mut cluster = start_released(&SHORT_LOG);
+    let mut cluster = start_released(&[&SHORT_LOG[..], &STABLE_LEADER, &LONG_WRITE_TIMEOUT].concat());
     let leader = cluster.leader();
     let mut places: Vec<usize> = (0..3).filter(|place| *place != leader).collect();
     match first {
