@@ -41,7 +41,7 @@ pub struct AppState {
     /// The clients that read from this node.
     pub readers: Arc<Readers>,
     pub cluster: ClusterInfo,
-    /// Only to show times: the log's clock stands still while nothing is written.
+    /// Not comparable with the registry's timestamps, which are log time.
     pub wall_clock: WallClock,
     pub following: Following,
     pub operators: Operators,

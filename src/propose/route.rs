@@ -22,17 +22,17 @@ const BATCHES_WRITTEN_AT_ONCE: usize = 1;
 const BATCHES_FORWARDED_AT_ONCE: usize = 4;
 /// How soon to look again for a leader that is not known or does not answer.
 const LEADER_RETRY: Duration = Duration::from_millis(10);
-/// Shortest time between two log lines about clients that have gone.
+/// Minimum interval between repeated log lines.
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 static LEFT_OUT: Mutex<LogThrottle> = Mutex::new(LogThrottle::new(LOG_INTERVAL));
+static CLOCK_BEHIND: Mutex<LogThrottle> = Mutex::new(LogThrottle::new(LOG_INTERVAL));
 
 /// The way of batches into the log, directly or by way of the leader.
 pub struct Route {
     pub consensus: Consensus,
     pub machine: StateMachine,
     pub peers: Arc<Peers>,
-    /// Stamps the batches this node writes as leader. The registry never lets time go back.
     pub wall_clock: WallClock,
 }
 
@@ -179,7 +179,7 @@ impl Route {
         proposals.batch_commands.observe_size(commands.count().into());
         let begin = Instant::now();
         let format = self.machine.format();
-        let batch = commands.stamped(self.wall_clock.epoch_ms(), format).traced(span);
+        let batch = commands.stamped(self.stamp(), format).traced(span);
         let writing = self.consensus.write(batch);
         match tokio::time::timeout_at(deadline, writing).await {
             Ok(Ok(written)) => {
@@ -192,6 +192,17 @@ impl Route {
                 Attempt::Failed(ProposeError::Unknown)
             }
         }
+    }
+
+    /// The timestamp for the next batch, in epoch milliseconds.
+    fn stamp(&self) -> i64 {
+        let (log_clock, wall_ms) = (self.machine.log_clock(), self.wall_clock.epoch_ms());
+        if let Some(ahead_ms) = log_clock.ahead_of_ms(wall_ms)
+            && lock(&CLOCK_BEHIND).due().is_some()
+        {
+            tracing::warn!(ahead_ms, "log time is ahead of the wall clock; check NTP on all nodes");
+        }
+        log_clock.stamp(wall_ms)
     }
 
     async fn forward(

@@ -105,8 +105,8 @@ impl StateMachine {
         let changes = Arc::new(ChangeFeed::after_entry(state.applied_index(), &state.registry));
         Ok(Self(Arc::new(Shared {
             view: ArcSwap::from_pointee(view),
+            log_clock: LogClock::new(state.registry.now_ms()),
             state: Mutex::new(state),
-            log_clock: LogClock::default(),
             applied_index,
             format,
             cluster_ids,
@@ -174,9 +174,8 @@ impl StateMachine {
         look(&self.state().registry)
     }
 
-    /// About what the log's clock shows now, epoch milliseconds; `None` if the present leader has written nothing yet.
-    pub fn log_time_ms(&self) -> Option<i64> {
-        self.0.log_clock.now_ms()
+    pub fn log_clock(&self) -> &LogClock {
+        &self.0.log_clock
     }
 
     /// The recent changes of instances, for those who follow them.
@@ -234,7 +233,7 @@ impl StateMachine {
         let _span = self.0.metrics.traces.applying(position.index);
         let mut state = self.state();
         match content {
-            EntryContent::Blank => self.0.log_clock.forget(),
+            EntryContent::Blank => self.0.log_clock.begin_term(),
             EntryContent::Membership(membership) => {
                 state.membership =
                     StoredMembership { log_id: Some(position.into()), membership: Some(membership) };
@@ -345,6 +344,7 @@ impl StateMachine {
         let view = View::of(&state.registry, state.visible_index);
         let mut current = self.state();
         *current = State { dirty: Dirty::everything(), ..state };
+        self.0.log_clock.reset(current.registry.now_ms());
         self.0.observer.replaced(&current.registry);
         self.0.changes.begin_after(index, &current.registry);
         self.0.view.store(Arc::new(view));

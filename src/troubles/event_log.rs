@@ -57,11 +57,11 @@ pub struct Difference {
 }
 
 impl Difference {
-    fn between(former: &Registration, new: &Registration) -> Self {
+    fn between(former: &Registration, new: &Registration, cause: Cause) -> Self {
         Self {
             status: (former.status, new.status),
             overridden: (former.overridden, new.overridden),
-            is_registered_again: former.lease.registered_ms != new.lease.registered_ms,
+            is_registered_again: matches!(cause, Cause::Registered(_)),
             is_another_document: former.instance != new.instance,
             fields: fields::differences(former, new),
         }
@@ -154,7 +154,7 @@ impl EventLog {
             (None, None) => {}
             (None, Some(new)) => self.note_new(at_ms, key, zone(new), author),
             (Some(former), Some(new)) => {
-                let event = Event::Changed(Difference::between(former, new));
+                let event = Event::Changed(Difference::between(former, new, *cause));
                 self.note(at_ms, key, zone(new), event, author);
             }
             (Some(former), None) if *cause == Cause::Expired => {
@@ -312,6 +312,17 @@ mod tests {
         let events: Vec<&Event> = history.newest_first().map(|noted| &noted.event).collect();
         assert_eq!(events, [&Event::Registered { instances: 1 }, &Event::Registered { instances: 3 }]);
         assert!(history.of(&key("a"), 9).is_empty());
+    }
+
+    #[test]
+    fn a_repeated_registration_is_detected_even_if_log_time_does_not_change() {
+        let (mut registry, mut history, mut changes) = (Registry::default(), EventLog::default(), Vec::new());
+        let instance = plain_registration(&key("a")).instance;
+        registry.register(key("a"), instance.clone(), None, Origin::Client, &mut Vec::new());
+        registry.register(key("a"), instance, None, Origin::Client, &mut changes);
+        history.note_entry(&changes, Author::default(), &registry);
+        let event = history.of(&key("a"), 1).remove(0).event;
+        assert!(matches!(&event, Event::Changed(change) if change.is_registered_again), "{event:?}");
     }
 
     #[test]

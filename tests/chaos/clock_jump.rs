@@ -3,9 +3,11 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::thread;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use super::harness::{Document, NodeSpec, Request, until};
+use serde_json::Value;
+
+use super::harness::{Cluster, Document, NodeSpec, Request, until};
 use super::trial::{NODES, Trial};
 
 const LIBRARIES: &str = "/usr/lib";
@@ -15,6 +17,8 @@ const HOUR_MS: i64 = 60 * 60 * 1000;
 const TOLERANCE_MS: i64 = 10 * 60 * 1000;
 /// The pause between two registrations whose times are compared.
 const MOMENT: Duration = Duration::from_millis(1500);
+/// Allows for rounding. Well below the 150 ms by which slewing shortens a [`MOMENT`].
+const SLEW_TOLERANCE_MS: i64 = 20;
 
 #[test]
 #[ignore = "takes minutes: tests/chaos/run.sh"]
@@ -24,7 +28,7 @@ fn the_leader_s_clock_jumps_back_and_ahead() {
     trial.fault(|trial| {
         let leader = trial.cluster.leader();
         clocks.set(leader, -1);
-        assert_stands_still(trial);
+        assert_slewed(&trial.cluster);
     });
     trial.fault(|trial| {
         let leader = trial.cluster.leader();
@@ -34,7 +38,7 @@ fn the_leader_s_clock_jumps_back_and_ahead() {
     trial.fault(|trial| {
         let leader = trial.cluster.leader();
         clocks.set(leader, 0);
-        assert_stands_still(trial);
+        assert_slewed(&trial.cluster);
     });
     trial.finish();
 }
@@ -55,13 +59,84 @@ fn a_follower_s_clock_jumps_before_it_leads() {
             trial.until_another_leads(leader);
             match hours {
                 1 => assert_ahead(trial, hours),
-                _ => assert_stands_still(trial),
+                _ => assert_slewed(&trial.cluster),
             }
             trial.cluster.nodes[leader].start();
             trial.cluster.nodes[leader].wait_ready();
         });
     }
     trial.finish();
+}
+
+#[test]
+#[ignore = "needs libfaketime: tests/chaos/run.sh"]
+fn renewals_reach_another_site_after_a_forward_jump() {
+    let site = Cluster::start(1);
+    let site_addr = site.addrs()[0];
+    let (home, clocks) = single_node(&["--eureka-peer", &format!("http://{site_addr}/eureka/")]);
+    jump_forward_and_back(&home, &clocks);
+
+    let document = Document::new("ORDERS", "orders-1");
+    assert_eq!(document.register().expect(home.addrs()[0]).status, 204);
+    let mut last_seen_ms = None;
+    for _ in 0..4 {
+        last_seen_ms = until("the other site receives the registration or renewal", || {
+            let response = document.read().accept_json().expect(site_addr);
+            let instance = (response.status == 200).then(|| response.value()).ok_or("not registered")?;
+            let renewed_ms = instance["instance"]["leaseInfo"]["lastRenewalTimestamp"].as_i64();
+            if renewed_ms > last_seen_ms { Ok(renewed_ms) } else { Err(format!("renewed at {renewed_ms:?}")) }
+        });
+        assert_eq!(document.renew().expect(home.addrs()[0]).status, 200);
+    }
+}
+
+#[test]
+#[ignore = "needs libfaketime: tests/chaos/run.sh"]
+fn log_time_keeps_advancing_after_a_forward_jump_and_a_restart() {
+    let (mut cluster, clocks) = single_node(&[]);
+    jump_forward_and_back(&cluster, &clocks);
+    assert_slewed(&cluster);
+    assert!(cluster.nodes[0].log().contains("log time is ahead of the wall clock"));
+
+    let before_ms = registered_ms(&cluster);
+    cluster.nodes[0].kill();
+    cluster.start_nodes();
+    assert!(registered_ms(&cluster) >= before_ms);
+    assert_slewed(&cluster);
+}
+
+#[test]
+#[ignore = "needs libfaketime: tests/chaos/run.sh"]
+fn the_default_last_dirty_timestamp_is_not_in_the_future_after_a_forward_jump() {
+    let (cluster, clocks) = single_node(&[]);
+    jump_forward_and_back(&cluster, &clocks);
+    let instance = register_probe(&cluster);
+    let dirty_ms: i64 = instance["lastDirtyTimestamp"].as_str().expect("a string").parse().expect("a time");
+    assert!((dirty_ms - true_ms()).abs() < TOLERANCE_MS, "{instance}");
+}
+
+/// Starts a one-node cluster without load, whose wall clock the test controls.
+fn single_node(flags: &[&str]) -> (Cluster, Clocks) {
+    let library = library().expect("libfaketime is missing; tests/chaos/run.sh installs it");
+    let clocks = Clocks { dir: tempfile::tempdir().expect("a temporary directory") };
+    clocks.set(0, 0);
+    let cluster = Cluster::start_prepared(1, |specs| {
+        clocks.install(&library, 0, &mut specs[0]);
+        specs[0].extra_flags.extend(flags.iter().map(|flag| (*flag).to_owned()));
+    });
+    // The cluster gets its id after the storage format has been raised.
+    until("the cluster has an id", || {
+        let status = Request::get("/api/cluster").expect(cluster.addrs()[0]).value();
+        if status["cluster_id"].is_string() { Ok(()) } else { Err(status.to_string()) }
+    });
+    (cluster, clocks)
+}
+
+/// Leaves the log time of a one-node cluster an hour ahead of its wall clock.
+fn jump_forward_and_back(cluster: &Cluster, clocks: &Clocks) {
+    clocks.set(0, 1);
+    assert!(registered_ms(cluster) > true_ms() + HOUR_MS - TOLERANCE_MS, "the clock did not jump");
+    clocks.set(0, 0);
 }
 
 /// The clocks of all nodes. Each is a file that libfaketime reads whenever the node asks for the time.
@@ -73,6 +148,18 @@ struct Clocks {
 impl Clocks {
     fn file(dir: &Path, place: usize) -> PathBuf {
         dir.join(format!("clock-{place}"))
+    }
+
+    /// Makes a node read its wall clock from the file with this index.
+    fn install(&self, library: &Path, index: usize, spec: &mut NodeSpec) {
+        let variables = [
+            ("LD_PRELOAD", library.display().to_string()),
+            ("FAKETIME_TIMESTAMP_FILE", Self::file(self.dir.path(), index).display().to_string()),
+            ("FAKETIME_NO_CACHE", "1".to_owned()),
+            ("FAKETIME_DONT_FAKE_MONOTONIC", "1".to_owned()),
+            ("NO_FAKE_STAT", "1".to_owned()),
+        ];
+        spec.environment.extend(variables.map(|(name, value)| (name.to_owned(), value)));
     }
 
     /// Sets the clock of the node with this index to the true time plus `hours`.
@@ -91,15 +178,7 @@ fn start(name: &str) -> (Trial, Clocks) {
     (0..NODES as usize).for_each(|place| clocks.set(place, 0));
     let prepare = |specs: &mut [NodeSpec]| {
         for (place, spec) in specs.iter_mut().enumerate() {
-            let clock = Clocks::file(clocks.dir.path(), place);
-            let variables = [
-                ("LD_PRELOAD", library.display().to_string()),
-                ("FAKETIME_TIMESTAMP_FILE", clock.display().to_string()),
-                ("FAKETIME_NO_CACHE", "1".to_owned()),
-                ("FAKETIME_DONT_FAKE_MONOTONIC", "1".to_owned()),
-                ("NO_FAKE_STAT", "1".to_owned()),
-            ];
-            spec.environment.extend(variables.map(|(name, value)| (name.to_owned(), value)));
+            clocks.install(&library, place, spec);
         }
     };
     (Trial::start_prepared(name, NODES, prepare), clocks)
@@ -113,33 +192,43 @@ fn library() -> Option<PathBuf> {
 
 /// Checks that the times that clients see are this many hours ahead.
 fn assert_ahead(trial: &mut Trial, hours: i64) {
-    let ahead_ms = registered_ms(trial) - true_ms();
+    let ahead_ms = registered_ms(&trial.cluster) - true_ms();
     let wanted_ms = hours * HOUR_MS;
     assert!((ahead_ms - wanted_ms).abs() < TOLERANCE_MS, "ahead by {ahead_ms} ms instead of {wanted_ms} ms");
 }
 
-/// Checks that the times that clients see stand still, as the leader's clock is behind the log.
-fn assert_stands_still(trial: &mut Trial) {
-    let before_ms = registered_ms(trial);
+/// Checks that log time advances at 90% of real time, as it must while it is ahead of the leader's wall clock.
+fn assert_slewed(cluster: &Cluster) {
+    let outer = Instant::now();
+    let before_ms = registered_ms(cluster);
+    let inner = Instant::now();
     thread::sleep(MOMENT);
-    let after_ms = registered_ms(trial);
-    let passed_ms = after_ms - before_ms;
-    assert!((0..MOMENT.as_millis() as i64).contains(&passed_ms), "went on by {passed_ms} ms");
+    let min_elapsed = inner.elapsed();
+    let advanced_ms = registered_ms(cluster) - before_ms;
+    let slewed_ms = |elapsed: Duration| elapsed.as_millis() as i64 * 9 / 10;
+    let expected =
+        slewed_ms(min_elapsed) - SLEW_TOLERANCE_MS..=slewed_ms(outer.elapsed()) + SLEW_TOLERANCE_MS;
+    assert!(expected.contains(&advanced_ms), "log time advanced by {advanced_ms} ms, expected {expected:?}");
 }
 
 /// Registers an instance and returns its registration time as clients see it.
-fn registered_ms(trial: &mut Trial) -> i64 {
+fn registered_ms(cluster: &Cluster) -> i64 {
+    register_probe(cluster)["leaseInfo"]["registrationTimestamp"].as_i64().expect("a time")
+}
+
+/// Registers an instance without a `lastDirtyTimestamp`, and returns it as clients see it.
+fn register_probe(cluster: &Cluster) -> Value {
     let document = Document::new("CLOCK", "i-1");
-    let addrs = trial.cluster.addrs();
+    let addrs = cluster.addrs();
     until("an instance is registered and read", || {
         for addr in &addrs {
             let registered = document.register().send(*addr).is_ok_and(|answer| answer.status == 204);
             if !registered {
                 continue;
             }
-            let shown = Request::get(&document.path()).accept_json().expect(*addr).value();
+            let mut shown = Request::get(&document.path()).accept_json().expect(*addr).value();
             assert_eq!(document.cancel().expect(*addr).status, 200);
-            return Ok(shown["instance"]["leaseInfo"]["registrationTimestamp"].as_i64().expect("a time"));
+            return Ok(shown["instance"].take());
         }
         Err("no node registers it".to_owned())
     })

@@ -4,6 +4,7 @@ use axum::body::Body;
 use axum::http::{HeaderMap, StatusCode, header};
 
 use crate::audit::Requester;
+use crate::cluster::StorageFormat;
 use crate::command::Command;
 use crate::eureka::{Accepted, WireFormat, charset, decode_document_in};
 use crate::http::answer::{Answer, empty};
@@ -27,14 +28,26 @@ pub async fn register(
 ) -> Result<Answer, HttpError> {
     let accepted = accepted(state, app, lane, headers, format, body).await;
     let accepted = accepted.inspect_err(|error| refusals::log(requester, app, "", error))?;
+    let origin = request::origin(headers);
     let command = Command::Register {
         key: accepted.key,
         instance: accepted.instance.into(),
-        last_dirty_ms: accepted.last_dirty_ms,
-        origin: request::origin(headers),
+        last_dirty_ms: accepted.last_dirty_ms.or_else(|| default_last_dirty_ms(state, origin)),
+        origin,
     };
     state.write(requester, command).await?;
     Ok(empty(StatusCode::NO_CONTENT))
+}
+
+/// The `lastDirtyTimestamp` for a document that has none; `None` makes the registry use log time.
+///
+/// Eureka peers compare this value with wall clock times, so a log time in the future would make them ignore later
+/// registrations of the instance. The wall clock is safe to use only where a registration wins regardless of its timestamp.
+fn default_last_dirty_ms(state: &AppState, origin: Origin) -> Option<i64> {
+    let machine = &state.state_machine;
+    let always_wins = origin == Origin::Client && machine.format() >= StorageFormat::TRUSTS_CLIENTS;
+    let wall_ms = state.wall_clock.epoch_ms();
+    (always_wins && machine.log_clock().ahead_of_ms(wall_ms).is_some()).then_some(wall_ms)
 }
 
 async fn accepted(

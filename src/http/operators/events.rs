@@ -119,10 +119,9 @@ async fn current_state(state: &Arc<AppState>) -> Value {
     blocking(move || node_state(&shared)).await.unwrap_or_default()
 }
 
-/// The time by which people judge instances: that of the log's clock, with which leases are stamped. This node's own clock
-/// may be wrong; it only counts until the leader has written something.
+/// The current log time. Ages must be computed from this: lease timestamps are log time, which can differ from the wall clock.
 pub fn now_ms(state: &AppState) -> i64 {
-    state.state_machine.log_time_ms().unwrap_or_else(|| state.wall_clock.epoch_ms())
+    state.state_machine.log_clock().estimate_ms(state.wall_clock.epoch_ms())
 }
 
 fn leases_run_since_ms(state: &AppState) -> Option<i64> {

@@ -1,5 +1,6 @@
-//! Finds the leases that were renewed. Renewals are no changes that anybody sees, so the history does not have them; but each
-//! instance of the view knows when its lease was renewed last.
+//! Finds renewed leases by scanning the view, because the change feed omits renewals.
+//!
+//! A renewal is identified by its sequence, never by its timestamp: log time need not change between two entries.
 
 use std::collections::HashMap;
 
@@ -8,47 +9,51 @@ use foldhash::fast::RandomState;
 use crate::registry::Key;
 use crate::view::View;
 
-/// The renewals that were found so far.
+/// Tracks which renewals have been reported.
 #[derive(Debug, Default)]
 pub struct Renewals {
-    /// Those from before this time of the log's clock were all found.
-    since_ms: i64,
-    /// Later signs of life that are known, by their time.
-    known: HashMap<Key, i64, RandomState>,
+    /// Every renewal up to and including this sequence has been reported.
+    scanned_seq: u64,
+    /// Later renewals that have been reported too.
+    reported: HashMap<Key, u64, RandomState>,
 }
 
 impl Renewals {
-    pub fn after(since_ms: i64) -> Self {
-        Self { since_ms, known: HashMap::default() }
+    /// Starts after `sequence`, or early enough to include the renewals since the log time `resend_from_ms`.
+    pub fn resume(view: &View, sequence: u64, resend_from_ms: i64) -> Self {
+        let instances = view.applications().flat_map(|app| app.instances()).map(|(_, instance)| instance);
+        let recent = instances.filter(|instance| instance.renewed_ms() >= resend_from_ms);
+        let scanned_seq =
+            recent.map(|instance| instance.renew_seq().saturating_sub(1)).fold(sequence, u64::min);
+        Self { scanned_seq, reported: HashMap::default() }
     }
 
-    /// Notes a sign of life that is sent in another way: a registration renews the lease too.
-    pub fn know(&mut self, key: &Key, at_ms: i64) {
-        self.known.insert(key.clone(), at_ms);
+    /// Records a renewal that the peer receives another way, such as with a registration.
+    pub fn mark_sent(&mut self, key: &Key, renew_seq: u64) {
+        self.reported.insert(key.clone(), renew_seq);
     }
 
-    /// Returns the instances with a renewal that is not known yet. `now_ms` is the log's clock at a moment when the view had
-    /// all entries up to there.
-    pub fn find(&mut self, view: &View, now_ms: i64) -> Vec<Key> {
+    /// Returns the instances with an unreported renewal. The view must include every renewal up to `sequence`, and may
+    /// include later ones.
+    pub fn find(&mut self, view: &View, sequence: u64) -> Vec<Key> {
         let mut found = Vec::new();
         for app in view.applications().filter(|app| app.lane().is_none()) {
             for (id, instance) in app.instances() {
-                let renewed_ms = instance.renewed_ms();
-                if renewed_ms < self.since_ms {
+                let renew_seq = instance.renew_seq();
+                if renew_seq <= self.scanned_seq {
                     continue;
                 }
                 let key = Key { app: app.name().clone(), id: id.clone() };
-                if self.known.get(&key) != Some(&renewed_ms) {
+                if self.reported.get(&key) != Some(&renew_seq) {
                     found.push(key.clone());
                 }
-                // Further ones may come with the same time.
-                if renewed_ms >= now_ms {
-                    self.known.insert(key, renewed_ms);
+                if renew_seq > sequence {
+                    self.reported.insert(key, renew_seq);
                 }
             }
         }
-        self.since_ms = now_ms;
-        self.known.retain(|_, at_ms| *at_ms >= now_ms);
+        self.scanned_seq = sequence;
+        self.reported.retain(|_, renew_seq| *renew_seq > sequence);
         found
     }
 }
@@ -59,8 +64,7 @@ mod tests {
     use crate::arbitrary::{START_MS, key_of, plain_instance};
     use crate::registry::{Origin, Registry};
 
-    #[test]
-    fn each_renewal_is_found_once() {
+    fn registered() -> (Registry, View, [Key; 3]) {
         let (mut registry, mut changes) = (Registry::default(), Vec::new());
         let keys = [key_of("A", "1"), key_of("B", "1"), key_of("B", "2")];
         registry.advance(START_MS, &mut changes);
@@ -68,26 +72,45 @@ mod tests {
             registry.register(key.clone(), plain_instance(key).into(), None, Origin::Client, &mut changes);
         }
         let view = View::of(&registry, 1);
-        let mut renewals = Renewals::after(START_MS);
-        renewals.know(&keys[0], START_MS);
-        assert_eq!(renewals.find(&view, START_MS), keys[1..]);
-        assert_eq!(renewals.find(&view, START_MS), []);
+        (registry, view, keys)
+    }
 
-        let mut renew = |key: &Key, at_ms: i64| {
-            let mut changes = Vec::new();
-            registry.advance(at_ms, &mut changes);
-            registry.renew(key, None, None, None, Origin::Client, &mut changes);
-            view.renewed(&changes);
-        };
-        renew(&keys[0], START_MS + 1);
-        renew(&keys[1], START_MS + 2);
-        assert_eq!(renewals.find(&view, START_MS + 2), keys[..2]);
-        renew(&keys[2], START_MS + 2);
-        assert_eq!(renewals.find(&view, START_MS + 2), keys[2..], "two entries of one millisecond");
-        renew(&keys[1], START_MS + 3);
-        // The clock was read before that renewal.
-        assert_eq!(renewals.find(&view, START_MS + 2), keys[1..2]);
-        assert_eq!(renewals.find(&view, START_MS + 9), []);
-        assert_eq!(renewals.find(&view, START_MS + 9), []);
+    fn renew(registry: &mut Registry, view: &View, key: &Key) {
+        let mut changes = Vec::new();
+        registry.renew(key, None, None, None, Origin::Client, &mut changes);
+        view.renewed(&changes);
+    }
+
+    #[test]
+    fn each_renewal_is_found_once_even_if_log_time_does_not_change() {
+        let (mut registry, view, keys) = registered();
+        let mut renewals = Renewals::default();
+        renewals.mark_sent(&keys[0], registry.get(&keys[0]).unwrap().lease.renew_seq);
+        assert_eq!(renewals.find(&view, registry.sequence()), keys[1..]);
+        for _ in 0..3 {
+            assert_eq!(renewals.find(&view, registry.sequence()), []);
+            renew(&mut registry, &view, &keys[0]);
+            renew(&mut registry, &view, &keys[1]);
+            assert_eq!(renewals.find(&view, registry.sequence()), keys[..2]);
+        }
+    }
+
+    #[test]
+    fn a_renewal_applied_during_the_scan_is_found_once() {
+        let (mut registry, view, keys) = registered();
+        let before = registry.sequence();
+        let mut renewals = Renewals::resume(&view, before, i64::MAX);
+        renew(&mut registry, &view, &keys[1]);
+        assert_eq!(renewals.find(&view, before), keys[1..2]);
+        assert_eq!(renewals.find(&view, registry.sequence()), []);
+    }
+
+    #[test]
+    fn a_new_leader_resends_only_recent_renewals() {
+        let (mut registry, view, keys) = registered();
+        registry.advance(START_MS + 5000, &mut Vec::new());
+        renew(&mut registry, &view, &keys[1]);
+        let mut renewals = Renewals::resume(&view, registry.sequence(), START_MS + 4000);
+        assert_eq!(renewals.find(&view, registry.sequence()), keys[1..2]);
     }
 }

@@ -23,7 +23,8 @@ use crate::eureka::{BatchAction, ItemResponse, MAX_BATCH_BYTES, MAX_OUTGOING_ITE
 use crate::http_client::Request;
 use crate::outgoing::{Receiver, off_thread};
 use crate::propose::{ClientConnection, Proposer};
-use crate::registry::{Author, DELTA_RETENTION_MS, Key, LaneApp, Origin, Registration, Registry, Status};
+use crate::registry::{Author, DELTA_RETENTION_MS, Key, LaneApp, Origin, Registration, Status};
+use crate::runtime::millis;
 use crate::state_machine::StateMachine;
 
 pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -102,12 +103,16 @@ impl Receiver for EurekaPeer {
 impl<'s> Sender<'s> {
     /// Begins with the changes that the server has not received from the former leader, or with all instances.
     async fn begin(peer: &'s EurekaPeer, machine: &'s StateMachine, proposer: &'s Proposer) -> Self {
-        let (position, resume) = machine.with_registry(|registry| {
+        let (position, resume, view, sequence) = machine.with_registry(|registry| {
             let received_ms = registry.peer_progress().get(&peer.name).copied();
-            (machine.changes().end(), Resume::after(received_ms, registry, machine.view()))
+            let view = machine.view();
+            let resume = Resume::after(received_ms, registry, view.clone());
+            (machine.changes().end(), resume, view, registry.sequence())
         });
-        let renewals = Renewals::after(resume.now_ms());
-        let outbox = off_thread(move || resume.outbox()).await;
+        // The previous leader may not have scanned the renewals of its last interval.
+        let resend_from_ms = resume.now_ms().saturating_sub_unsigned(millis(RENEWALS_INTERVAL));
+        let prepare = move || (Renewals::resume(&view, sequence, resend_from_ms), resume.outbox());
+        let (renewals, outbox) = off_thread(prepare).await;
         let (most, pause) = (MAX_OUTGOING_ITEMS, FIRST_PAUSE);
         Self { peer, machine, proposer, position, outbox, renewals, most, pause, url: 0, failed_urls: 0 }
     }
@@ -132,12 +137,13 @@ impl<'s> Sender<'s> {
     }
 
     async fn find_renewals(&mut self) {
-        // Read before the view, which then has all up to this time.
-        let now_ms = self.machine.with_registry(Registry::now_ms);
+        // Read before the view, so that the view includes every renewal up to this sequence.
+        let (now_ms, sequence) =
+            self.machine.with_registry(|registry| (registry.now_ms(), registry.sequence()));
         let view = self.machine.view();
         let (mut outbox, mut renewals) = (take(&mut self.outbox), take(&mut self.renewals));
         let find = move || {
-            for key in renewals.find(&view, now_ms) {
+            for key in renewals.find(&view, sequence) {
                 outbox.note(&key, ClientAction::Renewed, now_ms);
             }
             if outbox.len() > MANY_ENTRIES {
@@ -168,7 +174,7 @@ impl<'s> Sender<'s> {
                 for action in ClientAction::all_of(&recorded.what) {
                     self.outbox.note(key, action, recorded.at_ms);
                     if let (ClientAction::Registered | ClientAction::Renewed, Some(after)) = (action, after) {
-                        self.renewals.know(key, after.lease.renewed_ms);
+                        self.renewals.mark_sent(key, after.lease.renew_seq);
                     }
                 }
             }

@@ -1,18 +1,36 @@
-//! Leases are judged by the clock of the leader, which is in the log, and not by that of this node.
+//! The state machine keeps the log clock in step with applied entries, snapshots and restarts.
 
 use super::*;
 use crate::arbitrary::START_MS;
 
-#[tokio::test]
-async fn the_log_time_is_that_of_the_leader_which_wrote_last() {
-    let dir = tempfile::tempdir().unwrap();
-    let mut machine = machine(dir.path());
-    assert_eq!(machine.log_time_ms(), None);
+/// Far longer than these tests take.
+const HOUR_MS: i64 = 3_600_000;
+
+fn assert_near_start(time_ms: i64) {
+    assert!((START_MS..START_MS + HOUR_MS).contains(&time_ms), "off by {} ms", time_ms - START_MS);
+}
+
+async fn machine_at_start(dir: &Path) -> StateMachine {
+    let mut machine = machine(dir);
     apply(&mut machine, &raft_entries(&[Entry { stamped_ms: START_MS, acts: Vec::new() }])).await;
-    // The test takes less than an hour.
-    let passed_ms = machine.log_time_ms().map(|now_ms| now_ms - START_MS);
-    assert!(passed_ms.is_some_and(|passed_ms| (0..3_600_000).contains(&passed_ms)), "{passed_ms:?}");
+    machine
+}
+
+#[tokio::test]
+async fn the_estimate_uses_the_local_wall_clock_only_between_leaders() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut machine = machine_at_start(dir.path()).await;
+    let (behind_ms, ahead_ms) = (START_MS - HOUR_MS, START_MS + HOUR_MS);
+    assert_near_start(machine.log_clock().estimate_ms(ahead_ms));
     let elected = RaftEntry { log_id: log_id(2, 2), payload: EntryPayload::Blank };
     apply(&mut machine, &[elected]).await;
-    assert_eq!(machine.log_time_ms(), None, "a new leader may have another clock");
+    assert_eq!(machine.log_clock().estimate_ms(ahead_ms), ahead_ms);
+    assert_near_start(machine.log_clock().estimate_ms(behind_ms));
+}
+
+#[tokio::test]
+async fn stamps_continue_from_the_loaded_state_after_a_restart() {
+    let dir = tempfile::tempdir().unwrap();
+    write_snapshot(&mut machine_at_start(dir.path()).await).await;
+    assert_near_start(machine(dir.path()).log_clock().stamp(START_MS - HOUR_MS));
 }

@@ -1,13 +1,13 @@
 //! One instance, with its renewal time, which changes while the rest stays.
 
-use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use super::endpoint::Callable;
 use super::page::Page;
 use super::per_format::PerFormat;
 use crate::eureka::{WireFormat, instance_document};
-use crate::registry::{AppName, Cause, InstanceId, Registration};
+use crate::registry::{AppName, Cause, InstanceId, Lease, Registration};
 
 /// An instance as readers see it. Shared by all views since its last visible change, and so is its
 /// renewal time: a renewal is one store, seen at once through each of them.
@@ -16,6 +16,7 @@ pub struct InstanceView {
     registration: Arc<Registration>,
     /// Guards no other data, so that relaxed ordering is enough.
     renewed_ms: AtomicI64,
+    renew_seq: AtomicU64,
     /// Drains end without a visible change too.
     is_drained: AtomicBool,
     /// Boxed, because few instances are read by themselves.
@@ -27,8 +28,16 @@ pub struct InstanceView {
 impl InstanceView {
     pub(super) fn new(registration: Arc<Registration>) -> Self {
         let renewed_ms = AtomicI64::new(registration.lease.renewed_ms);
+        let renew_seq = AtomicU64::new(registration.lease.renew_seq);
         let is_drained = AtomicBool::new(registration.drained);
-        Self { registration, renewed_ms, is_drained, documents: OnceLock::new(), callable: OnceLock::new() }
+        Self {
+            registration,
+            renewed_ms,
+            renew_seq,
+            is_drained,
+            documents: OnceLock::new(),
+            callable: OnceLock::new(),
+        }
     }
 
     /// The registration at its last visible change. Its renewal time may be outdated, and whether it was drained: see
@@ -42,6 +51,11 @@ impl InstanceView {
         self.renewed_ms.load(Ordering::Relaxed)
     }
 
+    /// The sequence of the last renewal. Use this to detect renewals: several can share a timestamp.
+    pub fn renew_seq(&self) -> u64 {
+        self.renew_seq.load(Ordering::Relaxed)
+    }
+
     /// The instance as DNS has it, if it gets calls. It is registered under this name and id.
     pub(super) fn callable(&self, app: &AppName, id: &InstanceId) -> Option<&Callable> {
         self.callable.get_or_init(|| Callable::of(app, id, &self.registration).map(Box::new)).as_deref()
@@ -53,8 +67,9 @@ impl InstanceView {
     }
 
     /// Applies a change that readers of documents do not see.
-    pub(super) fn renew(&self, renewed_ms: i64, cause: Cause) {
-        self.renewed_ms.store(renewed_ms, Ordering::Relaxed);
+    pub(super) fn renew(&self, lease: &Lease, cause: Cause) {
+        self.renewed_ms.store(lease.renewed_ms, Ordering::Relaxed);
+        self.renew_seq.store(lease.renew_seq, Ordering::Relaxed);
         match cause {
             Cause::DrainFinished => self.is_drained.store(true, Ordering::Relaxed),
             // Somebody set the same status again, and means it to stay.

@@ -38,7 +38,7 @@ impl Renewable {
             if let Change::Renewed { key, lease, cause } = change
                 && let Some(instance) = instances.get(key)
             {
-                instance.renew(lease.renewed_ms, *cause);
+                instance.renew(lease, *cause);
             }
         }
     }
