@@ -78,6 +78,8 @@ enum Subcommands {
         node_id: NodeId,
     },
     /// Makes another voter the leader
+    ///
+    /// With an ID, exits with 1 if a different node wins the election.
     TransferLeader {
         /// Id of the new leader [default: the voter that lags least]
         #[arg(value_name = "ID", value_parser = node_id)]
@@ -149,7 +151,10 @@ async fn act(client: &AdminClient, subcommand: Subcommands) -> anyhow::Result<Ou
 
 async fn change(client: &AdminClient, method: Method, path: &str, body: Option<Value>) -> anyhow::Result<()> {
     let answer = client.ask(method, path, body.as_ref()).await?.good()?;
-    print(&format!("{}\n", answer["done"].as_str().unwrap_or("done")))
+    let done = answer["done"].as_str().context(
+        "the server responded with 200 but did not confirm the change; check that --urls points to rs-registry nodes",
+    )?;
+    print(&format!("{done}\n"))
 }
 
 /// Shows the status, and returns whether there is a leader.

@@ -1,14 +1,14 @@
 //! Adds, promotes and removes nodes of a running cluster by `rs-registry cluster` and by the HTTP API.
 
-use std::io::Write;
-use std::net::TcpStream;
+use std::io::{BufRead, BufReader, Write};
+use std::net::{TcpListener, TcpStream};
 use std::process::Command;
-use std::thread::sleep;
+use std::thread::{self, sleep};
 use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use super::harness::{Cluster, Document, Node, NodeSpec, Request, applications, free_addr, until};
+use super::harness::{Cluster, Document, Node, NodeSpec, Request, applications, free_addr, run_err, until};
 
 /// Starts a node that waits to be added.
 fn newcomer(cluster: &Cluster, id: u64) -> Node {
@@ -263,6 +263,44 @@ fn a_change_of_members_continues_when_its_client_disconnects() {
         let is_over = status["voters"] == json!([1, 2, 3, 4]) && status.get("membership_change").is_none();
         if is_over { Ok(()) } else { Err(status.to_string()) }
     });
+}
+
+#[test]
+fn a_transfer_to_a_frozen_node_fails_and_names_the_winner() {
+    let mut cluster = Cluster::start(3);
+    // The request goes to the leader first, and then through a follower.
+    for offset in [0, 1] {
+        // Retries if the leader notices the frozen node first, or is elected again.
+        until("the third node wins the election", || {
+            cluster_command(&cluster.nodes[0], &["wait-healthy"])?;
+            let leader = cluster.leader();
+            let node = |offset: usize| &cluster.nodes[(leader + offset) % 3];
+            let (third, frozen) = (node(1), node(2));
+            frozen.pause();
+            let request =
+                Request::post("/api/cluster/transfer-leader").json(json!({"to": frozen.spec.id}).to_string());
+            let response = request.expect(node(offset).spec.http);
+            frozen.resume();
+            let body = response.text();
+            assert_ne!(response.status, 200, "{body}");
+            let expected = format!("to node {} failed: node {} won", frozen.spec.id, third.spec.id);
+            if response.status == 409 && body.contains(&expected) { Ok(()) } else { Err(body) }
+        });
+    }
+}
+
+#[test]
+fn a_response_from_another_server_is_not_reported_as_success() {
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+    let url = format!("http://{}", listener.local_addr().expect("an address"));
+    let server = thread::spawn(move || {
+        let (stream, _) = listener.accept().expect("a connection");
+        BufReader::new(&stream).lines().map_while(Result::ok).find(String::is_empty);
+        (&stream).write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 5\r\n\r\nlogin").expect("to respond");
+    });
+    let error = run_err(&["cluster", "--urls", &url, "remove", "2"]);
+    assert!(error.contains("did not confirm the change"), "{error}");
+    server.join().expect("the server responds");
 }
 
 fn known_at(asked: &Node, id: u64) -> String {

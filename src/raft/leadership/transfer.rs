@@ -18,25 +18,43 @@ impl Consensus {
             return;
         };
         tracing::info!(successor, "transferring leadership before the stop");
+        // Any new leader will do for a shutdown.
         if let Err(reason) = self.transfer_to(successor, patience).await {
             tracing::warn!(successor, "{reason}");
         }
     }
 
-    /// Transfers leadership to `successor`, and returns once another node leads.
+    /// Asks `successor` to campaign, and returns the node that becomes leader. That may be a different one: this node stops
+    /// sending heartbeats, so any voter can win if the successor does not.
     ///
     /// # Errors
-    /// The reason if none does, after `patience` at the latest.
+    /// If no other node leads within `timeout`.
     pub(in crate::raft) async fn transfer_to(
         &self,
         successor: NodeId,
-        patience: Duration,
-    ) -> Result<(), String> {
+        timeout: Duration,
+    ) -> Result<NodeId, String> {
         if let Err(error) = self.raft.trigger().transfer_leader(successor).await {
             return Err(format!("cannot transfer leadership: {error}"));
         }
-        let transferred = self.until_leader(|leader| matches!(leader, Leader::Other(_)));
-        let transferred = tokio::time::timeout(patience, transferred).await;
-        transferred.map_err(|_| "the successor did not take over in time; an election will follow".to_owned())
+        let elected = tokio::time::timeout(timeout, self.leader_other_than(self.node_id())).await;
+        elected.map_err(|_| "the successor did not take over in time; an election will follow".to_owned())
+    }
+
+    /// Waits until this node knows of a leader other than `previous`, and returns it.
+    pub(in crate::raft) async fn leader_other_than(&self, previous: NodeId) -> NodeId {
+        let new_leader = |leader| match leader {
+            Leader::ThisNode => Some(self.node_id()).filter(|id| *id != previous),
+            Leader::Other(id) => Some(id).filter(|id| *id != previous),
+            Leader::Unknown => None,
+        };
+        loop {
+            self.until_leader(|leader| new_leader(leader).is_some()).await;
+            if let Some(id) = new_leader(self.leader()) {
+                return id;
+            }
+            // Leadership changed again, or the two Raft metrics channels briefly disagree.
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
     }
 }

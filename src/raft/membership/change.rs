@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::ChangeMembers;
+use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
 use tokio::time::Instant;
 
@@ -42,7 +43,15 @@ impl Consensus {
         }
         match self.leader() {
             Leader::ThisNode => self.change_membership_as_leader(peers, change).await,
-            Leader::Other(leader) => peers.change_membership(leader, change, CHANGE_TIMEOUT * 2).await,
+            Leader::Other(leader) => {
+                let done = peers.change_membership(leader, change, CHANGE_TIMEOUT * 2).await?;
+                match *change {
+                    MembershipChange::TransferLeader { to } if to != Some(leader) => {
+                        self.verify_forwarded_transfer(leader, to).await
+                    }
+                    _ => Ok(done),
+                }
+            }
             Leader::Unknown => Err(MembershipError::NoLeader),
         }
     }
@@ -79,8 +88,15 @@ impl Consensus {
         }
         let step = step(&self.status(), change).map_err(MembershipError::Refused)?;
         let done = match step {
-            Step::Nothing(reason) => return Ok(reason),
-            Step::TransferTo(successor) => return self.transfer_leader_to(successor).await,
+            Step::Nothing(reason) => return self.verify_no_op(change).await.map(|()| reason),
+            Step::TransferTo(successor) => {
+                let elected = self.transfer_to(successor, TRANSFER_TIMEOUT).await;
+                let is_named = matches!(change, MembershipChange::TransferLeader { to: Some(_) });
+                return transfer_result(
+                    is_named.then_some(successor),
+                    elected.map_err(MembershipError::Unknown)?,
+                );
+            }
             Step::AddLearner(node_id, peer_addr) => {
                 self.check_node_answers(peers, node_id, &peer_addr, "start it with --join first").await?;
                 let node = Node { peer_addr: peer_addr.clone() };
@@ -97,7 +113,7 @@ impl Consensus {
             }
             Step::AddVoter(node_id) => {
                 let changes = ChangeMembers::AddVoterIds(BTreeSet::from([node_id]));
-                committed(self.raft.change_membership(changes, false)).await?;
+                self.commit_in_steps(changes).await?;
                 format!("node {node_id} is a voter now")
             }
             Step::RemoveVoter(node_id) => {
@@ -116,8 +132,47 @@ impl Consensus {
         node_id: NodeId,
         changes: ChangeMembers<NodeId, Node>,
     ) -> Result<String, MembershipError> {
-        committed(self.raft.change_membership(changes, false)).await?;
+        self.commit_in_steps(changes).await?;
         Ok(format!("node {node_id} is no member any more; stop it, and never use its id again"))
+    }
+
+    /// Commits a change that may need two log entries (joint consensus).
+    async fn commit_in_steps(&self, changes: ChangeMembers<NodeId, Node>) -> Result<(), MembershipError> {
+        match committed(self.raft.change_membership(changes, false)).await {
+            // The first entry may be committed already, and the next leader then completes the change.
+            Err(MembershipError::NoLeader) => {
+                Err(MembershipError::Unknown("this node lost leadership during the change".to_owned()))
+            }
+            result => result,
+        }
+    }
+
+    /// Checks that a request which needs no change was judged by the current leader and against a final membership. The
+    /// local membership includes uncommitted entries, such as that of an earlier attempt which timed out.
+    async fn verify_no_op(&self, change: &MembershipChange) -> Result<(), MembershipError> {
+        let confirmed = tokio::time::timeout(LEADER_TIMEOUT, self.read_index()).await;
+        confirmed.ok().flatten().ok_or(MembershipError::NoLeader)?;
+        if matches!(change, MembershipChange::TransferLeader { .. }) {
+            return Ok(());
+        }
+        let deadline = Instant::now() + LEADER_TIMEOUT;
+        while !self.is_membership_final() && Instant::now() < deadline {
+            tokio::time::sleep(LEADER_CHECK).await;
+        }
+        // The membership may have been rolled back in the meantime.
+        if self.is_membership_final() && matches!(step(&self.status(), change), Ok(Step::Nothing(_))) {
+            return Ok(());
+        }
+        Err(MembershipError::Refused(
+            "an earlier membership change is still in progress; try again".to_owned(),
+        ))
+    }
+
+    fn is_membership_final(&self) -> bool {
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        metrics.membership_config == metrics.committed_membership_config
+            && metrics.membership_config.membership().get_joint_config().len() == 1
     }
 
     /// Checks that the node answers at its address, before a change that needs it there. It may have been started a
@@ -147,11 +202,28 @@ impl Consensus {
         }
     }
 
-    async fn transfer_leader_to(&self, successor: NodeId) -> Result<String, MembershipError> {
-        match self.transfer_to(successor, TRANSFER_TIMEOUT).await {
-            Ok(()) => Ok(format!("node {successor} leads now")),
-            Err(reason) => Err(MembershipError::Unknown(reason)),
+    /// Checks the result of a transfer on the node that forwarded it: a leader that runs an older version reports success
+    /// no matter which node wins.
+    async fn verify_forwarded_transfer(
+        &self,
+        previous: NodeId,
+        requested: Option<NodeId>,
+    ) -> Result<String, MembershipError> {
+        match tokio::time::timeout(TRANSFER_TIMEOUT, self.leader_other_than(previous)).await {
+            Ok(elected) => transfer_result(requested, elected),
+            Err(_) => Err(MembershipError::Unknown("this node has not heard from a new leader".to_owned())),
         }
+    }
+}
+
+/// Without a `requested` node, any new leader is a success.
+fn transfer_result(requested: Option<NodeId>, elected: NodeId) -> Result<String, MembershipError> {
+    match requested {
+        Some(requested) if requested != elected => Err(MembershipError::Refused(format!(
+            "leadership transfer to node {requested} failed: node {elected} won the election. Check node {requested} \
+             with `rs-registry cluster status`, then try again"
+        ))),
+        _ => Ok(format!("node {elected} leads now")),
     }
 }
 
@@ -177,3 +249,19 @@ where
 }
 
 type ChangeError = RaftError<TypeConfig, ClientWriteError<TypeConfig>>;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_transfer_reports_the_node_that_won() {
+        assert_eq!(transfer_result(Some(3), 3).as_deref(), Ok("node 3 leads now"));
+        assert_eq!(transfer_result(None, 2).as_deref(), Ok("node 2 leads now"));
+        let error = transfer_result(Some(3), 2).unwrap_err().to_string();
+        assert!(
+            error.starts_with("leadership transfer to node 3 failed: node 2 won the election"),
+            "{error}"
+        );
+    }
+}

@@ -29,7 +29,7 @@ pub enum MembershipChange {
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum MembershipError {
-    /// Nothing was changed. The reason is something that an operator can change.
+    /// The requested change did not happen. After a failed transfer, a node other than the requested one leads.
     #[error("{0}")]
     Refused(String),
     #[error("no leader with a quorum; nothing was changed, try again")]

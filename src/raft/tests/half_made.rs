@@ -8,9 +8,9 @@ use tokio::time::{sleep, timeout};
 use super::*;
 use crate::config::{Config, Flags};
 use crate::raft::identity::Identity;
-use crate::raft::transport::TcpConnector;
+use crate::raft::transport::{Connector, TcpConnector};
 use crate::raft::types::{Node, RaftMembership};
-use crate::raft::{Consensus, Leader, Resolver, VoterChange};
+use crate::raft::{Consensus, Leader, MembershipChange, MembershipError, Peers, Resolver, VoterChange};
 
 const PATIENCE: Duration = Duration::from_secs(20);
 
@@ -42,14 +42,23 @@ async fn the_next_leader_finishes_it() {
     append(&mut log, &[RaftEntry { log_id: log_id(0, 0), payload: EntryPayload::Membership(half_made) }])
         .await;
 
-    let connector = Arc::new(TcpConnector(Resolver::system()));
+    let connector: Arc<dyn Connector> = Arc::new(TcpConnector(Resolver::system()));
     let machine = machine(dir.path());
     let identity = Identity::new(&config.cluster_name, &machine);
+    let peers = Arc::new(Peers::new(&identity, [], &connector));
     let consensus = Consensus::start(&config, identity, log, machine, connector).await.unwrap();
     until(&consensus, |change| change == Some(VoterChange { from: alone.clone(), to: alone.clone() })).await;
+
+    // The runtime has one thread, so the request is queued before the spawned task can complete the joint configuration.
+    let promote = MembershipChange::Promote { node_id: 1 };
     let changing = consensus.clone();
     let changing = tokio::spawn(async move { changing.keep_changing_members().await });
+    let premature = consensus.change_membership_as_leader(&peers, &promote).await;
+    assert!(matches!(premature, Err(MembershipError::Refused(_))), "{premature:?}");
+
     until(&consensus, |change| change.is_none()).await;
+    let result = consensus.change_membership_as_leader(&peers, &promote).await;
+    assert_eq!(result.as_deref(), Ok("node 1 is a voter already"));
     changing.abort();
     consensus.shutdown().await;
 }
