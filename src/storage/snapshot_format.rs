@@ -99,7 +99,9 @@ pub fn read_state(
     for _ in 0..header.delta_entries {
         snapshot.delta.push(decode_delta_entry(read_record(reader)?)?);
     }
-    for _ in 0..header.kept_overrides {
+    // Early format 2 binaries stored the highest node id under this field number.
+    let kept_overrides = if snapshot.format >= StorageFormat::LAST_WORD { header.kept_overrides } else { 0 };
+    for _ in 0..kept_overrides {
         let (key, kept) = decode_kept_override(read_record(reader)?)?;
         snapshot.kept_overrides.extend(kept.map(|kept| (key, kept)));
     }
