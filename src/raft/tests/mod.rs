@@ -4,6 +4,7 @@ mod checkpoints;
 mod committed;
 mod half_made;
 mod log_clock;
+mod released_formats;
 mod snapshots;
 mod stopped;
 mod stored_state;

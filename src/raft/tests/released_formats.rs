@@ -1,0 +1,138 @@
+//! Replays logs and snapshots that released binaries wrote, and compares state hashes with those that they reported.
+//!
+//! A failure means that existing data directories and mixed-version clusters would diverge. Make the change depend on a new
+//! storage format; do not update the recordings. See `tests/fixtures/formats/README.md`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::{self, File};
+use std::io;
+use std::path::PathBuf;
+
+use flate2::read::GzDecoder;
+
+use super::*;
+use crate::command::Command;
+
+const NEWEST_RECORDED_FORMAT: u32 = 6;
+
+/// Each command, and the first format whose recording contains it.
+const COMMANDS: [(&str, u32); 16] = [
+    ("Register", 1),
+    ("Renew", 1),
+    ("Cancel", 1),
+    ("SetStatus", 1),
+    ("RemoveStatus", 1),
+    ("PutMetadata", 1),
+    ("Expire", 1),
+    ("SetSelfPreservation", 1),
+    ("SetPeerProgress", 1),
+    ("RaiseFormat", 2),
+    ("SetClusterId", 2),
+    ("CancelUnrenewed", 3),
+    ("FinishDrain", 3),
+    ("ForgetGone", 6),
+    ("NoteTrouble", 6),
+    ("TakeTrouble", 6),
+];
+
+struct Recording {
+    format: u32,
+    /// State hashes by log index, as `/api/cluster` reported them.
+    hashes: BTreeMap<u64, String>,
+    /// The log, up to the last hash.
+    entries: Vec<RaftEntry>,
+}
+
+impl Recording {
+    async fn load(format: u32) -> Self {
+        let text = fs::read_to_string(fixture_dir(format).join("hashes.txt")).unwrap();
+        let lines = text.lines().map(|line| line.split_once(' ').unwrap());
+        let hashes: BTreeMap<u64, String> =
+            lines.map(|(index, hash)| (index.parse().unwrap(), hash.to_owned())).collect();
+        let last_index = *hashes.keys().next_back().unwrap();
+        let dir = unpack(format, "log");
+        let entries = log(dir.path()).try_get_log_entries(0..=last_index).await.unwrap();
+        assert_eq!(entries.len() as u64, last_index + 1, "the log of format {format} is incomplete");
+        Self { format, hashes, entries }
+    }
+
+    /// Applies the entries from `first_index` on, and checks every recorded hash along the way.
+    async fn assert_replays(&self, machine: &mut StateMachine, first_index: u64) {
+        for (index, entry) in (0..).zip(&self.entries).skip(first_index as usize) {
+            apply(machine, std::slice::from_ref(entry)).await;
+            if let Some(recorded) = self.hashes.get(&index) {
+                let replayed = format!("{:016x}", StateMachine::applied_state(machine).state_hash);
+                let (format, commands) = (self.format, commands(entry));
+                assert_eq!(&replayed, recorded, "format {format} diverged at index {index}: {commands:?}");
+            }
+        }
+        assert_eq!(machine.format().number(), self.format);
+    }
+
+    fn command_names(&self) -> BTreeSet<String> {
+        let name =
+            |command: Command| format!("{command:?}").chars().take_while(char::is_ascii_alphabetic).collect();
+        self.entries.iter().flat_map(commands).map(name).collect()
+    }
+}
+
+fn fixture_dir(format: u32) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/fixtures/formats/{format}"))
+}
+
+/// Creates a data directory that contains only this subdirectory of a recording.
+fn unpack(format: u32, subdirectory: &str) -> tempfile::TempDir {
+    let dir = tempfile::tempdir().unwrap();
+    let target = dir.path().join(subdirectory);
+    fs::create_dir(&target).unwrap();
+    for file in fs::read_dir(fixture_dir(format).join(subdirectory)).unwrap() {
+        let path = file.unwrap().path();
+        let mut unpacked = File::create(target.join(path.file_stem().unwrap())).unwrap();
+        io::copy(&mut GzDecoder::new(File::open(&path).unwrap()), &mut unpacked).unwrap();
+    }
+    dir
+}
+
+fn commands(entry: &RaftEntry) -> Vec<Command> {
+    match &entry.payload {
+        EntryPayload::Normal(batch) => batch.decode().unwrap().1,
+        EntryPayload::Blank | EntryPayload::Membership(_) => Vec::new(),
+    }
+}
+
+#[tokio::test]
+async fn every_recorded_log_replays_to_the_recorded_hashes() {
+    for format in 1..=NEWEST_RECORDED_FORMAT {
+        let dir = tempfile::tempdir().unwrap();
+        Recording::load(format).await.assert_replays(&mut machine(dir.path()), 0).await;
+    }
+}
+
+#[tokio::test]
+async fn every_recorded_snapshot_and_log_tail_replays_to_the_recorded_hashes() {
+    for format in 1..=NEWEST_RECORDED_FORMAT {
+        let recording = Recording::load(format).await;
+        let dir = unpack(format, "snapshot");
+        let mut machine = machine(dir.path());
+        assert_eq!(machine.format().number(), format);
+        let snapshot_index = machine.last_applied();
+        assert!(snapshot_index > 0, "the snapshot of format {format} was not loaded");
+        assert!(recording.hashes.range(snapshot_index + 1..).next().is_some(), "the log has no tail");
+        recording.assert_replays(&mut machine, snapshot_index + 1).await;
+    }
+}
+
+#[tokio::test]
+async fn every_recording_contains_all_commands_of_its_format() {
+    for format in 1..=NEWEST_RECORDED_FORMAT {
+        let expected =
+            COMMANDS.iter().filter(|(_, since)| *since <= format).map(|(name, _)| (*name).to_owned());
+        assert_eq!(Recording::load(format).await.command_names(), expected.collect(), "format {format}");
+    }
+}
+
+#[test]
+fn only_the_format_under_development_lacks_a_recording() {
+    let newest = StorageFormats::THIS.newest().number();
+    assert!(newest <= NEWEST_RECORDED_FORMAT + 1, "record format {} with its released binary", newest - 1);
+}
