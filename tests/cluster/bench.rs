@@ -13,7 +13,7 @@ use super::harness::{Applications, Cluster, applications, until};
 const INSTANCES: usize = 50;
 
 #[test]
-#[ignore = "takes long: .ci/run"]
+#[ignore = "takes long: .ci/full"]
 fn each_workload_finds_what_it_asks_for_and_leaves_nothing() {
     let cluster = Cluster::start(3);
     let addrs = cluster.addrs();

@@ -45,7 +45,7 @@ fn log_files(node: &Node) -> usize {
 }
 
 #[test]
-#[ignore = "takes long: .ci/run"]
+#[ignore = "takes long: .ci/full"]
 fn idle_clients_do_not_end_the_cluster() {
     let mut cluster = Cluster::start_prepared(3, |specs| {
         specs.iter_mut().for_each(|spec| spec.wrapper = limited("-n", FILES));

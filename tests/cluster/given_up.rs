@@ -116,7 +116,7 @@ fn a_frozen_leader_does_not_carry_out_what_was_given_up() {
 }
 
 #[test]
-#[ignore = "takes long: .ci/run"]
+#[ignore = "takes long: .ci/full"]
 fn nodes_may_be_frozen_for_longer_too() {
     let mut cluster = Cluster::start(3);
     for seconds in [3, 10, 30] {

@@ -40,7 +40,7 @@ fn change(addr: SocketAddr, documents: &[Document]) -> Vec<Duration> {
 }
 
 #[test]
-#[ignore = "takes long: .ci/run"]
+#[ignore = "takes long: .ci/full"]
 fn ten_thousand_held_readers_get_all_of_many_changes() {
     let mut cluster = Cluster::start(3);
     let addrs = cluster.addrs();

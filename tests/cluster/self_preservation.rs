@@ -108,7 +108,7 @@ fn ids(addr: SocketAddr, app: &str) -> BTreeSet<String> {
 }
 
 #[test]
-#[ignore = "takes long: .ci/run"]
+#[ignore = "takes long: .ci/full"]
 fn a_crashed_fifth_of_an_application_is_kept_for_a_while_and_then_expires() {
     let mut cluster = Cluster::start_with(3, &["--self-preservation-longest-hold-ms", "8000"]);
     let addrs = cluster.addrs();
@@ -151,7 +151,7 @@ fn a_crashed_fifth_of_an_application_is_kept_for_a_while_and_then_expires() {
 }
 
 #[test]
-#[ignore = "takes long: .ci/run"]
+#[ignore = "takes long: .ci/full"]
 fn no_lease_expires_while_all_clients_are_cut_off_even_if_the_leader_dies() {
     let mut cluster = Cluster::start(3);
     let addrs = cluster.addrs();

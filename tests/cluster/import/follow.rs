@@ -131,7 +131,7 @@ fn until_renewed(addr: SocketAddr) {
 }
 
 #[test]
-#[ignore = "takes long: .ci/run"]
+#[ignore = "takes long: .ci/full"]
 fn listed_instances_are_renewed_even_if_the_source_is_down_or_restarts_empty() {
     let here = Cluster::start(1);
     let addr = here.addrs()[0];
