@@ -50,8 +50,9 @@ impl Content {
 impl Committed {
     /// Checks all nodes. Must be called after each step, before the next fault.
     pub fn check(&mut self, now_ms: u64, hosts: &[Host], rules: &Rules) {
+        // First for all nodes: an acknowledgment from a disk that was just replaced still counts toward a majority.
+        hosts.iter().for_each(|host| self.check_lost(host, rules));
         for host in hosts {
-            self.check_lost(host, rules);
             if let Some(machine) = host.machine() {
                 self.check_applied(now_ms, host, machine.last_applied(), hosts, rules);
             }

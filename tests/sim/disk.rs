@@ -161,7 +161,8 @@ impl Disk {
     /// Replaces the disk by one with this content. No process may use it meanwhile.
     pub fn exchange(&self, stored: Stored) {
         let mut state = self.state();
-        state.exchanged = Some(state.synced.last());
+        // Restoring a copy exchanges the disk twice, and the first one is the one that sent acknowledgments.
+        state.exchanged = state.exchanged.max(Some(state.synced.last()));
         state.written.clear();
         state.synced = stored.clone();
         state.seen = stored;
