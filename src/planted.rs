@@ -1,5 +1,5 @@
-//! Bugs that the simulation must find, to prove that it would find real ones. They exist only with the
-//! feature `planted-bugs`, which no other program can be built with, and only on threads that plant one.
+//! Injected faults that the simulation must detect, to show that it would detect real ones. They are compiled only with
+//! the `planted-bugs` feature, and have no effect unless the current thread enables one.
 
 use std::cell::Cell;
 use std::sync::Arc;
@@ -28,6 +28,10 @@ pub enum Bug {
     ReadsOwnStateAtOnce,
     /// A write is proposed though its client has gone.
     WritesForNobody,
+    /// The leader stamps batches with its wall clock alone, so log time freezes after a forward jump.
+    FreezesLogTime,
+    /// A copy of another node's snapshot counts as an independent witness.
+    TrustsCopies,
 }
 
 thread_local! {
@@ -65,6 +69,9 @@ pub fn applied(command: Command, registry: &Registry) -> Command {
 
 /// The state that is written to a snapshot in place of the real one.
 pub fn written((mut header, mut snapshot): (StateHeader, Snapshot)) -> (StateHeader, Snapshot) {
+    if !is_planted(Bug::SnapshotForgetsOverrides) && !is_planted(Bug::SnapshotForgetsRenewals) {
+        return (header, snapshot);
+    }
     for (_, registration) in &mut snapshot.registrations {
         if is_planted(Bug::SnapshotForgetsOverrides) {
             Arc::make_mut(registration).overridden = None;
@@ -79,6 +86,18 @@ pub fn written((mut header, mut snapshot): (StateHeader, Snapshot)) -> (StateHea
         snapshot.state_hash = found;
     }
     (header, snapshot)
+}
+
+/// Marks a corrupt state. It is hashed, stored and sent in snapshots like any record, but clients never see it.
+const CORRUPTION: &str = "corruption";
+
+/// Changes the state without a log entry, as bad memory would.
+pub fn corrupt(machine: &StateMachine) {
+    machine.with_registry_mut(|registry| registry.set_peer_progress([(CORRUPTION.into(), 1)].into()));
+}
+
+pub fn is_corrupt(machine: &StateMachine) -> bool {
+    machine.with_registry(|registry| registry.peer_progress().contains_key(CORRUPTION))
 }
 
 /// Whether the node answers 404 to a renewal from its own state.

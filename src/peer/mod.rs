@@ -16,7 +16,7 @@ use crate::raft::peer::peer_server::{Peer, PeerServer};
 use crate::raft::peer::{self, forward_response::Result as ForwardResult};
 use crate::raft::{
     Arrivals, CallClock, Consensus, Forwarded, IncomingError, MAX_MESSAGE_BYTES, MembershipChange, Peers,
-    ReceivedBytes, Sender, answer_for_readers, is_outvoted,
+    ReceivedBytes, Sender, answer_for_readers,
 };
 use crate::readers::Readers;
 use crate::runtime::blocking;
@@ -72,9 +72,11 @@ fn to_status(error: IncomingError) -> Status {
     match error {
         IncomingError::Malformed(_) => Status::invalid_argument(error.to_string()),
         IncomingError::BrokenOff(_) => Status::aborted(error.to_string()),
+        IncomingError::CorruptSnapshot(_) => Status::data_loss(error.to_string()),
         IncomingError::Disk(_)
         | IncomingError::NotYet
-        | IncomingError::Outvoted
+        | IncomingError::Untrusted(_)
+        | IncomingError::Diverged(_)
         | IncomingError::Stopped(_)
         | IncomingError::NotAdmitted(_) => Status::unavailable(error.to_string()),
     }
@@ -127,8 +129,7 @@ impl Peer for PeerService {
         request: Request<Streaming<peer::SnapshotChunk>>,
     ) -> Answer<peer::InstallSnapshotResponse> {
         self.check_cluster(&request)?;
-        let is_outvoted = |leader| is_outvoted(leader, &self.consensus, &self.peers);
-        let installed = self.consensus.install_snapshot(request.into_inner(), is_outvoted).await;
+        let installed = self.consensus.install_snapshot(request.into_inner(), &self.peers).await;
         installed.map(Response::new).map_err(to_status)
     }
 
@@ -209,7 +210,12 @@ impl Peer for PeerService {
 
     async fn describe(&self, request: Request<peer::DescribeRequest>) -> Answer<peer::DescribeResponse> {
         self.peers.note_asker(request.get_ref());
-        let checkpoints = self.machine.checkpoints().into_iter();
+        let hashes = self.machine.state_hashes();
+        let (checkpoints, unconfirmed_checkpoints) = hashes
+            .checkpoints
+            .iter()
+            .map(|&Checkpoint { index, term, hash }| peer::Checkpoint { index, term, hash })
+            .partition(|checkpoint| hashes.is_independent_at(checkpoint.index));
         let formats = self.consensus.formats();
         let readers = self.readers.clone();
         // With 100,000 readers this takes some hundredths of a second.
@@ -222,9 +228,8 @@ impl Peer for PeerService {
             checkpoint_form: CHECKPOINT_FORM,
             oldest_format: formats.oldest().to_stored(),
             newest_format: formats.newest().to_stored(),
-            checkpoints: checkpoints
-                .map(|Checkpoint { index, hash }| peer::Checkpoint { index, hash })
-                .collect(),
+            checkpoints,
+            unconfirmed_checkpoints,
             standing: Some(self.consensus.report(&self.peers).into()),
             longest_interval_ms: u64::try_from(longest_interval.as_millis()).ok(),
         }))

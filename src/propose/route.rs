@@ -197,6 +197,10 @@ impl Route {
     /// The timestamp for the next batch, in epoch milliseconds.
     fn stamp(&self) -> i64 {
         let (log_clock, wall_ms) = (self.machine.log_clock(), self.wall_clock.epoch_ms());
+        #[cfg(feature = "planted-bugs")]
+        if crate::planted::is_planted(crate::planted::Bug::FreezesLogTime) {
+            return wall_ms;
+        }
         if let Some(ahead_ms) = log_clock.ahead_of_ms(wall_ms)
             && lock(&CLOCK_BEHIND).due().is_some()
         {

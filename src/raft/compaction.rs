@@ -1,4 +1,5 @@
 //! Purges the log after a snapshot, and limits its size in bytes; openraft itself counts only entries.
+//! Also replaces a corrupt snapshot.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,6 +10,7 @@ use openraft::{LogIdOptionExt, ServerState};
 use super::consensus::{Consensus, RaftHandle};
 use super::transport::LogRetention;
 use crate::config::Config;
+use crate::storage::SnapshotDir;
 
 /// At full load the log grows by some megabytes in this time. A snapshot takes seconds.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
@@ -19,6 +21,7 @@ const MAX_CATCH_UP_FACTOR: u64 = 2;
 pub struct Compaction {
     raft: RaftHandle,
     log_bytes: Arc<dyn Fn() -> u64 + Send + Sync>,
+    snapshots: SnapshotDir,
     retention: LogRetention,
     policy: Policy,
 }
@@ -87,6 +90,7 @@ impl Consensus {
         Compaction {
             raft: self.raft.clone(),
             log_bytes: self.log_bytes.clone(),
+            snapshots: self.machine().snapshots().clone(),
             retention: self.log_retention.clone(),
             policy: Policy {
                 max_bytes: config.snapshot_log_bytes,
@@ -103,6 +107,9 @@ impl Compaction {
     pub async fn run(mut self) {
         loop {
             tokio::time::sleep(CHECK_INTERVAL).await;
+            if self.snapshots.needs_rebuild() && self.raft.trigger().snapshot().await.is_err() {
+                return;
+            }
             let step = self.policy.next_step(self.log_status());
             self.retention.set_forced_purge(if let Step::ForcePurge(index) = step {
                 Some(index)

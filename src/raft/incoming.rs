@@ -1,49 +1,57 @@
-//! Handles Raft's requests from other nodes: appends, votes, snapshots and leadership transfers.
+//! Handles Raft's requests from other nodes: appends, votes and leadership transfers.
 
 use std::future::ready;
-use std::io::{self, Write};
+use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
 
 use futures_util::stream::BoxStream;
 use futures_util::{Stream, StreamExt};
 use openraft::Vote;
-use openraft::alias::{SnapshotMetaOf, SnapshotOf};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::raft::{AppendEntriesRequest, VoteRequest, VoteResponse};
 
-use super::consensus::{Consensus, Listening, NotAdmitted};
+use super::consensus::{Consensus, DivergedHistory, Listening, NotAdmitted};
 use super::rpc::{self, peer};
-use super::types::{
-    NodeId, TypeConfig, log_id_at, log_id_from_message, position, stored_membership_from_message,
-    vote_from_message, vote_to_message,
-};
-use crate::cluster::StorageFormat;
+use super::types::{NodeId, TypeConfig, log_id_at, position};
 use crate::encoding::DecodeError;
-use crate::runtime::blocking;
 use crate::state_machine::LogPosition;
-use crate::storage::{DiskPart, SnapshotDir, SnapshotError, SnapshotFile};
 
 #[derive(Debug, thiserror::Error)]
 pub enum IncomingError {
     #[error("the request cannot be understood: {0}")]
     Malformed(#[from] DecodeError),
-    #[error("the snapshot broke off: {0}")]
+    #[error("the snapshot transfer was interrupted: {0}")]
     BrokenOff(String),
+    #[error("{0}")]
+    CorruptSnapshot(String),
     #[error("the snapshot cannot be kept: {0}")]
     Disk(#[from] io::Error),
     #[error("there is no such snapshot yet; one is on its way")]
     NotYet,
-    #[error(
-        "the snapshot is refused: a majority of the voters has another state than the leader. The leader stops once it \
-         reaches them, and its next start repairs it; if it goes on, check its network to the other nodes"
-    )]
-    Outvoted,
+    #[error(transparent)]
+    Untrusted(#[from] UntrustedSnapshot),
+    #[error(transparent)]
+    Diverged(#[from] DivergedHistory),
     #[error("Raft does not run on this node: {0}")]
     Stopped(String),
     #[error(transparent)]
     NotAdmitted(#[from] NotAdmitted),
+}
+
+/// Why an intact snapshot may not replace this node's state.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum UntrustedSnapshot {
+    #[error(
+        "the leader's state diverged from the majority. The leader exits when it detects this and repairs itself on \
+         restart; if it keeps running, check its network connection to the other nodes"
+    )]
+    Outvoted,
+    #[error(
+        "the receiver's state differs from another node's and may be the only correct one; start any stopped voters, \
+         and if this persists see \"Nodes have different states\" in troubleshooting.md"
+    )]
+    Disputed,
 }
 
 pub(super) fn stopped(error: impl std::fmt::Display) -> IncomingError {
@@ -57,13 +65,18 @@ fn known_commit(request: &AppendEntriesRequest<TypeConfig>) -> u64 {
     committed.filter(|committed| committed.term == request.vote.leader_id.term).map_or(0, |it| it.index)
 }
 
-/// The pause before a leader is answered that its snapshot cannot be kept: it sends the snapshot again at once.
-const REFUSAL_PAUSE: Duration = Duration::from_secs(5);
-
 impl Consensus {
     /// Checked before each request, since Raft would log an error for each that it gets after it has stopped.
-    fn check_running(&self) -> Result<(), IncomingError> {
+    pub(super) fn check_running(&self) -> Result<(), IncomingError> {
         self.failure().map_or(Ok(()), |failure| Err(IncomingError::Stopped(failure)))
+    }
+
+    /// Checks that the leader who sent an append may write to this node's log.
+    fn check_append(&self, request: &AppendEntriesRequest<TypeConfig>) -> Result<(), IncomingError> {
+        self.admission.check_leader(request.vote.leader_id.term)?;
+        let entries = request.entries.iter().map(|entry| entry.log_id);
+        let log_ids = request.prev_log_id.into_iter().chain(entries).chain(request.leader_commit);
+        Ok(self.check_history(&request.vote, log_ids)?)
     }
 
     /// # Errors
@@ -73,7 +86,7 @@ impl Consensus {
         self.admission.check().await?;
         let request = rpc::append_from_message(request, self.formats)
             .inspect_err(|error| self.log_unreadable(error))?;
-        self.admission.check_leader(request.vote.leader_id.term)?;
+        self.check_append(&request)?;
         self.identity().note_proposed(&request.entries);
         let leader_commit = known_commit(&request);
         let response = self.raft.append_entries(request).await.map_err(stopped)?;
@@ -99,7 +112,6 @@ impl Consensus {
         }
         self.check_running()?;
         self.admission.check().await?;
-        self.admission.check_leader(position.term)?;
         let committed = Some(log_id_at(position));
         let word = AppendEntriesRequest {
             vote: Vote::new_committed(position.term, leader),
@@ -107,6 +119,7 @@ impl Consensus {
             entries: Vec::new(),
             leader_commit: committed,
         };
+        self.check_append(&word)?;
         self.raft.append_entries(word).await.map(drop).map_err(stopped)
     }
 
@@ -134,7 +147,7 @@ impl Consensus {
             let request =
                 request.and_then(|read| read.inspect_err(|error| consensus.log_unreadable(error)).ok());
             let request = request
-                .filter(|request| consensus.admission.check_leader(request.vote.leader_id.term).is_ok())
+                .filter(|request| consensus.check_append(request).is_ok())
                 .inspect(|request| consensus.identity().note_proposed(&request.entries));
             committed.fetch_max(request.as_ref().map_or(0, known_commit), Ordering::Relaxed);
             ready(request)
@@ -151,7 +164,7 @@ impl Consensus {
     }
 
     /// Logs that a message cannot be read. A storage format that this program does not know is logged only once.
-    fn log_unreadable(&self, error: &DecodeError) {
+    pub(super) fn log_unreadable(&self, error: &DecodeError) {
         match error {
             DecodeError::Format(error) => self.note_outdated(error),
             error => tracing::warn!(%error, "an append cannot be read"),
@@ -207,109 +220,6 @@ impl Consensus {
         let response = self.raft.handle_transfer_leader(rpc::transfer_from_message(request)?).await;
         Ok(rpc::transferred_to_message(&response.map_err(stopped)?))
     }
-
-    /// Receives a snapshot, and installs it once it is verified: Raft takes a snapshot that cannot be installed for a
-    /// failure of this node's disk, and stops.
-    ///
-    /// # Errors
-    /// [`IncomingError`] if it breaks off, is malformed or cannot be written, if its sender `is_outvoted`, or if Raft has stopped.
-    pub async fn install_snapshot<S, E>(
-        &self,
-        chunks: S,
-        is_outvoted: impl FnOnce(NodeId) -> bool,
-    ) -> Result<peer::InstallSnapshotResponse, IncomingError>
-    where
-        S: Stream<Item = Result<peer::SnapshotChunk, E>> + Unpin,
-        E: std::fmt::Display,
-    {
-        self.check_running()?;
-        self.admission.check().await?;
-        let received = receive_snapshot(chunks, self.machine().snapshots()).await;
-        match &received {
-            Err(IncomingError::Disk(error)) => {
-                self.machine().failures().report(DiskPart::Snapshot, self.machine().snapshots().dir(), error);
-                tokio::time::sleep(REFUSAL_PAUSE).await;
-            }
-            Err(IncomingError::Malformed(error @ DecodeError::Format(_))) => {
-                self.log_unreadable(error);
-                tokio::time::sleep(REFUSAL_PAUSE).await;
-            }
-            Ok(_) | Err(_) => {}
-        }
-        let (head, incoming) = received?;
-        let vote = vote_from_message(head.vote)?;
-        self.admission.check_leader(vote.leader_id.term)?;
-        // With a copy here, the wrong state would have the majority, and stop the node that is right.
-        if is_outvoted(vote.leader_id.voted_for) {
-            tokio::time::sleep(REFUSAL_PAUSE).await;
-            return Err(IncomingError::Outvoted);
-        }
-        let meta = SnapshotMetaOf::<TypeConfig> {
-            last_log_id: head.last_log_id.as_ref().map(log_id_from_message),
-            last_membership: stored_membership_from_message(head.membership)?,
-        };
-        let snapshot = SnapshotOf::<TypeConfig, SnapshotFile> { meta, snapshot: incoming };
-        let response = self.raft.install_full_snapshot(vote, snapshot).await.map_err(stopped)?;
-        self.machine().failures().clear(DiskPart::Snapshot);
-        Ok(peer::InstallSnapshotResponse { vote: Some(vote_to_message(&response.vote)) })
-    }
-}
-
-/// Receives a snapshot from another node, and verifies it. The file is removed if not all of it arrives.
-///
-/// # Errors
-/// [`IncomingError`] if it breaks off, is malformed, or cannot be written.
-pub(super) async fn receive_snapshot<S, E>(
-    mut chunks: S,
-    into: &SnapshotDir,
-) -> Result<(peer::SnapshotHead, SnapshotFile), IncomingError>
-where
-    S: Stream<Item = Result<peer::SnapshotChunk, E>> + Unpin,
-    E: std::fmt::Display,
-{
-    use peer::snapshot_chunk::Part;
-    let mut next = async || match chunks.next().await {
-        None => Ok(None),
-        Some(Ok(chunk)) => Ok(Some(chunk.part.ok_or(DecodeError::Missing("a part"))?)),
-        Some(Err(error)) => Err(IncomingError::BrokenOff(error.to_string())),
-    };
-    let Some(Part::Head(head)) = next().await? else {
-        return Err(DecodeError::Missing("the head of the snapshot").into());
-    };
-    let format = into.formats().check("a snapshot", StorageFormat::from_stored(head.format));
-    format.map_err(DecodeError::from)?;
-    let incoming = into.incoming()?;
-    let file = Arc::new(incoming.file().try_clone()?);
-    while let Some(part) = next().await? {
-        let Part::Data(data) = part else {
-            return Err(DecodeError::Missing("data").into());
-        };
-        let file = file.clone();
-        blocking(move || (&*file).write_all(&data)).await??;
-    }
-    let incoming = verified(incoming, head.last_log_id.as_ref().map(|log_id| log_id.index)).await?;
-    Ok((head, incoming))
-}
-
-/// Checks that all of the snapshot arrived, is on disk, and has the announced log index.
-async fn verified(incoming: SnapshotFile, announced: Option<u64>) -> Result<SnapshotFile, IncomingError> {
-    let verifying = blocking(move || {
-        incoming.verify()?;
-        incoming.file().sync_all()?;
-        let index = incoming.header()?.applied.map(|applied| applied.index);
-        Ok::<_, SnapshotError>((incoming, index))
-    });
-    let broken = |reason: String| IncomingError::BrokenOff(reason);
-    let (incoming, index) = verifying.await?.map_err(|error| match error {
-        SnapshotError::Io(error) if error.kind() != io::ErrorKind::UnexpectedEof => {
-            IncomingError::Disk(error)
-        }
-        error => broken(error.to_string()),
-    })?;
-    if index != announced {
-        return Err(broken("it is of another log index than announced".to_owned()));
-    }
-    Ok(incoming)
 }
 
 #[cfg(test)]

@@ -47,8 +47,8 @@ pub use peers::{
     USUAL_INTERVAL, answer_for_readers,
 };
 pub use recovery::{
-    CapturedState, Comparer, Comparison, Deviation, OnDisk, SeedError, Seeded, StoppedData, is_outvoted,
-    restore, seed,
+    CapturedState, Comparer, Comparison, Deviation, OnDisk, SeedError, Seeded, StoppedData,
+    compare_with_peers, restore, seed,
 };
 pub use rpc::{MAX_MESSAGE_BYTES, peer};
 pub use transport::{

@@ -1,5 +1,5 @@
 //! Builds snapshots: the state is captured at one moment, without copying, and written to disk while further entries
-//! are applied.
+//! are applied. Verifies them before they are sent.
 
 use std::io;
 use std::sync::Arc;
@@ -13,16 +13,27 @@ use crate::encoding::DecodeError;
 use crate::encoding::message::StateHeader;
 use crate::registry::Snapshot;
 use crate::runtime::blocking;
-use crate::state_machine::StateMachine;
-use crate::storage::{DiskFailures, DiskPart, SnapshotDir, SnapshotFile};
+use crate::state_machine::{LoadedSnapshot, StateMachine};
+use crate::storage::{DiskFailures, DiskPart, SnapshotDir, SnapshotError, SnapshotFile};
 
 /// The pause before a snapshot that could not be written is tried again.
 const RETRY_AFTER: Duration = Duration::from_secs(10);
 
+/// A snapshot as it passes through Raft.
+#[derive(Debug)]
+pub enum SnapshotData {
+    /// This node's current snapshot.
+    Local(SnapshotFile),
+    /// Received from the leader. It is loaded before Raft sees it, because Raft treats a failed installation as fatal.
+    Received(LoadedSnapshot),
+}
+
+pub type RaftSnapshot = SnapshotOf<TypeConfig, SnapshotData>;
+
 pub struct SnapshotBuilder {
     snapshots: SnapshotDir,
     failures: DiskFailures,
-    captured: Option<(StateHeader, Snapshot)>,
+    pub(super) captured: Option<(StateHeader, Snapshot)>,
 }
 
 impl SnapshotBuilder {
@@ -36,13 +47,20 @@ impl SnapshotBuilder {
 }
 
 impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
-    type SnapshotData = SnapshotFile;
+    type SnapshotData = SnapshotData;
 
-    /// Tries until the snapshot is written. Raft would stop this node at an error, but nothing is lost meanwhile: the
-    /// log has everything, and only grows.
-    async fn build_snapshot(&mut self) -> Result<SnapshotOf<TypeConfig, SnapshotFile>, io::Error> {
+    /// Retries disk errors until the snapshot is written: the log has everything in the meantime, and any error
+    /// returned from here stops the node. That is the right response only to corrupt memory.
+    async fn build_snapshot(&mut self) -> Result<RaftSnapshot, io::Error> {
         let captured = self.captured.take();
         let captured = Arc::new(captured.ok_or_else(|| io::Error::other("already built"))?);
+        let verifying = captured.clone();
+        blocking(move || verifying.1.verify_hash()).await?.map_err(|error| {
+            io::Error::other(format!(
+                "the state in memory is corrupt: {error}. A restart rebuilds it from disk; if this recurs, replace the \
+                 machine"
+            ))
+        })?;
         let (header, file) = loop {
             match self.write(captured.clone()).await {
                 Ok(written) => break written,
@@ -58,7 +76,7 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
             "wrote a snapshot"
         );
         let meta = snapshot_meta(header).map_err(io::Error::other)?;
-        Ok(SnapshotOf::<TypeConfig, SnapshotFile> { meta, snapshot: file })
+        Ok(RaftSnapshot { meta, snapshot: SnapshotData::Local(file) })
     }
 }
 
@@ -72,6 +90,24 @@ impl SnapshotBuilder {
         });
         writing.await?
     }
+}
+
+/// Runs `check` on this node's snapshot before it is sent. A failure schedules a rebuild, also for a read error.
+pub async fn verified(
+    snapshot: SnapshotData,
+    check: fn(&SnapshotFile) -> Result<(), SnapshotError>,
+) -> io::Result<SnapshotFile> {
+    let file = match snapshot {
+        SnapshotData::Local(file) if !file.is_marked_corrupt() => file,
+        SnapshotData::Local(_) | SnapshotData::Received(_) => {
+            return Err(io::Error::other("no intact snapshot is available yet"));
+        }
+    };
+    let checking = blocking(move || {
+        check(&file).inspect_err(|error| file.mark_corrupt(error))?;
+        Ok(file)
+    });
+    checking.await?
 }
 
 /// Raft's metadata of a snapshot, from its header.

@@ -3,22 +3,22 @@
 use std::io;
 
 use futures_util::{Stream, StreamExt};
-use openraft::alias::{SnapshotMetaOf, SnapshotOf};
+use openraft::alias::SnapshotMetaOf;
 use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend};
 
-use super::snapshot::{SnapshotBuilder, snapshot_meta};
+use super::snapshot::{RaftSnapshot, SnapshotBuilder, SnapshotData, snapshot_meta};
 use super::types::{
     RaftEntry, RaftLogId, RaftStoredMembership, TypeConfig, log_id_at, membership_to_message, position,
     stored_membership_from_message,
 };
 use crate::registry::Outcome;
 use crate::runtime::blocking;
-use crate::state_machine::{EntryContent, StateMachine};
-use crate::storage::{SnapshotFile, retry_when_out_of_files};
+use crate::state_machine::{EntryContent, LoadedSnapshot, StateMachine};
+use crate::storage::retry_when_out_of_files;
 
 impl RaftStateMachine<TypeConfig> for StateMachine {
-    type SnapshotData = SnapshotFile;
+    type SnapshotData = SnapshotData;
     type SnapshotBuilder = SnapshotBuilder;
 
     async fn applied_state(&mut self) -> Result<(Option<RaftLogId>, RaftStoredMembership), io::Error> {
@@ -48,15 +48,19 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     async fn install_snapshot(
         &mut self,
         meta: &SnapshotMetaOf<TypeConfig>,
-        snapshot: SnapshotFile,
+        snapshot: SnapshotData,
     ) -> Result<(), io::Error> {
-        let announced = meta.last_log_id.as_ref().map(position);
-        self.install(snapshot, move |applied| applied == announced).await.map(drop)
+        let loaded = match snapshot {
+            SnapshotData::Received(loaded) => loaded,
+            SnapshotData::Local(file) => blocking(move || LoadedSnapshot::load(file)).await??,
+        };
+        if loaded.position() != meta.last_log_id.as_ref().map(position) {
+            return Err(io::Error::other("the snapshot does not end at the announced log entry"));
+        }
+        self.install(loaded).await
     }
 
-    async fn get_current_snapshot(
-        &mut self,
-    ) -> Result<Option<SnapshotOf<TypeConfig, SnapshotFile>>, io::Error> {
+    async fn get_current_snapshot(&mut self) -> Result<Option<RaftSnapshot>, io::Error> {
         let reading = retry_when_out_of_files(|| {
             let snapshots = self.snapshots().clone();
             let reading = blocking(move || {
@@ -71,7 +75,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             return Ok(None);
         };
         let meta = snapshot_meta(header).map_err(io::Error::other)?;
-        Ok(Some(SnapshotOf::<TypeConfig, SnapshotFile> { meta, snapshot: file }))
+        Ok(Some(RaftSnapshot { meta, snapshot: SnapshotData::Local(file) }))
     }
 }
 

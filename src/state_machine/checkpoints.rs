@@ -16,7 +16,35 @@ pub const CHECKPOINT_FORM: u32 = 2;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Checkpoint {
     pub index: u64,
+    /// The term of that entry; 0 from versions that do not report it.
+    pub term: u64,
     pub hash: u64,
+}
+
+impl Checkpoint {
+    pub fn has_other_term_than(self, other: Self) -> bool {
+        self.term != other.term && self.term != 0 && other.term != 0
+    }
+}
+
+/// What a replica reports about its state for comparison.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct StateHashes {
+    /// In ascending order. The last one is at the applied index, so that idle nodes are compared too.
+    pub checkpoints: Vec<Checkpoint>,
+    /// See [`crate::storage::Provenance::independent_from`].
+    pub independent_from: Option<u64>,
+}
+
+impl StateHashes {
+    pub fn at(&self, index: u64) -> Option<Checkpoint> {
+        let found = self.checkpoints.binary_search_by_key(&index, |checkpoint| checkpoint.index);
+        found.ok().map(|found| self.checkpoints[found])
+    }
+
+    pub fn is_independent_at(&self, index: u64) -> bool {
+        self.independent_from.is_some_and(|from| from <= index)
+    }
 }
 
 /// The last checkpoints, in ascending order.
@@ -54,11 +82,11 @@ mod tests {
     fn the_last_few_multiples_are_remembered() {
         let mut checkpoints = Checkpoints::default();
         for index in (0..=200 * EVERY_ENTRIES + 7).filter(|index| Checkpoints::are_due_at(*index)) {
-            checkpoints.add(Checkpoint { index, hash: index * 3 });
+            checkpoints.add(Checkpoint { index, term: 1, hash: index * 3 });
         }
         let expected: Vec<_> = (73..=200)
             .map(|at| at * EVERY_ENTRIES)
-            .map(|index| Checkpoint { index, hash: index * 3 })
+            .map(|index| Checkpoint { index, term: 1, hash: index * 3 })
             .collect();
         assert_eq!(checkpoints.to_vec(), expected);
     }

@@ -5,6 +5,7 @@
 pub mod checkpoints;
 mod command_counts;
 mod dirty;
+mod loading;
 mod log_clock;
 mod position;
 pub(crate) mod state;
@@ -26,12 +27,14 @@ use crate::runtime::blocking;
 use crate::runtime::lock;
 use crate::state_machine::command_counts::CommandCounts;
 use crate::state_machine::dirty::Dirty;
+use crate::state_machine::loading::newest_state;
 use crate::state_machine::log_clock::LogClock;
 use crate::state_machine::state::{State, whole};
-use crate::storage::{DiskFailures, SnapshotDir, SnapshotFile, StateStore, StoredState};
+use crate::storage::{DiskFailures, Provenance, ProvenanceFile, SnapshotDir, StateStore, StoredState};
 use crate::view::View;
 
-pub use checkpoints::{CHECKPOINT_FORM, Checkpoint};
+pub use checkpoints::{CHECKPOINT_FORM, Checkpoint, StateHashes};
+pub use loading::LoadedSnapshot;
 pub use position::{EntryContent, LogPosition};
 
 /// Receives every change in the order of the log. It is called while the state is locked, so it has to be quick and
@@ -59,6 +62,7 @@ struct Shared {
     /// Locked from taking the changes until they are stored, so that updates are written in their order.
     storing: Mutex<()>,
     snapshots: SnapshotDir,
+    provenance: ProvenanceFile,
     failures: DiskFailures,
     metrics: Arc<Metrics>,
 }
@@ -71,12 +75,16 @@ pub struct AppliedState {
     pub instances: usize,
 }
 
+impl AppliedState {
+    /// The state hash as the API shows it.
+    pub fn hash_hex(&self) -> String {
+        format!("{:016x}", self.state_hash)
+    }
+}
+
 impl StateMachine {
-    /// Loads the snapshot or the `stored` state, whichever is newer. An inconsistent stored state is ignored with a
-    /// warning, because the snapshot and the log have everything.
-    ///
-    /// # Errors
-    /// If the file system fails, or the snapshot is intact but cannot be decoded.
+    /// Loads the snapshot or the `stored` state, whichever is newer. If one is corrupt, the other is used, and Raft
+    /// replays the log from there.
     pub fn open(
         store: StateStore,
         stored: Option<StoredState>,
@@ -84,19 +92,11 @@ impl StateMachine {
         observer: Arc<dyn Observer>,
         metrics: Arc<Metrics>,
     ) -> io::Result<Self> {
-        let snapshot = snapshots.current()?;
-        let covered = match &snapshot {
-            Some(file) => file.header()?.applied.map_or(0, |applied| applied.index),
-            None => 0,
-        };
-        let stored = stored
-            .and_then(whole)
-            .filter(|state| state.applied.as_ref().is_some_and(|applied| applied.index >= covered));
-        let state = match (stored, snapshot) {
-            (Some(state), _) => state,
-            (None, Some(file)) => State::from_stored(file.read()?).map_err(io::Error::other)?,
-            (None, None) => State::empty(),
-        };
+        let state = newest_state(stored.and_then(whole), &snapshots)?;
+        let provenance = ProvenanceFile::open(snapshots.dir())?;
+        if state.applied.is_none() {
+            provenance.update(|provenance| *provenance = Provenance::default())?;
+        }
         let view = View::of(&state.registry, state.visible_index);
         observer.replaced(&state.registry);
         let (applied_index, _) = watch::channel(state.applied_index());
@@ -115,6 +115,7 @@ impl StateMachine {
             store,
             storing: Mutex::default(),
             snapshots,
+            provenance,
             failures: DiskFailures::default(),
             metrics,
         })))
@@ -174,6 +175,11 @@ impl StateMachine {
         look(&self.state().registry)
     }
 
+    #[cfg(feature = "planted-bugs")]
+    pub(crate) fn with_registry_mut<T>(&self, change: impl FnOnce(&mut Registry) -> T) -> T {
+        change(&mut self.state().registry)
+    }
+
     pub fn log_clock(&self) -> &LogClock {
         &self.0.log_clock
     }
@@ -183,9 +189,23 @@ impl StateMachine {
         &self.0.changes
     }
 
-    /// The last checkpoints, for comparison with other nodes.
-    pub fn checkpoints(&self) -> Vec<Checkpoint> {
+    /// The recent checkpoints and the current hash, for comparison with other nodes.
+    pub fn state_hashes(&self) -> StateHashes {
+        let state = self.state();
+        let mut checkpoints = state.checkpoints.to_vec();
+        checkpoints.extend(state.checkpoint());
+        checkpoints.dedup();
+        // Read under the state's lock, so that a copy's checkpoints never appear with an earlier provenance.
+        StateHashes { checkpoints, independent_from: self.0.provenance.get().independent_from() }
+    }
+
+    #[cfg(test)]
+    pub(crate) fn checkpoints(&self) -> Vec<Checkpoint> {
         self.state().checkpoints.to_vec()
+    }
+
+    pub fn provenance(&self) -> &ProvenanceFile {
+        &self.0.provenance
     }
 
     pub fn snapshots(&self) -> &SnapshotDir {
@@ -312,31 +332,25 @@ impl StateMachine {
         }
     }
 
-    /// Replaces the whole state by that of a snapshot, in memory and on disk, if the position where the snapshot ends
-    /// is `expected`. Returns that position.
-    ///
-    /// # Errors
-    /// If the file system fails, or the snapshot cannot be used.
-    pub(crate) async fn install(
-        &self,
-        snapshot: SnapshotFile,
-        expected: impl FnOnce(Option<LogPosition>) -> bool + Send + 'static,
-    ) -> io::Result<Option<LogPosition>> {
+    /// Durably records that another node's snapshot is about to be installed. This is separate from `install` so that a
+    /// disk error rejects the snapshot instead of stopping Raft.
+    pub(crate) async fn mark_copied(&self, snapshot: &LoadedSnapshot) -> io::Result<()> {
+        #[cfg(feature = "planted-bugs")]
+        if crate::planted::is_planted(crate::planted::Bug::TrustsCopies) {
+            return Ok(());
+        }
+        let (file, index) = (self.0.provenance.clone(), snapshot.state.applied_index());
+        blocking(move || file.update(|provenance| provenance.mark_copied(index))).await?
+    }
+
+    /// Replaces the whole state with a snapshot, in memory and on disk.
+    pub(crate) async fn install(&self, snapshot: LoadedSnapshot) -> io::Result<()> {
+        let LoadedSnapshot { file, state } = snapshot;
         let snapshots = self.0.snapshots.clone();
-        let installing = blocking(move || {
-            let stored = snapshot.read()?;
-            let state = State::from_stored(stored).map_err(io::Error::other)?;
-            if !expected(state.applied) {
-                return Err(io::Error::other("the snapshot is of another log index than announced"));
-            }
-            snapshots.adopt(snapshot)?;
-            Ok(state)
-        });
-        let state = installing.await??;
-        let applied = state.applied;
+        blocking(move || snapshots.adopt(file)).await??;
         tracing::info!(index = state.applied_index(), "installed a snapshot");
-        self.replace(state);
-        Ok(applied)
+        self.replace(*state);
+        Ok(())
     }
 
     fn replace(&self, state: State) {

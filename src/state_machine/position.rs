@@ -1,5 +1,7 @@
 //! The position of a log entry, and its content.
 
+use std::cmp::Ordering;
+
 use crate::encoding::{EncodedBatch, message};
 
 /// The term and index of a log entry.
@@ -7,6 +9,17 @@ use crate::encoding::{EncodedBatch, message};
 pub struct LogPosition {
     pub term: u64,
     pub index: u64,
+}
+
+impl LogPosition {
+    /// Whether no log can contain both entries: terms never decrease along a log.
+    pub fn contradicts(self, other: Self) -> bool {
+        match self.index.cmp(&other.index) {
+            Ordering::Less => self.term > other.term,
+            Ordering::Equal => self.term != other.term,
+            Ordering::Greater => self.term < other.term,
+        }
+    }
 }
 
 /// The content of a committed log entry.
@@ -28,5 +41,18 @@ impl From<message::LogId> for LogPosition {
 impl From<LogPosition> for message::LogId {
     fn from(LogPosition { term, index }: LogPosition) -> Self {
         Self { term, index }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn positions_contradict_each_other_if_no_log_can_hold_both() {
+        let committed = LogPosition { term: 3, index: 10 };
+        let contradicts = |(term, index)| LogPosition { term, index }.contradicts(committed);
+        assert_eq!([(2, 9), (3, 9), (3, 10), (3, 11), (4, 11)].map(contradicts), [false; 5]);
+        assert_eq!([(4, 9), (2, 10), (4, 10), (2, 11)].map(contradicts), [true; 4]);
     }
 }

@@ -11,7 +11,7 @@ use crate::encoding::{
     DecodeError, encode_cluster_ids, encode_known_trouble, encode_peer_progress, encode_self_preservation,
 };
 use crate::registry::Registry;
-use crate::storage::StoredState;
+use crate::storage::{SnapshotError, StoredState};
 
 pub(crate) struct State {
     pub(crate) registry: Registry,
@@ -38,7 +38,7 @@ impl State {
         }
     }
 
-    pub(crate) fn from_stored((header, snapshot): StoredState) -> anyhow::Result<Self> {
+    pub(crate) fn from_stored((header, snapshot): StoredState) -> Result<Self, SnapshotError> {
         let registry = Registry::from_snapshot(snapshot)?;
         let mut state = Self {
             registry,
@@ -53,13 +53,19 @@ impl State {
         Ok(state)
     }
 
-    /// Adds a checkpoint if one is due. The header covers the whole state: it has the hash of the records.
+    /// Adds a checkpoint if one is due.
     pub(crate) fn pass_checkpoint(&mut self) {
-        let index = self.applied_index();
-        if Checkpoints::are_due_at(index) {
-            let hash = xxh3_64(&self.header().encode_to_vec());
-            self.checkpoints.add(Checkpoint { index, hash });
+        if Checkpoints::are_due_at(self.applied_index())
+            && let Some(checkpoint) = self.checkpoint()
+        {
+            self.checkpoints.add(checkpoint);
         }
+    }
+
+    /// The hash at the applied index. The header covers the whole state, because it includes the hash of the records.
+    pub(crate) fn checkpoint(&self) -> Option<Checkpoint> {
+        let LogPosition { term, index } = self.applied.filter(|applied| applied.index > 0)?;
+        Some(Checkpoint { index, term, hash: xxh3_64(&self.header().encode_to_vec()) })
     }
 
     pub(crate) fn applied_index(&self) -> u64 {

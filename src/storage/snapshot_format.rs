@@ -16,7 +16,7 @@ use crate::encoding::{
     decode_peer_progress, decode_registration, decode_self_preservation, decode_turnover, encode_delta_entry,
     encode_kept_override, encode_registration, encode_turnover,
 };
-use crate::registry::Snapshot;
+use crate::registry::{LoadError, Snapshot};
 
 const MAGIC: &[u8; 8] = b"RSRGSNP2";
 /// No record is longer: the size of an instance has a much lower limit, and so has a header.
@@ -28,14 +28,31 @@ pub enum SnapshotError {
     Io(#[from] io::Error),
     #[error("the snapshot is not one of this version")]
     Magic,
-    #[error("the snapshot is damaged: its checksum is {found:08x} and should be {stored:08x}")]
+    #[error("the snapshot is corrupt: its checksum is {found:08x} and should be {stored:08x}")]
     Checksum { stored: u32, found: u32 },
-    #[error("the snapshot is damaged: a record of {0} bytes")]
+    #[error("the snapshot is corrupt: a record of {0} bytes")]
     Record(usize),
-    #[error("the snapshot is damaged: {0}")]
+    #[error("the snapshot is corrupt: {0}")]
     Decode(#[from] DecodeError),
+    #[error("the snapshot is corrupt: {0}")]
+    Inconsistent(#[from] LoadError),
     #[error(transparent)]
     Format(#[from] FormatError),
+}
+
+impl SnapshotError {
+    /// Whether the contents are at fault, as opposed to the file system or a format that this version cannot read.
+    pub fn is_corruption(&self) -> bool {
+        match self {
+            Self::Io(error) => error.kind() == io::ErrorKind::UnexpectedEof,
+            Self::Format(_) => false,
+            Self::Magic
+            | Self::Checksum { .. }
+            | Self::Record(_)
+            | Self::Decode(_)
+            | Self::Inconsistent(_) => true,
+        }
+    }
 }
 
 impl From<SnapshotError> for io::Error {

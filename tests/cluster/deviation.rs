@@ -1,10 +1,16 @@
-//! A node whose state deviates from the log notices it by comparing hashes with its peers, and stops.
+//! Nodes compare their state hashes. A node that a majority of independent replicas outvotes stops and is rebuilt;
+//! without such a majority, nothing is destroyed.
+
+use std::fs;
 
 use rs_registry::cluster::StorageFormats;
 use rs_registry::registry::{AppName, InstanceId, Key, Origin, Registry, Status};
 use rs_registry::storage::{SnapshotDir, StateStore};
 
-use super::harness::{Cluster, Document, Request, until};
+use super::harness::{Cluster, Document, Node, Request, applications, until};
+use super::repair::{
+    SHORT_LOG, make_leader, wait_for_log_line, wait_healthy, wait_unhealthy, write_past_purge,
+};
 
 /// At least the number of log entries between two comparisons.
 const WRITES: usize = 256;
@@ -39,16 +45,15 @@ fn a_node_that_deviates_stops_and_is_rebuilt(flags: &[&str]) {
     cluster.nodes[deviant].terminate();
     make_deviate(&cluster.nodes[deviant].spec.data_dir);
     cluster.nodes[deviant].start();
-    cluster.nodes[deviant].wait_ready();
-    write(&mut cluster, WRITES);
 
+    // No write is needed: idle nodes are compared at their applied index.
     let status = until("the node that deviates stops", || {
         cluster.nodes[deviant].exited().ok_or_else(|| "it runs".to_owned())
     });
     assert_eq!(status.code(), Some(1));
     let log = cluster.nodes[deviant].log();
     let last = log.lines().last().unwrap_or_default();
-    assert!(last.contains("is not what the log makes of it: at log index"), "{last}");
+    assert!(last.contains("state diverged from the other replicas: at log index"), "{last}");
     cluster.nodes[deviant].kill();
     write(&mut cluster, 1);
 
@@ -64,12 +69,96 @@ fn a_node_that_deviates_stops_and_is_rebuilt(flags: &[&str]) {
     assert!(cluster.nodes.iter_mut().all(|node| node.is_running()));
 }
 
+const CORRUPT: usize = 0;
+const HEALTHY: usize = 1;
+const ABSENT: usize = 2;
+
+/// A cluster whose corrupt leader disagrees with a healthy follower while the third node is down.
+fn disputed_cluster() -> Cluster {
+    let mut cluster = Cluster::start_with(3, SHORT_LOG);
+    write(&mut cluster, 20);
+    cluster.settled();
+    cluster.nodes[ABSENT].terminate();
+    cluster.nodes[CORRUPT].terminate();
+    make_deviate(&cluster.nodes[CORRUPT].spec.data_dir);
+    cluster.nodes[CORRUPT].start();
+    make_leader(&mut cluster, CORRUPT);
+    write_past_purge(&cluster.nodes[CORRUPT]);
+    wait_for_log_line(&cluster.nodes[HEALTHY], "no majority of independent replicas");
+    // The leader has purged what this node lacks, so it installs the corrupt snapshot.
+    cluster.nodes[ABSENT].start();
+    cluster.nodes[ABSENT].wait_ready();
+    cluster
+}
+
+fn is_corrupt(node: &Node) -> bool {
+    applications(node.spec.http)["DEVIATION"]["i-7"]["status"] == "OUT_OF_SERVICE"
+}
+
+/// Waits until the healthy node has compared itself with both others, which is when it could be outvoted.
+fn wait_for_dispute_with_both(cluster: &Cluster) {
+    let path = cluster.nodes[HEALTHY].spec.data_dir.join("snapshot/provenance");
+    until("the healthy node has recorded both disputes", || {
+        let text = fs::read_to_string(&path).map_err(|error| error.to_string())?;
+        (text.contains("\"1\":") && text.contains("\"3\":")).then_some(()).ok_or(text)
+    });
+}
+
+#[test]
+#[ignore = "takes long: .ci/run"]
+fn a_copy_of_a_corrupt_state_does_not_outvote_the_healthy_node() {
+    let mut cluster = disputed_cluster();
+    cluster.nodes[ABSENT].restart();
+    wait_for_dispute_with_both(&cluster);
+    wait_unhealthy(&cluster.nodes[CORRUPT], "have different states");
+    assert!(cluster.nodes.iter_mut().all(Node::is_running));
+    assert_eq!(cluster.nodes.iter().map(is_corrupt).collect::<Vec<_>>(), [true, false, true]);
+
+    // The operator chooses the healthy node, as troubleshooting.md describes.
+    for index in [CORRUPT, ABSENT] {
+        cluster.nodes[index].terminate();
+        fs::write(cluster.nodes[index].spec.data_dir.join("DISTRUSTED"), "").expect("a marker");
+    }
+    for index in [CORRUPT, ABSENT] {
+        cluster.nodes[index].start();
+    }
+    wait_healthy(&cluster.nodes[HEALTHY]);
+    cluster.assert_states_equal();
+    assert!(!cluster.nodes.iter().any(is_corrupt));
+    for node in [&cluster.nodes[CORRUPT], &cluster.nodes[ABSENT]] {
+        until("the copies are confirmed", || {
+            let text = fs::read_to_string(node.spec.data_dir.join("snapshot/provenance")).expect("a file");
+            text.contains("\"copied_at\":null").then_some(()).ok_or(text)
+        });
+    }
+}
+
+#[test]
+#[ignore = "takes long: .ci/run"]
+fn a_disputed_state_is_not_overwritten_by_a_snapshot_even_after_a_restart() {
+    let mut cluster = disputed_cluster();
+    wait_for_dispute_with_both(&cluster);
+    cluster.nodes[HEALTHY].terminate();
+    for index in [CORRUPT, ABSENT] {
+        write_past_purge(&cluster.nodes[index]);
+    }
+    // Without their checkpoints, only the healthy node's own record shows the dispute.
+    for index in [CORRUPT, ABSENT] {
+        cluster.nodes[index].restart();
+    }
+    cluster.nodes[HEALTHY].start();
+    wait_for_log_line(&cluster.nodes[HEALTHY], "may be the only correct one");
+    assert!(!is_corrupt(&cluster.nodes[HEALTHY]));
+    let leader = cluster.leader();
+    wait_for_log_line(&cluster.nodes[leader], "may be the only correct one");
+}
+
 /// Writes this many log entries, one after the other. On a busy machine the leader may change meanwhile.
 fn write(cluster: &mut Cluster, writes: usize) {
     let leader = cluster.leader();
     let addr = cluster.addrs()[leader];
     for number in 0..writes {
-        let document = Document::new("DEVIATION", &format!("i-{}", number % 20));
+        let document = Document::new("DEVIATION", &format!("i-{}", number % 20)).lease_secs(3600);
         until("a write is acknowledged", || match document.register().expect(addr).status {
             204 => Ok(()),
             status => Err(format!("write {number}: {status}")),

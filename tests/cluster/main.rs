@@ -44,6 +44,7 @@ mod read_your_writes;
 mod readers;
 mod recover;
 mod renewals;
+mod repair;
 mod replace;
 mod replication;
 mod restart;

@@ -33,6 +33,21 @@ pub enum Kind {
     PauseAcrossPurge(Target),
     /// During the whole run an operator changes the members and disconnects before the answers.
     AbandonedMemberChange,
+    Corrupt(Target, Corruption),
+    /// The leader is corrupted while a follower is down and comes to need its snapshot.
+    CorruptBeforeCatchUp(Corruption),
+    /// A follower's snapshot is corrupted, and then a power cut takes its stored state.
+    CorruptBeforePowerCut(Corruption),
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Corruption {
+    /// The state in memory changes, and its hash with it.
+    State,
+    /// One bit of the snapshot file flips.
+    SnapshotBit,
+    /// A record in the snapshot file changes under a valid checksum.
+    SnapshotRecord,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -92,6 +107,17 @@ pub const EVENTS: &[Event] = &[
     },
     Event { name: "given_up_requests", drawn: true, kinds: GIVEN_UP_REQUESTS },
     Event { name: "half_a_change", drawn: true, kinds: &[Kind::AbandonedMemberChange] },
+    Event { name: "corruption", drawn: true, kinds: CORRUPTION },
+];
+
+pub const CORRUPTION: &[Kind] = &[
+    Kind::Corrupt(Target::Leader, Corruption::State),
+    Kind::Corrupt(Target::Follower, Corruption::State),
+    Kind::CorruptBeforeCatchUp(Corruption::State),
+    Kind::CorruptBeforeCatchUp(Corruption::SnapshotBit),
+    Kind::CorruptBeforeCatchUp(Corruption::SnapshotRecord),
+    Kind::CorruptBeforePowerCut(Corruption::SnapshotBit),
+    Kind::CorruptBeforePowerCut(Corruption::SnapshotRecord),
 ];
 
 const GIVEN_UP_REQUESTS: &[Kind] =

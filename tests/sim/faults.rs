@@ -8,7 +8,8 @@ use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
 use rs_registry::raft::Role;
 
-use super::events::{DataLoss, Kind, Target};
+use super::corruption::Corrupter;
+use super::events::{Corruption, DataLoss, Kind, Target};
 use super::host::{Host, Pace};
 use super::rules::Rules;
 use super::wire::{NEIGHBOURS, NodeId, Wire};
@@ -20,6 +21,8 @@ const QUIET_END_MS: u64 = 30_000;
 pub const LONGEST_MS: u64 = 15_000;
 /// After this time a node with an old disk has heard from the leader that it lacks confirmed writes.
 const HEARD_MS: u64 = 1000;
+/// The time a follower gets to reject a corrupt snapshot and install the rebuilt one.
+const CATCH_UP_MS: u64 = 3000;
 
 /// One fault and the nodes that it affects.
 struct Fault {
@@ -50,6 +53,7 @@ pub struct Faults {
     lost_disk: Option<(NodeId, u64)>,
     /// The nodes that know what an old disk lacks, and until when no other fault begins at them.
     witnesses: (Vec<NodeId>, u64),
+    pub corrupter: Corrupter,
 }
 
 impl Faults {
@@ -86,6 +90,7 @@ impl Faults {
             calm_since_ms: Some(0),
             lost_disk: None,
             witnesses: (Vec::new(), 0),
+            corrupter: Corrupter::default(),
         }
     }
 
@@ -101,10 +106,17 @@ impl Faults {
 
     pub fn step(&mut self, now_ms: u64, hosts: &mut [Host]) {
         for place in 0..self.faults.len() {
-            let Fault { begin_ms, end_ms, state, .. } = self.faults[place];
+            let Fault { kind, begin_ms, end_ms, state, ref on } = self.faults[place];
+            let is_corruption = matches!(kind, Kind::Corrupt(..)) && !on.is_empty();
             match state {
                 State::Ahead if begin_ms <= now_ms => self.begin(now_ms, place, hosts),
-                State::On if end_ms <= now_ms => self.end(now_ms, place, hosts),
+                State::On if end_ms <= now_ms => {
+                    // A corruption lasts until it is repaired.
+                    if is_corruption && !self.corrupter.resolve(hosts, &self.rules) {
+                        continue;
+                    }
+                    self.end(now_ms, place, hosts);
+                }
                 _ => continue,
             }
             let wrong = self.faults.iter().any(|fault| fault.state == State::On);
@@ -117,6 +129,9 @@ impl Faults {
         let mut on = targets(kind, hosts);
         let (witnesses, until_ms) = &self.witnesses;
         on.retain(|id| now_ms >= *until_ms || !witnesses.contains(id));
+        if matches!(kind, Kind::Corrupt(..)) && !self.may_lose_disk(hosts) {
+            on.clear();
+        }
         self.rules.trace(format!("{kind:?} at {on:?} begins"));
         if let (Kind::SwapMembers(_) | Kind::SwapClusters, [one, other]) = (kind, on.as_slice()) {
             self.wire.swap(*one, *other);
@@ -148,8 +163,13 @@ impl Faults {
             Kind::SlowNetwork => self.wire.slow_down(self.rng.random_range(5..40)),
             Kind::ShiftWallClock(_, by_ms) => host.shift_wall_clock(by_ms),
             Kind::OldDisk(_) => host.copy_disk(),
-            Kind::SwapMembers(_) | Kind::SwapClusters | Kind::AbandonedMemberChange | Kind::LoseWrites(_) => {
-            }
+            Kind::Corrupt(_, corruption) => self.corrupter.inject(corruption, host, &mut self.rng),
+            Kind::SwapMembers(_)
+            | Kind::SwapClusters
+            | Kind::AbandonedMemberChange
+            | Kind::LoseWrites(_)
+            | Kind::CorruptBeforeCatchUp(_)
+            | Kind::CorruptBeforePowerCut(_) => {}
         }
     }
 
@@ -179,10 +199,14 @@ impl Faults {
         self.faults[place].state = State::Over;
     }
 
-    /// Whether the node that lost its disk last has caught up: no cluster survives the loss of two disks at once.
+    /// Whether the node that lost data last, with its disk or to corruption, has recovered: no cluster survives two such
+    /// losses at the same time.
     fn may_lose_disk(&self, hosts: &[Host]) -> bool {
         let has = |id, index| hosts.iter().any(|host| host.id == id && host.last_applied() >= index);
-        self.lost_disk.is_none_or(|(id, index)| has(id, index))
+        let corrupts = |fault: &Fault| {
+            matches!(fault.kind, Kind::Corrupt(..)) && fault.state == State::On && !fault.on.is_empty()
+        };
+        self.lost_disk.is_none_or(|(id, index)| has(id, index)) && !self.faults.iter().any(corrupts)
     }
 
     fn end_at(&self, kind: Kind, host: &mut Host, may_lose_disk: bool) {
@@ -220,7 +244,10 @@ impl Faults {
             | Kind::SwapMembers(_)
             | Kind::SwapClusters
             | Kind::AbandonedMemberChange
-            | Kind::LoseWrites(_) => {}
+            | Kind::LoseWrites(_)
+            | Kind::Corrupt(..)
+            | Kind::CorruptBeforeCatchUp(_)
+            | Kind::CorruptBeforePowerCut(_) => {}
         }
     }
 
@@ -245,8 +272,23 @@ impl Faults {
 fn split(kind: Kind, begin_ms: u64, end_ms: u64) -> Vec<Fault> {
     let fault =
         |kind, begin_ms, end_ms| Fault { kind, begin_ms, end_ms, on: Vec::new(), state: State::Ahead };
-    let Kind::LoseWrites(what) = kind else {
-        return vec![fault(kind, begin_ms, end_ms)];
+    let what = match kind {
+        Kind::LoseWrites(what) => what,
+        Kind::CorruptBeforeCatchUp(corruption) => {
+            // A corrupt state has to get into a snapshot first, whereas a corrupt snapshot would soon be replaced.
+            let corrupt_ms = if corruption == Corruption::State { begin_ms + 1 } else { end_ms - 1 };
+            return vec![
+                fault(Kind::Kill(Target::Follower), begin_ms, end_ms),
+                fault(Kind::Corrupt(Target::Leader, corruption), corrupt_ms, end_ms + CATCH_UP_MS),
+            ];
+        }
+        Kind::CorruptBeforePowerCut(corruption) => {
+            return vec![
+                fault(Kind::Corrupt(Target::Follower, corruption), begin_ms, end_ms + 1),
+                fault(Kind::CutPower(Target::Follower), begin_ms, end_ms),
+            ];
+        }
+        _ => return vec![fault(kind, begin_ms, end_ms)],
     };
     let (away_ms, forgotten_ms) = (begin_ms + (end_ms - begin_ms) / 3, begin_ms + (end_ms - begin_ms) / 2);
     let forgets = match what {
@@ -268,8 +310,12 @@ fn split(kind: Kind, begin_ms: u64, end_ms: u64) -> Vec<Fault> {
 /// The nodes that a fault affects, without those that another fault already affects.
 fn targets(kind: Kind, hosts: &[Host]) -> Vec<NodeId> {
     let target = match kind {
-        // These faults need other nodes: a single node cannot recover a lost disk or swap its address.
-        Kind::EmptyDisk(_) | Kind::OldDisk(_) | Kind::SwapMembers(_) | Kind::SwapClusters
+        // These faults need other nodes: a single node cannot recover lost data or swap its address.
+        Kind::EmptyDisk(_)
+        | Kind::OldDisk(_)
+        | Kind::Corrupt(..)
+        | Kind::SwapMembers(_)
+        | Kind::SwapClusters
             if hosts.len() == 1 =>
         {
             return Vec::new();
@@ -288,10 +334,14 @@ fn targets(kind: Kind, hosts: &[Host]) -> Vec<NodeId> {
         | Kind::EmptyDisk(target)
         | Kind::OldDisk(target)
         | Kind::SwapMembers(target)
+        | Kind::Corrupt(target, _)
         | Kind::PauseAcrossPurge(target) => target,
         Kind::SlowDisks | Kind::SlowNetwork => Target::All,
         Kind::SwapClusters => return vec![3, NEIGHBOURS + 3],
-        Kind::AbandonedMemberChange | Kind::LoseWrites(_) => return Vec::new(),
+        Kind::AbandonedMemberChange
+        | Kind::LoseWrites(_)
+        | Kind::CorruptBeforeCatchUp(_)
+        | Kind::CorruptBeforePowerCut(_) => return Vec::new(),
     };
     let leads =
         |host: &&Host| host.consensus().is_some_and(|consensus| consensus.status().role == Role::Leader);

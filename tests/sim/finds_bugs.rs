@@ -3,6 +3,7 @@
 use rs_registry::planted::Bug;
 
 use super::disk::Flaw;
+use super::events::{Corruption, Kind};
 use super::planted_bug::PlantedBug;
 use super::world;
 
@@ -21,6 +22,7 @@ const BUGS: &[PlantedBug] = &[
     PlantedBug::Program(Bug::DeniesByOwnState),
     PlantedBug::Program(Bug::ReadsOwnStateAtOnce),
     PlantedBug::Program(Bug::WritesForNobody),
+    PlantedBug::Program(Bug::FreezesLogTime),
 ];
 
 #[test]
@@ -36,19 +38,26 @@ fn the_rules_find_every_planted_bug() {
     assert_eq!(not_found, [], "not found with {SEEDS} seeds");
 }
 
+#[test]
+fn the_rules_notice_a_copy_that_outvotes_the_healthy_node() {
+    let kinds = [Kind::CorruptBeforeCatchUp(Corruption::State)];
+    let broken = |seed| world::run_with(seed, PlantedBug::Program(Bug::TrustsCopies), &kinds).broken.pop();
+    let violation = (1..=SEEDS).find_map(broken).expect("a violation");
+    assert!(violation.contains("ends: state diverged"), "{violation}");
+}
+
 /// The state of one node of three deviates: that node stops, and the others keep working.
 #[test]
 fn a_node_that_deviates_is_stopped() {
     const DEVIANT: u64 = 2;
+    const SEEDS: u64 = 7;
     let mut stopped = 0;
-    // With seed 2 it leads while another node is cut off, which then needs its snapshot: those two outvote the third.
-    // With seed 5 that node knows of the difference, and has to refuse the snapshot.
-    for seed in 3..=7 {
+    for seed in 1..=SEEDS {
         let run = world::run(seed, PlantedBug::ProgramOf(DEVIANT, Bug::AppliesByOwnClock));
         assert_eq!(run.broken, Vec::<String>::new(), "seed {seed}");
         assert!(run.stopped.iter().all(|node| *node == DEVIANT), "seed {seed}: {:?}", run.stopped);
         stopped += run.stopped.len();
     }
-    println!("in {stopped} of 5 runs a node deviated and was stopped");
+    println!("in {stopped} of {SEEDS} runs a node deviated and was stopped");
     assert!(stopped > 0, "no node was stopped for its deviation");
 }

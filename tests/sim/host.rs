@@ -1,6 +1,6 @@
 //! A simulated machine: its disks, its clocks, and the node's process, which can be killed, frozen and slowed down.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::{Duration, Instant};
@@ -9,6 +9,7 @@ use axum::body::Body;
 use axum::http::{Request, Response};
 use bytes::Bytes;
 use http_body_util::BodyExt;
+use openraft::storage::RaftLogStorage;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use rs_registry::audit::Requester;
@@ -19,10 +20,10 @@ use rs_registry::lessor::Lessor;
 use rs_registry::node::{Dependencies, NodeCore};
 use rs_registry::outgoing::Outgoing;
 use rs_registry::propose::{ClientConnection, ClientSocket};
-use rs_registry::raft::{Consensus, Deviation};
+use rs_registry::raft::{Consensus, ConsensusError, Deviation};
 use rs_registry::runtime::WallClock;
 use rs_registry::state_machine::StateMachine;
-use rs_registry::storage::{SnapshotDir, StateStore};
+use rs_registry::storage::{self, SnapshotDir, StateStore};
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
 use tokio::sync::oneshot;
@@ -31,7 +32,7 @@ use tokio::task::JoinHandle;
 use super::data_dir;
 use super::disk::{Disk, Stored};
 use super::paused_runtime::paused_runtime;
-use super::planted_bug::PlantedBug;
+use super::planted_bug::{self, PlantedBug};
 use super::wire::{NodeId, SimConnector, Wire, id_in_cluster, peer_addr};
 
 /// The wall clock's time at the beginning of a run, in milliseconds since 1970.
@@ -49,6 +50,14 @@ pub struct Host {
     /// The wall clock's time.
     wall_ms: Arc<AtomicI64>,
     process: Option<Process>,
+    /// A process that has no usable state and is fetching a snapshot before it can start.
+    restoring: Option<(Runtime, JoinHandle<Result<NodeCore, ConsensusError>>)>,
+    /// How often the node restored its state from a peer.
+    pub restores: usize,
+    /// How often the node was outvoted because of an injected corruption, and restarted.
+    pub quarantines: usize,
+    /// The restart is due at the next step, so that the rules first see what the process applied last.
+    is_outvoted: bool,
     pace: Pace,
     /// The time that passed while the process was frozen, in milliseconds.
     behind_ms: u64,
@@ -125,6 +134,10 @@ impl Host {
             dir,
             wall_ms: Arc::new(AtomicI64::new(BEGIN_EPOCH_MS)),
             process: None,
+            restoring: None,
+            restores: 0,
+            quarantines: 0,
+            is_outvoted: false,
             pace: Pace::Free,
             behind_ms: 0,
             lost_states: 0,
@@ -136,7 +149,7 @@ impl Host {
     }
 
     pub fn start(&mut self) {
-        assert!(self.process.is_none(), "node {} is started twice", self.id);
+        assert!(!self.runs(), "node {} is started twice", self.id);
         if self.deviation.is_some() || self.retired {
             return;
         }
@@ -144,7 +157,7 @@ impl Host {
         let runtime = paused_runtime(self.rng.random());
         let wall_ms = self.wall_ms.clone();
         let tick = Duration::from_millis(self.config.lease_tick_ms);
-        let replica = runtime.block_on(async {
+        let (dependencies, needs_peers) = runtime.block_on(async {
             let lessor = Arc::new(Lessor::new(tick, self.config.self_preservation_settings()));
             let store = open_state(&self.dir.path().join(format!("{}{}", data_dir::STATE, self.lost_states)));
             let stored = store.load().expect("a stored state");
@@ -152,18 +165,55 @@ impl Host {
                 .expect("snapshots");
             let machine = StateMachine::open(store, stored, snapshots, lessor.clone(), Arc::default())
                 .expect("the machine");
+            let mut log = self.disk.open();
+            let purged = log.get_log_state().await.expect("a log").last_purged_log_id;
+            let needs_peers = purged.is_some_and(|purged| machine.last_applied() < purged.index);
             let dependencies = Dependencies {
-                log: self.disk.open(),
+                log,
                 state_machine: machine,
                 lessor,
                 outgoing: Outgoing::default(),
                 connector: Arc::new(SimConnector { wire: self.wire.clone(), from: self.id }),
                 wall_clock: WallClock::new(move || wall_ms.load(Ordering::Relaxed)),
             };
-            let replica = NodeCore::start(&self.config, dependencies).await.expect("a replica");
-            drop(replica.serve_peers(self.wire.listen(self.id), std::future::pending()));
-            replica
+            (dependencies, needs_peers)
         });
+        let config = self.config.clone();
+        let starting = async move { NodeCore::start(&config, dependencies).await };
+        if needs_peers {
+            let starting = runtime.spawn(starting);
+            self.restoring = Some((runtime, starting));
+        } else {
+            let replica = runtime.block_on(starting).expect("a replica");
+            self.serve_from(replica, runtime);
+        }
+    }
+
+    /// Lets a restoring process run for a millisecond. If no peer provides a snapshot, its supervisor restarts it.
+    fn step_restoring(&mut self) {
+        let Some((runtime, _)) = &self.restoring else { return };
+        self.bug.run_program_of(self.id, self.wall_ms.load(Ordering::Relaxed));
+        runtime.block_on(async { tokio::time::sleep(Duration::from_millis(1)).await });
+        let Some((runtime, started)) = self.restoring.take_if(|(_, starting)| starting.is_finished()) else {
+            return;
+        };
+        match runtime.block_on(started).expect("no panic") {
+            Ok(replica) => {
+                self.restores += 1;
+                self.serve_from(replica, runtime);
+            }
+            Err(ConsensusError::State(_)) => {
+                drop(runtime);
+                self.kill();
+                self.start();
+            }
+            Err(error) => panic!("node {} does not start: {error}", self.id),
+        }
+    }
+
+    fn serve_from(&mut self, replica: NodeCore, runtime: Runtime) {
+        runtime
+            .block_on(async { drop(replica.serve_peers(self.wire.listen(self.id), std::future::pending())) });
         self.behind_ms = 0;
         self.process = Some(Process {
             consensus: replica.consensus().clone(),
@@ -176,7 +226,43 @@ impl Host {
     }
 
     pub fn runs(&self) -> bool {
-        self.process.is_some()
+        self.process.is_some() || self.restoring.is_some()
+    }
+
+    pub fn is_retired(&self) -> bool {
+        self.retired
+    }
+
+    pub fn snapshot_path(&self) -> PathBuf {
+        self.dir.path().join("snapshot/current")
+    }
+
+    pub fn corrupt_state(&self) {
+        planted_bug::corrupt(self.machine().expect("a running node"));
+    }
+
+    /// Whether the state has the injected corruption, directly or from a snapshot.
+    pub fn has_corrupt_state(&self) -> bool {
+        self.machine().is_some_and(planted_bug::is_corrupt)
+    }
+
+    /// Whether the node reports a difference that no majority settles.
+    pub fn has_dispute(&self) -> bool {
+        let replica = self.process.as_ref().and_then(|process| process.replica.as_ref());
+        replica.is_some_and(|replica| !replica.comparison().disputes.is_empty())
+    }
+
+    pub fn purged_index(&self) -> u64 {
+        self.consensus().map_or(0, |consensus| consensus.status().purged_index)
+    }
+
+    /// Quarantines the state and restarts the process, which keeps its log.
+    pub fn restart_without_state(&mut self) {
+        self.kill();
+        storage::quarantine(self.dir.path(), "simulated").expect("a marker");
+        storage::move_quarantined(self.dir.path()).expect("the snapshot is moved aside");
+        self.lost_states += 1;
+        self.start();
     }
 
     /// Whether the process runs at full speed and is not stopping.
@@ -237,6 +323,8 @@ impl Host {
 
     fn end(&mut self) {
         self.process = None;
+        self.restoring = None;
+        self.is_outvoted = false;
         self.pace = Pace::Free;
         self.behind_ms = 0;
     }
@@ -265,6 +353,11 @@ impl Host {
     /// Lets one millisecond pass.
     pub fn step(&mut self, now_ms: u64) {
         self.wall_ms.fetch_add(1, Ordering::Relaxed);
+        if self.is_outvoted {
+            self.quarantines += 1;
+            self.restart_without_state();
+        }
+        self.step_restoring();
         let Some(process) = &self.process else {
             return;
         };
@@ -288,7 +381,9 @@ impl Host {
             tokio::time::sleep(Duration::from_millis(1)).await;
         });
         let deviation = process.replica.as_ref().and_then(|replica| replica.comparison().deviation);
-        if deviation.is_some() || process.stopping.as_ref().is_some_and(JoinHandle::is_finished) {
+        if deviation.is_some() && self.has_corrupt_state() {
+            self.is_outvoted = true;
+        } else if deviation.is_some() || process.stopping.as_ref().is_some_and(JoinHandle::is_finished) {
             self.deviation = deviation;
             self.kill();
         }

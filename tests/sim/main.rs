@@ -7,11 +7,13 @@
 //!
 //! Run it with `tests/sim/run.sh`, which builds it optimized and deterministic:
 //! - `SIM_SEEDS=1000` runs this many seeds, `SIM_HOURS=100` this many simulated hours;
+//! - `SIM_FIRST_SEED=5000` starts at that seed instead of 1;
 //! - `SEED=7` runs one seed and prints everything that happens;
 //! - `FAULTS=usual,empty_disk` chooses the kinds of faults.
 
 mod client;
 mod committed;
+mod corruption;
 mod data_dir;
 mod disk;
 mod events;
@@ -33,6 +35,7 @@ use std::sync::{Mutex, PoisonError};
 use std::thread;
 use std::time::Instant;
 
+use events::{Corruption, Kind};
 use planted_bug::PlantedBug;
 use tracing_subscriber::filter::Targets;
 use tracing_subscriber::layer::SubscriberExt;
@@ -61,7 +64,7 @@ fn clusters_keep_their_promises() {
     let hours = number("SIM_HOURS").map(|hours| (hours * 3_600_000).div_ceil(world::RUN_MS));
     let seeds = hours.or_else(|| number("SIM_SEEDS")).unwrap_or(SEEDS);
     let begin = Instant::now();
-    let Results { failed, compared } = run_all(seeds);
+    let Results { failed, compared } = run_all(number("SIM_FIRST_SEED").unwrap_or(1), seeds);
     let simulated_s = (seeds * world::RUN_MS) as f64 / 1000.0;
     let per_minute = simulated_s / 60.0 / begin.elapsed().as_secs_f64();
     println!("simulation: {seeds} seeds, {simulated_s} simulated seconds, {per_minute:.2} hours a minute");
@@ -80,17 +83,39 @@ fn a_seed_is_the_same_run_again() {
     assert_eq!(first.trace.len(), second.trace.len());
 }
 
+/// Among all the other faults, a few seeds might never reach these repair paths.
+#[test]
+#[cfg_attr(not(tokio_unstable), ignore = "takes minutes unoptimized: tests/sim/run.sh")]
+fn corruption_is_repaired_or_raises_an_alarm() {
+    let (mut quarantines, mut restores, mut interventions) = (0, 0, 0);
+    let copied_state = [Kind::CorruptBeforeCatchUp(Corruption::State)];
+    let runs =
+        (1..=6).map(|seed| (seed, events::CORRUPTION)).chain((1..=3).map(|seed| (seed, &copied_state[..])));
+    for (seed, kinds) in runs {
+        let run = world::run_with(seed, PlantedBug::Nothing, kinds);
+        assert_eq!(run.broken, Vec::<String>::new(), "seed {seed} with {kinds:?}");
+        quarantines += run.quarantines;
+        restores += run.restores;
+        interventions += run.interventions;
+    }
+    println!(
+        "simulation: {quarantines} quarantines, {restores} restores, {interventions} operator interventions"
+    );
+    assert!(quarantines > 0 && restores > 0 && interventions > 0, "a repair path was not exercised");
+}
+
 #[derive(Default)]
 struct Results {
     failed: Vec<u64>,
     compared: usize,
 }
 
-/// Runs the seeds from 1 to `seeds`, one on each processor at a time.
-fn run_all(seeds: u64) -> Results {
-    let (next, results) = (AtomicU64::new(1), Mutex::new(Results::default()));
+/// Runs `count` consecutive seeds, one per CPU at a time.
+fn run_all(first: u64, count: u64) -> Results {
+    let (next, results) = (AtomicU64::new(first), Mutex::new(Results::default()));
     let run = || {
-        while let Some(seed) = Some(next.fetch_add(1, Ordering::Relaxed)).filter(|seed| *seed <= seeds) {
+        while let Some(seed) = Some(next.fetch_add(1, Ordering::Relaxed)).filter(|seed| seed - first < count)
+        {
             // A panic fails its seed, and the others still run.
             let run = catch_unwind(|| world::run(seed, PlantedBug::Nothing));
             let mut results = results.lock().unwrap_or_else(PoisonError::into_inner);

@@ -2,6 +2,8 @@
 
 #[cfg(feature = "planted-bugs")]
 use rs_registry::planted::{self, Bug};
+#[cfg(not(feature = "planted-bugs"))]
+use rs_registry::state_machine::StateMachine;
 
 use super::disk::Flaw;
 use super::wire::NodeId;
@@ -52,4 +54,17 @@ impl PlantedBug {
             _ => None,
         }
     }
+}
+
+#[cfg(feature = "planted-bugs")]
+pub use planted::{corrupt, is_corrupt};
+
+#[cfg(not(feature = "planted-bugs"))]
+pub fn corrupt(_: &StateMachine) {
+    panic!("corrupting a state needs the feature planted-bugs: run tests/sim/run.sh");
+}
+
+#[cfg(not(feature = "planted-bugs"))]
+pub fn is_corrupt(_: &StateMachine) -> bool {
+    false
 }

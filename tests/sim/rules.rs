@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use rs_registry::raft::Role;
-use rs_registry::registry::{AppName, InstanceId, Key};
+use rs_registry::registry::{AppName, InstanceId, Key, Registry};
 
 use super::client::APP;
 use super::host::Host;
@@ -16,6 +16,10 @@ use super::wire::{NodeId, id_in_cluster};
 const MOST_LATE_MS: u64 = 1000;
 /// The longest time in which a request may still be committed after its client gave it up.
 const STILL_DECIDED_MS: u64 = 2500;
+/// Without faults, log time must advance by `MIN_LOG_TIME_ADVANCE_MS` in each such window. The margin covers slewing and
+/// an election.
+const LOG_TIME_WINDOW_MS: u64 = 5000;
+const MIN_LOG_TIME_ADVANCE_MS: i64 = 2500;
 
 /// The prefix of the ids of clients that renew throughout the run, and the time from which all of them are registered.
 pub const STEADY: &str = "steady";
@@ -42,8 +46,11 @@ struct Observations {
     leaders: BTreeMap<u64, NodeId>,
     /// The highest term, its leader, and the time of its election.
     led: Option<(u64, NodeId, u64)>,
-    hashes: BTreeMap<u64, u64>,
+    /// The state hash by log index, separately for states with the injected corruption.
+    hashes: BTreeMap<(u64, bool), u64>,
     newest: u64,
+    /// The start of the current fault-free window, and the log time then.
+    log_time_window: Option<(u64, i64)>,
     present: BTreeSet<String>,
     /// The commit time of the last command of each kind for each instance.
     decided: BTreeMap<(String, ClientWrite), u64>,
@@ -369,6 +376,7 @@ impl Rules {
         if let Some(calm_since_ms) = calm_since_ms {
             self.check_overdue(now_ms, hosts, calm_since_ms);
             self.check_last_words(now_ms, hosts, calm_since_ms);
+            self.check_log_time(now_ms, hosts, calm_since_ms);
         }
     }
 
@@ -416,7 +424,8 @@ impl Rules {
         if Some(host.id) == self.seen().deviant {
             return;
         }
-        let hash = *self.seen().hashes.entry(state.index).or_insert(state.state_hash);
+        let key = (state.index, host.has_corrupt_state());
+        let hash = *self.seen().hashes.entry(key).or_insert(state.state_hash);
         if hash != state.state_hash {
             self.broken(format!("node {} has another state at index {}", host.id, state.index));
         }
@@ -452,6 +461,26 @@ impl Rules {
             } else {
                 self.trace(format!("{id} is gone"))
             }
+        }
+    }
+
+    /// Checks that log time keeps advancing, whatever the wall clocks did before.
+    fn check_log_time(&self, now_ms: u64, hosts: &[Host], calm_since_ms: u64) {
+        let mut seen = self.seen();
+        let machines = hosts.iter().filter(|host| Some(host.id) != seen.deviant).filter_map(Host::machine);
+        let Some(log_ms) = machines.map(|machine| machine.with_registry(Registry::now_ms)).max() else {
+            return;
+        };
+        let window = seen.log_time_window.filter(|(start_ms, _)| *start_ms >= calm_since_ms);
+        if window.is_some_and(|(start_ms, _)| now_ms < start_ms + LOG_TIME_WINDOW_MS) {
+            return;
+        }
+        seen.log_time_window = Some((now_ms, log_ms));
+        drop(seen);
+        if let Some((start_ms, before_ms)) = window
+            && log_ms - before_ms < MIN_LOG_TIME_ADVANCE_MS
+        {
+            self.broken(format!("log time advanced by {} ms since {start_ms}", log_ms - before_ms));
         }
     }
 

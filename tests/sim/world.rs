@@ -52,6 +52,12 @@ pub struct Run {
     /// The nodes that ended because their state deviated.
     #[cfg_attr(not(feature = "planted-bugs"), expect(dead_code, reason = "only with bugs of the program"))]
     pub stopped: Vec<NodeId>,
+    /// How often a node was outvoted and quarantined its state.
+    pub quarantines: usize,
+    /// How often a node restored its state from a peer's snapshot at startup.
+    pub restores: usize,
+    /// How often the operator had to choose a state.
+    pub interventions: usize,
 }
 
 struct World {
@@ -98,6 +104,12 @@ enum Message {
 
 /// Runs a seed until its end, or until a rule is broken.
 pub fn run(seed: u64, bug: PlantedBug) -> Run {
+    let kinds = if bug == PlantedBug::Nothing { events::wanted() } else { events::usual() };
+    run_with(seed, bug, &kinds)
+}
+
+/// [`run`] with faults of these kinds only.
+pub fn run_with(seed: u64, bug: PlantedBug, kinds: &[Kind]) -> Run {
     simulate(seed);
     let mut rng = StdRng::seed_from_u64(seed);
     let nodes = if rng.random_bool(0.2) { ONE } else { THREE };
@@ -115,14 +127,13 @@ pub fn run(seed: u64, bug: PlantedBug) -> Run {
         lure: lure.clone(),
         rules: rules.clone(),
     };
-    let kinds = if bug == PlantedBug::Nothing { events::wanted() } else { events::usual() };
-    let faults = Faults::new(rng.random(), RUN_MS, wire.clone(), rules.clone(), lure, &kinds);
+    let faults = Faults::new(rng.random(), RUN_MS, wire.clone(), rules.clone(), lure, kinds);
     let mut founded = |nodes, settings: &[_], rules| Cluster {
         hosts: hosts(nodes, settings, bug, &wire, &mut rng),
         rules,
         committed: Committed::default(),
     };
-    let short_log = faults.has(|kind| matches!(kind, Kind::PauseAcrossPurge(_)));
+    let short_log = faults.has(|kind| matches!(kind, Kind::PauseAcrossPurge(_) | Kind::Corrupt(..)));
     let settings = settings(self_preservation, short_log);
     let mut cluster = founded(nodes, &settings, rules.clone());
     let neighbours = (nodes == THREE && faults.has(|kind| kind == Kind::SwapClusters))
@@ -161,7 +172,10 @@ pub fn run(seed: u64, bug: PlantedBug) -> Run {
     let hosts = &world.cluster.hosts;
     let compared = hosts.iter().filter(|host| host.compared_index() > 0).count();
     let stopped = hosts.iter().filter(|host| host.deviation().is_some()).map(|host| host.id).collect();
-    Run { broken, trace, compared, stopped }
+    let quarantines = hosts.iter().map(|host| host.quarantines).sum();
+    let restores = hosts.iter().map(|host| host.restores).sum();
+    let interventions = world.faults.corrupter.interventions;
+    Run { broken, trace, compared, stopped, quarantines, restores, interventions }
 }
 
 /// The settings of all nodes: they make and install snapshots often. With a short log that is every 100 entries, and

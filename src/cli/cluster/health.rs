@@ -1,5 +1,7 @@
 //! Decides whether a cluster is healthy.
 
+use std::collections::BTreeMap;
+
 use super::look::Look;
 use super::status::ClusterStatus;
 use crate::raft::{NodeId, NodeReport};
@@ -31,7 +33,32 @@ pub fn unhealthy(look: &Look, committed: u64) -> Option<String> {
         None if look.status.leads() => None,
         None => Some(format!("node {id} does not answer from here")),
     });
-    unhealthy.or_else(|| look.status.leads().then(|| unhealthy_by_leader(&look.status)).flatten())
+    unhealthy
+        .or_else(|| state_difference(look))
+        .or_else(|| look.status.leads().then(|| unhealthy_by_leader(&look.status)).flatten())
+}
+
+/// Describes two members with different states at the same log index. Under load the members are rarely at the same
+/// index, so this also uses the nodes' own comparison of their checkpoints.
+pub fn state_difference(look: &Look) -> Option<String> {
+    let mut hashes = BTreeMap::new();
+    let current = look.members.iter().find_map(|(id, member)| {
+        let member = member.as_ref().ok()?;
+        let hash = member.state_hash.as_ref()?;
+        let (first, first_hash) = *hashes.entry(member.applied_index).or_insert((*id, hash));
+        (first_hash != hash).then_some((first, *id, member.applied_index))
+    });
+    let mut statuses = look.urls.iter().filter_map(|(_, status)| status.as_ref().ok()).chain([&look.status]);
+    let (one, other, index) = current.or_else(|| {
+        statuses.find_map(|status| {
+            let (other, index) = status.state_differs_at.first_key_value()?;
+            Some((status.node_id, *other, *index))
+        })
+    })?;
+    Some(format!(
+        "nodes {one} and {other} have different states at log index {index}; see \"Nodes have different states\" in \
+         troubleshooting.md"
+    ))
 }
 
 /// A problem that a node reports although there is a leader: a node runs twice, or does not reach the leader.
@@ -157,6 +184,28 @@ mod tests {
         look.urls.clear();
         look.members.insert(3, Err("has not answered node 1: refused".to_owned()));
         assert_eq!(unhealthy(&look, 0).unwrap(), "node 3 has not answered node 1: refused");
+    }
+
+    #[test]
+    fn members_must_have_equal_hashes_at_equal_indexes() {
+        let with_member = |index: u64, hash: Option<&str>| {
+            let mut look = Look::of(status(|it| {
+                it["applied_index"] = json!(5000);
+                it["state_hash"] = json!("aa");
+            }));
+            let state_hash = hash.map(str::to_owned);
+            look.members
+                .insert(2, Ok(NodeReport { applied_index: index, state_hash, ..look.status.standing() }));
+            unhealthy(&look, 0)
+        };
+        assert_eq!(with_member(5000, Some("aa")), None);
+        assert_eq!(with_member(4999, Some("bb")), None);
+        assert_eq!(with_member(5000, None), None);
+        let reason = with_member(5000, Some("bb")).unwrap();
+        assert!(reason.starts_with("nodes 1 and 2 have different states at log index 5000"), "{reason}");
+        let under_load = Look::of(status(|it| it["state_differs_at"] = json!({"2": 4992})));
+        let reason = unhealthy(&under_load, 0).unwrap();
+        assert!(reason.starts_with("nodes 1 and 2 have different states at log index 4992"), "{reason}");
     }
 
     #[test]

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use super::health::state_difference;
 use super::look::Look;
 use crate::cli::table::{plain, table};
 use crate::raft::{NodeId, NodeReport};
@@ -25,6 +26,8 @@ pub fn reasons(look: &Look) -> String {
             texts.push(&reason.text);
         }
     }
+    let difference = state_difference(look);
+    texts.extend(difference.as_deref());
     if !texts.is_empty() {
         lines += if has_leader { "\nWhat is wrong:\n" } else { "\nWhy there is no leader:\n" };
         lines.extend(texts.iter().map(|text| format!("- {}\n", plain(text))));

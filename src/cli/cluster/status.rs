@@ -27,6 +27,11 @@ pub struct ClusterStatus {
     pub committed_index: u64,
     #[serde(default)]
     pub applied_index: u64,
+    #[serde(default)]
+    pub state_hash: Option<String>,
+    /// The nodes whose state differs from this one's, and the log index of the difference.
+    #[serde(default)]
+    pub state_differs_at: BTreeMap<NodeId, u64>,
     /// Why the node is not ready, if it is not.
     #[serde(default)]
     pub not_ready: Option<String>,
@@ -71,6 +76,7 @@ impl ClusterStatus {
             last_log_index: self.last_log_index,
             committed_index: self.committed_index,
             applied_index: self.applied_index,
+            state_hash: self.state_hash.clone(),
             not_ready: self.not_ready.clone(),
             members: self.nodes.iter().map(|(id, node)| (*id, node.peer_addr.clone())).collect(),
             voters: self.voters.clone(),

@@ -40,7 +40,9 @@ pub fn cluster_state(state: &AppState) -> Value {
     let leads = status.role == Role::Leader;
     let described = state.cluster.peers.descriptions();
     let answers = state.cluster.peers.answers();
-    let compared = state.cluster.comparison.borrow().clone();
+    // Compared now, so that `wait-healthy` sees a difference as soon as the members have reported it.
+    let compared = raft::compare_with_peers(consensus, &state.cluster.peers);
+    let compared_index = compared.index.max(state.cluster.comparison.borrow().index);
     let nodes: BTreeMap<String, Value> = status
         .nodes
         .iter()
@@ -92,8 +94,8 @@ pub fn cluster_state(state: &AppState) -> Value {
         "learners": status.learners,
         "nodes": nodes,
         "instances": applied.instances,
-        "state_hash": format!("{:016x}", applied.state_hash),
-        "state_compared_index": compared.index,
+        "state_hash": applied.hash_hex(),
+        "state_compared_index": compared_index,
         "state_differs_at": compared.differing,
         "failing": failing(state),
         "warnings": consensus.warnings(),

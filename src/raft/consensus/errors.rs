@@ -27,8 +27,8 @@ pub enum RestoreError {
     #[error("a snapshot of another node cannot be kept: {}; {}, then start this node again", .0, fix_hint(.0))]
     Snapshot(io::Error),
     #[error(
-        "the state of this node is lost, and its log begins only after index {0}; no other node gave its own within \
-         30 s: start the others first"
+        "this node has no usable state, its log begins only after index {0}, and no other node provided a usable \
+         snapshot within 30 s; start the other nodes first"
     )]
     NobodyGave(u64),
 }

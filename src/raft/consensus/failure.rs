@@ -1,4 +1,5 @@
-//! Failures that keep this node out of the cluster: its log or Raft has failed, or its program is too old.
+//! Failures that keep this node out of the cluster: its log or Raft has failed, its history has diverged, or its
+//! version is too old.
 
 use futures_util::FutureExt;
 use openraft::async_runtime::watch::WatchReceiver;
@@ -10,7 +11,12 @@ use crate::storage::DiskPart;
 impl Consensus {
     /// The failure that keeps this node out of the cluster until it is restarted, if there is one.
     pub fn failure(&self) -> Option<String> {
-        self.log_failures.reason(DiskPart::Log).or_else(|| self.raft_failure())
+        self.lasting_failure().or_else(|| self.raft_failure())
+    }
+
+    /// A failure that a restart alone does not repair.
+    fn lasting_failure(&self) -> Option<String> {
+        self.log_failures.reason(DiskPart::Log).or_else(|| self.diverged.get().map(ToString::to_string))
     }
 
     /// Why Raft has stopped on this node, if it has.
@@ -30,10 +36,10 @@ impl Consensus {
         changes.changed().now_or_never().is_some_and(|changed| changed.is_err())
     }
 
-    /// Why this process has to be restarted for the node to take part again, if so. A log that cannot be written is no
-    /// reason: the next start could not write it either, and until then this node can still serve reads.
+    /// Why this process has to be restarted for the node to participate again, if so. An unwritable log or a diverged
+    /// history is no reason: the next start would fail the same way, and until then this node can still serve reads.
     pub fn needs_restart(&self) -> Option<String> {
-        if self.log_failures.reason(DiskPart::Log).is_some() { None } else { self.raft_failure() }
+        if self.lasting_failure().is_some() { None } else { self.raft_failure() }
     }
 
     /// Why this part of the data directory cannot be written, if so.

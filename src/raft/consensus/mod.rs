@@ -9,6 +9,7 @@ mod contact;
 mod errors;
 mod failure;
 mod freshness;
+mod history;
 mod leader;
 mod settings;
 mod status;
@@ -46,6 +47,7 @@ pub(super) use contact::Listening;
 pub use errors::{ConsensusError, RestoreError};
 pub(super) use freshness::CAUGHT_UP_ENTRIES;
 pub use freshness::Freshness;
+pub use history::DivergedHistory;
 pub use leader::Leader;
 pub use status::{Role, Status};
 pub use write::{WriteError, Written};
@@ -71,6 +73,7 @@ pub struct Consensus {
     pub(super) formats: StorageFormats,
     /// Why this program cannot read what the other nodes send.
     outdated: Arc<OnceLock<FormatError>>,
+    diverged: Arc<OnceLock<DivergedHistory>>,
     obstacles: Obstacles,
     pub(super) admission: Admission,
     /// Whether this node had a state of the registry at its start.
@@ -131,6 +134,7 @@ impl Consensus {
             panics,
             formats: config.formats,
             outdated: Arc::default(),
+            diverged: Arc::default(),
             obstacles: Obstacles::default(),
             admission: Admission::default(),
             had_state,

@@ -15,12 +15,14 @@ impl Consensus {
         let membership_index =
             metrics.borrow_watched().membership_config.log_id().as_ref().map(|id| id.index);
         let reached = peers.answers().into_iter().filter(|(_, (_, answer))| answer.is_reached());
+        let applied = self.machine().applied_state();
         NodeReport {
             leader_id: status.leader_id.filter(|_| self.knows_leader()),
             term: status.term,
             last_log_index: status.last_log_index,
             committed_index: status.committed_index,
-            applied_index: self.machine().last_applied(),
+            applied_index: applied.index,
+            state_hash: Some(applied.hash_hex()),
             not_ready: self.why_not_recovered(),
             membership_index: membership_index.unwrap_or(0),
             members: status.nodes.into_iter().map(|(id, node)| (id, node.peer_addr)).collect(),

@@ -11,7 +11,7 @@ use crate::cluster::{StorageFormat, StorageFormats};
 use crate::raft::rpc::peer;
 use crate::raft::transport::PeerConnection;
 use crate::raft::types::NodeId;
-use crate::state_machine::{CHECKPOINT_FORM, Checkpoint};
+use crate::state_machine::{CHECKPOINT_FORM, Checkpoint, StateHashes};
 
 pub const DESCRIBE_TIMEOUT: Duration = Duration::from_millis(1000);
 
@@ -23,7 +23,7 @@ pub struct PeerDescription {
     /// The storage formats that its program reads.
     pub formats: StorageFormats,
     /// Empty if its hashes are of another form than this node's.
-    pub checkpoints: Vec<Checkpoint>,
+    pub state_hashes: StateHashes,
     /// `None` from an older program, which sends no report.
     pub report: Option<NodeReport>,
     /// The longest time between two reads of a client of its; `None` from an older program.
@@ -74,14 +74,26 @@ pub async fn describe(
     if answer.node_id != id {
         return Err(Status::failed_precondition(format!("node {} answers", answer.node_id)));
     }
-    let comparable = answer.checkpoint_form == CHECKPOINT_FORM;
-    let checkpoints = answer.checkpoints.into_iter().filter(|_| comparable);
+    let state_hashes = state_hashes(&answer);
     Ok(PeerDescription {
         http_addr: answer.http_addr,
         version: answer.version,
         formats: StorageFormats::from_stored(answer.oldest_format, answer.newest_format),
-        checkpoints: checkpoints.map(|peer::Checkpoint { index, hash }| Checkpoint { index, hash }).collect(),
+        state_hashes,
         report: answer.standing.map(NodeReport::from),
         longest_interval: answer.longest_interval_ms.map(Duration::from_millis),
     })
+}
+
+fn state_hashes(response: &peer::DescribeResponse) -> StateHashes {
+    if response.checkpoint_form != CHECKPOINT_FORM {
+        return StateHashes::default();
+    }
+    let all = response.unconfirmed_checkpoints.iter().chain(&response.checkpoints);
+    StateHashes {
+        checkpoints: all
+            .map(|&peer::Checkpoint { index, term, hash }| Checkpoint { index, term, hash })
+            .collect(),
+        independent_from: response.checkpoints.first().map(|first| first.index),
+    }
 }

@@ -88,9 +88,18 @@ impl Peers {
 
     /// Asks all peers at the same time, and returns once each has answered or counts as silent.
     pub async fn ask_all(&self) {
+        self.ask(self.connections()).await;
+    }
+
+    /// Updates the description of one peer.
+    pub(in crate::raft) async fn refresh(&self, id: NodeId) {
+        self.ask(self.connection(id).map(|connection| (id, connection))).await;
+    }
+
+    async fn ask(&self, peers: impl IntoIterator<Item = (NodeId, PeerConnection)>) {
         const PATIENCE: Duration = CONNECT_TIMEOUT.saturating_add(DESCRIBE_TIMEOUT);
         let introduction = self.introduction();
-        let asking = self.connections().into_iter().map(|(id, connection)| {
+        let asking = peers.into_iter().map(|(id, connection)| {
             let request = introduction.clone();
             async move {
                 let late = |_| Err(Status::deadline_exceeded("no answer in time"));
@@ -132,14 +141,9 @@ impl Peers {
         self.connections().into_iter().filter_map(answer).collect()
     }
 
-    /// Asks all peers again and again, and calls `on_descriptions` each time. Runs until it is dropped.
-    pub async fn keep_asking(&self, mut on_descriptions: impl FnMut(&BTreeMap<NodeId, PeerDescription>)) {
-        loop {
-            self.ask_all().await;
-            on_descriptions(&self.descriptions());
-            let pause = self.answers().values().map(|(_, answer)| answer.good_for()).min();
-            tokio::time::sleep(pause.unwrap_or(USUAL_PAUSE)).await;
-        }
+    /// The delay before the peers should be polled again.
+    pub fn poll_interval(&self) -> Duration {
+        self.answers().values().map(|(_, answer)| answer.good_for()).min().unwrap_or(USUAL_PAUSE)
     }
 }
 

@@ -16,6 +16,8 @@ pub struct NodeReport {
     pub last_log_index: u64,
     pub committed_index: u64,
     pub applied_index: u64,
+    /// The hash of the state at `applied_index`. Older versions do not report it.
+    pub state_hash: Option<String>,
     /// Why the node does not serve, or has not recovered yet what it lost.
     pub not_ready: Option<String>,
     /// The log index of the membership that the node knows.
@@ -40,6 +42,7 @@ impl From<NodeReport> for peer::Standing {
             last_log_index: report.last_log_index,
             committed_index: report.committed_index,
             applied_index: report.applied_index,
+            state_hash: report.state_hash,
             not_ready: report.not_ready,
             membership_index: report.membership_index,
             members: report.members,
@@ -59,6 +62,7 @@ impl From<peer::Standing> for NodeReport {
             last_log_index: message.last_log_index,
             committed_index: message.committed_index,
             applied_index: message.applied_index,
+            state_hash: message.state_hash,
             not_ready: message.not_ready,
             membership_index: message.membership_index,
             members: message.members,
@@ -82,6 +86,7 @@ mod tests {
             last_log_index: 90,
             committed_index: 89,
             applied_index: 88,
+            state_hash: Some("202b2ca1432d3e6f".to_owned()),
             not_ready: Some("still catching up".to_owned()),
             membership_index: 7,
             members: BTreeMap::from([(1, "a:1".to_owned()), (3, "c:1".to_owned())]),

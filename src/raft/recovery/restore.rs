@@ -9,71 +9,62 @@ use openraft::LogIdOptionExt;
 use openraft::storage::{RaftLogReader, RaftStateMachine};
 use tokio::time::Instant;
 
+use super::receive::receive_snapshot;
 use crate::raft::consensus::{Consensus, RestoreError};
-use crate::raft::incoming::{IncomingError, receive_snapshot, stopped};
+use crate::raft::incoming::{IncomingError, stopped};
 use crate::raft::log::NodeLog;
 use crate::raft::peers::Peers;
 use crate::raft::rpc::peer;
-use crate::raft::transport::{download_snapshot, snapshot_chunks};
-use crate::raft::types::{RaftLogId, log_id_at, log_id_to_message, stored_membership_to_message};
-use crate::state_machine::{LogPosition, StateMachine};
+use crate::raft::snapshot::verified;
+use crate::raft::transport::{PeerConnection, download_snapshot, snapshot_chunks};
+use crate::raft::types::{RaftLogId, log_id_at, log_id_to_message, position, stored_membership_to_message};
+use crate::state_machine::{LoadedSnapshot, StateMachine};
 use crate::storage::{SnapshotDir, SnapshotFile};
 
-/// How long the other nodes are asked before this one gives up starting.
-const PATIENCE: Duration = Duration::from_secs(30);
-const RETRY: Duration = Duration::from_millis(500);
+/// How long this node waits for a peer to start sending a usable snapshot. The transfer itself may take longer.
+const OFFER_TIMEOUT: Duration = Duration::from_secs(30);
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Makes sure that the state reaches the beginning of the log, with another node's snapshot if necessary. A single node
-/// has nobody to ask; Raft then refuses to start on a log with a gap.
-///
-/// # Errors
-/// [`RestoreError`] if it cannot be restored.
+/// Makes the state and the log fit together before Raft starts, with another node's snapshot if the state ends before
+/// the log begins. A single node has no peer to fetch from; Raft then fails to start on the gap.
 pub async fn restore(
     log: &mut impl NodeLog,
     machine: &StateMachine,
     peers: &Peers,
 ) -> Result<(), RestoreError> {
     let purged = log.get_log_state().await.map_err(RestoreError::Log)?.last_purged_log_id;
+    let committed = log.read_committed().await.map_err(RestoreError::Log)?.max(purged);
     let begin = purged.index().unwrap_or(0);
-    if machine.last_applied() >= begin || peers.connections().is_empty() {
-        return Ok(());
+    if machine.last_applied() < begin && !peers.connections().is_empty() {
+        tracing::warn!(log_begins_after = begin, "the state is lost; asking the other nodes for a snapshot");
+        let snapshot = peers.fetch_snapshot(begin, committed, machine.snapshots()).await;
+        let snapshot = snapshot.ok_or(RestoreError::NobodyGave(begin))?;
+        machine.mark_copied(&snapshot).await.map_err(RestoreError::Snapshot)?;
+        machine.install(snapshot).await.map_err(RestoreError::Snapshot)?;
     }
-    tracing::warn!(log_begins_after = begin, "the state is lost; asking the other nodes for a snapshot");
-    let deadline = Instant::now() + PATIENCE;
-    while Instant::now() < deadline {
-        if let Some(snapshot) = peers.fetch_snapshot(begin, machine.snapshots()).await {
-            let reaches =
-                move |applied: Option<LogPosition>| applied.map(|applied| applied.index) >= Some(begin);
-            let covered = machine.install(snapshot, reaches).await.map_err(RestoreError::Snapshot)?;
-            return continue_log(log, purged, covered.map(log_id_at)).await.map_err(RestoreError::Log);
-        }
-        tokio::time::sleep(RETRY).await;
-    }
-    Err(RestoreError::NobodyGave(begin))
+    // This runs on every start, because the previous one may have crashed right after installing the snapshot.
+    let Some(applied) = machine.applied_with_membership().0.map(log_id_at) else { return Ok(()) };
+    remove_conflicting_entries(log, applied).await.map_err(RestoreError::Log)
 }
 
-/// Makes the log continue where the snapshot ends. If the log lacks the last entry that the snapshot covers, its
-/// entries after the known commit index may not be those that were committed, and are removed.
-async fn continue_log(
-    log: &mut impl NodeLog,
-    purged: Option<RaftLogId>,
-    covered: Option<RaftLogId>,
-) -> io::Result<()> {
-    let index = covered.index().unwrap_or(0);
-    let last = log.get_log_reader().await.try_get_log_entries(index..=index).await?;
-    if last.first().map(|entry| entry.log_id) != covered {
+/// Truncates the log if it provably conflicts with the state, which ends at the committed entry `applied`.
+///
+/// Any entry may have been acknowledged, so absence from the log is no conflict: `applied` may be purged, or ahead of
+/// the log. After a real conflict, the entries up to `applied` are in the state, and later ones cannot be committed.
+async fn remove_conflicting_entries(log: &mut impl NodeLog, applied: RaftLogId) -> io::Result<()> {
+    let state = log.get_log_state().await?;
+    let index = applied.index.min(state.last_log_id.index().unwrap_or(0));
+    let nearest = log.get_log_reader().await.try_get_log_entries(index..=index).await?;
+    if nearest.first().is_some_and(|entry| position(&entry.log_id).contradicts(position(&applied))) {
         let committed = log.read_committed().await?;
-        log.truncate_after(committed.max(purged)).await?;
+        log.truncate_after(committed.max(state.last_purged_log_id)).await?;
     }
     Ok(())
 }
 
 impl Consensus {
-    /// The newest snapshot, for another node that needs one which covers this index. If there is none, one is begun,
-    /// and the node has to ask again.
-    ///
-    /// # Errors
-    /// [`IncomingError`] if there is none, or it cannot be read.
+    /// The newest snapshot, for a peer that needs one covering `least_index`. If there is no such snapshot or it is
+    /// corrupt, this starts building one and the peer has to retry.
     pub async fn offer_snapshot(
         &self,
         least_index: u64,
@@ -84,30 +75,61 @@ impl Consensus {
             let asked = self.raft.trigger().snapshot().await;
             return Err(asked.map_or_else(stopped, |()| IncomingError::NotYet));
         };
+        // A peer that fetches a snapshot cannot report that it is corrupt, so check the records as well.
+        let check = |file: &SnapshotFile| Ok(file.read()?.1.verify_hash()?);
+        let file = verified(snapshot.snapshot, check).await.map_err(|_| IncomingError::NotYet)?;
         let head = peer::SnapshotHead {
             vote: None,
             last_log_id: snapshot.meta.last_log_id.as_ref().map(log_id_to_message),
             membership: Some(stored_membership_to_message(&snapshot.meta.last_membership)),
-            format: snapshot.snapshot.header().map_err(io::Error::from)?.format,
+            format: file.header().map_err(io::Error::from)?.format,
         };
-        Ok(snapshot_chunks(head, &snapshot.snapshot).await?)
+        Ok(snapshot_chunks(head, &file).await?)
     }
 }
 
 impl Peers {
-    /// Fetches a snapshot that covers this index from the first peer that has one.
-    async fn fetch_snapshot(&self, least_index: u64, into: &SnapshotDir) -> Option<SnapshotFile> {
-        for (id, connection) in self.connections() {
-            let fetching = async {
-                let chunks =
-                    download_snapshot(&connection, least_index).await.map_err(|status| status.to_string())?;
-                receive_snapshot(chunks, into).await.map_err(|error| error.to_string())
-            };
-            match fetching.await {
-                Ok((_, snapshot)) => return Some(snapshot),
-                Err(reason) => tracing::info!(peer = id, reason, "no snapshot from this node yet"),
+    /// Fetches a snapshot that covers `least_index` and agrees with this node's last `committed` entry, from the first
+    /// peer that has one.
+    async fn fetch_snapshot(
+        &self,
+        least_index: u64,
+        committed: Option<RaftLogId>,
+        into: &SnapshotDir,
+    ) -> Option<LoadedSnapshot> {
+        let fits = |snapshot: &LoadedSnapshot| {
+            snapshot.position().is_some_and(|end| {
+                end.index >= least_index
+                    && committed.is_none_or(|committed| !end.contradicts(position(&committed)))
+            })
+        };
+        let deadline = Instant::now() + OFFER_TIMEOUT;
+        while Instant::now() < deadline {
+            for (peer, connection) in self.connections() {
+                match fetch_from(&connection, least_index, into).await {
+                    Ok(snapshot) if fits(&snapshot) => return Some(snapshot),
+                    Ok(_) => tracing::warn!(
+                        peer,
+                        "rejected a snapshot that conflicts with this node's committed log"
+                    ),
+                    Err(error @ IncomingError::CorruptSnapshot(_)) => {
+                        tracing::warn!(peer, %error, "rejected a corrupt snapshot from a peer");
+                    }
+                    Err(error) => tracing::info!(peer, %error, "no snapshot from this node yet"),
+                }
             }
+            tokio::time::sleep(RETRY_INTERVAL).await;
         }
         None
     }
+}
+
+async fn fetch_from(
+    connection: &PeerConnection,
+    least_index: u64,
+    into: &SnapshotDir,
+) -> Result<LoadedSnapshot, IncomingError> {
+    let chunks = download_snapshot(connection, least_index).await;
+    let chunks = chunks.map_err(|status| IncomingError::BrokenOff(status.message().to_owned()))?;
+    Ok(receive_snapshot(chunks, into).await?.1)
 }

@@ -5,6 +5,7 @@ mod committed;
 mod half_made;
 mod log_clock;
 mod released_formats;
+mod restore;
 mod snapshots;
 mod stopped;
 mod stored_state;

@@ -2,15 +2,16 @@
 
 use std::io::{Read, Seek, Write};
 
-use openraft::alias::SnapshotOf;
 use proptest::prelude::*;
 
 use super::*;
 use crate::arbitrary::entries;
+use crate::raft::snapshot::{RaftSnapshot, SnapshotData};
 use crate::storage::SnapshotFile;
 
 /// Sends a snapshot's bytes to another machine.
-fn received(sent: &SnapshotFile, machine: &StateMachine) -> SnapshotFile {
+fn received(sent: &SnapshotData, machine: &StateMachine) -> SnapshotFile {
+    let SnapshotData::Local(sent) = sent else { panic!("not a local snapshot") };
     let mut bytes = Vec::new();
     sent.file().rewind().unwrap();
     sent.file().read_to_end(&mut bytes).unwrap();
@@ -19,7 +20,7 @@ fn received(sent: &SnapshotFile, machine: &StateMachine) -> SnapshotFile {
     incoming
 }
 
-async fn current(machine: &mut StateMachine) -> SnapshotOf<TypeConfig, SnapshotFile> {
+async fn current(machine: &mut StateMachine) -> RaftSnapshot {
     machine.get_current_snapshot().await.unwrap().unwrap()
 }
 
@@ -43,7 +44,7 @@ proptest! {
             follower.store().unwrap();
             let sent = current(&mut leader).await;
             let file = received(&sent.snapshot, &follower);
-            follower.install_snapshot(&sent.meta, file).await.unwrap();
+            follower.install_snapshot(&sent.meta, SnapshotData::Local(file)).await.unwrap();
             assert_eq!(known(&follower), known(&leader));
             let follows = RaftStateMachine::applied_state(&mut follower).await.unwrap();
             assert_eq!(follows, RaftStateMachine::applied_state(&mut leader).await.unwrap());
@@ -76,16 +77,37 @@ fn a_snapshot_that_is_not_as_announced_changes_nothing() {
         let mut meta = sent.meta.clone();
         meta.last_log_id = Some(log_id(1, 1000));
         let file = received(&sent.snapshot, &follower);
-        follower.install_snapshot(&meta, file).await.unwrap_err();
+        follower.install_snapshot(&meta, SnapshotData::Local(file)).await.unwrap_err();
         assert_eq!(known(&follower), before);
         assert!(follower.get_current_snapshot().await.unwrap().is_none());
 
         let damaged = received(&sent.snapshot, &follower);
         let length = damaged.size_bytes().unwrap();
         damaged.file().set_len(length - 1).unwrap();
-        follower.install_snapshot(&sent.meta, damaged).await.unwrap_err();
+        follower.install_snapshot(&sent.meta, SnapshotData::Local(damaged)).await.unwrap_err();
         assert_eq!(known(&follower), before);
         assert!(follower.get_current_snapshot().await.unwrap().is_none());
+    });
+}
+
+#[test]
+fn a_state_that_changed_in_memory_does_not_replace_the_snapshot() {
+    block_on(async {
+        let entries = raft_entries(&arbitrary_entries());
+        let dir = tempfile::tempdir().unwrap();
+        let mut machine = machine(dir.path());
+        apply(&mut machine, &entries[..1]).await;
+        write_snapshot(&mut machine).await;
+        let before = current(&mut machine).await.meta;
+        apply(&mut machine, &entries[1..]).await;
+
+        let mut builder = machine.get_snapshot_builder().await;
+        let (_, captured) = builder.captured.as_mut().unwrap();
+        let (_, registration) = captured.registrations.first_mut().unwrap();
+        Arc::make_mut(registration).lease.duration_ms ^= 1;
+        let error = builder.build_snapshot().await.unwrap_err().to_string();
+        assert!(error.contains("the state in memory is corrupt"), "{error}");
+        assert_eq!(current(&mut machine).await.meta, before);
     });
 }
 

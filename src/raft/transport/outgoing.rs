@@ -12,14 +12,14 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::{self, BoxStream};
 use futures_util::{Stream, StreamExt};
 use openraft::OptionalSend;
-use openraft::alias::{SnapshotOf, VoteOf};
+use openraft::alias::VoteOf;
 use openraft::errors::{NetworkError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{Backoff, RPCOption, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
-use tonic::{Request, Response, Status};
+use tonic::{Code, Request, Response, Status};
 
 use super::address_book::AddressBook;
 use super::append_stream::{StreamKind, append_stream};
@@ -27,11 +27,12 @@ use super::connection::{Client, ConnectError, PeerConnection};
 use super::connector::Connector;
 use super::progress::ProgressWatch;
 use super::retention::LogRetention;
-use super::rpc_error::{RpcError, broken, malformed};
+use super::rpc_error::{RpcError, malformed};
 use crate::metrics::{Histogram, Metrics};
 use crate::raft::identity::Identity;
 use crate::raft::rpc;
 use crate::raft::rpc::peer;
+use crate::raft::snapshot::{RaftSnapshot, SnapshotData, verified};
 use crate::raft::types::{
     Node, NodeId, TypeConfig, log_id_to_message, stored_membership_to_message, vote_from_message,
     vote_to_message,
@@ -88,6 +89,8 @@ pub struct Network {
     /// Set for heartbeats only. They show whether the peer is reachable, while other appends also wait for its disk.
     reachability: Option<Arc<Reachability>>,
     round_trip_seconds: Histogram,
+    /// Raft retries a snapshot indefinitely, so a repeated reason is logged once.
+    last_snapshot_failure: String,
 }
 
 /// Whether the last heartbeat reached the peer. Logs each change.
@@ -114,7 +117,14 @@ impl Network {
         let round_trip_seconds = factory.metrics.round_trip_seconds(target);
         let reachability =
             heartbeats.then(|| Arc::new(Reachability { target, reached: AtomicBool::new(true) }));
-        Self { factory: factory.clone(), target, connection, reachability, round_trip_seconds }
+        Self {
+            factory: factory.clone(),
+            target,
+            connection,
+            reachability,
+            round_trip_seconds,
+            last_snapshot_failure: String::new(),
+        }
     }
 
     /// The connection to the current address of the peer.
@@ -160,6 +170,7 @@ impl Network {
     async fn send_snapshot(
         &mut self,
         chunks: impl Stream<Item = peer::SnapshotChunk> + Send + 'static,
+        file: &SnapshotFile,
     ) -> Result<peer::InstallSnapshotResponse, RpcError> {
         let connection = self.connection()?;
         let mut client =
@@ -167,15 +178,29 @@ impl Network {
         let mut progress = ProgressWatch::start(client.clone());
         let result = tokio::select! {
             biased;
-            result = client.install_snapshot(chunks) => result.map_err(|status| Unreachable::new(&status).into()),
-            () = progress.stalled(SNAPSHOT_STALL_TIMEOUT) => Err(broken("snapshot transfer stalled")),
+            result = client.install_snapshot(chunks) => result,
+            () = progress.stalled(SNAPSHOT_STALL_TIMEOUT) => Err(Status::deadline_exceeded("the transfer stalled")),
         };
-        result.map(Response::into_inner).inspect_err(|_| connection.reset())
+        let status = match result {
+            Ok(response) => return Ok(response.into_inner()),
+            Err(status) => status,
+        };
+        connection.reset();
+        let reason = status.message();
+        if self.last_snapshot_failure != reason {
+            tracing::warn!(peer = self.target, reason, "snapshot transfer failed");
+            reason.clone_into(&mut self.last_snapshot_failure);
+        }
+        // The receiver loads every record, so it finds corruption that the checksum does not.
+        if status.code() == Code::DataLoss {
+            file.mark_corrupt(&reason);
+        }
+        Err(Unreachable::new(&status).into())
     }
 }
 
 impl RaftNetworkV2<TypeConfig> for Network {
-    type SnapshotData = SnapshotFile;
+    type SnapshotData = SnapshotData;
 
     async fn append_entries(
         &mut self,
@@ -244,20 +269,23 @@ impl RaftNetworkV2<TypeConfig> for Network {
     async fn full_snapshot(
         &mut self,
         vote: VoteOf<TypeConfig>,
-        snapshot: SnapshotOf<TypeConfig, SnapshotFile>,
+        snapshot: RaftSnapshot,
         cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
         let _pin = self.factory.retention.pin_after(snapshot.meta.last_log_id.map_or(0, |last| last.index));
+        // Connect first, so that retries to an unreachable peer do not read the whole file each time.
+        self.connection()?.client().await.map_err(|error| Unreachable::new(&error))?;
+        let file = verified(snapshot.snapshot, SnapshotFile::verify).await;
+        let file = file.map_err(|error| Unreachable::new(&error))?;
         let head = peer::SnapshotHead {
             vote: Some(vote_to_message(&vote)),
             last_log_id: snapshot.meta.last_log_id.as_ref().map(log_id_to_message),
             membership: Some(stored_membership_to_message(&snapshot.meta.last_membership)),
-            format: snapshot.snapshot.header().map_err(|error| NetworkError::new(&error))?.format,
+            format: file.header().map_err(|error| NetworkError::new(&error))?.format,
         };
-        let chunks =
-            snapshot_chunks(head, &snapshot.snapshot).await.map_err(|error| NetworkError::new(&error))?;
-        let sending = self.send_snapshot(chunks);
+        let chunks = snapshot_chunks(head, &file).await.map_err(|error| NetworkError::new(&error))?;
+        let sending = self.send_snapshot(chunks, &file);
         let answer = tokio::select! {
             biased;
             answer = sending => answer?,

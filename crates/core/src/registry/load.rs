@@ -33,8 +33,7 @@ pub struct Snapshot {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum LoadError {
     #[error(
-        "the records do not add up to the state they were stored with \
-         (hash {found:016x}, stored {stored:016x}): some are damaged, missing or out of date"
+        "state hash mismatch (computed {found:016x}, expected {stored:016x}): some records are corrupt, missing or stale"
     )]
     HashMismatch { stored: u64, found: u64 },
     #[error("the recent change {seq} names {key}, which is not in the registry")]
@@ -53,6 +52,30 @@ impl Snapshot {
         hash.add(cluster_ids_hash(&ids));
         (self.cluster_ids, self.format, self.state_hash) = (ids, format, hash.value());
     }
+
+    /// Rehashes the records and compares the result with `state_hash`, without building the indexes.
+    ///
+    /// A live registry updates its hash incrementally from cached document hashes, so only this check notices a
+    /// document that changed in memory.
+    pub fn verify_hash(&self) -> Result<(), LoadError> {
+        let mut registry = Registry::without_instances(self);
+        for (key, registration) in &self.registrations {
+            registry.hash.add(rehash_registration(key, registration));
+        }
+        for (seq, entry) in &self.delta {
+            registry.hash.add(rehash_delta_entry(*seq, entry));
+        }
+        registry.check_hash(self.state_hash)
+    }
+}
+
+fn rehash_registration(key: &Key, registration: &Registration) -> u64 {
+    registration_hash(document_hash(key, &registration.instance), registration)
+}
+
+fn rehash_delta_entry(seq: u64, entry: &DeltaEntry) -> u64 {
+    let deleted = entry.deleted.as_ref().map_or(0, |last| rehash_registration(&entry.key, last));
+    delta_entry_hash(seq, entry, deleted)
 }
 
 impl Registry {
@@ -78,42 +101,51 @@ impl Registry {
     /// # Errors
     /// [`LoadError`] if records are missing, superfluous or changed.
     pub fn from_snapshot(snapshot: Snapshot) -> Result<Self, LoadError> {
-        let Snapshot { now_ms, sequence, format, cluster_ids, peer_progress, .. } = snapshot;
-        let mut registry =
-            Registry { now_ms, sequence, format, cluster_ids, peer_progress, ..Registry::default() };
+        let mut registry = Registry::without_instances(&snapshot);
         registry.put_all(snapshot.registrations);
         for (seq, entry) in snapshot.delta {
             if entry.deleted.is_none() && registry.get(&entry.key).is_none() {
                 return Err(LoadError::DanglingDelta { seq, key: entry.key });
             }
-            let deleted = entry
-                .deleted
-                .as_ref()
-                .map_or(0, |last| registration_hash(document_hash(&entry.key, &last.instance), last));
-            let hash = delta_entry_hash(seq, &entry, deleted);
+            let hash = rehash_delta_entry(seq, &entry);
             registry.hash.add(hash);
             registry.delta.add(seq, entry, hash);
         }
-        for (key, kept) in snapshot.kept_overrides {
-            registry.put_kept_override(key, Some(kept));
-        }
-        for (app, turnover) in snapshot.turnovers {
-            registry.put_turnover(app, turnover);
-        }
-        for (key, known) in snapshot.known_troubles {
-            registry.put_known_trouble(&key, Some(known));
-        }
-        for (scope, in_force) in snapshot.self_preservation {
-            registry.put_self_preservation(scope, Some(in_force));
-        }
-        let found = registry.state_hash().value();
-        if found != snapshot.state_hash {
-            return Err(LoadError::HashMismatch { stored: snapshot.state_hash, found });
-        }
+        registry.check_hash(snapshot.state_hash)?;
         Ok(registry)
     }
 
-    /// Fills an empty registry.
+    /// Loads everything except the registrations and the delta.
+    fn without_instances(snapshot: &Snapshot) -> Self {
+        let mut registry = Registry {
+            now_ms: snapshot.now_ms,
+            sequence: snapshot.sequence,
+            format: snapshot.format,
+            cluster_ids: snapshot.cluster_ids.clone(),
+            peer_progress: snapshot.peer_progress.clone(),
+            ..Registry::default()
+        };
+        for (key, kept) in snapshot.kept_overrides.iter().cloned() {
+            registry.put_kept_override(key, Some(kept));
+        }
+        for (app, turnover) in snapshot.turnovers.iter().cloned() {
+            registry.put_turnover(app, turnover);
+        }
+        for (key, known) in snapshot.known_troubles.iter().cloned() {
+            registry.put_known_trouble(&key, Some(known));
+        }
+        for (scope, active) in snapshot.self_preservation.iter().cloned() {
+            registry.put_self_preservation(scope, Some(active));
+        }
+        registry
+    }
+
+    fn check_hash(&self, stored: u64) -> Result<(), LoadError> {
+        let found = self.state_hash().value();
+        if found == stored { Ok(()) } else { Err(LoadError::HashMismatch { stored, found }) }
+    }
+
+    /// Fills a registry that has no instances.
     fn put_all(&mut self, registrations: Vec<(Key, Arc<Registration>)>) {
         let entry = registrations.into_iter().map(|(key, registration)| {
             let entry = Entry::new(&key, registration);

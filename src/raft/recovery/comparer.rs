@@ -1,0 +1,114 @@
+//! Acts on the comparison of this node's state with its peers': confirms a copied state, tracks unresolved differences,
+//! and decides whose snapshot may replace the state.
+
+use std::collections::BTreeMap;
+
+use tokio::sync::watch;
+
+use super::comparison::{Comparison, Replicas, check_source, compare};
+use crate::raft::consensus::Consensus;
+use crate::raft::incoming::UntrustedSnapshot;
+use crate::raft::peers::Peers;
+use crate::raft::types::NodeId;
+use crate::runtime::blocking;
+use crate::storage::Provenance;
+
+/// This node's current hashes, and those that its peers last reported.
+fn replicas(consensus: &Consensus, peers: &Peers) -> Replicas {
+    let reported = peers.descriptions().into_iter().map(|(id, peer)| (id, peer.state_hashes));
+    let own = (consensus.node_id(), consensus.machine().state_hashes());
+    Replicas { hashes: reported.chain([own]).collect(), voters: consensus.status().voters }
+}
+
+/// Compares this node's state with what its peers last reported.
+pub fn compare_with_peers(consensus: &Consensus, peers: &Peers) -> Comparison {
+    let disputes = consensus.machine().provenance().get().disputes;
+    compare(consensus.node_id(), &replicas(consensus, peers), &disputes)
+}
+
+/// Checks that a snapshot from `sender` may replace this node's state.
+pub(super) fn check_snapshot_source(
+    sender: NodeId,
+    consensus: &Consensus,
+    peers: &Peers,
+) -> Result<(), UntrustedSnapshot> {
+    let disputes = consensus.machine().provenance().get().disputes;
+    check_source(consensus.node_id(), sender, &replicas(consensus, peers), &disputes)
+}
+
+/// Runs the comparison after each poll of the peers.
+pub struct Comparer {
+    consensus: Consensus,
+    latest: watch::Sender<Comparison>,
+    /// For each differing node, the log index up to which that was logged.
+    logged: BTreeMap<NodeId, u64>,
+}
+
+impl Comparer {
+    /// Returns a comparer, and a receiver of its results.
+    pub fn new(consensus: Consensus) -> (Self, watch::Receiver<Comparison>) {
+        let (latest, results) = watch::channel(Comparison::default());
+        (Self { consensus, latest, logged: BTreeMap::new() }, results)
+    }
+
+    /// Runs until it is dropped.
+    pub async fn run(mut self, peers: &Peers) {
+        loop {
+            peers.ask_all().await;
+            let before = self.consensus.machine().provenance().get();
+            let mut comparison = compare_with_peers(&self.consensus, peers);
+            // A comparison at the applied index lasts only until the next entry; the reported index must not decrease.
+            comparison.index = comparison.index.max(self.latest.borrow().index);
+            self.report(&comparison);
+            self.latest.send_replace(comparison.clone());
+            self.persist(before, comparison).await;
+            tokio::time::sleep(peers.poll_interval()).await;
+        }
+    }
+
+    async fn persist(&self, before: Provenance, comparison: Comparison) {
+        let machine = self.consensus.machine();
+        let file = machine.provenance().clone();
+        let updating = blocking(move || {
+            file.update(|provenance| {
+                // Otherwise a snapshot has arrived since the comparison.
+                if *provenance == before {
+                    provenance.disputes = comparison.disputes;
+                    if let Some(index) = comparison.confirmed_at {
+                        provenance.confirm(index);
+                    }
+                }
+            })
+        });
+        if let Err(error) = updating.await.flatten() {
+            tracing::warn!(%error, "failed to write the provenance file; retrying");
+        }
+    }
+
+    fn report(&mut self, comparison: &Comparison) {
+        self.logged.retain(|peer, _| comparison.differing.contains_key(peer));
+        if comparison.deviation.is_some() {
+            return;
+        }
+        for (&peer, &since_index) in &comparison.differing {
+            if self.logged.insert(peer, comparison.index) == Some(comparison.index) {
+                continue;
+            }
+            if comparison.disputes.contains_key(&peer) {
+                tracing::error!(
+                    peer,
+                    since_index,
+                    "state differs from a peer's and no majority of independent replicas shows which is correct; \
+                     start any stopped voters, and if this persists see \"Nodes have different states\" in \
+                     troubleshooting.md"
+                );
+            } else {
+                tracing::error!(
+                    peer,
+                    since_index,
+                    "a peer's state diverged from the majority; do not trust its reads"
+                );
+            }
+        }
+    }
+}

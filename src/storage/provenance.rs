@@ -1,0 +1,129 @@
+//! Records whether this node derived its state itself or copied it from another node.
+//!
+//! A copy shares any corruption of its source, so its hash is no independent evidence when replicas are compared. The
+//! record is durable because a restart does not make a copy independent.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex};
+
+use serde::{Deserialize, Serialize};
+
+use crate::dir_lock::sync_dir;
+use crate::runtime::lock;
+
+const FILE_NAME: &str = "provenance";
+
+/// The default describes a state that this node built by applying the whole log.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Provenance {
+    /// The log index of the snapshot that was copied, until other replicas confirm the state.
+    copied_at: Option<u64>,
+    /// The log index at which the last copy was confirmed. Earlier hashes may still reflect a corrupt source.
+    confirmed_at: u64,
+    /// The nodes whose state differs from this one's with no majority to settle it, and the log index of the
+    /// difference. It outlives the checkpoints that revealed it.
+    pub disputes: BTreeMap<u64, u64>,
+}
+
+impl Provenance {
+    /// The first log index at which this node's hashes count toward a majority; `None` for an unconfirmed copy.
+    pub fn independent_from(&self) -> Option<u64> {
+        self.copied_at.is_none().then_some(self.confirmed_at)
+    }
+
+    /// Records that another node's snapshot is about to replace the state.
+    pub fn mark_copied(&mut self, index: u64) {
+        self.copied_at = self.copied_at.max(Some(index));
+        self.disputes.clear();
+    }
+
+    /// Records that other replicas confirmed the hash at `index`. An index before the copy refers to the state that
+    /// the copy replaced, and is ignored.
+    pub fn confirm(&mut self, index: u64) {
+        if self.copied_at.take_if(|copied_at| *copied_at <= index).is_some() {
+            self.confirmed_at = index;
+        }
+    }
+}
+
+/// The [`Provenance`] of a node's state, and its file. Clones share both.
+#[derive(Debug, Clone)]
+pub struct ProvenanceFile(Arc<Shared>);
+
+#[derive(Debug)]
+struct Shared {
+    dir: PathBuf,
+    current: Mutex<Provenance>,
+    /// Locked for the duration of a write, so that readers of `current` never wait for the disk.
+    on_disk: Mutex<Provenance>,
+}
+
+impl ProvenanceFile {
+    /// Reads the file in `dir`. If it is corrupt, the state counts as an unconfirmed copy.
+    pub fn open(dir: &Path) -> io::Result<Self> {
+        let path = dir.join(FILE_NAME);
+        let provenance = match fs::read(&path) {
+            Ok(bytes) => serde_json::from_slice(&bytes).unwrap_or_else(|error| {
+                tracing::warn!(%error, path = %path.display(), "provenance file is corrupt; treating the state as a copy");
+                Provenance { copied_at: Some(0), ..Provenance::default() }
+            }),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Provenance::default(),
+            Err(error) => return Err(error),
+        };
+        let (current, on_disk) = (Mutex::new(provenance.clone()), Mutex::new(provenance));
+        Ok(Self(Arc::new(Shared { dir: dir.to_owned(), current, on_disk })))
+    }
+
+    pub fn get(&self) -> Provenance {
+        lock(&self.0.current).clone()
+    }
+
+    /// Applies `change` and syncs the result. Blocks. If the write fails, the change still takes effect in memory, and
+    /// the next update retries the write.
+    pub fn update(&self, change: impl FnOnce(&mut Provenance)) -> io::Result<()> {
+        let mut on_disk = lock(&self.0.on_disk);
+        change(&mut lock(&self.0.current));
+        let current = self.get();
+        if current == *on_disk {
+            return Ok(());
+        }
+        let path = self.0.dir.join(FILE_NAME);
+        let temporary = path.with_extension("tmp");
+        let mut file = File::create(&temporary)?;
+        file.write_all(&serde_json::to_vec(&current)?)?;
+        file.sync_all()?;
+        fs::rename(&temporary, &path)?;
+        sync_dir(&self.0.dir)?;
+        *on_disk = current;
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_copy_stays_unconfirmed_across_restarts_until_its_own_state_is_confirmed() {
+        let dir = tempfile::tempdir().unwrap();
+        let open = || ProvenanceFile::open(dir.path()).unwrap();
+        assert_eq!(open().get().independent_from(), Some(0));
+        open().update(|provenance| provenance.mark_copied(200)).unwrap();
+        assert_eq!(open().get().independent_from(), None);
+        open().update(|provenance| provenance.confirm(128)).unwrap();
+        assert_eq!(open().get().independent_from(), None, "index 128 belongs to the replaced state");
+        open().update(|provenance| provenance.confirm(256)).unwrap();
+        open().update(|provenance| provenance.confirm(384)).unwrap();
+        assert_eq!(open().get().independent_from(), Some(256));
+    }
+
+    #[test]
+    fn a_corrupt_file_counts_as_a_copy() {
+        let dir = tempfile::tempdir().unwrap();
+        fs::write(dir.path().join(FILE_NAME), "{\"copied").unwrap();
+        assert_eq!(ProvenanceFile::open(dir.path()).unwrap().get().independent_from(), None);
+    }
+}
