@@ -11,7 +11,8 @@ use rustls::ClientConfig;
 
 use super::connection::{Connection, exchange_on, invalid};
 
-const READ_TIMEOUT: Duration = Duration::from_secs(15);
+/// Longer than the replication timeout that `NodeSpec::command` sets, so that the node's 503 arrives first.
+const READ_TIMEOUT: Duration = Duration::from_secs(20);
 
 #[derive(Debug, Clone)]
 pub struct Request {
