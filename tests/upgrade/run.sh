@@ -34,6 +34,12 @@ build_release() (
     # The releases share compiled dependencies with each other, but not with the current tree, whose binary they would
     # overwrite.
     target="$(realpath -m "${CARGO_TARGET_DIR:-target}")/released"
+    current="$(dirname "$target")/debug"
+    if [ ! -d "$target" ] && [ -d "$current/deps" ]; then
+        # Most dependencies have the same version in the current tree.
+        mkdir -p "$target/debug"
+        cp -a "$current"/{.fingerprint,build,deps} "$target/debug/"
+    fi
     source="$(mktemp -d)"
     trap 'rm -rf "$source"' EXIT
     # Without fresh modification times (-m), cargo would reuse the crates of the previously built release.
