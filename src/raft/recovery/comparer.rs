@@ -13,6 +13,9 @@ use crate::raft::types::NodeId;
 use crate::runtime::blocking;
 use crate::storage::Provenance;
 
+/// Released versions log differences under this target, and operators filter on it.
+const LOG_TARGET: &str = "rs_registry::raft::recovery::comparison";
+
 /// This node's current hashes, and those that its peers last reported.
 fn replicas(consensus: &Consensus, peers: &Peers) -> Replicas {
     let reported = peers.descriptions().into_iter().map(|(id, peer)| (id, peer.state_hashes));
@@ -96,6 +99,7 @@ impl Comparer {
             }
             if comparison.disputes.contains_key(&peer) {
                 tracing::error!(
+                    target: LOG_TARGET,
                     peer,
                     since_index,
                     "state differs from a peer's and no majority of independent replicas shows which is correct; \
@@ -104,6 +108,7 @@ impl Comparer {
                 );
             } else {
                 tracing::error!(
+                    target: LOG_TARGET,
                     peer,
                     since_index,
                     "a peer's state diverged from the majority; do not trust its reads"
