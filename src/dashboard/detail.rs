@@ -54,28 +54,24 @@ pub fn detail(
 ) -> Option<Detail> {
     let app = view.application(&key.app)?;
     let found = app.instance(key.id.as_str())?;
-    let detail = described(key, found.registration(), found.renewed_ms(), owner);
+    let mut registration = found.registration().redacted();
+    registration.lease.renewed_ms = found.renewed_ms();
+    let detail = described(key, &registration, owner);
     Some(Detail {
         now_ms: Some(clock.now_ms),
         standing: Some(clock.standing(found)),
-        usual: usual(app, &found.registration().instance.decode()),
+        usual: usual(app, &registration.instance.decode()),
         history: Some(history),
-        document: document(view, key),
         ..detail
     })
 }
 
-/// An instance as it is at one of its changes, without what depends on the moment of asking: the time and the history.
+/// An instance as it was at one of its changes, without the current time and history. Secrets are not redacted.
 pub fn at_change(key: &Key, registration: &Registration) -> Detail {
-    let lease = &registration.lease;
-    let document = instance_document(WireFormat::Json, registration);
-    Detail {
-        document: serde_json::from_slice(&document).ok(),
-        ..described(key, registration, lease.renewed_ms, Some(lease.owner))
-    }
+    described(key, registration, Some(registration.lease.owner))
 }
 
-fn described(key: &Key, registration: &Registration, renewed_ms: i64, owner: Option<LeaseOwner>) -> Detail {
+fn described(key: &Key, registration: &Registration, owner: Option<LeaseOwner>) -> Detail {
     let instance = registration.instance.decode();
     let metadata = instance.metadata.iter().map(|(name, value)| (name.to_owned(), value.to_owned()));
     let origin = registration.override_origin.as_deref();
@@ -90,7 +86,7 @@ fn described(key: &Key, registration: &Registration, renewed_ms: i64, owner: Opt
         overridden_since_ms: origin.map(|origin| origin.since_ms),
         overridden_by,
         override_reason,
-        lease: lease(registration, renewed_ms, owner, &instance),
+        lease: lease(registration, owner),
         updated_ms: registration.last_updated_ms,
         last_dirty_ms: registration.last_dirty_ms,
         facts: facts(&instance, registration.instance.summary()),
@@ -98,14 +94,14 @@ fn described(key: &Key, registration: &Registration, renewed_ms: i64, owner: Opt
         metadata: metadata.collect(),
         usual: BTreeMap::new(),
         history: None,
-        document: None,
+        document: serde_json::from_slice(&instance_document(WireFormat::Json, registration)).ok(),
     }
 }
 
 /// The metadata that more than half of the other instances have in common, where this instance has another value or none.
 fn usual(app: &AppView, instance: &Instance) -> BTreeMap<String, Option<String>> {
     let summaries: Vec<Summary> =
-        app.instances().map(|(_, other)| other.registration().instance.summary()).collect();
+        app.instances().map(|(_, other)| other.registration().instance.summary().redacted()).collect();
     let mut names: BTreeMap<&str, BTreeMap<&str, usize>> = BTreeMap::new();
     for (name, value) in summaries.iter().flat_map(|summary| &summary.metadata) {
         *names.entry(name).or_default().entry(value).or_default() += 1;
@@ -125,13 +121,8 @@ fn usual(app: &AppView, instance: &Instance) -> BTreeMap<String, Option<String>>
     usual
 }
 
-fn lease(
-    registration: &Registration,
-    renewed_ms: i64,
-    owner: Option<LeaseOwner>,
-    instance: &Instance,
-) -> Value {
-    let lease = &registration.lease;
+fn lease(registration: &Registration, owner: Option<LeaseOwner>) -> Value {
+    let (lease, terms) = (&registration.lease, registration.lease_terms());
     let owner = owner.and_then(|owner| match owner {
         LeaseOwner::Client | LeaseOwner::MovedClient => Some("client"),
         LeaseOwner::Peer => Some("eureka_server"),
@@ -141,9 +132,11 @@ fn lease(
     json!({
         "keeper": owner,
         "duration_ms": lease.duration_ms,
-        "renewal_interval_ms": u64::from(instance.renewal_interval_secs) * 1000,
+        "effective_duration_ms": terms.effective_ms(),
+        "overdue_after_ms": terms.overdue_after_ms(),
+        "renewal_interval_ms": terms.interval_ms,
         "registered_ms": lease.registered_ms,
-        "renewed_ms": renewed_ms,
+        "renewed_ms": lease.renewed_ms,
         "up_since_ms": Some(lease.service_up_ms).filter(|ms| *ms > 0),
     })
 }
@@ -175,11 +168,6 @@ fn links(instance: &Instance) -> Vec<(&'static str, String)> {
     ];
     let given = links.into_iter().filter_map(|(name, url)| Some((name, url.as_deref()?.to_owned())));
     given.filter(|(_, url)| !url.is_empty()).collect()
-}
-
-fn document(view: &View, key: &Key) -> Option<Box<RawValue>> {
-    let chunks: Vec<_> = view.instance(&key.app, key.id.as_str(), WireFormat::Json)?.into_iter().collect();
-    serde_json::from_slice(&chunks.concat()).ok()
 }
 
 /// The recent events of an instance, newest first. They are complete since `since_ms` of the log's clock.

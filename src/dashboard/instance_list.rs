@@ -119,6 +119,8 @@ struct Row<'v> {
     /// Whether the next registration ends the override, because it is that of a finished drain.
     drained: bool,
     duration_ms: u64,
+    effective_duration_ms: u64,
+    overdue_after_ms: u64,
     renewed_ms: i64,
     updated_ms: i64,
 }
@@ -185,6 +187,7 @@ fn application(app: &AppView) -> Application {
 
 fn row(seen: Seen<'_>, label: String) -> Row<'_> {
     let registration = seen.instance.registration();
+    let terms = registration.lease_terms();
     let version = seen.summary.version().map(str::to_owned);
     let origin = registration.override_origin.as_deref();
     let (overridden_by, override_reason) = origin.map(|origin| author(&origin.author)).unwrap_or_default();
@@ -206,7 +209,9 @@ fn row(seen: Seen<'_>, label: String) -> Row<'_> {
         overridden_by,
         override_reason,
         drained: seen.instance.is_drained(),
-        duration_ms: registration.lease.duration_ms,
+        duration_ms: terms.duration_ms,
+        effective_duration_ms: terms.effective_ms(),
+        overdue_after_ms: terms.overdue_after_ms(),
         renewed_ms: seen.instance.renewed_ms(),
         updated_ms: registration.last_updated_ms,
     }

@@ -10,7 +10,7 @@ import { momentNear, span } from "./format.js";
  * Only the leader knows when a lease ends. Its time stands still without a quorum, and a new leader gives each lease
  * its full duration again: an old renewal alone does not mean that anything is due.
  */
-export function leaseState({ app, renewed_ms: renewed, duration_ms: duration }, now, node) {
+export function leaseState({ app, renewed_ms: renewed, effective_duration_ms: duration, overdue_after_ms: overdueAfter }, now, node) {
   const age = Math.max(0, now - renewed);
   const share = Math.min(1, age / Math.max(1, duration));
   const state = { kind: "", share, text: `${span(age)} of ${span(duration)}`, sentence: `${span(age)} ago`, keptUntil: null };
@@ -23,12 +23,13 @@ export function leaseState({ app, renewed_ms: renewed, duration_ms: duration }, 
   }
   const runsFrom = Math.max(renewed, runSince);
   if (age <= duration) {
-    const isLate = (now - runsFrom) * 3 > duration * 2;
+    const isLate = now - runsFrom > overdueAfter;
     return isLate ? { ...state, kind: "late" } : state;
   }
   const silence = `silent for ${span(age)}`;
   const { in_force: inForce, longest_hold_ms: longestHold } = node.cluster.self_preservation;
-  if (inForce.some(({ application }) => application === null || application === app)) {
+  const isOfSite = (site) => app.endsWith(`-LANE-${site.toUpperCase()}`);
+  if (inForce.some(({ application, site }) => (site ? isOfSite(site) : application === null || application === app))) {
     const keptUntil = momentNear(now, runsFrom + duration + longestHold);
     return { ...state, kind: "kept", text: `${silence}, kept until ${keptUntil}`, sentence: silence, keptUntil };
   }

@@ -100,7 +100,7 @@ export class Sheet {
     setText(this.#why, reasonFor(this.#shown, now, state));
     this.#meter.show(state, state.sentence);
     const keeper = KEEPERS[lease.keeper] ?? "nobody any more";
-    const { duration_ms: duration, renewal_interval_ms: interval, registered_ms: registered, up_since_ms: up } = lease;
+    const { effective_duration_ms: duration, renewal_interval_ms: interval, registered_ms: registered, up_since_ms: up } = lease;
     this.#leasePairs = [
       ["Renewed", this.#meter.element],
       ["Kept by", state.keptUntil === null ? keeper : `self-preservation, until ${state.keptUntil} at the latest`],

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use tokio::sync::{Semaphore, watch};
 
+use super::eureka::misconfigured::MisconfigurationLog;
 use super::following::held_requests::HeldRequests;
 use super::following::watchers::snapshot::Snapshots;
 use super::operators::live::Live;
@@ -40,6 +41,7 @@ pub struct AppState {
     pub standing: Arc<StandingKeeper>,
     /// The clients that read from this node.
     pub readers: Arc<Readers>,
+    pub misconfigurations: MisconfigurationLog,
     pub cluster: ClusterInfo,
     /// Not comparable with the registry's timestamps, which are log time.
     pub wall_clock: WallClock,
@@ -115,6 +117,7 @@ impl AppState {
             proposer,
             standing,
             readers,
+            misconfigurations: MisconfigurationLog::default(),
             cluster,
             wall_clock,
             following,

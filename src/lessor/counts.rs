@@ -1,10 +1,10 @@
-//! Counts all leases and the silent ones, for the cluster and for each application. The counts follow each change
+//! Counts all leases and the silent ones, for the cluster, each site and each application. The counts follow each change
 //! of a lease, so that no scan is ever needed.
 
 use foldhash::HashMap;
 
 use super::replacements::{Replacements, Role};
-use crate::registry::{AppName, Scope};
+use crate::registry::{AppName, LaneApp, Scope};
 
 /// The state of a lease at the leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -23,6 +23,7 @@ pub enum LeaseState {
 pub struct CountedLease {
     pub state: LeaseState,
     pub role: Role,
+    pub is_from_site: bool,
 }
 
 /// The numbers of leases in one scope. Silent leases that a new instance has replaced are not counted.
@@ -36,13 +37,21 @@ pub struct LeaseCounts {
 
 #[derive(Debug, Default)]
 pub struct CountsByScope {
-    cluster: LeaseCounts,
+    /// The cluster and the sites.
+    totals: HashMap<Scope, Totals>,
     applications: HashMap<AppName, Application>,
+}
+
+#[derive(Debug, Clone, Copy, Default)]
+struct Totals {
+    counts: LeaseCounts,
     silent_applications: u32,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct Application {
+    /// The cluster or site that it counts toward.
+    enclosing: Scope,
     /// The counts of all leases, including the replaced ones.
     all: LeaseCounts,
     replacements: Replacements,
@@ -52,16 +61,26 @@ struct Application {
 impl CountsByScope {
     pub fn of(&self, scope: &Scope) -> LeaseCounts {
         match scope {
-            Scope::Cluster => self.cluster,
+            Scope::Cluster | Scope::Site(_) => self.totals(scope).counts,
             Scope::Application(app) => {
                 self.applications.get(app).map(Application::counts).unwrap_or_default()
             }
         }
     }
 
-    /// How many applications have silent leases.
-    pub fn silent_applications(&self) -> u32 {
-        self.silent_applications
+    /// How many applications of the cluster or a site have silent leases.
+    pub fn silent_applications(&self, scope: &Scope) -> u32 {
+        self.totals(scope).silent_applications
+    }
+
+    /// The scopes that contain an application's leases, widest first.
+    pub fn scopes_of(&self, app: &AppName) -> [Scope; 2] {
+        let enclosing = self.applications.get(app).map_or(Scope::Cluster, |it| it.enclosing.clone());
+        [enclosing, Scope::Application(app.clone())]
+    }
+
+    fn totals(&self, scope: &Scope) -> Totals {
+        self.totals.get(scope).copied().unwrap_or_default()
     }
 
     /// Notes that a lease of an application has come (`None` before), has gone (`None` after), or has changed.
@@ -69,20 +88,18 @@ impl CountsByScope {
         if before == after {
             return;
         }
-        if !self.applications.contains_key(app) {
-            self.applications.insert(app.clone(), Application::default());
-        }
-        let Some(application) = self.applications.get_mut(app) else {
-            return;
-        };
+        let is_from_site = after.or(before).is_some_and(|lease| lease.is_from_site);
+        let application =
+            self.applications.entry(app.clone()).or_insert_with(|| Application::new(app, is_from_site));
         let former = application.counts();
         application.change(before, after);
         let counts = application.counts();
-        self.cluster.replace(former, counts);
-        match (former.silent > 0, counts.silent > 0) {
-            (false, true) => self.silent_applications += 1,
-            (true, false) => self.silent_applications -= 1,
-            _ => {}
+        let totals = self.totals.entry(application.enclosing.clone()).or_default();
+        totals.counts.replace(former, counts);
+        totals.silent_applications =
+            totals.silent_applications + u32::from(counts.silent > 0) - u32::from(former.silent > 0);
+        if totals.counts.leases == 0 {
+            self.totals.remove(&application.enclosing);
         }
         if application.all.leases == 0 {
             self.applications.remove(app);
@@ -91,6 +108,12 @@ impl CountsByScope {
 }
 
 impl Application {
+    fn new(app: &AppName, is_from_site: bool) -> Self {
+        let site = is_from_site.then(|| LaneApp::named(app)).flatten();
+        let enclosing = site.map_or(Scope::Cluster, |named| Scope::Site(named.lane));
+        Self { enclosing, all: LeaseCounts::default(), replacements: Replacements::default(), replaced: 0 }
+    }
+
     fn counts(&self) -> LeaseCounts {
         let LeaseCounts { leases, inherited, silent } = self.all;
         LeaseCounts { leases: leases - self.replaced, inherited, silent: silent - self.replaced }
@@ -142,11 +165,11 @@ mod tests {
 
     /// The third lease replaces the last one.
     const LEASES: [CountedLease; 5] = [
-        CountedLease { state: LeaseState::Inherited, role: Role::None },
-        CountedLease { state: LeaseState::Renewed, role: Role::Started(5) },
-        CountedLease { state: LeaseState::Renewed, role: Role::Started(20) },
-        CountedLease { state: LeaseState::Silent, role: Role::Stopped(30) },
-        CountedLease { state: LeaseState::Held, role: Role::Stopped(10) },
+        CountedLease { state: LeaseState::Inherited, role: Role::None, is_from_site: false },
+        CountedLease { state: LeaseState::Renewed, role: Role::Started(5), is_from_site: false },
+        CountedLease { state: LeaseState::Renewed, role: Role::Started(20), is_from_site: false },
+        CountedLease { state: LeaseState::Silent, role: Role::Stopped(30), is_from_site: false },
+        CountedLease { state: LeaseState::Held, role: Role::Stopped(10), is_from_site: false },
     ];
 
     fn counted(leases: &[CountedLease]) -> LeaseCounts {
@@ -178,7 +201,7 @@ mod tests {
                     assert_eq!(counts.of(&Scope::Application(app.clone())), expected);
                 }
                 assert_eq!(counts.of(&Scope::Cluster), all);
-                assert_eq!(counts.silent_applications(), silent_applications);
+                assert_eq!(counts.silent_applications(&Scope::Cluster), silent_applications);
             };
             for (app, id, after) in changes {
                 let before = held.insert((app, id), after);

@@ -7,7 +7,7 @@ use foldhash::HashMap;
 
 use super::counts::{CountedLease, CountsByScope, LeaseState};
 use super::replacements::Role;
-use crate::registry::{AppName, Key, Lease, Scope};
+use crate::registry::{AppName, Key, LaneApp, Lease, LeaseTerms, Registration, Scope};
 
 /// An expired lease is reported again after this time, in case its end did not get into the log.
 const REPEAT_AFTER_MS: u64 = 1000;
@@ -31,40 +31,85 @@ pub struct Deadlines {
     leases: HashMap<Key, Deadline>,
     counts: CountsByScope,
     held: BTreeMap<AppName, BTreeSet<Key>>,
+    /// When this leader first saw a renewal from each source.
+    first_contact_ms: BTreeMap<Source, u64>,
+}
+
+/// The path by which renewals arrive. Each can fail independently of the others.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+enum Source {
+    Clients,
+    /// Eureka peers and imports for [`Scope::Cluster`], or another site.
+    Replication(Scope),
+}
+
+/// What the lessor needs from an instance's document. It is cached so that a renewal decodes nothing.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct LeaseProfile {
+    pub interval_ms: u64,
+    pub is_in_lane: bool,
+}
+
+impl LeaseProfile {
+    pub fn of(app: &AppName, registration: &Registration) -> Self {
+        let is_in_lane = LaneApp::of(app, &registration.instance).is_some();
+        Self { interval_ms: registration.lease_terms().interval_ms, is_in_lane }
+    }
+}
+
+/// Whether a lease was renewed after this node started.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Provenance {
+    Live,
+    /// Loaded from disk and not renewed since. The network may still be down, so it counts like any other lease.
+    Restored,
+    /// Restored, and not renewed although its source is getting through. It is no evidence of a network fault.
+    Abandoned,
 }
 
 #[derive(Debug, Clone, Copy)]
 struct Deadline {
     at_ms: u64,
+    /// As declared by the client.
     duration_ms: u64,
     renew_seq: u64,
     /// A key can be in several buckets; only its entry in this one is valid.
     bucket: u64,
     state: LeaseState,
-    /// Another instance has its address. So it has died by itself, and no fault of the network keeps it from renewing.
-    is_replaced: bool,
-    /// Whether it is a developer's, in a lane: laptops fall asleep together every evening.
-    is_of_lane: bool,
+    profile: LeaseProfile,
+    is_client_owned: bool,
+    provenance: Provenance,
     /// The times at which the instance became `UP` and was renewed, by the log's clock.
     up_ms: i64,
     renewed_ms: i64,
 }
 
 impl Deadline {
-    /// `None` if the lease does not count for self-preservation.
-    fn counted(&self) -> Option<CountedLease> {
-        if self.is_of_lane {
-            return None;
+    fn terms(&self) -> LeaseTerms {
+        LeaseTerms { interval_ms: self.profile.interval_ms, duration_ms: self.duration_ms }
+    }
+
+    /// Agrees with [`Scope::enclosing`], without the document.
+    fn source(&self, app: &AppName) -> Source {
+        if self.is_client_owned {
+            return Source::Clients;
         }
-        if self.is_replaced {
-            return Some(CountedLease { state: LeaseState::Renewed, role: Role::None });
+        let site = self.profile.is_in_lane.then(|| LaneApp::named(app)).flatten();
+        Source::Replication(site.map_or(Scope::Cluster, |named| Scope::Site(named.lane)))
+    }
+
+    /// `None` if the lease neither counts toward self-preservation nor can be held by it.
+    fn counted(&self) -> Option<CountedLease> {
+        let is_developers = self.profile.is_in_lane && self.is_client_owned;
+        if is_developers || self.provenance == Provenance::Abandoned {
+            return None;
         }
         let role = match self.state {
             LeaseState::Inherited => Role::None,
             LeaseState::Renewed => Role::renewed(self.up_ms),
             LeaseState::Silent | LeaseState::Held => Role::silent(self.up_ms, self.renewed_ms),
         };
-        Some(CountedLease { state: self.state, role })
+        Some(CountedLease { state: self.state, role, is_from_site: self.profile.is_in_lane })
     }
 }
 
@@ -87,11 +132,13 @@ pub enum Known {
     Renewed,
     /// It was there when this node began to lead.
     Inherited,
+    /// Inherited, and last renewed before this node started.
+    Restored,
 }
 
 impl Deadlines {
     /// Makes deadlines that are checked every `bucket`. A lease counts as silent from `window` before its
-    /// end, but not before two thirds of its duration are over.
+    /// end, but not before two thirds of its duration are over and it has missed a heartbeat.
     pub fn new(bucket: Duration, window: Duration) -> Self {
         let millis = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
         Self {
@@ -101,6 +148,7 @@ impl Deadlines {
             leases: HashMap::default(),
             counts: CountsByScope::default(),
             held: BTreeMap::new(),
+            first_contact_ms: BTreeMap::new(),
         }
     }
 
@@ -109,6 +157,7 @@ impl Deadlines {
         self.leases = HashMap::default();
         self.counts = CountsByScope::default();
         self.held = BTreeMap::new();
+        self.first_contact_ms = BTreeMap::new();
     }
 
     /// Reserves memory for so many leases. Growing step by step would double the cost of adding them.
@@ -116,70 +165,88 @@ impl Deadlines {
         self.leases.reserve(leases);
     }
 
-    /// Whether this lease has a deadline.
+    #[cfg(test)]
     pub fn has(&self, key: &Key) -> bool {
         self.leases.contains_key(key)
+    }
+
+    /// Whether this leader has seen a renewal of the lease that is still fresh.
+    pub fn is_renewed(&self, key: &Key) -> bool {
+        self.leases.get(key).is_some_and(|deadline| deadline.state == LeaseState::Renewed)
     }
 
     pub fn counts(&self) -> &CountsByScope {
         &self.counts
     }
 
-    /// Sets the deadline of a lease: its duration after `now_ms`.
+    /// Restarts a lease at `now_ms`, keeping its profile.
     pub fn renew(&mut self, key: &Key, lease: &Lease, known: Known, now_ms: u64) {
-        let state = match known {
-            Known::Renewed => LeaseState::Renewed,
-            Known::Inherited => LeaseState::Inherited,
-        };
+        self.update(key, lease, None, known, now_ms);
+    }
+
+    /// Restarts a lease at `now_ms` with a new profile.
+    pub fn put(&mut self, key: &Key, lease: &Lease, profile: LeaseProfile, known: Known, now_ms: u64) {
+        self.update(key, lease, Some(profile), known, now_ms);
+    }
+
+    fn update(&mut self, key: &Key, lease: &Lease, profile: Option<LeaseProfile>, known: Known, now_ms: u64) {
+        let former = self.leases.get(key).copied();
         let mut renewed = Deadline {
-            at_ms: now_ms.saturating_add(lease.duration_ms),
+            at_ms: 0,
             duration_ms: lease.duration_ms,
             renew_seq: lease.renew_seq,
             bucket: 0,
-            state,
-            is_replaced: false,
-            is_of_lane: false,
+            state: if known == Known::Renewed { LeaseState::Renewed } else { LeaseState::Inherited },
+            profile: profile.or(former.map(|former| former.profile)).unwrap_or_default(),
+            is_client_owned: lease.owner.is_client(),
+            provenance: if known == Known::Restored { Provenance::Restored } else { Provenance::Live },
             up_ms: lease.service_up_ms,
             renewed_ms: lease.renewed_ms,
         };
+        renewed.at_ms = now_ms.saturating_add(renewed.terms().effective_ms());
         renewed.bucket = self.bucket(self.next_check_ms(&renewed, now_ms));
-        let Some(deadline) = self.leases.get_mut(key) else {
-            self.buckets.entry(renewed.bucket).or_default().push(key.clone());
-            self.leases.insert(key.clone(), renewed);
-            return self.count(key, None, Some(renewed));
-        };
-        let former = *deadline;
-        renewed.is_of_lane = former.is_of_lane && lease.owner.is_client();
-        if former.bucket <= renewed.bucket {
-            renewed.bucket = former.bucket;
-        } else {
-            self.buckets.entry(renewed.bucket).or_default().push(key.clone());
+        match former {
+            Some(former) if former.bucket <= renewed.bucket => renewed.bucket = former.bucket,
+            _ => self.buckets.entry(renewed.bucket).or_default().push(key.clone()),
         }
-        *deadline = renewed;
-        self.count(key, Some(former), Some(renewed));
+        match self.leases.get_mut(key) {
+            Some(deadline) => *deadline = renewed,
+            None => drop(self.leases.insert(key.clone(), renewed)),
+        }
+        self.count(key, former, Some(renewed));
+        // Routine renewals cannot be the first from their source.
+        let may_be_first =
+            profile.is_some() || former.is_some_and(|former| former.state != LeaseState::Renewed);
+        if known == Known::Renewed && may_be_first {
+            self.record_contact(renewed.source(&key.app), now_ms);
+        }
     }
 
-    /// Notes whether a lease is a developer's, in a lane: then it does not count, and is never kept.
-    pub fn set_of_lane(&mut self, key: &Key, is_of_lane: bool) {
-        let Some(deadline) = self.leases.get_mut(key).filter(|known| known.is_of_lane != is_of_lane) else {
+    fn record_contact(&mut self, source: Source, now_ms: u64) {
+        if self.first_contact_ms.contains_key(&source) {
             return;
-        };
-        let former = *deadline;
-        deadline.is_of_lane = is_of_lane;
-        let changed = *deadline;
-        self.count(key, Some(former), Some(changed));
+        }
+        self.first_contact_ms.insert(source, now_ms);
+        // Other restored leases are reconsidered at their next check, but held ones have none until the hold ends.
+        let is_restored =
+            |key: &&Key| self.leases.get(*key).is_some_and(|it| it.provenance == Provenance::Restored);
+        let held: Vec<Key> = self.held.values().flatten().filter(is_restored).cloned().collect();
+        for key in held {
+            self.refile(&key, now_ms, LeaseState::Held);
+        }
     }
 
-    /// Has a lease end this long after its last renewal, because another instance has its address.
-    pub fn end_early(&mut self, key: &Key, duration_ms: u64, now_ms: u64) {
-        let Some(deadline) = self.leases.get_mut(key) else {
-            return;
+    /// Once its source is getting through, a restored lease has one duration left to be renewed and is never held.
+    fn abandon_if_reachable(&mut self, key: &Key, restored: Deadline) -> Deadline {
+        let Some(contact_ms) = self.first_contact_ms.get(&restored.source(&key.app)) else {
+            return restored;
         };
-        let former = *deadline;
-        let at_ms = former.at_ms.saturating_sub(former.duration_ms).saturating_add(duration_ms);
-        *deadline = Deadline { at_ms, duration_ms, is_replaced: true, ..former };
-        self.count(key, Some(former), Some(Deadline { is_replaced: true, ..former }));
-        self.refile(key, at_ms.max(now_ms), LeaseState::Renewed);
+        let at_ms = restored.at_ms.max(contact_ms.saturating_add(restored.terms().effective_ms()));
+        let abandoned =
+            Deadline { at_ms, state: LeaseState::Inherited, provenance: Provenance::Abandoned, ..restored };
+        self.leases.insert(key.clone(), abandoned);
+        self.count(key, Some(restored), Some(abandoned));
+        abandoned
     }
 
     pub fn remove(&mut self, key: &Key) {
@@ -222,22 +289,28 @@ impl Deadlines {
         self.refile(key, until_ms, LeaseState::Held);
     }
 
-    /// Ends the hold of the leases in a scope, except in applications that are `kept`. Each lease is reported again at
-    /// `until_ms(expired_ms, duration_ms)`.
+    /// Ends the hold of the leases in a scope, except those that an `active` scope still covers. Each lease is reported again
+    /// at `until_ms(expired_ms, duration_ms)`.
     pub fn release(
         &mut self,
         scope: &Scope,
-        kept: impl Fn(&AppName) -> bool,
+        active: impl Fn(&Scope) -> bool,
         until_ms: impl Fn(u64, u64) -> u64,
     ) {
-        let of_scope = |app: &AppName| scope.application().is_none_or(|of| of == app) && !kept(app);
-        let released = self.held.iter().filter(|(app, _)| of_scope(app));
+        let is_released = |app: &AppName| {
+            let scopes = self.counts.scopes_of(app);
+            scopes.contains(scope) && !scopes.iter().any(&active)
+        };
+        let released = self.held.iter().filter(|(app, _)| is_released(app));
         let released: Vec<Key> = released.flat_map(|(_, keys)| keys.iter().cloned()).collect();
         for key in released {
-            let Some(Deadline { at_ms, duration_ms, .. }) = self.leases.get(&key).copied() else {
-                continue;
-            };
-            self.refile(&key, until_ms(at_ms, duration_ms), LeaseState::Silent);
+            if let Some(deadline) = self.leases.get(&key).copied() {
+                self.refile(
+                    &key,
+                    until_ms(deadline.at_ms, deadline.terms().effective_ms()),
+                    LeaseState::Silent,
+                );
+            }
         }
     }
 
@@ -252,17 +325,23 @@ impl Deadlines {
     }
 
     fn check(&mut self, key: Key, bucket: u64, now_ms: u64) -> Option<Due> {
-        let deadline = *self.leases.get(&key).filter(|deadline| deadline.bucket == bucket)?;
+        let mut deadline = *self.leases.get(&key).filter(|deadline| deadline.bucket == bucket)?;
+        if deadline.provenance == Provenance::Restored {
+            deadline = self.abandon_if_reachable(&key, deadline);
+        }
         let state = match deadline.state {
             LeaseState::Held => LeaseState::Held,
-            earlier if deadline.is_replaced => earlier,
             _ if self.silent_at_ms(&deadline) <= now_ms => LeaseState::Silent,
             earlier => earlier,
         };
         self.refile(&key, self.next_check_ms(&deadline, now_ms), state);
         let overdue_ms = now_ms.checked_sub(deadline.at_ms)?;
-        let Deadline { renew_seq, is_replaced, is_of_lane, .. } = deadline;
-        Some(Due { key, renew_seq, overdue_ms, may_be_kept: !is_replaced && !is_of_lane })
+        Some(Due {
+            key,
+            renew_seq: deadline.renew_seq,
+            overdue_ms,
+            may_be_kept: deadline.counted().is_some(),
+        })
     }
 
     fn next_check_ms(&self, deadline: &Deadline, now_ms: u64) -> u64 {
@@ -278,7 +357,9 @@ impl Deadlines {
     }
 
     fn silent_at_ms(&self, deadline: &Deadline) -> u64 {
-        deadline.at_ms - self.window_ms.min(deadline.duration_ms / 3)
+        let (terms, effective_ms) = (deadline.terms(), deadline.terms().effective_ms());
+        let after_missed_heartbeat_ms = effective_ms - terms.missed_heartbeat_ms().unwrap_or(0);
+        deadline.at_ms - self.window_ms.min(effective_ms / 3).min(after_missed_heartbeat_ms)
     }
 
     /// Moves a lease to the bucket of `check_ms` and sets its state.

@@ -17,14 +17,15 @@ use std::time::Duration;
 
 use tokio::time::{Instant, Interval, MissedTickBehavior};
 
+use crate::cluster::StorageFormat;
 use crate::command::Command;
 use crate::config::SelfPreservationSettings;
 use crate::propose::Proposer;
-use crate::registry::{Cause, Change, Key, LaneApp, Outcome, Registration, Registry, Scope, Silence};
+use crate::registry::{Cause, Change, Key, Lease, Outcome, Registration, Registry, Scope, Silence};
 use crate::runtime::lock;
 use crate::state_machine::Observer;
 use clock::LeaseClock;
-use deadlines::{Deadlines, Known};
+use deadlines::{Deadlines, Known, LeaseProfile};
 use expiry_pause::{ExpiryPause, PauseReason};
 use self_preservation::{Decisions, Ended, SelfPreservation};
 
@@ -47,6 +48,16 @@ struct State {
     self_preservation: SelfPreservation,
     expiry_pause: ExpiryPause,
     take_over: TakeOver,
+    startup: Option<Startup>,
+}
+
+/// What this node found on disk when it started, which tells restored leases from those renewed since.
+#[derive(Debug, Clone, Copy)]
+pub struct Startup {
+    /// The log time of its last entry.
+    pub last_entry_ms: i64,
+    /// The time from that entry to the start.
+    pub downtime_ms: u64,
 }
 
 /// How far a new leader is in giving a deadline to each of the leases that it found.
@@ -69,8 +80,14 @@ impl Lessor {
             self_preservation: SelfPreservation::new(settings),
             expiry_pause: ExpiryPause::default(),
             take_over: TakeOver::Done,
+            startup: None,
         };
         Self { state: Mutex::new(state) }
+    }
+
+    /// Must be called before this node can lead.
+    pub fn set_startup(&self, startup: Startup) {
+        self.state().startup = Some(startup);
     }
 
     /// Begins to keep deadlines. Every lease gets its whole duration anew when it is taken over, see
@@ -128,17 +145,15 @@ impl Observer for Lessor {
         let now_ms = state.clock.read_ms(Instant::now());
         for change in changes {
             match change {
-                Change::Put { key, registration, cause, .. } => {
-                    if *cause != Cause::AddressLost {
-                        state.deadlines.renew(key, &registration.lease, Known::Renewed, now_ms);
-                        state.deadlines.set_of_lane(key, is_of_lane(key, registration));
-                    }
-                    if let Some(duration_ms) = registration.ends_early_after_ms() {
-                        state.deadlines.end_early(key, duration_ms, now_ms);
-                    }
+                Change::Put { cause: Cause::AddressLost, .. } => {}
+                Change::Put { key, registration, .. } => {
+                    let (lease, profile) = (&registration.lease, LeaseProfile::of(&key.app, registration));
+                    let known = state.classify(lease, Known::Renewed);
+                    state.deadlines.put(key, lease, profile, known, now_ms);
                 }
                 Change::Renewed { key, lease, .. } => {
-                    state.deadlines.renew(key, lease, Known::Renewed, now_ms);
+                    let known = state.classify(lease, Known::Renewed);
+                    state.deadlines.renew(key, lease, known, now_ms);
                 }
                 Change::Removed { key, .. } => state.deadlines.remove(key),
                 Change::SelfPreservation { scope, in_force } => {
@@ -147,6 +162,7 @@ impl Observer for Lessor {
                 Change::DeltaAdded { .. }
                 | Change::DeltaDropped { .. }
                 | Change::OverrideKept { .. }
+                | Change::StaleHeartbeat { .. }
                 | Change::TurnedOver { .. }
                 | Change::Trouble { .. } => {}
             }
@@ -162,6 +178,18 @@ impl Observer for Lessor {
 }
 
 impl State {
+    /// Returns `Restored` if the lease was last renewed before this node started. That includes the end of the log, which a
+    /// restarted node may apply only after it has become leader.
+    fn classify(&self, lease: &Lease, otherwise: Known) -> Known {
+        let Some(startup) = self.startup.filter(|startup| lease.renewed_ms <= startup.last_entry_ms) else {
+            return otherwise;
+        };
+        // A brief restart during a network fault, as in a rolling upgrade, must not end self-preservation.
+        let continues_fault =
+            self.self_preservation.is_active_anywhere() && startup.downtime_ms <= lease.duration_ms;
+        if continues_fault { Known::Inherited } else { Known::Restored }
+    }
+
     fn restart(&mut self, registry: &Registry) {
         self.deadlines.clear();
         self.deadlines.make_room(registry.instance_count());
@@ -191,13 +219,10 @@ impl State {
         let now_ms = self.clock.read_ms(Instant::now());
         let mut taken = 0;
         for (key, registration) in registrations {
-            if !self.deadlines.has(&key) {
-                self.deadlines.renew(&key, &registration.lease, Known::Inherited, now_ms);
-                self.deadlines.set_of_lane(&key, is_of_lane(&key, registration));
-                if let Some(duration_ms) = registration.ends_early_after_ms() {
-                    self.deadlines.end_early(&key, duration_ms, now_ms);
-                }
-            }
+            // A lease that was renewed during the takeover has a deadline, but no profile yet.
+            let seen = if self.deadlines.is_renewed(&key) { Known::Renewed } else { Known::Inherited };
+            let (lease, profile) = (&registration.lease, LeaseProfile::of(&key.app, registration));
+            self.deadlines.put(&key, lease, profile, self.classify(lease, seen), now_ms);
             taken += 1;
             if taken == TAKEN_OVER_AT_ONCE {
                 return Some(key);
@@ -205,12 +230,6 @@ impl State {
         }
         None
     }
-}
-
-/// Whether an instance is a developer's, in a lane. Those that another cluster renews for its clients are not: they fall silent
-/// when the link between the two is cut.
-fn is_of_lane(key: &Key, registration: &Registration) -> bool {
-    registration.lease.owner.is_client() && LaneApp::of(&key.app, &registration.instance).is_some()
 }
 
 /// Advances the lease clock while renewals can get into the log: while this node is `in_touch` with a
@@ -225,7 +244,13 @@ pub async fn keep_time(lessor: &Lessor, proposer: &Proposer, in_touch: impl Fn()
 
 /// Every `tick`, has the lessor take leases over ([`Lessor::take_over`]), and then proposes its decisions, one after
 /// the other. Runs until it is dropped; needed while this node leads.
-pub async fn expire(lessor: &Lessor, proposer: &Proposer, tick: Duration, take_over: impl Fn() -> bool) {
+pub async fn expire(
+    lessor: &Lessor,
+    proposer: &Proposer,
+    tick: Duration,
+    take_over: impl Fn() -> bool,
+    format: impl Fn() -> StorageFormat,
+) {
     let mut ticks = interval(tick);
     loop {
         ticks.tick().await;
@@ -233,7 +258,11 @@ pub async fn expire(lessor: &Lessor, proposer: &Proposer, tick: Duration, take_o
             tokio::task::yield_now().await;
         }
         // The lessor is asked again each time: once another node leads, it decides nothing.
-        while let Some(decisions) = lessor.decide() {
+        while let Some(mut decisions) = lessor.decide() {
+            // Older formats cannot record a site's scope. Its leases are still held, one second at a time.
+            decisions
+                .begin
+                .retain(|scope, _| scope.site().is_none() || format() >= StorageFormat::INDEPENDENT_SITES);
             let begin = Instant::now();
             let more = decisions.more;
             let carried_out = carry_out(proposer, decisions).await;

@@ -1,7 +1,7 @@
 //! Self-preservation: keeps leases beyond their duration when many of them fall silent together.
 //!
 //! When the network between clients and the cluster fails, many leases fall silent together; when an instance
-//! crashes, only few do. Self-preservation begins in an application, or in the cluster, when a lease expires there
+//! crashes, only few do. Self-preservation begins in an application, a site or the cluster when a lease expires there
 //! and the share of silent leases is above the threshold. It ends when the share is no longer above it. No lease is kept for
 //! longer than the longest hold. Silent instances that new ones have replaced belong to a deployment: they do not
 //! count, and are not kept. Neither are those of developers, in lanes.
@@ -112,7 +112,7 @@ impl SelfPreservation {
         for (scope, ended) in &decisions.end {
             deadlines.release(
                 scope,
-                |app| self.covers(app),
+                |scope| self.is_active(scope),
                 |expired_ms, duration_ms| match ended {
                     // The leases that are still silent may be about to be renewed, as the others were.
                     Ended::FewSilent => {
@@ -136,14 +136,14 @@ impl SelfPreservation {
         if !self.settings.enabled || left_ms == 0 {
             return None;
         }
-        let application = Scope::Application(app.clone());
-        if deadlines.counts().of(&application).silent == 0 {
+        let scopes = deadlines.counts().scopes_of(app);
+        let [_, application] = &scopes;
+        if deadlines.counts().of(application).silent == 0 {
             return None;
         }
-        if self.covers(app) {
+        if scopes.iter().any(|scope| self.is_active(scope)) {
             return Some(left_ms);
         }
-        let scopes = [Scope::Cluster, application];
         if !scopes.iter().any(|scope| decisions.begin.contains_key(scope)) {
             let scope = scopes.into_iter().find(|scope| self.begins(scope, deadlines))?;
             let silence = silence(deadlines.counts().of(&scope));
@@ -171,18 +171,21 @@ impl SelfPreservation {
         u64::try_from(self.settings.longest_hold.as_millis()).unwrap_or(u64::MAX)
     }
 
-    fn covers(&self, app: &AppName) -> bool {
-        let in_force = |scope: &Scope| self.in_force.contains_key(scope) && !self.ending.contains(scope);
-        in_force(&Scope::Cluster) || in_force(&Scope::Application(app.clone()))
+    pub fn is_active_anywhere(&self) -> bool {
+        !self.in_force.is_empty()
+    }
+
+    fn is_active(&self, scope: &Scope) -> bool {
+        self.in_force.contains_key(scope) && !self.ending.contains(scope)
     }
 
     fn begins(&self, scope: &Scope, deadlines: &Deadlines) -> bool {
         let counts = deadlines.counts();
         let LeaseCounts { leases, silent, .. } = counts.of(scope);
         let least_silent = match scope {
-            Scope::Cluster if counts.silent_applications() < LEAST_SILENT_APPLICATIONS => return false,
-            Scope::Cluster => LEAST_SILENT_OF_CLUSTER,
             Scope::Application(_) => LEAST_SILENT_OF_APPLICATION,
+            _ if counts.silent_applications(scope) < LEAST_SILENT_APPLICATIONS => return false,
+            Scope::Cluster | Scope::Site(_) => LEAST_SILENT_OF_CLUSTER,
         };
         leases >= LEAST_LEASES && silent >= least_silent && self.is_beyond_threshold(silent, leases)
     }

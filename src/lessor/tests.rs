@@ -285,6 +285,23 @@ async fn no_lease_expires_while_no_write_is_decided() {
     }
 }
 
+#[test]
+fn a_brief_restart_during_self_preservation_does_not_mark_leases_as_restored() {
+    let classify = |renewed_ms, downtime_ms, is_preserving: bool| {
+        let lessor = lessor();
+        lessor.set_startup(Startup { last_entry_ms: 1000, downtime_ms });
+        let mut state = lessor.state();
+        state
+            .self_preservation
+            .set(&Scope::Cluster, is_preserving.then_some(Silence { silent: 9, leases: 9 }));
+        state.classify(&Lease { renewed_ms, ..lease(90_000) }, Known::Renewed)
+    };
+    assert_eq!(classify(1001, 5_000, false), Known::Renewed);
+    assert_eq!(classify(1000, 5_000, false), Known::Restored);
+    assert_eq!(classify(1000, 5_000, true), Known::Inherited);
+    assert_eq!(classify(1000, 86_400_000, true), Known::Restored);
+}
+
 /// Commands that are applied while a new leader takes leases over.
 fn meanwhile() -> impl Strategy<Value = Vec<Vec<(usize, usize, u8)>>> {
     vec(vec((0..APPS.len(), 0..2 * TAKEN_OVER_AT_ONCE, 0..3_u8), 0..200), 0..6)

@@ -121,7 +121,10 @@ impl Background {
         let work = || async {
             let keeping = lessor::keep_time(&lessor, &proposer, &in_touch);
             let take_over = || state_machine.with_registry(|registry| lessor.take_over(registry));
-            tokio::join!(keeping, lessor::expire(&lessor, &proposer, tick, take_over));
+            tokio::join!(
+                keeping,
+                lessor::expire(&lessor, &proposer, tick, take_over, || state_machine.format())
+            );
         };
         consensus.while_leading(work).await;
     }

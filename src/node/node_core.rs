@@ -16,14 +16,14 @@ use super::critical_tasks::{first_panic, unexpected_end};
 use super::optional_parts::OptionalParts;
 use crate::config::Config;
 use crate::http::{self, AppState, ClusterInfo, HttpService};
-use crate::lessor::Lessor;
+use crate::lessor::{Lessor, Startup};
 use crate::outgoing::Outgoing;
 use crate::peer::{PeerService, RecipientCheck};
 use crate::propose::{Batcher, Proposer, Timeouts};
 use crate::raft::peer::peer_server::PeerServer;
 use crate::raft::{
     Comparer, Comparison, Connector, Consensus, ConsensusError, Deviation, Identity, MeteredConnection,
-    NodeLog, ObstacleKind, Peers, restore,
+    NodeLog, ObstacleKind, Peers, last_entry_ms, restore,
 };
 use crate::runtime::{WallClock, blocking};
 use crate::standing::StandingKeeper;
@@ -73,6 +73,9 @@ impl NodeCore {
         peers.introduce(config.node_id, &config.peer_addr.to_string());
         let has_run_before = log.last_index() > 0 || state_machine.last_applied() > 0;
         restore(&mut log, &state_machine, &peers).await?;
+        let last_entry_ms = last_entry_ms(&mut log, &state_machine).await?;
+        let downtime_ms = u64::try_from(wall_clock.epoch_ms().saturating_sub(last_entry_ms)).unwrap_or(0);
+        lessor.set_startup(Startup { last_entry_ms, downtime_ms });
         let consensus =
             Consensus::start(config, identity.clone(), log, state_machine.clone(), connector).await?;
         consensus.close_admission();

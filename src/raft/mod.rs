@@ -48,7 +48,7 @@ pub use peers::{
 };
 pub use recovery::{
     CapturedState, Comparer, Comparison, Deviation, OnDisk, SeedError, Seeded, StoppedData,
-    compare_with_peers, restore, seed,
+    compare_with_peers, last_entry_ms, restore, seed,
 };
 pub use rpc::{MAX_MESSAGE_BYTES, peer};
 pub use transport::{

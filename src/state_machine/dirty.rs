@@ -66,6 +66,7 @@ impl Dirty {
                 }
                 // They are in the header, which every flush stores.
                 Change::SelfPreservation { .. } | Change::Trouble { .. } => {}
+                Change::StaleHeartbeat { .. } => {}
             }
         }
     }

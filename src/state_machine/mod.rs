@@ -5,6 +5,7 @@
 pub mod checkpoints;
 mod command_counts;
 mod dirty;
+mod duplicate_ids;
 mod loading;
 mod log_clock;
 mod position;
@@ -34,6 +35,7 @@ use crate::storage::{DiskFailures, Provenance, ProvenanceFile, SnapshotDir, Stat
 use crate::view::View;
 
 pub use checkpoints::{CHECKPOINT_FORM, Checkpoint, StateHashes};
+pub use duplicate_ids::{DuplicateId, DuplicateIds};
 pub use loading::LoadedSnapshot;
 pub use position::{EntryContent, LogPosition};
 
@@ -58,6 +60,7 @@ struct Shared {
     cluster_ids: watch::Sender<ClusterIds>,
     observer: Arc<dyn Observer>,
     changes: Arc<ChangeFeed>,
+    duplicate_ids: DuplicateIds,
     store: StateStore,
     /// Locked from taking the changes until they are stored, so that updates are written in their order.
     storing: Mutex<()>,
@@ -112,6 +115,7 @@ impl StateMachine {
             cluster_ids,
             observer,
             changes,
+            duplicate_ids: DuplicateIds::default(),
             store,
             storing: Mutex::default(),
             snapshots,
@@ -187,6 +191,10 @@ impl StateMachine {
     /// The recent changes of instances, for those who follow them.
     pub fn changes(&self) -> &Arc<ChangeFeed> {
         &self.0.changes
+    }
+
+    pub fn duplicate_ids(&self) -> &DuplicateIds {
+        &self.0.duplicate_ids
     }
 
     /// The recent checkpoints and the current hash, for comparison with other nodes.
@@ -286,6 +294,7 @@ impl StateMachine {
         state.applied = Some(position);
         state.dirty.note(&changes);
         self.0.observer.applied(&changes);
+        self.0.duplicate_ids.observe(&changes, &state.registry);
         let view = self.0.view.load();
         if View::is_visible(&changes) {
             state.visible_index = position.index;

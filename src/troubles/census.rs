@@ -55,12 +55,12 @@ impl LeaseClock {
     }
 
     fn is_heard(self, instance: &InstanceView) -> bool {
-        !self.is_silent(instance.renewed_ms(), instance.registration().lease.duration_ms)
+        !self.is_silent(instance.renewed_ms(), instance.registration().lease_terms().overdue_after_ms())
     }
 
-    fn is_silent(self, renewed_ms: i64, duration_ms: u64) -> bool {
+    fn is_silent(self, renewed_ms: i64, overdue_after_ms: u64) -> bool {
         let age = self.run_since_ms.map(|since| self.now_ms.saturating_sub(renewed_ms.max(since)));
-        age.is_some_and(|age| u64::try_from(age).is_ok_and(|age| age > duration_ms / 3 * 2))
+        age.is_some_and(|age| u64::try_from(age).is_ok_and(|age| age > overdue_after_ms))
     }
 }
 
@@ -78,7 +78,7 @@ pub struct Seen<'v> {
 
 impl<'v> Seen<'v> {
     pub fn new((app, id, instance): Named<'v>, clock: LeaseClock) -> Self {
-        let summary = instance.registration().instance.summary();
+        let summary = instance.registration().instance.summary().redacted();
         let (standing, is_heard) = (clock.standing(instance), clock.is_heard(instance));
         Self { app, id, instance, summary, standing, is_heard }
     }
@@ -120,7 +120,7 @@ mod tests {
     #[test]
     fn silence_counts_from_the_time_since_when_leases_run() {
         let is_silent = |run_since_ms, renewed_ms| {
-            LeaseClock { now_ms: 100_000, run_since_ms }.is_silent(renewed_ms, 90_000)
+            LeaseClock { now_ms: 100_000, run_since_ms }.is_silent(renewed_ms, 60_000)
         };
         assert!(!is_silent(Some(0), 40_000), "two thirds are not over");
         assert!(is_silent(Some(0), 39_999));

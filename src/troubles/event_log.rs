@@ -140,6 +140,7 @@ impl EventLog {
         let at_ms = recorded.at_ms;
         let author = recorded.author.as_deref().cloned().unwrap_or_default();
         let (key, before, after, cause) = match &recorded.what {
+            What::Instance { cause: Cause::AddressLost, .. } => return,
             What::Instance { key, before, after, cause, .. } => (key, before, after, cause),
             What::Trouble { .. } => return,
             What::SelfPreservation { scope, in_force } => {

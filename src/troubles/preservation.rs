@@ -36,7 +36,8 @@ impl Preservation {
     /// When the lease of a silent instance ends at the latest; `None` if nothing keeps it.
     pub fn kept_until(&self, seen: &Seen<'_>) -> Option<i64> {
         let is_kept = self.in_force.iter().any(|in_force| in_force.is_about(seen.app.as_str()));
-        let lease_ms = i64::try_from(seen.instance.registration().lease.duration_ms).unwrap_or(i64::MAX);
+        let lease_ms =
+            i64::try_from(seen.instance.registration().lease_terms().effective_ms()).unwrap_or(i64::MAX);
         let ends_ms = seen.instance.renewed_ms().max(self.run_since_ms).saturating_add(lease_ms);
         (is_kept && seen.standing == Standing::Silent).then(|| ends_ms.saturating_add(self.longest_hold_ms))
     }

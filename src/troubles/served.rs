@@ -89,10 +89,6 @@ pub fn findings(app: &str, seen: &[Seen<'_>], is_distributed: bool) -> Vec<Findi
     find(sharing_an_address(&called), false, &|number| {
         format!("{number} have the address of another instance, which may be an old id of the same process.")
     });
-    let has_lost = |seen: &&&Seen<'_>| seen.instance.registration().lost_address;
-    find(called.iter().filter(has_lost).copied().collect(), true, &|number| {
-        format!("A newer instance has the address of {number}, and gets the calls there.")
-    });
     let unknown = seen.iter().filter(|seen| seen.standing == Standing::Unknown).collect();
     find(unknown, false, &|_| "Some have the status UNKNOWN, and clients do not call them.".to_owned());
     findings

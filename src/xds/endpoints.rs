@@ -34,7 +34,7 @@ pub struct LeftOut {
     /// The instance has a host name in place of an IP address.
     pub without_address: u64,
     pub without_port: u64,
-    /// A newer instance has the same address and port.
+    /// Merged with another instance at the same address and port, because gRPC rejects duplicate endpoints.
     pub replaced: u64,
 }
 
@@ -101,10 +101,6 @@ fn served<'r>(
             Status::OutOfService => false,
             Status::Down | Status::Starting | Status::Unknown => continue,
         };
-        if registration.lost_address {
-            left_out.replaced += 1;
-            continue;
-        }
         let summary = registration.instance.summary();
         let endpoint = summary.endpoint();
         if endpoint.weight <= 0.0 {
@@ -142,7 +138,8 @@ fn served<'r>(
             }
             Entry::Occupied(mut other) => {
                 left_out.replaced += 1;
-                if other.get().registered_ms <= registered_ms {
+                // A draining instance must not take the address out of service for one that is up.
+                if (other.get().is_up, other.get().registered_ms) <= (is_up, registered_ms) {
                     other.insert(new);
                 }
             }

@@ -82,7 +82,6 @@ fn callers_change_sides_and_come_back_while_nodes_and_a_whole_site_are_lost() {
     eu.start_nodes();
     us.start_nodes();
     let (here, there) = (eu.addrs()[0], us.addrs());
-    // Two instances cannot listen at one address.
     let document = |id: &str, ip: &str| Document::new("ORDERS", id).set("ipAddr", ip.into());
     let (home, away) = (document("home", "10.1.0.1"), document("away", "10.2.0.1"));
     assert_eq!(home.register().expect(here).status, 204);

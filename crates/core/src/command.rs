@@ -252,11 +252,14 @@ impl Command {
                 format: RequiredFormat::AtLeast(StorageFormat::REMEMBERS_LOSSES),
                 counter: None,
             },
-            Command::SetSelfPreservation { .. } => Properties {
+            Command::SetSelfPreservation { scope, .. } => Properties {
                 origin: None,
                 audit: None,
                 repeat: Repeat::Unchanged,
-                format: RequiredFormat::Any,
+                format: match scope {
+                    Scope::Site(_) => RequiredFormat::AtLeast(StorageFormat::INDEPENDENT_SITES),
+                    Scope::Cluster | Scope::Application(_) => RequiredFormat::Any,
+                },
                 counter: None,
             },
             Command::SetPeerProgress { .. } => Properties {

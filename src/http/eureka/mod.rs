@@ -3,6 +3,7 @@
 mod cancel;
 pub mod handlers;
 mod metadata;
+pub mod misconfigured;
 pub mod read;
 mod refusals;
 mod register;

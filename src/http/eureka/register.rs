@@ -28,6 +28,7 @@ pub async fn register(
 ) -> Result<Answer, HttpError> {
     let accepted = accepted(state, app, lane, headers, format, body).await;
     let accepted = accepted.inspect_err(|error| refusals::log(requester, app, "", error))?;
+    state.misconfigurations.check(&accepted);
     let origin = request::origin(headers);
     let command = Command::Register {
         key: accepted.key,

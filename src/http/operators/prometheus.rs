@@ -54,10 +54,7 @@ pub async fn answer(state: &Arc<AppState>, query: Option<&str>) -> Answer {
 
 fn groups(view: &View, filter: &Filter) -> Vec<Group> {
     let candidates = candidates(view, filter, None);
-    // At the address of an instance that lost it, another one would be scraped in its name.
-    let is_target = |of: &Registration| !of.lost_address;
-    let matching = candidates
-        .filter(|(app, _, of)| is_target(of.registration()) && filter.matches(app, of.registration()));
+    let matching = candidates.filter(|(app, _, of)| filter.matches(app, of.registration()));
     matching.map(|(app, id, of)| group(app, id, of.registration())).collect()
 }
 

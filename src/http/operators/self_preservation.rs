@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use crate::http::operators::events::now_ms;
 use crate::http::state::AppState;
 use crate::metrics::SelfPreservationScope;
-use crate::registry::{Key, Registry, Scope, SelfPreservation};
+use crate::registry::{Key, LaneName, Registry, Scope, SelfPreservation};
 use crate::runtime::millis;
 
 /// Instances named for each scope. The number of all is shown too.
@@ -37,7 +37,12 @@ fn scope_json(registry: &Registry, scope: &Scope, in_force: &SelfPreservation, n
         .collect();
     let silence = in_force.silence;
     json!({
-        "scope": if scope.application().is_some() { "application" } else { "cluster" },
+        "scope": match scope {
+            Scope::Cluster => "cluster",
+            Scope::Site(_) => "site",
+            Scope::Application(_) => "application",
+        },
+        "site": scope.site().map(LaneName::as_str),
         "application": scope.application().map(|app| app.as_str()),
         "since_ms": in_force.since_ms,
         "for_ms": now_ms.saturating_sub(in_force.since_ms).max(0),
@@ -54,7 +59,11 @@ pub fn in_force(state: &AppState) -> Vec<SelfPreservationScope> {
     let now_ms = now_ms(state);
     state.state_machine.with_registry(|registry| {
         let in_force = registry.self_preservation().map(|(scope, in_force)| SelfPreservationScope {
-            application: scope.application().map(ToString::to_string),
+            // The metric's only label is `application`, so a site appears as the pattern of its applications' names.
+            application: scope
+                .site()
+                .map(|site| site.application("*"))
+                .or_else(|| scope.application().map(ToString::to_string)),
             silent: in_force.silence.silent,
             held: registry.overdue(scope, now_ms).count(),
         });

@@ -127,22 +127,16 @@ fn a_renewal_ends_a_hold() {
 }
 
 #[test]
-fn the_lease_of_a_replaced_instance_ends_early_and_counts_for_no_fault() {
+fn a_short_lease_is_extended_also_by_later_renewals() {
     let mut deadlines = deadlines();
-    for id in ["a", "b"] {
-        deadlines.renew(&key(id), &lease(90_000, 1), Known::Renewed, 1_000);
-    }
-    deadlines.end_early(&key("a"), 45_000, 20_000);
-    assert!(deadlines.due(45_900).is_empty());
-    let replaced = Due { key: key("a"), renew_seq: 1, overdue_ms: 0, may_be_kept: false };
-    assert_eq!((deadlines.due(46_000), silent(&deadlines)), (vec![replaced], 0));
-    // It was alive after all.
-    deadlines.renew(&key("a"), &lease(90_000, 2), Known::Renewed, 46_000);
-    assert_eq!(due(&mut deadlines, 91_000), [(key("b"), 1)]);
-    // Self-preservation held it when its address went to another instance.
-    deadlines.hold(&key("b"), 200_000);
-    deadlines.end_early(&key("b"), 45_000, 92_000);
-    assert_eq!((due(&mut deadlines, 92_000), silent(&deadlines)), (vec![(key("b"), 1)], 0));
+    let profile = LeaseProfile { interval_ms: 5_000, is_in_lane: false };
+    deadlines.put(&key("a"), &lease(5_000, 1), profile, Known::Renewed, 0);
+    assert!(due(&mut deadlines, 5_300).is_empty());
+    deadlines.renew(&key("a"), &lease(5_000, 2), Known::Renewed, 5_300);
+    due(&mut deadlines, 12_700);
+    assert_eq!(silent(&deadlines), 0, "the heartbeat is less than half an interval late");
+    assert!(due(&mut deadlines, 15_200).is_empty());
+    assert_eq!(due(&mut deadlines, 15_300), [(key("a"), 2)]);
 }
 
 #[test]
@@ -156,7 +150,7 @@ fn a_released_lease_is_due_at_the_given_time() {
     deadlines.hold(&key("b"), 200_000);
     let other = Scope::Application(AppName::parse("other").unwrap());
     deadlines.release(&other, |_| false, |_, _| 2_000);
-    deadlines.release(&Scope::Cluster, |app| app.as_str() == "APP", |_, _| 2_000);
+    deadlines.release(&Scope::Cluster, |scope| scope.application().is_some(), |_, _| 2_000);
     assert!(due(&mut deadlines, 2_000).is_empty());
     deadlines.release(&Scope::Cluster, |_| false, |expired_ms, duration_ms| expired_ms + 2 * duration_ms);
     assert!(due(&mut deadlines, 2_900).is_empty());

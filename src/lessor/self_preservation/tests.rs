@@ -9,6 +9,7 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::arbitrary::key_of;
+use crate::registry::LeaseOwner;
 use world::{DURATION_MS, HOLD_MS, INTERVAL_MS, SLACK_MS, TICK_MS, World, settings};
 
 const AT_ITS_DURATION: Range<u64> = DURATION_MS..DURATION_MS + SLACK_MS + 1;
@@ -61,9 +62,7 @@ fn a_fifth_of_an_application_that_crashes_ends_within_the_longest_hold() {
 #[test]
 fn laptops_that_fall_asleep_together_end_at_their_duration_and_alarm_nobody() {
     let mut world = World::new(settings(), &[10, 10, 20]);
-    for place in 0..20 {
-        world.deadlines.set_of_lane(&key_of(&format!("APP-{}", place / 10), &format!("id-{place}")), true);
-    }
+    world.move_to_lane(0..20, "dev", LeaseOwner::Client);
     world.silence(0..20);
     world.pass(DURATION_MS + INTERVAL_MS);
     world.assert_ended(0..20, AT_ITS_DURATION);
@@ -203,10 +202,80 @@ fn an_end_that_was_not_written_is_proposed_again_and_no_lease_is_kept_meanwhile(
         world.now_ms += TICK_MS;
         let decisions = world.self_preservation.decide(&mut world.deadlines, world.now_ms);
         assert_eq!(decisions.end, [(Scope::Cluster, Ended::FewSilent)]);
-        assert!(!world.self_preservation.covers(&key_of("APP-0", "x").app));
+        assert!(!world.self_preservation.is_active(&Scope::Cluster));
     }
     world.check();
     assert!(world.in_force().is_empty(), "{:?}", world.in_force());
+}
+
+#[test]
+fn losing_another_site_preserves_its_leases_but_not_those_at_home() {
+    let mut world = World::new(settings(), &[4; 6]);
+    world.move_to_lane(12..24, "us", LeaseOwner::Peer);
+    world.silence(12..24);
+    world.silence(0..1);
+    world.pass(DURATION_MS + INTERVAL_MS);
+    assert_eq!(world.in_force(), ["site us"]);
+    world.assert_ended(0..1, AT_ITS_DURATION);
+    assert_eq!(world.ended.len(), 1);
+    world.silent.clear();
+    world.pass(INTERVAL_MS + TICK_MS);
+    assert!(world.in_force().is_empty(), "{:?}", world.in_force());
+}
+
+#[test]
+fn a_large_healthy_site_does_not_mask_a_network_fault_at_home() {
+    let mut world = World::new(settings(), &[3, 3, 100]);
+    world.move_to_lane(6..106, "us", LeaseOwner::Peer);
+    world.silence(0..6);
+    world.pass(DURATION_MS + INTERVAL_MS);
+    assert_eq!((world.in_force(), world.ended.len()), (vec!["the cluster".to_owned()], 0));
+}
+
+#[test]
+fn restored_leases_expire_after_one_duration_while_other_clients_get_through() {
+    let mut world = World::new(settings(), &[1; 8]);
+    world.silence(0..8);
+    world.restart_cluster();
+    world.start(&[1, 1]);
+    world.pass(DURATION_MS + SLACK_MS);
+    world.assert_ended(0..8, AT_ITS_DURATION);
+    assert_eq!((world.ended.len(), world.begun), (8, 0));
+}
+
+#[test]
+fn a_restarted_cluster_keeps_its_registry_until_clients_reach_it() {
+    let mut world = World::new(settings(), &[10, 10]);
+    world.silence(0..20);
+    world.restart_cluster();
+    world.pass(3 * DURATION_MS);
+    assert_eq!((world.in_force(), world.ended.len()), (vec!["the cluster".to_owned()], 0));
+    // Half of the clients survived, and each needs up to one interval to renew.
+    world.silent = (0..10).collect();
+    world.pass(DURATION_MS);
+    assert!(world.ended.is_empty(), "{:?}", world.ended);
+    world.pass(INTERVAL_MS + SLACK_MS);
+    assert_eq!(world.ended.keys().copied().collect::<Vec<_>>(), (0..10).collect::<Vec<_>>());
+    assert!(world.in_force().is_empty(), "{:?}", world.in_force());
+}
+
+#[test]
+fn replication_from_another_site_does_not_prove_that_clients_get_through() {
+    let mut world = World::new(settings(), &[10, 10, 10]);
+    world.move_to_lane(20..30, "us", LeaseOwner::Peer);
+    world.silence(0..20);
+    world.restart_cluster();
+    world.pass(3 * DURATION_MS);
+    assert_eq!((world.in_force(), world.ended.len()), (vec!["the cluster".to_owned()], 0));
+}
+
+#[test]
+fn a_leader_change_during_a_partial_network_fault_expires_nothing() {
+    let mut world = World::new(settings(), &[10, 10]);
+    world.silence(5..15);
+    world.change_leader();
+    world.pass(3 * DURATION_MS);
+    assert_eq!((world.in_force(), world.ended.len()), (vec!["the cluster".to_owned()], 0));
 }
 
 /// Ranges of clients that fall silent one after the other, each with its length in milliseconds.

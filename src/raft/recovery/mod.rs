@@ -12,6 +12,6 @@ mod stopped_node;
 pub use backup::CapturedState;
 pub use comparer::{Comparer, compare_with_peers};
 pub use comparison::{Comparison, Deviation};
-pub use restore::restore;
+pub use restore::{last_entry_ms, restore};
 pub use seed::{SeedError, Seeded, seed};
 pub use stopped_node::{OnDisk, StoppedData};

@@ -5,8 +5,8 @@ use std::io;
 use std::time::Duration;
 
 use futures_util::Stream;
-use openraft::LogIdOptionExt;
 use openraft::storage::{RaftLogReader, RaftStateMachine};
+use openraft::{EntryPayload, LogIdOptionExt};
 use tokio::time::Instant;
 
 use super::receive::receive_snapshot;
@@ -45,6 +45,25 @@ pub async fn restore(
     // This runs on every start, because the previous one may have crashed right after installing the snapshot.
     let Some(applied) = machine.applied_with_membership().0.map(log_id_at) else { return Ok(()) };
     remove_conflicting_entries(log, applied).await.map_err(RestoreError::Log)
+}
+
+/// The log time of the last entry on disk, which may not be applied yet.
+pub async fn last_entry_ms(log: &mut impl NodeLog, machine: &StateMachine) -> Result<i64, RestoreError> {
+    let applied_ms = machine.with_registry(|registry| registry.now_ms());
+    let last_log_id = log.get_log_state().await.map_err(RestoreError::Log)?.last_log_id;
+    let mut reader = log.get_log_reader().await;
+    // Blank and membership entries have no timestamp.
+    for index in (machine.last_applied() + 1..=last_log_id.index().unwrap_or(0)).rev() {
+        let entries = reader.try_get_log_entries(index..=index).await.map_err(RestoreError::Log)?;
+        match entries.first().map(|entry| &entry.payload) {
+            Some(EntryPayload::Normal(batch)) => {
+                return Ok(batch.decode().map_or(applied_ms, |(stamped_ms, _)| stamped_ms.max(applied_ms)));
+            }
+            Some(_) => {}
+            None => break,
+        }
+    }
+    Ok(applied_ms)
 }
 
 /// Truncates the log if it provably conflicts with the state, which ends at the committed entry `applied`.

@@ -1,6 +1,6 @@
 //! What differs between two documents of an instance.
 
-use crate::registry::{EncodedInstance, Instance, Port, Registration};
+use crate::registry::{EncodedInstance, Instance, Port, Registration, redact_value};
 
 /// So many differences are kept of a change.
 const MOST_FIELDS: usize = 8;
@@ -25,14 +25,7 @@ impl FieldChange {
 /// The differences between two registrations of an instance. The status is not among them: readers see the one that the
 /// registry decides.
 pub fn differences(former: &Registration, new: &Registration) -> Box<[FieldChange]> {
-    let owner =
-        |registration: &Registration| if registration.lost_address { "another instance" } else { "this one" };
-    if former.lost_address == new.lost_address {
-        return changed(&former.instance, &new.instance).into();
-    }
-    let mut found = changed(&former.instance, &new.instance);
-    found.push(change("its address belongs to", false, Some(owner(former)), Some(owner(new))));
-    found.into()
+    changed(&former.instance, &new.instance).into()
 }
 
 /// The fields of a document with different values.
@@ -52,7 +45,8 @@ fn changed(former: &EncodedInstance, new: &EncodedInstance) -> Vec<FieldChange> 
 }
 
 fn change(name: &str, is_metadata: bool, former: Option<&str>, new: Option<&str>) -> FieldChange {
-    FieldChange { name: shortened(name), is_metadata, former: former.map(shortened), new: new.map(shortened) }
+    let shown = |value: &str| shortened(&redact_value(name, value));
+    FieldChange { name: shortened(name), is_metadata, former: former.map(shown), new: new.map(shown) }
 }
 
 fn shortened(text: &str) -> Box<str> {

@@ -116,6 +116,14 @@ fn instances_are_found_by_application_and_then_by_vip_address() {
 }
 
 #[test]
+fn a_draining_instance_does_not_hide_a_healthy_one_at_the_same_address() {
+    let draining = Sample { status: Status::OutOfService, ..Sample::new("2", "10.0.0.1") };
+    let assignment = assignment(&view(&[Sample::new("1", "10.0.0.1"), draining]), &client("", true), "A");
+    let found = assignment.endpoints.iter().flat_map(|it| &it.lb_endpoints).map(address);
+    assert_eq!(found.collect::<Vec<_>>(), ["10.0.0.1 80"]);
+}
+
+#[test]
 fn what_is_left_out_is_counted() {
     let samples = [
         Sample::new("1", "host.local"),

@@ -111,7 +111,7 @@ async function nothingIsDueThatIsNot(page) {
       const { leaseState } = await import("./dashboard/lease.js");
       const inForce = app === null ? [] : [{ application: app }];
       const cluster = { leader_id: leader, self_preservation: { in_force: inForce, longest_hold_ms: 600_000 } };
-      const lease = { app: "A", renewed_ms: now - age * 1000, duration_ms: 90_000 };
+      const lease = { app: "A", renewed_ms: now - age * 1000, effective_duration_ms: 90_000, overdue_after_ms: 60_000 };
       const { kind, text } = leaseState(lease, now, { cluster, troubles, leases_run_since_ms: leader && since });
       return `${kind}: ${text}`;
     }, now, changes);

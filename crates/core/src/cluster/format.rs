@@ -28,6 +28,11 @@ impl StorageFormat {
     pub const LAST_WORD: Self = Self(5);
     /// From this format on, the registry knows which instances are gone without a cancellation, and which troubles last.
     pub const REMEMBERS_LOSSES: Self = Self(6);
+    /// Instances may share an address: the takeover rule of formats 5 and 6 no longer applies.
+    pub const SHARED_ADDRESSES: Self = Self(7);
+    /// Sites fail independently: each has its own self-preservation scope, and a replicated request cannot remove an operator
+    /// override.
+    pub const INDEPENDENT_SITES: Self = Self(7);
 
     /// Reads a format from a stored or received message, where 0 stands for the first format.
     pub fn from_stored(number: u32) -> Self {
@@ -85,7 +90,7 @@ impl Default for StorageFormats {
 
 impl StorageFormats {
     /// The formats that this program reads.
-    pub const THIS: Self = Self { oldest: StorageFormat::FIRST, newest: StorageFormat::REMEMBERS_LOSSES };
+    pub const THIS: Self = Self { oldest: StorageFormat::FIRST, newest: StorageFormat(7) };
 
     /// These formats and the next one, as a future program will read them. For tests of upgrades.
     #[must_use]

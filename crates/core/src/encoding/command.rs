@@ -8,7 +8,7 @@ use prost::Message;
 
 use super::message;
 use super::peer_progress::{decode_peer_progress, encode_peer_progress};
-use super::self_preservation::{scope, scope_to_message, silence, silence_to_message};
+use super::self_preservation::{scope, silence, silence_to_message};
 use super::{DecodeError, TraceContext, key};
 use crate::cluster::{ClusterId, ClusterIds};
 use crate::cluster::{StorageFormat, StorageFormats};
@@ -301,7 +301,8 @@ impl From<&Command> for message::Command {
             }),
             Command::SetSelfPreservation { scope, silence } => {
                 Message::SetSelfPreservation(message::SetSelfPreservation {
-                    app: scope_to_message(scope),
+                    app: scope.application().map(ToString::to_string),
+                    site: scope.site().map(ToString::to_string),
                     silence: silence.map(silence_to_message),
                 })
             }
@@ -421,9 +422,10 @@ impl TryFrom<message::Command> for Command {
             Message::TakeTrouble(take) => {
                 Command::TakeTrouble { key: take.key.into(), who: take.who.map(String::into_boxed_str) }
             }
-            Message::SetSelfPreservation(set) => {
-                Command::SetSelfPreservation { scope: scope(set.app)?, silence: set.silence.map(silence) }
-            }
+            Message::SetSelfPreservation(set) => Command::SetSelfPreservation {
+                scope: scope(set.app.as_deref(), set.site.as_deref())?,
+                silence: set.silence.map(silence),
+            },
             Message::SetPeerProgress(set) => {
                 Command::SetPeerProgress { progress: decode_peer_progress(&set.progress) }
             }

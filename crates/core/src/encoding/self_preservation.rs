@@ -2,11 +2,12 @@
 
 use super::DecodeError;
 use super::message;
-use crate::registry::{AppName, Scope, SelfPreservation, Silence};
+use crate::registry::{AppName, LaneName, Scope, SelfPreservation, Silence};
 
 pub fn encode_self_preservation((scope, in_force): (&Scope, &SelfPreservation)) -> message::SelfPreservation {
     message::SelfPreservation {
-        app: scope_to_message(scope),
+        app: scope.application().map(ToString::to_string),
+        site: scope.site().map(ToString::to_string),
         since_ms: in_force.since_ms,
         silence: Some(silence_to_message(in_force.silence)),
     }
@@ -19,19 +20,21 @@ pub fn decode_self_preservation(
 ) -> Result<Vec<(Scope, SelfPreservation)>, DecodeError> {
     let one = |message: &message::SelfPreservation| {
         let silence = message.silence.map(silence).ok_or(DecodeError::Missing("a silence"))?;
-        Ok((scope(message.app.clone())?, SelfPreservation { since_ms: message.since_ms, silence }))
+        Ok((
+            scope(message.app.as_deref(), message.site.as_deref())?,
+            SelfPreservation { since_ms: message.since_ms, silence },
+        ))
     };
     messages.iter().map(one).collect()
 }
 
-pub(super) fn scope_to_message(scope: &Scope) -> Option<String> {
-    scope.application().map(ToString::to_string)
-}
-
-pub(super) fn scope(app: Option<String>) -> Result<Scope, DecodeError> {
-    Ok(match app {
-        None => Scope::Cluster,
-        Some(app) => Scope::Application(AppName::parse(&app)?),
+pub(super) fn scope(app: Option<&str>, site: Option<&str>) -> Result<Scope, DecodeError> {
+    Ok(match (app, site) {
+        (Some(app), _) => Scope::Application(AppName::parse(app)?),
+        (None, Some(site)) => {
+            Scope::Site(LaneName::parse(site).map_err(|_| DecodeError::Missing("a valid site name"))?)
+        }
+        (None, None) => Scope::Cluster,
     })
 }
 

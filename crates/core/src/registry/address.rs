@@ -1,4 +1,4 @@
-//! Where instances listen: by this the registry notices that an address went to another instance.
+//! IP addresses of instances, and the index that formats 5 and 6 need to replay their address takeover rule.
 
 use std::collections::hash_map::Entry;
 use std::net::{IpAddr, SocketAddr};
@@ -47,6 +47,7 @@ const MOST_RIVALS: usize = 8;
 pub(super) struct AddressIndex {
     /// Never iterated: its order differs between nodes.
     by_hash: HashMap<u64, Slots>,
+    is_retired: bool,
 }
 
 #[derive(Debug, Clone)]
@@ -56,11 +57,21 @@ enum Slots {
 }
 
 impl AddressIndex {
+    /// Frees the index and ignores later updates. The format is never lowered, so it will not be needed again.
+    pub fn retire(&mut self) {
+        *self = Self { by_hash: HashMap::default(), is_retired: true };
+    }
+
     pub fn reserve(&mut self, instances: usize) {
-        self.by_hash.reserve(instances);
+        if !self.is_retired {
+            self.by_hash.reserve(instances);
+        }
     }
 
     pub fn add(&mut self, instance: &EncodedInstance, slot: usize) {
+        if self.is_retired {
+            return;
+        }
         for place in instance.places() {
             match self.by_hash.entry(hash(place)) {
                 Entry::Vacant(vacant) => drop(vacant.insert(Slots::One(slot))),

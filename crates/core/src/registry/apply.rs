@@ -59,7 +59,9 @@ impl Registry {
         let visible =
             status != existing.status || adopted.is_some_and(|status| Some(status) != existing.overridden);
 
-        let is_late = origin != Origin::Client && last_dirty_ms.is_some_and(|dirty| dirty < stored_dirty_ms);
+        let is_stale = last_dirty_ms.is_some_and(|dirty| dirty < stored_dirty_ms);
+        let is_late = is_stale && !is_clients;
+        let previous_lease = existing.lease;
         let owner = (!is_late).then_some(origin.into());
         let update = Update { cause: Cause::Renewed(origin), owner, visible };
         let renewed = found.update(update, |registration| {
@@ -73,7 +75,12 @@ impl Registry {
             registration.reported = reported.or(registration.reported);
         });
         let newer_here = is_late.then(|| renewed.registration.clone());
+        let renew_seq = renewed.registration.lease.renew_seq;
         self.publish(key, renewed, update.cause, changes);
+        if is_stale && is_clients && previous_lease.owner.is_client() {
+            let previous_seq = previous_lease.renew_seq;
+            changes.push(Change::StaleHeartbeat { key: key.clone(), previous_seq, renew_seq });
+        }
         if client_is_newer {
             return Outcome::NotFound;
         }
@@ -123,6 +130,9 @@ impl Registry {
     /// Makes the cluster write a newer format from here on. It never goes back to an older one.
     pub fn raise_format(&mut self, to: StorageFormat) -> Outcome {
         self.format = self.format.max(to);
+        if self.format >= StorageFormat::SHARED_ADDRESSES {
+            self.instances.retire_address_index();
+        }
         Outcome::Done
     }
 

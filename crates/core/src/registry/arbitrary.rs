@@ -175,7 +175,7 @@ pub fn command() -> impl Strategy<Value = Command> {
         1 => peer_progress().prop_map(|progress| Command::SetPeerProgress { progress }),
         1 => (cluster_id(), option::of(cluster_id()))
             .prop_map(|(id, replaces)| Command::SetClusterId { id, replaces }),
-        1 => select(vec![StorageFormat::TRUSTS_CLIENTS, StorageFormat::LAST_WORD, StorageFormat::REMEMBERS_LOSSES])
+        1 => select(vec![StorageFormat::TRUSTS_CLIENTS, StorageFormat::LAST_WORD, StorageFormat::REMEMBERS_LOSSES, StorageFormat::SHARED_ADDRESSES])
             .prop_map(|to| Command::RaiseFormat { to }),
     ]
 }
@@ -226,7 +226,8 @@ fn key() -> impl Strategy<Value = Key> {
 }
 
 fn scope() -> impl Strategy<Value = Scope> {
-    option::of(key()).prop_map(|key| key.map_or(Scope::Cluster, |key| Scope::Application(key.app)))
+    let site = Scope::Site(crate::registry::LaneName::parse("us").expect("a valid lane name"));
+    prop_oneof![select(vec![Scope::Cluster, site]), key().prop_map(|key| Scope::Application(key.app))]
 }
 
 fn silence() -> impl Strategy<Value = Silence> {

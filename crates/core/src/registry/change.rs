@@ -19,7 +19,7 @@ pub enum Cause {
     StatusRemoved(Origin),
     /// Readers see no difference until the client registers again.
     DrainFinished,
-    /// Another instance registered with its address and port.
+    /// Formats 5 and 6 set [`Registration::lost_address`]. This is not a renewal, and nothing visible changes.
     AddressLost,
     Cancelled(Origin),
     Expired,
@@ -33,6 +33,9 @@ pub enum Change {
     Removed { key: Key, former: Arc<Registration>, cause: Cause },
     /// The lease was renewed; nothing that readers see has changed but its time.
     Renewed { key: Key, lease: Lease, cause: Cause },
+    /// Follows the renewal by a client heartbeat that carried an older `lastDirtyTimestamp` than the stored registration, which
+    /// suggests a second process with the same instance id. It is a diagnostic and changes no state.
+    StaleHeartbeat { key: Key, previous_seq: u64, renew_seq: u64 },
     /// The delta gained an entry. Sequences only ascend. A key has at most one entry: an earlier one is dropped first.
     DeltaAdded { seq: u64, key: Key, registration: Arc<Registration> },
     /// The delta lost an entry: a newer one of the same key replaced it, or it is older than the delta reaches.

@@ -102,6 +102,10 @@ impl Instances {
         Some(entry)
     }
 
+    pub fn retire_address_index(&mut self) {
+        self.by_address.retire();
+    }
+
     /// The instances that have this address, in any order; none if they are many.
     pub fn rivals(&self, place: SocketAddr) -> Vec<&(Key, Entry)> {
         let candidates = self.by_address.rivals(place).into_iter().filter_map(|slot| self.slots.get(slot));

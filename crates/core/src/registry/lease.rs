@@ -86,8 +86,8 @@ pub struct Registration {
     pub last_dirty_ms: i64,
     /// The client's own version of the document where `last_dirty_ms` is another.
     pub client_dirty_ms: Option<i64>,
-    /// Whether another instance has registered with the same address and port since this one's last sign of life. Two cannot
-    /// listen there, so this one gets no calls, and its lease ends with the first renewal that it misses.
+    /// Set by the address takeover rule of formats 5 and 6 until the next renewal. It is part of their state hash, so it has to be
+    /// maintained, but nothing may act on it.
     pub lost_address: bool,
     pub last_updated_ms: i64,
     pub action: Action,
@@ -129,18 +129,6 @@ impl Registration {
     /// The version that the client gave its document.
     pub fn client_dirty_ms(&self) -> i64 {
         self.client_dirty_ms.unwrap_or(self.last_dirty_ms)
-    }
-
-    /// Whether callers can be sent there.
-    pub fn is_callable(&self) -> bool {
-        self.status == Status::Up && !self.lost_address
-    }
-
-    /// How long after its last renewal the lease of an instance ends that lost its address: half an interval too late is late
-    /// enough. `None` for all others.
-    pub fn ends_early_after_ms(&self) -> Option<u64> {
-        let interval_ms = || u64::from(self.instance.declared().renewal_interval_secs) * 1000;
-        self.lost_address.then(|| self.lease.duration_ms.min(interval_ms() * 3 / 2))
     }
 
     /// The override as documents show it: `UNKNOWN` for none.

@@ -125,6 +125,9 @@ impl Registry {
             peer_progress: snapshot.peer_progress.clone(),
             ..Registry::default()
         };
+        if snapshot.format >= StorageFormat::SHARED_ADDRESSES {
+            registry.instances.retire_address_index();
+        }
         for (key, kept) in snapshot.kept_overrides.iter().cloned() {
             registry.put_kept_override(key, Some(kept));
         }

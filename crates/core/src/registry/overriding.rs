@@ -99,7 +99,9 @@ impl Registry {
         Outcome::Done
     }
 
-    /// Removes the override of an instance, whoever set it. `status` counts only if the client never said anything.
+    /// Removes the override of an instance. `status` applies only if the client never reported a status of its own.
+    ///
+    /// A peer also replicates this when a drained instance restarts, so a replicated request leaves an operator override alone.
     pub fn remove_status(
         &mut self,
         key: &Key,
@@ -113,7 +115,9 @@ impl Registry {
         {
             return Outcome::Conflict(None);
         }
-        let was_kept = origin != Origin::Import && self.keep_override(key, None, changes);
+        let spares_operator =
+            origin == Origin::Replication && self.format >= StorageFormat::INDEPENDENT_SITES;
+        let was_kept = origin != Origin::Import && !spares_operator && self.keep_override(key, None, changes);
         let Some(existing) = existing else {
             return if was_kept { Outcome::Done } else { Outcome::NotFound };
         };
@@ -126,7 +130,8 @@ impl Registry {
         };
         // An instance may have a status that is neither its own nor an override, from a format with other rules.
         let is_astray = self.has_last_word() && shown.is_some_and(|shown| shown != existing.status);
-        let is_changed = existing.overridden.is_some() || is_astray;
+        let is_spared = spares_operator && existing.override_ends_with(OverrideEnd::Removal);
+        let is_changed = (existing.overridden.is_some() || is_astray) && !is_spared;
         let stamps_up = status.is_none() || self.has_last_word();
         let now_ms = self.now_ms;
         let update = Update { cause: Cause::StatusRemoved(origin), owner: None, visible: is_changed };

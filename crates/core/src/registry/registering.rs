@@ -10,6 +10,7 @@ use super::lease::{Action, Lease, LeaseOwner, Registration};
 use super::name::Key;
 use super::status::{Origin, Status, effective_status};
 use super::{Cause, Change, Outcome, Registry};
+use crate::cluster::StorageFormat;
 
 /// A document that is to be registered. The values beside it may differ from those in the document.
 struct NewRegistration {
@@ -152,7 +153,7 @@ impl Registry {
             self.update(&key, update, changes, |_| {});
             return;
         }
-        if self.has_last_word() {
+        if self.has_last_word() && self.format < StorageFormat::SHARED_ADDRESSES {
             self.take_address(&key, &registration, existing.as_deref(), changes);
         }
         self.put(key, Arc::new(registration), cause, changes);
@@ -180,7 +181,7 @@ impl Registry {
         present.or_else(kept).or_else(asked)
     }
 
-    /// Takes the address of a new registration from the instance that had it.
+    /// The takeover rule, kept only to replay formats 5 and 6: flags the previous holder of a new registration's address.
     fn take_address(
         &mut self,
         key: &Key,

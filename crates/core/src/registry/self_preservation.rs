@@ -7,20 +7,43 @@
 use std::fmt;
 
 use super::state_hash::self_preservation_hash;
-use super::{AppName, Change, Key, Outcome, Registry};
+use super::{AppName, Change, Key, LaneApp, LaneName, Outcome, Registration, Registry};
 
 /// The leases that self-preservation keeps.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Scope {
+    /// All leases except those in lanes and those of other sites.
     Cluster,
+    /// The leases that another cluster replicates into this lane.
+    Site(LaneName),
     Application(AppName),
 }
 
 impl Scope {
-    /// The application, unless the scope is the cluster.
+    /// The cluster or site that a lease counts toward. `None` for a lease that its own client renews in a lane: developers'
+    /// laptops go offline together every evening.
+    pub fn enclosing(app: &AppName, registration: &Registration) -> Option<Self> {
+        match LaneApp::of(app, &registration.instance) {
+            None => Some(Scope::Cluster),
+            Some(_) if registration.lease.owner.is_client() => None,
+            Some(LaneApp { lane, .. }) => Some(Scope::Site(lane)),
+        }
+    }
+
+    pub fn contains(&self, app: &AppName, registration: &Registration) -> bool {
+        match self {
+            Scope::Application(own) => own == app,
+            _ => Self::enclosing(app, registration).as_ref() == Some(self),
+        }
+    }
+
+    pub fn site(&self) -> Option<&LaneName> {
+        if let Scope::Site(site) = self { Some(site) } else { None }
+    }
+
     pub fn application(&self) -> Option<&AppName> {
         match self {
-            Scope::Cluster => None,
+            Scope::Cluster | Scope::Site(_) => None,
             Scope::Application(app) => Some(app),
         }
     }
@@ -30,6 +53,7 @@ impl fmt::Display for Scope {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Scope::Cluster => f.write_str("the cluster"),
+            Scope::Site(site) => write!(f, "site {site}"),
             Scope::Application(app) => write!(f, "application {app}"),
         }
     }
@@ -64,8 +88,12 @@ impl Registry {
         let applications = self.instances.applications().filter(move |(app, _)| of_scope(app));
         applications.flat_map(move |(app, instances)| {
             let overdue = instances.filter(move |(_, entry)| {
-                let lease = &entry.registration.lease;
-                lease.renewed_ms.saturating_add_unsigned(lease.duration_ms) < now_ms
+                let registration = &entry.registration;
+                let is_past = |ms: u64| registration.lease.renewed_ms.saturating_add_unsigned(ms) < now_ms;
+                // The first test spares most leases the decoding that the others need.
+                is_past(registration.lease.duration_ms)
+                    && is_past(registration.lease_terms().effective_ms())
+                    && scope.contains(app, registration)
             });
             overdue.map(|(id, _)| Key::new(app.clone(), id.clone()))
         })

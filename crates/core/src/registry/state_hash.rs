@@ -97,7 +97,8 @@ pub(super) fn self_preservation_hash(scope: &Scope, in_force: &SelfPreservation)
     // No application has the empty name.
     let app = scope.application().map_or("", |app| app.as_str());
     let words = [since_ms.cast_unsigned(), silence.silent.into(), silence.leases.into()];
-    words_hash(xxh3_64(app.as_bytes()), words)
+    let site = scope.site().map_or(0, |site| xxh3_64_with_seed(site.as_str().as_bytes(), 5));
+    words_hash(xxh3_64(app.as_bytes()).wrapping_add(site), words)
 }
 
 pub(super) fn gone_hash(id: &InstanceId, Gone { zone, silent_since_ms, ended_ms }: &Gone) -> u64 {

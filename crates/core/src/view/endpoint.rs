@@ -4,7 +4,7 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use super::View;
 use super::application::AppView;
-use crate::registry::{AppName, Endpoint, InstanceId, Registration, vip_names};
+use crate::registry::{AppName, Endpoint, InstanceId, Registration, Status, vip_names};
 
 /// An instance that can be called.
 #[derive(Debug)]
@@ -18,7 +18,7 @@ pub(super) struct Callable {
 impl Callable {
     /// `None` if the instance gets no calls.
     pub fn of(app: &AppName, id: &InstanceId, registration: &Registration) -> Option<Self> {
-        if !registration.is_callable() {
+        if registration.status != Status::Up {
             return None;
         }
         let summary = registration.instance.summary();

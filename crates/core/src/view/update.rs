@@ -70,6 +70,7 @@ impl View {
                 }
                 Change::DeltaDropped { seq, key } => next.delta.drop_entry(*seq, &key.app),
                 Change::OverrideKept { .. }
+                | Change::StaleHeartbeat { .. }
                 | Change::TurnedOver { .. }
                 | Change::Trouble { .. }
                 | Change::SelfPreservation { .. } => {}
@@ -202,6 +203,7 @@ fn shown(change: &Change) -> Option<&Key> {
         | Change::DeltaDropped { key, .. } => Some(key),
         Change::Renewed { .. }
         | Change::OverrideKept { .. }
+        | Change::StaleHeartbeat { .. }
         | Change::TurnedOver { .. }
         | Change::Trouble { .. }
         | Change::SelfPreservation { .. } => None,

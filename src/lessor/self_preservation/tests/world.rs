@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use crate::arbitrary::key_of;
 use crate::config::SelfPreservationSettings;
-use crate::lessor::deadlines::{Deadlines, Known};
+use crate::lessor::deadlines::{Deadlines, Known, LeaseProfile};
 use crate::lessor::self_preservation::{Decisions, SelfPreservation};
-use crate::registry::{Key, Lease};
+use crate::registry::{Key, Lease, LeaseOwner};
 
 pub const TICK_MS: u64 = 250;
 pub const DURATION_MS: u64 = 90_000;
@@ -34,6 +34,7 @@ struct Client {
     phase_ms: u64,
     renewed_ms: u64,
     lease: Lease,
+    profile: LeaseProfile,
 }
 
 pub struct World {
@@ -79,9 +80,21 @@ impl World {
                 let phase_ms = (place as u64 * 7_919) % INTERVAL_MS / TICK_MS * TICK_MS;
                 let service_up_ms = LOG_MS + self.now_ms as i64;
                 let lease = Lease { duration_ms: DURATION_MS, service_up_ms, ..Lease::default() };
-                self.clients.push(Client { key, phase_ms, renewed_ms: 0, lease });
+                let profile = LeaseProfile { interval_ms: INTERVAL_MS, is_in_lane: false };
+                self.deadlines.put(&key, &lease, profile, Known::Renewed, self.now_ms);
+                self.clients.push(Client { key, phase_ms, renewed_ms: 0, lease, profile });
                 self.renew(place);
             }
+        }
+    }
+
+    /// Registers these clients in a lane instead. With [`LeaseOwner::Peer`], the lane is another site.
+    pub fn move_to_lane(&mut self, indexes: Range<usize>, lane: &str, owner: LeaseOwner) {
+        for client in &mut self.clients[indexes] {
+            self.deadlines.remove(&client.key);
+            client.key = key_of(&format!("{}-LANE-{lane}", client.key.app), client.key.id.as_str());
+            (client.lease.owner, client.profile.is_in_lane, client.renewed_ms) = (owner, true, self.now_ms);
+            self.deadlines.put(&client.key, &client.lease, client.profile, Known::Renewed, self.now_ms);
         }
     }
 
@@ -129,12 +142,20 @@ impl World {
 
     /// Replaces the leader; the new one knows only what is in the log.
     pub fn change_leader(&mut self) {
+        self.take_over(Known::Inherited);
+    }
+
+    pub fn restart_cluster(&mut self) {
+        self.take_over(Known::Restored);
+    }
+
+    fn take_over(&mut self, known: Known) {
         let in_force = self.self_preservation.in_force.clone();
         self.deadlines.clear();
         let mut clients = std::mem::take(&mut self.clients);
         for (place, client) in clients.iter_mut().enumerate() {
             if !self.ended.contains_key(&place) {
-                self.deadlines.renew(&client.key, &client.lease, Known::Inherited, self.now_ms);
+                self.deadlines.put(&client.key, &client.lease, client.profile, known, self.now_ms);
                 client.renewed_ms = self.now_ms;
             }
         }

@@ -274,7 +274,7 @@ fn at(key: &Key, ip_addr: &str, host_name: &str) -> Instance {
 }
 
 #[test]
-fn an_address_belongs_to_the_newest_instance_that_has_it() {
+fn formats_5_and_6_still_flag_the_previous_holder_of_an_address() {
     let mut world = World::new();
     let (old, new) = (key_of("ORDERS", "old"), key_of("BILLING", "new"));
     let register = |world: &mut World, key: &Key, ip_addr: &str, host_name: &str| {
@@ -283,19 +283,17 @@ fn an_address_belongs_to_the_newest_instance_that_has_it() {
         world.registry.register(key.clone(), instance, None, Origin::Client, &mut changes);
         changes
     };
-    let is_callable = |world: &World, key: &Key| world.registry.get(key).expect("it is there").is_callable();
+    let has_address = |world: &World, key: &Key| !world.registry.get(key).expect("it is there").lost_address;
 
     register(&mut world, &old, "10.1.0.7", "orders-old");
     let changes = register(&mut world, &new, "10.1.0.7", "billing-1");
-    assert!(!is_callable(&world, &old) && is_callable(&world, &new));
+    assert!(!has_address(&world, &old) && has_address(&world, &new));
     assert!(changes.iter().any(|change| matches!(change, Change::Put { key, .. } if *key == old)));
-    let lease = world.registry.get(&old).and_then(|old| old.ends_early_after_ms());
-    assert_eq!(lease, Some(45_000), "one interval and a half");
     // It renews: both are alive, and share the address behind a proxy.
     world.registry.renew(&old, None, None, None, Origin::Client, &mut Vec::new());
-    assert!(is_callable(&world, &old));
+    assert!(has_address(&world, &old));
     register(&mut world, &key_of("CART", "third"), "10.1.0.7", "cart-1");
-    assert!(is_callable(&world, &old) && is_callable(&world, &new));
+    assert!(has_address(&world, &old) && has_address(&world, &new));
 
     // Another address, loopback, or two names of one process that starts.
     for (ip_addr, host_name, is_taken) in [
@@ -308,14 +306,66 @@ fn an_address_belongs_to_the_newest_instance_that_has_it() {
         let first = if ip_addr == "127.0.0.1" { ip_addr } else { "10.1.0.8" };
         register(&mut world, &old, first, "one");
         register(&mut world, &new, ip_addr, host_name);
-        assert_eq!(!is_callable(&world, &old), is_taken, "{ip_addr} {host_name}");
+        assert_eq!(!has_address(&world, &old), is_taken, "{ip_addr} {host_name}");
     }
     // A machine whose process was killed a while ago.
     let mut world = World::new();
     register(&mut world, &old, "10.1.0.8", "one");
     world.wait(10_000);
     register(&mut world, &new, "10.1.0.8", "one");
-    assert!(!is_callable(&world, &old));
+    assert!(!has_address(&world, &old));
     register(&mut world, &old, "10.1.0.8", "one");
-    assert!(is_callable(&world, &old), "its client registers again");
+    assert!(has_address(&world, &old), "its client registers again");
+}
+
+#[test]
+fn from_format_7_a_registration_does_not_touch_other_instances_at_its_address() {
+    let mut world = World::new();
+    let (old, new) = (key_of("ORDERS", "old"), key_of("BILLING", "new"));
+    world.registry.register(
+        old.clone(),
+        at(&old, "10.1.0.7", "a").into(),
+        None,
+        Origin::Client,
+        &mut Vec::new(),
+    );
+    world.apply(Command::RaiseFormat { to: StorageFormat::SHARED_ADDRESSES });
+    let before = world.registry.get(&old).cloned();
+    world.registry.register(
+        new.clone(),
+        at(&new, "10.1.0.7", "b").into(),
+        None,
+        Origin::Client,
+        &mut Vec::new(),
+    );
+    assert_eq!(world.registry.get(&old).cloned(), before);
+}
+
+#[test]
+fn a_peer_cannot_remove_an_operator_override() {
+    let mut world = World::new();
+    world.apply(Command::RaiseFormat { to: StorageFormat::INDEPENDENT_SITES });
+    world.says(Up);
+    let set = |until_removed, origin| Command::SetStatus {
+        key: key(),
+        status: OutOfService,
+        last_dirty_ms: None,
+        until_removed,
+        origin,
+    };
+    let remove = |origin| Command::RemoveStatus { key: key(), status: Some(Up), last_dirty_ms: None, origin };
+    world.apply(set(true, Origin::Client));
+    // The peer drains the instance, and the instance restarts.
+    world.apply(set(false, Origin::Replication));
+    world.apply(remove(Origin::Replication));
+    assert_eq!(world.status(), OutOfService);
+    // The same while the instance is not registered.
+    world.apply(Command::Cancel { key: key(), origin: Origin::Replication });
+    world.apply(remove(Origin::Replication));
+    assert_eq!(world.says(Up), OutOfService);
+
+    world.apply(remove(Origin::Client));
+    world.apply(set(false, Origin::Replication));
+    world.apply(remove(Origin::Replication));
+    assert_eq!(world.status(), Up, "a peer can still remove its own override");
 }

@@ -62,6 +62,8 @@ pub struct Model {
     pub self_preservation: BTreeMap<Scope, SelfPreservation>,
     pub peer_progress: PeerProgress,
     pub cluster_id: Option<ClusterId>,
+    /// The cluster writes format 7 or later.
+    pub is_format_7: bool,
     /// The cluster writes the second format.
     pub trusts_clients: bool,
     /// The cluster writes the fifth format.
@@ -146,6 +148,18 @@ impl Model {
                     self.set_status(key, *status, *last_dirty_ms)
                 }
             }
+            Command::RemoveStatus { key, status, last_dirty_ms, origin: Origin::Replication }
+                if self.is_format_7 =>
+            {
+                match self.leases.get_mut(key) {
+                    Some(record) if record.override_end == Some(OverrideEnd::Removal) => {
+                        record.renewed_ms = self.now_ms;
+                        self.renewed.insert(key.clone());
+                        Answer::Done
+                    }
+                    _ => self.remove_status(key, *status, *last_dirty_ms),
+                }
+            }
             Command::RemoveStatus { key, status, last_dirty_ms, origin } => {
                 let was_kept = *origin != Origin::Import && self.kept_overrides.remove(key).is_some();
                 match self.remove_status(key, *status, *last_dirty_ms) {
@@ -180,6 +194,7 @@ impl Model {
             Command::RaiseFormat { to } => {
                 self.trusts_clients |= to.number() >= 2;
                 self.has_last_word |= to.number() >= 5;
+                self.is_format_7 |= to.number() >= 7;
                 Answer::Done
             }
             Command::SetClusterId { id, replaces } => {
@@ -213,7 +228,7 @@ impl Model {
 
     fn set_self_preservation(&mut self, scope: &Scope, silence: Option<Silence>) -> Answer {
         let is_there = match scope {
-            Scope::Cluster => true,
+            Scope::Cluster | Scope::Site(_) => true,
             Scope::Application(app) => self.leases.keys().any(|key| key.app == *app),
         };
         let before = self.self_preservation.remove(scope);

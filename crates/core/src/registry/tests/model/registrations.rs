@@ -108,7 +108,7 @@ impl Model {
             self.renewed.insert(key.clone());
             return;
         }
-        if self.has_last_word {
+        if self.has_last_word && !self.is_format_7 {
             self.take_address(key, &new, existing.as_ref());
         }
         let mut service_up_ms = existing.map_or(0, |stored| stored.service_up_ms);
