@@ -21,6 +21,8 @@ pub struct Webhook {
     pub format: WebhookFormat,
     /// Only events of these applications; of all if it names none.
     pub applications: List<NamePattern>,
+    /// Send secret metadata values, such as `user.password`, instead of redacting them.
+    pub include_secrets: bool,
     /// The file with the secrets that sign the requests, one a line.
     pub secret_file: Option<PathBuf>,
     /// The file with the token for the header `Authorization`.
@@ -76,6 +78,8 @@ pub struct Table {
     format: WebhookFormat,
     #[serde(default)]
     applications: List<NamePattern>,
+    #[serde(default)]
+    include_secrets: bool,
     secret_file: Option<PathBuf>,
     token_file: Option<PathBuf>,
     ca_file: Option<PathBuf>,
@@ -84,14 +88,23 @@ pub struct Table {
 impl From<String> for Table {
     fn from(url: String) -> Self {
         let (events, format, applications) = Default::default();
-        Self { url, events, format, applications, secret_file: None, token_file: None, ca_file: None }
+        Self {
+            url,
+            events,
+            format,
+            applications,
+            include_secrets: false,
+            secret_file: None,
+            token_file: None,
+            ca_file: None,
+        }
     }
 }
 
 impl Server for Webhook {
     type Table = Table;
     const EXPECTED: &'static str = "URL,... or tables [[webhook]] with url and, if need be, events (all or outages), \
-                                    format, applications, secret_file, token_file and ca_file";
+                                    format, applications, include_secrets, secret_file, token_file and ca_file";
     const MOST: usize = 8;
 
     fn new(table: Table) -> Result<Self, ServerError> {
@@ -105,6 +118,7 @@ impl Server for Webhook {
             events: table.events,
             format: table.format,
             applications: table.applications,
+            include_secrets: table.include_secrets,
             secret_file: expanded(table.secret_file)?,
             token_file: expanded(table.token_file)?,
             ca_file: expanded(table.ca_file)?,

@@ -23,6 +23,7 @@ mod deviation;
 mod dns;
 mod drain;
 mod drain_faults;
+mod drop_in;
 mod eureka_peers;
 mod few_files;
 mod forgotten;

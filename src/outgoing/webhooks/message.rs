@@ -15,6 +15,20 @@ const MOST_BYTES: usize = 512 * 1024;
 /// The beginning of the ids of events that say that some are missing.
 const MISSED: &str = "missed-";
 
+/// Which events a webhook gets, and in how much detail.
+#[derive(Debug, Clone, Copy)]
+pub struct Subscription {
+    pub events: WebhookEvents,
+    pub include_secrets: bool,
+}
+
+#[cfg(test)]
+impl From<WebhookEvents> for Subscription {
+    fn from(events: WebhookEvents) -> Self {
+        Self { events, include_secrets: false }
+    }
+}
+
 /// Something that happened.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Event {
@@ -58,13 +72,20 @@ impl Event {
         before: Option<&Registration>,
         after: Option<&Registration>,
         outage: Option<usize>,
-        wanted: WebhookEvents,
+        wanted: Subscription,
     ) -> Vec<Self> {
         let mut events = Vec::new();
-        if wanted == WebhookEvents::All {
+        if wanted.events == WebhookEvents::All {
             let text = in_words(key, before, after);
             events.push(match after {
-                Some(after) => Self::new("put", id, at_ms, text, json!({"instance": at_change(key, after)})),
+                Some(after) => {
+                    let instance = if wanted.include_secrets {
+                        at_change(key, after)
+                    } else {
+                        at_change(key, &after.redacted())
+                    };
+                    Self::new("put", id, at_ms, text, json!({"instance": instance}))
+                }
                 None => {
                     let names = json!({"app": key.app.as_str(), "instance_id": key.id.as_str()});
                     Self::new("delete", id, at_ms, text, names)
@@ -85,9 +106,9 @@ impl Event {
     }
 
     /// The events for a change that a webhook wants.
-    pub fn of(recorded: &Recorded, wanted: WebhookEvents) -> Vec<Self> {
+    pub fn of(recorded: &Recorded, wanted: Subscription) -> Vec<Self> {
         let is_trouble = matches!(recorded.what, What::Trouble { .. });
-        if is_trouble != (wanted == WebhookEvents::Troubles) {
+        if is_trouble != (wanted.events == WebhookEvents::Troubles) {
             return Vec::new();
         }
         let (id, at_ms) = (recorded.id().to_string(), recorded.at_ms);
@@ -131,8 +152,11 @@ impl Event {
             }
             None => format!("Self-preservation ended in {place}"),
         };
-        let data =
-            json!({"app": scope.application().map(|app| app.as_str()), "in_force": in_force.is_some()});
+        let data = json!({
+            "app": scope.application().map(|app| app.as_str()),
+            "site": scope.site().map(|site| site.as_str()),
+            "in_force": in_force.is_some(),
+        });
         Self::new("self_preservation", id, at_ms, text, data)
     }
 }
@@ -203,7 +227,7 @@ pub fn body(cluster_name: &str, events: &[Event]) -> String {
 mod tests {
     use super::*;
     use crate::arbitrary::{key_of, plain_registration};
-    use crate::registry::Status;
+    use crate::registry::{Metadata, Status};
 
     #[test]
     fn events_are_told_in_words() {
@@ -214,7 +238,7 @@ mod tests {
             let events = Event::of_instance("7-1", 5, &key, before, after, outage, wanted);
             events.into_iter().map(|event| event.text).collect::<Vec<_>>()
         };
-        let (all, outages) = (WebhookEvents::All, WebhookEvents::Outages);
+        let (all, outages) = (WebhookEvents::All.into(), WebhookEvents::Outages.into());
         assert_eq!(texts(None, Some(&up), None, all), ["ORDERS/orders-1 is UP"]);
         assert_eq!(texts(Some(&up), Some(&down), None, outages), Vec::<String>::new());
         assert_eq!(
@@ -235,7 +259,7 @@ mod tests {
             None,
             Some(&plain_registration(&key)),
             None,
-            WebhookEvents::All,
+            WebhookEvents::All.into(),
         );
         let many: Vec<Event> = one.iter().cycle().take(MOST_LINES + 2).cloned().collect();
         let body: Value = serde_json::from_str(&body("shop", &many)).expect("JSON");
@@ -245,9 +269,22 @@ mod tests {
     }
 
     #[test]
+    fn secrets_are_redacted_unless_the_webhook_opts_in() {
+        let key = key_of("ORDERS", "orders-1");
+        let mut registration = plain_registration(&key);
+        registration.instance =
+            registration.instance.with_metadata(&Metadata::from_pairs([("user.password", "hunter2")]));
+        for include_secrets in [false, true] {
+            let subscription = Subscription { events: WebhookEvents::All, include_secrets };
+            let events = Event::of_instance("7-1", 5, &key, None, Some(&registration), None, subscription);
+            assert_eq!(body("shop", &events).contains("hunter2"), include_secrets);
+        }
+    }
+
+    #[test]
     fn names_have_no_markup_for_chats() {
         let key = key_of("<B>", "<!channel>\n@all");
-        let events = Event::of_instance("7-1", 5, &key, None, None, Some(0), WebhookEvents::All);
+        let events = Event::of_instance("7-1", 5, &key, None, None, Some(0), WebhookEvents::All.into());
         let texts: Vec<&str> = events.iter().map(|event| event.text.as_str()).collect();
         assert_eq!(texts, ["‹B›/‹!channel› ＠all has left", "‹B› has no instance left"]);
         let body: Value = serde_json::from_str(&body("shop", &events)).expect("JSON");

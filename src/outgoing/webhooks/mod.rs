@@ -19,12 +19,13 @@ use std::time::Duration;
 
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::config::{self, WebhookEvents};
+use crate::config;
 use crate::http_client::{HttpClient, HttpClientError, ServerUrl, ServerUrlError};
 use crate::input::{self, NamePattern};
 use crate::metrics::{Metrics, WebhookCounts};
 use crate::registry::WEBHOOK_PROGRESS;
 use format::Format;
+use message::Subscription;
 use signature::{SecretError, Secrets};
 
 /// The progress moves on all the time. Storing it takes an entry of the log, so the next leader repeats up to this much.
@@ -56,7 +57,7 @@ pub struct Webhook {
     progress_key: Box<str>,
     url: ServerUrl,
     rest_of_url: String,
-    events: WebhookEvents,
+    subscription: Subscription,
     applications: Arc<[NamePattern]>,
     format: Format,
     secrets: Option<Secrets>,
@@ -117,7 +118,10 @@ impl Webhook {
             cluster_name: cluster_name.to_owned(),
             url,
             rest_of_url: configured.rest_of_url.clone(),
-            events: configured.events,
+            subscription: Subscription {
+                events: configured.events,
+                include_secrets: configured.include_secrets,
+            },
             applications: configured.applications.iter().cloned().collect(),
             format: Format::of(configured.format, &configured.url),
             secrets: secrets.transpose()?,

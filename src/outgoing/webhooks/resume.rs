@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::message::Event;
+use super::message::{Event, Subscription};
 use crate::changes::{ChangeFeed, Position, What};
 use crate::cluster::ClusterId;
 use crate::config::WebhookEvents;
@@ -89,7 +89,7 @@ impl Resume {
     }
 
     /// The events that the webhook may lack from before the position.
-    pub fn missed(self, changes: &ChangeFeed, wanted: WebhookEvents) -> Vec<Event> {
+    pub fn missed(self, changes: &ChangeFeed, wanted: Subscription) -> Vec<Event> {
         self.recent
             .map(|recent| recent.events(&later_than(changes, self.position), wanted))
             .unwrap_or_default()
@@ -97,7 +97,7 @@ impl Resume {
 }
 
 impl Recent {
-    fn events(mut self, later: &Later, wanted: WebhookEvents) -> Vec<Event> {
+    fn events(mut self, later: &Later, wanted: Subscription) -> Vec<Event> {
         let is_later = |entry: &Entry| {
             let key = &entry.change.key;
             later.instances.get(&key.app).is_some_and(|of| of.contains_key(&key.id))
@@ -108,7 +108,7 @@ impl Recent {
         // Names may have characters that no id of a request can have.
         let id_of =
             |since_ms: i64, name: &str| format!("recent-{since_ms}-{:016x}{mark}", xxh3_64(name.as_bytes()));
-        if wanted == WebhookEvents::Troubles {
+        if wanted.events == WebhookEvents::Troubles {
             let event = |(key, known): &(String, KnownTrouble)| {
                 let id = id_of(known.since_ms, key);
                 Event::trouble(&id, known.since_ms, &known.text, known.app.as_deref(), false)
@@ -209,7 +209,7 @@ mod tests {
         wanted: WebhookEvents,
     ) -> (Position, Vec<Event>) {
         let resume = Resume::after(delivered_ms, registry, Arc::new(View::of(registry, 1)), changes);
-        (resume.position, resume.missed(changes, wanted))
+        (resume.position, resume.missed(changes, wanted.into()))
     }
 
     fn texts(events: &[Event]) -> Vec<&str> {
@@ -300,7 +300,7 @@ mod tests {
         assert!(events.iter().all(|it| it.id.starts_with("recent-") && it.id.ends_with("-outage")));
         let part = history.after(position, &[]).expect("the history");
         let later: Vec<Event> =
-            part.changes.iter().flat_map(|it| Event::of(it, WebhookEvents::Outages)).collect();
+            part.changes.iter().flat_map(|it| Event::of(it, WebhookEvents::Outages.into())).collect();
         assert_eq!(texts(&later), ["HALF has no instance left"]);
     }
 

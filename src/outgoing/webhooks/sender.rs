@@ -88,7 +88,7 @@ impl Webhook {
             Resume::after(delivered_ms, registry, machine.view(), changes)
         });
         let mut position = resume.position;
-        let (history, wanted, applications) = (changes.clone(), self.events, self.applications.clone());
+        let (history, wanted, applications) = (changes.clone(), self.subscription, self.applications.clone());
         let missed = move || Self::wanted(resume.missed(&history, wanted), &applications).collect();
         let mut delivered = deliver_all(off_thread(missed).await, self).await;
         while delivered != Delivered::Gone {

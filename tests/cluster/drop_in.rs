@@ -1,0 +1,143 @@
+//! Client configurations and operating patterns that work with a Eureka server.
+
+use std::thread;
+use std::time::{Duration, Instant};
+
+use serde_json::json;
+
+use super::harness::{Cluster, Document, Request, applications, until};
+
+fn lease(interval_secs: u32, duration_secs: u32) -> serde_json::Value {
+    json!({"renewalIntervalInSecs": interval_secs, "durationInSecs": duration_secs})
+}
+
+#[test]
+fn a_lease_as_short_as_its_interval_is_doubled_and_logged_once() {
+    let cluster = Cluster::start(1);
+    let addr = cluster.addrs()[0];
+    let documents = ["a", "b"].map(|id| Document::new("ORDERS", id).set("leaseInfo", lease(2, 2)));
+    let before = Instant::now();
+    for document in &documents {
+        assert_eq!(document.register().expect(addr).status, 204);
+    }
+    assert_eq!(documents[0].read().expect(addr).value()["instance"]["leaseInfo"]["durationInSecs"], 2);
+    until("the lease expires", || match documents[0].read().expect(addr).status {
+        404 => Ok(()),
+        status => Err(status.to_string()),
+    });
+    assert!(before.elapsed() >= Duration::from_secs(4), "{:?}", before.elapsed());
+    let log = cluster.nodes[0].log();
+    assert_eq!(log.matches("is too long for a lease duration of 2 s").count(), 1, "{log}");
+}
+
+#[test]
+fn dead_instances_expire_after_a_restart_of_the_whole_stack() {
+    let mut cluster = Cluster::start(1);
+    let addr = cluster.addrs()[0];
+    for number in 0..8 {
+        let document = Document::new(&format!("OLD-{number}"), "dead").lease_secs(4);
+        assert_eq!(document.register().expect(addr).status, 204);
+    }
+    cluster.nodes[0].kill();
+    cluster.start_nodes();
+    until("self-preservation holds the leases while no client gets through", || {
+        let scopes =
+            Request::get("/api/cluster").expect(addr).value()["self_preservation"]["in_force"].clone();
+        if scopes[0]["held"] == 8 { Ok(()) } else { Err(scopes.to_string()) }
+    });
+    assert_eq!(Document::new("NEW", "live").register().expect(addr).status, 204);
+    until("only the live instance is left", || match applications(addr).into_keys().collect::<Vec<_>>() {
+        names if names == ["NEW"] => Ok(()),
+        names => Err(format!("{names:?}")),
+    });
+}
+
+#[test]
+fn a_crashed_instance_expires_while_another_site_is_preserved() {
+    let cluster = Cluster::start(1);
+    let addr = cluster.addrs()[0];
+    for number in 0..8 {
+        let document = Document::new(&format!("APP-{number}"), "remote").lease_secs(3);
+        let request = Request::post(&format!("/eureka/lane-us/apps/{}", document.app)).json(document.json());
+        assert_eq!(request.header("x-netflix-discovery-replication", "true").expect(addr).status, 204);
+    }
+    let crashed = Document::new("APP-0", "crashed").lease_secs(4);
+    assert_eq!(crashed.register().expect(addr).status, 204);
+    until("the local instance expires", || match crashed.read().expect(addr).status {
+        404 => Ok(()),
+        status => Err(status.to_string()),
+    });
+    let scopes = Request::get("/api/cluster").expect(addr).value()["self_preservation"]["in_force"].clone();
+    assert_eq!(
+        json!([scopes[0]["scope"], scopes[0]["site"], scopes[0]["held"], scopes[1]]),
+        json!(["site", "us", 8, null])
+    );
+}
+
+#[test]
+fn a_shared_instance_id_and_an_unresolved_port_are_accepted_and_logged() {
+    let cluster = Cluster::start(1);
+    let addr = cluster.addrs()[0];
+    let process = |ip_addr: &str, started_ms: u64| {
+        Document::new("ORDERS", "same")
+            .set("ipAddr", json!(ip_addr))
+            .set("lastDirtyTimestamp", json!(started_ms))
+    };
+    let unresolved = Document::new("MAIL", "a").set("port", json!({"$": "${PORT}", "@enabled": "true"}));
+    for document in [process("10.0.0.1", 1000), process("10.0.0.2", 2000), unresolved] {
+        assert_eq!(document.register().expect(addr).status, 204);
+    }
+    for started_ms in [1000, 2000].repeat(4) {
+        let heartbeat = Request::put(&format!("/eureka/apps/ORDERS/same?lastDirtyTimestamp={started_ms}"));
+        assert_eq!(heartbeat.expect(addr).status, 200);
+    }
+    until("both are logged", || {
+        let log = cluster.nodes[0].log();
+        let expected =
+            ["two processes share an instance id", "10.0.0.1:8080", "10.0.0.2:8080", "${PORT} placeholder"];
+        if expected.iter().all(|text| log.contains(text)) { Ok(()) } else { Err(log) }
+    });
+}
+
+#[test]
+fn secrets_in_metadata_appear_only_in_registry_reads() {
+    let cluster = Cluster::start(1);
+    let addr = cluster.addrs()[0];
+    let document = |id: &str, secret: &str| {
+        let health = format!("http://ops:{secret}@host/health");
+        Document::new("ORDERS", id)
+            .set("metadata", json!({"user.password": secret}))
+            .set("healthCheckUrl", json!(health))
+    };
+    for (id, secret) in [("a", "hunter1"), ("b", "hunter1"), ("c", "hunter1"), ("a", "hunter2")] {
+        assert_eq!(document(id, secret).register().expect(addr).status, 204);
+    }
+    assert_eq!(Request::put("/eureka/apps/ORDERS/a/metadata?api-token=hunter3").expect(addr).status, 200);
+    assert!(Request::get("/eureka/apps/ORDERS/a").expect(addr).text().contains("hunter2"));
+    for path in ["/api/changes", "/api/instances/ORDERS/a", "/api/applications/ORDERS"] {
+        let body = Request::get(path).expect(addr).text();
+        assert!(body.contains("******") && !body.contains("hunter"), "{path}: {body}");
+    }
+    assert_eq!(Request::get("/api/instances?q=hunter").expect(addr).value()["matched"], 0);
+    assert!(!cluster.nodes[0].log().contains("hunter"));
+}
+
+#[test]
+fn an_instance_keeps_its_lease_when_another_registers_its_address() {
+    // Format 6 still flags the first instance in its state, as during a rolling upgrade.
+    for flags in [&[][..], &["--max-format", "6"]] {
+        let cluster = Cluster::start_with(1, flags);
+        let addr = cluster.addrs()[0];
+        let container = |host: &str| {
+            let document = Document::new("ORDERS", host).set("ipAddr", json!("172.17.0.2"));
+            document.set("hostName", json!(host)).set("leaseInfo", lease(1, 90))
+        };
+        for host in ["machine-a", "machine-b"] {
+            assert_eq!(container(host).register().expect(addr).status, 204);
+        }
+        // Long enough to miss two heartbeats.
+        thread::sleep(Duration::from_millis(2500));
+        assert!(Request::get("/api/prometheus").expect(addr).text().contains("machine-a"));
+        assert_eq!(container("machine-a").renew().expect(addr).status, 200);
+    }
+}
