@@ -165,7 +165,7 @@ mod tests {
         for (text, ms) in [("900ms", 900), ("4s", 4000), ("1ms", 1), ("60s", 60_000), ("1m", 60_000)] {
             assert_eq!(parse_hold(text), Some(Duration::from_millis(ms)), "{text}");
         }
-        for text in ["", "900", "0ms", "0s", "61s", "60001ms", "2m", "1.5s"] {
+        for text in ["", "900", "0ms", "0s", "61s", "60001ms", "2m", "0.5ms"] {
             assert_eq!(parse_hold(text), None, "{text}");
         }
     }

@@ -36,16 +36,6 @@ pub enum Form {
     Other,
 }
 
-const MILLISECONDS: [(&str, u64); 8] = [
-    ("ms", 1),
-    ("s", 1000),
-    ("sec", 1000),
-    ("secs", 1000),
-    ("m", 60_000),
-    ("min", 60_000),
-    ("h", 3_600_000),
-    ("d", 86_400_000),
-];
 const SECONDS: [(&str, u64); 7] =
     [("s", 1), ("sec", 1), ("secs", 1), ("m", 60), ("min", 60), ("h", 3600), ("d", 86_400)];
 const BYTES: [(&str, u64); 10] = [
@@ -87,7 +77,7 @@ impl Form {
             Self::Members
         } else if [TypeId::of::<u64>(), TypeId::of::<u32>(), TypeId::of::<usize>()].into_iter().any(is) {
             Self::Number(match name.rsplit('_').next() {
-                Some("ms") => &MILLISECONDS,
+                Some("ms") => &input::DURATION_UNITS,
                 Some("ttl") => &SECONDS,
                 Some("bytes") => &BYTES,
                 Some("percent") => &[("%", 1)],
@@ -161,13 +151,7 @@ fn boolean(text: &str) -> Result<&'static str, String> {
 }
 
 fn number(text: &str, units: &[(&str, u64)]) -> Result<u64, String> {
-    let end = text.find(|c: char| !(c.is_ascii_digit() || "_.".contains(c))).unwrap_or(text.len());
-    let (digits, unit) = text.split_at(end);
-    let unit = unit.trim().to_ascii_lowercase();
-    let factor = units.iter().find(|(name, _)| *name == unit).map(|(_, factor)| *factor);
-    let factor = factor.or_else(|| unit.is_empty().then_some(1));
-    let digits = digits.replace('_', "");
-    factor.and_then(|factor| times(&digits, factor)).ok_or_else(|| match units.first() {
+    input::parse_quantity(text, units, Some(1)).ok_or_else(|| match units.first() {
         Some(("ms", _)) => format!("{text:?} is not a time; write 2000, 2000ms or 2s, or use m, h or d"),
         Some(("s", _)) => format!("{text:?} is not a time in whole seconds; write 5 or 5s, or use m, h or d"),
         Some(("b", _)) => {
@@ -175,19 +159,6 @@ fn number(text: &str, units: &[(&str, u64)]) -> Result<u64, String> {
         }
         _ => format!("{text:?} is not a whole number from 0 on"),
     })
-}
-
-/// A decimal fraction of a unit is taken if it is a whole number of the smaller ones.
-fn times(digits: &str, factor: u64) -> Option<u64> {
-    let (whole, fraction) = digits.split_once('.').unwrap_or((digits, ""));
-    let whole: u64 = whole.parse().ok()?;
-    let fraction = fraction.trim_end_matches('0');
-    let parts = 10_u64.checked_pow(u32::try_from(fraction.len()).ok()?)?;
-    let more = if fraction.is_empty() { 0 } else { fraction.parse::<u64>().ok()?.checked_mul(factor)? };
-    if more % parts != 0 {
-        return None;
-    }
-    whole.checked_mul(factor)?.checked_add(more / parts)
 }
 
 /// Reads an address. `port` is the one that is usual there.

@@ -1,25 +1,33 @@
-//! Durations as people write them: `900ms`, `40s`, `2m`.
+//! Durations with a unit, such as `900ms`, `1.5s` or `2h`.
 
 use std::time::Duration;
 
+use super::quantity::parse_quantity;
+
+/// Each unit in milliseconds.
+pub const DURATION_UNITS: [(&str, u64); 8] = [
+    ("ms", 1),
+    ("s", 1000),
+    ("sec", 1000),
+    ("secs", 1000),
+    ("m", 60_000),
+    ("min", 60_000),
+    ("h", 3_600_000),
+    ("d", 86_400_000),
+];
+/// Keeps sums with an `Instant` or a timestamp far from overflow.
+const MAX_MS: u64 = u32::MAX as u64 * 1000;
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("is no duration; write it like 900ms, 40s or 2m")]
+#[error("is not a duration; use a number and a unit, such as 900ms, 1.5s, 2m, 1h or 7d")]
 pub struct DurationError;
 
-/// Reads a whole number with its unit: `ms`, `s` or `m`.
-///
-/// # Errors
-/// [`DurationError`] if the text is anything else.
+/// The unit is required, and the result must be a whole number of milliseconds.
 pub fn parse_duration(text: &str) -> Result<Duration, DurationError> {
-    let digits = text.bytes().take_while(u8::is_ascii_digit).count();
-    let (number, unit) = text.split_at(digits);
-    let number: u32 = number.parse().map_err(|_| DurationError)?;
-    match unit {
-        "ms" => Ok(Duration::from_millis(number.into())),
-        "s" => Ok(Duration::from_secs(number.into())),
-        "m" => Ok(Duration::from_secs(u64::from(number) * 60)),
-        _ => Err(DurationError),
-    }
+    parse_quantity(text.trim(), &DURATION_UNITS, None)
+        .filter(|ms| *ms <= MAX_MS)
+        .map(Duration::from_millis)
+        .ok_or(DurationError)
 }
 
 #[cfg(test)]
@@ -27,11 +35,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_duration_is_a_whole_number_with_its_unit() {
-        for (text, millis) in [("900ms", 900), ("40s", 40_000), ("2m", 120_000), ("0s", 0)] {
+    fn a_duration_is_a_number_and_a_unit() {
+        for (text, millis) in [
+            ("900ms", 900),
+            ("40S", 40_000),
+            ("2m", 120_000),
+            ("0s", 0),
+            ("1.5s", 1500),
+            (" 1 h ", 3_600_000),
+            ("7d", 604_800_000),
+        ] {
             assert_eq!(parse_duration(text), Ok(Duration::from_millis(millis)), "{text}");
         }
-        for text in ["", "s", "40", "4 s", "-1s", "+1s", "1.5s", "40S", "1h", "4294967296s", "1s ", "١s"] {
+        for text in ["", "s", "40", "-1s", "+1s", "0.5ms", "1w", "4294967296s", "١s"] {
             assert_eq!(parse_duration(text), Err(DurationError), "{text}");
         }
     }

@@ -229,7 +229,7 @@ mod tests {
     #[test]
     fn a_wrong_option_is_explained() {
         for (words, reason) in [
-            (&["--settle", "40", "--", "true"][..], "900ms, 40s or 2m"),
+            (&["--settle", "40", "--", "true"][..], "use a number and a unit"),
             (&["--settle", "61m", "--", "true"], "longer than 60m"),
             (&["--check-interval", "0s", "--", "true"], "shorter than 100ms"),
             (&["--check", "http://u:secret@10.0.0.1/health", "--", "true"], "is on another machine"),
