@@ -24,6 +24,7 @@ pub mod cli;
 pub mod config;
 pub mod dashboard;
 pub mod dns;
+pub mod health;
 pub mod http;
 pub mod lessor;
 pub mod node;
@@ -35,7 +36,6 @@ pub mod readers;
 pub mod standing;
 pub mod state_machine;
 pub mod storage;
-pub mod troubles;
 pub mod xds;
 
 #[cfg(test)]

@@ -6,6 +6,9 @@ const PROTO: &str = "proto";
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     println!("cargo::rerun-if-changed={PROTO}/registry.proto");
     let messages = protox::compile(["registry.proto"], [PROTO])?;
-    tonic_prost_build::configure().bytes(".").btree_map(".").compile_fds(messages)?;
+    // Boxed so that the rare alert update does not enlarge every decoded heartbeat.
+    let config =
+        tonic_prost_build::configure().boxed(".rs_registry.registry.v1.Command.command.update_alert");
+    config.bytes(".").btree_map(".").compile_fds(messages)?;
     Ok(())
 }

@@ -11,6 +11,8 @@ use crate::runtime::WallClock;
 /// What a request is about to write.
 #[derive(Debug, Clone)]
 pub enum Write<'w> {
+    /// Acknowledges or silences an alert that is not about a single application.
+    SharedAlert,
     /// An instance, which callers find by its application and by these VIPs.
     Register { application: &'w str, vips: Vec<&'w str> },
     /// Instances of these applications, which are registered already.
@@ -125,6 +127,10 @@ impl Write<'_> {
             (!names.is_empty()).then(|| listed(&names))
         };
         match self {
+            Self::SharedAlert => {
+                let wish = "change an alert that concerns all applications".to_owned();
+                Some(Beyond { wish, application: String::new(), names: beyond(&["*"])?, is_vip: false })
+            }
             Self::Register { application, vips } => {
                 let (names, is_vip) = match beyond(&[application]) {
                     Some(names) => (names, false),

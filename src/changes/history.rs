@@ -16,7 +16,7 @@ use super::position::{MarkedPosition, Position};
 use super::topic::Topic;
 use crate::cluster::ClusterId;
 use crate::registry::{
-    Author, Cause, Change, Key, Registration, Registry, Scope, SelfPreservation, TroubleNews,
+    AlertEvent, Author, Cause, Change, Key, Registration, Registry, Scope, SelfPreservation,
 };
 
 /// Changes are kept for so long, by the log's clock.
@@ -62,8 +62,8 @@ pub enum What {
     },
     /// Self-preservation began, or ended (`None`).
     SelfPreservation { scope: Scope, in_force: Option<SelfPreservation> },
-    /// A trouble began or is over, or somebody looks after it.
-    Trouble { text: Box<str>, app: Option<Box<str>>, news: TroubleNews },
+    /// See [`Change::Alert`].
+    Alert(Option<Arc<AlertEvent>>),
 }
 
 /// The zone of an instance before and after a change, in lower case.
@@ -117,7 +117,7 @@ impl Recorded {
         let zone = |of: &Option<Arc<Registration>>| of.as_deref().and_then(zone_of);
         self.zones.get_or_init(|| match &self.what {
             What::Instance { before, after, .. } => Zones { before: zone(before), after: zone(after) }.into(),
-            What::SelfPreservation { .. } | What::Trouble { .. } => Box::default(),
+            What::SelfPreservation { .. } | What::Alert(_) => Box::default(),
         })
     }
 
@@ -191,9 +191,7 @@ impl History {
                 {
                     What::SelfPreservation { scope: scope.clone(), in_force: *in_force }
                 }
-                Change::Trouble { text, app, news, .. } => {
-                    What::Trouble { text: text.clone(), app: app.clone(), news: news.clone() }
-                }
+                Change::Alert(event) => What::Alert(event.clone()),
                 _ => continue,
             };
             number += 1;
@@ -202,7 +200,7 @@ impl History {
                 What::Instance { key, before, after, .. } => {
                     Topic::of_change(key, before.as_deref(), after.as_deref())
                 }
-                What::SelfPreservation { .. } | What::Trouble { .. } => Box::default(),
+                What::SelfPreservation { .. } | What::Alert(_) => Box::default(),
             };
             let (author, zones, text) = (authors.of(place), OnceLock::new(), OnceLock::new());
             self.add(Recorded { position, at_ms, what, author, cluster, topics, zones, text });

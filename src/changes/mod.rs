@@ -6,6 +6,7 @@
 //! out of the history has to begin anew.
 
 mod authors;
+pub mod event_log;
 mod feed;
 mod filter;
 mod history;

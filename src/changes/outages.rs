@@ -5,7 +5,7 @@ use std::collections::HashMap;
 
 use foldhash::fast::RandomState;
 
-use crate::registry::{AppName, Change, LaneApp, Registration, Registry, Status};
+use crate::registry::{AppName, Change, Registration, Registry, Status};
 
 /// The instances of each application. Applications without instances have no entry.
 #[derive(Debug, Default)]
@@ -47,9 +47,7 @@ impl Counts {
             };
             count.registered = counted(count.registered, before.is_some(), after.is_some());
             count.up = counted(count.up, is_up(before), is_up(after));
-            // Nobody but a developer misses an instance in a lane.
-            let is_lanes = || before.is_some_and(|it| LaneApp::of(&key.app, &it.instance).is_some());
-            if is_up(before) && !is_up(after) && !is_lanes() {
+            if is_up(before) && !is_up(after) && before.is_some_and(|it| it.is_monitored(&key.app)) {
                 losses.insert(&key.app, place);
             }
         }

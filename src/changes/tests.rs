@@ -175,7 +175,7 @@ fn the_last_instance_that_was_up_is_noticed() {
         .iter()
         .map(|recorded| match recorded.what {
             What::Instance { outage, .. } => outage,
-            What::SelfPreservation { .. } | What::Trouble { .. } => None,
+            What::SelfPreservation { .. } | What::Alert(_) => None,
         })
         .collect();
     assert_eq!(outages, [None, None, None, Some(0), None]);

@@ -6,7 +6,7 @@ use clap::builder::Styles;
 /// An example: what it does, and the command.
 pub type Example = (&'static str, &'static str);
 
-const EXAMPLES: [(&str, &[Example]); 32] = [
+const EXAMPLES: [(&str, &[Example]); 38] = [
     (
         "",
         &[
@@ -57,6 +57,15 @@ const EXAMPLES: [(&str, &[Example]); 32] = [
         "cluster add-learner",
         &[("add node 4, which was started with --join", "rs-registry cluster add-learner 4=node4:9761")],
     ),
+    ("alert", &[("acknowledge an outage", "rs-registry alert ack ORDERS")]),
+    ("alert ack", &[("acknowledge a zone outage", "rs-registry alert ack \"zone_lost Zone eu-1a\"")]),
+    ("alert unack", &[("hand an alert back", "rs-registry alert unack ORDERS")]),
+    (
+        "alert silence",
+        &[("silence planned downtime", "rs-registry alert silence ORDERS --for 2h --reason migration")],
+    ),
+    ("alert unsilence", &[("end a silence early", "rs-registry alert unsilence ORDERS")]),
+    ("alert clear", &[("forget a retired application", "rs-registry alert clear ORDERS")]),
     ("cluster promote", &[("let node 4 vote", "rs-registry cluster promote 4")]),
     (
         "cluster set-address",
@@ -114,6 +123,7 @@ const EXAMPLES: [(&str, &[Example]); 32] = [
         &[
             ("all instances of ORDERS", "rs-registry get ORDERS"),
             ("one of them, as Eureka's JSON", "rs-registry get ORDERS orders-1 --json"),
+            ("fail if an alert needs attention", "rs-registry get alerts --exit-code"),
             ("what has changed, and who did it", "rs-registry get changes"),
         ],
     ),

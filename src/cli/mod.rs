@@ -26,7 +26,7 @@ use self::cluster::Outcome;
 use crate::cluster::StorageFormats;
 use crate::input::PathParser;
 use rs_registry_tools::cli::{
-    admin_client, bench, dev, drain, health, import, instances, no_quorum, nodes, one_line, print,
+    admin_client, alerts, bench, dev, drain, health, import, instances, no_quorum, nodes, one_line, print,
     print_to_stderr, run, signals, table,
 };
 
@@ -56,6 +56,7 @@ enum Subcommands {
     Run(Box<run::RunArgs>),
     Health(health::HealthArgs),
     Get(instances::GetArgs),
+    Alert(alerts::AlertArgs),
     PutStatus(instances::PutStatusArgs),
     Delete(instances::DeleteArgs),
     Drain(drain::DrainArgs),
@@ -102,7 +103,11 @@ pub fn run_with(words: impl IntoIterator<Item = OsString>, formats: StorageForma
             Err(error) => Err(error),
         },
         Subcommands::Health(args) => health::run(args),
-        Subcommands::Get(args) => instances::get(args),
+        Subcommands::Get(args) => match instances::get(args) {
+            Ok(code) => return ExitCode::from(code),
+            Err(error) => Err(error),
+        },
+        Subcommands::Alert(args) => alerts::run(args),
         Subcommands::PutStatus(args) => instances::put_status(args),
         Subcommands::Delete(args) => instances::delete(args),
         Subcommands::Drain(args) => drain::run(args),

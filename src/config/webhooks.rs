@@ -39,7 +39,9 @@ pub enum WebhookEvents {
     All,
     /// That an application has no instance left, and self-preservation.
     Outages,
-    /// The troubles that the dashboard shows: when each begins, and when it is over.
+    /// Warning and critical alerts, when they start, change severity and end.
+    Alerts,
+    /// The same in the form that version 0.3 released.
     Troubles,
 }
 
@@ -103,7 +105,7 @@ impl From<String> for Table {
 
 impl Server for Webhook {
     type Table = Table;
-    const EXPECTED: &'static str = "URL,... or tables [[webhook]] with url and, if need be, events (all or outages), \
+    const EXPECTED: &'static str = "URL,... or tables [[webhook]] with url and, if need be, events (all, alerts or outages), \
                                     format, applications, include_secrets, secret_file, token_file and ca_file";
     const MOST: usize = 8;
 

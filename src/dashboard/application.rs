@@ -4,11 +4,10 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-use super::census::{LeaseClock, Seen, Standing, census};
-use super::groups::{Group, groups};
-use super::overview::Counts;
-use super::served::{Finding, Served, ServedNames, findings, is_local};
-use crate::registry::{AppName, Gone, InstanceId, Turnover};
+use crate::health::reachability::{Finding, Served, ServedNames, findings, is_local};
+use crate::health::scan::{Counts, ScannedApplication};
+use crate::health::scan::{InstanceHealth, LeaseClock, ScannedInstance, scan};
+use crate::registry::{AppName, ExpiredInstance, HealthState};
 use crate::view::{AppView, View};
 
 /// Limits for metadata that differs in each instance.
@@ -55,26 +54,25 @@ struct GoneInstance {
     at_ms: i64,
 }
 
-impl From<&(&InstanceId, &Gone)> for GoneInstance {
-    fn from((id, gone): &(&InstanceId, &Gone)) -> Self {
-        Self { id: id.to_string(), zone: gone.zone.as_deref().map(str::to_owned), at_ms: gone.ended_ms }
+impl From<&ExpiredInstance> for GoneInstance {
+    fn from(ExpiredInstance { id, zone, at_ms }: &ExpiredInstance) -> Self {
+        Self { id: id.to_string(), zone: zone.as_deref().map(str::to_owned), at_ms: *at_ms }
     }
 }
 
-/// `None` if there is no such application, and none that lost its instances.
+/// `None` if the application has neither instances nor an alert.
 pub fn application(
-    (app, turnover): (AppName, Turnover),
+    app: &AppName,
+    health: &HealthState,
     view: &View,
     clock: LeaseClock,
 ) -> Option<Application> {
-    let turnovers = BTreeMap::from([(app.clone(), turnover)]);
-    let app = app.as_str();
     let of_app = view.application(app).into_iter().flat_map(AppView::named_instances);
-    let seen: Vec<Seen<'_>> = of_app.map(|named| Seen::new(named, clock)).collect();
-    let groups = groups(&seen, &turnovers, clock.now_ms);
-    let group: &Group<'_> = groups.iter().find(|group| group.name == app)?;
-    let (mut names, mut is_distributed) = (ServedNames::of(app, &seen), false);
-    for other in census(view, clock) {
+    let scanned: Vec<ScannedInstance<'_>> = of_app.map(|named| ScannedInstance::new(named, clock)).collect();
+    let group = ScannedApplication::new(app, &scanned, health, clock.now_ms)?;
+    let app = app.as_str();
+    let (mut names, mut is_distributed) = (ServedNames::of(app, &scanned), false);
+    for other in scan(view, clock) {
         names.count(&other);
         is_distributed |= !is_local(&other.summary);
     }
@@ -83,25 +81,26 @@ pub fn application(
         app: app.to_owned(),
         view_index: view.index(),
         now_ms: clock.now_ms,
-        counts: Counts::of(group),
+        counts: group.counts,
         total: group.total(),
-        cells: cells(group.seen),
+        cells: cells(group.instances),
         served,
         more_served,
-        findings: findings(app, group.seen, is_distributed),
-        metadata: compared(group.seen),
-        gone: group.gone.iter().map(GoneInstance::from).collect(),
+        findings: findings(app, group.instances, is_distributed),
+        metadata: compared(group.instances),
+        gone: group.expired.iter().copied().map(GoneInstance::from).collect(),
     })
 }
 
 /// How many instances are `UP` and how many there are, by version and zone.
 type Counted<'s> = BTreeMap<(Option<&'s str>, Option<&'s str>), (usize, usize)>;
 
-fn cells(seen: &[Seen<'_>]) -> Vec<Cell> {
+fn cells(scanned: &[ScannedInstance<'_>]) -> Vec<Cell> {
     let mut cells = Counted::new();
-    for seen in seen {
-        let (up, total) = cells.entry((seen.summary.version(), seen.summary.zone.as_deref())).or_default();
-        (*up, *total) = (*up + usize::from(seen.standing == Standing::Up), *total + 1);
+    for scanned in scanned {
+        let (up, total) =
+            cells.entry((scanned.summary.version(), scanned.summary.zone.as_deref())).or_default();
+        (*up, *total) = (*up + usize::from(scanned.health == InstanceHealth::Up), *total + 1);
     }
     let cells = cells.into_iter().take(MOST_CELLS).map(|((version, zone), (up, total))| Cell {
         version: version.map(str::to_owned),
@@ -114,14 +113,14 @@ fn cells(seen: &[Seen<'_>]) -> Vec<Cell> {
 
 /// The names whose value is not the same everywhere. Values that are different in each instance are left out: they are
 /// ids and ports, and tell nothing.
-fn compared(seen: &[Seen<'_>]) -> Vec<Compared> {
+fn compared(scanned: &[ScannedInstance<'_>]) -> Vec<Compared> {
     let mut names: BTreeMap<&str, BTreeMap<&str, usize>> = BTreeMap::new();
-    for (name, value) in seen.iter().flat_map(|seen| &seen.summary.metadata) {
+    for (name, value) in scanned.iter().flat_map(|scanned| &scanned.summary.metadata) {
         *names.entry(name).or_default().entry(value).or_default() += 1;
     }
     let differing = names.into_iter().filter_map(|(name, values)| {
         let having: usize = values.values().sum();
-        let lacking = seen.len() - having.min(seen.len());
+        let lacking = scanned.len() - having.min(scanned.len());
         let is_own = values.len() == having && having > 2;
         if is_own || (values.len() == 1 && lacking == 0) {
             return None;
@@ -166,7 +165,7 @@ mod tests {
         }
         let view = View::of(&registry, 1);
         let clock = LeaseClock { now_ms: 0, run_since_ms: None };
-        let of = |app| application((key_of(app, "a").app, Turnover::default()), &view, clock);
+        let of = |app| application(&key_of(app, "a").app, &HealthState::default(), &view, clock);
         let found = of("A").expect("an application");
         let cells: Vec<_> = found
             .cells

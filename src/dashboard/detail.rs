@@ -6,10 +6,10 @@ use serde::Serialize;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
-use super::census::{LeaseClock, Standing};
 use super::changes::{author, difference_json};
 use crate::dashboard::event_log::{Event, Noted};
 use crate::eureka::{WireFormat, instance_document};
+use crate::health::scan::{InstanceHealth, LeaseClock};
 use crate::registry::{Instance, Key, LeaseOwner, Port, Registration, Status, Summary};
 use crate::view::{AppView, View};
 
@@ -22,7 +22,7 @@ pub struct Detail {
     status: &'static str,
     /// How the instance is doing, as in lists.
     #[serde(skip_serializing_if = "Option::is_none")]
-    standing: Option<Standing>,
+    standing: Option<InstanceHealth>,
     overridden: Option<&'static str>,
     overridden_since_ms: Option<i64>,
     overridden_by: Option<String>,
@@ -59,7 +59,7 @@ pub fn detail(
     let detail = described(key, &registration, owner);
     Some(Detail {
         now_ms: Some(clock.now_ms),
-        standing: Some(clock.standing(found)),
+        standing: Some(clock.health(found)),
         usual: usual(app, &registration.instance.decode()),
         history: Some(history),
         ..detail

@@ -10,8 +10,8 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-use super::census::{LeaseClock, Seen, Standing, census};
 use super::changes::author;
+use crate::health::scan::{InstanceHealth, LeaseClock, ScannedInstance, scan};
 use crate::registry::{AppName, InstanceId, Status};
 use crate::view::{AppView, View};
 
@@ -50,16 +50,16 @@ impl Sort {
         })
     }
 
-    fn rank(self, seen: &Seen<'_>) -> Rank {
+    fn rank(self, scanned: &ScannedInstance<'_>) -> Rank {
         match self {
-            Sort::Application => Rank::App(seen.app.clone()),
-            Sort::Instance => Rank::Id(seen.id.clone()),
-            Sort::Host => Rank::Text(seen.summary.host_name.clone()),
-            Sort::Zone => Rank::Text(seen.summary.zone.clone().unwrap_or_default()),
-            Sort::Version => Rank::Text(seen.summary.version().unwrap_or_default().to_owned()),
-            Sort::Status => Rank::Standing(seen.standing),
-            Sort::Renewed => Rank::Time(seen.instance.renewed_ms()),
-            Sort::Changed => Rank::Time(seen.instance.registration().last_updated_ms),
+            Sort::Application => Rank::App(scanned.app.clone()),
+            Sort::Instance => Rank::Id(scanned.id.clone()),
+            Sort::Host => Rank::Text(scanned.summary.host_name.clone()),
+            Sort::Zone => Rank::Text(scanned.summary.zone.clone().unwrap_or_default()),
+            Sort::Version => Rank::Text(scanned.summary.version().unwrap_or_default().to_owned()),
+            Sort::Status => Rank::InstanceHealth(scanned.health),
+            Sort::Renewed => Rank::Time(scanned.instance.renewed_ms()),
+            Sort::Changed => Rank::Time(scanned.instance.registration().last_updated_ms),
         }
     }
 }
@@ -70,7 +70,7 @@ enum Rank {
     App(AppName),
     Id(InstanceId),
     Text(String),
-    Standing(Standing),
+    InstanceHealth(InstanceHealth),
     Time(i64),
 }
 
@@ -83,7 +83,7 @@ pub struct Listing<'v> {
     matched: usize,
     offset: usize,
     /// The number of all instances in each state, as the parameter `status` selects them.
-    statuses: BTreeMap<Standing, usize>,
+    statuses: BTreeMap<InstanceHealth, usize>,
     /// The zones of all instances, with the number of instances in each.
     zones: Vec<(String, usize)>,
     /// The applications that have an instance on the page.
@@ -111,7 +111,7 @@ struct Row<'v> {
     zone: Option<String>,
     version: Option<String>,
     status: &'static str,
-    standing: Standing,
+    standing: InstanceHealth,
     overridden: Option<&'static str>,
     overridden_since_ms: Option<i64>,
     overridden_by: Option<String>,
@@ -128,15 +128,15 @@ struct Row<'v> {
 /// The page of a view's instances that `query` selects.
 pub fn listing<'v>(view: &'v View, query: &Query, clock: LeaseClock) -> Listing<'v> {
     let mut zones: BTreeMap<String, usize> = BTreeMap::new();
-    let mut statuses = BTreeMap::from(Standing::ALL.map(|standing| (standing, 0)));
+    let mut statuses = BTreeMap::from(InstanceHealth::ALL.map(|standing| (standing, 0)));
     let mut found = Vec::new();
-    for seen in census(view, clock) {
-        if let Some(zone) = &seen.summary.zone {
+    for scanned in scan(view, clock) {
+        if let Some(zone) = &scanned.summary.zone {
             count(&mut zones, zone);
         }
-        *statuses.entry(seen.standing).or_default() += 1;
-        if query.wants(&seen) {
-            found.push((query.sort.rank(&seen), (seen.app, seen.id, seen.instance)));
+        *statuses.entry(scanned.health).or_default() += 1;
+        if query.wants(&scanned) {
+            found.push((query.sort.rank(&scanned), (scanned.app, scanned.id, scanned.instance)));
         }
     }
     // The sort is stable: instances with equal keys stay in the order of their names.
@@ -149,14 +149,14 @@ pub fn listing<'v>(view: &'v View, query: &Query, clock: LeaseClock) -> Listing<
     let mut labels: BTreeMap<&str, Labels> = BTreeMap::new();
     let mut applications = BTreeMap::new();
     let mut instances = Vec::new();
-    for seen in page.map(|(_, named)| Seen::new(named, clock)) {
-        let name = seen.app.as_str();
+    for scanned in page.map(|(_, named)| ScannedInstance::new(named, clock)) {
+        let name = scanned.app.as_str();
         if let Some(app) = view.application(name).filter(|_| !labels.contains_key(name)) {
             labels.insert(name, Labels::of(app));
             applications.insert(name, application(app));
         }
-        let label = labels.get(name).map(|labels| labels.label(seen.id)).unwrap_or_default();
-        instances.push(row(seen, label));
+        let label = labels.get(name).map(|labels| labels.label(scanned.id)).unwrap_or_default();
+        instances.push(row(scanned, label));
     }
     Listing {
         view_index: view.index(),
@@ -185,34 +185,34 @@ fn application(app: &AppView) -> Application {
     Application { instances: app.instance_count(), up: up.count() }
 }
 
-fn row(seen: Seen<'_>, label: String) -> Row<'_> {
-    let registration = seen.instance.registration();
+fn row(scanned: ScannedInstance<'_>, label: String) -> Row<'_> {
+    let registration = scanned.instance.registration();
     let terms = registration.lease_terms();
-    let version = seen.summary.version().map(str::to_owned);
+    let version = scanned.summary.version().map(str::to_owned);
     let origin = registration.override_origin.as_deref();
     let (overridden_by, override_reason) = origin.map(|origin| author(&origin.author)).unwrap_or_default();
     Row {
-        app: seen.app.as_str(),
-        id: seen.id.as_str(),
+        app: scanned.app.as_str(),
+        id: scanned.id.as_str(),
         label,
-        host: seen.summary.host_name,
-        ip: seen.summary.ip_addr,
-        port: seen.summary.port,
-        secure_port: seen.summary.secure_port,
-        vip: seen.summary.vip_address,
-        zone: seen.summary.zone,
+        host: scanned.summary.host_name,
+        ip: scanned.summary.ip_addr,
+        port: scanned.summary.port,
+        secure_port: scanned.summary.secure_port,
+        vip: scanned.summary.vip_address,
+        zone: scanned.summary.zone,
         version,
         status: registration.status.as_str(),
-        standing: seen.standing,
+        standing: scanned.health,
         overridden: registration.overridden.map(Status::as_str),
         overridden_since_ms: origin.map(|origin| origin.since_ms),
         overridden_by,
         override_reason,
-        drained: seen.instance.is_drained(),
+        drained: scanned.instance.is_drained(),
         duration_ms: terms.duration_ms,
         effective_duration_ms: terms.effective_ms(),
         overdue_after_ms: terms.overdue_after_ms(),
-        renewed_ms: seen.instance.renewed_ms(),
+        renewed_ms: scanned.instance.renewed_ms(),
         updated_ms: registration.last_updated_ms,
     }
 }

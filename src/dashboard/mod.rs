@@ -1,5 +1,5 @@
 //! The content of the dashboard: its page, lists and details of instances, changes, and rates. It does no I/O: [`crate::http`]
-//! serves it. What is wrong, [`crate::troubles`] says.
+//! serves it. Alerts come from [`crate::health`].
 
 mod application;
 mod assets;
@@ -7,10 +7,9 @@ mod changes;
 mod detail;
 mod instance_list;
 mod override_list;
-mod overview;
 mod rates;
 
-use crate::troubles::{census, event_log, groups, served};
+use crate::changes::event_log;
 
 pub use application::application;
 pub use assets::{ASSETS, Asset, script_in_page};
@@ -18,5 +17,4 @@ pub use changes::{ChangesQuery, changes};
 pub use detail::{Detail, at_change, detail, events};
 pub use instance_list::{BadQuery, MAX_LIMIT, Query, listing};
 pub use override_list::override_list;
-pub use overview::{Overview, overview};
 pub use rates::{Rates, Series, Totals};

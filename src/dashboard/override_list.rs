@@ -29,6 +29,8 @@ struct Row {
     reason: Option<String>,
     /// `removed`, `process_ends` or `next_registration`.
     until: &'static str,
+    /// When a timed override is removed.
+    expires_ms: Option<i64>,
     /// The instance is not registered. Its next process gets the override.
     is_away: bool,
 }
@@ -71,6 +73,7 @@ fn row(key: &Key, status: Status, origin: Option<&OverrideOrigin>, is_drained: b
         who,
         reason,
         until,
+        expires_ms: origin.and_then(|origin| origin.expires_ms),
         is_away,
     }
 }

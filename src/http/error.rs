@@ -11,7 +11,9 @@ use crate::http::answer::{Answer, empty, text, with};
 use crate::http::ip_address::AddressRefused;
 use crate::propose::ProposeError;
 use crate::raft::NoQuorum;
-use crate::registry::{MAX_INSTANCE_BYTES, MAX_KEPT_OVERRIDES, NameError};
+use crate::registry::{
+    MAX_INSTANCE_BYTES, MAX_KEPT_OVERRIDES, MAX_RESERVED_PER_OWNER, MAX_SHARED_OVERRIDES, NameError,
+};
 
 #[derive(Debug, thiserror::Error)]
 pub enum HttpError {
@@ -40,10 +42,15 @@ pub enum HttpError {
     )]
     TooLarge,
     #[error(
-        "{MAX_KEPT_OVERRIDES} overrides are kept already, and nothing was changed; rs-registry get overrides lists them, \
-         and rs-registry put-status APP INSTANCE remove ends one"
+        "too many overrides: the limit is {MAX_KEPT_OVERRIDES}, and beyond {MAX_SHARED_OVERRIDES} only users with fewer than \
+         {MAX_RESERVED_PER_OWNER} may add one. List them with rs-registry get overrides, and remove some with rs-registry \
+         put-status APP INSTANCE remove"
     )]
     TooManyOverrides,
+    #[error(
+        "the cluster's storage format does not support this yet: upgrade every node, and check max_format"
+    )]
+    NeedsUpgrade,
     #[error(transparent)]
     Forbidden(#[from] Forbidden),
     #[error("the body did not arrive")]
@@ -89,7 +96,7 @@ impl From<HttpError> for Answer {
                 text(StatusCode::BAD_REQUEST, format.media_type(), refusal.to_string())
             }
             HttpError::TooLarge => explained(StatusCode::PAYLOAD_TOO_LARGE),
-            HttpError::TooManyOverrides => explained(StatusCode::CONFLICT),
+            HttpError::TooManyOverrides | HttpError::NeedsUpgrade => explained(StatusCode::CONFLICT),
             HttpError::Forbidden(_) => explained(StatusCode::FORBIDDEN),
             HttpError::Incomplete => empty(StatusCode::REQUEST_TIMEOUT),
             HttpError::Undecided(_)
@@ -108,7 +115,7 @@ fn meaning(parameter: &str) -> &'static str {
         "lastDirtyTimestamp" => "epoch milliseconds, such as 1700000000000",
         "consistency" => "local or linearizable",
         "reason" => "a text of at most 300 bytes",
-        "until" => "removed, or leave it out",
+        "until" => "removed, or a duration of up to 365d, such as 2h",
         "wait" => "readers, together with value=OUT_OF_SERVICE",
         "settle" | "timeout" => "a time of up to 60m, such as 900ms or 40s",
         _ => "UP, DOWN, STARTING, OUT_OF_SERVICE or UNKNOWN, in capitals",

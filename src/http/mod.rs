@@ -32,7 +32,6 @@ pub use connection::access_control::AccessControl;
 pub use connection::listen::{Guard, serve};
 pub use following::hold::encode_awaited_delta;
 pub use operators::events::send_dashboard_events;
-pub use operators::troubles::keep_troubles_noted;
 pub use request::{AfterPause, Parameters};
 pub use route_table::EurekaAction;
 pub use routing::{LeadsTo, Target};

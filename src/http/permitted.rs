@@ -44,6 +44,16 @@ impl AppState {
         Ok(command)
     }
 
+    /// Checks that the requester may acknowledge or silence an alert. One that is not about a single application concerns every
+    /// team, so it needs permission for all applications.
+    pub fn check_alert(&self, requester: &Requester, application: Option<&str>) -> Result<(), Forbidden> {
+        let Some(who) = &requester.principal else {
+            return Ok(());
+        };
+        let write = application.map_or(Write::SharedAlert, |app| Write::Change { applications: vec![app] });
+        self.write_rights.check(who, requester.from.map(|from| from.ip()), &write)
+    }
+
     /// Asks whether the requester may change the instances of all these applications.
     ///
     /// # Errors

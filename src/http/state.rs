@@ -9,9 +9,9 @@ use super::eureka::misconfigured::MisconfigurationLog;
 use super::following::held_requests::HeldRequests;
 use super::following::watchers::snapshot::Snapshots;
 use super::operators::live::Live;
-use super::operators::look::LastLook;
 use crate::access::WriteRights;
 use crate::config::Config;
+use crate::health::HealthMonitor;
 use crate::metrics::Metrics;
 use crate::outgoing::eureka_peers::EurekaPeers;
 use crate::propose::Proposer;
@@ -41,6 +41,7 @@ pub struct AppState {
     pub standing: Arc<StandingKeeper>,
     /// The clients that read from this node.
     pub readers: Arc<Readers>,
+    pub health: Arc<HealthMonitor>,
     pub misconfigurations: MisconfigurationLog,
     pub cluster: ClusterInfo,
     /// Not comparable with the registry's timestamps, which are log time.
@@ -71,7 +72,6 @@ pub struct Operators {
     pub live: Live,
     /// Places for requests that make a list.
     pub listings: Semaphore,
-    pub last_look: LastLook,
     /// The place for the one backup that is sent at a time.
     pub backups: Arc<Semaphore>,
 }
@@ -104,10 +104,18 @@ impl AppState {
         let operators = Operators {
             live: Live::default(),
             listings: Semaphore::new(LISTINGS_AT_ONCE),
-            last_look: LastLook::default(),
             backups: Arc::new(Semaphore::new(1)),
         };
+        let health = HealthMonitor::new(
+            consensus.clone(),
+            state_machine.clone(),
+            cluster.peers.clone(),
+            cluster.comparison.clone(),
+            wall_clock.clone(),
+            config.self_preservation_settings().longest_hold,
+        );
         Self {
+            health: Arc::new(health),
             config: Arc::new(config.clone()),
             linearizer: Linearizer::new(consensus.clone(), cluster.peers.clone(), read_timeout),
             metrics: state_machine.metrics().clone(),

@@ -164,7 +164,8 @@ impl Observer for Lessor {
                 | Change::OverrideKept { .. }
                 | Change::StaleHeartbeat { .. }
                 | Change::TurnedOver { .. }
-                | Change::Trouble { .. } => {}
+                | Change::HealthRecord(_)
+                | Change::Alert(_) => {}
             }
         }
     }

@@ -25,6 +25,7 @@ mod restore;
 mod security;
 mod systemd;
 mod tls_peers;
+mod warnings;
 
 use std::future::Future;
 use std::sync::Arc;

@@ -14,6 +14,7 @@ use tonic::transport::server::{Connected, Server};
 use super::background::Background;
 use super::critical_tasks::{first_panic, unexpected_end};
 use super::optional_parts::OptionalParts;
+use super::warnings::publish_warnings;
 use crate::config::Config;
 use crate::http::{self, AppState, ClusterInfo, HttpService};
 use crate::lessor::{Lessor, Startup};
@@ -157,7 +158,9 @@ impl NodeCore {
         let state = self.app_state.clone();
         parts.run("dashboard", move || http::send_dashboard_events(state.clone()));
         let state = self.app_state.clone();
-        parts.run("troubles", move || http::keep_troubles_noted(state.clone()));
+        parts.run("troubles", move || state.health.clone().run(state.proposer.clone()));
+        let state = self.app_state.clone();
+        parts.run("warnings", move || publish_warnings(state.clone()));
         let standing = self.app_state.standing.clone();
         parts.run("standing", move || {
             let standing = standing.clone();

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use foldhash::HashMap;
 
-use crate::registry::{AppName, Change, KeptOverride, Key, Registry};
+use crate::registry::{AppName, Change, HealthKey, KeptOverride, Key, Registry};
 use crate::storage::{InstanceUpdate, StateUpdate};
 
 #[derive(Debug, Default)]
@@ -14,6 +14,7 @@ pub struct Dirty {
     delta_dropped: BTreeSet<u64>,
     kept_overrides: BTreeMap<Key, Option<KeptOverride>>,
     turnovers: BTreeSet<AppName>,
+    health: BTreeSet<HealthKey>,
     /// The whole state was replaced, so that the next flush has to write all of it.
     everything: bool,
 }
@@ -64,9 +65,11 @@ impl Dirty {
                 Change::TurnedOver { app } => {
                     self.turnovers.insert(app.clone());
                 }
-                // They are in the header, which every flush stores.
-                Change::SelfPreservation { .. } | Change::Trouble { .. } => {}
-                Change::StaleHeartbeat { .. } => {}
+                Change::HealthRecord(key) => {
+                    self.health.insert(key.clone());
+                }
+                // These are in the header, which every flush stores, or are not stored at all.
+                Change::SelfPreservation { .. } | Change::Alert(_) | Change::StaleHeartbeat { .. } => {}
             }
         }
     }
@@ -88,6 +91,7 @@ impl Dirty {
             delta_dropped: taken.delta_dropped.into_iter().collect(),
             kept_overrides: taken.kept_overrides.into_iter().collect(),
             turnovers: taken.turnovers.into_iter().map(|app| registry.turnover(app)).collect(),
+            health: taken.health.iter().map(|key| registry.stored_health().record(key)).collect(),
             ..StateUpdate::default()
         }
     }

@@ -267,7 +267,7 @@ impl StateMachine {
                     StoredMembership { log_id: Some(position.into()), membership: Some(membership) };
             }
             EntryContent::Commands(batch) => {
-                let cluster_id = state.registry.cluster_id();
+                let (cluster_id, format) = (state.registry.cluster_id(), state.registry.format());
                 let (stamped_ms, commands) = batch.decode_signed().map_err(io::Error::other)?;
                 #[cfg(feature = "planted-bugs")]
                 let stamped_ms = crate::planted::time_of(stamped_ms);
@@ -286,6 +286,10 @@ impl StateMachine {
                     outcomes.push(outcome);
                 }
                 bound_conflicts(&mut outcomes);
+                if format < StorageFormat::ALERTS && state.registry.format() >= StorageFormat::ALERTS {
+                    // The migration rewrote records.
+                    state.dirty = Dirty::everything();
+                }
                 if state.registry.cluster_id() != cluster_id {
                     self.publish_cluster_ids(&state);
                 }

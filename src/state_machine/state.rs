@@ -87,6 +87,7 @@ impl State {
             format: self.registry.format().to_stored(),
             cluster_ids: encode_cluster_ids(self.registry.cluster_ids()),
             kept_overrides: self.registry.kept_overrides().len() as u64,
+            health_records: self.registry.stored_health().record_count() as u64,
             turnovers: self.registry.turnovers().len() as u64,
             known_troubles: self.registry.known_troubles().map(encode_known_trouble).collect(),
         }

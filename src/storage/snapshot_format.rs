@@ -2,7 +2,7 @@
 //!
 //! A snapshot consists of a magic number, records, and a CRC-32 of everything before it. Each record follows
 //! its length, a big-endian `u32`. The first is a `StateHeader`; it says how many `Registration`s, `DeltaEntry`s,
-//! `KeptOverride`s and `Turnover`s follow, in this order.
+//! `KeptOverride`s, `Turnover`s and `HealthRecord`s follow, in this order.
 
 use std::io::{self, Read, Write};
 use std::sync::Arc;
@@ -84,6 +84,9 @@ pub fn write_state(out: impl Write, header: &StateHeader, snapshot: &Snapshot) -
     for (app, turnover) in &snapshot.turnovers {
         write_record(&mut out, &encode_turnover(app, turnover))?;
     }
+    for record in snapshot.health.records() {
+        write_record(&mut out, &message::HealthRecord::from(&record))?;
+    }
     let checksum = out.crc.finalize();
     out.out.write_all(&checksum.to_be_bytes())
 }
@@ -124,6 +127,9 @@ pub fn read_state(
     }
     for _ in 0..header.turnovers {
         snapshot.turnovers.push(decode_turnover(read_record(reader)?)?);
+    }
+    for _ in 0..header.health_records {
+        snapshot.health.put(read_record::<message::HealthRecord>(reader)?.try_into()?);
     }
     Ok((header, snapshot))
 }

@@ -23,7 +23,9 @@ use crate::encoding::message::{StateHeader, StoredHeader};
 use crate::encoding::{
     DecodeError, decode_cluster_ids, decode_known_trouble, decode_peer_progress, decode_self_preservation,
 };
-use crate::registry::{AppName, DeltaEntry, KeptOverride, Key, Registration, Snapshot, Turnover};
+use crate::registry::{
+    AppName, DeltaEntry, HealthRecord, KeptOverride, Key, Registration, Snapshot, Turnover,
+};
 use crate::runtime::lock;
 
 /// The size of sled's page cache. It is small because the node reads everything once, at the start. sled
@@ -85,6 +87,7 @@ pub struct StateUpdate {
     pub kept_overrides: Vec<(Key, Option<KeptOverride>)>,
     /// An empty one replaces one that is not known any more.
     pub turnovers: Vec<(AppName, Turnover)>,
+    pub health: Vec<HealthRecord>,
 }
 
 #[derive(Debug)]
@@ -168,7 +171,7 @@ impl StateStore {
             }
         }
         let header = stored.state.ok_or(StateError::Missing("its header"))?;
-        let Records { registrations, delta, kept_overrides, turnovers } = decoder.finish()?;
+        let Records { registrations, delta, kept_overrides, turnovers, health } = decoder.finish()?;
         let snapshot = Snapshot {
             now_ms: header.now_ms,
             sequence: header.sequence,
@@ -181,6 +184,7 @@ impl StateStore {
             delta,
             kept_overrides,
             turnovers,
+            health,
             known_troubles: header.known_troubles.iter().map(decode_known_trouble).collect(),
         };
         Ok(Some((header, snapshot)))

@@ -15,7 +15,8 @@ use crate::encoding::{
     encode_turnover,
 };
 use crate::registry::{
-    AppName, DeltaEntry, EncodedInstance, KeptOverride, Key, Registration, Snapshot, Turnover,
+    AppName, DeltaEntry, EncodedInstance, HealthRecord, HealthState, KeptOverride, Key, Registration,
+    Snapshot, Turnover,
 };
 
 /// The size at which a block is complete. sled rewrites up to sixteen neighbouring records at a time, and
@@ -29,7 +30,15 @@ pub fn image(snapshot: &Snapshot) -> impl Iterator<Item = Vec<u8>> {
     let delta = snapshot.delta.iter().map(|(seq, entry)| encode_delta_entry(*seq, entry));
     let kept = snapshot.kept_overrides.iter().map(|(key, kept)| kept_override(key, Some(kept)));
     let turnovers = snapshot.turnovers.iter().map(turnover);
-    blocks(registrations.map(registration).chain(delta.map(delta_entry)).chain(kept).chain(turnovers))
+    let health = snapshot.health.records().map(|record| health_record(&record));
+    blocks(
+        registrations
+            .map(registration)
+            .chain(delta.map(delta_entry))
+            .chain(kept)
+            .chain(turnovers)
+            .chain(health),
+    )
 }
 
 /// Encodes the changes since the last update.
@@ -47,7 +56,13 @@ pub fn changes(update: &StateUpdate) -> impl Iterator<Item = Vec<u8>> {
     let kept = update.kept_overrides.iter().map(|(key, kept)| kept_override(key, kept.as_ref()));
     let turnovers = update.turnovers.iter().map(turnover);
     blocks(
-        instances.map(registration).chain(added.map(delta_entry)).chain(dropped).chain(kept).chain(turnovers),
+        instances
+            .map(registration)
+            .chain(added.map(delta_entry))
+            .chain(dropped)
+            .chain(kept)
+            .chain(turnovers)
+            .chain(update.health.iter().map(health_record)),
     )
 }
 
@@ -61,6 +76,10 @@ fn delta_entry(entry: message::DeltaEntry) -> StateBlock {
 
 fn kept_override(key: &Key, kept: Option<&KeptOverride>) -> StateBlock {
     StateBlock { kept_overrides: vec![encode_kept_override(key, kept)], ..StateBlock::default() }
+}
+
+fn health_record(record: &HealthRecord) -> StateBlock {
+    StateBlock { health: vec![record.into()], ..StateBlock::default() }
 }
 
 fn turnover((app, turnover): &(AppName, Turnover)) -> StateBlock {
@@ -92,6 +111,7 @@ pub struct StateDecoder {
     delta: BTreeMap<u64, DeltaEntry>,
     kept_overrides: BTreeMap<Key, KeptOverride>,
     turnovers: BTreeMap<AppName, Turnover>,
+    health: HealthState,
 }
 
 /// The records of a stored state: entries of the delta in the order of their sequence numbers, all others in that of their keys.
@@ -101,6 +121,7 @@ pub struct Records {
     pub delta: Vec<(u64, DeltaEntry)>,
     pub kept_overrides: Vec<(Key, KeptOverride)>,
     pub turnovers: Vec<(AppName, Turnover)>,
+    pub health: HealthState,
 }
 
 enum ChangedInstance {
@@ -125,6 +146,7 @@ impl StateDecoder {
         }
         self.add_kept_overrides(block.kept_overrides)?;
         self.add_turnovers(block.turnovers)?;
+        self.add_health(block.health)?;
         self.add_delta(block.delta, block.delta_dropped)
     }
 
@@ -155,7 +177,12 @@ impl StateDecoder {
         }
         self.add_kept_overrides(block.kept_overrides)?;
         self.add_turnovers(block.turnovers)?;
+        self.add_health(block.health)?;
         self.add_delta(block.delta, block.delta_dropped)
+    }
+
+    fn add_health(&mut self, stored: Vec<message::HealthRecord>) -> Result<(), DecodeError> {
+        stored.into_iter().try_for_each(|record| record.try_into().map(|record| self.health.put(record)))
     }
 
     fn add_turnovers(&mut self, stored: Vec<message::Turnover>) -> Result<(), DecodeError> {
@@ -194,7 +221,13 @@ impl StateDecoder {
         let kept_overrides = self.kept_overrides.into_iter().collect();
         let turnovers = self.turnovers.into_iter().collect();
         if self.changed.is_empty() {
-            return Ok(Records { registrations: self.registrations, delta, kept_overrides, turnovers });
+            return Ok(Records {
+                registrations: self.registrations,
+                delta,
+                kept_overrides,
+                turnovers,
+                health: self.health,
+            });
         }
         let mut merged = Vec::with_capacity(self.registrations.len() + self.changed.len());
         let mut changed = self.changed.into_iter().peekable();
@@ -211,7 +244,7 @@ impl StateDecoder {
         for (new, change) in changed {
             merged.extend(change.apply(None)?.map(|after| (new, after)));
         }
-        Ok(Records { registrations: merged, delta, kept_overrides, turnovers })
+        Ok(Records { registrations: merged, delta, kept_overrides, turnovers, health: self.health })
     }
 }
 

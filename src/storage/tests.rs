@@ -29,6 +29,7 @@ fn header(registry: &Registry) -> StateHeader {
         cluster_ids: encode_cluster_ids(registry.cluster_ids()),
         kept_overrides: registry.kept_overrides().len() as u64,
         turnovers: registry.turnovers().len() as u64,
+        health_records: registry.stored_health().record_count() as u64,
         known_troubles: registry.known_troubles().map(encode_known_trouble).collect(),
         ..StateHeader::default()
     }
@@ -222,6 +223,7 @@ fn everything(registry: &Registry) -> StateUpdate {
             .map(|(key, kept)| (key.clone(), Some(kept.clone())))
             .collect(),
         turnovers: registry.snapshot().turnovers,
+        health: registry.stored_health().records().collect(),
         ..StateUpdate::default()
     }
 }

@@ -275,7 +275,7 @@ fn changed_since(changes: &ChangeFeed, index: u64) -> Option<BTreeSet<AppName>> 
     let part = changes.after(Position::end_of(index), &[]).ok()?;
     let application = |what: &What| match what {
         What::Instance { key, .. } => Some(key.app.clone()),
-        What::SelfPreservation { .. } | What::Trouble { .. } => None,
+        What::SelfPreservation { .. } | What::Alert(_) => None,
     };
     part.is_last.then(|| part.changes.iter().filter_map(|change| application(&change.what)).collect())
 }

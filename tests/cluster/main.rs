@@ -9,6 +9,7 @@ mod harness;
 
 mod acknowledged;
 mod actuator;
+mod alerts;
 mod allocator;
 mod backup;
 mod bench;

@@ -1,5 +1,4 @@
-//! All nodes say the same about an application whose instances died: also after a restart, and until somebody says that they are gone
-//! for good.
+//! `/api/troubles` and `get troubles`, the released predecessors of the alerts API.
 
 use std::net::SocketAddr;
 
@@ -27,14 +26,13 @@ fn a_dead_application_is_missed_until_somebody_says_that_it_is_gone_for_good() {
         assert_eq!(Document::new("VAULT", id).lease_secs(1).register().expect(addrs[0]).status, 204);
     }
     let dead = vault(addrs[0], "all are missed", |vault| vault["gone"] == 3);
-    assert_eq!((&dead["kind"], &dead["headline"]), (&json!("nobody_up"), &json!("VAULT has nobody up")));
+    assert_eq!((&dead["kind"], &dead["headline"]), (&json!("nobody_up"), &json!("VAULT has no instances")));
 
     let body = json!({"key": dead["key"], "who": " Ann "}).to_string();
     assert_eq!(Request::post("/api/troubles").json(body).expect(addrs[1]).status, 204);
     let nobody = Request::post("/api/troubles").json(r#"{"key": "x", "who": ""}"#).expect(addrs[1]);
     assert_eq!(nobody.status, 400);
-    // The leader notes it after some seconds. From then on, it began at the same time for everybody.
-    until("the trouble is noted", || {
+    until("the released metric counts it", || {
         let metrics = Request::get("/metrics").expect(addrs[2]).text();
         metrics.contains("\nrs_registry_troubles 1\n").then_some(()).ok_or(metrics)
     });
@@ -47,7 +45,10 @@ fn a_dead_application_is_missed_until_somebody_says_that_it_is_gone_for_good() {
         assert_eq!((&known["since_ms"], &known["on_it"]), (&noted["since_ms"], &noted["on_it"]));
     }
     let told = run_ok(&["get", "troubles", "--urls", &format!("http://{}", addrs[1])]);
-    assert!(told.contains("- VAULT: Nobody is up. 3 are gone") && told.contains("Ann is on it"), "{told}");
+    assert!(
+        told.contains("- VAULT: The lease of its last instance expired") && told.contains("Ann is on it"),
+        "{told}"
+    );
 
     let forget = Request::delete("/api/applications/vault/gone");
     assert_eq!(forget.expect(addrs[2]).status, 204);

@@ -12,13 +12,13 @@ use serde_json::{Value, json};
 use super::harness::{Cluster, Document, until};
 
 /// A server that accepts everything but the first requests, to which it answers with a long page.
-struct Receiver {
-    addr: SocketAddr,
-    requests: Arc<Mutex<Vec<(String, Value)>>>,
+pub struct Receiver {
+    pub addr: SocketAddr,
+    pub requests: Arc<Mutex<Vec<(String, Value)>>>,
 }
 
 impl Receiver {
-    fn start(refused: usize) -> Self {
+    pub fn start(refused: usize) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
         let (addr, requests) = (listener.local_addr().expect("an address"), Arc::default());
         let received: Arc<Mutex<Vec<(String, Value)>>> = Arc::clone(&requests);
@@ -46,7 +46,7 @@ impl Receiver {
     }
 
     /// The texts of all events, each once, in the order of their first arrival.
-    fn texts(&self) -> Vec<String> {
+    pub fn texts(&self) -> Vec<String> {
         let requests = self.requests.lock().expect("the list");
         let mut ids = BTreeSet::new();
         let events = requests.iter().flat_map(|(_, body)| body["events"].as_array().expect("events").clone());
@@ -55,7 +55,7 @@ impl Receiver {
     }
 }
 
-fn receive(mut stream: &TcpStream) -> (String, Value) {
+pub fn receive(mut stream: &TcpStream) -> (String, Value) {
     let mut heard = Vec::new();
     loop {
         let mut piece = [0; 16 * 1024];

@@ -168,9 +168,14 @@ fn act(command: &Command) -> Option<(&Key, ClientWrite)> {
         Command::Renew { key, .. } => (key, ClientWrite::Renew),
         Command::Cancel { key, .. } | Command::CancelUnrenewed { key, .. } => (key, ClientWrite::Cancel),
         Command::PutMetadata { key, .. } => (key, ClientWrite::PutMetadata),
-        Command::SetStatus { key, .. } | Command::RemoveStatus { key, .. } => (key, ClientWrite::Override),
+        Command::SetTimedOverride { key, .. }
+        | Command::SetStatus { key, .. }
+        | Command::RemoveStatus { key, .. } => (key, ClientWrite::Override),
         Command::FinishDrain { .. }
         | Command::Expire { .. }
+        | Command::ExpireOverride { .. }
+        | Command::UpdateAlert { .. }
+        | Command::ClearApplication { .. }
         | Command::ForgetGone { .. }
         | Command::NoteTrouble { .. }
         | Command::TakeTrouble { .. }

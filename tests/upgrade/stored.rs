@@ -3,10 +3,11 @@
 use std::net::SocketAddr;
 use std::process::Command;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::harness::{
-    Applications, Cluster, Node, NodeSpec, Program, RELEASED, Request, applications, free_addr, run_ok, until,
+    Applications, Cluster, Document, Node, NodeSpec, Program, RELEASED, Request, applications, free_addr,
+    run_ok, until,
 };
 use super::programs::{SHORT_LOG, assert_upgraded, start_released};
 use super::work::work;
@@ -70,6 +71,38 @@ fn data_directories_open_with_everything_in_them() {
     assert_upgraded(&mut cluster);
     work(&cluster.addrs(), "AFTER", 5);
     cluster.assert_states_equal();
+}
+
+#[test]
+#[ignore = "needs the released program: tests/upgrade/run.sh"]
+fn an_outage_and_its_acknowledgment_survive_the_upgrade() {
+    let mut cluster = start_released(&[]);
+    let addr = cluster.addrs()[0];
+    assert_eq!(Document::new("VAULT", "a").lease_secs(1).register().expect(addr).status, 204);
+    let body = r#"{"key": "application VAULT", "who": "Ann"}"#;
+    // Releases before format 6 remember neither.
+    let is_remembered =
+        Request::get("/api/cluster").expect(addr).value()["newest_format"].as_u64() >= Some(6);
+    until("the lease expires", || applications(addr).is_empty().then_some(()).ok_or(String::new()));
+    if is_remembered {
+        assert_eq!(Request::post("/api/troubles").json(body).expect(addr).status, 204);
+    }
+    // The second restart loads the migrated state from disk.
+    for _ in 0..2 {
+        for node in &mut cluster.nodes {
+            assert!(node.terminate().success());
+            node.spec.program = Program::Built;
+        }
+        cluster.start_nodes();
+        assert_upgraded(&mut cluster);
+        let alerts = Request::get("/api/alerts?app=VAULT").expect(addr).value();
+        let expected = if is_remembered { json!(["critical", "Ann"]) } else { json!([null, null]) };
+        assert_eq!(
+            json!([alerts["alerts"][0]["severity"], alerts["alerts"][0]["acknowledgment"]["who"]]),
+            expected
+        );
+        assert!(!cluster.nodes[0].log().contains("the stored state is not used"));
+    }
 }
 
 #[test]

@@ -6,8 +6,8 @@
 use crate::cluster::ClusterId;
 use crate::cluster::StorageFormat;
 use crate::registry::{
-    Change, EncodedInstance, FoundTrouble, Key, Metadata, Origin, Outcome, PeerProgress, Registry, Scope,
-    Silence, Status,
+    AlertUpdate, AppName, Change, EncodedInstance, FoundTrouble, Key, Metadata, Origin, Outcome,
+    PeerProgress, Registry, Scope, Silence, Status,
 };
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -65,16 +65,34 @@ pub enum Command {
     Expire {
         leases: Vec<(Key, u64)>,
     },
-    /// Forgets an instance that is gone without a cancellation: it is gone for good.
+    /// An operator override that lasts for a limited time.
+    SetTimedOverride {
+        key: Key,
+        status: Status,
+        duration_ms: u64,
+    },
+    /// Removes an operator override if its time is up.
+    ExpireOverride {
+        key: Key,
+    },
+    UpdateAlert {
+        key: Box<str>,
+        update: AlertUpdate,
+    },
+    /// Forgets an application's outage and expired instances.
+    ClearApplication {
+        app: AppName,
+    },
+    /// Format 6: forgets an instance that is gone without a cancellation: it is gone for good.
     ForgetGone {
         key: Key,
     },
-    /// Notes that a trouble began, or that it is over (`None`).
+    /// Format 6: notes that a trouble began, or that it is over (`None`).
     NoteTrouble {
         key: Box<str>,
         found: Option<FoundTrouble>,
     },
-    /// Notes who looks after a trouble; `None` if nobody does any more.
+    /// Format 6: notes who looks after a trouble; `None` if nobody does any more.
     TakeTrouble {
         key: Box<str>,
         who: Option<Box<str>>,
@@ -231,6 +249,27 @@ impl Command {
                 format: RequiredFormat::Any,
                 counter: Some(Counter::Expirations),
             },
+            Command::SetTimedOverride { key, .. } => Properties {
+                origin: Some(Origin::Client),
+                audit: Some(AuditEntry::change("set_status", key)),
+                repeat: Repeat::Never,
+                format: RequiredFormat::AtLeast(StorageFormat::ALERTS),
+                counter: None,
+            },
+            Command::ExpireOverride { .. } => Properties {
+                origin: None,
+                audit: None,
+                repeat: Repeat::Unchanged,
+                format: RequiredFormat::AtLeast(StorageFormat::ALERTS),
+                counter: None,
+            },
+            Command::UpdateAlert { .. } | Command::ClearApplication { .. } => Properties {
+                origin: Some(Origin::Client),
+                audit: None,
+                repeat: Repeat::Never,
+                format: RequiredFormat::AtLeast(StorageFormat::ALERTS),
+                counter: None,
+            },
             Command::ForgetGone { key } => Properties {
                 origin: Some(Origin::Client),
                 audit: Some(AuditEntry::change("forget_gone", key)),
@@ -308,6 +347,12 @@ impl Command {
             Command::FinishDrain { key } => registry.finish_drain(&key, changes),
             Command::PutMetadata { key, pairs } => registry.put_metadata(key, &pairs, changes),
             Command::Expire { leases } => registry.expire(&leases, changes),
+            Command::SetTimedOverride { key, status, duration_ms } => {
+                registry.set_timed_override(&key, status, duration_ms, changes)
+            }
+            Command::ExpireOverride { key } => registry.expire_override(&key, changes),
+            Command::UpdateAlert { key, update } => registry.update_alert(&key, update, changes),
+            Command::ClearApplication { app } => registry.clear_application(&app, changes),
             Command::ForgetGone { key } => registry.forget_gone(&key, changes),
             Command::NoteTrouble { key, found } => registry.note_trouble(&key, found, changes),
             Command::TakeTrouble { key, who } => registry.take_trouble(&key, who, changes),

@@ -1,7 +1,7 @@
 //! The parameters of a list: filters, order and page.
 
 use super::Sort;
-use crate::dashboard::census::{Seen, Standing};
+use crate::health::scan::{InstanceHealth, ScannedInstance};
 
 pub const MAX_LIMIT: usize = 200;
 const DEFAULT_LIMIT: usize = 50;
@@ -16,7 +16,7 @@ pub struct Query {
     terms: Vec<Term>,
     pub(super) app: Option<String>,
     /// One of them has to match, if there are any.
-    standings: Vec<Standing>,
+    standings: Vec<InstanceHealth>,
     zone: Option<String>,
     /// A whole host name or address, in lower case.
     host: Option<String>,
@@ -119,36 +119,36 @@ impl Query {
         Ok(())
     }
 
-    pub(super) fn wants(&self, seen: &Seen<'_>) -> bool {
-        let summary = &seen.summary;
-        self.app.as_deref().is_none_or(|app| seen.app.as_str() == app)
-            && (self.standings.is_empty() || self.standings.contains(&seen.standing))
+    pub(super) fn wants(&self, scanned: &ScannedInstance<'_>) -> bool {
+        let summary = &scanned.summary;
+        self.app.as_deref().is_none_or(|app| scanned.app.as_str() == app)
+            && (self.standings.is_empty() || self.standings.contains(&scanned.health))
             && self.zone.as_ref().is_none_or(|zone| summary.zone.as_deref().unwrap_or_default() == zone)
             && self.host.as_ref().is_none_or(|host| {
                 [&summary.host_name, &summary.ip_addr].iter().any(|name| name.to_lowercase() == *host)
             })
-            && self.overridden.is_none_or(|is| seen.instance.registration().overridden.is_some() == is)
+            && self.overridden.is_none_or(|is| scanned.instance.registration().overridden.is_some() == is)
             && self.metadata.iter().all(|(name, value)| summary.value(name).unwrap_or_default() == value)
-            && self.terms.iter().all(|term| term.matches(seen))
+            && self.terms.iter().all(|term| term.matches(scanned))
     }
 }
 
 /// The states as the parameter `status` has them: the statuses of Eureka, and `SILENT`.
-const STANDINGS: [(&str, Standing); 6] = [
-    ("UP", Standing::Up),
-    ("SILENT", Standing::Silent),
-    ("DOWN", Standing::Down),
-    ("OUT_OF_SERVICE", Standing::OutOfService),
-    ("STARTING", Standing::Starting),
-    ("UNKNOWN", Standing::Unknown),
+const STANDINGS: [(&str, InstanceHealth); 6] = [
+    ("UP", InstanceHealth::Up),
+    ("SILENT", InstanceHealth::Overdue),
+    ("DOWN", InstanceHealth::Down),
+    ("OUT_OF_SERVICE", InstanceHealth::OutOfService),
+    ("STARTING", InstanceHealth::Starting),
+    ("UNKNOWN", InstanceHealth::Unknown),
 ];
 
-fn standing(name: &str) -> Option<Standing> {
+fn standing(name: &str) -> Option<InstanceHealth> {
     STANDINGS.iter().find(|(known, _)| *known == name).map(|(_, standing)| *standing)
 }
 
 /// Whether the name of a state begins with this, as people write it: `out-of` or `out_of`.
-fn is_called(standing: Standing, begin: &str) -> bool {
+fn is_called(standing: InstanceHealth, begin: &str) -> bool {
     let begin = begin.replace('-', "_").to_uppercase();
     STANDINGS.iter().any(|(name, known)| *known == standing && name.starts_with(&begin))
 }
@@ -161,15 +161,21 @@ impl Term {
         }
     }
 
-    fn matches(&self, seen: &Seen<'_>) -> bool {
-        let summary = &seen.summary;
+    fn matches(&self, scanned: &ScannedInstance<'_>) -> bool {
+        let summary = &scanned.summary;
         let metadata = || summary.metadata.iter();
         match self {
             Self::Word(word) => {
                 let vip = summary.vip_address.as_deref().unwrap_or_default();
                 let zone = summary.zone.as_deref().unwrap_or_default();
-                let texts =
-                    [seen.app.as_str(), seen.id.as_str(), &summary.host_name, &summary.ip_addr, vip, zone];
+                let texts = [
+                    scanned.app.as_str(),
+                    scanned.id.as_str(),
+                    &summary.host_name,
+                    &summary.ip_addr,
+                    vip,
+                    zone,
+                ];
                 let values = metadata().map(|(_, value)| value.as_str());
                 texts.into_iter().chain(values).any(|text| text.to_lowercase().contains(word))
             }
@@ -177,8 +183,8 @@ impl Term {
                 let begins = |text: &str| text.to_lowercase().starts_with(value);
                 let is_own = match name.as_str() {
                     "zone" => return begins(summary.zone.as_deref().unwrap_or_default()),
-                    "status" => is_called(seen.standing, value),
-                    "app" => begins(seen.app.as_str()),
+                    "status" => is_called(scanned.health, value),
+                    "app" => begins(scanned.app.as_str()),
                     "host" => begins(&summary.host_name) || begins(&summary.ip_addr),
                     _ => false,
                 };

@@ -1,18 +1,24 @@
 //! `PUT` and `DELETE apps/{app}/{id}/status`: set a status override, and remove it.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::http::StatusCode;
 use axum::http::request::Parts;
 
 use crate::audit::Requester;
+use crate::cluster::StorageFormat;
 use crate::command::Command;
 use crate::http::answer::{Answer, empty};
 use crate::http::error::HttpError;
 use crate::http::following::drain;
 use crate::http::request::{self, InstancePath, Parameters};
 use crate::http::state::AppState;
+use crate::input::parse_duration;
 use crate::registry::Outcome;
+use crate::runtime::millis;
+
+const MAX_OVERRIDE_DURATION: Duration = Duration::from_secs(365 * 24 * 3600);
 
 pub async fn set(
     state: &Arc<AppState>,
@@ -27,12 +33,21 @@ pub async fn set(
     if drain::is_wanted(&parameters, status)? {
         return drain::one(state, &requester, key, &parameters).await;
     }
-    let command = Command::SetStatus {
-        key,
-        status,
-        last_dirty_ms: parameters.last_dirty_ms()?,
-        until_removed: is_until_removed(&parameters)?,
-        origin: request::origin(&head.headers),
+    let (origin, last_dirty_ms) = (request::origin(&head.headers), parameters.last_dirty_ms()?);
+    // Eureka's own request has no `until`, and is mostly sent by the process or its hook, not by an operator.
+    let command = match parameters.first("until").as_deref() {
+        until @ (None | Some("removed")) => {
+            Command::SetStatus { key, status, last_dirty_ms, until_removed: until.is_some(), origin }
+        }
+        Some(duration) => {
+            let duration =
+                parse_duration(duration).ok().filter(|it| !it.is_zero() && *it <= MAX_OVERRIDE_DURATION);
+            let duration_ms = millis(duration.ok_or(HttpError::BadParameter("until"))?);
+            if state.state_machine.format() < StorageFormat::ALERTS {
+                return Err(HttpError::NeedsUpgrade);
+            }
+            Command::SetTimedOverride { key, status, duration_ms }
+        }
     };
     write(state, &requester, command).await
 }
@@ -51,16 +66,6 @@ pub async fn remove(
         origin: request::origin(&head.headers),
     };
     write(state, &requester.because(parameters.reason()?), command).await
-}
-
-/// Whether an operator sets the override. Eureka's own request, which has no such parameter, is mostly sent by the process
-/// itself or by its hook.
-fn is_until_removed(parameters: &Parameters<'_>) -> Result<bool, HttpError> {
-    match parameters.first("until").as_deref() {
-        None => Ok(false),
-        Some("removed") => Ok(true),
-        Some(_) => Err(HttpError::BadParameter("until")),
-    }
 }
 
 async fn write(state: &AppState, requester: &Requester, command: Command) -> Result<Answer, HttpError> {

@@ -98,7 +98,7 @@ pub fn cluster_state(state: &AppState) -> Value {
         "state_compared_index": compared_index,
         "state_differs_at": compared.differing,
         "failing": failing(state),
-        "warnings": consensus.warnings(),
+        "warnings": consensus.warnings().into_iter().map(|warning| warning.text).collect::<Vec<_>>(),
         "not_ready": consensus.why_not_recovered(),
         "obstacles": obstacles(state),
         "self_preservation": self_preservation::state_json(state),
@@ -127,7 +127,9 @@ pub async fn metrics(state: &AppState, headers: &HeaderMap) -> Answer {
     let process = blocking(Process::read).await.ok().flatten();
     let readers = state.readers.clone();
     let readers = blocking(move || readers.count(Instant::now())).await.unwrap_or_default();
-    let gauges = Gauges { process, ..gauges(state, readers) };
+    let monitor = state.health.clone();
+    let alerts = blocking(move || monitor.evaluate_in_background().metric_series()).await.unwrap_or_default();
+    let gauges = Gauges { process, alerts, ..gauges(state, readers) };
     match metrics::encode(&state.metrics, &gauges, exposition) {
         Ok(encoded) => text(StatusCode::OK, exposition.media_type(), encoded),
         Err(_) => empty(StatusCode::INTERNAL_SERVER_ERROR),
@@ -153,9 +155,7 @@ fn gauges(state: &AppState, readers: usize) -> Gauges {
         last_contact_seconds: status.last_contact.as_secs_f64(),
         instances: Status::ALL.map(|status| (status.as_str(), view.statuses().count(status))).to_vec(),
         delta_entries: view.delta_count(),
-        troubles: state.state_machine.with_registry(|registry| {
-            registry.known_troubles().filter(|(_, known)| !known.text.is_empty()).count()
-        }),
+        alerts: BTreeMap::new(),
         readers,
         state_compared_index: compared.index,
         state_deviations: compared.differing.len(),

@@ -7,41 +7,36 @@ use serde::Serialize;
 use serde_json::json;
 use tokio::time::timeout;
 
-use crate::dashboard::{ChangesQuery, Overview, application, changes};
+use crate::dashboard::{ChangesQuery, application, changes};
+use crate::health::{AlertList, Overview};
 use crate::http::answer::{Answer, empty, json as json_answer, text};
 use crate::http::error::HttpError;
-use crate::http::operators::admin;
+use crate::http::operators::alerts::{DEFAULT_LIMIT, with_monitor};
 use crate::http::operators::dashboard::data;
-use crate::http::operators::events::{event_log, lease_clock, now_ms};
 use crate::http::operators::instances::{MAX_WAIT, busy};
-use crate::http::operators::look::{fresh_look, look};
-use crate::http::operators::troubles::judgement;
+use crate::http::operators::troubles::Troubles;
 use crate::http::request::Parameters;
 use crate::http::state::AppState;
-use crate::registry::AppName;
+use crate::registry::{AppName, Registry};
 use crate::runtime::blocking;
-use crate::troubles::Judgement;
 
 #[derive(Serialize)]
 struct Applications<'o> {
+    health: &'o AlertList,
     #[serde(flatten)]
-    judgement: Judgement,
+    troubles: Troubles,
     #[serde(flatten)]
     overview: &'o Overview,
 }
 
-pub async fn all(state: &Arc<AppState>, query: Option<&str>) -> Answer {
+pub async fn all(state: &AppState, query: Option<&str>) -> Result<Answer, Answer> {
     let is_fresh = Parameters::new(query).first("fresh").is_some_and(|value| value == "yes");
-    let Ok(Ok(_place)) = timeout(MAX_WAIT, state.operators.listings.acquire()).await else {
-        return busy();
-    };
-    let shared = state.clone();
-    let made = blocking(move || {
-        let look = if is_fresh { fresh_look(&shared) } else { look(&shared) };
-        let judgement = judgement(&shared, &admin::cluster_state(&shared));
-        as_json(&Applications { judgement, overview: &look.overview })
-    });
-    made.await.unwrap_or_else(|_| empty(StatusCode::INTERNAL_SERVER_ERROR))
+    with_monitor(state, move |monitor| {
+        let evaluation = if is_fresh { monitor.evaluate_fresh() } else { monitor.evaluate() };
+        let health = &evaluation.list(None, DEFAULT_LIMIT);
+        as_json(&Applications { health, troubles: health.into(), overview: &evaluation.instances.overview })
+    })
+    .await
 }
 
 /// # Errors
@@ -53,9 +48,8 @@ pub async fn one(state: &Arc<AppState>, app: &str) -> Result<Answer, HttpError> 
     };
     let shared = state.clone();
     let made = blocking(move || {
-        let (view, clock) = (shared.state_machine.view(), lease_clock(&shared));
-        let turnover = shared.state_machine.with_registry(|registry| registry.turnover(app));
-        application(turnover, &view, clock)
+        let (view, clock) = (shared.state_machine.view(), shared.health.lease_clock());
+        application(&app, &shared.state_machine.with_registry(Registry::health), &view, clock)
     });
     Ok(match made.await {
         Ok(Some(application)) => as_json(&application),
@@ -72,9 +66,9 @@ pub async fn list_changes(state: &Arc<AppState>, query: Option<&str>) -> Answer 
     let Ok(Ok(_place)) = timeout(MAX_WAIT, state.operators.listings.acquire()).await else {
         return busy();
     };
-    let (state, now_ms) = (state.clone(), now_ms(state));
+    let (state, now_ms) = (state.clone(), state.health.now_ms());
     let made = blocking(move || {
-        let events = event_log(&state).events();
+        let events = state.health.event_log().events();
         serde_json::to_vec(&changes(&events, &query, now_ms))
     });
     match made.await {

@@ -1,6 +1,7 @@
 //! From the node's own pages to their handlers.
 
 use std::borrow::Cow;
+use std::convert::identity;
 use std::sync::Arc;
 
 use axum::body::Body;
@@ -13,6 +14,7 @@ use crate::http::following::drain;
 use crate::http::following::watchers;
 use crate::http::operators::actuator;
 use crate::http::operators::admin;
+use crate::http::operators::alerts::{self, AlertAction};
 use crate::http::operators::applications;
 use crate::http::operators::backup;
 use crate::http::operators::dashboard;
@@ -67,17 +69,36 @@ pub async fn answer(state: &Arc<AppState>, target: Target, page: Page, request: 
         Page::DashboardEvents => events::watch(state, &head.extensions).await,
         Page::SignOut => sign_out::answer(&head),
         Page::Drain => drain::many(state, Request::from_parts(head, body)).await,
-        Page::Applications => applications::all(state, head.uri.query()).await,
+        Page::Applications => applications::all(state, head.uri.query()).await.unwrap_or_else(identity),
         Page::Application => applications::one(state, &first).await.unwrap_or_else(Answer::from),
-        Page::Troubles => troubles::list(state).await,
-        Page::TakeTrouble => troubles::take(state, Request::from_parts(head, body)).await,
-        Page::ForgetGone => troubles::forget_gone(state, &first, &Requester::of(&head.extensions))
-            .await
-            .unwrap_or_else(Answer::from),
+        Page::Alerts => alerts::list(state, head.uri.query()).await.unwrap_or_else(identity),
+        Page::AcknowledgeAlert => {
+            update_alert(state, AlertAction::Acknowledge, Request::from_parts(head, body)).await
+        }
+        Page::UnacknowledgeAlert => {
+            update_alert(state, AlertAction::Unacknowledge, Request::from_parts(head, body)).await
+        }
+        Page::SilenceAlert => {
+            update_alert(state, AlertAction::Silence, Request::from_parts(head, body)).await
+        }
+        Page::UnsilenceAlert => {
+            update_alert(state, AlertAction::Unsilence, Request::from_parts(head, body)).await
+        }
+        Page::Troubles => troubles::list(state).await.unwrap_or_else(identity),
+        Page::TakeTrouble => {
+            troubles::acknowledge(state, Request::from_parts(head, body)).await.unwrap_or_else(identity)
+        }
+        Page::ForgetGone => {
+            alerts::clear(state, &first, &Requester::of(&head.extensions)).await.unwrap_or_else(Answer::from)
+        }
         Page::Changes => applications::list_changes(state, head.uri.query()).await,
         Page::Lanes => lanes::list(state).await,
         Page::Instances => instances::list(state, head.uri.query()).await,
         Page::Readers => readers::list(state, head.uri.query()).await,
         Page::Instance => instances::one(state, &first, &second).await.unwrap_or_else(Answer::from),
     }
+}
+
+async fn update_alert(state: &AppState, action: AlertAction, request: Request<Body>) -> Answer {
+    alerts::act(state, action, request).await.unwrap_or_else(identity)
 }

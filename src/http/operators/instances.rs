@@ -11,7 +11,6 @@ use crate::dashboard::{Query, detail, events, listing};
 use crate::http::answer::{Answer, empty, json as json_answer, text, with};
 use crate::http::error::HttpError;
 use crate::http::operators::dashboard::data;
-use crate::http::operators::events::{event_log, lease_clock};
 use crate::http::request::{self, Parameters};
 use crate::http::state::AppState;
 use crate::runtime::blocking;
@@ -29,7 +28,7 @@ pub async fn list(state: &AppState, query: Option<&str>) -> Answer {
     let Ok(Ok(_place)) = timeout(MAX_WAIT, state.operators.listings.acquire()).await else {
         return busy();
     };
-    let (view, clock) = (state.state_machine.view(), lease_clock(state));
+    let (view, clock) = (state.state_machine.view(), state.health.lease_clock());
     let made = blocking(move || serde_json::to_vec(&listing(&view, &query, clock))).await;
     match made {
         Ok(Ok(listing)) => data(text(StatusCode::OK, "application/json", listing)),
@@ -48,10 +47,10 @@ pub async fn one(state: &Arc<AppState>, app: &str, id: &str) -> Result<Answer, H
     let Ok(Ok(_place)) = timeout(MAX_WAIT, state.operators.listings.acquire()).await else {
         return Ok(busy());
     };
-    let (state, clock) = (state.clone(), lease_clock(state));
+    let (state, clock) = (state.clone(), state.health.lease_clock());
     // On a blocking thread, since it goes through the whole log of events.
     let detail = blocking(move || {
-        let (log, machine) = (event_log(&state), &state.state_machine);
+        let (log, machine) = (state.health.event_log(), &state.state_machine);
         let (noted, since_ms) = (log.of(&key, MOST_EVENTS), log.since_ms());
         drop(log);
         let history = events(&noted, since_ms);

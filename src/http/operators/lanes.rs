@@ -8,7 +8,6 @@ use tokio::time::timeout;
 
 use crate::http::answer::{Answer, empty, text};
 use crate::http::operators::dashboard::data;
-use crate::http::operators::events::now_ms;
 use crate::http::operators::instances::{MAX_WAIT, busy};
 use crate::http::state::AppState;
 use crate::registry::Status;
@@ -44,7 +43,7 @@ pub async fn list(state: &AppState) -> Answer {
     let Ok(Ok(_place)) = timeout(MAX_WAIT, state.operators.listings.acquire()).await else {
         return busy();
     };
-    let (view, now_ms) = (state.state_machine.view(), now_ms(state));
+    let (view, now_ms) = (state.state_machine.view(), state.health.now_ms());
     match blocking(move || serde_json::to_vec(&Answered { now_ms, lanes: lanes(&view) })).await {
         Ok(Ok(list)) => data(text(StatusCode::OK, "application/json", list)),
         _ => empty(StatusCode::INTERNAL_SERVER_ERROR),

@@ -7,7 +7,6 @@ use tokio::sync::{Semaphore, watch};
 
 use crate::dashboard::{Rates, Series};
 use crate::runtime::lock;
-use crate::troubles::{ClusterWatch, EventLog, LeaseRun, Noting};
 
 const MAX_VIEWERS: usize = 100;
 
@@ -15,10 +14,6 @@ const MAX_VIEWERS: usize = 100;
 pub struct Live {
     pub latest: watch::Sender<Latest>,
     pub series: Mutex<Series>,
-    pub lease_run: Mutex<LeaseRun>,
-    pub cluster_watch: Mutex<ClusterWatch>,
-    pub event_log: Mutex<EventLog>,
-    pub noting: Mutex<Noting>,
     pub places: Arc<Semaphore>,
 }
 
@@ -35,10 +30,6 @@ impl Default for Live {
         Self {
             latest: watch::Sender::new(Latest::Nothing),
             series: Mutex::default(),
-            lease_run: Mutex::default(),
-            cluster_watch: Mutex::default(),
-            event_log: Mutex::default(),
-            noting: Mutex::default(),
             places: Arc::new(Semaphore::new(MAX_VIEWERS)),
         }
     }

@@ -2,6 +2,7 @@
 
 mod actuator;
 mod admin;
+pub mod alerts;
 mod applications;
 mod backup;
 mod dashboard;
@@ -11,7 +12,6 @@ pub mod handlers;
 mod instances;
 mod lanes;
 pub mod live;
-pub mod look;
 mod membership;
 mod overrides;
 mod probes;
@@ -19,4 +19,4 @@ mod prometheus;
 mod readers;
 mod self_preservation;
 mod sign_out;
-pub mod troubles;
+mod troubles;

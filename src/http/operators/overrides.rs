@@ -11,7 +11,6 @@ use crate::http::answer::{Answer, empty, json as json_answer, text};
 use crate::http::error::HttpError;
 use crate::http::eureka::read;
 use crate::http::operators::dashboard::data;
-use crate::http::operators::events::now_ms;
 use crate::http::operators::instances::{MAX_WAIT, busy};
 use crate::http::request::Parameters;
 use crate::http::state::AppState;
@@ -25,7 +24,7 @@ pub async fn list(state: &AppState, query: Option<&str>) -> Result<Answer, HttpE
     let Ok(Ok(_place)) = timeout(MAX_WAIT, state.operators.listings.acquire()).await else {
         return Ok(busy());
     };
-    let (machine, now_ms) = (state.state_machine.clone(), now_ms(state));
+    let (machine, now_ms) = (state.state_machine.clone(), state.health.now_ms());
     let made = blocking(move || {
         let waiting = machine.with_registry(Registry::waiting_overrides);
         serde_json::to_vec(&override_list(&machine.view(), &waiting, app.as_ref(), now_ms))

@@ -2,7 +2,6 @@
 
 use serde_json::{Value, json};
 
-use crate::http::operators::events::now_ms;
 use crate::http::state::AppState;
 use crate::metrics::SelfPreservationScope;
 use crate::registry::{Key, LaneName, Registry, Scope, SelfPreservation};
@@ -14,7 +13,7 @@ const MOST_NAMED: usize = 100;
 /// For `/api/cluster`.
 pub fn state_json(state: &AppState) -> Value {
     let settings = &state.config.self_preservation_settings();
-    let now_ms = now_ms(state);
+    let now_ms = state.health.now_ms();
     let in_force: Vec<Value> = state.state_machine.with_registry(|registry| {
         let in_force = registry.self_preservation();
         in_force.map(|(scope, in_force)| scope_json(registry, scope, in_force, now_ms)).collect()
@@ -56,7 +55,7 @@ fn scope_json(registry: &Registry, scope: &Scope, in_force: &SelfPreservation, n
 
 /// For `/metrics`.
 pub fn in_force(state: &AppState) -> Vec<SelfPreservationScope> {
-    let now_ms = now_ms(state);
+    let now_ms = state.health.now_ms();
     state.state_machine.with_registry(|registry| {
         let in_force = registry.self_preservation().map(|(scope, in_force)| SelfPreservationScope {
             // The metric's only label is `application`, so a site appears as the pattern of its applications' names.

@@ -22,10 +22,12 @@ enum Rule {
     /// It needs the role admin, which no applications limit.
     NeedsAdmin,
     WritesNothing,
+    /// Depends on the alert; `tests/cluster/alerts.rs` covers it.
+    NeedsAlert,
 }
 
 /// Every route that is not only read.
-const RULES: [(&str, Rule); 17] = [
+const RULES: [(&str, Rule); 21] = [
     ("POST /eureka/apps/{app}", Rule::Refuses),
     ("PUT /eureka/apps/{app}/{id}", Rule::Renews),
     ("PUT /eureka/apps/{app}/{id}/metadata", Rule::Refuses),
@@ -33,7 +35,11 @@ const RULES: [(&str, Rule); 17] = [
     ("DELETE /eureka/apps/{app}/{id}/status", Rule::Refuses),
     ("POST /api/drains", Rule::Refuses),
     ("DELETE /api/applications/{app}/gone", Rule::Refuses),
-    ("POST /api/troubles", Rule::WritesNothing),
+    ("POST /api/troubles", Rule::NeedsAlert),
+    ("POST /api/alerts/acknowledge", Rule::NeedsAlert),
+    ("POST /api/alerts/unacknowledge", Rule::NeedsAlert),
+    ("POST /api/alerts/silence", Rule::NeedsAlert),
+    ("POST /api/alerts/unsilence", Rule::NeedsAlert),
     ("DELETE /eureka/apps/{app}/{id}", Rule::Refuses),
     ("POST /eureka/peerreplication/batch", Rule::RefusesItems),
     ("PUT /eureka/asg/{name}/status", Rule::WritesNothing),
@@ -145,7 +151,7 @@ async fn each_request_that_writes_needs_the_right_for_its_application() {
             let ask = |who| send(&service, who, request(route, spelled));
             let (status, body) = match rule {
                 Rule::Refuses | Rule::Renews | Rule::WritesNothing => ask(user()).await,
-                Rule::RefusesItems | Rule::NeedsAdmin => continue,
+                Rule::RefusesItems | Rule::NeedsAdmin | Rule::NeedsAlert => continue,
             };
             let body = String::from_utf8_lossy(&body);
             match (rule, is_allowed) {

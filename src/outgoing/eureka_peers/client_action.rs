@@ -26,7 +26,7 @@ impl ClientAction {
                 Cause::Cancelled(Origin::Client) => Some(Self::Cancelled),
                 _ => None,
             },
-            What::SelfPreservation { .. } | What::Trouble { .. } => None,
+            What::SelfPreservation { .. } | What::Alert(_) => None,
         };
         let ends_override = action == Some(Self::Registered) && ends_override(what);
         // That server still has the override.

@@ -24,6 +24,8 @@ pub enum RefusalKind {
     Busy(Duration),
     /// It does not like this body, and never will.
     Body,
+    /// The URL is wrong or was deleted, so a retry would not help.
+    NotFound,
     /// It wants no more requests.
     Gone,
     /// It cannot be reached, or does not work.
@@ -38,6 +40,7 @@ pub fn accepted(answer: &Head) -> Result<(), Refusal> {
         return Ok(());
     }
     let kind = match status {
+        StatusCode::NOT_FOUND => RefusalKind::NotFound,
         StatusCode::GONE => RefusalKind::Gone,
         StatusCode::BAD_REQUEST
         | StatusCode::PAYLOAD_TOO_LARGE

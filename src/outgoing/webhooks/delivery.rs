@@ -23,6 +23,8 @@ pub enum Delivered {
     All,
     /// The receiver lacks some.
     NotAll,
+    /// It responded with 404, and the events were dropped.
+    NotFound,
     /// It wants no more requests.
     Gone,
 }
@@ -55,6 +57,12 @@ pub async fn deliver_all(mut events: Vec<Event>, sender: &impl Sender) -> Delive
             // A receiver that takes not even this would be asked for ever.
             Delivered::NotAll if is_notice => (events, delivered) = (rest, Delivered::NotAll),
             Delivered::NotAll => events = [vec![Event::missed(at_ms)], rest].concat(),
+            Delivered::NotFound => {
+                if !rest.is_empty() {
+                    sender.given_up(rest.len(), "the URL was not found");
+                }
+                return Delivered::NotFound;
+            }
             Delivered::Gone => return Delivered::Gone,
         }
     }
@@ -81,6 +89,10 @@ async fn deliver(events: Vec<Event>, sender: &impl Sender) -> Delivered {
         sender.refused(&refusal, tries);
         let (is_about_these, wait) = match refusal.kind {
             RefusalKind::Gone => return Delivered::Gone,
+            RefusalKind::NotFound => {
+                sender.given_up(groups.iter().map(Vec::len).sum(), &refusal.reason);
+                return Delivered::NotFound;
+            }
             RefusalKind::Busy(wait) => (false, wait),
             RefusalKind::Body => (true, Duration::ZERO),
             RefusalKind::Other => (accepts_others, Duration::ZERO),
@@ -116,7 +128,8 @@ async fn round(groups: Vec<Vec<Event>>, sender: &impl Sender) -> Round {
     for group in groups.by_ref() {
         let Err(refusal) = sender.send(&group).await else { continue };
         left.push(group);
-        let is_over = matches!(refusal.kind, RefusalKind::Busy(_) | RefusalKind::Gone);
+        let is_over =
+            matches!(refusal.kind, RefusalKind::Busy(_) | RefusalKind::NotFound | RefusalKind::Gone);
         last = Some(refusal);
         if is_over {
             break;

@@ -5,7 +5,9 @@ use serde_json::{Value, json};
 use crate::changes::{Recorded, What};
 use crate::config::WebhookEvents;
 use crate::dashboard::at_change;
-use crate::registry::{Key, Registration, Scope, SelfPreservation, Silence, TroubleNews};
+use crate::registry::{
+    AlertEvent, AlertTransition, Key, Notification, Registration, Scope, SelfPreservation, Severity, Silence,
+};
 
 /// Lines of the text for people. A chat shows no more anyway.
 const MOST_LINES: usize = 20;
@@ -20,6 +22,12 @@ const MISSED: &str = "missed-";
 pub struct Subscription {
     pub events: WebhookEvents,
     pub include_secrets: bool,
+}
+
+impl Subscription {
+    pub fn is_for_alerts(self) -> bool {
+        matches!(self.events, WebhookEvents::Alerts | WebhookEvents::Troubles)
+    }
 }
 
 #[cfg(test)]
@@ -107,8 +115,7 @@ impl Event {
 
     /// The events for a change that a webhook wants.
     pub fn of(recorded: &Recorded, wanted: Subscription) -> Vec<Self> {
-        let is_trouble = matches!(recorded.what, What::Trouble { .. });
-        if is_trouble != (wanted.events == WebhookEvents::Troubles) {
+        if matches!(recorded.what, What::Alert(_)) != wanted.is_for_alerts() {
             return Vec::new();
         }
         let (id, at_ms) = (recorded.id().to_string(), recorded.at_ms);
@@ -119,20 +126,41 @@ impl Event {
             What::SelfPreservation { scope, in_force } => {
                 vec![Self::self_preservation(&id, at_ms, scope, in_force.as_ref())]
             }
-            What::Trouble { text, app, news } => match news {
-                TroubleNews::Began => vec![Self::trouble(&id, at_ms, text, app.as_deref(), false)],
-                TroubleNews::Over if !text.is_empty() => {
-                    vec![Self::trouble(&id, at_ms, text, app.as_deref(), true)]
-                }
-                TroubleNews::Over | TroubleNews::Taken(_) => Vec::new(),
-            },
+            What::Alert(event) => {
+                event.iter().filter_map(|event| Self::alert(&id, at_ms, event, wanted)).collect()
+            }
         }
     }
 
-    /// The event for a trouble that began, or is over.
-    pub fn trouble(id: &str, at_ms: i64, trouble: &str, app: Option<&str>, is_over: bool) -> Self {
-        let text = plain(&if is_over { format!("Over: {trouble}") } else { trouble.to_owned() });
-        Self::new("trouble", id, at_ms, text, json!({"app": app, "is_over": is_over}))
+    pub fn alert(id: &str, at_ms: i64, event: &AlertEvent, wanted: Subscription) -> Option<Self> {
+        let AlertEvent { key, transition, notification } = event;
+        let Notification { kind, severity, labels, since_ms, summary, description, next_step } = notification;
+        let text = plain(
+            match transition {
+                AlertTransition::Started => {
+                    format!("{}: {summary}. {description} {next_step}", capitalized(*severity))
+                }
+                AlertTransition::Escalated | AlertTransition::Downgraded => {
+                    format!("Now {}: {summary}. {description} {next_step}", severity.as_str())
+                }
+                AlertTransition::Resolved => format!("Resolved: {summary}"),
+                AlertTransition::Dropped => format!("No longer tracked, without a recovery: {summary}"),
+            }
+            .trim_end(),
+        );
+        let app = notification.application();
+        if wanted.events == WebhookEvents::Troubles {
+            // This form can only say that a problem exists or is over.
+            let is_over = *transition == AlertTransition::Resolved;
+            let is_firing = *transition != AlertTransition::Dropped && *severity > Severity::Info;
+            return (is_over || is_firing)
+                .then(|| Self::new("trouble", id, at_ms, text, json!({"app": app, "is_over": is_over})));
+        }
+        let data = json!({
+            "app": app, "state": transition, "key": key, "kind": kind, "severity": severity, "labels": labels,
+            "since_ms": since_ms, "summary": summary, "description": description, "next_step": next_step,
+        });
+        Some(Self::new("alert", id, at_ms, text, data))
     }
 
     /// The event for self-preservation that began, or ended (`None`).
@@ -173,16 +201,35 @@ fn in_words(key: &Key, before: Option<&Registration>, after: Option<&Registratio
     }
 }
 
-/// A name as chats show it: in one line and without their markup, by which it could call all members of a channel.
-fn plain(name: &str) -> String {
-    let shown = name.chars().map(|character| match character {
-        '<' => '‹',
-        '>' => '›',
-        '@' => '＠',
-        character if character.is_control() => ' ',
-        character => character,
-    });
-    shown.collect()
+fn capitalized(severity: Severity) -> &'static str {
+    match severity {
+        Severity::Info => "Info",
+        Severity::Warning => "Warning",
+        Severity::Critical => "Critical",
+    }
+}
+
+/// Makes text from registrations safe for a chat: one line, without mentions or Markdown.
+fn plain(text: &str) -> String {
+    let characters: Vec<char> = text.chars().collect();
+    // An underscore inside a word is not markup, and Slack would show its backslash.
+    let is_inside_word = |at: usize| {
+        at > 0 && [at - 1, at + 1].iter().all(|at| characters.get(*at).is_some_and(|it| it.is_alphanumeric()))
+    };
+    let mut safe = String::with_capacity(text.len());
+    for (at, character) in characters.iter().copied().enumerate() {
+        match character {
+            '<' => safe.push('‹'),
+            '>' => safe.push('›'),
+            '@' => safe.push('＠'),
+            '_' if is_inside_word(at) => safe.push('_'),
+            '\\' | '*' | '_' | '~' | '`' | '[' | ']' | '|' | '#' => safe.extend(['\\', character]),
+            '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}' => safe.push(' '),
+            _ if character.is_control() => safe.push(' '),
+            _ => safe.push(character),
+        }
+    }
+    safe
 }
 
 /// How many of the first events go into one request.
@@ -289,6 +336,7 @@ mod tests {
         assert_eq!(texts, ["‹B›/‹!channel› ＠all has left", "‹B› has no instance left"]);
         let body: Value = serde_json::from_str(&body("shop", &events)).expect("JSON");
         assert_eq!(body["events"][0]["instance_id"], "<!channel>\n@all", "programs get the name itself");
+        assert_eq!(plain("[pay](http://x) *a* _b_ my_app"), r"\[pay\](http://x) \*a\* \_b\_ my_app");
     }
 
     #[test]

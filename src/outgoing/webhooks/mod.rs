@@ -50,7 +50,7 @@ pub enum WebhooksError {
 pub struct Webhooks(Vec<Arc<Webhook>>);
 
 pub struct Webhook {
-    /// Its server, for people.
+    /// Unique, and without the path.
     name: String,
     cluster_name: String,
     /// The key of its progress in the replicated state.
@@ -77,7 +77,15 @@ impl Webhooks {
         cluster_name: &str,
         metrics: &Arc<Metrics>,
     ) -> Result<Self, WebhooksError> {
-        let webhooks = configured.iter().map(|it| Webhook::new(it, cluster_name, metrics).map(Arc::new));
+        let webhooks = configured.iter().enumerate().map(|(index, webhook)| {
+            // The path may be secret, so webhooks on one host are told apart by number.
+            let name = match configured[..index].iter().filter(|other| other.name() == webhook.name()).count()
+            {
+                0 => webhook.name(),
+                earlier => format!("{} #{}", webhook.name(), earlier + 1),
+            };
+            Webhook::new(webhook, name, cluster_name, metrics).map(Arc::new)
+        });
         Ok(Self(webhooks.collect::<Result<_, _>>()?))
     }
 
@@ -89,10 +97,10 @@ impl Webhooks {
 impl Webhook {
     fn new(
         configured: &config::Webhook,
+        name: String,
         cluster_name: &str,
         metrics: &Arc<Metrics>,
     ) -> Result<Self, WebhooksError> {
-        let name = configured.name();
         let webhook = || name.clone();
         let mut url = configured.url.clone();
         if let Some(file) = &configured.token_file {
@@ -111,7 +119,7 @@ impl Webhook {
         // The URL may have a secret, and the state is shown and copied.
         let hash = xxh3_64(format!("{}{}", configured.url, configured.rest_of_url).as_bytes());
         Ok(Self {
-            progress_key: format!("{WEBHOOK_PROGRESS}{name} {hash:016x}").into(),
+            progress_key: format!("{WEBHOOK_PROGRESS}{} {hash:016x}", configured.name()).into(),
             counts: metrics.webhook(&name),
             metrics: metrics.clone(),
             name,

@@ -9,11 +9,10 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::message::{Event, Subscription};
 use crate::changes::{ChangeFeed, Position, What};
 use crate::cluster::ClusterId;
-use crate::config::WebhookEvents;
 use crate::outgoing::progress::NOTHING_RECEIVED_MS;
 use crate::registry::{
-    AppName, DELTA_RETENTION_MS, DeltaEntry, InstanceId, KnownTrouble, LaneApp, Registration, Registry,
-    Scope, SelfPreservation, Status,
+    AlertEvent, AlertTransition, AppName, DELTA_RETENTION_MS, DeltaEntry, HealthState, InstanceId,
+    Registration, Registry, Scope, SelfPreservation, Status,
 };
 use crate::view::{AppView, View};
 
@@ -30,8 +29,7 @@ struct Recent {
     delivered_ms: i64,
     entries: Vec<Entry>,
     self_preservation: Vec<(Scope, SelfPreservation)>,
-    /// Those that have begun meanwhile and last, by their keys.
-    troubles: Vec<(String, KnownTrouble)>,
+    health: HealthState,
     view: Arc<View>,
     cluster: Option<ClusterId>,
 }
@@ -50,6 +48,7 @@ struct Later {
     instances: HashMap<AppName, HashMap<InstanceId, Option<Status>>>,
     /// Where self-preservation began or ended.
     scopes: BTreeSet<Scope>,
+    alert_keys: BTreeSet<Box<str>>,
 }
 
 /// The progress of a new webhook, which gets what happens from now on. In a new cluster that is everything: the last leader
@@ -70,14 +69,12 @@ impl Resume {
                 now: registry.get(&change.key).cloned(),
             });
             let scopes = registry.self_preservation().filter(|(_, it)| it.since_ms > delivered_ms);
-            let is_new = |known: &KnownTrouble| known.since_ms > delivered_ms && !known.text.is_empty();
-            let troubles = registry.known_troubles().filter(|(_, known)| is_new(known));
             Recent {
                 now_ms: registry.now_ms(),
                 delivered_ms,
                 entries: entries.collect(),
                 self_preservation: scopes.map(|(scope, in_force)| (scope.clone(), *in_force)).collect(),
-                troubles: troubles.map(|(key, known)| (key.to_owned(), known.clone())).collect(),
+                health: registry.health(),
                 view,
                 cluster: registry.cluster_id(),
             }
@@ -108,12 +105,17 @@ impl Recent {
         // Names may have characters that no id of a request can have.
         let id_of =
             |since_ms: i64, name: &str| format!("recent-{since_ms}-{:016x}{mark}", xxh3_64(name.as_bytes()));
-        if wanted.events == WebhookEvents::Troubles {
-            let event = |(key, known): &(String, KnownTrouble)| {
-                let id = id_of(known.since_ms, key);
-                Event::trouble(&id, known.since_ms, &known.text, known.app.as_deref(), false)
-            };
-            return self.troubles.iter().map(event).collect();
+        if wanted.is_for_alerts() {
+            let missed = self.health.alerts.iter().filter(|(key, record)| {
+                record.notified_ms > self.delivered_ms && !later.alert_keys.contains(&***key)
+            });
+            let events = missed.filter_map(|(key, record)| {
+                let notification = record.notification.clone()?;
+                let event =
+                    AlertEvent { key: (**key).into(), transition: AlertTransition::Started, notification };
+                Event::alert(&id_of(record.notified_ms, key), record.notified_ms, &event, wanted)
+            });
+            return events.collect();
         }
         let mut events = Vec::new();
         for Entry { seq, change, now } in &self.entries {
@@ -141,9 +143,9 @@ impl Recent {
     fn outages(&self, later: &Later) -> HashMap<u64, usize> {
         let mut last = HashMap::<&AppName, u64>::new();
         for Entry { seq, change, now } in &self.entries {
-            // An instance that was never UP takes nothing away, and nobody misses one in a lane.
+            // An instance that was never UP cannot have caused an outage.
             let is_missed = |latest: &Arc<Registration>| {
-                latest.lease.service_up_ms > 0 && LaneApp::of(&change.key.app, &latest.instance).is_none()
+                latest.lease.service_up_ms > 0 && latest.is_monitored(&change.key.app)
             };
             if change.deleted.as_ref().or(now.as_ref()).is_some_and(is_missed) {
                 last.insert(&change.key.app, *seq);
@@ -185,7 +187,7 @@ fn later_than(changes: &ChangeFeed, mut position: Position) -> Later {
                 What::SelfPreservation { scope, .. } => {
                     later.scopes.insert(scope.clone());
                 }
-                What::Trouble { .. } => {}
+                What::Alert(event) => later.alert_keys.extend(event.iter().map(|event| event.key.clone())),
             }
         }
         if part.is_last {
@@ -200,6 +202,7 @@ mod tests {
     use super::*;
     use crate::arbitrary::{START_MS, key_of, plain_instance};
     use crate::changes::Authors;
+    use crate::config::WebhookEvents;
     use crate::registry::{Instance, Origin, Silence};
 
     fn resume(

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use hyper::Method;
-use hyper::header::{HeaderName, HeaderValue};
+use hyper::header::{HeaderName, HeaderValue, USER_AGENT};
 use tokio::time::timeout;
 
 use super::answer::{Refusal, RefusalKind, accepted};
@@ -18,6 +18,7 @@ use super::{PROGRESS_STEP, Webhook};
 use crate::changes::Outdated;
 use crate::http_client::Request;
 use crate::input::NamePattern;
+use crate::metrics::WarningKind;
 use crate::outgoing::{Receiver, off_thread};
 use crate::propose::Proposer;
 use crate::runtime::WallClock;
@@ -74,7 +75,7 @@ impl Drop for TakesWarningBack<'_> {
 impl Webhook {
     /// Sets or takes back this node's warning about the webhook.
     fn warn(&self, warning: Option<String>) {
-        self.metrics.warnings.set(&format!("webhook {}", self.name), warning);
+        self.metrics.warnings.set(WarningKind::Webhook, &self.name, warning);
     }
 
     /// Sends what happens, until the receiver wants no more.
@@ -110,7 +111,13 @@ impl Webhook {
                 let events = changes.iter().flat_map(|it| Event::of(it, wanted)).collect();
                 Self::wanted(events, &applications).collect()
             };
-            delivered = deliver_all(off_thread(events).await, self).await;
+            let mut events: Vec<Event> = off_thread(events).await;
+            if !events.is_empty() {
+                if delivered == Delivered::NotFound {
+                    events.insert(0, Event::missed(now_ms));
+                }
+                delivered = deliver_all(events, self).await;
+            }
             position = part.position;
             // Further changes may have the same time.
             self.delivered_ms.store(last_ms.unwrap_or(now_ms) - 1, Ordering::Relaxed);
@@ -140,6 +147,7 @@ impl Sender for Webhook {
         let timestamp = WallClock::system().epoch_ms() / 1000;
         let mut request = Request::new(Method::POST, &self.url, self.rest_of_url.clone())
             .with_header(ID, HeaderValue::try_from(&id).map_err(|error| failed(error.to_string()))?)
+            .header(USER_AGENT, concat!("rs-registry/", env!("CARGO_PKG_VERSION")))
             .with_header(TIMESTAMP, timestamp.into());
         if let Some(secrets) = &self.secrets {
             let signatures = HeaderValue::try_from(secrets.sign(&id, timestamp, &body));

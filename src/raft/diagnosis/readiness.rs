@@ -2,6 +2,7 @@
 
 use openraft::async_runtime::watch::WatchReceiver;
 
+use crate::metrics::{Warning, WarningKind};
 use crate::raft::consensus::Consensus;
 use crate::raft::obstacles::ObstacleKind;
 use crate::raft::peers::{NodeReport, Peers};
@@ -15,6 +16,7 @@ impl Consensus {
         let membership_index =
             metrics.borrow_watched().membership_config.log_id().as_ref().map(|id| id.index);
         let reached = peers.answers().into_iter().filter(|(_, (_, answer))| answer.is_reached());
+        let warnings = self.warnings();
         let applied = self.machine().applied_state();
         NodeReport {
             leader_id: status.leader_id.filter(|_| self.knows_leader()),
@@ -29,13 +31,20 @@ impl Consensus {
             voters: status.voters,
             reached: reached.map(|(id, _)| id).collect(),
             duplicate_ids: peers.duplicate_ids(),
-            warnings: self.warnings(),
+            warning_sources: warnings.iter().map(|it| (it.kind, it.subject.clone())).collect(),
+            warnings: warnings.into_iter().map(|it| it.text).collect(),
         }
     }
 
     /// What is wrong with this node although it serves: disks that fail, and what its other parts say.
-    pub fn warnings(&self) -> Vec<String> {
-        let disks = DiskPart::ALL.iter().filter_map(|part| self.disk_failure(*part));
+    pub fn warnings(&self) -> Vec<Warning> {
+        let disks = DiskPart::ALL.iter().filter_map(|part| {
+            Some(Warning {
+                kind: WarningKind::Disk,
+                subject: part.as_str().to_owned(),
+                text: self.disk_failure(*part)?,
+            })
+        });
         disks.chain(self.machine().metrics().warnings.all()).collect()
     }
 

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use crate::metrics::{Warning, WarningKind};
 use crate::raft::rpc::peer;
 use crate::raft::types::NodeId;
 
@@ -32,6 +33,26 @@ pub struct NodeReport {
     pub duplicate_ids: BTreeSet<NodeId>,
     /// What is wrong with the node although it serves.
     pub warnings: Vec<String>,
+    /// The kind and subject of each warning. Older versions do not report them.
+    #[serde(skip)]
+    pub warning_sources: Vec<(WarningKind, String)>,
+}
+
+impl NodeReport {
+    pub fn typed_warnings(&self) -> Vec<Warning> {
+        if self.warning_sources.len() < self.warnings.len() {
+            return vec![Warning {
+                kind: WarningKind::Other,
+                subject: String::new(),
+                text: self.warnings.join("; "),
+            }];
+        }
+        let sources = self.warning_sources.iter().cloned();
+        sources
+            .zip(self.warnings.iter().cloned())
+            .map(|((kind, subject), text)| Warning { kind, subject, text })
+            .collect()
+    }
 }
 
 impl From<NodeReport> for peer::Standing {
@@ -50,6 +71,11 @@ impl From<NodeReport> for peer::Standing {
             reached: report.reached.into_iter().collect(),
             twice: report.duplicate_ids.into_iter().collect(),
             warnings: report.warnings,
+            warning_sources: report
+                .warning_sources
+                .into_iter()
+                .map(|(kind, subject)| peer::WarningSource { kind: kind.as_str().to_owned(), subject })
+                .collect(),
         }
     }
 }
@@ -70,6 +96,11 @@ impl From<peer::Standing> for NodeReport {
             reached: message.reached.into_iter().collect(),
             duplicate_ids: message.twice.into_iter().collect(),
             warnings: message.warnings,
+            warning_sources: message
+                .warning_sources
+                .into_iter()
+                .map(|it| (WarningKind::from_name(&it.kind), it.subject))
+                .collect(),
         }
     }
 }
@@ -94,6 +125,7 @@ mod tests {
             reached: BTreeSet::from([3]),
             duplicate_ids: BTreeSet::from([1]),
             warnings: vec!["a disk fails".to_owned()],
+            warning_sources: vec![(WarningKind::Disk, "log".to_owned())],
         };
         assert_eq!(NodeReport::from(peer::Standing::from(report.clone())), report);
     }

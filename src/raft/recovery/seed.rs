@@ -32,6 +32,8 @@ const INDEX_GAP: u64 = 1_000_000_000_000;
 
 #[derive(Debug, thiserror::Error)]
 pub enum SeedError {
+    #[error("the backup is corrupt")]
+    Corrupt(#[from] crate::registry::LoadError),
     #[error("it is of a cluster that had nothing yet; start a new cluster without it")]
     Empty,
     #[error("its log index {0} is near the end of what there is; start a new cluster without it")]
@@ -90,9 +92,13 @@ fn renewed(
     let voters = vec![nodes.keys().copied().collect()];
     let membership =
         RaftMembership::new(voters, nodes).map_err(|error| SeedError::Members(error.to_string()))?;
-    let mut snapshot = backup.snapshot.clone();
-    snapshot.belong_to(new_id(members, backup), StorageFormats::THIS.newest());
+    let snapshot =
+        backup.snapshot.clone().belong_to(new_id(members, backup), StorageFormats::THIS.newest())?;
     let header = StateHeader {
+        kept_overrides: snapshot.kept_overrides.len() as u64,
+        health_records: snapshot.health.record_count() as u64,
+        turnovers: 0,
+        known_troubles: Vec::new(),
         state_hash: snapshot.state_hash,
         format: snapshot.format.to_stored(),
         cluster_ids: encode_cluster_ids(&snapshot.cluster_ids),

@@ -25,6 +25,7 @@ fn of(registry: &Registry) -> (BackupHead, StateHeader, Snapshot) {
         cluster_ids: encode_cluster_ids(registry.cluster_ids()),
         kept_overrides: registry.kept_overrides().len() as u64,
         turnovers: registry.turnovers().len() as u64,
+        health_records: registry.stored_health().record_count() as u64,
         known_troubles: registry.known_troubles().map(encode_known_trouble).collect(),
         ..StateHeader::default()
     };

@@ -33,6 +33,8 @@ impl StorageFormat {
     /// Sites fail independently: each has its own self-preservation scope, and a replicated request cannot remove an operator
     /// override.
     pub const INDEPENDENT_SITES: Self = Self(7);
+    /// Application histories and alert records replace the turnovers and troubles of format 6, and overrides can expire.
+    pub const ALERTS: Self = Self(7);
 
     /// Reads a format from a stored or received message, where 0 stands for the first format.
     pub fn from_stored(number: u32) -> Self {

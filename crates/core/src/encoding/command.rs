@@ -16,7 +16,7 @@ use crate::command::{Command, RequiredFormat};
 use crate::registry::instance_message::{
     optional_status, pairs, pairs_to_message, status, status_to_message,
 };
-use crate::registry::{Author, EncodedInstance, FoundTrouble, Key, Origin};
+use crate::registry::{AppName, Author, EncodedInstance, FoundTrouble, Key, Origin};
 
 /// The bytes of a `Batch` that does not have its time yet: the leader adds it.
 #[derive(Debug, Default)]
@@ -285,6 +285,26 @@ impl From<&Command> for message::Command {
                 };
                 Message::Expire(message::Expire { leases: leases.iter().map(expired).collect() })
             }
+            Command::SetTimedOverride { key, status, duration_ms } => {
+                let ((app, id), status) = (texts(key), status_to_message(Some(*status)));
+                Message::SetTimedOverride(message::SetTimedOverride {
+                    app,
+                    id,
+                    status,
+                    duration_ms: *duration_ms,
+                })
+            }
+            Command::ExpireOverride { key } => {
+                let (app, id) = texts(key);
+                Message::ExpireOverride(message::ExpireOverride { app, id })
+            }
+            Command::UpdateAlert { key, update } => Message::UpdateAlert(Box::new(message::UpdateAlert {
+                key: key.to_string(),
+                update: Some(update.clone().into()),
+            })),
+            Command::ClearApplication { app } => {
+                Message::ClearApplication(message::ClearApplication { app: app.to_string() })
+            }
             Command::ForgetGone { key } => {
                 let (app, id) = texts(key);
                 Message::ForgetGone(message::ForgetGone { app, id })
@@ -409,6 +429,19 @@ impl TryFrom<message::Command> for Command {
                 };
                 let leases = expire.leases.into_iter().map(lease).collect::<Result<_, _>>()?;
                 Command::Expire { leases }
+            }
+            Message::SetTimedOverride(set) => Command::SetTimedOverride {
+                key: key(&set.app, &set.id)?,
+                status: status(set.status)?,
+                duration_ms: set.duration_ms,
+            },
+            Message::ExpireOverride(expire) => Command::ExpireOverride { key: key(&expire.app, &expire.id)? },
+            Message::UpdateAlert(alert) => Command::UpdateAlert {
+                key: alert.key.into(),
+                update: alert.update.ok_or(DecodeError::Missing("an alert update"))?.try_into()?,
+            },
+            Message::ClearApplication(clear) => {
+                Command::ClearApplication { app: AppName::parse(&clear.app)? }
             }
             Message::ForgetGone(forget) => Command::ForgetGone { key: key(&forget.app, &forget.id)? },
             Message::NoteTrouble(note) => Command::NoteTrouble {

@@ -190,11 +190,11 @@ fn override_origin(origin: message::OverrideOrigin) -> Result<OverrideOrigin, De
         }
     };
     let author = Author { who: origin.who.into(), reason: origin.reason.into() };
-    Ok(OverrideOrigin { since_ms: origin.since_ms, author, ends_with })
+    Ok(OverrideOrigin { since_ms: origin.since_ms, author, ends_with, expires_ms: origin.expires_ms })
 }
 
 fn override_origin_to_message(
-    OverrideOrigin { since_ms, author, ends_with }: &OverrideOrigin,
+    OverrideOrigin { since_ms, author, ends_with, expires_ms }: &OverrideOrigin,
 ) -> message::OverrideOrigin {
     let ends_with = match ends_with {
         OverrideEnd::Process => message::OverrideEnd::Process,
@@ -204,6 +204,7 @@ fn override_origin_to_message(
     message::OverrideOrigin {
         ends_with: ends_with.into(),
         since_ms: *since_ms,
+        expires_ms: *expires_ms,
         who: author.who.to_string(),
         reason: author.reason.to_string(),
     }

@@ -13,8 +13,10 @@ impl Registry {
     /// Moves the log's clock, which never goes backwards, and drops outdated entries of the delta. To be called before
     /// the commands that are stamped with that time.
     pub fn advance(&mut self, stamped_ms: i64, changes: &mut Vec<Change>) {
-        self.now_ms = self.now_ms.max(stamped_ms);
+        let previous_ms = self.now_ms;
+        self.now_ms = previous_ms.max(stamped_ms);
         self.trim_delta(changes);
+        self.sweep_histories(previous_ms, changes);
     }
 
     /// Notes the author of the commands that follow: overrides that they set are theirs.
@@ -128,7 +130,12 @@ impl Registry {
     }
 
     /// Makes the cluster write a newer format from here on. It never goes back to an older one.
+    ///
+    /// This may migrate records without reporting a [`Change`], so the caller has to store the whole state afterward.
     pub fn raise_format(&mut self, to: StorageFormat) -> Outcome {
+        if self.format < StorageFormat::ALERTS && to >= StorageFormat::ALERTS {
+            self.migrate_to_alerts();
+        }
         self.format = self.format.max(to);
         if self.format >= StorageFormat::SHARED_ADDRESSES {
             self.instances.retire_address_index();

@@ -24,6 +24,8 @@ pub struct OverrideOrigin {
     pub since_ms: i64,
     pub author: Author,
     pub ends_with: OverrideEnd,
+    /// When the leader removes an operator override that was set for a limited time.
+    pub expires_ms: Option<i64>,
 }
 
 /// The event that ends an override, if nobody removes it before.

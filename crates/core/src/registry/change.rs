@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
+use super::alert_record::AlertEvent;
+use super::health_state::HealthKey;
 use super::kept_overrides::KeptOverride;
-use super::known_troubles::TroubleNews;
 use super::lease::{Lease, Registration};
 use super::name::{AppName, Key};
 use super::self_preservation::{Scope, SelfPreservation};
@@ -44,8 +45,11 @@ pub enum Change {
     OverrideKept { key: Key, kept: Option<KeptOverride> },
     /// An application lost an instance, or has a new one, or one that was lost is forgotten.
     TurnedOver { app: AppName },
-    /// A trouble began or is over, or somebody looks after it.
-    Trouble { key: Box<str>, text: Box<str>, app: Option<Box<str>>, news: TroubleNews },
+    /// A record of the alert state was written or removed.
+    HealthRecord(HealthKey),
+    /// An alert transition. `None` is a format 6 update that no one is notified of; it still takes a position in the change
+    /// history, as it does on older nodes.
+    Alert(Option<Arc<AlertEvent>>),
     /// Self-preservation began or ended in a scope, or its figures changed. No instance has changed.
     SelfPreservation { scope: Scope, in_force: Option<SelfPreservation> },
 }

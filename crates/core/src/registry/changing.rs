@@ -1,5 +1,5 @@
 //! The steps that every command is made of: an instance is put, updated or removed. Each step keeps the state hash, the delta
-//! and the turnover of applications up to date, and adds to `changes` what followers of the registry need.
+//! and the applications' histories up to date, and adds to `changes` what followers of the registry need.
 
 use std::sync::Arc;
 
@@ -82,6 +82,7 @@ impl Registry {
             None => self.note_arrival(&key, &registration, changes),
         }
         let former = former.map(|former| former.registration);
+        self.track_availability(&key, [former.as_deref(), Some(&registration)], cause, changes);
         changes.push(Change::Put { key: key.clone(), registration: registration.clone(), former, cause });
         self.add_to_delta(key, registration, None, changes);
     }
@@ -116,6 +117,7 @@ impl Registry {
         changes: &mut Vec<Change>,
     ) {
         if former.is_some() {
+            self.track_availability(key, [former.as_deref(), Some(&registration)], cause, changes);
             changes.push(Change::Put { key: key.clone(), registration: registration.clone(), former, cause });
             if is_in_delta {
                 self.add_to_delta(key.clone(), registration, None, changes);
@@ -156,6 +158,7 @@ impl Registry {
         };
         let former = std::mem::replace(&mut entry.registration, Arc::new(last));
         self.note_departure(key, &former, cause, changes);
+        self.track_availability(key, [Some(&former), None], cause, changes);
         changes.push(Change::Removed { key: key.clone(), former, cause });
         let hash = entry.hash();
         self.add_to_delta(key.clone(), entry.registration, Some(hash), changes);

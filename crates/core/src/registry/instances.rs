@@ -53,6 +53,10 @@ impl Instances {
         self.slots.len()
     }
 
+    pub fn application_count(&self) -> usize {
+        self.applications.len()
+    }
+
     pub fn has_application(&self, app: &AppName) -> bool {
         self.applications.contains_key(app)
     }

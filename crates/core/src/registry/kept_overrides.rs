@@ -8,9 +8,13 @@ use super::name::Key;
 use super::state_hash::kept_override_hash;
 use super::status::Status;
 use super::{Change, Registry};
+use crate::cluster::StorageFormat;
 
 /// More overrides are refused until some are removed.
 pub const MAX_KEPT_OVERRIDES: usize = 10_000;
+/// The slots beyond this many are reserved for owners that hold few overrides, so that one team cannot use up the limit for all.
+pub const MAX_SHARED_OVERRIDES: usize = 8000;
+pub const MAX_RESERVED_PER_OWNER: usize = 200;
 
 pub(super) type KeptOverrides = BTreeMap<Key, KeptOverride>;
 
@@ -21,7 +25,20 @@ pub struct KeptOverride {
     pub origin: Arc<OverrideOrigin>,
 }
 
+impl KeptOverride {
+    pub(super) fn is_expired(&self, now_ms: i64) -> bool {
+        self.origin.expires_ms.is_some_and(|expires_ms| expires_ms <= now_ms)
+    }
+}
+
 impl Registry {
+    pub fn expired_overrides(&self, now_ms: i64) -> Vec<Key> {
+        self.kept_overrides()
+            .filter(|(_, kept)| kept.is_expired(now_ms))
+            .map(|(key, _)| key.clone())
+            .collect()
+    }
+
     /// The operators' overrides in the order of their keys, also those that wait for an instance that is away.
     pub fn kept_overrides(&self) -> impl ExactSizeIterator<Item = (&Key, &KeptOverride)> {
         self.kept_overrides.iter()
@@ -35,7 +52,18 @@ impl Registry {
 
     /// Whether there is room for an override of this instance.
     pub(super) fn can_keep_override(&self, key: &Key) -> bool {
-        self.kept_overrides.len() < MAX_KEPT_OVERRIDES || self.kept_overrides.contains_key(key)
+        let count = self.kept_overrides.len();
+        // The owner is the user, or the application if there is no authentication.
+        let who = &self.author.who;
+        let is_own = |(other, kept): &(&Key, &KeptOverride)| {
+            if who.is_empty() { other.app == key.app } else { kept.origin.author.who == *who }
+        };
+        let is_fair = || {
+            self.format < StorageFormat::ALERTS
+                || count < MAX_SHARED_OVERRIDES
+                || self.kept_overrides().filter(is_own).nth(MAX_RESERVED_PER_OWNER - 1).is_none()
+        };
+        self.kept_overrides.contains_key(key) || (count < MAX_KEPT_OVERRIDES && is_fair())
     }
 
     /// Sets the operator's override of an instance, or removes it. Returns whether there was one.

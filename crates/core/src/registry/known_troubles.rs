@@ -1,10 +1,12 @@
-//! The troubles that the leader has found, and who looks after each. They are a part of the replicated state, so that all nodes say the
-//! same about them, also after a restart. What is a trouble, the leader decides: see the room `troubles`.
+//! The predecessor of alert records, kept only to replay format 6.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
+use super::alert_record::{AlertEvent, AlertTransition};
 use super::state_hash::known_trouble_hash;
 use super::{Change, Outcome, Registry};
+use crate::cluster::StorageFormat;
 
 /// More troubles are not remembered.
 pub const MAX_KNOWN_TROUBLES: usize = 200;
@@ -40,15 +42,6 @@ pub struct OnIt {
     pub since_ms: i64,
 }
 
-/// A change of a trouble.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum TroubleNews {
-    Began,
-    Over,
-    /// Somebody looks after it; `None`: nobody does any more.
-    Taken(Option<Box<str>>),
-}
-
 impl Registry {
     /// The troubles by their keys.
     pub fn known_troubles(&self) -> impl ExactSizeIterator<Item = (&str, &KnownTrouble)> {
@@ -63,21 +56,23 @@ impl Registry {
         changes: &mut Vec<Change>,
     ) -> Outcome {
         let former = self.known_troubles.get(key).cloned();
-        let news = if found.is_some() { TroubleNews::Began } else { TroubleNews::Over };
-        let (text, app, known) = match (found, former) {
+        let (transition, reported, known) = match (found, former) {
             (None, None) => return Outcome::NotFound,
-            (None, Some(former)) => (former.text, former.app, None),
+            (None, Some(former)) => (AlertTransition::Resolved, former, None),
             // It lasts since it was first noted.
             (Some(_), Some(former)) if !former.text.is_empty() => return Outcome::Done,
             (Some(FoundTrouble { since_ms, text, app }), former) => {
-                let on_it = former.and_then(|former| former.on_it);
-                (text.clone(), app.clone(), Some(KnownTrouble { since_ms, text, app, on_it }))
+                let known =
+                    KnownTrouble { since_ms, text, app, on_it: former.and_then(|former| former.on_it) };
+                (AlertTransition::Started, known.clone(), Some(known))
             }
         };
-        if !self.put_known_trouble(key, known) {
+        // The command may have been proposed just before the format was raised.
+        if self.format >= StorageFormat::ALERTS || !self.put_known_trouble(key, known) {
             return Outcome::NotFound;
         }
-        changes.push(Change::Trouble { key: key.into(), text, app, news });
+        let event = |notification| Arc::new(AlertEvent { key: key.into(), transition, notification });
+        changes.push(Change::Alert(reported.notification().map(event)));
         Outcome::Done
     }
 
@@ -87,12 +82,13 @@ impl Registry {
         // The leader may find it a moment later.
         let new = KnownTrouble { since_ms, text: Box::default(), app: None, on_it: None };
         let former = self.known_troubles.get(key).cloned().unwrap_or(new);
-        let on_it = who.clone().map(|who| OnIt { who, since_ms });
-        let (text, app) = (former.text.clone(), former.app.clone());
-        if !self.put_known_trouble(key, Some(KnownTrouble { on_it, ..former })) {
+        let on_it = who.map(|who| OnIt { who, since_ms });
+        if self.format >= StorageFormat::ALERTS
+            || !self.put_known_trouble(key, Some(KnownTrouble { on_it, ..former }))
+        {
             return Outcome::NotFound;
         }
-        changes.push(Change::Trouble { key: key.into(), text, app, news: TroubleNews::Taken(who) });
+        changes.push(Change::Alert(None));
         Outcome::Done
     }
 
@@ -145,13 +141,14 @@ mod tests {
         let news: Vec<_> = changes
             .into_iter()
             .filter_map(|change| match change {
-                Change::Trouble { text, news, .. } => Some((text.to_string(), news)),
+                Change::Alert(event) => {
+                    Some(event.map(|it| (it.notification.summary.clone(), it.transition)))
+                }
                 _ => None,
             })
             .collect();
-        let lost = || "Zone a is lost".to_owned();
-        let taken = TroubleNews::Taken(Some("Ann".into()));
-        assert_eq!(news, [(String::new(), taken), (lost(), TroubleNews::Began), (lost(), TroubleNews::Over)]);
+        let lost = |transition| Some(("Zone a is lost".to_owned(), transition));
+        assert_eq!(news, [None, lost(AlertTransition::Started), lost(AlertTransition::Resolved)]);
     }
 
     #[test]

@@ -6,9 +6,9 @@ use super::delta::DeltaEntry;
 use super::instances::Entry;
 use super::lease::Registration;
 use super::name::{AppName, Key};
-use super::state_hash::{cluster_ids_hash, delta_entry_hash, document_hash, format_hash, registration_hash};
+use super::state_hash::{delta_entry_hash, document_hash, registration_hash};
 use super::{
-    KeptOverride, KnownTrouble, PeerProgress, Registry, Scope, SelfPreservation, StateHash, Turnover,
+    HealthState, KeptOverride, KnownTrouble, PeerProgress, Registry, Scope, SelfPreservation, Turnover,
 };
 use crate::cluster::StorageFormat;
 use crate::cluster::{ClusterId, ClusterIds};
@@ -22,6 +22,7 @@ pub struct Snapshot {
     pub registrations: Vec<(Key, Arc<Registration>)>,
     pub delta: Vec<(u64, DeltaEntry)>,
     pub kept_overrides: Vec<(Key, KeptOverride)>,
+    pub health: HealthState,
     pub turnovers: Vec<(AppName, Turnover)>,
     pub known_troubles: Vec<(Box<str>, KnownTrouble)>,
     pub self_preservation: Vec<(Scope, SelfPreservation)>,
@@ -41,16 +42,12 @@ pub enum LoadError {
 }
 
 impl Snapshot {
-    /// Turns it into the state of another cluster, which writes this format.
-    pub fn belong_to(&mut self, id: ClusterId, format: StorageFormat) {
-        let mut hash = StateHash::default();
-        hash.add(self.state_hash);
-        hash.remove(format_hash(self.format));
-        hash.remove(cluster_ids_hash(&self.cluster_ids));
-        let ids = ClusterIds::from_iter([id]);
-        hash.add(format_hash(format));
-        hash.add(cluster_ids_hash(&ids));
-        (self.cluster_ids, self.format, self.state_hash) = (ids, format, hash.value());
+    /// Turns it into the state of another cluster, migrated to `format`.
+    pub fn belong_to(self, id: ClusterId, format: StorageFormat) -> Result<Self, LoadError> {
+        let mut registry = Registry::from_snapshot(self)?;
+        registry.raise_format(format);
+        registry.cluster_ids = ClusterIds::from_iter([id]);
+        Ok(registry.snapshot())
     }
 
     /// Rehashes the records and compares the result with `state_hash`, without building the indexes.
@@ -87,6 +84,7 @@ impl Registry {
             registrations: self.registrations().map(|(key, entry)| (key, entry.clone())).collect(),
             delta: self.delta.entries().map(|(seq, entry)| (seq, entry.clone())).collect(),
             kept_overrides: self.kept_overrides.clone().into_iter().collect(),
+            health: self.health.clone(),
             turnovers: self.turnovers.clone().into_iter().collect(),
             known_troubles: self.known_troubles.clone().into_iter().collect(),
             self_preservation: self.self_preservation.clone().into_iter().collect(),
@@ -131,6 +129,7 @@ impl Registry {
         for (key, kept) in snapshot.kept_overrides.iter().cloned() {
             registry.put_kept_override(key, Some(kept));
         }
+        snapshot.health.records().for_each(|record| registry.put_health(record));
         for (app, turnover) in snapshot.turnovers.iter().cloned() {
             registry.put_turnover(app, turnover);
         }

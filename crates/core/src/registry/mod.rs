@@ -3,6 +3,8 @@
 //! replay.
 
 mod address;
+mod alert_record;
+mod app_history;
 mod apply;
 #[cfg(test)]
 pub mod arbitrary;
@@ -14,6 +16,9 @@ mod decode_error;
 mod delta;
 mod encoded_instance;
 mod endpoint;
+mod format_6;
+mod health_message;
+mod health_state;
 mod instance;
 pub mod instance_message;
 mod instances;
@@ -45,18 +50,24 @@ use crate::cluster::ClusterIds;
 use crate::cluster::StorageFormat;
 
 pub use address::parse_address;
+pub use alert_record::{
+    APPLICATION_LABEL, Acknowledgment, AlertEvent, AlertRecord, AlertSilence, AlertTransition, AlertUpdate,
+    Notification, Severity,
+};
+pub use app_history::{AppHistory, ExpiredInstance, MIN_INSTANCES, RECENT_MS, STARTUP_GRACE_MS};
 pub use author::{Author, MAX_REASON_BYTES, OverrideEnd, OverrideOrigin};
 pub use change::{Cause, Change};
 pub use decode_error::DecodeError;
 pub use delta::{DELTA_MAX_ENTRIES, DELTA_RETENTION_MS, Delta, DeltaEntry};
 pub use encoded_instance::{DeclaredStatus, EncodedInstance, Summary, Vips};
 pub use endpoint::{Endpoint, Host};
+pub use health_state::{HealthKey, HealthRecord, HealthState, MAX_ALERT_RECORDS};
 pub use instance::*;
 use instances::Instances;
 use kept_overrides::KeptOverrides;
-pub use kept_overrides::{KeptOverride, MAX_KEPT_OVERRIDES};
+pub use kept_overrides::{KeptOverride, MAX_KEPT_OVERRIDES, MAX_RESERVED_PER_OWNER, MAX_SHARED_OVERRIDES};
 use known_troubles::KnownTroubles;
-pub use known_troubles::{FoundTrouble, KnownTrouble, MAX_TROUBLE_BYTES, OnIt, TroubleNews};
+pub use known_troubles::{FoundTrouble, KnownTrouble, MAX_TROUBLE_BYTES, OnIt};
 pub use lane::{LaneApp, LaneName, LaneNameError};
 pub use lease::{Action, Lease, LeaseOwner, Registration};
 pub use lease_terms::LeaseTerms;
@@ -77,6 +88,8 @@ pub struct Registry {
     instances: Instances,
     delta: Delta,
     kept_overrides: KeptOverrides,
+    health: HealthState,
+    /// This and the next two are used only in format 6.
     turnovers: BTreeMap<AppName, Turnover>,
     /// The lost instances of all applications.
     gone_count: usize,

@@ -32,7 +32,12 @@ impl Registry {
     pub(super) fn override_origin(&self, ends_with: OverrideEnd) -> Option<Arc<OverrideOrigin>> {
         let is_kept = self.format >= StorageFormat::NAMES_AUTHORS;
         let ends_with = if self.has_last_word() { ends_with } else { OverrideEnd::default() };
-        let origin = || OverrideOrigin { since_ms: self.now_ms, author: self.author.clone(), ends_with };
+        let origin = || OverrideOrigin {
+            since_ms: self.now_ms,
+            author: self.author.clone(),
+            ends_with,
+            expires_ms: None,
+        };
         is_kept.then(|| Arc::new(origin()))
     }
 
@@ -47,6 +52,53 @@ impl Registry {
         changes: &mut Vec<Change>,
     ) -> Outcome {
         let is_operator = until_removed && origin == Origin::Client && self.has_last_word();
+        let ends_with = if is_operator { OverrideEnd::Removal } else { OverrideEnd::Process };
+        self.set_override(key, status, last_dirty_ms, self.override_origin(ends_with), origin, changes)
+    }
+
+    /// Sets an operator override that [`Self::expire_override`] removes after `duration_ms`.
+    pub fn set_timed_override(
+        &mut self,
+        key: &Key,
+        status: Status,
+        duration_ms: u64,
+        changes: &mut Vec<Change>,
+    ) -> Outcome {
+        let expires_ms = Some(self.now_ms.saturating_add_unsigned(duration_ms));
+        let timed = |origin| Arc::new(OverrideOrigin { expires_ms, ..Arc::unwrap_or_clone(origin) });
+        self.set_override(
+            key,
+            status,
+            None,
+            self.override_origin(OverrideEnd::Removal).map(timed),
+            Origin::Client,
+            changes,
+        )
+    }
+
+    /// Does nothing unless the override has expired: an operator may have replaced it after the leader's check.
+    pub fn expire_override(&mut self, key: &Key, changes: &mut Vec<Change>) -> Outcome {
+        if !self.kept_overrides.get(key).is_some_and(|kept| kept.is_expired(self.now_ms)) {
+            return Outcome::NotFound;
+        }
+        // A drain or hook may have replaced an operator's UP, and must stay in effect.
+        if self.get(key).is_some_and(|existing| !existing.override_ends_with(OverrideEnd::Removal)) {
+            self.keep_override(key, None, changes);
+            return Outcome::Done;
+        }
+        self.remove_status(key, None, None, Origin::Client, changes)
+    }
+
+    fn set_override(
+        &mut self,
+        key: &Key,
+        status: Status,
+        last_dirty_ms: Option<i64>,
+        override_origin: Option<Arc<OverrideOrigin>>,
+        origin: Origin,
+        changes: &mut Vec<Change>,
+    ) -> Outcome {
+        let is_operator = override_origin.as_ref().is_some_and(|it| it.ends_with == OverrideEnd::Removal);
         let existing = self.get(key).cloned();
         if is_operator {
             if existing.is_none() && !self.kept_overrides.contains_key(key) {
@@ -56,8 +108,6 @@ impl Registry {
                 return Outcome::TooManyOverrides;
             }
         }
-        let ends_with = if is_operator { OverrideEnd::Removal } else { OverrideEnd::Process };
-        let override_origin = self.override_origin(ends_with);
         if is_operator && let Some(origin) = &override_origin {
             self.keep_override(key, Some(KeptOverride { status, origin: origin.clone() }), changes);
         }

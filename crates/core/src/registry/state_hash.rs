@@ -4,11 +4,13 @@
 //! part's hash away and adds the new one's. Equal states have equal hashes, whatever order they
 //! were reached in; stored beside the state, it finds damage and stale records when that is loaded.
 
+use prost::Message;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use super::author::OverrideOrigin;
 use super::delta::DeltaEntry;
 use super::encoded_instance::EncodedInstance;
+use super::health_state::HealthRecord;
 use super::kept_overrides::KeptOverride;
 use super::known_troubles::KnownTrouble;
 use super::lease::{Action, LeaseOwner, Registration};
@@ -18,6 +20,7 @@ use super::self_preservation::{Scope, SelfPreservation};
 use super::turnover::Gone;
 use crate::cluster::StorageFormat;
 use crate::cluster::{ClusterId, ClusterIds};
+use crate::encoding::message;
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct StateHash(u64);
@@ -76,10 +79,20 @@ pub(super) fn registration_hash(document: u64, registration: &Registration) -> u
 }
 
 fn override_origin_hash(seed: u64, origin: &OverrideOrigin) -> u64 {
-    let OverrideOrigin { since_ms, author, ends_with } = origin;
+    let OverrideOrigin { since_ms, author, ends_with, expires_ms } = origin;
     let texts = [&author.who, &author.reason].map(|text| xxh3_64(text.as_bytes()));
     // Nothing for the only end that overrides of older formats have.
-    words_hash(seed, [since_ms.cast_unsigned(), texts[0], texts[1]]).wrapping_add(*ends_with as u64)
+    let hash =
+        words_hash(seed, [since_ms.cast_unsigned(), texts[0], texts[1]]).wrapping_add(*ends_with as u64);
+    expires_ms.map_or(hash, |ms| words_hash(hash, [ms.cast_unsigned()]))
+}
+
+pub(super) fn health_record_hash(record: &HealthRecord) -> u64 {
+    if record.is_removed() {
+        0
+    } else {
+        xxh3_64_with_seed(&message::HealthRecord::from(record).encode_to_vec(), 6)
+    }
 }
 
 pub(super) fn kept_override_hash(key: &Key, KeptOverride { status, origin }: &KeptOverride) -> u64 {

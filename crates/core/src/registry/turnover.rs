@@ -1,3 +1,5 @@
+//! Kept only to replay format 6; `app_history` replaces it.
+//!
 //! The instances that applications lost: their leases ended without a cancellation, and nobody took their place. Each is remembered until
 //! it is back, a new instance replaces it, or somebody says that it is gone for good.
 
@@ -82,7 +84,7 @@ impl Turnover {
     }
 
     /// Nothing for an empty one, which is not kept.
-    fn hash(&self, app: &AppName) -> u64 {
+    pub(super) fn hash(&self, app: &AppName) -> u64 {
         if self.is_empty() { 0 } else { turnover_hash(app, self.gone_hash, self.came()) }
     }
 
@@ -164,7 +166,7 @@ impl Registry {
 
     /// Whether somebody may miss the instance. Laptops come and go, so those in lanes are not missed.
     fn is_followed(&self, key: &Key, registration: &Registration) -> bool {
-        self.format >= StorageFormat::REMEMBERS_LOSSES
+        self.format == StorageFormat::REMEMBERS_LOSSES
             && LaneApp::of(&key.app, &registration.instance).is_none()
     }
 

@@ -72,7 +72,8 @@ impl View {
                 Change::OverrideKept { .. }
                 | Change::StaleHeartbeat { .. }
                 | Change::TurnedOver { .. }
-                | Change::Trouble { .. }
+                | Change::HealthRecord(_)
+                | Change::Alert(_)
                 | Change::SelfPreservation { .. } => {}
             }
         }
@@ -205,7 +206,8 @@ fn shown(change: &Change) -> Option<&Key> {
         | Change::OverrideKept { .. }
         | Change::StaleHeartbeat { .. }
         | Change::TurnedOver { .. }
-        | Change::Trouble { .. }
+        | Change::HealthRecord(_)
+        | Change::Alert(_)
         | Change::SelfPreservation { .. } => None,
     }
 }

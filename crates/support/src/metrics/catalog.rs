@@ -120,12 +120,18 @@ fn registry(to: &mut Registry, applied: &AppliedCommands, gauges: &Gauges) {
     let by_status = gauges.instances.iter().map(|(status, count)| (status, ConstGauge::new(*count)));
     to.register("instances", "Instances registered, by status", Labelled::by("status", by_status));
     gauge(to, "delta_entries", "Changes in the delta", gauges.delta_entries as u64);
-    gauge(
-        to,
-        "troubles",
-        "Troubles that last and need somebody, the same at every node",
-        gauges.troubles as u64,
+    let alerts = gauges.alerts.iter().map(|(labels, count)| (labels.clone(), ConstGauge::new(*count as u64)));
+    to.register(
+        "alerts",
+        "Alerts that are firing and not silenced",
+        Labelled::by_all(["kind", "severity", "application"], alerts),
     );
+    let urgent = gauges
+        .alerts
+        .iter()
+        .filter(|([_, severity, _], _)| severity != "info")
+        .map(|(_, count)| *count as u64);
+    gauge(to, "troubles", "Warning and critical alerts that are not silenced", urgent.sum::<u64>());
     gauge(to, "readers", "Clients that read the registry from this node", gauges.readers as u64);
     let AppliedCommands { renewals, registrations, cancellations, expirations } = applied;
     to.register("renewals", "Renewals of a lease applied at this node", renewals.clone());

@@ -1,5 +1,7 @@
 //! Gauges, which are read when `/metrics` is scraped.
 
+use std::collections::BTreeMap;
+
 use super::process::Process;
 
 /// The state of a node at one moment.
@@ -18,8 +20,8 @@ pub struct Gauges {
     /// The number of instances of each status.
     pub instances: Vec<(&'static str, u64)>,
     pub delta_entries: usize,
-    /// Troubles that last and need somebody.
-    pub troubles: usize,
+    /// Alerts that are not silenced, by kind, severity and application.
+    pub alerts: BTreeMap<[String; 3], usize>,
     /// Clients that read the registry from this node.
     pub readers: usize,
     pub state_compared_index: u64,

@@ -17,6 +17,18 @@ impl<M> Labelled<M> {
         Self(members.into_iter().map(|(value, metric)| (vec![(label, value.to_string())], metric)).collect())
     }
 
+    pub fn by_all<const N: usize>(
+        labels: [&'static str; N],
+        members: impl IntoIterator<Item = ([String; N], M)>,
+    ) -> Self {
+        Self(
+            members
+                .into_iter()
+                .map(|(values, metric)| (labels.into_iter().zip(values).collect(), metric))
+                .collect(),
+        )
+    }
+
     /// A metric with two labels.
     pub fn by_two<V: ToString, W: ToString>(
         labels: [&'static str; 2],

@@ -29,5 +29,5 @@ pub use histogram::Histogram;
 pub use http::{HttpMetrics, Route};
 pub use process::Process;
 pub use text_format::Exposition;
-pub use warnings::Warnings;
+pub use warnings::{Warning, WarningKind, Warnings};
 pub use xds::XdsMetrics;

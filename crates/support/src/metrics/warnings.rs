@@ -1,25 +1,71 @@
-//! What is wrong at this node beside its disks: each part sets its own warning, and takes it back. People read them on every node.
+//! Problems of this node that do not stop it from serving. Each component sets and clears its own, and peers receive them with the
+//! node's status.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 
 use crate::runtime::lock;
 
-/// The warnings in force, by what they are about.
-#[derive(Debug, Default)]
-pub struct Warnings(Mutex<BTreeMap<String, String>>);
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum WarningKind {
+    Disk,
+    Certificate,
+    Webhook,
+    EurekaPeer,
+    DeniedWrites,
+    /// From a node of another version.
+    Other,
+}
 
-impl Warnings {
-    /// Sets the warning about something, or takes it back (`None`).
-    pub fn set(&self, about: &str, warning: Option<String>) {
-        let mut warnings = lock(&self.0);
-        match warning {
-            Some(warning) => drop(warnings.insert(about.to_owned(), warning)),
-            None => drop(warnings.remove(about)),
+impl WarningKind {
+    /// The name that is sent to peers.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Disk => "disk",
+            Self::Certificate => "certificate",
+            Self::Webhook => "webhook",
+            Self::EurekaPeer => "eureka_peer",
+            Self::DeniedWrites => "denied_writes",
+            Self::Other => "other",
         }
     }
 
-    pub fn all(&self) -> Vec<String> {
-        lock(&self.0).values().cloned().collect()
+    pub fn from_name(name: &str) -> Self {
+        let known = [Self::Disk, Self::Certificate, Self::Webhook, Self::EurekaPeer, Self::DeniedWrites];
+        known.into_iter().find(|kind| kind.as_str() == name).unwrap_or(Self::Other)
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Warning {
+    pub kind: WarningKind,
+    /// Distinguishes warnings of one kind, such as the webhook's name.
+    pub subject: String,
+    pub text: String,
+}
+
+#[derive(Debug, Default)]
+pub struct Warnings(Mutex<BTreeMap<(WarningKind, String), String>>);
+
+impl Warnings {
+    /// `None` clears the warning.
+    pub fn set(&self, kind: WarningKind, subject: &str, text: Option<String>) {
+        let (mut warnings, key) = (lock(&self.0), (kind, subject.to_owned()));
+        match text {
+            Some(text) => drop(warnings.insert(key, text)),
+            None => drop(warnings.remove(&key)),
+        }
+    }
+
+    pub fn all(&self) -> Vec<Warning> {
+        let warnings = lock(&self.0);
+        warnings
+            .iter()
+            .map(|((kind, subject), text)| Warning {
+                kind: *kind,
+                subject: subject.clone(),
+                text: text.clone(),
+            })
+            .collect()
     }
 }

@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 
 use tokio::time::Instant;
 
-use crate::metrics::{CertificateExpiry, Metrics};
+use crate::metrics::{CertificateExpiry, Metrics, WarningKind};
 use crate::runtime::WallClock;
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
@@ -27,7 +27,7 @@ pub async fn warn_before_expiry(metrics: Arc<Metrics>, clock: WallClock) {
                 warned.get(purpose).is_some_and(|(logged, at)| *logged == end && at.elapsed() < DAY);
             let is_urgent = Duration::from_secs(end.at) < now + URGENT_PERIOD;
             let urgent = warning(purpose, &end, now).filter(|_| is_urgent);
-            metrics.warnings.set(&format!("certificate for {purpose}"), urgent);
+            metrics.warnings.set(WarningKind::Certificate, purpose, urgent);
             if let Some(warning) = warning(purpose, &end, now).filter(|_| !was_logged) {
                 tracing::warn!(target: "rs_registry::tls::expiry", "{warning}");
                 warned.insert(purpose, (end, Instant::now()));

@@ -11,32 +11,37 @@ use anyhow::{Context, bail};
 use clap::{Args, ValueEnum};
 use hyper::{Method, StatusCode};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use serde::Deserialize;
 use serde_json::Value;
 
+pub(super) use self::changes::span;
 use self::shown::{instances, table};
 use super::admin_client::AdminClient;
+use super::alerts::{AlertList, checked_duration};
 use super::nodes::NodesArgs;
 use super::{missing, print};
+use crate::registry::Severity;
 
-/// Shows applications and instances, as the first node that answers has them, what is wrong with them, who reads them, who
-/// changed them, or whose status somebody set
+/// List instances, alerts, readers, changes, overrides or lanes
 #[derive(Debug, Args)]
 pub struct GetArgs {
     #[command(flatten)]
     nodes: NodesArgs,
 
-    /// Name of an application, to show only its instances; troubles, for what is wrong with the cluster and all applications;
-    /// readers, for the clients that read the registry and keep it; changes, for recent changes; overrides, for the statuses that
-    /// somebody set; or lanes, for the lanes and their applications
+    /// An application name, or one of: alerts, readers, changes, overrides, lanes, troubles (alerts in the older format)
     app: Option<String>,
 
     /// Id of an instance of it, to show only this one; after readers, the application or VIP that they read by name; after
-    /// changes and overrides, their application
+    /// alerts, changes and overrides, their application
     instance: Option<String>,
 
-    /// Prints JSON: Eureka's, or that of /api/troubles, /api/readers, /api/changes, /api/overrides or /api/lanes
+    /// Print the JSON response
     #[arg(long)]
     json: bool,
+
+    /// With alerts: exit with 3 if a warning is firing, and 4 if a critical alert is
+    #[arg(long)]
+    exit_code: bool,
 }
 
 /// Overrides the status of an instance until somebody removes that, also if the instance restarts or is away meanwhile
@@ -57,6 +62,10 @@ pub struct PutStatusArgs {
     /// The status; remove ends the override, and the status counts that the client last registered with
     #[arg(value_enum, ignore_case = true)]
     status: NewStatus,
+
+    /// Remove the override automatically after this time, such as 45m or 2h
+    #[arg(long = "for", value_name = "DURATION", value_parser = checked_duration)]
+    duration: Option<String>,
 
     /// Why, for the others who look at the instance
     #[arg(long)]
@@ -104,9 +113,28 @@ impl NewStatus {
     }
 }
 
-/// # Errors
-/// If no node answers, or there is no such application or instance.
-pub fn get(args: GetArgs) -> anyhow::Result<()> {
+/// Returns the exit code.
+pub fn get(args: GetArgs) -> anyhow::Result<u8> {
+    match args.app.as_deref() {
+        Some("alerts") => get_alerts(&args),
+        _ if args.exit_code => bail!("--exit-code applies only to `get alerts`"),
+        _ => get_other(&args).map(|()| 0),
+    }
+}
+
+fn get_alerts(args: &GetArgs) -> anyhow::Result<u8> {
+    let query = args.instance.as_ref().map(|app| format!("?app={}", segment(app))).unwrap_or_default();
+    let found = ask(&args.nodes.client()?, Method::GET, &format!("/api/alerts{query}"), Subject::Nodes)?;
+    let alerts = AlertList::deserialize(&found).context("unexpected response from /api/alerts")?;
+    print(&if args.json { format!("{found:#}\n") } else { alerts.text() })?;
+    Ok(match alerts.severity().filter(|_| args.exit_code) {
+        Some(Severity::Critical) => 4,
+        Some(Severity::Warning) => 3,
+        Some(Severity::Info) | None => 0,
+    })
+}
+
+fn get_other(args: &GetArgs) -> anyhow::Result<()> {
     let of = |parameter: &str| {
         args.instance.as_ref().map(|name| format!("{parameter}={}", segment(name))).unwrap_or_default()
     };
@@ -142,14 +170,17 @@ pub fn put_status(args: PutStatusArgs) -> anyhow::Result<()> {
     let instance = Subject::Instance(&args.app, &args.instance);
     match args.status.wire() {
         Some(status) => {
-            ask(&client, Method::PUT, &format!("{path}?value={status}&until=removed{reason}"), instance)?;
+            let until = segment(args.duration.as_deref().unwrap_or("removed"));
+            ask(&client, Method::PUT, &format!("{path}?value={status}&until={until}{reason}"), instance)?;
+            let period = args
+                .duration
+                .as_ref()
+                .map_or("until the override is removed".to_owned(), |it| format!("for {it}"));
             // A process that says, or whose hook says, that it takes no calls gets none.
             let but = if status == "UP" { ", unless it says itself that it takes no calls" } else { "" };
-            print(&format!(
-                "{} of {} is {status} until the override is removed{but}\n",
-                args.instance, args.app
-            ))
+            print(&format!("{} of {} is {status} {period}{but}\n", args.instance, args.app))
         }
+        None if args.duration.is_some() => bail!("--for cannot be used with remove"),
         None => {
             ask(&client, Method::DELETE, &format!("{path}?{reason}"), instance)?;
             // It may be away.

@@ -1,6 +1,7 @@
 //! The subcommands that need no node, with one file for each, and what all subcommands need to speak to nodes.
 
 pub mod admin_client;
+pub mod alerts;
 pub mod bench;
 pub mod credentials;
 pub mod dev;

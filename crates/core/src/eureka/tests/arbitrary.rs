@@ -129,7 +129,12 @@ fn override_origin() -> impl Strategy<Value = OverrideOrigin> {
     (any::<i64>(), text(), text(), prop::sample::select(ends)).prop_map(
         |(since_ms, who, reason, ends_with)| {
             let author = Author { who: who.into(), reason: reason.into() };
-            OverrideOrigin { since_ms, author, ends_with }
+            OverrideOrigin {
+                since_ms,
+                author,
+                ends_with,
+                expires_ms: (since_ms % 2 == 1).then_some(since_ms / 2),
+            }
         },
     )
 }

@@ -3,6 +3,7 @@ mod authors;
 mod bounds;
 mod clients_word;
 mod drains;
+mod health;
 mod last_word;
 mod model;
 mod newer_documents;

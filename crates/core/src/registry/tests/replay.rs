@@ -13,7 +13,7 @@ use crate::encoding::{
 };
 use crate::eureka::arbitrary::registration;
 use crate::registry::arbitrary::{Entry, entries, key_of};
-use crate::registry::{Instance, LoadError, Outcome, Registration, Registry, Snapshot};
+use crate::registry::{HealthState, Instance, LoadError, Outcome, Registration, Registry, Snapshot};
 
 /// The records of a snapshot.
 struct Records {
@@ -71,7 +71,13 @@ fn reloaded(registry: &Registry) -> Registry {
         let (key, kept) = decode_kept_override(record).unwrap();
         (key, kept.unwrap())
     };
+    let mut health = HealthState::default();
+    snapshot
+        .health
+        .records()
+        .for_each(|record| health.put(message::HealthRecord::from(&record).try_into().unwrap()));
     let decoded = Snapshot {
+        health,
         registrations: registrations.into_iter().map(registration).collect(),
         delta: delta.into_iter().map(|record| decode_delta_entry(record).unwrap()).collect(),
         kept_overrides: kept.into_iter().map(kept_override).collect(),

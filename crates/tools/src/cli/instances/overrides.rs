@@ -25,7 +25,8 @@ fn line(one: &Value, now_ms: i64) -> [String; 6] {
     let text = |name: &str| one[name].as_str().map(plain).unwrap_or_default();
     let reason = one["reason"].as_str().map(|reason| format!(" ({})", plain(reason))).unwrap_or_default();
     let away = if one["is_away"] == true { ", and the instance is away" } else { "" };
-    let until = match one["until"].as_str().unwrap_or_default() {
+    let expiry = one["expires_ms"].as_i64().map(|ms| format!("it expires in {}", span(ms - now_ms)));
+    let until = match expiry.as_deref().or(one["until"].as_str()).unwrap_or_default() {
         "removed" => "somebody removes it",
         "process_ends" => "its process ends",
         "next_registration" => "its client registers",

@@ -10,7 +10,12 @@ pub fn text(found: &Value) -> String {
     let now_ms = found["now_ms"].as_i64().unwrap_or_default();
     let troubles = found["troubles"].as_array().into_iter().flatten();
     let verdict = plain(found["verdict"]["text"].as_str().unwrap_or_default());
-    std::iter::once(format!("{verdict}\n")).chain(troubles.map(|trouble| line(trouble, now_ms))).collect()
+    let more =
+        found["more_troubles"].as_u64().filter(|more| *more > 0).map(|more| format!("and {more} more\n"));
+    std::iter::once(format!("{verdict}\n"))
+        .chain(troubles.map(|trouble| line(trouble, now_ms)))
+        .chain(more)
+        .collect()
 }
 
 fn line(trouble: &Value, now_ms: i64) -> String {

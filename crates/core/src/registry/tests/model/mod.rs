@@ -179,7 +179,13 @@ impl Model {
                 }
                 Answer::Expired(expired)
             }
-            Command::ForgetGone { .. } | Command::NoteTrouble { .. } | Command::TakeTrouble { .. } => {
+            Command::SetTimedOverride { .. }
+            | Command::ExpireOverride { .. }
+            | Command::UpdateAlert { .. }
+            | Command::ClearApplication { .. }
+            | Command::ForgetGone { .. }
+            | Command::NoteTrouble { .. }
+            | Command::TakeTrouble { .. } => {
                 unreachable!("they change no instance, and have tests of their own")
             }
             Command::SetSelfPreservation { scope, silence } => self.set_self_preservation(scope, *silence),

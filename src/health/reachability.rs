@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 
-use super::census::{Seen, Standing};
-use crate::registry::{Endpoint, Summary};
+use super::scan::{InstanceHealth, ScannedInstance};
+use crate::registry::Summary;
 
 /// A finding names so many instances.
 const NAMED: usize = 20;
@@ -49,22 +49,25 @@ fn names(address: Option<&str>) -> BTreeSet<String> {
 }
 
 /// What is unexpected about the instances of one application.
-pub fn findings(app: &str, seen: &[Seen<'_>], is_distributed: bool) -> Vec<Finding> {
-    let called: Vec<&Seen<'_>> = seen.iter().filter(|seen| seen.standing.is_called()).collect();
+pub fn findings(app: &str, scanned: &[ScannedInstance<'_>], is_distributed: bool) -> Vec<Finding> {
+    let called: Vec<&ScannedInstance<'_>> =
+        scanned.iter().filter(|scanned| scanned.health.is_called()).collect();
     let mut findings = Vec::new();
-    let mut find = |ids: Vec<&Seen<'_>>, is_missed: bool, text: &dyn Fn(&str) -> String| {
+    let mut find = |ids: Vec<&ScannedInstance<'_>>, is_missed: bool, text: &dyn Fn(&str) -> String| {
         if !ids.is_empty() {
             let number = format!("{} of {}", ids.len(), called.len());
-            let ids = ids.iter().take(NAMED).map(|seen| seen.id.to_string()).collect();
+            let ids = ids.iter().take(NAMED).map(|scanned| scanned.id.to_string()).collect();
             findings.push(Finding { text: text(&number), ids, is_missed });
         }
     };
     let name = app.to_lowercase();
     if let Some(usual) = usual_vip(&called, &name) {
-        let lacking = |seen: &&&Seen<'_>| !names(seen.summary.vip_address.as_deref()).contains(&usual);
-        let lacking: Vec<&Seen<'_>> = called.iter().filter(lacking).copied().collect();
-        let other =
-            lacking.iter().find_map(|seen| seen.summary.vip_address.clone().filter(|vip| !vip.is_empty()));
+        let lacking =
+            |scanned: &&&ScannedInstance<'_>| !names(scanned.summary.vip_address.as_deref()).contains(&usual);
+        let lacking: Vec<&ScannedInstance<'_>> = called.iter().filter(lacking).copied().collect();
+        let other = lacking
+            .iter()
+            .find_map(|scanned| scanned.summary.vip_address.clone().filter(|vip| !vip.is_empty()));
         find(lacking, true, &|number| match &other {
             Some(other) => {
                 format!("Clients that ask for the VIP {usual} miss {number}, with the VIP {other}.")
@@ -77,28 +80,27 @@ pub fn findings(app: &str, seen: &[Seen<'_>], is_distributed: bool) -> Vec<Findi
             });
         }
     }
-    let has_no_port = |seen: &&&Seen<'_>| seen.summary.endpoint().port.is_none();
+    let has_no_port = |scanned: &&&ScannedInstance<'_>| scanned.summary.endpoint().port.is_none();
     find(called.iter().filter(has_no_port).copied().collect(), true, &|number| {
-        format!("Clients cannot call {number}: the port is switched off.")
+        format!("Clients cannot call {number}: the port is disabled or invalid.")
     });
     if is_distributed {
-        find(called.iter().filter(|seen| is_local(&seen.summary)).copied().collect(), true, &|number| {
-            format!("Only their own machine can call {number}: they are registered as localhost.")
-        });
+        find(
+            called.iter().filter(|scanned| is_local(&scanned.summary)).copied().collect(),
+            true,
+            &|number| format!("Only their own machine can call {number}: they are registered as localhost."),
+        );
     }
-    find(sharing_an_address(&called), false, &|number| {
-        format!("{number} have the address of another instance, which may be an old id of the same process.")
-    });
-    let unknown = seen.iter().filter(|seen| seen.standing == Standing::Unknown).collect();
+    let unknown = scanned.iter().filter(|scanned| scanned.health == InstanceHealth::Unknown).collect();
     find(unknown, false, &|_| "Some have the status UNKNOWN, and clients do not call them.".to_owned());
     findings
 }
 
 /// The VIP that more than half of the instances have; or else the name of the application, if the others have it misspelt.
-fn usual_vip(called: &[&Seen<'_>], app: &str) -> Option<String> {
+fn usual_vip(called: &[&ScannedInstance<'_>], app: &str) -> Option<String> {
     let mut counts: BTreeMap<String, usize> = BTreeMap::new();
-    for seen in called {
-        for name in names(seen.summary.vip_address.as_deref()) {
+    for scanned in called {
+        for name in names(scanned.summary.vip_address.as_deref()) {
             *counts.entry(name).or_default() += 1;
         }
     }
@@ -128,16 +130,6 @@ fn differ_by_one(one: &str, other: &str) -> bool {
     }
 }
 
-/// All but the first of the instances at each address.
-fn sharing_an_address<'s, 'v>(called: &[&'s Seen<'v>]) -> Vec<&'s Seen<'v>> {
-    let mut known = BTreeSet::new();
-    let mut is_first = |seen: &Seen<'_>| {
-        let Endpoint { host, port, .. } = seen.summary.endpoint();
-        known.insert((host, port))
-    };
-    called.iter().filter(|seen| !is_first(seen)).copied().collect()
-}
-
 /// Counts what clients get for each name under which they may ask for an application.
 pub struct ServedNames<'a> {
     app: &'a str,
@@ -148,17 +140,20 @@ pub struct ServedNames<'a> {
 
 impl<'a> ServedNames<'a> {
     /// Collects the names of an application from its instances.
-    pub fn of<'s, 'v: 's>(app: &'a str, instances: impl IntoIterator<Item = &'s Seen<'v>>) -> Self {
+    pub fn of<'s, 'v: 's>(
+        app: &'a str,
+        instances: impl IntoIterator<Item = &'s ScannedInstance<'v>>,
+    ) -> Self {
         let new = |by, name: &str| Served { by, name: name.to_owned(), called: 0, others: BTreeSet::new() };
         // Spring Cloud asks for the VIP that is the application's name.
         let own = app.to_lowercase();
         let mut vips = BTreeMap::from([(own.clone(), new("vip", &own))]);
         let mut secure_vips = BTreeMap::new();
-        for seen in instances {
-            for name in names(seen.summary.vip_address.as_deref()) {
+        for scanned in instances {
+            for name in names(scanned.summary.vip_address.as_deref()) {
                 vips.entry(name).or_insert_with_key(|name| new("vip", name));
             }
-            for name in names(seen.summary.secure_vip_address.as_deref()) {
+            for name in names(scanned.summary.secure_vip_address.as_deref()) {
                 secure_vips.entry(name).or_insert_with_key(|name| new("secure_vip", name));
             }
         }
@@ -166,21 +161,21 @@ impl<'a> ServedNames<'a> {
     }
 
     /// Counts one of all instances.
-    pub fn count(&mut self, seen: &Seen<'_>) {
-        if !seen.standing.is_called() {
+    pub fn count(&mut self, scanned: &ScannedInstance<'_>) {
+        if !scanned.health.is_called() {
             return;
         }
-        let is_own = seen.app.as_str() == self.app;
+        let is_own = scanned.app.as_str() == self.app;
         self.by_name.called += usize::from(is_own);
-        let vip_address = seen.summary.vip_address.as_deref();
-        let secure_vip_address = seen.summary.secure_vip_address.as_deref();
+        let vip_address = scanned.summary.vip_address.as_deref();
+        let secure_vip_address = scanned.summary.secure_vip_address.as_deref();
         for (served, address) in [(&mut self.vips, vip_address), (&mut self.secure_vips, secure_vip_address)]
         {
             for name in names(address) {
                 let Some(served) = served.get_mut(&name) else { continue };
                 served.called += 1;
                 if !is_own && served.others.len() < MOST_OTHERS {
-                    served.others.insert(seen.app.to_string());
+                    served.others.insert(scanned.app.to_string());
                 }
             }
         }
@@ -202,8 +197,8 @@ impl<'a> ServedNames<'a> {
 mod tests {
     use super::*;
     use crate::arbitrary::{key_of, plain_instance};
+    use crate::health::scan::{LeaseClock, scan};
     use crate::registry::{Instance, Origin, Registry, Status};
-    use crate::troubles::census::{LeaseClock, census};
     use crate::view::View;
 
     #[test]
@@ -239,9 +234,10 @@ mod tests {
         }
         let view = View::of(&registry, 1);
         let served = |app: &str| {
-            let all: Vec<Seen<'_>> = census(&view, LeaseClock { now_ms: 0, run_since_ms: None }).collect();
-            let mut names = ServedNames::of(app, all.iter().filter(|seen| seen.app.as_str() == app));
-            all.iter().for_each(|seen| names.count(seen));
+            let all: Vec<ScannedInstance<'_>> =
+                scan(&view, LeaseClock { now_ms: 0, run_since_ms: None }).collect();
+            let mut names = ServedNames::of(app, all.iter().filter(|scanned| scanned.app.as_str() == app));
+            all.iter().for_each(|scanned| names.count(scanned));
             names.finish()
         };
         let (of_a, more) = served("A");

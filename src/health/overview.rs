@@ -4,8 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 
-use super::census::{LeaseClock, Standing};
-use super::groups::Group;
+use super::scan::{Counts, InstanceHealth, LeaseClock, ScannedApplication};
 use crate::view::View;
 
 /// Most registries have a handful of zones, and a person can compare no more columns.
@@ -14,7 +13,7 @@ const MOST_ZONES: usize = 12;
 const MOST_VERSIONS: usize = 3;
 const MOST_APPLICATIONS: usize = 5000;
 
-/// What the page *Now* shows of the instances.
+/// Lanes are left out of the counts and the table.
 #[derive(Debug, Serialize)]
 pub struct Overview {
     view_index: u64,
@@ -22,80 +21,52 @@ pub struct Overview {
     /// Events are known since then.
     history_since_ms: i64,
     instances: usize,
-    counts: Counts,
+    pub(super) counts: Counts,
+    /// Applications that are listed only because they have an alert.
+    pub(super) without_instances: usize,
+    /// Instances in lanes, which `instances` includes.
+    lane_instances: usize,
     zones: Vec<String>,
     application_count: usize,
     /// Those that lack instances first.
     applications: Vec<Application>,
-}
-
-/// The number of instances in each state. `overridden` ones are in one of the other states too.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
-pub struct Counts {
-    up: usize,
-    silent: usize,
-    down: usize,
-    out_of_service: usize,
-    starting: usize,
-    unknown: usize,
-    gone: usize,
-    overridden: usize,
+    /// How many the limit left out.
+    more_applications: usize,
 }
 
 #[derive(Debug, Serialize)]
 struct Application {
     name: String,
-    /// With those that are gone.
+    /// See [`ScannedApplication::total`].
     total: usize,
     counts: Counts,
-    /// Of each zone: how many instances are up, and how many there are with those that are gone.
+    /// Of each zone: how many instances are up, and how many are registered.
     zones: BTreeMap<String, (usize, usize)>,
     versions: Vec<(String, usize)>,
     more_versions: usize,
     changed_ms: Option<i64>,
 }
 
-impl Counts {
-    pub fn of(group: &Group<'_>) -> Self {
-        let is_overridden =
-            |seen: &&super::census::Seen<'_>| seen.instance.registration().overridden.is_some();
-        Self {
-            up: group.count(Standing::Up),
-            silent: group.count(Standing::Silent),
-            down: group.count(Standing::Down),
-            out_of_service: group.count(Standing::OutOfService),
-            starting: group.count(Standing::Starting),
-            unknown: group.count(Standing::Unknown),
-            gone: group.gone.len(),
-            overridden: group.seen.iter().filter(is_overridden).count(),
-        }
-    }
-
-    fn add(&mut self, other: Self) {
-        self.up += other.up;
-        self.silent += other.silent;
-        self.down += other.down;
-        self.out_of_service += other.out_of_service;
-        self.starting += other.starting;
-        self.unknown += other.unknown;
-        self.gone += other.gone;
-        self.overridden += other.overridden;
-    }
-}
-
-/// Counts the instances of all applications of a view.
-pub fn overview(view: &View, groups: &[Group<'_>], history_since_ms: i64, clock: LeaseClock) -> Overview {
-    let mut counts = Counts::default();
+pub(super) fn overview(
+    view: &View,
+    scanned: &[ScannedApplication<'_>],
+    history_since_ms: i64,
+    clock: LeaseClock,
+) -> Overview {
+    let groups: Vec<&ScannedApplication<'_>> = scanned.iter().filter(|app| !app.is_lane).collect();
+    let mut counts =
+        Counts { expired: groups.iter().map(|app| app.counts.expired).sum(), ..Counts::default() };
+    groups.iter().flat_map(|app| app.instances).for_each(|instance| counts.add(instance));
     let mut sizes: BTreeMap<&str, usize> = BTreeMap::new();
-    for zone in groups.iter().flat_map(zones) {
+    for zone in groups.iter().copied().flat_map(zones) {
         *sizes.entry(zone).or_default() += 1;
     }
     let mut largest: Vec<(&str, usize)> = sizes.into_iter().collect();
     largest.sort_by_key(|(_, size)| std::cmp::Reverse(*size));
     let zones: BTreeSet<&str> = largest.into_iter().take(MOST_ZONES).map(|(zone, _)| zone).collect();
     let mut applications: Vec<Application> = groups.iter().map(|group| application(group, &zones)).collect();
-    applications.iter().for_each(|application| counts.add(application.counts));
     applications.sort_by_cached_key(Application::rank);
+    let more_applications = applications.len().saturating_sub(MOST_APPLICATIONS);
     applications.truncate(MOST_APPLICATIONS);
     Overview {
         view_index: view.index(),
@@ -103,16 +74,17 @@ pub fn overview(view: &View, groups: &[Group<'_>], history_since_ms: i64, clock:
         history_since_ms,
         instances: view.instance_count(),
         counts,
+        without_instances: groups.iter().filter(|app| app.instances.is_empty()).count(),
+        lane_instances: view.instance_count() - counts.registered(),
+        more_applications,
         zones: zones.into_iter().map(str::to_owned).collect(),
         application_count: view.application_count(),
         applications,
     }
 }
 
-/// The zone of each instance that has one, also of those that are gone.
-fn zones<'g>(group: &'g Group<'_>) -> impl Iterator<Item = &'g str> {
-    let gone = group.gone.iter().filter_map(|(_, gone)| gone.zone.as_deref());
-    group.seen.iter().filter_map(|seen| seen.summary.zone.as_deref()).chain(gone)
+fn zones<'g>(group: &'g ScannedApplication<'_>) -> impl Iterator<Item = &'g str> {
+    group.instances.iter().filter_map(|instance| instance.summary.zone.as_deref())
 }
 
 impl Application {
@@ -129,18 +101,18 @@ impl Application {
     }
 }
 
-fn application(group: &Group<'_>, zones: &BTreeSet<&str>) -> Application {
+fn application(group: &ScannedApplication<'_>, zones: &BTreeSet<&str>) -> Application {
     let mut of_zones: BTreeMap<String, (usize, usize)> = BTreeMap::new();
     let mut versions: BTreeMap<&str, usize> = BTreeMap::new();
     for zone in self::zones(group).filter(|zone| zones.contains(zone)) {
         of_zones.entry(zone.to_owned()).or_default().1 += 1;
     }
-    for seen in group.seen {
-        let zone = seen.summary.zone.as_deref().filter(|_| seen.standing == Standing::Up);
+    for scanned in group.instances {
+        let zone = scanned.summary.zone.as_deref().filter(|_| scanned.health == InstanceHealth::Up);
         if let Some((up, _)) = zone.and_then(|zone| of_zones.get_mut(zone)) {
             *up += 1;
         }
-        if let Some(version) = seen.summary.version() {
+        if let Some(version) = scanned.summary.version() {
             *versions.entry(version).or_default() += 1;
         }
     }
@@ -149,14 +121,14 @@ fn application(group: &Group<'_>, zones: &BTreeSet<&str>) -> Application {
     versions.sort_by_key(|(_, count)| std::cmp::Reverse(*count));
     let more_versions = versions.len().saturating_sub(MOST_VERSIONS);
     versions.truncate(MOST_VERSIONS);
-    let changed = group.seen.iter().map(|seen| seen.instance.registration().last_updated_ms);
+    let changed = group.instances.iter().map(|scanned| scanned.instance.registration().last_updated_ms);
     Application {
         name: group.name.to_owned(),
         total: group.total(),
-        counts: Counts::of(group),
+        counts: group.counts,
         zones: of_zones,
         versions,
         more_versions,
-        changed_ms: changed.chain(group.gone.iter().map(|(_, gone)| gone.ended_ms)).max(),
+        changed_ms: changed.chain(group.history.and_then(|it| it.last_exit).map(|exit| exit.at_ms)).max(),
     }
 }

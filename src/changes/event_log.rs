@@ -142,7 +142,7 @@ impl EventLog {
         let (key, before, after, cause) = match &recorded.what {
             What::Instance { cause: Cause::AddressLost, .. } => return,
             What::Instance { key, before, after, cause, .. } => (key, before, after, cause),
-            What::Trouble { .. } => return,
+            What::Alert(_) => return,
             What::SelfPreservation { scope, in_force } => {
                 let event = in_force.map_or(Event::PreservationEnded, |begun| Event::PreservationBegan {
                     silent: begun.silence.silent,

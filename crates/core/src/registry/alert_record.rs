@@ -1,0 +1,187 @@
+//! The replicated part of an alert: what was announced, who acknowledged it, and whether it is silenced. The leader decides which
+//! alerts fire; see the server's `health` module.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::author::Author;
+
+/// The label that ties an alert to an application, for permissions and routing.
+pub const APPLICATION_LABEL: &str = "application";
+
+/// Ordered by importance.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Severity {
+    Info,
+    Warning,
+    Critical,
+}
+
+impl Severity {
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Info => "info",
+            Self::Warning => "warning",
+            Self::Critical => "critical",
+        }
+    }
+}
+
+/// An alert as it is sent to webhooks.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Notification {
+    pub kind: String,
+    pub severity: Severity,
+    pub labels: BTreeMap<String, String>,
+    pub since_ms: i64,
+    pub summary: String,
+    pub description: String,
+    pub next_step: String,
+}
+
+impl Notification {
+    pub fn application(&self) -> Option<&str> {
+        self.labels.get(APPLICATION_LABEL).map(String::as_str)
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Acknowledgment {
+    pub who: String,
+    pub since_ms: i64,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AlertSilence {
+    /// Empty without authentication.
+    pub who: String,
+    pub reason: String,
+    pub since_ms: i64,
+    pub until_ms: i64,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct AlertRecord {
+    /// The latest state that the leader recorded, while the alert is firing.
+    pub notification: Option<Notification>,
+    /// When webhooks were last notified.
+    pub notified_ms: i64,
+    pub acknowledgment: Option<Acknowledgment>,
+    /// Outlives the alert, so that it also covers a recurrence.
+    pub silence: Option<AlertSilence>,
+    /// The application whose team may lift the silence.
+    pub application: Option<String>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum AlertUpdate {
+    /// Starts or escalates the alert, and notifies webhooks.
+    Fire(Box<Notification>),
+    /// Lowers the severity of a firing alert.
+    Downgrade(Box<Notification>),
+    /// Ends the alert and its acknowledgment. `resolution` is the summary of the recovery; without one, the alert is merely no longer
+    /// tracked.
+    End {
+        resolution: Option<String>,
+    },
+    /// `None` withdraws the acknowledgment.
+    Acknowledge {
+        who: Option<String>,
+    },
+    /// Silences the alert in the name of the command's author.
+    Silence {
+        duration_ms: u64,
+        application: Option<String>,
+    },
+    Unsilence,
+    /// Removes the silence if it has run out.
+    ExpireSilence,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum AlertTransition {
+    Started,
+    Escalated,
+    Downgraded,
+    Resolved,
+    /// It aged out or was cleared, without a recovery.
+    Dropped,
+}
+
+/// A transition that webhooks are notified of.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct AlertEvent {
+    pub key: Box<str>,
+    pub transition: AlertTransition,
+    pub notification: Notification,
+}
+
+impl AlertRecord {
+    pub fn active_silence(&self, now_ms: i64) -> Option<&AlertSilence> {
+        self.silence.as_ref().filter(|silence| now_ms < silence.until_ms)
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.notification.is_none() && self.acknowledgment.is_none() && self.silence.is_none()
+    }
+
+    /// When the store is full, the record with the lowest value goes first. An operator's input outranks all but a critical alert.
+    pub(super) fn importance(&self) -> (bool, bool, Option<Severity>) {
+        let severity = self.notification.as_ref().map(|it| it.severity);
+        (
+            severity == Some(Severity::Critical),
+            self.acknowledgment.is_some() || self.silence.is_some(),
+            severity,
+        )
+    }
+
+    pub(super) fn apply(
+        &mut self,
+        update: AlertUpdate,
+        author: &Author,
+        now_ms: i64,
+    ) -> Option<(AlertTransition, Notification)> {
+        match update {
+            AlertUpdate::Fire(notification) => {
+                let notification = *notification;
+                self.notified_ms = now_ms;
+                let is_new = self.notification.replace(notification.clone()).is_none();
+                return Some((
+                    if is_new { AlertTransition::Started } else { AlertTransition::Escalated },
+                    notification,
+                ));
+            }
+            AlertUpdate::Downgrade(lower) => {
+                *self.notification.as_mut()? = (*lower).clone();
+                self.notified_ms = now_ms;
+                return Some((AlertTransition::Downgraded, *lower));
+            }
+            AlertUpdate::End { resolution } => {
+                self.acknowledgment = None;
+                let last = self.notification.take()?;
+                return Some(match resolution {
+                    Some(summary) => {
+                        let (description, next_step) = Default::default();
+                        (AlertTransition::Resolved, Notification { summary, description, next_step, ..last })
+                    }
+                    None => (AlertTransition::Dropped, last),
+                });
+            }
+            AlertUpdate::Acknowledge { who } => {
+                self.acknowledgment = who.map(|who| Acknowledgment { who, since_ms: now_ms });
+            }
+            AlertUpdate::Silence { duration_ms, application } => {
+                let (who, reason) = (author.who.to_string(), author.reason.to_string());
+                let until_ms = now_ms.saturating_add_unsigned(duration_ms);
+                self.silence = Some(AlertSilence { who, reason, since_ms: now_ms, until_ms });
+                self.application = application;
+            }
+            AlertUpdate::Unsilence => self.silence = None,
+            AlertUpdate::ExpireSilence => self.silence = self.active_silence(now_ms).cloned(),
+        }
+        None
+    }
+}

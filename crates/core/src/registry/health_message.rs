@@ -1,0 +1,199 @@
+//! Protobuf encoding of the alert state. The state hash is computed from these bytes, so a new field must be absent by default.
+
+use std::sync::Arc;
+
+use super::alert_record::{Acknowledgment, AlertRecord, AlertSilence, AlertUpdate, Notification, Severity};
+use super::app_history::{AppHistory, Exit, ExpiredInstance};
+use super::decode_error::DecodeError;
+use super::health_state::HealthRecord;
+use super::name::{AppName, InstanceId};
+use crate::encoding::message;
+use crate::encoding::message::update_alert::Update;
+
+impl From<&HealthRecord> for message::HealthRecord {
+    fn from(record: &HealthRecord) -> Self {
+        match record {
+            HealthRecord::Application(app, history) => Self {
+                app: Some(app.to_string()),
+                history: history.as_deref().map(Into::into),
+                ..Self::default()
+            },
+            HealthRecord::Alert(key, alert) => Self {
+                alert_key: key.to_string(),
+                alert: alert.as_deref().map(Into::into),
+                ..Self::default()
+            },
+        }
+    }
+}
+
+impl TryFrom<message::HealthRecord> for HealthRecord {
+    type Error = DecodeError;
+
+    fn try_from(record: message::HealthRecord) -> Result<Self, DecodeError> {
+        Ok(match record.app {
+            Some(app) => Self::Application(
+                AppName::parse(&app)?,
+                record.history.map(AppHistory::try_from).transpose()?.map(Arc::new),
+            ),
+            None => Self::Alert(
+                record.alert_key.into(),
+                record.alert.map(AlertRecord::try_from).transpose()?.map(Arc::new),
+            ),
+        })
+    }
+}
+
+impl From<&AppHistory> for message::AppHistory {
+    fn from(history: &AppHistory) -> Self {
+        let exit = |Exit { at_ms, is_crash, min_instances }| message::Exit { at_ms, is_crash, min_instances };
+        let expired = |it: &ExpiredInstance| message::ExpiredInstance {
+            id: it.id.to_string(),
+            zone: it.zone.as_deref().map(str::to_owned),
+            at_ms: it.at_ms,
+        };
+        Self {
+            registered: history.registered,
+            up: history.up,
+            serving_since_ms: history.serving_since_ms,
+            down_since_ms: history.down_since_ms,
+            last_exit: history.last_exit.map(exit),
+            departures: history.departures.0,
+            last_departure_ms: history.departures.1,
+            expired: history.expired.iter().map(expired).collect(),
+            more_expired: history.more_expired,
+            cleared_ms: history.cleared_ms,
+        }
+    }
+}
+
+impl TryFrom<message::AppHistory> for AppHistory {
+    type Error = DecodeError;
+
+    fn try_from(history: message::AppHistory) -> Result<Self, DecodeError> {
+        let exit = |message::Exit { at_ms, is_crash, min_instances }| Exit { at_ms, is_crash, min_instances };
+        let expired = |message::ExpiredInstance { id, zone, at_ms }| {
+            Ok::<_, DecodeError>(ExpiredInstance {
+                id: InstanceId::parse(&id)?,
+                zone: zone.map(Into::into),
+                at_ms,
+            })
+        };
+        Ok(Self {
+            registered: history.registered,
+            up: history.up,
+            serving_since_ms: history.serving_since_ms,
+            down_since_ms: history.down_since_ms,
+            last_exit: history.last_exit.map(exit),
+            departures: (history.departures, history.last_departure_ms),
+            expired: history.expired.into_iter().map(expired).collect::<Result<_, _>>()?,
+            more_expired: history.more_expired,
+            cleared_ms: history.cleared_ms,
+        })
+    }
+}
+
+impl From<&AlertRecord> for message::AlertRecord {
+    fn from(record: &AlertRecord) -> Self {
+        let AlertRecord { notification, notified_ms, acknowledgment, silence, application } = record.clone();
+        Self {
+            notification: notification.map(Into::into),
+            notified_ms,
+            acknowledgment: acknowledgment
+                .map(|Acknowledgment { who, since_ms }| message::Acknowledgment { who, since_ms }),
+            silence: silence.map(|AlertSilence { who, reason, since_ms, until_ms }| message::AlertSilence {
+                who,
+                reason,
+                since_ms,
+                until_ms,
+            }),
+            application,
+        }
+    }
+}
+
+impl TryFrom<message::AlertRecord> for AlertRecord {
+    type Error = DecodeError;
+
+    fn try_from(record: message::AlertRecord) -> Result<Self, DecodeError> {
+        let message::AlertRecord { notification, notified_ms, acknowledgment, silence, application } = record;
+        Ok(Self {
+            notification: notification.map(Notification::try_from).transpose()?,
+            notified_ms,
+            acknowledgment: acknowledgment
+                .map(|message::Acknowledgment { who, since_ms }| Acknowledgment { who, since_ms }),
+            silence: silence.map(|message::AlertSilence { who, reason, since_ms, until_ms }| AlertSilence {
+                who,
+                reason,
+                since_ms,
+                until_ms,
+            }),
+            application,
+        })
+    }
+}
+
+impl From<Notification> for message::Notification {
+    fn from(
+        Notification { kind, severity, labels, since_ms, summary, description, next_step }: Notification,
+    ) -> Self {
+        let severity = match severity {
+            Severity::Info => message::Severity::Info,
+            Severity::Warning => message::Severity::Warning,
+            Severity::Critical => message::Severity::Critical,
+        };
+        let labels = labels.into_iter().map(|(name, value)| message::Pair { name, value }).collect();
+        Self { kind, severity: severity.into(), labels, since_ms, summary, description, next_step }
+    }
+}
+
+impl TryFrom<message::Notification> for Notification {
+    type Error = DecodeError;
+
+    fn try_from(notification: message::Notification) -> Result<Self, DecodeError> {
+        let message::Notification { kind, severity, labels, since_ms, summary, description, next_step } =
+            notification;
+        let severity = match message::Severity::try_from(severity) {
+            Ok(message::Severity::Info) => Severity::Info,
+            Ok(message::Severity::Warning) => Severity::Warning,
+            Ok(message::Severity::Critical) => Severity::Critical,
+            Err(_) => return Err(DecodeError::UnknownConstant { what: "severity", value: severity }),
+        };
+        let labels = labels.into_iter().map(|pair| (pair.name, pair.value)).collect();
+        Ok(Self { kind, severity, labels, since_ms, summary, description, next_step })
+    }
+}
+
+impl From<AlertUpdate> for Update {
+    fn from(update: AlertUpdate) -> Self {
+        match update {
+            AlertUpdate::Fire(notification) => Self::Fire((*notification).into()),
+            AlertUpdate::Downgrade(notification) => Self::Downgrade((*notification).into()),
+            AlertUpdate::End { resolution } => Self::End(message::EndAlert { resolution }),
+            AlertUpdate::Acknowledge { who } => Self::Acknowledge(message::AcknowledgeAlert { who }),
+            AlertUpdate::Silence { duration_ms, application } => {
+                Self::Silence(message::SilenceAlert { duration_ms, application })
+            }
+            AlertUpdate::Unsilence => Self::Unsilence(message::UnsilenceAlert { only_if_expired: false }),
+            AlertUpdate::ExpireSilence => Self::Unsilence(message::UnsilenceAlert { only_if_expired: true }),
+        }
+    }
+}
+
+impl TryFrom<Update> for AlertUpdate {
+    type Error = DecodeError;
+
+    fn try_from(update: Update) -> Result<Self, DecodeError> {
+        Ok(match update {
+            Update::Fire(notification) => Self::Fire(Box::new(notification.try_into()?)),
+            Update::Downgrade(notification) => Self::Downgrade(Box::new(notification.try_into()?)),
+            Update::End(message::EndAlert { resolution }) => Self::End { resolution },
+            Update::Acknowledge(message::AcknowledgeAlert { who }) => Self::Acknowledge { who },
+            Update::Silence(message::SilenceAlert { duration_ms, application }) => {
+                Self::Silence { duration_ms, application }
+            }
+            Update::Unsilence(message::UnsilenceAlert { only_if_expired: false }) => Self::Unsilence,
+            Update::Unsilence(message::UnsilenceAlert { only_if_expired: true }) => Self::ExpireSilence,
+        })
+    }
+}

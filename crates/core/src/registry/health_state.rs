@@ -1,0 +1,256 @@
+//! The replicated state behind alerts: one history per application and one record per alert, with their bounds.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::alert_record::{AlertEvent, AlertRecord, AlertUpdate};
+use super::app_history::AppHistory;
+use super::lane::LaneApp;
+use super::lease::Registration;
+use super::name::{AppName, Key};
+use super::state_hash::health_record_hash;
+use super::status::Status;
+use super::{Cause, Change, Outcome, Registry};
+use crate::cluster::StorageFormat;
+
+pub const MAX_ALERT_RECORDS: usize = 10_000;
+/// Histories of applications that have no instances.
+pub(super) const MAX_IDLE_HISTORIES: usize = 10_000;
+/// Evicting a batch keeps the cost of the scan for it low per write.
+const EVICTION_BATCH: usize = 1000;
+const SWEEP_INTERVAL_MS: i64 = 60_000;
+
+/// Cheap to clone, so that alerts can be evaluated without holding the registry.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct HealthState {
+    pub applications: imbl::OrdMap<AppName, Arc<AppHistory>>,
+    pub alerts: imbl::OrdMap<Arc<str>, Arc<AlertRecord>>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub enum HealthKey {
+    Application(AppName),
+    Alert(Arc<str>),
+}
+
+/// The unit of storage and hashing. `None` means that the record was removed.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum HealthRecord {
+    Application(AppName, Option<Arc<AppHistory>>),
+    Alert(Arc<str>, Option<Arc<AlertRecord>>),
+}
+
+impl HealthRecord {
+    fn key(&self) -> HealthKey {
+        match self {
+            Self::Application(app, _) => HealthKey::Application(app.clone()),
+            Self::Alert(key, _) => HealthKey::Alert(key.clone()),
+        }
+    }
+
+    pub(super) fn is_removed(&self) -> bool {
+        matches!(self, Self::Application(_, None) | Self::Alert(_, None))
+    }
+}
+
+impl HealthState {
+    pub fn record_count(&self) -> usize {
+        self.applications.len() + self.alerts.len()
+    }
+
+    pub fn records(&self) -> impl Iterator<Item = HealthRecord> {
+        let applications = self
+            .applications
+            .iter()
+            .map(|(app, it)| HealthRecord::Application(app.clone(), Some(it.clone())));
+        applications
+            .chain(self.alerts.iter().map(|(key, it)| HealthRecord::Alert(key.clone(), Some(it.clone()))))
+    }
+
+    pub fn record(&self, key: &HealthKey) -> HealthRecord {
+        match key {
+            HealthKey::Application(app) => {
+                HealthRecord::Application(app.clone(), self.applications.get(app).cloned())
+            }
+            HealthKey::Alert(key) => HealthRecord::Alert(key.clone(), self.alerts.get(key).cloned()),
+        }
+    }
+
+    pub fn put(&mut self, record: HealthRecord) {
+        match record {
+            HealthRecord::Application(app, Some(history)) => drop(self.applications.insert(app, history)),
+            HealthRecord::Application(app, None) => drop(self.applications.remove(&app)),
+            HealthRecord::Alert(key, Some(alert)) => drop(self.alerts.insert(key, alert)),
+            HealthRecord::Alert(key, None) => drop(self.alerts.remove(&key)),
+        }
+    }
+}
+
+impl Registry {
+    /// The stored records. They are empty before [`StorageFormat::ALERTS`]; readers want [`Self::health`].
+    pub fn stored_health(&self) -> &HealthState {
+        &self.health
+    }
+
+    /// Before [`StorageFormat::ALERTS`], this is an approximation from the records of format 6.
+    pub fn health(&self) -> HealthState {
+        if self.format >= StorageFormat::ALERTS { self.health.clone() } else { self.format_6_health() }
+    }
+
+    pub fn update_alert(&mut self, key: &str, update: AlertUpdate, changes: &mut Vec<Change>) -> Outcome {
+        let previous = self.health.alerts.get(key);
+        let is_new = previous.is_none();
+        let mut record = previous.map(|it| AlertRecord::clone(it)).unwrap_or_default();
+        let transition = record.apply(update, &self.author, self.now_ms);
+        if is_new && !record.is_empty() && !self.make_room_for(&record, changes) {
+            return Outcome::TooLarge;
+        }
+        self.write_health(
+            HealthRecord::Alert(key.into(), (!record.is_empty()).then(|| record.into())),
+            changes,
+        );
+        if let Some((transition, notification)) = transition {
+            changes.push(Change::Alert(Some(Arc::new(AlertEvent {
+                key: key.into(),
+                transition,
+                notification,
+            }))));
+        }
+        Outcome::Done
+    }
+
+    /// Evicts a less important record if the store is full. Equals are not evicted, or they would be announced over and over.
+    fn make_room_for(&mut self, record: &AlertRecord, changes: &mut Vec<Change>) -> bool {
+        if self.health.alerts.len() < MAX_ALERT_RECORDS {
+            return true;
+        }
+        let least = self.health.alerts.iter().min_by_key(|(_, it)| (it.importance(), it.notified_ms));
+        let Some((key, _)) = least.filter(|(_, it)| it.importance() < record.importance()) else {
+            return false;
+        };
+        self.write_health(HealthRecord::Alert(key.clone(), None), changes);
+        true
+    }
+
+    /// Forgets an application's expired instances, its outage if it has no instances, and its declared minimum.
+    pub fn clear_application(&mut self, app: &AppName, changes: &mut Vec<Change>) -> Outcome {
+        if !self.health.applications.contains_key(app) {
+            return Outcome::NotFound;
+        }
+        self.update_history(app, changes, AppHistory::clear);
+        Outcome::Done
+    }
+
+    /// Records that an instance arrived, left or changed status. Instances in lanes are not tracked.
+    pub(super) fn track_availability(
+        &mut self,
+        key: &Key,
+        [before, after]: [Option<&Registration>; 2],
+        cause: Cause,
+        changes: &mut Vec<Change>,
+    ) {
+        if self.format < StorageFormat::ALERTS {
+            return;
+        }
+        let is_tracked = |it: &&Registration| LaneApp::of(&key.app, &it.instance).is_none();
+        let (before, after) = (before.filter(is_tracked), after.filter(is_tracked));
+        let [was_up, is_up] = [before, after].map(|it| it.is_some_and(|it| it.status == Status::Up));
+        if before.is_some() == after.is_some() && was_up == is_up {
+            return;
+        }
+        self.update_history(&key.app, changes, |history, now_ms| {
+            if before.is_none() {
+                history.on_arrival(&key.id, now_ms);
+            }
+            match (was_up, is_up) {
+                (false, true) => history.on_up(now_ms),
+                (true, false) => history.on_no_longer_up(now_ms),
+                _ => {}
+            }
+            if let (Some(last), None) = (before, after) {
+                history.on_departure(&key.id, last, cause == Cause::Expired, now_ms);
+            }
+        });
+        let idle = self.health.applications.len().saturating_sub(self.instances.application_count());
+        if idle > MAX_IDLE_HISTORIES {
+            self.evict_idle_histories(changes);
+        }
+    }
+
+    fn evict_idle_histories(&mut self, changes: &mut Vec<Change>) {
+        let idle = self.health.applications.iter().filter(|(_, it)| it.registered == 0);
+        let importance = |it: &AppHistory| {
+            (
+                it.remembered_minimum().is_some(),
+                it.is_urgent(self.now_ms),
+                it.was_established(),
+                it.last_exit.map(|exit| exit.at_ms),
+            )
+        };
+        let mut ranked: Vec<_> = idle.map(|(app, it)| (importance(it), app.clone())).collect();
+        ranked.sort_unstable();
+        for (_, app) in ranked.into_iter().take(EVICTION_BATCH) {
+            self.write_health(HealthRecord::Application(app, None), changes);
+        }
+    }
+
+    /// Ages histories out, once per minute of log time. `previous_ms` is the log time before it advanced.
+    pub(super) fn sweep_histories(&mut self, previous_ms: i64, changes: &mut Vec<Change>) {
+        let now_ms = self.now_ms;
+        if previous_ms.div_euclid(SWEEP_INTERVAL_MS) == now_ms.div_euclid(SWEEP_INTERVAL_MS) {
+            return;
+        }
+        for (app, history) in &self.health.applications.clone() {
+            if history.is_obsolete(now_ms) || history.needs_pruning(now_ms) {
+                self.update_history(app, changes, AppHistory::prune);
+            }
+        }
+    }
+
+    fn update_history(
+        &mut self,
+        app: &AppName,
+        changes: &mut Vec<Change>,
+        update: impl FnOnce(&mut AppHistory, i64),
+    ) {
+        let mut history =
+            self.health.applications.get(app).map(|it| AppHistory::clone(it)).unwrap_or_default();
+        update(&mut history, self.now_ms);
+        let history = (!history.is_obsolete(self.now_ms)).then(|| history.into());
+        self.write_health(HealthRecord::Application(app.clone(), history), changes);
+    }
+
+    fn write_health(&mut self, record: HealthRecord, changes: &mut Vec<Change>) {
+        changes.push(Change::HealthRecord(record.key()));
+        self.put_health(record);
+    }
+
+    pub(super) fn put_health(&mut self, record: HealthRecord) {
+        self.hash.remove(health_record_hash(&self.health.record(&record.key())));
+        self.hash.add(health_record_hash(&record));
+        self.health.put(record);
+    }
+
+    /// Replaces the records of format 6, and starts a history for every registered application.
+    pub(super) fn migrate_to_alerts(&mut self) {
+        let mut health = self.format_6_health();
+        self.drop_format_6_records();
+        let mut histories: BTreeMap<AppName, AppHistory> = BTreeMap::new();
+        for (key, registration) in
+            self.registrations().filter(|(key, it)| LaneApp::of(&key.app, &it.instance).is_none())
+        {
+            let history = histories.entry(key.app).or_insert_with_key(|app| {
+                let expired = health.applications.get(app).map(|it| it.expired.clone()).unwrap_or_default();
+                AppHistory { expired, ..AppHistory::default() }
+            });
+            history.registered += 1;
+            history.up += u32::from(registration.status == Status::Up);
+            let up_ms = Some(registration.lease.service_up_ms).filter(|ms| *ms > 0);
+            history.serving_since_ms = history.serving_since_ms.into_iter().chain(up_ms).min();
+            history.down_since_ms =
+                history.down_since_ms.max(Some(registration.last_updated_ms)).filter(|_| history.up == 0);
+        }
+        health.applications.extend(histories.into_iter().map(|(app, history)| (app, Arc::new(history))));
+        health.records().for_each(|record| self.put_health(record));
+    }
+}

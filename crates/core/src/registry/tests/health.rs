@@ -1,0 +1,207 @@
+//! The replicated alert state: its counts, its bounds, and its migration from format 6.
+
+use std::collections::BTreeMap;
+
+use proptest::prelude::*;
+
+use crate::cluster::{ClusterId, StorageFormat};
+use crate::command::Command;
+use crate::encoding::EncodedCommands;
+use crate::registry::arbitrary::{START_MS, entries, key_of, plain_instance};
+use crate::registry::health_state::MAX_IDLE_HISTORIES;
+use crate::registry::*;
+
+const HOUR_MS: i64 = 3_600_000;
+
+fn registry(format: StorageFormat) -> Registry {
+    let mut registry = Registry::default();
+    registry.advance(START_MS, &mut Vec::new());
+    registry.raise_format(format);
+    registry
+}
+
+/// Applies a command the way the log does, through its encoding.
+fn apply(registry: &mut Registry, command: &Command) -> Outcome {
+    let (_, mut decoded) = EncodedCommands::one(command).stamped(1, registry.format()).decode().unwrap();
+    assert_eq!(decoded, std::slice::from_ref(command));
+    decoded.remove(0).apply(registry, &mut Vec::new())
+}
+
+fn register(registry: &mut Registry, key: &Key, status: Status, metadata: &[(&str, &str)]) {
+    let instance =
+        Instance { status, metadata: Metadata::from_pairs(metadata.iter().copied()), ..plain_instance(key) };
+    registry.register(key.clone(), instance.into(), None, Origin::Client, &mut Vec::new());
+}
+
+fn expire(registry: &mut Registry, key: &Key) {
+    let renew_seq = registry.get(key).unwrap().lease.renew_seq;
+    registry.expire(&[(key.clone(), renew_seq)], &mut Vec::new());
+}
+
+fn update(key: &str, update: AlertUpdate) -> Command {
+    Command::UpdateAlert { key: key.into(), update }
+}
+
+fn notification(severity: Severity) -> Box<Notification> {
+    let (summary, description, next_step) = ("a".to_owned(), "b".to_owned(), "c".to_owned());
+    let labels = BTreeMap::from([("zone".to_owned(), "z".to_owned())]);
+    Box::new(Notification {
+        kind: "outage".to_owned(),
+        severity,
+        labels,
+        since_ms: 7,
+        summary,
+        description,
+        next_step,
+    })
+}
+
+proptest! {
+    /// The sequence may raise the format at any point, so this covers the migration too.
+    #[test]
+    fn histories_count_the_registered_instances(entries in entries(30), starts_in_format_7: bool) {
+        let mut registry = registry(if starts_in_format_7 { StorageFormat::ALERTS } else { StorageFormat::REMEMBERS_LOSSES });
+        entries.iter().for_each(|entry| drop(entry.apply(&mut registry)));
+        registry.raise_format(StorageFormat::ALERTS);
+        let mut expected: BTreeMap<AppName, (u32, u32)> = BTreeMap::new();
+        for (key, registration) in registry.registrations() {
+            let counts = expected.entry(key.app).or_default();
+            *counts = (counts.0 + 1, counts.1 + u32::from(registration.status == Status::Up));
+        }
+        let health = registry.health();
+        let histories = || health.applications.iter();
+        let counted = histories().filter(|(_, it)| it.registered > 0).map(|(app, it)| (app.clone(), (it.registered, it.up)));
+        prop_assert_eq!(counted.collect::<BTreeMap<_, _>>(), expected);
+        prop_assert!(histories().all(|(_, it)| it.down_since_ms.is_some() == (it.up == 0)));
+        prop_assert_eq!(registry.snapshot().verify_hash(), Ok(()));
+    }
+}
+
+#[test]
+fn every_trace_of_an_application_ages_out_unless_it_declared_a_minimum() {
+    let mut registry = registry(StorageFormat::ALERTS);
+    for (app, status, metadata) in [
+        ("NEVER-UP", Status::Starting, &[][..]),
+        ("CRASHED", Status::Up, &[]),
+        ("JOB", Status::Up, &[(MIN_INSTANCES, "0")]),
+        ("REQUIRED", Status::Up, &[(MIN_INSTANCES, "2")]),
+    ] {
+        register(&mut registry, &key_of(app, "a"), status, metadata);
+        expire(&mut registry, &key_of(app, "a"));
+    }
+    for (age_ms, expected) in [
+        (0, &["CRASHED", "NEVER-UP", "REQUIRED"][..]),
+        (HOUR_MS / 4, &["CRASHED", "REQUIRED"]),
+        (25 * HOUR_MS, &["REQUIRED"]),
+    ] {
+        registry.advance(START_MS + age_ms, &mut Vec::new());
+        assert_eq!(registry.health().applications.keys().map(AppName::as_str).collect::<Vec<_>>(), expected);
+    }
+    apply(&mut registry, &Command::ClearApplication { app: key_of("REQUIRED", "a").app });
+    assert_eq!(registry.health(), HealthState::default());
+}
+
+#[test]
+fn finished_jobs_are_evicted_before_an_outage() {
+    let mut registry = registry(StorageFormat::ALERTS);
+    let crashed = key_of("CRASHED", "a");
+    register(&mut registry, &crashed, Status::Up, &[]);
+    expire(&mut registry, &crashed);
+    for number in 0..=MAX_IDLE_HISTORIES {
+        let key = key_of(&format!("CI-{number}"), "a");
+        register(&mut registry, &key, Status::Up, &[]);
+        registry.cancel(&key, Origin::Client, &mut Vec::new());
+    }
+    let applications = registry.health().applications;
+    assert!(applications.len() <= MAX_IDLE_HISTORIES && applications.contains_key(&crashed.app));
+}
+
+#[test]
+fn a_full_store_evicts_only_for_a_more_important_alert() {
+    let mut registry = registry(StorageFormat::ALERTS);
+    let mut fire = |key: &str, severity| {
+        registry.update_alert(key, AlertUpdate::Fire(notification(severity)), &mut Vec::new())
+    };
+    (0..MAX_ALERT_RECORDS)
+        .for_each(|number| assert_eq!(fire(&number.to_string(), Severity::Warning), Outcome::Done));
+    assert_eq!(fire("equal", Severity::Warning), Outcome::TooLarge);
+    assert_eq!(fire("worse", Severity::Critical), Outcome::Done);
+    assert_eq!(registry.health().alerts.len(), MAX_ALERT_RECORDS);
+}
+
+#[test]
+fn a_silence_outlives_its_alert_and_an_acknowledgment_does_not() {
+    let mut registry = registry(StorageFormat::ALERTS);
+    for change in [
+        AlertUpdate::Fire(notification(Severity::Critical)),
+        AlertUpdate::Downgrade(notification(Severity::Warning)),
+        AlertUpdate::Acknowledge { who: Some("Ann".to_owned()) },
+        AlertUpdate::Silence { duration_ms: 1000, application: Some("A".to_owned()) },
+        AlertUpdate::ExpireSilence,
+    ] {
+        apply(&mut registry, &update("key", change));
+    }
+    let stored = registry.health().records().next().unwrap();
+    assert_eq!(
+        HealthRecord::try_from(crate::encoding::message::HealthRecord::from(&stored)).unwrap(),
+        stored
+    );
+    apply(&mut registry, &update("key", AlertUpdate::End { resolution: None }));
+    let record = registry.health().alerts["key"].clone();
+    assert!(record.notification.is_none() && record.acknowledgment.is_none() && record.silence.is_some());
+    apply(&mut registry, &update("key", AlertUpdate::Unsilence));
+    assert!(registry.health().alerts.is_empty());
+}
+
+#[test]
+fn lost_instances_and_acknowledgments_survive_an_upgrade_and_a_restore() {
+    let mut registry = registry(StorageFormat::REMEMBERS_LOSSES);
+    let (lost, live) = (key_of("VAULT", "a"), key_of("ORDERS", "a"));
+    [&lost, &live].iter().for_each(|key| register(&mut registry, key, Status::Up, &[]));
+    expire(&mut registry, &lost);
+    apply(&mut registry, &Command::TakeTrouble { key: "application VAULT".into(), who: Some("Ann".into()) });
+    let restored = registry.snapshot().belong_to(ClusterId::new(1), StorageFormat::ALERTS).unwrap();
+    registry.raise_format(StorageFormat::ALERTS);
+    for snapshot in [registry.snapshot(), restored] {
+        assert_eq!(
+            (snapshot.verify_hash(), snapshot.turnovers.len(), snapshot.known_troubles.len()),
+            (Ok(()), 0, 0)
+        );
+        let HealthState { applications, alerts } = snapshot.health;
+        assert_eq!(alerts["application VAULT"].acknowledgment.as_ref().unwrap().who, "Ann");
+        assert!(applications[&lost.app].is_urgent(START_MS) && applications[&live.app].up == 1);
+    }
+}
+
+#[test]
+fn a_timed_override_expires_unless_it_was_replaced() {
+    let (mut registry, key) = (registry(StorageFormat::ALERTS), key_of("A", "a"));
+    register(&mut registry, &key, Status::Up, &[]);
+    let timed =
+        Command::SetTimedOverride { key: key.clone(), status: Status::OutOfService, duration_ms: 1000 };
+    let status_after_expiry = |registry: &mut Registry, now_ms| {
+        registry.advance(START_MS + now_ms, &mut Vec::new());
+        apply(registry, &Command::ExpireOverride { key: key.clone() });
+        registry.get(&key).unwrap().status
+    };
+    apply(&mut registry, &timed);
+    assert_eq!(status_after_expiry(&mut registry, 999), Status::OutOfService);
+    assert_eq!(status_after_expiry(&mut registry, 1000), Status::Up);
+    apply(&mut registry, &timed);
+    registry.set_status(&key, Status::OutOfService, None, true, Origin::Client, &mut Vec::new());
+    assert_eq!(status_after_expiry(&mut registry, 5000), Status::OutOfService);
+}
+
+#[test]
+fn one_user_cannot_use_up_the_override_limit() {
+    let mut registry = registry(StorageFormat::ALERTS);
+    let mut take_out = |who: &str, number: usize| {
+        let key = key_of(&format!("{who}-{number}"), "a");
+        register(&mut registry, &key, Status::Up, &[]);
+        registry.act_for(Author { who: who.into(), reason: "".into() });
+        registry.set_status(&key, Status::OutOfService, None, true, Origin::Client, &mut Vec::new())
+    };
+    (0..MAX_SHARED_OVERRIDES).for_each(|number| assert_eq!(take_out("greedy", number), Outcome::Done));
+    assert_eq!(take_out("greedy", MAX_SHARED_OVERRIDES), Outcome::TooManyOverrides);
+    assert_eq!(take_out("other", 0), Outcome::Done);
+}

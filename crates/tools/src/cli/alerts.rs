@@ -1,0 +1,206 @@
+//! `get alerts` and `alert`: list, acknowledge, silence and clear alerts.
+
+use std::fmt::Write;
+
+use anyhow::{Context, bail};
+use clap::{Args, Subcommand};
+use hyper::{Method, StatusCode};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::instances::{segment, span};
+use super::nodes::NodesArgs;
+use super::print;
+use super::table::plain;
+use crate::input::parse_duration;
+use crate::registry::{Acknowledgment, AlertSilence, Severity};
+
+/// Acknowledge, silence or clear an alert
+#[derive(Debug, Args)]
+pub struct AlertArgs {
+    #[command(subcommand)]
+    action: Action,
+}
+
+#[derive(Debug, Subcommand)]
+enum Action {
+    /// Show everyone that you are working on an alert
+    Ack {
+        #[command(flatten)]
+        target: Target,
+
+        /// Your name; ignored if you authenticate [default: $USER]
+        #[arg(long)]
+        who: Option<String>,
+    },
+    /// Withdraw an acknowledgment
+    Unack(Target),
+    /// Stop webhooks, metrics and --exit-code from reporting an alert for a while
+    Silence {
+        #[command(flatten)]
+        target: Target,
+
+        /// How long, such as 45m or 2h; at most 30d
+        #[arg(long = "for", value_name = "DURATION", value_parser = checked_duration)]
+        duration: String,
+
+        /// Why the alert is silenced
+        #[arg(long)]
+        reason: String,
+    },
+    /// End a silence early
+    Unsilence(Target),
+    /// Forget an application's outage, expired instances and min-instances, for example because it is retired
+    Clear {
+        #[command(flatten)]
+        nodes: NodesArgs,
+
+        /// Application name
+        app: String,
+    },
+}
+
+#[derive(Debug, Args)]
+struct Target {
+    #[command(flatten)]
+    nodes: NodesArgs,
+
+    /// Key from `get alerts`, or an application name for its availability alert
+    key: String,
+}
+
+impl Target {
+    /// Every key contains a space.
+    fn key(&self) -> String {
+        let key = self.key.trim();
+        if key.contains(' ') { key.to_owned() } else { format!("application {}", key.to_uppercase()) }
+    }
+
+    fn post(&self, action: &str, mut body: Value, done: &str) -> anyhow::Result<()> {
+        body["key"] = self.key().into();
+        send(&self.nodes, Method::POST, &format!("/api/alerts/{action}"), Some(&body))?;
+        print(&format!("{}: {done}\n", plain(&self.key())))
+    }
+}
+
+/// Validates a duration, and keeps its text for the server.
+pub(super) fn checked_duration(text: &str) -> Result<String, String> {
+    parse_duration(text).map(|_| text.trim().to_owned()).map_err(|error| error.to_string())
+}
+
+pub fn run(args: AlertArgs) -> anyhow::Result<()> {
+    match args.action {
+        Action::Ack { target, who } => {
+            let who = who.or_else(|| std::env::var("USER").ok());
+            target.post("acknowledge", json!({"who": who}), "acknowledged")
+        }
+        Action::Unack(target) => target.post("unacknowledge", json!({}), "acknowledgment withdrawn"),
+        Action::Silence { target, duration, reason } => target.post(
+            "silence",
+            json!({"duration": duration, "reason": reason}),
+            &format!("silenced for {duration}"),
+        ),
+        Action::Unsilence(target) => target.post("unsilence", json!({}), "no longer silenced"),
+        Action::Clear { nodes, app } => {
+            send(&nodes, Method::DELETE, &format!("/api/applications/{}/gone", segment(&app)), None)?;
+            print(&format!("{}: cleared\n", plain(&app.to_uppercase())))
+        }
+    }
+}
+
+fn send(nodes: &NodesArgs, method: Method, path: &str, body: Option<&Value>) -> anyhow::Result<()> {
+    let client = nodes.client()?;
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .context("cannot start the client")?;
+    let response = runtime.block_on(client.ask(method, path, body))?;
+    match response.status {
+        StatusCode::NO_CONTENT => Ok(()),
+        StatusCode::NOT_FOUND if response.body.get("error").is_none() => {
+            bail!("the node has no {path}; alerts need version 0.4 or later")
+        }
+        _ => response.good().map(drop),
+    }
+}
+
+/// The part of `/api/alerts` that is printed.
+#[derive(Debug, Deserialize)]
+pub(super) struct AlertList {
+    now_ms: i64,
+    headline: Headline,
+    alerts: Vec<Alert>,
+    more: usize,
+    silences: Vec<KeyedSilence>,
+}
+
+#[derive(Debug, Deserialize)]
+struct Headline {
+    severity: Option<Severity>,
+    text: String,
+}
+
+#[derive(Debug, Deserialize)]
+struct Alert {
+    key: String,
+    severity: Severity,
+    summary: String,
+    description: String,
+    next_step: String,
+    since_ms: i64,
+    who: Option<String>,
+    reason: Option<String>,
+    acknowledgment: Option<Acknowledgment>,
+    silence: Option<AlertSilence>,
+}
+
+#[derive(Debug, Deserialize)]
+struct KeyedSilence {
+    key: String,
+    #[serde(flatten)]
+    silence: AlertSilence,
+}
+
+impl AlertList {
+    /// The worst severity among the alerts that are not silenced.
+    pub fn severity(&self) -> Option<Severity> {
+        self.headline.severity
+    }
+
+    pub fn text(&self) -> String {
+        let mut text = format!("{}\n", plain(&self.headline.text));
+        for alert in &self.alerts {
+            let age = span(self.now_ms - alert.since_ms);
+            let _ = writeln!(
+                text,
+                "\n{:<10}{} (for {age})",
+                alert.severity.as_str().to_uppercase(),
+                plain(&alert.summary)
+            );
+            let details = [
+                Some(alert.description.clone()),
+                alert.who.as_ref().map(|who| format!("Set by: {who}")),
+                alert.reason.as_ref().map(|reason| format!("Reason: {reason}")),
+                Some(format!("Next step: {}", alert.next_step)),
+                alert.acknowledgment.as_ref().map(|it| format!("Acknowledged by {}", it.who)),
+                alert.silence.as_ref().map(|it| self.silenced(it)),
+                Some(format!("Key: {}", alert.key)),
+            ];
+            text.extend(details.iter().flatten().map(|line| format!("{:10}{}\n", "", plain(line))));
+        }
+        if self.more > 0 {
+            let _ = writeln!(text, "\nand {} more", self.more);
+        }
+        for KeyedSilence { key, silence } in
+            self.silences.iter().filter(|it| self.alerts.iter().all(|alert| alert.key != it.key))
+        {
+            let _ = writeln!(text, "\n{}", plain(&format!("{key}: {}", self.silenced(silence))));
+        }
+        text
+    }
+
+    fn silenced(&self, AlertSilence { who, reason, until_ms, .. }: &AlertSilence) -> String {
+        let by = if who.is_empty() { String::new() } else { format!(" by {who}") };
+        format!("Silenced{by} for another {}: {reason}", span(until_ms - self.now_ms))
+    }
+}

@@ -1,0 +1,243 @@
+//! An alert, and the kinds that exist.
+
+use std::collections::BTreeMap;
+use std::fmt::Display;
+
+use serde::{Serialize, Serializer};
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::registry::{APPLICATION_LABEL, Author, Notification, Severity};
+
+pub const MAX_KEY_BYTES: usize = 400;
+/// The limit for each text and label in a notification, which is replicated.
+const MAX_TEXT_BYTES: usize = 1024;
+
+/// The names are part of the API and the metrics.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum AlertKind {
+    // Among alerts of equal severity, earlier kinds are listed first.
+    QuorumLost,
+    NodeNotReady,
+    DiskFailure,
+    StateDiverged,
+    NodeUnreachable,
+    LeaderFlapping,
+    CertificateExpiry,
+    WebhookFailing,
+    EurekaPeerUnreachable,
+    /// Reported by an older node, which does not say what kind of warning it is.
+    NodeWarning,
+    VersionSkew,
+    WriteDenied,
+    HeartbeatsLost,
+    ZoneOutage,
+    HostOutage,
+    ZoneOutOfService,
+    Outage,
+    BelowMinimum,
+    Degraded,
+    SelfPreservation,
+    OutOfService,
+    Starting,
+    Undiscoverable,
+    Override,
+    InstancesExpired,
+    Misconfigured,
+    DuplicateId,
+    DuplicateAddress,
+}
+
+impl AlertKind {
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::QuorumLost => "quorum_lost",
+            Self::NodeNotReady => "node_not_ready",
+            Self::DiskFailure => "disk_failure",
+            Self::StateDiverged => "state_diverged",
+            Self::NodeUnreachable => "node_unreachable",
+            Self::LeaderFlapping => "leader_flapping",
+            Self::CertificateExpiry => "certificate_expiry",
+            Self::WebhookFailing => "webhook_failing",
+            Self::EurekaPeerUnreachable => "eureka_peer_unreachable",
+            Self::NodeWarning => "node_warning",
+            Self::VersionSkew => "version_skew",
+            Self::WriteDenied => "write_denied",
+            Self::HeartbeatsLost => "heartbeats_lost",
+            Self::ZoneOutage => "zone_outage",
+            Self::HostOutage => "host_outage",
+            Self::ZoneOutOfService => "zone_out_of_service",
+            Self::Outage => "outage",
+            Self::BelowMinimum => "below_minimum",
+            Self::Degraded => "degraded",
+            Self::SelfPreservation => "self_preservation",
+            Self::OutOfService => "out_of_service",
+            Self::Starting => "starting",
+            Self::Undiscoverable => "undiscoverable",
+            Self::Override => "override",
+            Self::InstancesExpired => "instances_expired",
+            Self::Misconfigured => "misconfigured",
+            Self::DuplicateId => "duplicate_id",
+            Self::DuplicateAddress => "duplicate_address",
+        }
+    }
+
+    /// Whether it is about the registry's own nodes, not about registered instances.
+    pub fn is_about_cluster(self) -> bool {
+        self <= Self::WriteDenied
+    }
+}
+
+impl Serialize for AlertKind {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(self.as_str())
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct Alert {
+    /// The same on every node for as long as the alert lasts, even if its kind or severity changes.
+    pub key: String,
+    pub kind: AlertKind,
+    pub severity: Severity,
+    pub labels: BTreeMap<&'static str, String>,
+    /// The application, zone, host or node, for display.
+    pub subject: String,
+    pub summary: String,
+    pub description: String,
+    pub next_step: String,
+    /// When the condition began, as far as this node can tell. [`super::ActiveAlert`] has the start time to show.
+    #[serde(skip)]
+    pub observed_since_ms: i64,
+    /// When the condition ends or changes at the latest.
+    pub until_ms: Option<i64>,
+    /// Who set the override behind it, and why.
+    pub who: Option<String>,
+    pub reason: Option<String>,
+    /// Recently expired instances that it covers.
+    pub expired: usize,
+    /// Registered instances that an operator can take out of service or return to it.
+    pub affected: usize,
+    /// The key that version 0.3 used for this condition, if it differs. Acknowledgments under it still apply.
+    #[serde(skip)]
+    pub legacy_key: Option<String>,
+    #[serde(skip)]
+    pub visibility: Visibility,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Visibility {
+    Normal,
+    /// Listed, but not announced, because it will clear on its own unless it gets worse.
+    Transient,
+    /// Explained by a wider alert. It is neither listed nor announced, but it has not resolved either.
+    Inhibited,
+}
+
+/// Builds a key from the identity of the alert's subject. Keys that version 0.3 had keep their form.
+pub fn key(prefix: &str, subject: impl Display) -> String {
+    let key = format!("{prefix} {subject}");
+    if key.len() <= MAX_KEY_BYTES {
+        return key;
+    }
+    format!("{} {:016x}", truncated(&key, MAX_KEY_BYTES - 17), xxh3_64(key.as_bytes()))
+}
+
+pub fn truncated(text: &str, max_bytes: usize) -> &str {
+    let end = (0..=max_bytes.min(text.len())).rev().find(|end| text.is_char_boundary(*end));
+    &text[..end.unwrap_or(0)]
+}
+
+/// "1 instance" or "3 instances".
+pub fn plural(count: usize, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+}
+
+/// The first few names, and how many more there are.
+pub fn some_of(names: impl ExactSizeIterator<Item = impl Display>) -> String {
+    const MAX_NAMES: usize = 3;
+    let more = names.len().saturating_sub(MAX_NAMES);
+    let listed = names.take(MAX_NAMES).map(|name| name.to_string()).collect::<Vec<_>>().join(", ");
+    if more == 0 { listed } else { format!("{listed} and {more} more") }
+}
+
+impl Alert {
+    /// The summary is `subject` followed by `predicate`, and the key consists of the kind and the subject.
+    pub(super) fn new(
+        kind: AlertKind,
+        severity: Severity,
+        subject: impl Into<String>,
+        predicate: impl Display,
+    ) -> Self {
+        let subject = subject.into();
+        Self {
+            key: key(kind.as_str(), &subject),
+            kind,
+            severity,
+            labels: BTreeMap::new(),
+            summary: format!("{subject} {predicate}"),
+            subject,
+            description: String::new(),
+            next_step: String::new(),
+            observed_since_ms: i64::MAX,
+            until_ms: None,
+            who: None,
+            reason: None,
+            expired: 0,
+            affected: 0,
+            legacy_key: None,
+            visibility: Visibility::Normal,
+        }
+    }
+
+    pub(super) fn for_application(
+        kind: AlertKind,
+        severity: Severity,
+        app: &str,
+        predicate: impl Display,
+    ) -> Self {
+        Self::new(kind, severity, app, predicate).label(APPLICATION_LABEL, app)
+    }
+
+    pub(super) fn keyed(self, prefix: &str) -> Self {
+        Self { key: key(prefix, &self.subject), ..self }
+    }
+
+    pub(super) fn label(mut self, name: &'static str, value: impl Display) -> Self {
+        self.labels.insert(name, value.to_string());
+        self
+    }
+
+    pub(super) fn explain(self, description: impl Into<String>, next_step: impl Into<String>) -> Self {
+        Self { description: description.into(), next_step: next_step.into(), ..self }
+    }
+
+    pub(super) fn since(self, since_ms: Option<i64>) -> Self {
+        Self { observed_since_ms: since_ms.unwrap_or(i64::MAX), ..self }
+    }
+
+    pub(super) fn by(self, author: Option<&Author>) -> Self {
+        let text = |text: &str| (!text.is_empty()).then(|| text.to_owned());
+        Self {
+            who: author.and_then(|it| text(&it.who)),
+            reason: author.and_then(|it| text(&it.reason)),
+            ..self
+        }
+    }
+
+    pub fn application(&self) -> Option<&str> {
+        self.labels.get(APPLICATION_LABEL).map(String::as_str)
+    }
+
+    pub(super) fn notification(&self, since_ms: i64) -> Notification {
+        let bounded = |text: &str| truncated(text, MAX_TEXT_BYTES).to_owned();
+        Notification {
+            kind: self.kind.as_str().to_owned(),
+            severity: self.severity,
+            labels: self.labels.iter().map(|(name, value)| ((*name).to_owned(), bounded(value))).collect(),
+            since_ms,
+            summary: bounded(&self.summary),
+            description: bounded(&self.description),
+            next_step: bounded(&self.next_step),
+        }
+    }
+}

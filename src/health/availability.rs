@@ -1,0 +1,168 @@
+//! Whether each application is being served. Only its current instances and its last outage matter, not which instance replaced
+//! which. `docs/alerts.md` has these rules as a table.
+
+use super::alert::{Alert, AlertKind, Visibility, key, plural, some_of};
+use super::failure_domains::FailureDomains;
+use super::scan::{InstanceHealth, LeaseClock, ScannedApplication, ScannedInstance};
+use crate::registry::{RECENT_MS, STARTUP_GRACE_MS, Severity};
+
+/// An application is degraded when one in this many instances is unhealthy.
+const DEGRADED_ONE_IN: usize = 5;
+
+/// All availability alerts of an application share one key, so that a warning escalates instead of resolving.
+pub fn availability_key(app: &str) -> String {
+    key("application", app)
+}
+
+pub fn alerts(app: &ScannedApplication<'_>, domains: &FailureDomains<'_>, clock: LeaseClock) -> Vec<Alert> {
+    if app.is_lane || app.is_job() {
+        return Vec::new();
+    }
+    let availability = match (app.instances, app.counts.up) {
+        ([], _) => without_instances(app, clock.now_ms),
+        (_, 0) => Some(none_up(app, domains, clock.now_ms)),
+        _ => below_minimum(app).or_else(|| degraded(app, domains, clock)),
+    };
+    let availability = availability.map(|alert| Alert {
+        key: availability_key(app.name),
+        expired: app.counts.expired,
+        until_ms: alert.until_ms.or_else(|| domains.held_until_ms(app.instances.iter())),
+        ..alert
+    });
+    availability.into_iter().chain(instances_expired(app, domains)).collect()
+}
+
+fn without_instances(app: &ScannedApplication<'_>, now_ms: i64) -> Option<Alert> {
+    let history = app.history?;
+    let exit = history.last_exit?;
+    let has_served = history.serving_since_ms.is_some();
+    let is_failed_start = !has_served && history.was_established();
+    let severity = if app.min_instances.is_some() && (has_served || is_failed_start) {
+        Severity::Critical
+    } else if !history.is_urgent(now_ms) {
+        Severity::Info
+    } else if exit.is_crash || is_failed_start {
+        Severity::Critical
+    } else {
+        Severity::Warning
+    };
+    let description = match (has_served, exit.is_crash) {
+        (false, _) => "Its instances left without ever being UP.",
+        (true, true) => "The lease of its last instance expired, and none has been UP since.",
+        (true, false) => "Its last instance deregistered, and none has been UP since.",
+    };
+    let next_step = "Start it again. If it is retired, clear the alert; if it is a job, set the metadata min-instances to 0.";
+    let alert = Alert::for_application(AlertKind::Outage, severity, app.name, "has no instances");
+    Some(alert.explain(description, next_step).since(history.down_since_ms))
+}
+
+fn none_up(app: &ScannedApplication<'_>, domains: &FailureDomains<'_>, now_ms: i64) -> Alert {
+    let newest = app.instances.iter().max_by_key(|it| it.changed_ms());
+    let since_ms = app.history.and_then(|it| it.down_since_ms).or(newest.map(ScannedInstance::changed_ms));
+    let alert = |kind, severity, predicate: &str, next_step: &str| {
+        Alert::for_application(kind, severity, app.name, predicate)
+            .explain(describe(app), next_step)
+            .since(since_ms)
+    };
+    if app.instances.iter().all(ScannedInstance::is_taken_out) {
+        let next_step = "Return the instances to service when the work is done.";
+        let alert = alert(AlertKind::OutOfService, Severity::Info, "is out of service", next_step);
+        return alert.by(newest.and_then(ScannedInstance::override_author));
+    }
+    let is_first_start = app.history.is_none_or(|it| it.serving_since_ms.is_none())
+        && app.instances.iter().all(|it| it.registration().lease.service_up_ms == 0);
+    let grace_end_ms = since_ms.unwrap_or(now_ms).saturating_add(STARTUP_GRACE_MS);
+    if is_first_start && app.counts.starting > 0 && now_ms < grace_end_ms {
+        let next_step = "Wait. This becomes critical if no instance is UP within 10 minutes.";
+        return Alert {
+            until_ms: Some(grace_end_ms),
+            ..alert(AlertKind::Starting, Severity::Info, "is starting", next_step)
+        };
+    }
+    let next_step = "Check the instances' logs and health checks. If a release caused this, roll it back.";
+    let is_network_fault = domains.are_heartbeats_lost && app.counts.overdue > 0;
+    let visibility = if is_network_fault { Visibility::Inhibited } else { Visibility::Normal };
+    Alert {
+        visibility,
+        ..alert(AlertKind::Outage, Severity::Critical, "has no healthy instances", next_step)
+    }
+}
+
+fn below_minimum(app: &ScannedApplication<'_>) -> Option<Alert> {
+    let minimum = app.min_instances.filter(|minimum| app.counts.up < *minimum)?;
+    let predicate = format!("has {} of {minimum} required instances UP", app.counts.up);
+    let last_departure_ms = app.history.map(|it| it.departures.1).filter(|ms| *ms > 0);
+    let since_ms = app.instances.iter().map(ScannedInstance::changed_ms).chain(last_departure_ms).max();
+    let next_step = "Start more instances, lower the metadata min-instances, or clear the alert.";
+    let alert = Alert::for_application(AlertKind::BelowMinimum, Severity::Warning, app.name, predicate);
+    Some(alert.explain(describe(app), next_step).since(since_ms))
+}
+
+fn degraded(app: &ScannedApplication<'_>, domains: &FailureDomains<'_>, clock: LeaseClock) -> Option<Alert> {
+    let is_unhealthy = |it: &&ScannedInstance<'_>| match it.health {
+        InstanceHealth::Starting => clock.now_ms.saturating_sub(it.changed_ms()) > STARTUP_GRACE_MS,
+        health => health.is_failed(),
+    };
+    let mut unhealthy: Vec<_> =
+        app.instances.iter().filter(is_unhealthy).filter(|it| !it.is_taken_out()).collect();
+    unhealthy.sort_by_key(|it| it.changed_ms());
+    let threshold = app.instances.len().div_ceil(DEGRADED_ONE_IN);
+    let since_ms = unhealthy.get(threshold - 1)?.changed_ms();
+    let unexplained = || unhealthy.iter().filter(|it| !domains.explains(it));
+    // Every deployment that kills instances without deregistering them leaves some overdue until their leases expire.
+    let is_about_to_expire = |it: &ScannedInstance<'_>| {
+        it.health == InstanceHealth::Overdue && clock.now_ms <= clock.expiry_ms(it.instance)
+    };
+    let visibility = if unexplained().count() < threshold {
+        Visibility::Inhibited
+    } else if unexplained().filter(|it| !is_about_to_expire(it)).count() < threshold {
+        Visibility::Transient
+    } else {
+        Visibility::Normal
+    };
+    let predicate = format!("has {} of {} instances UP", app.counts.up, app.instances.len());
+    let next_step = format!("Check {}.", some_of(unhealthy.iter().map(|it| it.id)));
+    let description = describe(app) + &common_trait(app, &unhealthy).unwrap_or_default();
+    let alert = Alert::for_application(AlertKind::Degraded, Severity::Warning, app.name, predicate);
+    Some(Alert { visibility, ..alert.explain(description, next_step).since(Some(since_ms)) })
+}
+
+fn instances_expired(app: &ScannedApplication<'_>, domains: &FailureDomains<'_>) -> Option<Alert> {
+    let is_explained = app.expired.iter().all(|it| domains.is_zone_down(it.zone.as_deref()));
+    if app.counts.up == 0 || is_explained {
+        return None;
+    }
+    let predicate = format!("lost {} without deregistration", plural(app.counts.expired, "instance"));
+    let description = format!(
+        "Expired: {}. {} still UP.",
+        some_of(app.expired.iter().rev().map(|it| &it.id)),
+        app.counts.up
+    );
+    let next_step = "If they were stopped on purpose, deregister or drain instances first, so that callers stop using them in time.";
+    let alert = Alert::for_application(AlertKind::InstancesExpired, Severity::Info, app.name, predicate);
+    Some(Alert {
+        expired: app.counts.expired,
+        until_ms: app.expired.last().map(|it| it.at_ms.saturating_add(RECENT_MS)),
+        ..alert.explain(description, next_step).since(app.expired.first().map(|it| it.at_ms))
+    })
+}
+
+fn describe(app: &ScannedApplication<'_>) -> String {
+    let states = app.counts.describe();
+    let states = if states.is_empty() { states } else { format!("; {states}") };
+    format!("{} of {} UP{states}.", app.counts.up, app.total())
+}
+
+/// A version or zone that all unhealthy instances share, unless the whole application does.
+fn common_trait(app: &ScannedApplication<'_>, unhealthy: &[&ScannedInstance<'_>]) -> Option<String> {
+    let shared = |value: for<'i> fn(&'i ScannedInstance<'_>) -> Option<&'i str>| {
+        let first = value(unhealthy.first()?)?;
+        let is_shared = unhealthy.len() > 1 && unhealthy.iter().all(|it| value(it) == Some(first));
+        (is_shared && app.instances.iter().any(|it| value(it) != Some(first))).then_some(first)
+    };
+    let version = shared(|it| it.summary.version())
+        .map(|version| format!(" All unhealthy ones run version {version}."));
+    version.or_else(|| {
+        shared(|it| it.summary.zone.as_deref()).map(|zone| format!(" All unhealthy ones are in zone {zone}."))
+    })
+}

@@ -1,0 +1,271 @@
+//! Alerts about the registry's own nodes.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use super::alert::{Alert, AlertKind, key, plural, some_of};
+use crate::changes::event_log::Event;
+use crate::metrics::{Warning, WarningKind};
+use crate::raft::NodeId;
+use crate::registry::Severity;
+
+/// A shorter silence is a pause.
+const UNREACHABLE_AFTER_MS: i64 = 2000;
+/// A node that is not ready for less than this may just have started.
+const NOT_READY_AFTER_MS: i64 = 15_000;
+const LEADER_CHANGE_WINDOW_MS: i64 = 600_000;
+const MAX_LEADER_CHANGES: usize = 3;
+pub const NODE_LABEL: &str = "node";
+
+/// The cluster as this node sees it.
+#[derive(Debug, Clone, Default)]
+pub struct ClusterSnapshot {
+    pub node_id: NodeId,
+    pub voters: BTreeSet<NodeId>,
+    /// Includes this node.
+    pub nodes: BTreeMap<NodeId, NodeSnapshot>,
+    /// The nodes whose state differs from this node's, and at which log index.
+    pub diverged: BTreeMap<NodeId, u64>,
+    /// The diagnosis and repair advice that `cluster status` prints.
+    pub advice: Vec<String>,
+}
+
+#[derive(Debug, Clone, Default)]
+pub struct NodeSnapshot {
+    pub is_unreachable: bool,
+    pub version: Option<String>,
+    pub http_addr: Option<String>,
+    /// The leader that it is in contact with.
+    pub leader: Option<NodeId>,
+    pub not_ready: Option<String>,
+    pub warnings: Vec<Warning>,
+}
+
+impl ClusterSnapshot {
+    fn leader(&self) -> Option<NodeId> {
+        self.nodes.get(&self.node_id)?.leader
+    }
+
+    pub fn unreachable(&self) -> BTreeSet<NodeId> {
+        self.nodes.iter().filter(|(_, node)| node.is_unreachable).map(|(id, _)| *id).collect()
+    }
+
+    fn advice_or(&self, default: &str) -> String {
+        if self.advice.is_empty() { default.to_owned() } else { self.advice.join(" ") }
+    }
+}
+
+/// Remembers what a single snapshot cannot show: how long each condition has lasted, and how often the leader changed.
+#[derive(Debug, Default)]
+pub struct ClusterWatch {
+    leader: Option<NodeId>,
+    last_known_leader: Option<NodeId>,
+    leader_changes_ms: VecDeque<i64>,
+    unreachable: BTreeSet<NodeId>,
+    first_seen_ms: BTreeMap<String, i64>,
+}
+
+impl ClusterWatch {
+    /// Returns the current alerts, and the events since the previous call.
+    pub fn observe(&mut self, cluster: &ClusterSnapshot, now_ms: i64) -> (Vec<Alert>, Vec<Event>) {
+        let mut events: Vec<Event> = self.track_leader(cluster.leader(), now_ms).into_iter().collect();
+        let mut alerts: Vec<Alert> =
+            cluster.nodes.iter().flat_map(|(id, node)| node_alerts(cluster, *id, node)).collect();
+        alerts.extend(diverged(cluster).chain(version_skew(cluster)).chain(self.leader_flapping()));
+        let first_seen = |key: String| {
+            let since_ms = self.first_seen_ms.get(&key).copied().unwrap_or(now_ms);
+            (key, since_ms)
+        };
+        // Unreachable nodes are timed even while a lost quorum stands in for their alerts.
+        let unreachable_key = |id: &NodeId| format!("unreachable {id}");
+        let keys = alerts
+            .iter()
+            .map(|alert| alert.key.clone())
+            .chain(cluster.unreachable().iter().map(unreachable_key).collect::<Vec<_>>());
+        self.first_seen_ms = keys.map(first_seen).collect();
+        let has_lasted =
+            |key: &str, ms| self.first_seen_ms.get(key).is_some_and(|since_ms| now_ms - since_ms >= ms);
+        alerts.retain_mut(|alert| {
+            alert.observed_since_ms = alert.observed_since_ms.min(self.first_seen_ms[&alert.key]);
+            if alert.kind == AlertKind::NodeNotReady
+                && alert.severity == Severity::Warning
+                && !has_lasted(&alert.key, NOT_READY_AFTER_MS)
+            {
+                alert.severity = Severity::Info;
+            }
+            alert.kind != AlertKind::NodeUnreachable || has_lasted(&alert.key, UNREACHABLE_AFTER_MS)
+        });
+        let mut unreachable = cluster.unreachable();
+        unreachable.retain(|id| has_lasted(&unreachable_key(id), UNREACHABLE_AFTER_MS));
+        events.extend(self.unreachable.difference(&unreachable).map(|id| Event::NodeBack { node_id: *id }));
+        events.extend(unreachable.difference(&self.unreachable).map(|id| Event::NodeLost { node_id: *id }));
+        self.unreachable = unreachable;
+        (alerts, events)
+    }
+
+    fn track_leader(&mut self, leader: Option<NodeId>, now_ms: i64) -> Option<Event> {
+        if leader.is_some() && leader != self.last_known_leader {
+            self.leader_changes_ms.extend(self.last_known_leader.map(|_| now_ms));
+            self.last_known_leader = leader;
+        }
+        self.leader_changes_ms.retain(|at_ms| now_ms - at_ms < LEADER_CHANGE_WINDOW_MS);
+        (std::mem::replace(&mut self.leader, leader) != leader).then_some(Event::Leader { node_id: leader })
+    }
+
+    fn leader_flapping(&self) -> Option<Alert> {
+        let changes = self.leader_changes_ms.len();
+        let alert =
+            Alert::new(AlertKind::LeaderFlapping, Severity::Warning, "Cluster", "keeps changing its leader")
+                .keyed("elections");
+        let description =
+            format!("The leader changed {changes} times in 10 minutes, and writes wait each time.");
+        let alert = alert
+            .explain(description, "Check for slow disks, CPU throttling and packet loss between the nodes.");
+        (changes > MAX_LEADER_CHANGES).then(|| alert.since(self.leader_changes_ms.front().copied()))
+    }
+}
+
+fn node_alert(kind: AlertKind, severity: Severity, id: NodeId, predicate: &str) -> Alert {
+    Alert::new(kind, severity, format!("Node {id}"), predicate).label(NODE_LABEL, id)
+}
+
+fn node_alerts(cluster: &ClusterSnapshot, id: NodeId, node: &NodeSnapshot) -> Vec<Alert> {
+    let is_this_node = id == cluster.node_id;
+    let readiness =
+        if is_this_node { own_readiness(cluster, node) } else { peer_readiness(cluster, id, node) };
+    let is_reported =
+        |warning: &&Warning| node.not_ready.as_ref().is_some_and(|reason| reason.contains(&warning.text));
+    let warnings =
+        node.warnings.iter().filter(|it| !is_reported(it)).map(|it| warning_alert(id, it, is_this_node));
+    readiness.into_iter().chain(warnings).collect()
+}
+
+fn own_readiness(cluster: &ClusterSnapshot, node: &NodeSnapshot) -> Option<Alert> {
+    let leader_of_others = cluster.nodes.values().filter(|it| !it.is_unreachable).find_map(|it| it.leader);
+    let Some(leader) = leader_of_others else {
+        let unreachable = cluster.unreachable();
+        let cause = match unreachable.len() {
+            0 => "No leader is known; an election may be in progress.".to_owned(),
+            count => format!("{} unreachable: {}.", plural(count, "node"), some_of(unreachable.iter())),
+        };
+        let alert = Alert::new(AlertKind::QuorumLost, Severity::Critical, "Cluster", "").keyed("no_quorum");
+        let alert = alert.explain(
+            format!("{cause} Reads continue, and no lease expires."),
+            cluster.advice_or("Bring back a majority of the voters."),
+        );
+        return Some(Alert { summary: "Quorum lost: registry is read-only".to_owned(), ..alert });
+    };
+    let reason = node.not_ready.as_ref()?;
+    let address =
+        cluster.nodes.get(&leader).and_then(|it| it.http_addr.as_ref()).map(|addr| format!(" ({addr})"));
+    let description = format!(
+        "{} What this node shows may be stale; node {leader}{} is the leader.",
+        sentence(reason),
+        address.unwrap_or_default()
+    );
+    let alert = node_alert(AlertKind::NodeNotReady, Severity::Critical, cluster.node_id, "is not ready")
+        .keyed("not_ready");
+    Some(alert.explain(description, cluster.advice_or("Check this node's log.")))
+}
+
+/// Without a leader, this node's own alert covers its peers.
+fn peer_readiness(cluster: &ClusterSnapshot, id: NodeId, node: &NodeSnapshot) -> Option<Alert> {
+    cluster.leader()?;
+    let reachable_voters = cluster.voters.difference(&cluster.unreachable()).count();
+    let tolerance =
+        format!("Fault tolerance: {}.", reachable_voters.saturating_sub(cluster.voters.len() / 2 + 1));
+    // A node that has withdrawn from Raft still says why.
+    if let Some(reason) = &node.not_ready {
+        let alert =
+            node_alert(AlertKind::NodeNotReady, Severity::Warning, id, "is not ready").keyed("not_ready");
+        let description =
+            if node.is_unreachable { format!("{} {tolerance}", sentence(reason)) } else { sentence(reason) };
+        return Some(alert.explain(description, cluster.advice_or("Check that node's log and /readyz.")));
+    }
+    let next_step = cluster.advice_or(&format!(
+        "Restart node {id}. If its data is lost, replace it with rs-registry cluster replace."
+    ));
+    let alert =
+        node_alert(AlertKind::NodeUnreachable, Severity::Warning, id, "is unreachable").keyed("node_lost");
+    node.is_unreachable
+        .then(|| alert.explain(format!("The cluster still has a quorum. {tolerance}"), next_step))
+}
+
+fn warning_alert(id: NodeId, Warning { kind, subject, text }: &Warning, is_this_node: bool) -> Alert {
+    let (alert_kind, severity, predicate, next_step) = match kind {
+        WarningKind::Disk => (
+            AlertKind::DiskFailure,
+            Severity::Critical,
+            "cannot write to its disk",
+            "Free space in the data directory, or replace the disk.",
+        ),
+        WarningKind::Certificate => (
+            AlertKind::CertificateExpiry,
+            Severity::Warning,
+            "has an expiring certificate",
+            "Renew the certificate.",
+        ),
+        WarningKind::Webhook => (
+            AlertKind::WebhookFailing,
+            Severity::Warning,
+            "cannot deliver to a webhook",
+            "Check the webhook's URL and its receiver.",
+        ),
+        WarningKind::EurekaPeer => (
+            AlertKind::EurekaPeerUnreachable,
+            Severity::Warning,
+            "cannot replicate to a Eureka peer",
+            "Check that server, or remove it from the configuration.",
+        ),
+        WarningKind::DeniedWrites => (
+            AlertKind::WriteDenied,
+            Severity::Info,
+            "denied writes",
+            "Correct the client's credentials, or its permissions in the auth file.",
+        ),
+        WarningKind::Other => {
+            (AlertKind::NodeWarning, Severity::Warning, "reports a warning", "Check that node's log.")
+        }
+    };
+    // Version 0.3 derived these keys from the message.
+    let words = text.split([':', ';']).next().unwrap_or_default();
+    let words: String = words.chars().filter(|it| !it.is_ascii_digit()).take(80).collect();
+    let legacy_key = match kind {
+        WarningKind::EurekaPeer => format!("eureka_server Eureka server {subject}"),
+        WarningKind::Disk if is_this_node => format!("disk Node {id} {words}"),
+        _ => format!("node_warning Node {id} {words}"),
+    };
+    // Only the leader sends to webhooks and peers, so those alerts follow it from node to node.
+    let follows_leader = matches!(kind, WarningKind::Webhook | WarningKind::EurekaPeer);
+    let identity = if follows_leader { subject.clone() } else { format!("Node {id} {subject}") };
+    let alert = node_alert(alert_kind, severity, id, predicate).explain(sentence(text), next_step);
+    let mut alert =
+        Alert { key: key(alert_kind.as_str(), identity.trim_end()), legacy_key: Some(legacy_key), ..alert };
+    if follows_leader {
+        alert.labels = BTreeMap::from([("target", subject.clone())]);
+    }
+    alert
+}
+
+fn diverged(cluster: &ClusterSnapshot) -> impl Iterator<Item = Alert> {
+    cluster.diverged.iter().map(|(id, index)| {
+        let alert = node_alert(AlertKind::StateDiverged, Severity::Critical, *id, "has diverged")
+            .keyed("state_differs");
+        let description = format!("Its state differs from node {}'s at log index {index}.", cluster.node_id);
+        alert.explain(description, "Follow \"Nodes have different states\" in troubleshooting.md.")
+    })
+}
+
+fn version_skew(cluster: &ClusterSnapshot) -> Option<Alert> {
+    let versions: BTreeSet<&str> =
+        cluster.nodes.values().filter_map(|node| node.version.as_deref()).collect();
+    let alert = Alert::new(AlertKind::VersionSkew, Severity::Info, "Cluster", "runs mixed versions")
+        .keyed("versions");
+    (versions.len() > 1).then(|| {
+        alert.explain(format!("Versions: {}.", some_of(versions.iter())), "Upgrade the remaining nodes.")
+    })
+}
+
+fn sentence(text: &str) -> String {
+    let mut letters = text.trim_end_matches('.').chars();
+    letters.next().map(|first| format!("{}{}.", first.to_uppercase(), letters.as_str())).unwrap_or_default()
+}

@@ -1,0 +1,167 @@
+//! Alerts about how instances are configured: overrides, duplicates, and client mistakes.
+
+use std::collections::BTreeMap;
+
+use super::alert::{Alert, AlertKind, key, plural, some_of};
+use super::failure_domains::FailureDomains;
+use super::reachability::{findings, is_local};
+use super::scan::{ScannedApplication, ScannedInstance};
+use crate::registry::{
+    APPLICATION_LABEL, InstanceId, KeptOverride, Key, Misconfiguration, OverrideOrigin, RECENT_MS, Severity,
+    Status, duplicate_addresses,
+};
+use crate::state_machine::DuplicateId;
+
+struct Override<'s> {
+    id: &'s InstanceId,
+    status: Status,
+    since_ms: i64,
+    origin: Option<&'s OverrideOrigin>,
+    is_registered: bool,
+}
+
+/// One alert per application. An override that has neither a reason nor an expiry becomes a warning after an hour.
+pub fn overrides(
+    instances: &[ScannedInstance<'_>],
+    unregistered: &[(Key, KeptOverride)],
+    domains: &FailureDomains<'_>,
+    now_ms: i64,
+) -> Vec<Alert> {
+    let mut by_app: BTreeMap<&str, Vec<Override<'_>>> = BTreeMap::new();
+    // The override of a finished drain ends with the next registration.
+    let lasts = |it: &&ScannedInstance<'_>| {
+        !it.instance.is_drained() && !domains.is_zone_out_of_service(it.summary.zone.as_deref())
+    };
+    for instance in instances.iter().filter(lasts) {
+        let registration = instance.registration();
+        let (Some(status), origin) = (registration.overridden, registration.override_origin.as_deref())
+        else {
+            continue;
+        };
+        let since_ms = origin.map_or(registration.last_updated_ms, |origin| origin.since_ms);
+        by_app.entry(instance.app.as_str()).or_default().push(Override {
+            id: instance.id,
+            status,
+            since_ms,
+            origin,
+            is_registered: true,
+        });
+    }
+    for (Key { app, id }, KeptOverride { status, origin }) in unregistered {
+        let entry = Override {
+            id,
+            status: *status,
+            since_ms: origin.since_ms,
+            origin: Some(origin),
+            is_registered: false,
+        };
+        by_app.entry(app.as_str()).or_default().push(entry);
+    }
+    by_app.into_iter().filter_map(|(app, overrides)| override_alert(app, &overrides, now_ms)).collect()
+}
+
+fn override_alert(app: &str, overrides: &[Override<'_>], now_ms: i64) -> Option<Alert> {
+    let is_forgotten = |it: &Override<'_>| {
+        let is_deliberate =
+            it.origin.is_some_and(|origin| !origin.author.reason.is_empty() || origin.expires_ms.is_some());
+        !is_deliberate && now_ms.saturating_sub(it.since_ms) >= RECENT_MS
+    };
+    let first = overrides.iter().min_by_key(|it| (!is_forgotten(it), it.since_ms))?;
+    let (severity, next_step) = if is_forgotten(first) {
+        (
+            Severity::Warning,
+            "This may have been forgotten. Remove it, or set it again with a reason or an expiry.",
+        )
+    } else {
+        (Severity::Info, "Remove it when the work is done: rs-registry put-status APP INSTANCE remove")
+    };
+    let listed = overrides.iter().map(|it| {
+        format!("{} ({}{})", it.id, it.status, if it.is_registered { "" } else { ", not registered" })
+    });
+    let affected = overrides.iter().filter(|it| it.is_registered).count();
+    let alert = Alert::for_application(
+        AlertKind::Override,
+        severity,
+        app,
+        format!("has {}", plural(overrides.len(), "status override")),
+    );
+    Some(Alert {
+        affected,
+        until_ms: first.origin.and_then(|origin| origin.expires_ms),
+        legacy_key: Some(if affected > 0 { "overrides" } else { "waiting_override Overrides" }.to_owned()),
+        ..alert
+            .explain(format!("{}.", some_of(listed)), next_step)
+            .since(Some(first.since_ms))
+            .by(first.origin.map(|it| &it.author))
+    })
+}
+
+pub fn client_mistakes(applications: &[ScannedApplication<'_>]) -> Vec<Alert> {
+    let applications = || applications.iter().filter(|app| !app.is_lane);
+    let is_distributed = applications().flat_map(|app| app.instances).any(|it| !is_local(&it.summary));
+    applications()
+        .flat_map(|app| [undiscoverable(app, is_distributed), misconfigured(app)])
+        .flatten()
+        .collect()
+}
+
+fn undiscoverable(app: &ScannedApplication<'_>, is_distributed: bool) -> Option<Alert> {
+    let findings = findings(app.name, app.instances, is_distributed).into_iter().filter(|it| it.is_missed);
+    let description = findings.map(|it| it.text).reduce(|all, text| format!("{all} {text}"))?;
+    let alert = Alert::for_application(
+        AlertKind::Undiscoverable,
+        Severity::Warning,
+        app.name,
+        "has instances that clients cannot reach",
+    );
+    let since_ms = app.instances.iter().map(|it| it.registration().lease.registered_ms).max();
+    Some(
+        alert
+            .keyed("unfindable")
+            .explain(description, "Correct the VIP, port or host name in the client's configuration.")
+            .since(since_ms),
+    )
+}
+
+fn misconfigured(app: &ScannedApplication<'_>) -> Option<Alert> {
+    let problem = |it: &ScannedInstance<'_>| {
+        Misconfiguration::of_summary(&it.summary, it.registration().lease_terms()).next()
+    };
+    let mut found = app.instances.iter().filter_map(|it| Some((it, problem(it)?)));
+    let (first, problem) = found.next()?;
+    let predicate = format!("has {}", plural(1 + found.count(), "misconfigured instance"));
+    let alert = Alert::for_application(AlertKind::Misconfigured, Severity::Info, app.name, predicate);
+    Some(
+        alert
+            .explain(format!("{}: {problem}.", first.id), problem.advice())
+            .since(Some(first.registration().lease.registered_ms)),
+    )
+}
+
+pub fn duplicates(instances: &[ScannedInstance<'_>], duplicate_ids: &[DuplicateId]) -> Vec<Alert> {
+    let addresses = duplicate_addresses(instances.iter().map(|it| (it, &it.summary))).into_iter().map(|(address, sharing)| {
+        let predicate = format!("is registered by {} instances", sharing.len());
+        let mut alert = Alert::new(AlertKind::DuplicateAddress, Severity::Info, format!("Address {address}"), predicate);
+        if sharing.iter().all(|it| it.app == sharing[0].app) {
+            alert = alert.label(APPLICATION_LABEL, sharing[0].app);
+        }
+        let description = format!("{}.", some_of(sharing.iter().map(|it| format!("{}/{}", it.app, it.id))));
+        let next_step = "Nothing, if they are behind one proxy. Otherwise register an address that is unique and reachable.";
+        let since_ms = sharing.iter().map(|it| it.registration().lease.registered_ms).max();
+        alert.label("address", address).explain(description, next_step).since(since_ms)
+    });
+    let ids = duplicate_ids.iter().map(|DuplicateId { key: instance, since_ms, other_address }| {
+        let predicate = format!("has two processes with the instance id {}", instance.id);
+        let other =
+            other_address.as_ref().map(|address| format!(" The other is at {address}.")).unwrap_or_default();
+        let alert =
+            Alert::for_application(AlertKind::DuplicateId, Severity::Info, instance.app.as_str(), predicate);
+        let alert =
+            Alert { key: key(alert.kind.as_str(), instance), ..alert.label("instance_id", &instance.id) };
+        let description = format!("Callers see only the one that registered last.{other}");
+        alert
+            .explain(description, "Give each process its own eureka.instance.instance-id.")
+            .since(Some(*since_ms))
+    });
+    addresses.chain(ids).collect()
+}

@@ -1,0 +1,261 @@
+//! Combines all alerts with their replicated records, and sums them up.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use serde::Serialize;
+
+use super::alert::{Alert, Visibility, plural};
+use super::failure_domains::{FailureDomains, Preservation, is_outage_key, outage_keys};
+use super::overview::{Overview, overview};
+use super::scan::{Counts, InstanceHealth, LeaseClock, applications, scan_all};
+use super::{availability, configuration};
+use crate::raft::NodeId;
+use crate::registry::{
+    Acknowledgment, AlertRecord, AlertSilence, HealthState, KeptOverride, Key, Registry, Severity,
+};
+use crate::state_machine::DuplicateId;
+use crate::view::View;
+
+/// Series of `rs_registry_alerts` that name their application. The rest are summed up under [`OTHER_APPLICATIONS`].
+const MAX_METRIC_SERIES: usize = 500;
+/// Application names are in upper case, so none collides with this.
+const OTHER_APPLICATIONS: &str = "(other)";
+
+/// What the evaluation needs besides the view. It is cheap to copy, so the registry is locked only briefly.
+pub struct RegistryFacts {
+    pub health: HealthState,
+    pub unregistered_overrides: Vec<(Key, KeptOverride)>,
+    pub preservation: Preservation,
+    pub duplicate_ids: Vec<DuplicateId>,
+    /// The event history is complete from this time on.
+    pub events_since_ms: i64,
+}
+
+impl RegistryFacts {
+    pub fn of(registry: &Registry, max_hold_ms: u64) -> Self {
+        let scopes = registry.self_preservation().map(|(scope, active)| (scope.clone(), *active)).collect();
+        Self {
+            health: registry.health(),
+            unregistered_overrides: registry.waiting_overrides(),
+            preservation: Preservation { scopes, max_hold_ms },
+            duplicate_ids: Vec::new(),
+            events_since_ms: 0,
+        }
+    }
+}
+
+/// The result of scanning all instances. This is the expensive part of an evaluation, so it is shared.
+pub struct InstanceReport {
+    alerts: Vec<Arc<Alert>>,
+    pub overview: Overview,
+    /// How many instances of each application are UP, and out of how many, if any is.
+    pub(super) serving: BTreeMap<String, (usize, usize)>,
+    /// Applications with instances that look healthy only because their leases were restarted.
+    pub(super) unconfirmed: BTreeSet<String>,
+    /// Recorded zone and host outages that have a healthy instance again.
+    pub(super) recovered_domains: BTreeSet<String>,
+}
+
+impl InstanceReport {
+    pub fn new(view: &View, facts: &RegistryFacts, clock: LeaseClock) -> Self {
+        let instances = scan_all(view, clock);
+        let applications = applications(&instances, &facts.health, clock.now_ms);
+        let domains = FailureDomains::find(&applications, &facts.preservation, clock);
+        let mut alerts: Vec<Alert> =
+            applications.iter().flat_map(|app| availability::alerts(app, &domains, clock)).collect();
+        alerts.extend(configuration::overrides(
+            &instances,
+            &facts.unregistered_overrides,
+            &domains,
+            clock.now_ms,
+        ));
+        alerts.extend(configuration::client_mistakes(&applications));
+        alerts.extend(configuration::duplicates(&instances, &facts.duplicate_ids));
+        alerts.extend(domains.alerts);
+
+        let healthy = || instances.iter().filter(|it| it.health == InstanceHealth::Up);
+        let records = &facts.health.alerts;
+        let recovered_domains = if records.keys().any(|key| is_outage_key(key)) {
+            healthy().flat_map(outage_keys).filter(|key| records.contains_key(key.as_str())).collect()
+        } else {
+            BTreeSet::new()
+        };
+        let serving = applications.iter().filter(|app| app.counts.up > 0);
+        Self {
+            alerts: alerts.into_iter().map(Arc::new).collect(),
+            overview: overview(view, &applications, facts.events_since_ms, clock),
+            serving: serving.map(|app| (app.name.to_owned(), (app.counts.up, app.total()))).collect(),
+            unconfirmed: healthy()
+                .filter(|it| clock.is_unconfirmed(it.instance))
+                .map(|it| it.app.to_string())
+                .collect(),
+            recovered_domains,
+        }
+    }
+}
+
+/// An alert with what operators have done about it.
+#[derive(Debug, Clone, Serialize)]
+pub struct ActiveAlert {
+    #[serde(flatten)]
+    pub alert: Arc<Alert>,
+    pub since_ms: i64,
+    pub acknowledgment: Option<Acknowledgment>,
+    pub silence: Option<AlertSilence>,
+}
+
+impl ActiveAlert {
+    /// Whether it calls for an operator.
+    pub fn needs_attention(&self) -> bool {
+        self.alert.severity > Severity::Info && self.silence.is_none()
+    }
+}
+
+/// The health of everything at one moment.
+pub struct Evaluation {
+    pub now_ms: i64,
+    pub instances: Arc<InstanceReport>,
+    /// Most important first, including inhibited ones.
+    pub(super) all: Vec<ActiveAlert>,
+    pub(super) state: HealthState,
+    pub(super) unreachable_nodes: BTreeSet<NodeId>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct Headline {
+    /// `None` if all instances are healthy and no alert needs attention.
+    pub severity: Option<Severity>,
+    pub text: String,
+}
+
+/// The response of `/api/alerts`.
+#[derive(Debug, Serialize)]
+pub struct AlertList {
+    now_ms: i64,
+    pub headline: Headline,
+    /// The headline if no alert needed attention, for clients that hide alerts.
+    baseline: Headline,
+    /// The instances that the headlines count, which excludes lanes.
+    instances: Counts,
+    /// Alerts that are not silenced, by severity, including those beyond the limit.
+    counts: BTreeMap<Severity, usize>,
+    pub alerts: Vec<ActiveAlert>,
+    /// How many alerts the limit left out.
+    pub more: usize,
+    /// Active silences, including those whose alert is not firing.
+    silences: Vec<KeyedSilence>,
+}
+
+#[derive(Debug, Serialize)]
+struct KeyedSilence {
+    key: Arc<str>,
+    #[serde(flatten)]
+    silence: AlertSilence,
+}
+
+impl Evaluation {
+    pub(super) fn new(
+        instances: Arc<InstanceReport>,
+        cluster_alerts: Vec<Alert>,
+        unreachable_nodes: BTreeSet<NodeId>,
+        state: HealthState,
+        now_ms: i64,
+    ) -> Self {
+        let activate = |alert: Arc<Alert>| {
+            let [own, legacy] =
+                [Some(&alert.key), alert.legacy_key.as_ref()].map(|key| state.alerts.get(key?.as_str()));
+            let announced_ms = own.and_then(|it| it.notification.as_ref()).map(|it| it.since_ms);
+            ActiveAlert {
+                since_ms: announced_ms.unwrap_or(alert.observed_since_ms.min(now_ms)),
+                acknowledgment: own.into_iter().chain(legacy).find_map(|it| it.acknowledgment.clone()),
+                silence: own.and_then(|it| it.active_silence(now_ms)).cloned(),
+                alert,
+            }
+        };
+        let alerts = cluster_alerts.into_iter().map(Arc::new).chain(instances.alerts.iter().cloned());
+        let mut all: Vec<ActiveAlert> = alerts.map(activate).collect();
+        // Newest first among equals, so that old alerts never push a new outage off the list.
+        all.sort_by_key(|it| {
+            (it.silence.is_some(), Reverse(it.alert.severity), it.alert.kind, Reverse(it.since_ms))
+        });
+        Self { now_ms, instances, all, state, unreachable_nodes }
+    }
+
+    /// Most important first.
+    pub fn alerts(&self) -> impl Iterator<Item = &ActiveAlert> {
+        self.all.iter().filter(|it| it.alert.visibility != Visibility::Inhibited)
+    }
+
+    pub fn record(&self, key: &str) -> Option<&AlertRecord> {
+        self.state.alerts.get(key).map(AsRef::as_ref)
+    }
+
+    /// With `app`, only that application's alerts are listed and counted.
+    pub fn list(&self, app: Option<&str>, limit: usize) -> AlertList {
+        let is_selected = |own: Option<&str>| app.is_none() || own == app;
+        let selected: Vec<&ActiveAlert> =
+            self.alerts().filter(|it| is_selected(it.alert.application())).collect();
+        let count = |severity| {
+            selected.iter().filter(|it| it.silence.is_none() && it.alert.severity == severity).count()
+        };
+        let records =
+            self.state.alerts.iter().filter(|(_, record)| is_selected(record.application.as_deref()));
+        let silences = records.filter_map(|(key, record)| {
+            Some(KeyedSilence { key: key.clone(), silence: record.active_silence(self.now_ms)?.clone() })
+        });
+        AlertList {
+            now_ms: self.now_ms,
+            headline: headline(&selected).unwrap_or_else(|| self.baseline()),
+            baseline: self.baseline(),
+            instances: self.instances.overview.counts,
+            counts: [Severity::Info, Severity::Warning, Severity::Critical].map(|it| (it, count(it))).into(),
+            alerts: selected.iter().take(limit).map(|it| (*it).clone()).collect(),
+            more: selected.len().saturating_sub(limit),
+            silences: silences.take(limit).collect(),
+        }
+    }
+
+    fn baseline(&self) -> Headline {
+        let (counts, without_instances) =
+            (self.instances.overview.counts, self.instances.overview.without_instances);
+        let (up, registered) = (counts.up, counts.registered());
+        let mut text = match registered {
+            0 => "No instances registered".to_owned(),
+            _ if up == registered => "All instances healthy".to_owned(),
+            _ => format!("{up} of {} healthy", plural(registered, "instance")),
+        };
+        if registered > 0 && without_instances > 0 {
+            text = format!("{text}; {} without instances", plural(without_instances, "application"));
+        }
+        Headline { severity: (up < registered || without_instances > 0).then_some(Severity::Info), text }
+    }
+
+    /// The values of `rs_registry_alerts` by kind, severity and application. Silenced alerts are left out, so that a silence also
+    /// stops Prometheus from paging.
+    pub fn metric_series(&self) -> BTreeMap<[String; 3], usize> {
+        let mut series: BTreeMap<[String; 3], usize> = BTreeMap::new();
+        for ActiveAlert { alert, .. } in self.alerts().filter(|it| it.silence.is_none()) {
+            let app = alert
+                .application()
+                .map_or("", |app| if series.len() < MAX_METRIC_SERIES { app } else { OTHER_APPLICATIONS });
+            *series
+                .entry([alert.kind.as_str(), alert.severity.as_str(), app].map(str::to_owned))
+                .or_default() += 1;
+        }
+        series
+    }
+}
+
+/// `None` if no alert needs attention.
+fn headline(alerts: &[&ActiveAlert]) -> Option<Headline> {
+    let urgent = || alerts.iter().filter(|it| it.needs_attention()).map(|it| &it.alert);
+    let worst = urgent().next()?;
+    let applications: BTreeSet<&str> = urgent().filter_map(|alert| alert.application()).collect();
+    let text = match (worst.application(), applications.len()) {
+        (Some(_), count @ 2..) => format!("{count} applications degraded"),
+        _ => worst.summary.clone(),
+    };
+    Some(Headline { severity: Some(worst.severity), text })
+}

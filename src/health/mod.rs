@@ -1,0 +1,27 @@
+//! Evaluates the health of the cluster and its applications. The API, dashboard, CLI, metrics and webhooks all present this one
+//! evaluation.
+//!
+//! Everything except [`HealthMonitor`] is a pure function of typed input. `scan` classifies instances; `availability`,
+//! `failure_domains`, `configuration` and `cluster` turn conditions into alerts; `evaluation` joins those with the replicated
+//! acknowledgments and silences; and `notifier` decides which transitions the leader announces.
+//!
+//! Limits apply only when alerts are displayed, never while they are evaluated.
+
+mod alert;
+mod availability;
+mod cluster;
+mod configuration;
+mod evaluation;
+mod failure_domains;
+mod monitor;
+mod notifier;
+mod overview;
+pub mod reachability;
+pub mod scan;
+#[cfg(test)]
+mod tests;
+
+pub use alert::{Alert, AlertKind, MAX_KEY_BYTES};
+pub use evaluation::{ActiveAlert, AlertList, Evaluation, Headline};
+pub use monitor::{HealthMonitor, update_command};
+pub use overview::Overview;

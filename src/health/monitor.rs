@@ -1,0 +1,273 @@
+//! Feeds the evaluation from the running node, caches the scan of all instances, and has the leader record alert transitions.
+
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use tokio::sync::watch;
+use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
+
+use super::alert::{Alert, truncated};
+use super::cluster::{ClusterSnapshot, ClusterWatch, NodeSnapshot};
+use super::evaluation::{Evaluation, InstanceReport, RegistryFacts};
+use super::notifier::Notifier;
+use super::scan::{LeaseClock, LeaseRun};
+use crate::changes::event_log::EventLog;
+use crate::cluster::StorageFormat;
+use crate::command::Command;
+use crate::propose::Proposer;
+use crate::raft::{Comparison, Consensus, NodeReport, Peers, Role, obstacles};
+use crate::registry::{AlertUpdate, FoundTrouble, HealthState, MAX_TROUBLE_BYTES, Outcome, Registry};
+use crate::runtime::{WallClock, blocking, lock, millis};
+use crate::state_machine::StateMachine;
+
+const TICK: Duration = Duration::from_secs(1);
+/// How long a scan is reused after the registry has changed.
+const MAX_AGE_IF_CHANGED: Duration = Duration::from_millis(900);
+/// Instances can miss heartbeats while the view is unchanged.
+const MAX_AGE: Duration = Duration::from_secs(5);
+/// Background evaluations wait this many times as long as the last scan took, which bounds their share of one CPU core.
+const IDLE_FACTOR: u32 = 100;
+const MIN_INTERVAL: Duration = Duration::from_secs(2);
+const MAX_INTERVAL: Duration = Duration::from_secs(30);
+
+struct CachedReport {
+    report: Arc<InstanceReport>,
+    started: Instant,
+    took: Duration,
+    view_index: u64,
+    state: HealthState,
+}
+
+pub struct HealthMonitor {
+    consensus: Consensus,
+    machine: StateMachine,
+    peers: Arc<Peers>,
+    comparison: watch::Receiver<Comparison>,
+    wall_clock: WallClock,
+    max_hold: Duration,
+    lease_run: Mutex<LeaseRun>,
+    cluster_watch: Mutex<ClusterWatch>,
+    event_log: Mutex<EventLog>,
+    /// Locked during a scan, so that concurrent callers share one.
+    cached: Mutex<Option<CachedReport>>,
+}
+
+impl HealthMonitor {
+    /// `max_hold` is how long self-preservation holds a lease.
+    pub fn new(
+        consensus: Consensus,
+        machine: StateMachine,
+        peers: Arc<Peers>,
+        comparison: watch::Receiver<Comparison>,
+        wall_clock: WallClock,
+        max_hold: Duration,
+    ) -> Self {
+        let (lease_run, cluster_watch, event_log, cached) = Default::default();
+        Self {
+            consensus,
+            machine,
+            peers,
+            comparison,
+            wall_clock,
+            max_hold,
+            lease_run,
+            cluster_watch,
+            event_log,
+            cached,
+        }
+    }
+
+    /// The current log time. Compute ages from this, because it can differ from the wall clock.
+    pub fn now_ms(&self) -> i64 {
+        self.machine.log_clock().estimate_ms(self.wall_clock.epoch_ms())
+    }
+
+    pub fn lease_clock(&self) -> LeaseClock {
+        let leader_term = self.consensus.knows_leader().then(|| self.consensus.status().term);
+        lock(&self.lease_run).update(self.now_ms(), leader_term)
+    }
+
+    /// The event history, brought up to date. Blocks.
+    pub fn event_log(&self) -> MutexGuard<'_, EventLog> {
+        let mut log = lock(&self.event_log);
+        log.follow(self.machine.changes());
+        log
+    }
+
+    /// May reuse a scan from up to a second before the last change. Blocks.
+    pub fn evaluate(&self) -> Evaluation {
+        self.evaluate_unless(|cached, is_changed| {
+            cached.started.elapsed() < if is_changed { MAX_AGE_IF_CHANGED } else { MAX_AGE }
+        })
+    }
+
+    /// Never reuses a scan that started before the call. Blocks.
+    pub fn evaluate_fresh(&self) -> Evaluation {
+        let called = Instant::now();
+        self.evaluate_unless(|cached, _| cached.started > called)
+    }
+
+    /// For periodic callers such as scrapes: the larger the registry, the longer a scan is reused. Blocks.
+    pub fn evaluate_in_background(&self) -> Evaluation {
+        self.evaluate_unless(|cached, _| {
+            cached.started.elapsed() < (cached.took * IDLE_FACTOR).min(MAX_INTERVAL)
+        })
+    }
+
+    fn evaluate_unless(&self, is_reusable: impl FnOnce(&CachedReport, bool) -> bool) -> Evaluation {
+        let mut cached = lock(&self.cached);
+        let (state, view_index) = (self.machine.with_registry(Registry::health), self.machine.view().index());
+        let is_changed = |it: &CachedReport| {
+            it.view_index != view_index || !it.state.applications.ptr_eq(&state.applications)
+        };
+        let current =
+            cached.take().filter(|it| is_reusable(it, is_changed(it))).unwrap_or_else(|| self.scan());
+        let report = cached.insert(current).report.clone();
+        drop(cached);
+        let (cluster, alerts) = self.observe_cluster();
+        Evaluation::new(report, alerts, cluster.unreachable(), state, self.now_ms())
+    }
+
+    fn scan(&self) -> CachedReport {
+        let (started, clock) = (Instant::now(), self.lease_clock());
+        // The view is published under the registry's lock, so both are from the same log entry.
+        let (view, facts) = self.machine.with_registry(|registry| {
+            (self.machine.view(), RegistryFacts::of(registry, millis(self.max_hold)))
+        });
+        let (duplicate_ids, events_since_ms) =
+            (self.machine.duplicate_ids().active(clock.now_ms), self.event_log().since_ms());
+        let facts = RegistryFacts { duplicate_ids, events_since_ms, ..facts };
+        let report = Arc::new(InstanceReport::new(&view, &facts, clock));
+        CachedReport {
+            report,
+            started,
+            took: started.elapsed(),
+            view_index: view.index(),
+            state: facts.health,
+        }
+    }
+
+    fn observe_cluster(&self) -> (ClusterSnapshot, Vec<Alert>) {
+        // Held while the snapshot is taken, so that snapshots are observed in order.
+        let mut watch = lock(&self.cluster_watch);
+        let (cluster, now_ms) = (self.cluster_snapshot(), self.now_ms());
+        let (alerts, events) = watch.observe(&cluster, now_ms);
+        let mut log = self.event_log();
+        events.into_iter().for_each(|event| log.note_cluster(now_ms, event));
+        (cluster, alerts)
+    }
+
+    fn cluster_snapshot(&self) -> ClusterSnapshot {
+        let (consensus, status) = (&self.consensus, self.consensus.status());
+        let (answers, descriptions) = (self.peers.answers(), self.peers.descriptions());
+        let peer = |id: &u64| {
+            let answer = answers.get(id).map(|(_, answer)| answer);
+            let report = answer.and_then(|answer| answer.report());
+            let is_unreachable = if status.role == Role::Leader {
+                !status.answers(*id)
+            } else {
+                answer.is_some_and(|it| !it.is_reached())
+            };
+            NodeSnapshot {
+                is_unreachable,
+                version: descriptions.get(id).map(|it| it.version.clone()),
+                http_addr: descriptions.get(id).map(|it| it.http_addr.clone()),
+                leader: report.and_then(|it| it.leader_id),
+                not_ready: report.and_then(|it| it.not_ready.clone()),
+                warnings: report.map(NodeReport::typed_warnings).unwrap_or_default(),
+            }
+        };
+        let own = NodeSnapshot {
+            version: Some(env!("CARGO_PKG_VERSION").to_owned()),
+            leader: status.leader_id.filter(|_| consensus.knows_leader()),
+            not_ready: consensus.why_not_ready(),
+            warnings: consensus.warnings(),
+            ..NodeSnapshot::default()
+        };
+        ClusterSnapshot {
+            node_id: consensus.node_id(),
+            nodes: status
+                .nodes
+                .keys()
+                .map(|id| (*id, peer(id)))
+                .chain([(consensus.node_id(), own)])
+                .collect(),
+            voters: status.voters.clone(),
+            diverged: self.comparison.borrow().differing.clone(),
+            advice: obstacles(consensus, &self.peers).into_iter().map(|it| it.text).collect(),
+        }
+    }
+
+    /// Watches the cluster, and while this node leads, records alert transitions and ends timed overrides. Runs until dropped.
+    pub async fn run(self: Arc<Self>, proposer: Proposer) {
+        let lead = || async {
+            tokio::join!(self.notify(&proposer), self.expire_overrides(&proposer));
+        };
+        tokio::join!(self.watch(), self.consensus.while_leading(lead));
+    }
+
+    /// Also runs while no one is asking, because durations and the event history must not have gaps.
+    async fn watch(self: &Arc<Self>) {
+        let mut ticks = interval(TICK);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            ticks.tick().await;
+            self.lease_clock();
+            let monitor = self.clone();
+            // This fails only during shutdown.
+            drop(blocking(move || monitor.observe_cluster()).await);
+        }
+    }
+
+    async fn notify(self: &Arc<Self>, proposer: &Proposer) {
+        let mut notifier = Notifier::default();
+        loop {
+            sleep(MIN_INTERVAL).await;
+            let monitor = self.clone();
+            let planned =
+                blocking(move || (notifier.plan(&monitor.evaluate_in_background()), notifier)).await;
+            let updates;
+            (updates, notifier) = planned.unwrap_or_default();
+            let format = self.machine.format();
+            for command in
+                updates.into_iter().filter_map(|(key, update)| update_command(format, &key, update))
+            {
+                // After a failure or if the store is full, the next round plans the rest again.
+                if !matches!(proposer.propose_as_leader(&command).await, Ok(Outcome::Done)) {
+                    break;
+                }
+            }
+        }
+    }
+
+    async fn expire_overrides(&self, proposer: &Proposer) {
+        loop {
+            sleep(TICK).await;
+            let now_ms = self.now_ms();
+            for key in self.machine.with_registry(|registry| registry.expired_overrides(now_ms)) {
+                if proposer.propose_as_leader(&Command::ExpireOverride { key }).await.is_err() {
+                    break;
+                }
+            }
+        }
+    }
+}
+
+/// The command for an update in a cluster that writes `format`. Format 6 can record only starts, resolutions and acknowledgments.
+pub fn update_command(format: StorageFormat, key: &str, update: AlertUpdate) -> Option<Command> {
+    let key = key.into();
+    if format >= StorageFormat::ALERTS {
+        return Some(Command::UpdateAlert { key, update });
+    }
+    match update {
+        _ if format < StorageFormat::REMEMBERS_LOSSES => None,
+        AlertUpdate::Fire(it) => {
+            let text = truncated(&format!("{}. {}", it.summary, it.description), MAX_TROUBLE_BYTES).into();
+            let found = FoundTrouble { since_ms: it.since_ms, text, app: it.application().map(Into::into) };
+            Some(Command::NoteTrouble { key, found: Some(found) })
+        }
+        AlertUpdate::End { resolution: Some(_) } => Some(Command::NoteTrouble { key, found: None }),
+        AlertUpdate::Acknowledge { who } => Some(Command::TakeTrouble { key, who: who.map(Into::into) }),
+        _ => None,
+    }
+}

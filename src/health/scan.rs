@@ -1,0 +1,316 @@
+//! Classifies every instance of a view, and groups the instances by application.
+
+use std::collections::BTreeMap;
+
+use serde::Serialize;
+
+use crate::registry::{
+    AppHistory, AppName, Author, ExpiredInstance, HealthState, InstanceId, LaneApp, MIN_INSTANCES,
+    Registration, Status, Summary,
+};
+use crate::view::{AppView, InstanceView, Named, View};
+
+/// Ordered worst first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "SCREAMING_SNAKE_CASE")]
+pub enum InstanceHealth {
+    Down,
+    /// Listed as `UP`, but missing heartbeats.
+    #[serde(rename = "SILENT")]
+    Overdue,
+    OutOfService,
+    Starting,
+    Unknown,
+    Up,
+}
+
+impl InstanceHealth {
+    pub const ALL: [Self; 6] =
+        [Self::Down, Self::Overdue, Self::OutOfService, Self::Starting, Self::Unknown, Self::Up];
+
+    /// Whether clients send it traffic.
+    pub fn is_called(self) -> bool {
+        matches!(self, Self::Up | Self::Overdue)
+    }
+
+    pub fn is_failed(self) -> bool {
+        matches!(self, Self::Down | Self::Overdue)
+    }
+}
+
+/// This node's estimate of log time, and of how long leases have been running.
+#[derive(Debug, Clone, Copy)]
+pub struct LeaseClock {
+    pub now_ms: i64,
+    /// When the current leader gave every lease its full duration. `None` without a quorum, when clients cannot renew.
+    pub run_since_ms: Option<i64>,
+}
+
+impl LeaseClock {
+    pub fn health(self, instance: &InstanceView) -> InstanceHealth {
+        match instance.registration().status {
+            Status::Down => InstanceHealth::Down,
+            Status::OutOfService => InstanceHealth::OutOfService,
+            Status::Starting => InstanceHealth::Starting,
+            Status::Unknown => InstanceHealth::Unknown,
+            Status::Up if self.is_overdue(instance) => InstanceHealth::Overdue,
+            Status::Up => InstanceHealth::Up,
+        }
+    }
+
+    pub(super) fn is_overdue(self, instance: &InstanceView) -> bool {
+        self.is_past(self.counted_from_ms(instance), instance.registration().lease_terms().overdue_after_ms())
+    }
+
+    /// When the lease expires unless self-preservation holds it.
+    pub(super) fn expiry_ms(self, instance: &InstanceView) -> i64 {
+        self.counted_from_ms(instance)
+            .saturating_add_unsigned(instance.registration().lease_terms().effective_ms())
+    }
+
+    /// Whether it would be overdue if a leader change or quorum loss had not restarted its lease.
+    pub(super) fn is_unconfirmed(self, instance: &InstanceView) -> bool {
+        let overdue_after_ms = || instance.registration().lease_terms().overdue_after_ms();
+        self.counted_from_ms(instance) > instance.renewed_ms()
+            && self.is_past(instance.renewed_ms(), overdue_after_ms())
+            && !self.is_overdue(instance)
+    }
+
+    fn counted_from_ms(self, instance: &InstanceView) -> i64 {
+        instance.renewed_ms().max(self.run_since_ms.unwrap_or(self.now_ms))
+    }
+
+    fn is_past(self, from_ms: i64, duration_ms: u64) -> bool {
+        from_ms.saturating_add_unsigned(duration_ms) < self.now_ms
+    }
+}
+
+/// Tracks [`LeaseClock::run_since_ms`]. Only the leader knows the real deadlines, but none can be earlier than one lease after this.
+#[derive(Debug, Default)]
+pub(super) struct LeaseRun {
+    term: u64,
+    since_ms: Option<i64>,
+    updated_ms: i64,
+}
+
+impl LeaseRun {
+    /// After a longer pause of its own, a node cannot tell whether the cluster had a quorum meanwhile.
+    const MAX_PAUSE_MS: i64 = 3000;
+
+    /// Call this at least every second, with the term of the known leader.
+    pub fn update(&mut self, now_ms: i64, leader_term: Option<u64>) -> LeaseClock {
+        let is_unbroken = leader_term == Some(self.term) && now_ms - self.updated_ms <= Self::MAX_PAUSE_MS;
+        // The estimate can go back: it follows this node's wall clock until the leader writes an entry.
+        let since_ms = self.since_ms.filter(|_| is_unbroken).map_or(now_ms, |since_ms| since_ms.min(now_ms));
+        *self = Self {
+            term: leader_term.unwrap_or(self.term),
+            since_ms: leader_term.map(|_| since_ms),
+            updated_ms: now_ms,
+        };
+        LeaseClock { now_ms, run_since_ms: self.since_ms }
+    }
+}
+
+#[derive(Debug)]
+pub struct ScannedInstance<'v> {
+    pub app: &'v AppName,
+    pub id: &'v InstanceId,
+    pub instance: &'v InstanceView,
+    /// Secrets are redacted.
+    pub summary: Summary,
+    pub health: InstanceHealth,
+}
+
+impl<'v> ScannedInstance<'v> {
+    pub fn new(named: Named<'v>, clock: LeaseClock) -> Self {
+        Self::with_metadata(named, clock, |_| true)
+    }
+
+    fn with_metadata((app, id, instance): Named<'v>, clock: LeaseClock, keep: fn(&str) -> bool) -> Self {
+        let mut summary = instance.registration().instance.summary();
+        summary.metadata.retain(|(name, _)| keep(name));
+        summary.metadata.shrink_to_fit();
+        Self { app, id, instance, summary: summary.redacted(), health: clock.health(instance) }
+    }
+
+    pub fn registration(&self) -> &'v Registration {
+        self.instance.registration()
+    }
+
+    /// When it entered its current state.
+    pub fn changed_ms(&self) -> i64 {
+        if self.health == InstanceHealth::Overdue {
+            self.instance.renewed_ms()
+        } else {
+            self.registration().last_updated_ms
+        }
+    }
+
+    /// Whether an override, not the instance's own status, keeps traffic away from it.
+    pub(super) fn is_taken_out(&self) -> bool {
+        let registration = self.registration();
+        registration.status != Status::Up && registration.overridden == Some(registration.status)
+    }
+
+    pub(super) fn override_author(&self) -> Option<&'v Author> {
+        self.registration().override_origin.as_ref().map(|origin| &origin.author)
+    }
+}
+
+/// All instances, ordered by application and id. They are decoded lazily: the metadata of a large registry takes hundreds of
+/// megabytes.
+pub fn scan(view: &View, clock: LeaseClock) -> impl Iterator<Item = ScannedInstance<'_>> {
+    view.applications()
+        .flat_map(AppView::named_instances)
+        .map(move |named| ScannedInstance::new(named, clock))
+}
+
+/// Like [`scan`], with only the metadata that alerts use, so that all instances fit in memory together.
+pub(super) fn scan_all(view: &View, clock: LeaseClock) -> Vec<ScannedInstance<'_>> {
+    let keep = |name: &str| name == "version" || name == MIN_INSTANCES;
+    let instances = view.applications().flat_map(AppView::named_instances);
+    instances.map(|named| ScannedInstance::with_metadata(named, clock, keep)).collect()
+}
+
+/// Instances by state. The serialized names are released.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
+pub struct Counts {
+    pub up: usize,
+    #[serde(rename = "silent")]
+    pub overdue: usize,
+    pub down: usize,
+    pub out_of_service: usize,
+    pub starting: usize,
+    pub unknown: usize,
+    /// Within the last hour. These are no longer registered.
+    #[serde(rename = "gone")]
+    pub expired: usize,
+    /// These are also counted under their status.
+    pub overridden: usize,
+}
+
+impl Counts {
+    pub fn registered(&self) -> usize {
+        self.up + self.overdue + self.down + self.out_of_service + self.starting + self.unknown
+    }
+
+    pub(super) fn add(&mut self, instance: &ScannedInstance<'_>) {
+        *match instance.health {
+            InstanceHealth::Up => &mut self.up,
+            InstanceHealth::Overdue => &mut self.overdue,
+            InstanceHealth::Down => &mut self.down,
+            InstanceHealth::OutOfService => &mut self.out_of_service,
+            InstanceHealth::Starting => &mut self.starting,
+            InstanceHealth::Unknown => &mut self.unknown,
+        } += 1;
+        self.overridden += usize::from(instance.registration().overridden.is_some());
+    }
+
+    /// The states other than UP, such as "2 DOWN, 1 missing heartbeats".
+    pub(super) fn describe(&self) -> String {
+        let states = [
+            (self.down, "DOWN"),
+            (self.overdue, "missing heartbeats"),
+            (self.starting, "STARTING"),
+            (self.out_of_service, "OUT_OF_SERVICE"),
+            (self.unknown, "UNKNOWN"),
+            (self.expired, "expired in the last hour"),
+        ];
+        let present = states.iter().filter(|(count, _)| *count > 0);
+        present.map(|(count, state)| format!("{count} {state}")).collect::<Vec<_>>().join(", ")
+    }
+}
+
+/// An application's instances and history. It may have no instances left.
+#[derive(Debug)]
+pub struct ScannedApplication<'s> {
+    pub name: &'s str,
+    pub instances: &'s [ScannedInstance<'s>],
+    pub history: Option<&'s AppHistory>,
+    pub expired: Vec<&'s ExpiredInstance>,
+    pub counts: Counts,
+    pub min_instances: Option<usize>,
+    pub is_lane: bool,
+}
+
+impl<'s> ScannedApplication<'s> {
+    /// `None` if the application has neither instances nor a history worth reporting.
+    pub fn new(
+        app: &'s AppName,
+        instances: &'s [ScannedInstance<'s>],
+        state: &'s HealthState,
+        now_ms: i64,
+    ) -> Option<Self> {
+        let history =
+            state.applications.get(app).map(AsRef::as_ref).filter(|it: &&AppHistory| !it.is_obsolete(now_ms));
+        if instances.is_empty() && history.is_none() {
+            return None;
+        }
+        let expired: Vec<_> = history.iter().flat_map(|it| it.recently_expired(now_ms)).collect();
+        let unlisted =
+            history.filter(|it| it.expired.len() == expired.len()).map_or(0, |it| it.more_expired as usize);
+        let mut counts = Counts { expired: expired.len() + unlisted, ..Counts::default() };
+        instances.iter().for_each(|instance| counts.add(instance));
+        let declared = |instance: &ScannedInstance<'_>| {
+            let is_cleared =
+                history.is_some_and(|it| instance.registration().lease.registered_ms <= it.cleared_ms);
+            instance.summary.min_instances().filter(|minimum| *minimum == 0 || !is_cleared)
+        };
+        let min_instances = match instances {
+            [] => history.and_then(AppHistory::remembered_minimum),
+            _ => instances.iter().filter_map(declared).max(),
+        };
+        let is_in_lane = |it: &ScannedInstance<'_>| LaneApp::of(app, &it.registration().instance).is_some();
+        let is_lane = !instances.is_empty() && instances.iter().all(is_in_lane);
+        let min_instances = min_instances.map(|minimum| minimum as usize);
+        Some(Self { name: app.as_str(), instances, history, expired, counts, min_instances, is_lane })
+    }
+
+    /// The N in "2 of N UP". An application that is down keeps the size that it had.
+    pub fn total(&self) -> usize {
+        let previous = self.history.filter(|_| self.counts.up == 0).map_or(0, |it| it.departures.0 as usize);
+        self.instances.len().max(previous).max(self.min_instances.unwrap_or(0)).max(1)
+    }
+
+    pub(super) fn is_job(&self) -> bool {
+        self.min_instances == Some(0)
+    }
+}
+
+/// Groups the result of [`scan_all`], and adds the applications that have only a history. Ordered by name.
+pub(super) fn applications<'s>(
+    instances: &'s [ScannedInstance<'s>],
+    state: &'s HealthState,
+    now_ms: i64,
+) -> Vec<ScannedApplication<'s>> {
+    let mut by_name: BTreeMap<&AppName, &[ScannedInstance<'_>]> =
+        state.applications.keys().map(|app| (app, &[][..])).collect();
+    by_name.extend(instances.chunk_by(|one, other| one.app == other.app).map(|group| (group[0].app, group)));
+    by_name
+        .into_iter()
+        .filter_map(|(app, instances)| ScannedApplication::new(app, instances, state, now_ms))
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn leases_run_since_the_current_leader_became_known() {
+        let mut run = LeaseRun::default();
+        for (now_ms, leader_term, since_ms, what) in [
+            (10, None, None, "no leader"),
+            (20, Some(1), Some(20), "a leader"),
+            (30, Some(1), Some(20), "the same leader"),
+            (40, Some(2), Some(40), "a new leader"),
+            (50, None, None, "quorum lost"),
+            (60, Some(2), Some(60), "quorum restored"),
+            (3060, Some(2), Some(60), "this node kept running"),
+            (6061, Some(2), Some(6061), "this node was paused"),
+            (5000, Some(2), Some(5000), "the clock went back"),
+        ] {
+            assert_eq!(run.update(now_ms, leader_term).run_since_ms, since_ms, "{what}");
+        }
+    }
+}

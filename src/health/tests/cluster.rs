@@ -1,0 +1,124 @@
+//! Alerts about nodes.
+
+use crate::changes::event_log::Event;
+use crate::health::Alert;
+use crate::health::cluster::{ClusterSnapshot, ClusterWatch, NodeSnapshot};
+use crate::metrics::{Warning, WarningKind};
+use crate::registry::Severity;
+
+/// Three healthy nodes, seen from the leader, node 1.
+fn healthy() -> ClusterSnapshot {
+    let node = NodeSnapshot { leader: Some(1), version: Some("0.4.0".to_owned()), ..NodeSnapshot::default() };
+    let nodes = [1, 2, 3].map(|id| (id, node.clone())).into();
+    ClusterSnapshot { node_id: 1, voters: [1, 2, 3].into(), nodes, ..ClusterSnapshot::default() }
+}
+
+fn node(cluster: &mut ClusterSnapshot, id: u64) -> &mut NodeSnapshot {
+    cluster.nodes.get_mut(&id).unwrap()
+}
+
+fn warn(cluster: &mut ClusterSnapshot, kind: WarningKind, subject: &str, text: &str) {
+    node(cluster, 2).warnings.push(Warning { kind, subject: subject.to_owned(), text: text.to_owned() });
+}
+
+fn alerts_after(duration_ms: i64, change: impl FnOnce(&mut ClusterSnapshot)) -> Vec<Alert> {
+    let (mut cluster, mut watch) = (healthy(), ClusterWatch::default());
+    change(&mut cluster);
+    watch.observe(&cluster, 0);
+    watch.observe(&cluster, duration_ms).0
+}
+
+#[test]
+fn each_condition_has_its_own_summary() {
+    type Case = (fn(&mut ClusterSnapshot), Severity, &'static str);
+    let cases: [Case; 10] = [
+        (|it| node(it, 3).is_unreachable = true, Severity::Warning, "Node 3 is unreachable"),
+        (
+            |it| node(it, 3).not_ready = Some("catching up".to_owned()),
+            Severity::Warning,
+            "Node 3 is not ready",
+        ),
+        (
+            |it| it.nodes.values_mut().for_each(|node| node.leader = None),
+            Severity::Critical,
+            "Quorum lost: registry is read-only",
+        ),
+        (
+            |it| {
+                *node(it, 1) =
+                    NodeSnapshot { not_ready: Some("disk full".to_owned()), ..NodeSnapshot::default() }
+            },
+            Severity::Critical,
+            "Node 1 is not ready",
+        ),
+        (|it| it.diverged = [(2, 77)].into(), Severity::Critical, "Node 2 has diverged"),
+        (|it| node(it, 2).version = Some("0.3.0".to_owned()), Severity::Info, "Cluster runs mixed versions"),
+        (
+            |it| warn(it, WarningKind::Disk, "state", "full"),
+            Severity::Critical,
+            "Node 2 cannot write to its disk",
+        ),
+        (
+            |it| warn(it, WarningKind::Certificate, "peers", "23 h"),
+            Severity::Warning,
+            "Node 2 has an expiring certificate",
+        ),
+        (
+            |it| warn(it, WarningKind::Webhook, "http://a", "404"),
+            Severity::Warning,
+            "Node 2 cannot deliver to a webhook",
+        ),
+        (|it| warn(it, WarningKind::DeniedWrites, "", "1 write"), Severity::Info, "Node 2 denied writes"),
+    ];
+    assert_eq!(alerts_after(20_000, |_| {}), []);
+    for (change, severity, summary) in cases {
+        let alerts = alerts_after(20_000, change);
+        let found: Vec<_> =
+            alerts.iter().map(|it| (it.severity, it.summary.as_str(), it.observed_since_ms)).collect();
+        assert_eq!(found, [(severity, summary, 0)]);
+    }
+}
+
+#[test]
+fn a_key_does_not_depend_on_the_message() {
+    let key = |subject: &str, text: &str| {
+        alerts_after(0, |it| warn(it, WarningKind::Certificate, subject, text)).remove(0).key
+    };
+    assert_eq!(key("peers", "expires in 2 days"), key("peers", "has expired"));
+    assert_ne!(key("peers", "has expired"), key("clients", "has expired"));
+}
+
+#[test]
+fn a_pause_or_a_restart_is_not_a_warning() {
+    assert_eq!(alerts_after(1000, |it| node(it, 3).is_unreachable = true), []);
+    assert_eq!(
+        alerts_after(5000, |it| node(it, 3).not_ready = Some("catching up".to_owned()))[0].severity,
+        Severity::Info
+    );
+}
+
+#[test]
+fn the_next_step_is_the_advice_of_cluster_status() {
+    let alerts = alerts_after(2000, |it| {
+        node(it, 3).is_unreachable = true;
+        it.advice = vec!["Start node 3.".to_owned()];
+    });
+    assert_eq!(alerts[0].next_step, "Start node 3.");
+    assert!(alerts[0].description.ends_with("Fault tolerance: 0."), "{}", alerts[0].description);
+}
+
+#[test]
+fn each_change_is_one_event_and_frequent_elections_alert() {
+    let (mut cluster, mut watch) = (healthy(), ClusterWatch::default());
+    assert_eq!(watch.observe(&cluster, 0).1, [Event::Leader { node_id: Some(1) }]);
+    node(&mut cluster, 3).is_unreachable = true;
+    assert_eq!(watch.observe(&cluster, 1000).1, []);
+    assert_eq!(watch.observe(&cluster, 3000).1, [Event::NodeLost { node_id: 3 }]);
+    assert_eq!(watch.observe(&cluster, 4000).1, []);
+    node(&mut cluster, 3).is_unreachable = false;
+    assert_eq!(watch.observe(&cluster, 5000).1, [Event::NodeBack { node_id: 3 }]);
+    for (leader, is_flapping) in [(2, false), (1, false), (3, false), (1, true)] {
+        node(&mut cluster, 1).leader = Some(leader);
+        assert_eq!(watch.observe(&cluster, 6000).0.len(), usize::from(is_flapping));
+    }
+}

@@ -1,0 +1,150 @@
+//! A registry, its clients and the leader's notifier under simulated time.
+
+mod cluster;
+mod scenarios;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use super::evaluation::{Evaluation, InstanceReport, RegistryFacts};
+use super::notifier::Notifier;
+use super::scan::LeaseClock;
+use crate::arbitrary::{START_MS, key_of, plain_instance};
+use crate::cluster::StorageFormat;
+use crate::registry::{Author, Change, Instance, Key, Metadata, Origin, Registry, Status};
+use crate::view::View;
+
+const MINUTE: i64 = 60;
+const HOUR: i64 = 3600;
+
+struct World {
+    registry: Registry,
+    notifier: Notifier,
+    /// Instances that no longer send heartbeats.
+    dead: BTreeSet<Key>,
+    /// Whether self-preservation keeps their leases.
+    holds_leases: bool,
+    leader_since_ms: i64,
+    addresses: BTreeMap<Key, usize>,
+    /// What an `alerts` webhook received.
+    notifications: Vec<String>,
+}
+
+impl World {
+    fn new() -> Self {
+        let mut registry = Registry::default();
+        registry.raise_format(StorageFormat::ALERTS);
+        registry.advance(START_MS, &mut Vec::new());
+        let (notifier, dead, addresses, notifications) = Default::default();
+        Self { registry, notifier, dead, holds_leases: false, leader_since_ms: 0, addresses, notifications }
+    }
+
+    /// Registers one instance of `app` for each character in `ids`, with the default 30 s interval and 90 s lease.
+    fn start_with(&mut self, app: &str, ids: &str, status: Status, configure: impl Fn(&mut Instance)) {
+        for key in keys(app, ids) {
+            let next = self.addresses.len();
+            let number = *self.addresses.entry(key.clone()).or_insert(next);
+            let mut instance = Instance {
+                status,
+                ip_addr: format!("10.0.{}.{}", number / 250, number % 250).into(),
+                vip_address: Some(app.to_lowercase().into()),
+                metadata: Metadata::default(),
+                ..plain_instance(&key)
+            };
+            configure(&mut instance);
+            self.dead.remove(&key);
+            self.registry.register(key, instance.into(), None, Origin::Client, &mut Vec::new());
+        }
+    }
+
+    fn start(&mut self, app: &str, ids: &str, status: Status) {
+        self.start_with(app, ids, status, |_| {});
+    }
+
+    fn start_tagged(&mut self, app: &str, ids: &str, status: Status, name: &str, value: &str) {
+        self.start_with(app, ids, status, |instance| {
+            instance.metadata = Metadata::from_pairs([(name, value)])
+        });
+    }
+
+    fn kill(&mut self, app: &str, ids: &str) {
+        self.dead.extend(keys(app, ids));
+    }
+
+    fn deregister(&mut self, app: &str, ids: &str) {
+        for key in keys(app, ids) {
+            self.registry.cancel(&key, Origin::Client, &mut Vec::new());
+        }
+    }
+
+    fn take_out(&mut self, app: &str, ids: &str, reason: &str) {
+        self.registry.act_for(Author { who: "ann".into(), reason: reason.into() });
+        for key in keys(app, ids) {
+            self.registry.set_status(&key, Status::OutOfService, None, true, Origin::Client, &mut Vec::new());
+        }
+    }
+
+    fn clear(&mut self, app: &str) {
+        self.registry.clear_application(&key_of(app, "a").app, &mut Vec::new());
+    }
+
+    fn change_leader(&mut self) {
+        (self.notifier, self.leader_since_ms) = (Notifier::default(), self.registry.now_ms());
+    }
+
+    /// Advances in steps of 5 s, or of 10 minutes in the quiet middle of a long wait.
+    fn wait(&mut self, seconds: i64) {
+        let mut elapsed = 0;
+        while elapsed < seconds {
+            let step = if elapsed >= 3 * MINUTE && seconds - elapsed > 13 * MINUTE { 10 * MINUTE } else { 5 };
+            elapsed += step;
+            self.step(step * 1000);
+        }
+    }
+
+    fn step(&mut self, step_ms: i64) {
+        let (now_ms, mut changes) = (self.registry.now_ms() + step_ms, Vec::new());
+        self.registry.advance(now_ms, &mut changes);
+        for (key, lease) in self.registry.registrations().map(|(key, it)| (key, it.lease)).collect::<Vec<_>>()
+        {
+            if !self.dead.contains(&key) {
+                self.registry.renew(&key, None, None, None, Origin::Client, &mut changes);
+            } else if !self.holds_leases && now_ms - lease.renewed_ms.max(self.leader_since_ms) >= 90_000 {
+                self.registry.expire(&[(key, lease.renew_seq)], &mut changes);
+            }
+        }
+        let evaluation = self.evaluate();
+        for (key, update) in self.notifier.plan(&evaluation) {
+            self.registry.update_alert(&key, update, &mut changes);
+        }
+        for change in changes {
+            if let Change::Alert(Some(event)) = change {
+                let notification = &event.notification;
+                let severity = notification.severity.as_str();
+                self.notifications
+                    .push(format!("{:?} {severity}: {}", event.transition, notification.summary));
+            }
+        }
+    }
+
+    fn evaluate(&self) -> Evaluation {
+        let clock = LeaseClock { now_ms: self.registry.now_ms(), run_since_ms: Some(self.leader_since_ms) };
+        let facts = RegistryFacts::of(&self.registry, 600_000);
+        let report = InstanceReport::new(&View::of(&self.registry, 1), &facts, clock);
+        Evaluation::new(Arc::new(report), Vec::new(), BTreeSet::new(), facts.health, clock.now_ms)
+    }
+
+    fn alerts(&self) -> Vec<String> {
+        let evaluation = self.evaluate();
+        let alerts = evaluation.alerts().map(|it| &it.alert);
+        alerts.map(|it| format!("{} {} {}", it.severity.as_str(), it.kind.as_str(), it.subject)).collect()
+    }
+
+    fn headline(&self) -> String {
+        self.evaluate().list(None, 0).headline.text
+    }
+}
+
+fn keys(app: &str, ids: &str) -> Vec<Key> {
+    ids.chars().map(|id| key_of(app, &id.to_string())).collect()
+}

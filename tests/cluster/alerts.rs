@@ -1,0 +1,199 @@
+//! Alerts end to end: the API, the CLI, metrics, webhooks and permissions.
+
+use std::fs;
+use std::io::Write;
+use std::net::{SocketAddr, TcpListener};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::thread;
+
+use serde_json::{Value, json};
+
+use super::harness::{Cluster, Directory, Document, Request, run, run_err, run_ok, until};
+use super::secured::people::{PASSWORD, bearer, hashed, know};
+use super::webhooks::{Receiver, receive};
+
+fn register(addr: SocketAddr, app: &str, id: u8, status: &str) {
+    let document =
+        Document::new(app, &format!("i-{id}")).set("ipAddr", json!(format!("10.1.{}.{id}", app.len())));
+    assert_eq!(document.set("status", json!(status)).register().expect(addr).status, 204);
+}
+
+fn until_alert(addr: SocketAddr, key: &str, is_expected: impl Fn(&Value) -> bool) -> Value {
+    until(key, || {
+        let list = Request::get("/api/alerts").expect(addr).value();
+        let alert = list["alerts"].as_array().into_iter().flatten().find(|alert| alert["key"] == key);
+        let alert = alert.cloned().unwrap_or_default();
+        if is_expected(&alert) { Ok(alert) } else { Err(list.to_string()) }
+    })
+}
+
+fn cluster_with_config(size: u64, config: &str) -> Cluster {
+    let mut cluster = Cluster::founded_in(Directory::temporary(), size, |_| {});
+    let path = cluster.scratch("config.toml");
+    fs::write(&path, config).unwrap();
+    for node in &mut cluster.nodes {
+        node.spec.extra_flags = vec!["--config".to_owned(), path.display().to_string()];
+    }
+    cluster.start_nodes();
+    cluster
+}
+
+#[test]
+fn acknowledgments_and_silences_are_replicated_and_survive_a_restart() {
+    let mut cluster = Cluster::start(3);
+    let addrs = cluster.addrs();
+    let urls = format!("--urls=http://{}", addrs[1]);
+    let exit_code = || run(&["get", "alerts", "--exit-code", &urls]).status.code();
+    assert_eq!(exit_code(), Some(0));
+    register(addrs[0], "ORDERS", 1, "DOWN");
+    until_alert(addrs[1], "application ORDERS", |alert| alert["severity"] == "critical");
+    assert_eq!(exit_code(), Some(4));
+    let series = "rs_registry_alerts{kind=\"outage\",severity=\"critical\",application=\"ORDERS\"} 1";
+    let has_series = || Request::get("/metrics").expect(addrs[1]).text().contains(series);
+    assert!(has_series());
+
+    assert!(run_err(&["alert", "ack", "BILLING", "--who", "Ann", &urls]).contains("no alert has the key"));
+    let without_reason = json!({"key": "application ORDERS", "duration": "2h"}).to_string();
+    assert_eq!(Request::post("/api/alerts/silence").json(without_reason).expect(addrs[0]).status, 400);
+    run_ok(&["alert", "ack", "orders", "--who", "Ann", &urls]);
+    run_ok(&["alert", "silence", "ORDERS", "--for", "2h", "--reason", "migration", &urls]);
+    assert_eq!((exit_code(), has_series()), (Some(0), false));
+
+    cluster.nodes.iter_mut().for_each(|node| node.kill());
+    cluster.start_nodes();
+    for addr in &addrs {
+        until_alert(*addr, "application ORDERS", |it| {
+            it["acknowledgment"]["who"] == "Ann" && it["silence"]["reason"] == "migration"
+        });
+    }
+    let text = run_ok(&["get", "alerts", "ORDERS", &urls]);
+    assert!(
+        text.contains("CRITICAL  ORDERS has no healthy instances") && text.contains("Acknowledged by Ann"),
+        "{text}"
+    );
+    run_ok(&["alert", "unsilence", "ORDERS", &urls]);
+    assert_eq!(exit_code(), Some(4));
+    cluster.assert_states_equal();
+}
+
+#[test]
+fn a_team_can_acknowledge_and_silence_only_its_own_alerts() {
+    let dir = tempfile::tempdir().unwrap();
+    let (file, hash) = (dir.path().join("auth.toml"), hashed(PASSWORD));
+    let token =
+        |name: &str| format!("[[token]]\nname = \"{name}\"\ntoken_hash = \"{hash}\"\nrole = \"write\"\n");
+    fs::write(&file, format!("{}{}applications = [\"ORDERS\"]\n", token("ops"), token("team"))).unwrap();
+    let cluster = Cluster::start_prepared(1, |specs| know(&mut specs[0], &file));
+    let addr = cluster.addrs()[0];
+    let (ops, team) = (bearer(&format!("ops.{PASSWORD}")), bearer(&format!("team.{PASSWORD}")));
+    for app in ["ORDERS", "CART"] {
+        assert_eq!(
+            Document::new(app, "a").set("status", json!("DOWN")).register().with(&ops).expect(addr).status,
+            204
+        );
+    }
+    let shared = "duplicate_address Address 10.2.2.2:8080";
+    for (who, key, status) in [
+        (&team, "application ORDERS", 204),
+        (&team, "application CART", 403),
+        (&team, shared, 403),
+        (&ops, shared, 204),
+        (&ops, "unknown", 404),
+    ] {
+        for (path, body) in [
+            ("/api/alerts/acknowledge", json!({"key": key})),
+            ("/api/alerts/unacknowledge", json!({"key": key})),
+            ("/api/troubles", json!({"key": key, "who": "ignored"})),
+            ("/api/alerts/silence", json!({"key": key, "duration": "1h", "reason": "test"})),
+            ("/api/alerts/unsilence", json!({"key": key})),
+        ] {
+            assert_eq!(
+                Request::post(path).json(body.to_string()).with(who).expect(addr).status,
+                status,
+                "{path} {key}"
+            );
+        }
+    }
+    let own = Request::get("/api/alerts?app=orders").with(&team).expect(addr).value();
+    assert_eq!(own["alerts"][0]["acknowledgment"]["who"], "team");
+}
+
+#[test]
+fn a_timed_override_ends_automatically() {
+    let cluster = Cluster::start(1);
+    let addr = cluster.addrs()[0];
+    register(addr, "ORDERS", 1, "UP");
+    let urls = format!("--urls=http://{addr}");
+    let status = || Document::new("ORDERS", "i-1").read().expect(addr).value()["instance"]["status"].clone();
+    run_ok(&["put-status", "ORDERS", "i-1", "out-of-service", "--for", "1h", &urls]);
+    assert_eq!(status(), "OUT_OF_SERVICE");
+    assert!(run_ok(&["get", "overrides", &urls]).contains("it expires in"));
+    run_ok(&["put-status", "ORDERS", "i-1", "out-of-service", "--for", "1.5s", &urls]);
+    until("the override expires", || if status() == "UP" { Ok(()) } else { Err(status().to_string()) });
+}
+
+#[test]
+#[ignore = "takes long: .ci/full"]
+fn webhooks_hear_an_alert_start_escalate_and_resolve_across_a_leader_change() {
+    let (alerts, troubles) = (Receiver::start(0), Receiver::start(0));
+    let webhook = |to: &Receiver, events: &str| {
+        format!("[[webhook]]\nurl = \"http://{}\"\nevents = \"{events}\"\n", to.addr)
+    };
+    let mut cluster = cluster_with_config(3, &(webhook(&alerts, "alerts") + &webhook(&troubles, "troubles")));
+    let leader = cluster.leader();
+    let addr = cluster.addrs()[(leader + 1) % 3];
+    let until_last = |expected: &str| {
+        for receiver in [&alerts, &troubles] {
+            until(expected, || {
+                let last = receiver.texts().into_iter().rfind(|text| text.contains("LEDGER"));
+                if last.as_ref().is_some_and(|text| text.starts_with(expected)) {
+                    Ok(())
+                } else {
+                    Err(format!("{last:?}"))
+                }
+            });
+        }
+    };
+    (1..=4).for_each(|id| register(addr, "LEDGER", id, if id == 1 { "DOWN" } else { "UP" }));
+    until_last("Warning: LEDGER has 3 of 4 instances UP.");
+    cluster.nodes[leader].kill();
+    cluster.leader();
+    (2..=4).for_each(|id| register(addr, "LEDGER", id, "DOWN"));
+    until_last("Now critical: LEDGER has no healthy instances. 0 of 4 UP; 4 DOWN.");
+    (1..=4).for_each(|id| register(addr, "LEDGER", id, "UP"));
+    until_last("Resolved: LEDGER has 4 of 4 instances UP");
+    let (head, body) = alerts.requests.lock().unwrap()[0].clone();
+    assert!(head.contains("user-agent: rs-registry/"), "{head}");
+    let event = &body["events"][0];
+    assert_eq!(
+        json!([event["event"], event["state"], event["key"]]),
+        json!(["alert", "started", "application LEDGER"])
+    );
+}
+
+#[test]
+fn a_webhook_that_is_not_found_is_not_retried_and_has_its_own_status() {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let (host, not_found) = (listener.local_addr().unwrap(), Arc::new(AtomicUsize::new(0)));
+    let count = not_found.clone();
+    thread::spawn(move || {
+        for mut stream in listener.incoming().flatten() {
+            let is_deleted = receive(&stream).0.starts_with("post /deleted");
+            count.fetch_add(usize::from(is_deleted), Ordering::Relaxed);
+            let status = if is_deleted { "404 Not Found" } else { "200 OK" };
+            drop(write!(stream, "HTTP/1.1 {status}\r\nContent-Length: 0\r\nConnection: close\r\n\r\n"));
+        }
+    });
+    let cluster =
+        cluster_with_config(1, &format!("webhook = [\"http://{host}/good\", \"http://{host}/deleted\"]"));
+    let addr = cluster.addrs()[0];
+    register(addr, "ORDERS", 1, "UP");
+    until("the event is dropped", || {
+        let log = cluster.nodes[0].log();
+        if log.contains("events were not sent to the webhook") { Ok(()) } else { Err(log) }
+    });
+    assert_eq!(not_found.load(Ordering::Relaxed), 1);
+    until_alert(addr, &format!("webhook_failing http://{host} #2"), |alert| alert["severity"] == "warning");
+    until_alert(addr, &format!("webhook_failing http://{host}"), Value::is_null);
+}
