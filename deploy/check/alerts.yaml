@@ -103,3 +103,67 @@ tests:
               description: >-
                 Writes are refused and no lease ends; reads go on. A majority of the nodes must run and reach each other:
                 look at /api/cluster and the logs of all of them.
+
+  - name: each application alerts on its own, and an old alert does not mask a new one
+    interval: 15s
+    input_series:
+      - series: rs_registry_has_leader{namespace="production", job="registry-peers", instance="a:8761"}
+        values: 1x60
+      - series: rs_registry_has_leader{namespace="production", job="registry-peers", instance="isolated:8761"}
+        values: 0x60
+      - series: rs_registry_alerts{namespace="production", job="registry-peers", instance="a:8761", kind="outage", severity="critical", application="VAULT"}
+        values: 1x60
+      - series: rs_registry_alerts{namespace="production", job="registry-peers", instance="a:8761", kind="outage", severity="critical", application="ORDERS"}
+        values: _x20 1x40
+      - series: rs_registry_alerts{namespace="production", job="registry-peers", instance="a:8761", kind="outage", severity="info", application="NIGHTLY"}
+        values: 1x60
+      - series: rs_registry_alerts{namespace="production", job="registry-peers", instance="isolated:8761", kind="outage", severity="critical", application="STALE"}
+        values: 1x60
+      - series: rs_registry_alerts{namespace="production", job="registry-peers", instance="a:8761", kind="degraded", severity="warning", application="MAIL"}
+        values: 1x60
+      - series: rs_registry_alerts{namespace="production", job="registry-peers", instance="a:8761", kind="degraded", severity="warning", application="DEPLOYING"}
+        values: _x30 1x8 stale
+      - series: rs_registry_alerts{namespace="production", job="registry-peers", instance="a:8761", kind="zone_outage", severity="critical", application=""}
+        values: 1x60
+      - series: rs_registry_alerts{namespace="production", job="registry-peers", instance="a:8761", kind="webhook_failing", severity="warning", application=""}
+        values: 1x60
+    alert_rule_test:
+      - alertname: RsRegistryApplicationDown
+        eval_time: 3m
+        exp_alerts:
+          - exp_labels: {severity: critical, namespace: production, job: registry-peers, application: VAULT}
+            exp_annotations:
+              summary: VAULT has no healthy instances in production/registry-peers
+              description: Run "rs-registry get alerts VAULT" for the cause and the next step.
+      - alertname: RsRegistryApplicationDown
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {severity: critical, namespace: production, job: registry-peers, application: ORDERS}
+            exp_annotations:
+              summary: ORDERS has no healthy instances in production/registry-peers
+              description: Run "rs-registry get alerts ORDERS" for the cause and the next step.
+          - exp_labels: {severity: critical, namespace: production, job: registry-peers, application: VAULT}
+            exp_annotations:
+              summary: VAULT has no healthy instances in production/registry-peers
+              description: Run "rs-registry get alerts VAULT" for the cause and the next step.
+      - alertname: RsRegistryApplicationDegraded
+        eval_time: 9m
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: production, job: registry-peers, application: MAIL}
+            exp_annotations:
+              summary: MAIL is degraded in production/registry-peers
+              description: Run "rs-registry get alerts MAIL" for the cause and the next step.
+      - alertname: RsRegistryInfrastructureDown
+        eval_time: 3m
+        exp_alerts:
+          - exp_labels: {severity: critical, namespace: production, job: registry-peers, kind: zone_outage}
+            exp_annotations:
+              summary: Instances of several applications failed together in production/registry-peers (zone_outage)
+              description: Run "rs-registry get alerts" for the cause and the next step.
+      - alertname: RsRegistryNodeWarning
+        eval_time: 9m
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: production, job: registry-peers, kind: webhook_failing}
+            exp_annotations:
+              summary: A node of production/registry-peers reports webhook_failing
+              description: Run "rs-registry get alerts" for the cause and the next step.

@@ -15,16 +15,66 @@ groups:
             Writes are refused and no lease ends; reads go on. A majority of the nodes must run and reach each other:
             look at /api/cluster and the logs of all of them.
 
-      - alert: RsRegistryTroubles
-        expr: max by (cluster, namespace, job) (rs_registry_troubles) > 0
+      # The next four rules ignore nodes without a leader, whose view of the applications is stale.
+      - alert: RsRegistryApplicationDown
+        expr: >-
+          max by (cluster, namespace, job, application) (
+            rs_registry_alerts{severity="critical", application!=""}
+            and on (cluster, namespace, job, instance) rs_registry_has_leader == 1
+          ) > 0
         for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: >-
+            {{ $labels.application }} has no healthy instances in {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.job }}
+          description: >-
+            Run "rs-registry get alerts {{ $labels.application }}" for the cause and the next step.
+
+      - alert: RsRegistryApplicationDegraded
+        expr: >-
+          max by (cluster, namespace, job, application) (
+            rs_registry_alerts{severity="warning", application!=""}
+            and on (cluster, namespace, job, instance) rs_registry_has_leader == 1
+          ) > 0
+        for: 5m
         labels:
           severity: warning
         annotations:
           summary: >-
-            {{ $value }} troubles of {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.job }} or its applications
+            {{ $labels.application }} is degraded in {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.job }}
           description: >-
-            The dashboard and "rs-registry get troubles" name them, with the reason, the next step, and who is on it.
+            Run "rs-registry get alerts {{ $labels.application }}" for the cause and the next step.
+
+      - alert: RsRegistryInfrastructureDown
+        expr: >-
+          max by (cluster, namespace, job, kind) (
+            rs_registry_alerts{kind=~"zone_outage|host_outage|heartbeats_lost"}
+            and on (cluster, namespace, job, instance) rs_registry_has_leader == 1
+          ) > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: >-
+            Instances of several applications failed together in {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.job }} ({{ $labels.kind }})
+          description: >-
+            Run "rs-registry get alerts" for the cause and the next step.
+
+      - alert: RsRegistryNodeWarning
+        expr: >-
+          max by (cluster, namespace, job, kind) (
+            rs_registry_alerts{kind=~"node_unreachable|webhook_failing|node_warning"}
+            and on (cluster, namespace, job, instance) rs_registry_has_leader == 1
+          ) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: >-
+            A node of {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.job }} reports {{ $labels.kind }}
+          description: >-
+            Run "rs-registry get alerts" for the cause and the next step.
 
       - alert: RsRegistryGone
         expr: >-
