@@ -10,7 +10,7 @@
 //!   [`applications_separator`] between them, and an [`applications_trailer`]. [`application_document`],
 //!   [`instance_document`] and [`encode_batch_response`] write a whole body.
 //! * Requests to other servers: [`OutgoingBatch`] collects changes to replicate; [`decode_batch_response`] and
-//!   [`decode_applications`] read the answers.
+//!   [`decode_applications`] read the answers. [`decode_dump`] reads one that was saved to a file.
 //!
 //! `json/` and `xml/` have the two syntaxes, and `peers/` the bodies that only servers exchange. The files here are
 //! common to all three.
@@ -64,6 +64,7 @@ pub use replication::batch::{
     BatchAction, BatchItem, ItemAnswer, MAX_BATCH_BYTES, MAX_BATCH_ITEMS, StatusWord, decode_batch,
     encode_batch_response,
 };
+pub use replication::dump::decode_dump;
 pub use replication::outgoing_batch::{
     ItemResponse, MAX_OUTGOING_BYTES, MAX_OUTGOING_ITEMS, OutgoingBatch, OutgoingItem, decode_batch_response,
     encode_batch,

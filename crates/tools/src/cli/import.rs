@@ -15,8 +15,8 @@ use super::node_url;
 use super::signals::StopSignals;
 use super::{print, print_to_stderr};
 use crate::http_client::{HttpClient, ServerUrl};
-use crate::import::{Follower, Import, ImportError, NodeError, Source, WriteError, Writer};
-use crate::input::{List, SecretParser, whole_number};
+use crate::import::{Dump, Follower, Import, ImportError, NodeError, Source, WriteError, Writer, check};
+use crate::input::{List, SecretParser, printable, whole_number};
 
 /// Copies the registry of running Eureka servers into a cluster, once or continuously
 ///
@@ -33,17 +33,22 @@ pub struct ImportArgs {
         long,
         value_name = "URL,…",
         value_parser = SecretParser::<List<ServerUrl>>::new(),
-        required = true,
+        required_unless_present = "from_file",
         env = "RS_REGISTRY_FROM_URLS",
         hide_env_values = true
     )]
     from: Vec<List<ServerUrl>>,
+
+    /// Check a saved /eureka/apps response in JSON or XML, optionally gzipped; - reads stdin; requires --dry-run
+    #[arg(long, value_name = "FILE", requires = "dry_run", conflicts_with = "follow")]
+    from_file: Vec<PathBuf>,
 
     /// PEM file of the Eureka servers' certificate authority [default: those that the system trusts]
     #[arg(long, value_name = "FILE", env = "RS_REGISTRY_FROM_CA_FILE")]
     from_ca_file: Option<PathBuf>,
 
     /// URLs of nodes of the cluster to write to: http://HOST:PORT or https://USER:PASSWORD@HOST:PORT
+    /// [default: http://127.0.0.1:8761]
     ///
     /// It uses the first node that accepts writes. A URL with a path ends with that of Eureka's API:
     /// https://PROXY/registry/eureka
@@ -52,8 +57,7 @@ pub struct ImportArgs {
         value_name = "URL,…",
         value_parser = SecretParser::<List<ServerUrl>>::new(),
         env = "RS_REGISTRY_URLS",
-        hide_env_values = true,
-        default_value = "http://127.0.0.1:8761"
+        hide_env_values = true
     )]
     to: Vec<List<ServerUrl>>,
 
@@ -64,7 +68,9 @@ pub struct ImportArgs {
     #[command(flatten)]
     credentials: Credentials,
 
-    /// Only shows what it would write
+    /// Write nothing; list by application what is misconfigured or would behave differently than on Eureka
+    ///
+    /// Needs no running cluster. With --to, it also counts the instances that the cluster already has.
     #[arg(long, conflicts_with = "follow")]
     dry_run: bool,
 
@@ -83,6 +89,25 @@ pub struct ImportArgs {
     interval_secs: u32,
 }
 
+impl ImportArgs {
+    /// The nodes to write to or compare with. Empty for a dry run that has no use for the default node.
+    fn targets(&self) -> anyhow::Result<Vec<ServerUrl>> {
+        if !self.to.is_empty() {
+            return Ok(List::joined(&self.to));
+        }
+        let default: ServerUrl = DEFAULT_TARGET.parse()?;
+        // Eureka's default port is also ours, so the default target may be the very server that is being checked.
+        let is_default = |url: &ServerUrl| {
+            let ((host, port), (default_host, default_port)) = (url.host_and_port(), default.host_and_port());
+            port == default_port && [default_host, "localhost", "::1"].contains(&host)
+        };
+        let is_unused = !self.from_file.is_empty() || List::joined(&self.from).iter().any(is_default);
+        Ok(if self.dry_run && is_unused { Vec::new() } else { vec![default] })
+    }
+}
+
+const DEFAULT_TARGET: &str = "http://127.0.0.1:8761";
+
 const CONNECT_PATIENCE: Duration = Duration::from_secs(5);
 
 /// Longest time for one batch, with attempts at all nodes.
@@ -97,21 +122,24 @@ const MAX_NAMED: usize = 10;
 /// # Errors
 /// Why not everything could be imported.
 pub fn run(args: ImportArgs) -> anyhow::Result<()> {
+    let read_dump =
+        |path: &PathBuf| Dump::read(path).with_context(|| format!("cannot read {}", path.display()));
+    let dumps = args.from_file.iter().map(read_dump).collect::<anyhow::Result<_>>()?;
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
     let runtime = runtime.context("cannot start the runtime of import")?;
-    let outcome = runtime.block_on(import(args));
+    let outcome = runtime.block_on(import(args, dumps));
     // Without waiting for sources that are still being read.
     runtime.shutdown_background();
     outcome
 }
 
-async fn import(args: ImportArgs) -> anyhow::Result<()> {
+async fn import(args: ImportArgs, dumps: Vec<Dump>) -> anyhow::Result<()> {
     let mut signals = StopSignals::listen().context("cannot listen for signals")?;
     let (sources, mut writer) = endpoints(&args)?;
     let work = async {
-        let mut imported = Import::read(&sources).await?;
+        let mut imported = Import::read(&sources, dumps).await?;
         if args.dry_run {
-            preview(&mut imported, &writer).await?;
+            preview(&mut imported, &writer, !args.to.is_empty()).await?;
         } else {
             write(&mut imported, &mut writer).await?;
         }
@@ -121,7 +149,7 @@ async fn import(args: ImportArgs) -> anyhow::Result<()> {
         imported = work => match imported {
             Ok(imported) => imported,
             Err(error) if is_unavailable(&error) => {
-                let (to, ca_file) = (List::joined(&args.to), args.ca_file.as_deref());
+                let (to, ca_file) = (args.targets()?, args.ca_file.as_deref());
                 let nodes = AdminClient::new(to, ca_file, args.credentials.clone())?;
                 return Err(error.context(why_unavailable(&nodes).await));
             }
@@ -155,7 +183,7 @@ fn endpoints(args: &ImportArgs) -> anyhow::Result<(Vec<Source>, Writer)> {
         client.prepare(urls).context(flag.to_owned())?;
         anyhow::Ok(client)
     };
-    let (from, to) = (List::joined(&args.from), List::joined(&args.to));
+    let (from, to) = (List::joined(&args.from), args.targets()?);
     if let Some(both) = from.iter().find(|from| to.iter().any(|to| to.authority() == from.authority())) {
         bail!("{both} is given in --from and in --to; its leases would never end");
     }
@@ -168,10 +196,16 @@ fn endpoints(args: &ImportArgs) -> anyhow::Result<(Vec<Source>, Writer)> {
     Ok((sources.collect(), Writer::new(writing, nodes, WRITE_PATIENCE)))
 }
 
-/// Shows what the sources list, and how much of it would be written.
-async fn preview(imported: &mut Import, writer: &Writer) -> anyhow::Result<()> {
-    print(&described(imported))?;
-    imported.compare(writer).await?;
+/// Prints the pre-migration check, and how much would be written. The cluster is optional unless `--to` names it.
+async fn preview(imported: &mut Import, writer: &Writer, requires_cluster: bool) -> anyhow::Result<()> {
+    print(&format!("{}\n{}", described(imported), check(imported)))?;
+    match imported.compare(writer).await {
+        Ok(()) => {}
+        Err(error) if requires_cluster => return Err(error.into()),
+        Err(_) => {
+            return print("not compared with a cluster; pass --to to see which instances it already has\n");
+        }
+    }
     let found = imported.found();
     print(&format!("{} to be registered, {found} exist already\n", imported.instances - found))
 }
@@ -213,6 +247,7 @@ fn described(imported: &Import) -> String {
             Err(error) => format!("not read: {error}"),
         });
     }
+    lines.extend(imported.dumps.iter().map(|(path, count)| format!("{}: {count} instances", path.display())));
     lines.push(format!("{} instances of {} applications", imported.instances, imported.applications));
     let skipped = imported.skipped.count();
     if skipped > 0 {
@@ -223,7 +258,7 @@ fn described(imported: &Import) -> String {
     if skipped > MAX_NAMED {
         lines.push(format!("  and {} more", skipped - MAX_NAMED));
     }
-    lines.into_iter().map(|line| line + "\n").collect()
+    lines.iter().map(|line| printable(line) + "\n").collect()
 }
 
 fn bar(instances: usize) -> ProgressBar {
@@ -237,4 +272,29 @@ fn bar(instances: usize) -> ProgressBar {
     )
     .with_style(style.progress_chars("=> "))
     .with_finish(ProgressFinish::AndClear)
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::{Command, FromArgMatches};
+
+    use super::*;
+
+    #[test]
+    fn a_dry_run_skips_the_default_target_for_a_dump_or_a_local_eureka_server() {
+        for (options, expected) in [
+            ("--dry-run --from http://eureka:8761", Some(DEFAULT_TARGET)),
+            ("--from http://localhost:8761", Some(DEFAULT_TARGET)),
+            ("--dry-run --from http://localhost:8761", None),
+            ("--dry-run --from http://127.0.0.1:8761/eureka/", None),
+            ("--dry-run --from-file apps.json", None),
+            ("--dry-run --from-file apps.json --to http://node1", Some("http://node1")),
+        ] {
+            let command = ImportArgs::augment_args(Command::new("import")).no_binary_name(true);
+            let matches =
+                command.mut_args(|arg| arg.env(None)).try_get_matches_from(options.split(' ')).unwrap();
+            let targets = ImportArgs::from_arg_matches(&matches).unwrap().targets().unwrap();
+            assert_eq!(targets.first().map(ToString::to_string).as_deref(), expected, "{options}");
+        }
+    }
 }

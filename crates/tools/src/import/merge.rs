@@ -57,6 +57,16 @@ impl Merged {
         self.entries.keys().map(|key| &key.app).collect::<HashSet<_>>().len()
     }
 
+    /// Every instance, with the entry that would be imported.
+    pub fn newest_entries(&self) -> impl Iterator<Item = (&Key, &Listed)> {
+        self.entries.iter().filter_map(|(key, entry)| Some((key, &**entry.newest()?)))
+    }
+
+    /// The entry of each source that lists this instance.
+    pub fn all_entries(&self, key: &Key) -> impl Iterator<Item = &Listed> {
+        self.entries.get(key).into_iter().flat_map(|entry| &entry.claims).map(|claim| &*claim.listed)
+    }
+
     pub fn renewed_count(&self) -> usize {
         self.renewals.len()
     }

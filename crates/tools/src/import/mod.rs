@@ -3,7 +3,10 @@
 //! A [`source`] reads one server: its whole registry, or its delta. [`merge`] compares what all sources list with what
 //! this cluster has, and decides what to do, as [`task`]s. The [`writer`] sends these to a node of this cluster, in the
 //! form in which another Eureka server would replicate them. [`once`] does all this once; [`follow`] repeats it.
+//! A dry run also accepts a saved [`dump`], and runs the pre-migration [`mod@check`] instead of writing.
 
+mod check;
+mod dump;
 mod event;
 mod follow;
 mod listed;
@@ -15,6 +18,8 @@ mod tally;
 mod task;
 mod writer;
 
+pub use check::{Report, check};
+pub use dump::{Dump, DumpError};
 pub use event::Event;
 pub use follow::Follower;
 pub use listed::Skipped;

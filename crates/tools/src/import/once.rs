@@ -1,13 +1,15 @@
 //! Imports what the sources list, once.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use futures_util::future::join_all;
 use tokio::time::Instant;
 
+use super::dump::Dump;
 use super::listed::Skipped;
 use super::merge::{Merged, Outcome};
-use super::source::{Source, SourceError};
+use super::source::{Reading, Source, SourceError};
 use super::tally::Tally;
 use super::writer::{WriteError, Writer};
 use crate::eureka::MAX_OUTGOING_ITEMS;
@@ -19,6 +21,8 @@ pub struct Import {
     pub(super) merged: Merged,
     /// In the order of the command line.
     pub sources: Vec<SourceOutcome>,
+    /// The path of each dump, and the number of its instances that can be imported.
+    pub dumps: Vec<(PathBuf, usize)>,
     pub instances: usize,
     pub applications: usize,
     pub skipped: Skipped,
@@ -47,29 +51,32 @@ impl Import {
     /// Reads all sources at the same time. A source that cannot be read is recorded, and the others are used.
     ///
     /// # Errors
-    /// [`ImportError::NoSource`] if none can be.
-    pub async fn read(sources: &[Source]) -> Result<Self, ImportError> {
+    /// [`ImportError::NoSource`] if none can be, and there are no dumps.
+    pub async fn read(sources: &[Source], dumps: Vec<Dump>) -> Result<Self, ImportError> {
         let now = Instant::now().into_std();
         let readings = join_all(sources.iter().map(Source::read)).await;
-        let (mut merged, mut skipped) = (Merged::new(sources.len()), Skipped::default());
+        let (mut merged, mut skipped) = (Merged::new(sources.len() + dumps.len()), Skipped::default());
+        let mut take = |index: usize, mut reading: Reading| {
+            skipped.add_all(std::mem::take(&mut reading.skipped));
+            let count = reading.listed.len();
+            merged.take_all(index, reading, false, now);
+            count
+        };
         let mut outcomes = Vec::new();
         for (place, (source, reading)) in sources.iter().zip(readings).enumerate() {
-            let read = reading.map(|mut reading| {
-                skipped.add_all(std::mem::take(&mut reading.skipped));
-                let count = reading.listed.len();
-                merged.take_all(place, reading, false, now);
-                count
-            });
+            let read = reading.map(|reading| take(place, reading));
             outcomes.push(SourceOutcome { url: source.url().clone(), read });
         }
-        if outcomes.iter().all(|outcome| outcome.read.is_err()) {
+        let dumps = dumps.into_iter().zip(sources.len()..);
+        let dumps: Vec<_> = dumps.map(|(dump, index)| (dump.path, take(index, dump.reading))).collect();
+        if dumps.is_empty() && outcomes.iter().all(|outcome| outcome.read.is_err()) {
             let reasons = outcomes.iter().filter_map(|outcome| outcome.read.as_ref().err());
             let reasons: Vec<String> = reasons.map(SourceError::to_string).collect();
             return Err(ImportError::NoSource(reasons.join("; ")));
         }
         let (instances, applications) = (merged.instance_count(), merged.application_count());
         let tally = Tally::default();
-        Ok(Self { merged, sources: outcomes, instances, applications, skipped, tally })
+        Ok(Self { merged, sources: outcomes, dumps, instances, applications, skipped, tally })
     }
 
     /// Finds the instances that this cluster has already, so that they are only renewed.

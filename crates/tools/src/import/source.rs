@@ -7,7 +7,7 @@ use bytes::Bytes;
 use hyper::{Method, StatusCode, header};
 
 use super::listed::{Listed, Skipped, key_of};
-use crate::eureka::{DecodeError, MAX_APPLICATIONS_BYTES, StatusCounts, decode_applications};
+use crate::eureka::{DecodeError, ListedInstance, MAX_APPLICATIONS_BYTES, StatusCounts, decode_applications};
 use crate::http_client::{Answer, HttpClient, HttpClientError, Request, ServerUrl};
 use crate::registry::{Action, Key};
 use crate::runtime::blocking;
@@ -31,6 +31,16 @@ pub struct Reading {
     pub skipped: Skipped,
     /// The server's own count of instances of each status, if it sends one.
     pub counts: Option<StatusCounts>,
+}
+
+impl Reading {
+    /// Lists the instance, or records why it cannot be registered.
+    pub(super) fn add(&mut self, instance: ListedInstance) {
+        match Listed::check(instance) {
+            Ok(listed) => self.listed.push(listed),
+            Err((name, reason)) => self.skipped.add(name, reason),
+        }
+    }
 }
 
 /// Why a server cannot be read. Each message names the server.
@@ -148,10 +158,7 @@ fn reading(body: &[u8], action: fn(Option<Action>) -> Option<Action>) -> Result<
         Ok(instance) => match action(instance.action) {
             None => {}
             Some(Action::Deleted) => reading.deleted.extend(key_of(&instance)),
-            Some(Action::Added | Action::Modified) => match Listed::check(instance) {
-                Ok(listed) => reading.listed.push(listed),
-                Err((name, reason)) => reading.skipped.add(name, reason),
-            },
+            Some(Action::Added | Action::Modified) => reading.add(instance),
         },
     })?;
     reading.counts = hashcode.and_then(|hashcode| hashcode.parse().ok());

@@ -2,4 +2,5 @@
 
 pub mod applications;
 pub mod batch;
+pub mod dump;
 pub mod outgoing_batch;

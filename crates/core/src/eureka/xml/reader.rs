@@ -36,6 +36,11 @@ impl<'a> XmlReader<'a> {
         Ok(Self { reader, depth: 0 })
     }
 
+    /// The byte offset just after the last node that was read.
+    pub fn position(&self) -> usize {
+        usize::try_from(self.reader.buffer_position()).unwrap_or(usize::MAX)
+    }
+
     /// Reads up to the root element.
     pub fn root(&mut self) -> Result<BytesStart<'a>, DecodeError> {
         loop {

@@ -1,0 +1,140 @@
+//! Decodes a saved response to `GET apps`. A file has no `Content-Type`, so its format and encoding are detected.
+
+use encoding_rs::WINDOWS_1252;
+
+use super::applications::{
+    ListedInstance, MAX_APPLICATIONS_BYTES, MAX_LISTED_INSTANCES, UnreadableInstance, decode_applications,
+    printable_name,
+};
+use crate::eureka::error::DecodeError;
+use crate::eureka::format::RequestFormat;
+use crate::eureka::xml::reader::{Node, XmlReader};
+use crate::eureka::{body_text, xml};
+
+type Entry = Result<ListedInstance, UnreadableInstance>;
+
+/// Calls `each` with every instance of a JSON or XML dump. An unreadable instance does not affect the others.
+///
+/// # Errors
+/// If the dump is not a registry, is truncated, or exceeds a limit. `each` may already have been called.
+pub fn decode_dump(dump: &[u8], each: impl FnMut(Entry)) -> Result<(), DecodeError> {
+    let text = match body_text::decode(RequestFormat::Xml, None, dump, MAX_APPLICATIONS_BYTES) {
+        // Windows PowerShell's Set-Content and older editors write the system code page without declaring it.
+        Err(DecodeError::NotUtf8 { .. }) => WINDOWS_1252.decode_without_bom_handling(dump).0,
+        text => text?,
+    };
+    match text.trim_start().chars().next() {
+        Some('{') => decode_applications(text.as_bytes(), each).map(drop),
+        Some('<') => decode_xml(&text, each),
+        Some(_) => Err(DecodeError::Applications("it is neither JSON nor XML")),
+        None => Err(DecodeError::Applications("it is empty")),
+    }
+}
+
+fn decode_xml(text: &str, mut each: impl FnMut(Entry)) -> Result<(), DecodeError> {
+    let mut reader = XmlReader::new(text)?;
+    if reader.root()?.name().into_inner() != "applications" {
+        return Err(DecodeError::Applications("its root element is not <applications>"));
+    }
+    let mut count = 0;
+    each_child(&mut reader, |reader, name, _| {
+        if name != "application" {
+            return reader.skip();
+        }
+        each_child(reader, |reader, name, start| {
+            if name != "instance" {
+                return reader.skip();
+            }
+            count += 1;
+            if count > MAX_LISTED_INSTANCES {
+                return Err(DecodeError::TooManyInstances { limit: MAX_LISTED_INSTANCES });
+            }
+            // Find the end of the element first, so that the reader can continue after an invalid instance.
+            let name = read_instance_name(reader)?;
+            let document = xml::decode::decode(text.get(start..reader.position()).unwrap_or_default());
+            let listed = document.map(|document| ListedInstance { document, action: None, renewed_ms: 0 });
+            each(listed.map_err(|reason| UnreadableInstance { name, reason }));
+            Ok(())
+        })
+    })?;
+    reader.finish()
+}
+
+/// Consumes an `<instance>` element and returns `APP(id)` for error messages.
+fn read_instance_name(reader: &mut XmlReader<'_>) -> Result<String, DecodeError> {
+    let (mut app, mut id, mut host) = (None, None, None);
+    each_child(reader, |reader, name, _| {
+        let slot = match name {
+            "app" => &mut app,
+            "instanceId" => &mut id,
+            "hostName" => &mut host,
+            _ => return reader.skip(),
+        };
+        *slot = Some(printable_name(&reader.text()?));
+        Ok(())
+    })?;
+    Ok(format!("{}({})", app.as_deref().unwrap_or("?"), id.or(host).as_deref().unwrap_or("?")))
+}
+
+/// Calls `each` with the name and byte offset of every child element. `each` must consume the child.
+fn each_child<'a>(
+    reader: &mut XmlReader<'a>,
+    mut each: impl FnMut(&mut XmlReader<'a>, &str, usize) -> Result<(), DecodeError>,
+) -> Result<(), DecodeError> {
+    loop {
+        let start = reader.position();
+        match reader.next()? {
+            Node::Open(child) => each(reader, child.name().into_inner(), start)?,
+            Node::Text(_) => {}
+            Node::Close => return Ok(()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn ids(dump: &[u8]) -> Result<Vec<String>, DecodeError> {
+        let mut ids = Vec::new();
+        decode_dump(dump, |entry| {
+            ids.push(entry.map_or_else(
+                |error| error.to_string(),
+                |listed| listed.document.effective_id().unwrap().to_owned(),
+            ));
+        })?;
+        Ok(ids)
+    }
+
+    #[test]
+    fn an_invalid_xml_instance_does_not_affect_the_others() {
+        let xml = "<applications><versions__delta>1</versions__delta><application><name>A</name>\n\
+                   <instance><port>${PORT}</port><app>A</app><instanceId>a-1</instanceId></instance><!-- c -->\
+                   <instance><app>A</app><hostName>h&amp;</hostName></instance></application></applications>";
+        let expected = ["A(a-1): member \"port\" is not a whole number of 32 bits", "h&"];
+        assert_eq!(ids(xml.as_bytes()).unwrap(), expected);
+    }
+
+    #[test]
+    fn a_truncated_or_foreign_document_is_not_an_empty_registry() {
+        assert_eq!(ids(b"<applications><apps__hashcode/></applications>"), Ok(Vec::new()));
+        for dump in [
+            "",
+            "HTTP/1.1 200",
+            "<html/>",
+            "<application/>",
+            "<applications><application>",
+            "{}",
+            "{\"applications\":{",
+        ] {
+            assert!(ids(dump.as_bytes()).is_err(), "{dump}");
+        }
+    }
+
+    #[test]
+    fn the_number_of_xml_instances_is_limited() {
+        let instances = "<instance/>".repeat(MAX_LISTED_INSTANCES + 1);
+        let xml = format!("<applications><application>{instances}</application></applications>");
+        assert_eq!(ids(xml.as_bytes()), Err(DecodeError::TooManyInstances { limit: MAX_LISTED_INSTANCES }));
+    }
+}

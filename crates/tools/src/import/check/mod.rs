@@ -1,0 +1,27 @@
+//! The pre-migration check: what is misconfigured in a registry, or would behave differently on rs-registry.
+//!
+//! Each rule corresponds to a row of `docs/differences.md` or to a warning that a node would log. Metadata values are
+//! never included, because they may be secrets.
+
+mod finding;
+mod instance_rules;
+mod registry_rules;
+mod report;
+
+pub use report::Report;
+
+use super::once::Import;
+
+pub fn check(import: &Import) -> Report {
+    let mut report = Report::new(import.skipped.count());
+    for (key, listed) in import.merged.newest_entries() {
+        for finding in instance_rules::findings(key, &listed.registration) {
+            report.add(key, finding);
+        }
+    }
+    registry_rules::check(&import.merged, &mut report);
+    for (name, reason) in import.skipped.reasons() {
+        report.add_rejected(name, reason);
+    }
+    report
+}
