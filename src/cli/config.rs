@@ -1,16 +1,18 @@
-//! `config check`: shows the settings of `serve` and what would keep a node from starting with them.
+//! `config check`: shows the settings of `serve` and what would keep a node from starting with them. Also dispatches
+//! `config from-eureka`.
 
 use std::path::PathBuf;
 
 use anyhow::{Context, bail};
 use clap::{Args, Subcommand};
+use rs_registry_tools::cli::from_eureka::{self, FromEurekaArgs};
 
 use super::{one_line, other_variables, print, print_to_stderr};
-use crate::config::{Config, Explained, Flags, remarks, variables_of_process};
+use crate::config::{BasePath, Config, Explained, Flags, remarks, variables_of_process};
 use crate::logging::{self, LogFormat};
 use crate::node;
 
-/// Checks settings without starting a node
+/// Check a configuration, or translate one from Eureka
 #[derive(Debug, Args)]
 pub struct ConfigArgs {
     #[command(subcommand)]
@@ -20,6 +22,7 @@ pub struct ConfigArgs {
 #[derive(Debug, Subcommand)]
 enum Subcommands {
     Check(CheckArgs),
+    FromEureka(FromEurekaArgs),
 }
 
 /// Shows every setting with its value and where that came from, and whether a node can start with them
@@ -41,9 +44,15 @@ struct CheckArgs {
 }
 
 /// # Errors
-/// What keeps a node from being started with these settings.
+/// If the configuration is invalid or cannot be translated.
 pub fn run(args: ConfigArgs) -> anyhow::Result<()> {
-    let Subcommands::Check(args) = args.subcommand;
+    match args.subcommand {
+        Subcommands::Check(args) => check(&args),
+        Subcommands::FromEureka(args) => from_eureka::run(&args, |path| path.parse::<BasePath>().is_ok()),
+    }
+}
+
+fn check(args: &CheckArgs) -> anyhow::Result<()> {
     let variables = variables_of_process()?;
     let file = args.config.as_deref();
     print(&table(&Config::explain(&args.settings, file, variables.clone())?))?;

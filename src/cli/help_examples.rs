@@ -6,7 +6,7 @@ use clap::builder::Styles;
 /// An example: what it does, and the command.
 pub type Example = (&'static str, &'static str);
 
-const EXAMPLES: [(&str, &[Example]); 38] = [
+const EXAMPLES: [(&str, &[Example]); 39] = [
     (
         "",
         &[
@@ -103,9 +103,13 @@ const EXAMPLES: [(&str, &[Example]); 38] = [
     (
         "import",
         &[
-            ("show what would be copied", "rs-registry import --dry-run --from http://eureka1:8761/eureka/"),
             (
-                "copy it, and go on copying changes",
+                "check applications before a migration",
+                "rs-registry import --dry-run --from http://eureka1:8761/eureka/",
+            ),
+            ("check a saved /eureka/apps response", "rs-registry import --dry-run --from-file apps.xml"),
+            (
+                "copy the registry and keep following its changes",
                 "rs-registry import --follow --from http://eureka1:8761/eureka/ \\\n    --to http://node1:8761",
             ),
         ],
@@ -152,6 +156,19 @@ const EXAMPLES: [(&str, &[Example]); 38] = [
             (
                 "the settings of another machine",
                 "rs-registry config check --settings-only --config node2.toml",
+            ),
+        ],
+    ),
+    (
+        "config from-eureka",
+        &[
+            (
+                "replace a Eureka server in place",
+                "rs-registry config from-eureka application.yml --profile peer1 > node.toml",
+            ),
+            (
+                "configure node 2 of a cluster that runs next to the Eureka servers",
+                "rs-registry config from-eureka application.yml \\\n    --nodes node1,node2,node3 --node-id 2 > node2.toml",
             ),
         ],
     ),

@@ -29,6 +29,7 @@ mod eureka_peers;
 mod few_files;
 mod forgotten;
 mod free_ports;
+mod from_eureka;
 mod full_disk;
 mod given_up;
 mod hold;

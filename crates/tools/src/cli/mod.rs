@@ -7,6 +7,7 @@ pub mod credentials;
 pub mod dev;
 pub mod download;
 pub mod drain;
+pub mod from_eureka;
 pub mod health;
 pub mod import;
 pub mod instances;

@@ -1,0 +1,120 @@
+//! Writes the cluster membership, and the Eureka peers of a side-by-side migration.
+
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+
+use super::key_reader::KeyReader;
+use super::output::Output;
+use super::security::Security;
+use super::service_url::is_loopback;
+use super::topology::{EurekaServers, Node, THIRD_NODE_HOST, Topology, UNKNOWN_HOST};
+
+const DATA_DIR: &str = "/var/lib/rs-registry/node";
+const PASSWORD_FILE: &str = "/etc/rs-registry/eureka.secret";
+const USER_INFO: &AsciiSet = &NON_ALPHANUMERIC.remove(b'.').remove(b'_').remove(b'-');
+
+pub fn write_members(topology: &Topology, servers: &EurekaServers, output: &mut Output) {
+    let (nodes, this_node, id) = (&topology.nodes, topology.this_node(), topology.node_id);
+    if topology.is_node_id_a_guess {
+        output.todo(
+            "eureka.instance.hostname does not identify this server; rerun with --node-id N for each node",
+        );
+    }
+    output.setting("node_id", i64::try_from(id).unwrap_or(i64::MAX));
+    let may_share_machine = nodes.iter().any(|node| node.http_port != this_node.http_port);
+    output
+        .setting("data_dir", if may_share_machine { format!("{DATA_DIR}{id}") } else { DATA_DIR.to_owned() });
+    output.blank_line();
+
+    if topology.is_in_place {
+        output.origin(&servers.source_keys);
+        output.comment("Each Eureka server becomes a node at the same address, so clients keep their URLs.");
+        output.comment(
+            "To run the nodes next to the Eureka servers and migrate without downtime, rerun with --nodes.",
+        );
+    }
+    if nodes.len() == 1 {
+        output.comment("A single node tolerates no failure. For high availability, run three.");
+    } else if nodes.len().is_multiple_of(2) {
+        output.comment("An even number of voters tolerates no more failures than one voter fewer.");
+    }
+    if nodes.iter().any(|node| node.host == THIRD_NODE_HOST) {
+        output.todo(&format!(
+            "two voters tolerate no failure, so a third was added; replace {THIRD_NODE_HOST} with its host, and rerun with --node-id 3 for its file"
+        ));
+    }
+    if nodes.iter().any(|node| node.host == UNKNOWN_HOST) {
+        output.todo("this server's host name is unknown; set EUREKA_INSTANCE_HOSTNAME and rerun");
+    }
+    let is_standalone = nodes.len() == 1 && topology.is_in_place;
+    let address =
+        |node: &Node| format!("{}:{}", if is_standalone { "127.0.0.1" } else { &node.host }, node.raft_port);
+    let members: Vec<String> =
+        nodes.iter().zip(1..).map(|(node, id)| format!("{id}={}", address(node))).collect();
+    output.setting("initial_cluster", members.join(","));
+    output.setting("peer_addr", address(this_node));
+    if !is_standalone {
+        let ip = match (topology.is_local(), this_node.host.starts_with('[')) {
+            (true, true) => "[::1]",
+            (true, false) => "127.0.0.1",
+            (false, true) => "[::]",
+            (false, false) => "0.0.0.0",
+        };
+        output.setting("peer_listen_addr", format!("{ip}:{}", this_node.raft_port));
+    }
+}
+
+/// Must be written last: TOML allows no top-level keys after a table.
+pub fn write_eureka_peers(
+    servers: &EurekaServers,
+    security: &Security,
+    base_path: &str,
+    keys: &mut KeyReader<'_>,
+    output: &mut Output,
+) {
+    output.blank_line();
+    if let Some(timeout) = keys.take(&["eureka.server.peer-node-read-timeout-ms"], replication_timeout_ms) {
+        output.comment(&format!("From {}: respond before the Eureka servers give up", timeout.key));
+        output.setting("replication_timeout_ms", timeout.value);
+        output.blank_line();
+    }
+    output.origin(&servers.source_keys);
+    output.comment("Remove the eureka_peer tables once the Eureka servers are stopped.");
+    output.todo("add all nodes to the service URLs of every Eureka server; see docs/migrate.md");
+    if security.requires_auth() {
+        output.todo(&format!("save the password of the Eureka servers in {PASSWORD_FILE}"));
+    }
+    for server in &servers.all {
+        let (is_https, authority, path) = match &server.url {
+            Some(listed) if listed.host() == server.host => {
+                (listed.url.is_https(), listed.url.authority().to_owned(), listed.url.path().to_owned())
+            }
+            _ => (
+                security.uses_tls(),
+                format!("{}:{}", server.host, server.port),
+                format!("{base_path}/eureka"),
+            ),
+        };
+        if is_loopback(&server.host) || server.host == UNKNOWN_HOST {
+            output.todo(&format!("replace {authority} with an address that every node can reach"));
+        }
+        let user = server.url.as_ref().and_then(|url| url.user.as_deref()).unwrap_or(security.default_user());
+        let user_info = if security.requires_auth() {
+            format!("{}@", utf8_percent_encode(user, USER_INFO))
+        } else {
+            String::new()
+        };
+        let scheme = if is_https { "https" } else { "http" };
+        output.array_table("eureka_peer");
+        output.setting("url", format!("{scheme}://{user_info}{authority}{path}/"));
+        if security.requires_auth() {
+            output.setting("password_file", PASSWORD_FILE);
+        }
+    }
+}
+
+/// Leaves 10% of the Eureka server's read timeout, and at least 50 ms, for the network.
+fn replication_timeout_ms(text: &str) -> Result<u32, &'static str> {
+    let read_timeout: u32 =
+        text.parse().ok().filter(|ms| *ms > 0).ok_or("expected a positive number of milliseconds")?;
+    Ok(read_timeout.saturating_sub((read_timeout / 10).max(50)).clamp(10, 60_000))
+}

@@ -1,0 +1,185 @@
+//! Translates basic auth and TLS.
+
+use std::collections::BTreeSet;
+
+use super::key_reader::{KeyReader, Sourced, parse_bool, parse_name};
+use super::output::Output;
+use super::topology::EurekaServers;
+
+const AUTH_FILE: &str = "/etc/rs-registry/auth.toml";
+const CERT_FILE: &str = "/etc/rs-registry/server.pem";
+const KEY_FILE: &str = "/etc/rs-registry/server.key";
+const SPRING_DEFAULT_USER: &str = "user";
+const UNKNOWN_USER: &str = "USER";
+
+pub struct Security {
+    auth: Option<Auth>,
+    tls: Option<Tls>,
+}
+
+struct Auth {
+    source_keys: Vec<String>,
+    /// The server's own user first, then those in service URLs. Never empty.
+    users: Vec<String>,
+}
+
+struct Tls {
+    source_keys: Vec<String>,
+    /// The certificate and private key, if they are PEM files that a node can use as they are.
+    pem_files: Option<(String, String)>,
+}
+
+impl Security {
+    pub fn read(keys: &mut KeyReader<'_>, servers: &EurekaServers) -> Self {
+        Self { auth: read_auth(keys, servers), tls: read_tls(keys) }
+    }
+
+    pub fn requires_auth(&self) -> bool {
+        self.auth.is_some()
+    }
+
+    pub fn uses_tls(&self) -> bool {
+        self.tls.is_some()
+    }
+
+    pub fn default_user(&self) -> &str {
+        self.auth.as_ref().and_then(|auth| auth.users.first()).map_or(UNKNOWN_USER, String::as_str)
+    }
+
+    pub fn write(&self, is_http_local: bool, is_raft_local: bool, output: &mut Output) {
+        if let Some(auth) = &self.auth {
+            auth.write(output);
+        }
+        if let Some(tls) = &self.tls {
+            tls.write(output);
+        }
+        // An open Raft port would bypass whatever protected the Eureka server.
+        let needs_raft_tls = !is_raft_local && (self.requires_auth() || self.uses_tls());
+        if needs_raft_tls {
+            output.blank_line();
+            output.todo("create the certificates that protect the Raft port with deploy/certificates.sh");
+            output.setting("peer_tls_cert_file", "/etc/rs-registry/node.pem");
+            output.setting("peer_tls_key_file", "/etc/rs-registry/node.key");
+            output.setting("peer_tls_ca_file", "/etc/rs-registry/ca.pem");
+        }
+        let missing = match (self.uses_tls(), self.requires_auth()) {
+            (true, true) => return,
+            (true, false) => "authentication",
+            (false, true) => "TLS",
+            (false, false) => "TLS or authentication",
+        };
+        if !is_http_local || !(is_raft_local || needs_raft_tls) {
+            output.blank_line();
+            output.todo(&format!(
+                "like the Eureka server, this node listens without {missing}; unless the network is trusted, follow docs/security.md and remove `insecure`"
+            ));
+            output.setting("insecure", true);
+        }
+    }
+}
+
+fn read_auth(keys: &mut KeyReader<'_>, servers: &EurekaServers) -> Option<Auth> {
+    const NAME: [&str; 2] = ["spring.security.user.name", "security.user.name"];
+    let has_user = keys.is_set(NAME[0]) || keys.is_set("spring.security.user.password");
+    // Spring Boot 2 and later ignore this switch.
+    let legacy_switch = if has_user { None } else { keys.take(&["security.basic.enabled"], parse_bool) };
+    let has_legacy_user = keys.is_set(NAME[1]) || keys.is_set("security.user.password");
+    let has_user = has_user || legacy_switch.map_or(has_legacy_user, |switch| switch.value);
+    // Credentials in a service URL also reveal authentication that is configured in Java code.
+    let urls = || servers.all.iter().filter_map(|server| server.url.as_ref());
+    if !has_user && !urls().any(|url| url.has_credentials) {
+        return None;
+    }
+    let name = keys.take(&NAME, parse_name);
+    let is_default_name = has_user && !NAME.iter().any(|key| keys.is_set(key));
+    let own_user =
+        name.as_ref().map(|name| name.value.as_str()).or(is_default_name.then_some(SPRING_DEFAULT_USER));
+    let mut seen = BTreeSet::new();
+    let users = own_user.into_iter().chain(urls().filter_map(|url| url.user.as_deref()));
+    let mut users: Vec<String> = users.filter(|user| seen.insert(*user)).map(str::to_owned).collect();
+    if users.is_empty() {
+        users.push(UNKNOWN_USER.to_owned());
+    }
+    Some(Auth { source_keys: name.into_iter().map(|name| name.key).collect(), users })
+}
+
+impl Auth {
+    fn write(&self, output: &mut Output) {
+        output.blank_line();
+        output.origin(&self.source_keys);
+        output.todo(&format!(
+            "create {AUTH_FILE}; `rs-registry hash --file PASSWORD_FILE` prints the password hash"
+        ));
+        for user in &self.users {
+            output.comment("  [[user]]");
+            output.comment(&format!("  name = \"{user}\""));
+            output.comment("  password_hash = \"HASH\"");
+            output.comment("  role = \"write\"");
+        }
+        output.setting("auth_file", AUTH_FILE);
+    }
+}
+
+fn read_tls(keys: &mut KeyReader<'_>) -> Option<Tls> {
+    let enabled = keys.take(&["server.ssl.enabled"], parse_bool);
+    let has_identity =
+        ["key-store", "certificate", "bundle"].iter().any(|key| keys.is_set(&format!("server.ssl.{key}")));
+    if !enabled.as_ref().map_or(has_identity, |enabled| enabled.value) {
+        return None;
+    }
+    let bundle = keys.take(&["server.ssl.bundle"], parse_name);
+    let [certificate, private_key, key_password] = match &bundle {
+        Some(Sourced { value: name, .. }) => ["certificate", "private-key", "private-key-password"]
+            .map(|key| format!("spring.ssl.bundle.pem.{name}.keystore.{key}")),
+        None => {
+            ["certificate", "certificate-private-key", "key-password"].map(|key| format!("server.ssl.{key}"))
+        }
+    };
+    let (certificate, private_key) =
+        (keys.take(&[&certificate], parse_file), keys.take(&[&private_key], parse_file));
+    if private_key.is_some() && keys.is_set(&key_password) {
+        keys.warnings.push("the private key must be unencrypted; decrypt it with `openssl pkey`".to_owned());
+    }
+    let mut source_keys: Vec<String> =
+        enabled.map(|it| it.key).into_iter().chain(bundle.map(|it| it.key)).collect();
+    source_keys.extend(certificate.iter().chain(&private_key).map(|file| file.key.clone()));
+    let pem_files = match (certificate, private_key) {
+        (None, None) => None,
+        (certificate, private_key) => Some((
+            certificate.map_or(CERT_FILE.to_owned(), |file| file.value),
+            private_key.map_or(KEY_FILE.to_owned(), |file| file.value),
+        )),
+    };
+    Some(Tls { source_keys, pem_files })
+}
+
+/// Accepts only a file system path. Spring also allows classpath resources and inline keys, which must not be printed.
+fn parse_file(text: &str) -> Result<String, &'static str> {
+    let path = text.strip_prefix("file://").or(text.strip_prefix("file:")).unwrap_or(text);
+    let is_path =
+        !path.contains("-----") && path.chars().all(|c| c.is_alphanumeric() || "/._-@ ".contains(c));
+    is_path
+        .then(|| path.to_owned())
+        .ok_or("not a file path; save the PEM data at the path in tls_cert_file or tls_key_file")
+}
+
+impl Tls {
+    fn write(&self, output: &mut Output) {
+        output.blank_line();
+        output.origin(&self.source_keys);
+        let (certificate, private_key) =
+            self.pem_files.as_ref().map_or((CERT_FILE, KEY_FILE), |(a, b)| (a, b));
+        if self.pem_files.is_none() {
+            output.todo(&format!(
+                "export the server's certificate and private key to {CERT_FILE} and {KEY_FILE}"
+            ));
+            output.comment(
+                "  keytool -importkeystore -srckeystore KEYSTORE.jks -destkeystore KEYSTORE.p12  # JKS only",
+            );
+            output.comment(&format!("  openssl pkcs12 -in KEYSTORE.p12 -nokeys -out {CERT_FILE}"));
+            output.comment(&format!("  openssl pkcs12 -in KEYSTORE.p12 -nocerts -nodes -out {KEY_FILE}"));
+        }
+        output.setting("tls_cert_file", certificate);
+        output.setting("tls_key_file", private_key);
+    }
+}
