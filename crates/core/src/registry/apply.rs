@@ -1,5 +1,5 @@
 //! Renewals and the end of leases. All commands follow eureka-core's `AbstractInstanceRegistry` and `InstanceResource`,
-//! except for the differences that docs/eureka.md lists.
+//! except for the differences that docs/differences.md lists.
 
 use super::author::{Author, OverrideEnd};
 use super::changing::Update;
