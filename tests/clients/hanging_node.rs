@@ -1,7 +1,7 @@
 //! A node that hangs like a frozen machine: it accepts connections and never answers.
 //!
-//! By default some clients wait for it longer than their lease lasts. Here they have the settings of
-//! `docs/clients.md`, with shorter times. All clients share one cluster, as they mostly wait.
+//! By default some clients wait for it longer than their lease lasts. Here they use the timeouts that
+//! `docs/clients.md` recommends, with JHipster's renewal interval. All clients share one cluster, as they mostly wait.
 
 use std::process::Command;
 use std::thread;
@@ -15,10 +15,10 @@ use super::program::{DEFAULT_OF_BOOT_3, DEFAULT_OF_BOOT_4, Transport, java, java
 use super::registry_view;
 use super::spring::REST_CLIENT;
 
-const RENEWAL_SECS: u32 = 3;
-const LEASE_SECS: u32 = 10;
-/// The clients' time-out. It is shorter than the renewal interval, after which Netflix's client interrupts a renewal.
-const TIMEOUT_MS: u32 = 1000;
+const MANUAL: &str = include_str!("../../docs/clients.md");
+/// Netflix's client cancels a heartbeat after this interval, even if it has not tried every node.
+const RENEWAL_SECS: u32 = 5;
+const LEASE_SECS: u32 = 15;
 /// How long a node hangs: a client that waits for it loses its lease.
 const FREEZE: Duration = Duration::from_secs(LEASE_SECS as u64 + 1);
 const LOOK_INTERVAL: Duration = Duration::from_millis(50);
@@ -35,10 +35,12 @@ const SPRING: [(&str, Transport, &str); 3] = [
 fn clients_keep_their_leases_while_a_node_hangs() {
     let mut cluster = Cluster::start(3);
     let mut applications: Vec<(String, Application)> = Vec::new();
+    let connect_timeout_ms = recommended_ms("eureka.client.timeout.connect-timeout=");
+    let socket_timeout_ms = recommended_ms("eureka.client.timeout.socket-timeout=");
     for (line, transport, prefix) in SPRING {
         let settings = [
-            format!("-D{prefix}.connect-timeout={TIMEOUT_MS}"),
-            format!("-D{prefix}.socket-timeout={TIMEOUT_MS}"),
+            format!("-D{prefix}.connect-timeout={connect_timeout_ms}"),
+            format!("-D{prefix}.socket-timeout={socket_timeout_ms}"),
             format!("-Deureka.client.registry-fetch-interval-seconds={RENEWAL_SECS}"),
         ];
         let settings: Vec<&str> = settings.iter().map(String::as_str).collect();
@@ -46,7 +48,9 @@ fn clients_keep_their_leases_while_a_node_hangs() {
         applications.push((app.clone(), start(&cluster, &app, java(line, transport, &settings))));
     }
     let mut node_js = javascript("full");
-    node_js.env("TIMEOUT_MS", TIMEOUT_MS.to_string()).env("FETCH_SECS", RENEWAL_SECS.to_string());
+    node_js
+        .env("TIMEOUT_MS", recommended_ms("...options, timeout: "))
+        .env("FETCH_SECS", RENEWAL_SECS.to_string());
     applications.push(("JS".to_owned(), start(&cluster, "JS", node_js)));
 
     // Each client chooses its own node, so every node hangs once.
@@ -80,6 +84,12 @@ fn clients_keep_their_leases_while_a_node_hangs() {
         cluster.nodes[place].resume();
         cluster.nodes[place].wait_ready();
     }
+}
+
+/// The number that follows `prefix` in the manual.
+fn recommended_ms(prefix: &str) -> &'static str {
+    let (_, rest) = MANUAL.split_once(prefix).unwrap_or_else(|| panic!("docs/clients.md lacks {prefix}"));
+    rest.split_whitespace().next().expect("a value")
 }
 
 fn start(cluster: &Cluster, app: &str, mut command: Command) -> Application {

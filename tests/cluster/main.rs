@@ -14,6 +14,7 @@ mod allocator;
 mod backup;
 mod bench;
 mod cancellations;
+mod client_timeouts;
 mod clients;
 mod commands;
 mod damaged;

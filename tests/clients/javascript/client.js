@@ -11,7 +11,7 @@ const { Eureka } = require('eureka-js-client');
 const renewalSecs = Number(process.env.RENEWAL_SECS || 1);
 const leaseSecs = Number(process.env.LEASE_SECS || 4);
 const fetchSecs = Number(process.env.FETCH_SECS || 1);
-const timeoutMs = Number(process.env.TIMEOUT_MS || 5000);
+const timeoutMs = Number(process.env.TIMEOUT_MS || 2000);
 const localAddress = process.env.IP_ADDRESS || '127.0.0.1';
 
 class Application {

@@ -64,9 +64,9 @@ fn commands_to_try(rows: &[Row<'_>]) -> String {
     text
 }
 
-/// By default Spring waits 3 minutes for a node that hangs, and the instance's lease ends meanwhile.
+/// Spring cancels a heartbeat after one renewal interval, so the timeouts spent on unreachable nodes must fit in it.
 const SPRING_TIMEOUTS: &str =
-    "eureka.client.timeout.connect-timeout=2000\neureka.client.timeout.socket-timeout=5000";
+    "eureka.client.timeout.connect-timeout=2000\neureka.client.timeout.socket-timeout=2000";
 
 /// The smallest document that a server accepts, with an id, an address and a port.
 const INSTANCE: &str = "{\"instance\":{\"instanceId\":\"demo-1\",\"hostName\":\"localhost\",\"app\":\"DEMO\",\
