@@ -23,7 +23,7 @@ use super::nodes::NodesArgs;
 use super::{print, print_to_stderr};
 use crate::config::HostPort;
 use crate::input::whole_number;
-use crate::raft::NodeId;
+use crate::raft::{NodeId, voter_count_warning};
 
 /// Shows the members of a running cluster, adds and removes members, and transfers leadership
 ///
@@ -132,14 +132,14 @@ async fn act(client: &AdminClient, subcommand: Subcommands) -> anyhow::Result<Ou
         }
         Subcommands::Promote { node_id } => {
             let path = format!("/api/cluster/members/{node_id}/promote");
-            change(client, Method::POST, &path, Some(json!({}))).await
+            change_voters(client, Method::POST, &path, Some(json!({}))).await
         }
         Subcommands::SetAddress { member: (node_id, peer_addr) } => {
             let path = format!("/api/cluster/members/{node_id}/address");
             change(client, Method::POST, &path, Some(json!({"peer_addr": peer_addr.to_string()}))).await
         }
         Subcommands::Remove { node_id } => {
-            change(client, Method::DELETE, &format!("/api/cluster/members/{node_id}"), None).await
+            change_voters(client, Method::DELETE, &format!("/api/cluster/members/{node_id}"), None).await
         }
         Subcommands::TransferLeader { to } => {
             let body = to.map_or(json!({}), |to| json!({"to": to}));
@@ -157,6 +157,26 @@ async fn change(client: &AdminClient, method: Method, path: &str, body: Option<V
     print(&format!("{done}\n"))
 }
 
+async fn change_voters(
+    client: &AdminClient,
+    method: Method,
+    path: &str,
+    body: Option<Value>,
+) -> anyhow::Result<()> {
+    change(client, method, path, body).await?;
+    // The change is committed, so a failed status request must not fail the command.
+    if let Ok(look) = Look::at(client).await {
+        warn_about_voter_count(&look);
+    }
+    Ok(())
+}
+
+fn warn_about_voter_count(look: &Look) {
+    if let Some(warning) = voter_count_warning(look.status.voters.len()) {
+        print_to_stderr(&format!("warning: {warning}"));
+    }
+}
+
 /// Shows the status, and returns whether there is a leader.
 async fn show(client: &AdminClient, json: bool) -> anyhow::Result<bool> {
     let look = Look::at(client).await?;
@@ -168,6 +188,7 @@ async fn show(client: &AdminClient, json: bool) -> anyhow::Result<bool> {
     } else {
         print(&format!("{}\n{reasons}", status.trim_end()))?;
     }
+    warn_about_voter_count(&look);
     Ok(look.status.leader_id.is_some())
 }
 

@@ -11,6 +11,7 @@ use super::{one_line, other_variables, print, print_to_stderr};
 use crate::config::{BasePath, Config, Explained, Flags, remarks, variables_of_process};
 use crate::logging::{self, LogFormat};
 use crate::node;
+use crate::raft::voter_count_warning;
 
 /// Check a configuration, or translate one from Eureka
 #[derive(Debug, Args)]
@@ -60,6 +61,10 @@ fn check(args: &CheckArgs) -> anyhow::Result<()> {
     let config = Config::load(&args.settings, file, variables)?;
     if let Some(warning) = node::unreachable_for_peers(&config) {
         print_to_stderr(&format!("warning: {warning}"));
+    }
+    // A node that joins takes its membership from the cluster.
+    if let Some(warning) = voter_count_warning(config.initial_cluster.len()).filter(|_| !config.joins()) {
+        print_to_stderr(&format!("warning: initial_cluster has two nodes, and {warning}"));
     }
     if args.settings_only {
         return print("\nthe settings are valid; files, directories and ports were not checked\n");

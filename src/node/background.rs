@@ -13,7 +13,10 @@ use crate::config::Config;
 use crate::lessor::{self, Lessor};
 use crate::outgoing::{Outgoing, keep_progress};
 use crate::propose::Proposer;
-use crate::raft::{Comparer, Consensus, Peers, follow_roles, keep_obstacles_logged, keep_peers_current};
+use crate::raft::{
+    Comparer, Consensus, Peers, follow_roles, keep_obstacles_logged, keep_peers_current,
+    warn_about_two_voters,
+};
 use crate::runtime::blocking;
 use crate::state_machine::StateMachine;
 
@@ -58,6 +61,7 @@ impl Background {
         tasks.spawn(async move { node.withdraw().await });
         let node = consensus.clone();
         tasks.spawn(async move { node.keep_changing_members().await });
+        tasks.spawn(warn_about_two_voters(consensus.clone()));
     }
 
     /// Expires leases while this node leads.

@@ -40,6 +40,7 @@ pub use linearize::{Linearizer, NoQuorum};
 pub use log::{LOG_FILE_BYTES, LogError, LogStore, NodeLog};
 pub use membership::{
     MembershipChange, MembershipError, VoterChange, auto_join, keep_peers_current, replace_lost_node,
+    voter_count_warning, warn_about_two_voters,
 };
 pub use obstacles::{Obstacle, ObstacleKind, Obstacles};
 pub use peers::{

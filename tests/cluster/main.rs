@@ -65,6 +65,7 @@ mod stop;
 mod supervised;
 mod traces;
 mod troubles;
+mod two_voters;
 mod upgrade;
 mod watch;
 mod watching;
