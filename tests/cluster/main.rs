@@ -44,6 +44,7 @@ mod metrics;
 mod mistakes;
 mod no_quorum;
 mod paused;
+mod probes;
 mod read_your_writes;
 mod readers;
 mod recover;

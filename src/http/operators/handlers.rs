@@ -40,7 +40,7 @@ pub async fn answer(state: &Arc<AppState>, target: Target, page: Page, request: 
     let [first, second] = names.map(Cow::into_owned);
     match page {
         Page::Live => probes::live(state),
-        Page::Ready => probes::ready(state),
+        Page::Ready => probes::ready(state, head.uri.query()),
         Page::Actuator => actuator::index(state),
         Page::ActuatorHealth => actuator::health(state),
         Page::ActuatorLiveness => actuator::liveness(state),

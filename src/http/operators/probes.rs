@@ -3,9 +3,11 @@
 use axum::http::StatusCode;
 
 use crate::http::answer::{Answer, text};
+use crate::http::request::Parameters;
 use crate::http::state::AppState;
 use crate::raft::obstacles;
 use crate::raft::{Obstacle, ObstacleKind};
+use crate::standing::Clients;
 use crate::storage::DiskPart;
 
 /// `/livez` fails only if a restart of the process would help.
@@ -22,14 +24,54 @@ pub fn dead(state: &AppState) -> Option<String> {
 }
 
 /// `/readyz` succeeds if this node knows a leader, has caught up and is not stopping. Else the body has the reason.
-pub fn ready(state: &AppState) -> Answer {
-    match unready(state) {
+/// With `exclude=quorum`, it also succeeds without a leader, as long as this node can serve reads.
+pub fn ready(state: &AppState, query: Option<&str>) -> Answer {
+    let reason = match excludes_quorum(&Parameters::new(query)) {
+        Ok(true) => unready_for_reads(state),
+        Ok(false) => unready(state),
+        Err(message) => return text(StatusCode::BAD_REQUEST, "text/plain", message),
+    };
+    match reason {
         None => text(StatusCode::OK, "text/plain", readiness(&failing(state))),
         Some(reason) => {
             let obstacles = obstacles(&state.consensus, &state.cluster.peers);
             text(StatusCode::SERVICE_UNAVAILABLE, "text/plain", unreadiness(&reason, &obstacles))
         }
     }
+}
+
+/// Rejects unknown values, so that a typo cannot silently select the stricter probe.
+fn excludes_quorum(parameters: &Parameters<'_>) -> Result<bool, String> {
+    let mut is_excluded = false;
+    for (_, value) in parameters.pairs().filter(|(name, _)| name == "exclude") {
+        if value != "quorum" {
+            return Err(format!(
+                "invalid value {value:?} for exclude: use exclude=quorum, or omit the parameter\n"
+            ));
+        }
+        is_excluded = true;
+    }
+    Ok(is_excluded)
+}
+
+/// Like [`unready`], except that the lack of a leader is not a reason.
+fn unready_for_reads(state: &AppState) -> Option<String> {
+    if state.standing.is_stopping() {
+        return unready(state);
+    }
+    if let Some(reason) = state.consensus.why_not_ready_ignoring_quorum() {
+        return Some(reason);
+    }
+    if !state.standing.now().serves(Clients::Read) {
+        return Some("this node has no registry data yet".to_owned());
+    }
+    // A removed node has no leader either, but its data will never be updated again.
+    let status = state.consensus.status();
+    let is_removed = !status.nodes.contains_key(&status.node_id)
+        || obstacles(&state.consensus, &state.cluster.peers)
+            .iter()
+            .any(|blocker| blocker.kind == ObstacleKind::Removed);
+    is_removed.then(|| "this node is not a cluster member".to_owned())
 }
 
 /// The reason, and below it the obstacles with what to do about them.

@@ -56,24 +56,36 @@ impl Consensus {
 
     /// Why this node does not serve, if so.
     pub fn why_not_ready(&self) -> Option<String> {
+        self.local_fault().or_else(|| self.missing_leader()).or_else(|| self.catch_up_pending())
+    }
+
+    /// Like [`Self::why_not_ready`], except that a node without a leader counts as ready.
+    pub fn why_not_ready_ignoring_quorum(&self) -> Option<String> {
+        self.local_fault().or_else(|| self.catch_up_pending().filter(|_| self.knows_leader()))
+    }
+
+    fn local_fault(&self) -> Option<String> {
         if let Some(stopping) = self.obstacles().get(ObstacleKind::Stopping) {
             return Some(stopping);
         }
         if let Some(failure) = self.failure() {
             return Some(failure);
         }
-        if let Some(outdated) = self.outdated() {
-            return Some(outdated.to_string());
-        }
-        if !self.knows_leader() {
+        self.outdated().map(ToString::to_string)
+    }
+
+    fn missing_leader(&self) -> Option<String> {
+        (!self.knows_leader()).then(|| {
             let silence_ms = self.last_contact().as_millis();
-            return Some(format!("no leader known; last contact with a quorum {silence_ms} ms ago"));
-        }
-        if !self.caught_up() {
+            format!("no leader known; last contact with a quorum {silence_ms} ms ago")
+        })
+    }
+
+    fn catch_up_pending(&self) -> Option<String> {
+        (!self.caught_up()).then(|| {
             // Without room for the leader's snapshot, catching up never ends.
             let snapshot = self.disk_failure(DiskPart::Snapshot).map(|reason| format!("; {reason}"));
-            return Some(format!("still catching up with the leader{}", snapshot.unwrap_or_default()));
-        }
-        None
+            format!("still catching up with the leader{}", snapshot.unwrap_or_default())
+        })
     }
 }
