@@ -20,11 +20,18 @@ const MAX_NAME_LEN: usize = 64;
 pub const ANONYMOUS: &str = "anonymous";
 const LAYOUT: Layout = Layout { keys: &["anonymous", "rights"], repeated: &["user", "token"] };
 
+/// When the file is loaded.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum LoadPhase {
+    Startup,
+    Reload,
+}
+
 #[derive(Debug, serde::Deserialize)]
 #[serde(deny_unknown_fields)]
 struct AuthFile {
-    #[serde(default, deserialize_with = "word")]
-    anonymous: Anonymous,
+    #[serde(default, deserialize_with = "explicit_anonymous")]
+    anonymous: Option<Anonymous>,
     #[serde(default, deserialize_with = "word")]
     rights: Enforcement,
     #[serde(default)]
@@ -34,10 +41,9 @@ struct AuthFile {
 }
 
 /// The role of requests without credentials.
-#[derive(Debug, Default, Clone, Copy, serde::Deserialize)]
+#[derive(Debug, Clone, Copy, serde::Deserialize)]
 #[serde(rename_all = "lowercase")]
 enum Anonymous {
-    #[default]
     None,
     Read,
     Write,
@@ -95,6 +101,10 @@ impl From<Token> for Entry {
     }
 }
 
+fn explicit_anonymous<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Anonymous>, D::Error> {
+    word(deserializer).map(Some)
+}
+
 /// Only a string is a hash. Anything else may be the password itself, and must not be in the error.
 fn hash<'de, D: Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> {
     match toml::Value::deserialize(deserializer)? {
@@ -105,13 +115,15 @@ fn hash<'de, D: Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> 
 
 /// # Errors
 /// The mistake and its line. No hash is in the message, which goes into the log.
-pub fn accounts(file: &Path, contents: &[u8]) -> anyhow::Result<Accounts> {
-    read(contents).with_context(|| format!("auth_file {}", file.display()))
+pub fn accounts(file: &Path, contents: &[u8], phase: LoadPhase) -> anyhow::Result<Accounts> {
+    read(contents, phase).with_context(|| format!("auth_file {}", file.display()))
 }
 
-fn read(contents: &[u8]) -> anyhow::Result<Accounts> {
+fn read(contents: &[u8], phase: LoadPhase) -> anyhow::Result<Accounts> {
     let text = TomlFile::read(contents, LAYOUT)?;
     let file: AuthFile = text.parse()?;
+    check_grants_access(&file, phase)?;
+    let (user_count, token_count) = (file.user.len(), file.token.len());
     let is_enforced = file.rights == Enforcement::Enforce;
     let users = file.user.into_iter().map(|user| (user.span().start, Entry::from(user.into_inner())));
     let tokens = file.token.into_iter().map(|token| (token.span().start, Entry::from(token.into_inner())));
@@ -132,13 +144,39 @@ fn read(contents: &[u8]) -> anyhow::Result<Accounts> {
         }
     }
     let anonymous = match file.anonymous {
-        Anonymous::None => None,
-        Anonymous::Read => Some(Role::Read),
-        Anonymous::Write => Some(Role::Write),
+        None | Some(Anonymous::None) => None,
+        Some(Anonymous::Read) => Some(Role::Read),
+        Some(Anonymous::Write) => Some(Role::Write),
     };
+    let anonymous_role = anonymous.map_or("none", Role::as_str);
     let anonymous =
         anonymous.map(|role| Arc::new(Principal { name: ANONYMOUS.into(), role, kind: None, limit: None }));
-    Accounts::new(known, anonymous).context("cannot hash")
+    let accounts = Accounts::new(known, anonymous).context("cannot hash")?;
+    tracing::info!(users = user_count, tokens = token_count, anonymous = anonymous_role, "auth file loaded");
+    Ok(accounts)
+}
+
+/// Rejects a file that locks out every client, which usually means a failed secret render or an incomplete write.
+///
+/// An explicit `anonymous = "none"` is accepted at startup, for nodes that only vote or serve DNS. It is not accepted
+/// on reload, because it is also what remains of a typical file that is truncated after its first line.
+fn check_grants_access(file: &AuthFile, phase: LoadPhase) -> anyhow::Result<()> {
+    const PROBLEM: &str = "it has no users, tokens or anonymous access, so every client would be locked out; add a \
+                           [[user]] or [[token]], or set anonymous = \"read\"";
+    if !file.user.is_empty() || !file.token.is_empty() {
+        return Ok(());
+    }
+    match (file.anonymous, phase) {
+        (Some(Anonymous::Read | Anonymous::Write), _) => Ok(()),
+        (Some(Anonymous::None), LoadPhase::Startup) => {
+            tracing::warn!("auth file has no users or tokens; all clients are denied");
+            Ok(())
+        }
+        (None, LoadPhase::Startup) => {
+            bail!("{PROBLEM}. To deny all clients on purpose, set anonymous = \"none\"")
+        }
+        (None | Some(Anonymous::None), LoadPhase::Reload) => bail!(PROBLEM),
+    }
 }
 
 /// Only somebody who may write, but not everything, can be limited to some applications.
@@ -177,6 +215,38 @@ fn check_name(kind: Kind, name: &str) -> anyhow::Result<()> {
 mod tests {
     use super::*;
     use crate::access::password_hash::hash;
+
+    fn read(contents: &[u8]) -> anyhow::Result<Accounts> {
+        super::read(contents, LoadPhase::Startup)
+    }
+
+    #[test]
+    fn a_file_that_locks_out_every_client_is_rejected() {
+        let blank: [&[u8]; 8] = [
+            b"",
+            b" \t\r\n\n",
+            b"# managed by Vault\n",
+            b"\xef\xbb\xbf",
+            b"\xff\xfe",
+            b"\xff\xfe\r\0\n\0",
+            b"rights = \"log\"\n",
+            b"user = []\ntoken = []\n",
+        ];
+        for contents in blank {
+            for phase in [LoadPhase::Startup, LoadPhase::Reload] {
+                let error = super::read(contents, phase).err().expect("an error").to_string();
+                assert!(error.contains("locked out"), "{contents:?} at {phase:?}: {error}");
+            }
+        }
+        assert!(super::read(b"anonymous = \"read\"", LoadPhase::Reload).is_ok());
+    }
+
+    #[test]
+    fn denying_all_clients_explicitly_is_accepted_only_at_startup() {
+        let contents = b"anonymous = \"None\"\n";
+        assert!(super::read(contents, LoadPhase::Startup).is_ok());
+        assert!(super::read(contents, LoadPhase::Reload).is_err());
+    }
 
     fn error(text: &str) -> String {
         format!("{:#}", read(text.as_bytes()).err().expect("an error"))

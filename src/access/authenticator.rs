@@ -8,12 +8,14 @@ use std::collections::HashMap;
 use std::net::IpAddr;
 use std::num::NonZeroU32;
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tokio::sync::watch;
 
 use super::accounts::{Accounts, Tag, TagPrefix};
+use super::auth_file::LoadPhase;
 use super::credentials::Credentials;
 use super::rate_limiter::RateLimiter;
 use super::{Principal, auth_file};
@@ -54,8 +56,11 @@ impl Authenticator {
     /// If the file cannot be read or used.
     pub fn from_file(auth_file: PathBuf) -> anyhow::Result<(Self, Watcher<Accounts>)> {
         let files = vec![auth_file.clone()];
+        let is_loaded = AtomicBool::new(false);
         let (accounts, watcher) = Watcher::new("users and tokens", files, move |contents| {
-            auth_file::accounts(&auth_file, contents.first().map_or(&[], Vec::as_slice))
+            let phase =
+                if is_loaded.swap(true, Ordering::Relaxed) { LoadPhase::Reload } else { LoadPhase::Startup };
+            auth_file::accounts(&auth_file, contents.first().map_or(&[], Vec::as_slice), phase)
         })?;
         let guesses = RateLimiter::new(GUESSES_PER_SECOND, GUESS_BURST);
         Ok((Self { accounts, verifying: Arc::default(), guesses }, watcher))

@@ -146,6 +146,44 @@ fn a_changed_file_of_users_takes_effect_at_once() {
 }
 
 #[test]
+fn an_emptied_auth_file_does_not_lock_out_clients() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let file = dir.path().join("auth.toml");
+    let mut cluster = node(&file, &[]);
+    let addr = cluster.addrs()[0];
+    let wait_for_log = |text: &str, count: usize| {
+        until(&format!("{text} is logged {count} times"), || match cluster.nodes[0].log() {
+            log if log.matches(text).count() >= count => Ok(()),
+            log => Err(log),
+        });
+    };
+    let original = fs::read_to_string(&file).expect("the auth file");
+    let replace = |contents: &str| {
+        let staged = dir.path().join("staged");
+        fs::write(&staged, contents).and_then(|()| fs::rename(&staged, &file)).expect("a replaced file");
+    };
+    for (index, contents) in ["", "anonymous = \"none\"\n"].into_iter().enumerate() {
+        replace(contents);
+        wait_for_log("every client would be locked out", index + 1);
+        assert_eq!(
+            status(Request::get("/eureka/apps"), &basic("reader", PASSWORD), addr),
+            200,
+            "{contents:?}"
+        );
+    }
+    replace(original.split("[[token]]").next().expect("the users"));
+    wait_for_log(r#""users":3,"tokens":0"#, 1);
+
+    replace("# no users\n");
+    cluster.nodes[0].kill();
+    cluster.nodes[0].start();
+    let exit =
+        until("the node exits", || cluster.nodes[0].exited().ok_or_else(|| "it is running".to_owned()));
+    assert_eq!(exit.code(), Some(1));
+    assert!(cluster.nodes[0].log().contains("To deny all clients on purpose"));
+}
+
+#[test]
 fn streams_of_changes_end_with_the_rights_of_their_user() {
     let dir = tempfile::tempdir().expect("a directory");
     let file = dir.path().join("auth.toml");
