@@ -17,7 +17,7 @@ use crate::http::following::watchers::candidates;
 use crate::http::operators::instances::{MAX_WAIT, busy};
 use crate::http::request::Parameters;
 use crate::http::state::AppState;
-use crate::registry::{AppName, DataCenter, Instance, InstanceId, Metadata, Registration};
+use crate::registry::{AppName, DataCenter, Instance, InstanceId, Metadata, Registration, scoped_ipv6};
 use crate::runtime::blocking;
 use crate::standing::Clients;
 use crate::view::View;
@@ -122,7 +122,9 @@ fn add_metadata(labels: &mut BTreeMap<String, String>, prefix: &str, metadata: &
 
 fn address(host: &str, port: i32) -> String {
     // As Prometheus joins them: an IPv6 address needs brackets.
-    if host.contains(':') && !host.starts_with('[') {
+    if let Some(address) = scoped_ipv6(host) {
+        format!("[{address}]:{port}")
+    } else if host.contains(':') && !host.starts_with('[') {
         format!("[{host}]:{port}")
     } else {
         format!("{host}:{port}")
@@ -151,5 +153,10 @@ mod tests {
         assert_eq!(label("__meta_eureka_app_name"), Some("ORDERS"));
         assert_eq!(label("__meta_eureka_app_instance_metadata_prometheus_port"), Some("9090"));
         assert_eq!(label("__meta_eureka_app_instance_status"), Some("UP"));
+    }
+
+    #[test]
+    fn a_target_has_no_ipv6_zone() {
+        assert_eq!(address("2001:db8::7%eth0", 80), "[2001:db8::7]:80");
     }
 }

@@ -1,7 +1,7 @@
 //! Where an instance can be called, and how often: the one answer for DNS, gRPC programs, Envoys, Prometheus and findings
 //! about instances.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv6Addr};
 
 use super::address::ip_address;
 use super::encoded_instance::Summary;
@@ -33,7 +33,13 @@ pub enum Host {
 
 impl Summary {
     pub fn endpoint(&self) -> Endpoint {
-        let host = ip_address(&self.ip_addr, &self.host_name);
+        // A link-local address is only usable on its own link, so the host name takes precedence over it.
+        let ip_addr = scoped_ipv6(&self.ip_addr).filter(|address| !address.is_unicast_link_local());
+        let host = match ip_addr.filter(|address| !address.is_unspecified()) {
+            Some(address) => Some(address.to_canonical()),
+            None => ip_address(&self.ip_addr, &self.host_name)
+                .or_else(|| scoped_ipv6(&self.host_name).map(|address| address.to_canonical())),
+        };
         let (plain, secure) = (self.port.and_then(port), self.secure_port.and_then(port));
         Endpoint {
             host: host.map_or_else(|| Host::Name(self.host_name.trim().into()), Host::Address),
@@ -46,6 +52,13 @@ impl Summary {
             weight: self.value("weight").and_then(weight).unwrap_or(1.0),
         }
     }
+}
+
+/// Parses an IPv6 address with a zone, as Java formats it: `2001:db8::7%eth0`. The zone is dropped, because it names an
+/// interface of the instance's own host. Returns `None` if there is no zone.
+pub fn scoped_ipv6(text: &str) -> Option<Ipv6Addr> {
+    let (address, _zone) = text.trim().trim_start_matches('[').split_once('%')?;
+    address.parse().ok()
 }
 
 fn port(number: i32) -> Option<u16> {
@@ -125,5 +138,26 @@ mod tests {
         };
         assert_eq!(host("[fd00::1]", "a.example"), Host::Address("fd00::1".parse().expect("an address")));
         assert_eq!(host("a", " a.example "), Host::Name("a.example".into()));
+    }
+
+    #[test]
+    fn ipv6_zones_are_dropped() {
+        let address = |text: &str| Host::Address(text.parse().expect("an address"));
+        for (ip_addr, host_name, expected) in [
+            ("2001:db8::7%eth0", "a.example", address("2001:db8::7")),
+            ("2001:db8:0:0:0:0:0:7%2", "2001:db8:0:0:0:0:0:7%2", address("2001:db8::7")),
+            (" [2001:db8::7%25eth0] ", "a.example", address("2001:db8::7")),
+            ("", "2001:db8::7%eth0", address("2001:db8::7")),
+            ("fe80::1%eth0", "fe80::1%eth0", address("fe80::1")),
+            ("fe80::1%eth0", "10.0.0.1", address("10.0.0.1")),
+            ("fe80::1%eth0", "a.example", Host::Name("a.example".into())),
+            ("::%0", "a.example", Host::Name("a.example".into())),
+            ("10.0.0.1%eth0", "a.example", Host::Name("a.example".into())),
+        ] {
+            let found = endpoint(|instance| {
+                (instance.ip_addr, instance.host_name) = (ip_addr.into(), host_name.into())
+            });
+            assert_eq!(found.host, expected, "{ip_addr} {host_name}");
+        }
     }
 }

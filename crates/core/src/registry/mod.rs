@@ -60,7 +60,7 @@ pub use change::{Cause, Change};
 pub use decode_error::DecodeError;
 pub use delta::{DELTA_MAX_ENTRIES, DELTA_RETENTION_MS, Delta, DeltaEntry};
 pub use encoded_instance::{DeclaredStatus, EncodedInstance, Summary, Vips};
-pub use endpoint::{Endpoint, Host};
+pub use endpoint::{Endpoint, Host, scoped_ipv6};
 pub use health_state::{HealthKey, HealthRecord, HealthState, MAX_ALERT_RECORDS};
 pub use instance::*;
 use instances::Instances;
