@@ -72,3 +72,13 @@ fn a_reader_that_has_seen_enough_is_no_error() {
         assert!(!errors.contains("pipe") && errors.is_empty() == (code == 0), "{errors}");
     }
 }
+
+#[test]
+fn a_slash_in_an_id_is_not_blamed_on_the_url() {
+    let cluster = Cluster::start(1);
+    let (node, addr) = (&cluster.nodes[0], cluster.nodes[0].spec.http);
+    assert_eq!(Document::new("DEMO", "host/demo").register().expect(addr).status, 204);
+    assert_eq!(Request::put("/eureka/apps/DEMO/host/demo").expect(addr).status, 404);
+    let log = node.log();
+    assert!(log.contains("contains a slash") && !log.contains("wrong path"), "{log}");
+}

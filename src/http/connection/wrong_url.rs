@@ -4,6 +4,8 @@ use std::net::SocketAddr;
 use std::sync::Mutex;
 use std::time::Duration;
 
+use axum::http::Method;
+
 use crate::config::Config;
 use crate::http::routing::{LeadsTo, Target};
 use crate::logging::TextThrottle;
@@ -16,6 +18,9 @@ const MAX_PATH_CHARS: usize = 200;
 
 static LOGGED: Mutex<TextThrottle> = Mutex::new(TextThrottle::new(LOG_INTERVAL));
 
+/// The first path segments of Eureka's API that are followed by names.
+const COLLECTIONS: [&str; 4] = ["apps", "instances", "vips", "svips"];
+
 /// The URL of Eureka's API at this node, for the settings of clients.
 pub fn right_url(config: &Config) -> String {
     let scheme = if config.client_tls().is_some() { "https" } else { "http" };
@@ -24,6 +29,9 @@ pub fn right_url(config: &Config) -> String {
 
 /// Logs the client if it seeks Eureka's API where it is not.
 pub fn log_if_wrong(target: &Target, path: &str, from: SocketAddr, right_url: &str) {
+    if has_slash_in_name(target, path) {
+        log_slash_in_name(path, from);
+    }
     if !seeks_api(target, path) {
         return;
     }
@@ -36,12 +44,38 @@ pub fn log_if_wrong(target: &Target, path: &str, from: SocketAddr, right_url: &s
     }
 }
 
+fn log_slash_in_name(path: &str, from: SocketAddr) {
+    static LOGGED_SLASHES: Mutex<TextThrottle> = Mutex::new(TextThrottle::new(LOG_INTERVAL));
+    if let Some(suppressed) = lock(&LOGGED_SLASHES).due(&from.ip().to_string()) {
+        let path: String = path.chars().take(MAX_PATH_CHARS).collect();
+        tracing::info!(
+            %from, path, suppressed,
+            "request path has too many segments; if the instance id or name contains a slash, remove it or encode it as %2F"
+        );
+    }
+}
+
+/// Whether the base URL is correct, and the path matches no route because of what follows it.
+fn has_slash_in_name(target: &Target, path: &str) -> bool {
+    if target.leads_to != LeadsTo::Nothing {
+        return false;
+    }
+    let segments: Vec<&str> = path.split('/').filter(|segment| !segment.is_empty()).collect();
+    let Some(start) = segments.iter().position(|segment| COLLECTIONS.contains(segment)) else {
+        return false;
+    };
+    let (base, rest) = segments.split_at(start);
+    // `apps/apps` comes from a base URL that ends with `apps/`.
+    !matches!(rest, [_] | ["apps", "apps", ..])
+        && Target::new(&Method::GET, &format!("/{}/apps", base.join("/"))).reads_all()
+}
+
 /// Whether a path that leads nowhere is one of Eureka's behind a wrong prefix: `/apps/A`, `/eureka/eureka/apps/A`, or
 /// `/eureka/apps/apps/A`, which would be an instance if it could be registered so.
 fn seeks_api(target: &Target, path: &str) -> bool {
     let mut words = path.split('/').filter(|word| !word.is_empty());
     match target.leads_to {
-        LeadsTo::Nothing => words.any(|word| word == "apps"),
+        LeadsTo::Nothing => words.any(|word| word == "apps") && !has_slash_in_name(target, path),
         LeadsTo::OtherMethods(_) => words.find(|word| *word == "apps").and(words.next()) == Some("apps"),
         _ => false,
     }
@@ -49,8 +83,6 @@ fn seeks_api(target: &Target, path: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use axum::http::Method;
-
     use super::*;
 
     #[test]
@@ -65,5 +97,29 @@ mod tests {
         {
             assert!(!seeks(Method::POST, path) && !seeks(Method::GET, path), "{path}");
         }
+    }
+
+    #[test]
+    fn a_slash_in_a_name_is_not_blamed_on_the_base_url() {
+        let classify = |path: &str| {
+            let target = Target::new(&Method::PUT, path);
+            (has_slash_in_name(&target, path), seeks_api(&target, path))
+        };
+        for path in [
+            "/eureka/apps/A/host/a:80",
+            "/eureka/apps/A/host/a:80/status",
+            "/eureka/v2/apps/A/a/b/c/d/e/f/g/h/i",
+            "/eureka/hold-900ms/lane-x/apps/A/a/b",
+            "/eureka/instances/srv/apps/a",
+            "/eureka/vips/team/apps",
+        ] {
+            assert_eq!(classify(path), (true, false), "{path}");
+        }
+        for path in
+            ["/apps/A/a/b", "/eureka/eureka/apps/A/a", "/eureka/apps/apps/A/a", "/eureka/typo/apps/A/a"]
+        {
+            assert_eq!(classify(path), (false, true), "{path}");
+        }
+        assert_eq!(classify("/eureka/apps/A/a%2Fb"), (false, false));
     }
 }
