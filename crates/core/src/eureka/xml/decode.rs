@@ -13,7 +13,7 @@ use super::reader::{Node, XmlReader, attribute};
 /// Reads an instance that is the root element.
 pub fn decode(text: &str) -> Result<Document, DecodeError> {
     let mut xml = XmlReader::new(text)?;
-    if xml.root()?.name().as_ref() != "instance" {
+    if !is_instance(&xml.root()?)? {
         return Err(DecodeError::Root { expected: "<instance>…</instance>" });
     }
     let mut document = Document::default();
@@ -45,6 +45,17 @@ pub fn decode(text: &str) -> Result<Document, DecodeError> {
     xml.finish()?;
     document.app = app.ok_or(DecodeError::MissingApp)?;
     Ok(document)
+}
+
+/// XStream takes the type from a `resolves-to` or `class` attribute or from the element name, and accepts the Java class
+/// name as well as its alias.
+fn is_instance(root: &BytesStart<'_>) -> Result<bool, DecodeError> {
+    let is_instance_type = |name: &str| matches!(name, "instance" | "com.netflix.appinfo.InstanceInfo");
+    if is_instance_type(root.name().into_inner()) {
+        return Ok(true);
+    }
+    let declared = attribute(root, "resolves-to")?.or(attribute(root, "class")?);
+    Ok(declared.as_deref().is_some_and(is_instance_type))
 }
 
 /// Calls `each` with the children of the element just opened. `each` must read the child to its end.
@@ -177,6 +188,21 @@ mod tests {
         assert!(read("<instance><app/></instance><instance/>").is_err());
         assert_eq!(read("<instance/>"), Err(DecodeError::MissingApp));
         for xml in ["<application/>", "<applications><instance/></applications>"] {
+            assert!(matches!(read(xml), Err(DecodeError::Root { .. })), "{xml}");
+        }
+    }
+
+    #[test]
+    fn the_root_may_name_the_java_class() {
+        for xml in [
+            "<com.netflix.appinfo.InstanceInfo><app>A</app></com.netflix.appinfo.InstanceInfo>",
+            r#"<info class="com.netflix.appinfo.InstanceInfo"><app>A</app></info>"#,
+            r#"<info resolves-to="instance"><app>A</app></info>"#,
+        ] {
+            assert_eq!(read(xml), with(""), "{xml}");
+        }
+        for xml in ["<InstanceInfo><app>A</app></InstanceInfo>", r#"<info class="other"><app>A</app></info>"#]
+        {
             assert!(matches!(read(xml), Err(DecodeError::Root { .. })), "{xml}");
         }
     }
