@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use super::refused_writes::{RefusedWrite, RefusedWrites};
 use super::{Applications, Principal, Role, listed};
+use crate::input::printable;
 use crate::metrics::Metrics;
 use crate::runtime::WallClock;
 
@@ -63,11 +64,11 @@ impl WriteRights {
         }
         .inc();
         let may_write = limit.applications.to_string();
-        let reason = plain(&format!("{who} may not {wish}; it may write {may_write}"));
+        let reason = printable(&format!("{who} may not {wish}; it may write {may_write}"));
         let forbidden = Forbidden(format!(
             "{reason}. Use a name that it may write, or ask whoever runs the registry to add {} to the applications of \
              {who} in auth_file",
-            plain(&names)
+            printable(&names)
         ));
         self.note(who, from, application, may_write, reason, limit.is_enforced);
         if limit.is_enforced { Err(forbidden) } else { Ok(()) }
@@ -147,11 +148,6 @@ impl Write<'_> {
             }
         }
     }
-}
-
-/// Names come from clients. Their control characters must not reach the terminal of whoever reads this.
-fn plain(text: &str) -> String {
-    text.chars().map(|character| if character.is_control() { '\u{fffd}' } else { character }).collect()
 }
 
 #[cfg(test)]

@@ -64,6 +64,7 @@ mod snapshot;
 mod start_errors;
 mod stop;
 mod supervised;
+mod terminal_output;
 mod traces;
 mod troubles;
 mod two_voters;

@@ -1,5 +1,6 @@
 //! Writes the log to standard error: readable text on a terminal, JSON elsewhere.
 
+mod escape;
 mod filter;
 mod throttle;
 
@@ -13,6 +14,7 @@ use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{fmt, registry};
 
+use escape::{EscapedFields, EscapedStderr};
 pub use filter::log_filter;
 pub use throttle::{LogThrottle, TextThrottle};
 
@@ -59,9 +61,9 @@ pub fn init(format: LogFormat, filter: &str) -> Result<(), LoggingError> {
         .log_internal_errors(false);
     let filtered = registry().with(filter);
     let set_up = if is_human(format, terminal) {
-        filtered.with(lines).try_init()
+        filtered.with(lines.fmt_fields(EscapedFields)).try_init()
     } else {
-        filtered.with(lines.json().flatten_event(true)).try_init()
+        filtered.with(lines.json().flatten_event(true).with_writer(|| EscapedStderr)).try_init()
     };
     set_up.map_err(|_| LoggingError::SetUpTwice)
 }

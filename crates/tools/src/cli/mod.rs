@@ -23,13 +23,18 @@ use std::io::{self, Write};
 
 use anyhow::Context;
 
+use crate::input::escape_unprintable;
+
 /// Writes to standard output. A reader that has seen enough and is gone, such as `head`, is no error: the command goes on, and
 /// its exit code says how it ended.
+///
+/// Control and bidirectional characters are escaped, because the text may come from registrations.
 ///
 /// # Errors
 /// If it cannot be written for another reason, such as a full disk.
 pub fn print(text: &str) -> anyhow::Result<()> {
-    write_to(&mut std::io::stdout().lock(), text).context("cannot write to standard output")
+    write_to(&mut std::io::stdout().lock(), &escape_unprintable(text))
+        .context("cannot write to standard output")
 }
 
 fn write_to(out: &mut impl Write, text: &str) -> io::Result<()> {
@@ -39,9 +44,9 @@ fn write_to(out: &mut impl Write, text: &str) -> io::Result<()> {
     }
 }
 
-/// Writes one line to standard error, and ignores that it may be closed.
+/// Writes one line to standard error, and ignores that it may be closed. It escapes the same characters as [`print`].
 pub fn print_to_stderr(line: &str) {
-    let _ = writeln!(std::io::stderr(), "rs-registry: {line}");
+    let _ = writeln!(std::io::stderr(), "rs-registry: {}", escape_unprintable(line));
 }
 
 /// Joins an error and its causes in one line, without causes that the message above them ends with.

@@ -1,5 +1,7 @@
 //! Text tables for a terminal.
 
+pub use crate::input::printable as plain;
+
 /// Formats lines of cells, with each column as wide as its widest cell. Every line ends with a line break.
 pub fn table<const COLUMNS: usize>(lines: &[[String; COLUMNS]], indent: &str) -> String {
     let width = |column: usize| lines.iter().map(|line| line[column].chars().count()).max().unwrap_or(0);
@@ -12,9 +14,4 @@ pub fn table<const COLUMNS: usize>(lines: &[[String; COLUMNS]], indent: &str) ->
         table.push('\n');
     }
     table
-}
-
-/// Replaces control characters in a text from elsewhere, which could otherwise control the terminal.
-pub fn plain(text: &str) -> String {
-    text.chars().map(|character| if character.is_control() { '\u{fffd}' } else { character }).collect()
 }

@@ -4,6 +4,7 @@ use std::io::{self, IsTerminal, Write};
 
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, BufReader};
 
+use crate::input::escape_unprintable;
 use crate::logging::color_is_wanted;
 
 /// Standard output, with the name of the writer before each line.
@@ -60,6 +61,7 @@ fn node_line(id: u64, color: bool, line: &[u8]) -> String {
 }
 
 fn label(name: &str, color: Option<u8>, line: &str) -> String {
+    let line = escape_unprintable(line);
     match color {
         Some(color) => format!("\x1b[{color}m{name:<6} |\x1b[0m {line}\n"),
         None => format!("{name:<6} | {line}\n"),
@@ -75,6 +77,7 @@ mod tests {
         assert_eq!(node_line(2, false, b"ready\r\n"), "node 2 | ready\n");
         assert_eq!(node_line(2, false, b"no end"), "node 2 | no end\n");
         assert_eq!(node_line(2, false, b"\xff"), "node 2 | \u{fffd}\n");
+        assert_eq!(node_line(2, false, b"\x1b[2J"), "node 2 | \\u001b[2J\n");
         assert_eq!(label("dev", None, "hello"), "dev    | hello\n");
     }
 

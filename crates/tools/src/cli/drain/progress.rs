@@ -34,7 +34,7 @@ impl ProgressLine {
 
     pub fn show(&mut self, text: String) {
         if let Some(bar) = &self.bar {
-            bar.set_message(text);
+            bar.set_message(plain(&text));
             return;
         }
         // Seconds that are counted are not worth a line of their own.

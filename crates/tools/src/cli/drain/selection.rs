@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use serde_json::Value;
 
 use crate::cli::instances::shown;
+use crate::cli::table::plain;
 
 /// A condition on an instance's metadata.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -32,7 +33,7 @@ pub struct Instance {
 
 impl std::fmt::Display for Instance {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{} of {}", self.id, self.app)
+        write!(f, "{} of {}", plain(&self.id), plain(&self.app))
     }
 }
 

@@ -16,6 +16,7 @@ use super::listener::Ports;
 use super::registry::Registry;
 use super::signals::{Received, Signals};
 use crate::cli::print_to_stderr;
+use crate::cli::table::plain;
 
 /// The command to run, and its settings.
 pub struct Plan {
@@ -73,7 +74,7 @@ pub async fn supervise(plan: Plan) -> anyhow::Result<u8> {
                 }
                 Action::Stop => process.signal(stop_signal),
                 Action::Kill => process.kill(),
-                Action::Say(line) => print_to_stderr(&line),
+                Action::Say(line) => print_to_stderr(&plain(&line)),
                 Action::Exit(code) => return Ok(code),
             }
         }
