@@ -117,7 +117,7 @@ fn meaning(parameter: &str) -> &'static str {
         "reason" => "a text of at most 300 bytes",
         "until" => "removed, or a duration of up to 365d, such as 2h",
         "wait" => "readers, together with value=OUT_OF_SERVICE",
-        "settle" | "timeout" => "a time of up to 60m, such as 900ms or 40s",
+        "settle" | "timeout" | "peer_wait" => "a time of up to 60m, such as 900ms or 40s",
         _ => "UP, DOWN, STARTING, OUT_OF_SERVICE or UNKNOWN, in capitals",
     }
 }

@@ -25,6 +25,7 @@ mod deviation;
 mod dns;
 mod drain;
 mod drain_faults;
+mod drain_peers;
 mod drop_in;
 mod eureka_peers;
 mod few_files;

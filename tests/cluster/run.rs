@@ -426,3 +426,15 @@ fn as_process_1_it_collects_orphans() {
     assert!(String::from_utf8_lossy(&output.stderr).contains("started sh"), "{output:?}");
     assert_eq!(String::from_utf8_lossy(&output.stdout).trim(), "0");
 }
+
+#[test]
+fn the_command_keeps_running_while_clients_of_peers_may_call_it() {
+    let (cluster, _peer) = super::drain_peers::with_peer("/eureka");
+    let mut run = Run::start(&cluster, "o-1", &["--settle", "0s", "--drain-timeout", "3s"]);
+    run.wait_for_line("registered as UP");
+    let start = Instant::now();
+    run.signal(Signal::TERM);
+    assert_eq!(run.exit_code(), Some(143));
+    assert!(start.elapsed() >= Duration::from_secs(3), "{}", run.log());
+    assert!(run.log().contains("are not covered"), "{}", run.log());
+}

@@ -4,6 +4,7 @@
 mod advice;
 mod callers;
 mod late_answer;
+mod peer_wait;
 mod run;
 
 use crate::http::request_body;
@@ -44,6 +45,7 @@ struct Wanted {
     instances: Vec<Instance>,
     settle: Option<String>,
     timeout: Option<String>,
+    peer_wait: Option<String>,
     reason: Option<String>,
 }
 
@@ -76,7 +78,11 @@ pub async fn one(
     key: Key,
     parameters: &Parameters<'_>,
 ) -> Result<Answer, HttpError> {
-    let patience = patience(parameters.first("settle").as_deref(), parameters.first("timeout").as_deref())?;
+    let patience = patience(
+        parameters.first("settle").as_deref(),
+        parameters.first("timeout").as_deref(),
+        parameters.first("peer_wait").as_deref(),
+    )?;
     let drain = Drain::begin(state, requester, vec![key], patience).await?;
     if drain.is_empty() {
         return Ok(empty(StatusCode::NOT_FOUND));
@@ -109,8 +115,10 @@ async fn to_its_end(mut drain: Drain) -> Answer {
 /// and each second; the last one says how it ended.
 pub async fn many(state: &Arc<AppState>, request: Request<Body>) -> Answer {
     let requester = Requester::of(request.extensions());
+    // Also accepted in the query, which older versions ignore; they reject an unknown field in the body.
+    let peer_wait = Parameters::new(request.uri().query()).first("peer_wait");
     let wanted = match request_body::json::<Wanted>(state, request).await {
-        Ok(wanted) => wanted,
+        Ok(wanted) => Wanted { peer_wait: wanted.peer_wait.or(peer_wait), ..wanted },
         Err(answer) => return answer,
     };
     match begin(state, &requester, wanted).await {
@@ -123,7 +131,8 @@ async fn begin(state: &Arc<AppState>, requester: &Requester, wanted: Wanted) -> 
     if wanted.instances.len() > MAX_INSTANCES {
         return Err(HttpError::TooLarge);
     }
-    let patience = patience(wanted.settle.as_deref(), wanted.timeout.as_deref())?;
+    let patience =
+        patience(wanted.settle.as_deref(), wanted.timeout.as_deref(), wanted.peer_wait.as_deref())?;
     let keys = wanted.instances.iter().map(|instance| key(&instance.app, &instance.id));
     let mut keys = keys.collect::<Result<Vec<Key>, _>>()?;
     keys.sort_unstable();
@@ -132,15 +141,20 @@ async fn begin(state: &Arc<AppState>, requester: &Requester, wanted: Wanted) -> 
     Drain::begin(state, &requester, keys, patience).await
 }
 
-fn patience(settle: Option<&str>, timeout: Option<&str>) -> Result<Patience, HttpError> {
-    let read = |given: Option<&str>, usual, name| match given.map(parse_duration) {
-        None => Ok(usual),
-        Some(Ok(duration)) if duration <= LONGEST => Ok(duration),
+fn patience(
+    settle: Option<&str>,
+    timeout: Option<&str>,
+    peer_wait: Option<&str>,
+) -> Result<Patience, HttpError> {
+    let read = |given: Option<&str>, name| match given.map(parse_duration) {
+        None => Ok(None),
+        Some(Ok(duration)) if duration <= LONGEST => Ok(Some(duration)),
         Some(_) => Err(HttpError::BadParameter(name)),
     };
     Ok(Patience {
-        settle: read(settle, USUAL_SETTLE, "settle")?,
-        timeout: read(timeout, USUAL_TIMEOUT, "timeout")?,
+        settle: read(settle, "settle")?.unwrap_or(USUAL_SETTLE),
+        timeout: read(timeout, "timeout")?.unwrap_or(USUAL_TIMEOUT),
+        peer_wait: read(peer_wait, "peer_wait")?,
     })
 }
 
@@ -194,6 +208,9 @@ fn line(drain: &Drain, progress: &Progress) -> Value {
         Progress::Ended(End::BackInService(key)) => line["instance"] = instance(key),
         Progress::Ended(End::Drained | End::NodeStops) => {}
     }
+    if let Some(peer_wait) = drain.peer_wait {
+        line["peers"] = peer_wait.to_json(drain.begin.elapsed());
+    }
     if let Some(ends) = drain.ends_with_registration {
         line["ends_with_registration"] = ends.into();
     }
@@ -219,11 +236,12 @@ mod tests {
 
     #[test]
     fn times_have_a_default_and_a_limit() {
-        let usual = Patience { settle: USUAL_SETTLE, timeout: USUAL_TIMEOUT };
-        assert_eq!(patience(None, None).unwrap(), usual);
-        let given = Patience { settle: Duration::ZERO, timeout: LONGEST };
-        assert_eq!(patience(Some("0s"), Some("60m")).unwrap(), given);
-        assert!(matches!(patience(Some("40"), None), Err(HttpError::BadParameter("settle"))));
-        assert!(matches!(patience(None, Some("61m")), Err(HttpError::BadParameter("timeout"))));
+        let usual = Patience { settle: USUAL_SETTLE, timeout: USUAL_TIMEOUT, peer_wait: None };
+        assert_eq!(patience(None, None, None).unwrap(), usual);
+        let given = Patience { settle: Duration::ZERO, timeout: LONGEST, peer_wait: Some(Duration::ZERO) };
+        assert_eq!(patience(Some("0s"), Some("60m"), Some("0s")).unwrap(), given);
+        assert!(matches!(patience(Some("40"), None, None), Err(HttpError::BadParameter("settle"))));
+        assert!(matches!(patience(None, Some("61m"), None), Err(HttpError::BadParameter("timeout"))));
+        assert!(matches!(patience(None, None, Some("61m")), Err(HttpError::BadParameter("peer_wait"))));
     }
 }

@@ -1,5 +1,6 @@
 //! `drain`: takes instances out of service, and ends when no caller uses them any more.
 
+pub(crate) mod peers;
 pub(crate) mod progress;
 mod selection;
 
@@ -12,6 +13,7 @@ use hyper::{Method, StatusCode};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep, timeout};
 
+use self::peers::{PeerWait, peer_duration};
 use self::progress::{ProgressLine, behind, described};
 use self::selection::{Instance, Match, select};
 use super::admin_client::{ANSWER_MAX_BYTES, ANSWER_PATIENCE, AdminAnswer, AdminClient};
@@ -19,7 +21,7 @@ use super::instances::{segment, shown};
 use super::no_quorum::why_unavailable;
 use super::nodes::NodesArgs;
 use super::signals::StopSignals;
-use super::{missing, print};
+use super::{missing, print, print_to_stderr};
 use crate::http_client::{Request, ServerUrl, read_answer};
 use crate::input::parse_duration;
 
@@ -53,6 +55,11 @@ pub struct DrainArgs {
     #[arg(long, value_name = "TIME", default_value = "120s", value_parser = parse_duration)]
     timeout: Duration,
 
+    /// How long to wait, within --timeout, for clients of Eureka peers and other sites [default: 60s with Eureka peers,
+    /// 30s with sites only]
+    #[arg(long, value_name = "TIME", value_parser = parse_duration)]
+    peer_wait: Option<Duration>,
+
     /// Drains them even if an application is left without an instance that is UP
     #[arg(long)]
     force: bool,
@@ -63,6 +70,26 @@ const SILENCE: Duration = Duration::from_secs(15);
 /// The pause before all nodes are tried again, if the one that drained was lost.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 const MAX_LINE_BYTES: usize = 1 << 20;
+
+/// Carries a drain over to the next request when a node is lost or a proxy ends the response.
+struct DrainState {
+    has_begun: bool,
+    settle_left: Duration,
+    /// `None` leaves the choice to the node.
+    peer_wait_left: Option<Duration>,
+    /// Set once a node reports that the instances are replicated to peers.
+    peer_worst_case: Option<Duration>,
+}
+
+impl DrainState {
+    fn record(&mut self, line: &Value) {
+        if let Some(left_ms) = line["left_ms"].as_u64() {
+            self.settle_left = self.settle_left.min(Duration::from_millis(left_ms));
+        }
+        self.peer_wait_left = peer_duration(line, "left_ms").or(self.peer_wait_left);
+        self.peer_worst_case = peer_duration(line, "worst_case_ms").or(self.peer_worst_case);
+    }
+}
 
 /// Why a node does not drain, or stopped doing it.
 enum Failure {
@@ -90,19 +117,28 @@ async fn drain(client: &AdminClient, args: &DrainArgs) -> anyhow::Result<()> {
     };
     let mut signals = StopSignals::listen().context("cannot receive signals")?;
     let mut progress = ProgressLine::new();
-    let mut has_begun = false;
+    let mut state = DrainState {
+        has_begun: false,
+        settle_left: args.settle,
+        peer_wait_left: args.peer_wait,
+        peer_worst_case: None,
+    };
     let drained = tokio::select! {
-        drained = drain_at_any(client, args, &instances, &mut progress, &mut has_begun) => drained,
+        drained = drain_at_any(client, args, &instances, &mut progress, &mut state) => drained,
         signal = signals.next() => Err(anyhow::anyhow!("ended by {signal}")),
     };
     drop(progress);
-    if has_begun {
+    if state.has_begun {
         let stays = || format!("{names}: out of service until registered again, and maybe still called");
         drained.with_context(stays)?;
     } else {
         drained?;
     }
-    print(&format!("{names}: out of service, and no caller uses it any more\n"))
+    let Some(worst_case) = state.peer_worst_case else {
+        return print(&format!("{names}: out of service, and no caller uses it any more\n"));
+    };
+    print_to_stderr(&PeerWait::new(worst_case, args.peer_wait, args.timeout).warning());
+    print(&format!("{names}: out of service, and no caller of this cluster uses it any more\n"))
 }
 
 async fn selected(client: &AdminClient, args: &DrainArgs) -> anyhow::Result<Vec<Instance>> {
@@ -138,28 +174,26 @@ async fn drain_at_any(
     args: &DrainArgs,
     instances: &[Instance],
     progress: &mut ProgressLine,
-    has_begun: &mut bool,
+    state: &mut DrainState,
 ) -> anyhow::Result<()> {
     let deadline = Instant::now() + args.timeout;
-    // The rest of it: a proxy may end a request sooner, and the next one goes on.
-    let mut settle = args.settle;
     loop {
         let (mut last, mut unavailable) = (None, false);
         for url in &client.nodes()? {
             let left = deadline.saturating_duration_since(Instant::now());
             let wanted = json!({
                 "instances": instances.iter().map(|one| json!({"app": one.app, "id": one.id})).collect::<Value>(),
-                "settle": format!("{}ms", settle.as_millis()),
+                "settle": format!("{}ms", state.settle_left.as_millis()),
                 "timeout": format!("{}ms", left.as_millis()),
             });
-            match drain_at(client, url, &wanted, progress, has_begun, &mut settle).await {
+            match drain_at(client, url, &wanted, progress, state).await {
                 Ok(()) => return Ok(()),
                 Err(Failure::Final(error)) => return Err(error),
                 Err(Failure::Node(error)) => last = Some(error),
                 Err(Failure::Unavailable) => unavailable = true,
             }
         }
-        if !*has_begun || Instant::now() >= deadline {
+        if !state.has_begun || Instant::now() >= deadline {
             if unavailable {
                 bail!(why_unavailable(client).await);
             }
@@ -175,12 +209,15 @@ async fn drain_at(
     url: &ServerUrl,
     wanted: &Value,
     progress: &mut ProgressLine,
-    has_begun: &mut bool,
-    settle: &mut Duration,
+    state: &mut DrainState,
 ) -> Result<(), Failure> {
     let authority = url.authority();
     let lost = || Failure::Node(anyhow::anyhow!("{authority} does not answer"));
-    let request = Request::new(Method::POST, url, "/api/drains").body("application/json", wanted.to_string());
+    // In the query, because older nodes reject unknown fields in the body.
+    let query =
+        state.peer_wait_left.map(|wait| format!("?peer_wait={}ms", wait.as_millis())).unwrap_or_default();
+    let request = Request::new(Method::POST, url, format!("/api/drains{query}"))
+        .body("application/json", wanted.to_string());
     let response = timeout(ANSWER_PATIENCE, client.client.start(request)).await.map_err(|_| lost())?;
     let response = response.map_err(|error| Failure::Node(error.into()))?;
     match response.status() {
@@ -197,21 +234,17 @@ async fn drain_at(
             return refused.context(authority.to_owned()).map_err(Failure::Final);
         }
     }
-    *has_begun = true;
+    state.has_begun = true;
     let (mut body, mut received) = (response.into_body(), Vec::new());
     while let Ok(Some(Ok(frame))) = timeout(SILENCE, body.frame()).await {
         received.extend_from_slice(frame.data_ref().map_or(&[][..], |data| data));
         while let Some(end) = received.iter().position(|byte| *byte == b'\n') {
             let line: Vec<u8> = received.drain(..=end).collect();
             let line = serde_json::from_slice(&line).map_err(|error| Failure::Node(error.into()))?;
+            state.record(&line);
             match ended(&line) {
                 Some(ended) => return ended,
-                None => {
-                    if let Some(left_ms) = line["left_ms"].as_u64() {
-                        *settle = (*settle).min(Duration::from_millis(left_ms));
-                    }
-                    progress.show(described(&line));
-                }
+                None => progress.show(described(&line)),
             }
         }
         if received.len() > MAX_LINE_BYTES {

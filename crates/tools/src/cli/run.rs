@@ -102,8 +102,13 @@ pub struct RunArgs {
     #[arg(long, value_name = "DURATION", default_value = "120s", value_parser = patience)]
     drain_timeout: Duration,
 
+    /// How long to wait, within --drain-timeout, for clients of Eureka peers and other sites [default: 60s with Eureka
+    /// peers, 30s with sites only]
+    #[arg(long, value_name = "DURATION", value_parser = patience)]
+    peer_wait: Option<Duration>,
+
     /// Stops the command at once, without waiting for its callers
-    #[arg(long, conflicts_with_all = ["settle", "drain_timeout"])]
+    #[arg(long, conflicts_with_all = ["settle", "drain_timeout", "peer_wait"])]
     no_drain: bool,
 
     /// Signal that asks the command to stop
@@ -139,7 +144,7 @@ pub fn run(args: RunArgs) -> anyhow::Result<u8> {
         is_secure,
         metadata: metadata(args.meta, args.zone),
     };
-    let drain = DrainRules { settle: args.settle, timeout: args.drain_timeout };
+    let drain = DrainRules { settle: args.settle, timeout: args.drain_timeout, peer_wait: args.peer_wait };
     let plan = Plan {
         command: args.command,
         port,

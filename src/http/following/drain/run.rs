@@ -8,13 +8,14 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::callers::{Behind, Callers};
+use super::peer_wait::PeerWait;
 use crate::audit::Requester;
 use crate::command::Command;
 use crate::http::error::HttpError;
 use crate::http::state::AppState;
 use crate::propose::ProposeError;
 use crate::readers::ReaderQuery;
-use crate::registry::{Key, Origin, Outcome, Status};
+use crate::registry::{Key, LaneApp, Origin, Outcome, Registry, Status};
 
 /// Callers that were sent the change still have to read it.
 const SHORTEST_SETTLE: Duration = Duration::from_millis(300);
@@ -37,6 +38,8 @@ pub struct Patience {
     pub timeout: Duration,
     /// After that, for caches inside the callers.
     pub settle: Duration,
+    /// For the clients of Eureka peers and other sites. `None` means their worst case.
+    pub peer_wait: Option<Duration>,
 }
 
 /// The step that a drain is at, or how it ended.
@@ -68,6 +71,8 @@ pub struct Drain {
     pub missing: Vec<Key>,
     patience: Patience,
     callers: Callers,
+    /// `None` if none of the instances is replicated to a peer.
+    pub peer_wait: Option<PeerWait>,
     /// The log index that the callers have to be sent.
     pub index: u64,
     pub begin: Instant,
@@ -109,6 +114,7 @@ impl Drain {
             keys,
             missing: Vec::new(),
             patience: Patience { settle: patience.settle.max(SHORTEST_SETTLE), ..patience },
+            peer_wait: None,
             index: 0,
             begin: Instant::now(),
             phase: Phase::Begins,
@@ -117,7 +123,17 @@ impl Drain {
             _place: place,
         };
         drain.take_out_of_service().await?;
+        drain.peer_wait = PeerWait::new(&state.config.eureka_peer, patience.peer_wait, patience.timeout)
+            .filter(|_| drain.has_replicated_instance());
         Ok(drain)
+    }
+
+    /// Instances in lanes are not sent to peers.
+    fn has_replicated_instance(&self) -> bool {
+        self.keys.iter().any(|key| {
+            let lane = |registry: &Registry| LaneApp::of(&key.app, &registry.get(key)?.instance);
+            self.state.state_machine.with_registry(lane).is_none()
+        })
     }
 
     async fn take_out_of_service(&mut self) -> Result<(), ProposeError> {
@@ -198,8 +214,10 @@ impl Drain {
         let behind = self.callers.look(found, now);
         self.due = behind.due(now);
         if behind.is_empty() {
-            self.phase = Phase::Settles { until: now + self.patience.settle };
-            Progress::Settling { left: self.patience.settle }
+            let peers_done = self.begin + self.peer_wait.map_or(Duration::ZERO, |wait| wait.duration);
+            let until = now.max(peers_done) + self.patience.settle;
+            self.phase = Phase::Settles { until };
+            Progress::Settling { left: until - now }
         } else if now >= self.begin + self.patience.timeout {
             Progress::Ended(End::TimedOut(behind))
         } else {
@@ -212,7 +230,7 @@ impl Drain {
             return Some(End::NodeStops);
         }
         let is_up = |key: &&Key| {
-            let status = |registry: &crate::registry::Registry| registry.get(key).map(|found| found.status);
+            let status = |registry: &Registry| registry.get(key).map(|found| found.status);
             self.state.state_machine.with_registry(status) == Some(Status::Up)
         };
         self.keys.iter().find(is_up).cloned().map(End::BackInService)

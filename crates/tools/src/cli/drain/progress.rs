@@ -6,6 +6,7 @@ use std::time::Duration;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use serde_json::Value;
 
+use super::peers::peer_duration;
 use crate::cli::print_to_stderr;
 use crate::cli::table::plain;
 
@@ -58,6 +59,10 @@ impl Drop for ProgressLine {
 /// Says what a drain waits for, from a line of its answer.
 pub fn described(line: &Value) -> String {
     if line["state"] == "settling" {
+        if let Some(left) = peer_duration(line, "left_ms").filter(|left| !left.is_zero()) {
+            let seconds = left.as_millis().div_ceil(1000);
+            return format!("waiting {seconds} s for clients of Eureka peers and other sites");
+        }
         return "all callers know; waiting for the caches inside them".to_owned();
     }
     format!("waiting for {}", behind(line))

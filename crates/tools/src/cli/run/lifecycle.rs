@@ -7,6 +7,7 @@ use std::time::Duration;
 use super::check::CheckOutcome;
 use super::health::{Health, Status};
 use super::registration::{Registration, Wanted, Write, WriteOutcome};
+use crate::cli::drain::peers::PeerWait;
 
 /// The durations that people can set.
 #[derive(Debug, Clone, Copy)]
@@ -24,6 +25,8 @@ pub struct DrainRules {
     pub settle: Duration,
     /// How long to wait for callers that have not read it.
     pub timeout: Duration,
+    /// For the clients of Eureka peers and other sites. `None` means their worst case.
+    pub peer_wait: Option<Duration>,
 }
 
 #[derive(Debug)]
@@ -41,6 +44,10 @@ pub enum Event {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum DrainOutcome {
     AllKnow,
+    /// The callers of this cluster know, but those of its peers may need `worst_case`. The settle time is still to come.
+    PeersPending {
+        worst_case: Duration,
+    },
     /// The time is over, and these callers do not know yet.
     Behind(String),
     /// Nobody knows what the callers have read.
@@ -97,6 +104,8 @@ enum Phase {
 struct Drain {
     rules: DrainRules,
     since: Duration,
+    /// The start of the latest attempt.
+    asked_at: Duration,
     step: DrainStep,
 }
 
@@ -197,6 +206,7 @@ impl Lifecycle {
                 // A registration that is on its way would end the drain.
                 DrainStep::AskAt(at) if now >= at && !self.registration.is_writing() => {
                     drain.step = DrainStep::Asked;
+                    drain.asked_at = now;
                     let left = (drain.since + drain.rules.timeout).saturating_sub(now);
                     let rules = DrainRules { timeout: left, ..drain.rules };
                     self.actions.push(Action::Drain(rules));
@@ -263,7 +273,8 @@ impl Lifecycle {
                 self.say(format!(
                     "{name}: out of service, and waiting until the callers know; another signal ends the wait"
                 ));
-                self.phase = Phase::Draining(Drain { rules, since: now, step: DrainStep::AskAt(now) });
+                self.phase =
+                    Phase::Draining(Drain { rules, since: now, asked_at: now, step: DrainStep::AskAt(now) });
             }
             (Phase::Running | Phase::Draining(_), _) => {
                 self.say(format!("{name}: stopping the command"));
@@ -283,6 +294,14 @@ impl Lifecycle {
             DrainOutcome::AllKnow => {
                 self.say("all callers know; stopping the command".to_owned());
                 self.stop(true, now);
+            }
+            DrainOutcome::PeersPending { worst_case } => {
+                // Failed attempts do not count as waiting: the instance may have been in service until this one.
+                let timeout = (drain.since + drain.rules.timeout).saturating_sub(drain.asked_at);
+                let wait = PeerWait::new(worst_case, drain.rules.peer_wait, timeout);
+                drain.step =
+                    DrainStep::WaitUntil(now.max(drain.asked_at + wait.duration) + drain.rules.settle);
+                self.say(wait.warning());
             }
             DrainOutcome::Behind(callers) => {
                 self.say(format!(

@@ -19,6 +19,7 @@ use super::lifecycle::{DrainOutcome, DrainRules};
 use super::registration::{Write, WriteOutcome};
 use crate::cli::admin_client::{ANSWER_MAX_BYTES, AdminAnswer, AdminClient};
 use crate::cli::credentials::HOW_TO_GIVE;
+use crate::cli::drain::peers::peer_duration;
 use crate::cli::drain::progress::behind;
 use crate::cli::instances::{path_of, segment};
 use crate::cli::one_line;
@@ -154,7 +155,7 @@ impl Registry {
             let left = deadline.saturating_duration_since(Instant::now());
             let timeout = left.min(LONGEST_DRAIN_REQUEST);
             let path = format!(
-                "{}/status?value=OUT_OF_SERVICE&wait=readers&settle=0ms&timeout={}ms",
+                "{}/status?value=OUT_OF_SERVICE&wait=readers&settle=0ms&peer_wait=0ms&timeout={}ms",
                 self.path(),
                 timeout.as_millis()
             );
@@ -188,7 +189,10 @@ impl Registry {
 /// `None` if the answer does not say how the drain ended.
 fn drain_outcome(answer: &AdminAnswer) -> Option<DrainOutcome> {
     match (answer.status, answer.body["state"].as_str()) {
-        (StatusCode::OK, Some("drained")) => Some(DrainOutcome::AllKnow),
+        (StatusCode::OK, Some("drained")) => Some(match peer_duration(&answer.body, "worst_case_ms") {
+            Some(worst_case) => DrainOutcome::PeersPending { worst_case },
+            None => DrainOutcome::AllKnow,
+        }),
         (StatusCode::GATEWAY_TIMEOUT, Some("timed_out")) => Some(DrainOutcome::Behind(behind(&answer.body))),
         // Eureka's servers and older nodes answer at once. Without an instance there is nothing to wait for either,
         // but callers may still have it.

@@ -20,7 +20,11 @@ struct World {
 
 impl Default for World {
     fn default() -> Self {
-        let drain = DrainRules { settle: Duration::from_secs(40), timeout: Duration::from_secs(120) };
+        let drain = DrainRules {
+            settle: Duration::from_secs(40),
+            timeout: Duration::from_secs(120),
+            peer_wait: None,
+        };
         Self {
             rules: Rules {
                 drain: Some(drain),
@@ -103,7 +107,7 @@ const TERM: Event = Event::StopSignal("SIGTERM");
 
 fn drain(timeout_millis: u64) -> Action {
     let timeout = Duration::from_millis(timeout_millis);
-    Action::Drain(DrainRules { settle: Duration::from_secs(40), timeout })
+    Action::Drain(DrainRules { settle: Duration::from_secs(40), timeout, peer_wait: None })
 }
 
 fn passed_if(passes: bool) -> CheckOutcome {
@@ -126,6 +130,21 @@ fn the_command_is_registered_when_its_check_passes_and_drained_before_it_is_stop
         (101_501, Action::Exit(143)),
     ];
     assert_eq!(world.run(), wanted);
+}
+
+#[test]
+fn the_command_outlives_the_caches_of_eureka_peers() {
+    const PENDING: DrainOutcome = DrainOutcome::PeersPending { worst_case: Duration::from_secs(60) };
+    let stopped_at = |drain: fn(u64) -> (u64, DrainOutcome)| {
+        let seen = World { drain, script: vec![(5_000, TERM)], ..World::default() }.run();
+        seen.into_iter().find(|(_, action)| *action == Action::Stop).map(|(at, _)| at)
+    };
+    assert_eq!(stopped_at(|_| (1_000, PENDING)), Some(5_000 + 60_000 + 40_000));
+    assert_eq!(stopped_at(|_| (70_000, PENDING)), Some(5_000 + 70_000 + 40_000), "the waits overlap");
+    let late = |now| {
+        if now < 100_000 { (1_000, DrainOutcome::Failed("no quorum".to_owned())) } else { (1_000, PENDING) }
+    };
+    assert_eq!(stopped_at(late), Some(5_000 + 120_000 + 40_000), "the timeout caps the wait");
 }
 
 #[test]
