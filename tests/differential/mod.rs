@@ -21,7 +21,7 @@
 //! - writes at paths with `%2F` or `%5C`, to which Tomcat answers 400: such instances are changed by batches, and
 //!   only read at their paths;
 //! - leases over 2,147,483 s, whose milliseconds that server counts in 32 bits, and leases so short that they could
-//!   expire during a sequence;
+//!   expire during a sequence, which [`leases`] covers;
 //! - a data center named Amazon with another class, after which that server cannot write its registry;
 //! - status words in lower case, which that server accepts in XML only, and numbers with surrounding spaces, which it
 //!   accepts in JSON only;
@@ -37,6 +37,7 @@ mod action;
 mod data_center;
 mod differences;
 mod document;
+mod leases;
 mod line;
 mod member;
 mod play;

@@ -1,5 +1,6 @@
 //! Spring Cloud's Eureka server, whose answers are the reference.
 
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
@@ -12,6 +13,7 @@ use super::process::Process;
 const START_LIMIT: Duration = Duration::from_secs(300);
 
 pub struct Reference {
+    pub addr: SocketAddr,
     line: Line,
     _process: Process,
 }
@@ -22,6 +24,11 @@ impl Reference {
     /// # Panics
     /// If the variable with the jar's path is not set, or the server does not start.
     pub fn start(log_file: PathBuf) -> Self {
+        Self::start_with(log_file, &[])
+    }
+
+    /// [`Reference::start`] with Spring properties that override the server's own.
+    pub fn start_with(log_file: PathBuf, properties: &[&str]) -> Self {
         const JAR: &str = "EUREKA_TEST_SERVER_JAR";
         let jar =
             std::env::var(JAR).unwrap_or_else(|_| panic!("{JAR} is not set; run tests/differential/run.sh"));
@@ -34,6 +41,7 @@ impl Reference {
             &jar,
             &format!("--server.port={}", addr.port()),
         ]);
+        command.args(properties);
         let process = Process::start(&mut command, log_file);
         until_within(START_LIMIT, "the Eureka server answers", || {
             match Request::get("/eureka/apps").send(addr) {
@@ -41,7 +49,7 @@ impl Reference {
                 other => Err(format!("{other:?}")),
             }
         });
-        Self { line: Line::new(addr), _process: process }
+        Self { addr, line: Line::new(addr), _process: process }
     }
 
     /// Resets the server to an empty registry.
