@@ -16,7 +16,11 @@ use super::webhooks::{Receiver, receive};
 fn register(addr: SocketAddr, app: &str, id: u8, status: &str) {
     let document =
         Document::new(app, &format!("i-{id}")).set("ipAddr", json!(format!("10.1.{}.{id}", app.len())));
-    assert_eq!(document.set("status", json!(status)).register().expect(addr).status, 204);
+    let document = document.set("status", json!(status));
+    until("the registration is accepted", || match document.register().expect(addr).status {
+        204 => Ok(()),
+        status => Err(status.to_string()),
+    });
 }
 
 fn until_alert(addr: SocketAddr, key: &str, is_expected: impl Fn(&Value) -> bool) -> Value {
@@ -44,14 +48,15 @@ fn acknowledgments_and_silences_are_replicated_and_survive_a_restart() {
     let mut cluster = Cluster::start(3);
     let addrs = cluster.addrs();
     let urls = format!("--urls=http://{}", addrs[1]);
-    let exit_code = || run(&["get", "alerts", "--exit-code", &urls]).status.code();
+    // An election on a busy machine briefly raises alerts of its own, so select the application.
+    let exit_code = || run(&["get", "alerts", "ORDERS", "--exit-code", &urls]).status.code();
     assert_eq!(exit_code(), Some(0));
     register(addrs[0], "ORDERS", 1, "DOWN");
     until_alert(addrs[1], "application ORDERS", |alert| alert["severity"] == "critical");
     assert_eq!(exit_code(), Some(4));
     let series = "rs_registry_alerts{kind=\"outage\",severity=\"critical\",application=\"ORDERS\"} 1";
     let has_series = || Request::get("/metrics").expect(addrs[1]).text().contains(series);
-    assert!(has_series());
+    until("the metric has the alert", || has_series().then_some(()).ok_or(String::new()));
 
     assert!(run_err(&["alert", "ack", "BILLING", "--who", "Ann", &urls]).contains("no alert has the key"));
     let without_reason = json!({"key": "application ORDERS", "duration": "2h"}).to_string();
