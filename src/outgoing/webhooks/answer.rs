@@ -72,7 +72,7 @@ fn said(body: &[u8]) -> String {
     let text = String::from_utf8_lossy(body);
     let words: Vec<&str> = text.split(|it: char| it.is_whitespace() || it.is_control()).collect();
     let words: Vec<&str> = words.into_iter().filter(|word| !word.is_empty()).collect();
-    let line: String = words.join(" ").chars().take(MAX_REASON_CHARS).collect();
+    let line: String = crate::input::printable(&words.join(" ")).chars().take(MAX_REASON_CHARS).collect();
     if line.is_empty() { line } else { format!(": {line}") }
 }
 
@@ -99,5 +99,10 @@ mod tests {
         let refused = refusal(400, "", "{\n  \"error\": \"Unknown name \\\"cluster\\\"\"\n}");
         assert_eq!(refused.kind, RefusalKind::Body);
         assert_eq!(refused.reason, r#"it answers 400 Bad Request: { "error": "Unknown name \"cluster\"" }"#);
+    }
+
+    #[test]
+    fn bidirectional_controls_in_a_response_are_replaced() {
+        assert!(refusal(400, "", "a\u{202e}b").reason.ends_with(": a\u{fffd}b"));
     }
 }

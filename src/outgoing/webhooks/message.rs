@@ -224,7 +224,9 @@ fn plain(text: &str) -> String {
             '@' => safe.push('＠'),
             '_' if is_inside_word(at) => safe.push('_'),
             '\\' | '*' | '_' | '~' | '`' | '[' | ']' | '|' | '#' => safe.extend(['\\', character]),
-            '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}' => safe.push(' '),
+            '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}' => {
+                safe.push(' ')
+            }
             _ if character.is_control() => safe.push(' '),
             _ => safe.push(character),
         }
