@@ -134,7 +134,7 @@ impl Peers {
                     Err(error @ IncomingError::CorruptSnapshot(_)) => {
                         tracing::warn!(peer, %error, "rejected a corrupt snapshot from a peer");
                     }
-                    Err(error) => tracing::info!(peer, %error, "no snapshot from this node yet"),
+                    Err(error) => tracing::info!(peer, reason = %error, "no snapshot from this node yet"),
                 }
             }
             tokio::time::sleep(RETRY_INTERVAL).await;
