@@ -126,7 +126,8 @@ pub fn run_with(words: impl IntoIterator<Item = OsString>, formats: StorageForma
     }
 }
 
-fn command() -> clap::Command {
+/// The definition of the whole command line.
+pub fn command() -> clap::Command {
     with_path_parser(Cli::command())
 }
 

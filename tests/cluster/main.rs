@@ -65,6 +65,7 @@ mod snapshot;
 mod start_errors;
 mod stop;
 mod supervised;
+mod surface;
 mod terminal_output;
 mod traces;
 mod troubles;
