@@ -1,6 +1,6 @@
-//! Audit lines: the log has one for each write, with the user, the address, the action and the log index.
+//! Audit logging: one record per write, with the user, source address, action and log index.
 //!
-//! Text that a client sent is logged as a field, which the log quotes: so it cannot look like a line of its own.
+//! Client-supplied text is always logged as a field, which the formatter quotes, to prevent log injection.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use crate::propose::{ClientConnection, ProposeError};
 use crate::raft::{MembershipChange, MembershipError};
 use crate::registry::{Author, Outcome};
 
-/// The user, the address and the connection that sent a request, as far as they are known, and the reason that it gives.
+/// The principal, address and connection behind a request, where known, and the reason the client supplied.
 #[derive(Debug, Clone, Default)]
 pub struct Requester {
     pub principal: Option<Arc<Principal>>,
@@ -25,24 +25,24 @@ pub struct Requester {
 }
 
 impl Requester {
-    /// Reads the requester that access control added to the request.
+    /// Returns the requester that the access control layer attached to the request.
     pub fn of(extensions: &Extensions) -> Self {
         extensions.get().cloned().unwrap_or_default()
     }
 
-    /// The same requester with the reason that the request gives.
     #[must_use]
     pub fn because(&self, reason: Option<Arc<str>>) -> Self {
         Self { reason, ..self.clone() }
     }
 
-    /// The same requester for what has to be written even if its client has gone.
+    /// Detaches the requester from its connection, for writes that must complete even if the client
+    /// disconnects.
     #[must_use]
     pub fn without_connection(&self) -> Self {
         Self { connection: ClientConnection::default(), ..self.clone() }
     }
 
-    /// What the replicated log keeps of the requester: a name and the reason, but no address.
+    /// The attribution stored in the Raft log: the name and the reason, but not the address.
     pub fn author(&self) -> Author {
         let who = self.principal.as_ref().map(|principal| &*principal.name).filter(|name| *name != ANONYMOUS);
         Author {
@@ -56,7 +56,8 @@ impl Requester {
     }
 }
 
-/// Writes that wait for their outcome. If this is dropped before, their client has gone, and the audit lines say so.
+/// Guard for in-flight writes. Dropping it before they complete means that the client disconnected, and logs
+/// them with the outcome `client_gone`.
 #[derive(Debug)]
 pub struct Undecided<'w> {
     audit: Audit,
@@ -65,7 +66,7 @@ pub struct Undecided<'w> {
 }
 
 impl Undecided<'_> {
-    /// The writes are decided, and get other audit lines.
+    /// Disarms the guard once the outcome is known; the caller then logs the writes.
     pub fn end(mut self) {
         self.commands = &[];
     }
@@ -80,12 +81,12 @@ impl Drop for Undecided<'_> {
 }
 
 impl Audit {
-    /// To be called before writes are proposed.
+    /// Call this before proposing the writes.
     pub fn begin<'w>(self, requester: &'w Requester, commands: &'w [Command]) -> Undecided<'w> {
         Undecided { audit: self, requester, commands }
     }
 
-    /// Logs a write that was decided, or may have been.
+    /// Logs a write that was committed or whose outcome is unknown.
     pub fn log_write(
         self,
         requester: &Requester,
@@ -95,7 +96,7 @@ impl Audit {
         let Some(AuditEntry { action, key, is_renewal }) = command.properties().audit else {
             return;
         };
-        // Lines for writes that certainly failed would fill the log of a node that can write nothing.
+        // Skip writes that definitely failed; they would flood the log on a node that cannot write at all.
         let may_be_written = matches!(decided, Ok(_) | Err(ProposeError::Unknown | ProposeError::ClientGone));
         let is_wanted = match self {
             Audit::None => false,
@@ -128,7 +129,7 @@ impl Audit {
         );
     }
 
-    /// Logs a requested change of the cluster's members, also one that was refused.
+    /// Logs a requested membership change, including a rejected one.
     pub fn log_membership_change(
         self,
         requester: &Requester,
@@ -163,7 +164,7 @@ impl Audit {
         );
     }
 
-    /// Logs a backup: whoever gets one has read the whole registry.
+    /// Logs a backup, because taking one exposes the entire registry.
     pub fn log_backup(self, requester: &Requester, index: u64) {
         if self == Audit::None {
             return;

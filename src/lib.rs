@@ -1,21 +1,20 @@
-//! A replicated service registry that speaks Netflix Eureka's REST protocol.
+//! A replicated service registry that implements the Netflix Eureka REST API.
 //!
-//! # A write
+//! # Write path
 //!
-//! A client sends a request to the HTTP port of any node. [`http`] routes it, [`access`] checks who sent it,
-//! and [`eureka`] parses the body. The result is a [`command`], which [`propose`] joins with others to a
-//! batch. The leader appends the batch to the replicated log of [`raft`]; a follower sends it to the leader
-//! first, whose [`peer`] service receives it. Once a majority of the nodes has the batch on disk, every
-//! node's [`state_machine`] applies it to the [`registry`]. The outcome goes back to the client as the
-//! answer.
+//! A client sends a request to any node. [`http`] routes it, [`access`] authenticates and authorizes it, and
+//! [`eureka`] parses the body into a [`command`], which [`propose`] adds to a batch. The leader appends the
+//! batch to the [`raft`] log; a follower first forwards it to the leader's [`peer`] service. Once a quorum
+//! has persisted the batch, each node's [`state_machine`] applies it to the [`registry`], and the outcome is
+//! returned to the client.
 //!
-//! # A read
+//! # Read path
 //!
-//! [`http`] answers a read from the [`view`]: the registry of this node, already encoded and compressed. This
-//! needs neither the log nor a disk, unless the client asks for a linearizable read: then the node first asks
-//! the leader how far the log is committed.
+//! [`http`] serves reads from the [`view`], a pre-encoded and compressed copy of the local registry. Reads
+//! touch neither the log nor the disk. For a linearizable read, the node first fetches the commit index from
+//! the leader.
 //!
-//! `docs/architecture.md` says what each module is for, and which may use which.
+//! See `docs/architecture.md` for each module's purpose and the allowed dependencies between modules.
 
 pub mod access;
 pub mod audit;
@@ -45,7 +44,7 @@ pub mod arbitrary;
 pub mod planted;
 #[cfg(test)]
 #[path = "../crates/support/src/tls/samples.rs"]
-#[allow(dead_code, reason = "other tests need more of it")]
+#[allow(dead_code, reason = "shared with other test crates")]
 mod samples;
 
 pub use rs_registry_core::{cluster, command, encoding, eureka, registry, view};

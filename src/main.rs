@@ -1,6 +1,7 @@
 use std::process::ExitCode;
 
-/// musl's own allocator is many times slower. Others do as well as this one, which takes minutes to build.
+/// musl's allocator is many times slower than jemalloc. Other system allocators perform as well as jemalloc,
+/// which takes minutes to build.
 #[cfg(target_env = "musl")]
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;

@@ -1,5 +1,5 @@
-//! Injected faults that the simulation must detect, to show that it would detect real ones. They are compiled only with
-//! the `planted-bugs` feature, and have no effect unless the current thread enables one.
+//! Injected bugs that the simulation must detect, to prove that it would catch real ones. They are compiled
+//! only with the `planted-bugs` feature and have no effect unless enabled on the current thread.
 
 use std::cell::Cell;
 use std::sync::Arc;
@@ -10,23 +10,23 @@ use crate::registry::{Key, LoadError, Registry, Snapshot};
 use crate::state_machine::StateMachine;
 
 #[cfg(not(tokio_unstable))]
-compile_error!("the feature planted-bugs is for the simulation alone, which tests/sim/run.sh builds");
+compile_error!("the planted-bugs feature is only for the simulation; build it with tests/sim/run.sh");
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Bug {
-    /// A lease expires even if it was renewed after the decision.
+    /// A lease expires even if it was renewed after the leader decided to expire it.
     ExpiresRenewedLeases,
-    /// A snapshot lacks status overrides.
+    /// Snapshots omit status overrides.
     SnapshotForgetsOverrides,
-    /// In a snapshot every lease has been renewed once.
+    /// Snapshots reset every lease's renewal sequence number to 1.
     SnapshotForgetsRenewals,
-    /// A batch is applied with the time of the node's clock instead of the time in the log.
+    /// Batches are applied with the local clock instead of log time.
     AppliesByOwnClock,
-    /// A node answers 404 to a renewal if its own state lacks the instance.
+    /// A node responds 404 to a renewal based on its local state, which may be stale.
     DeniesByOwnState,
-    /// A linearizable read does not ask the leader.
+    /// Linearizable reads skip the read index request to the leader.
     ReadsOwnStateAtOnce,
-    /// A write is proposed though its client has gone.
+    /// A write is proposed even though its client has disconnected.
     WritesForNobody,
     /// The leader stamps batches with its wall clock alone, so log time freezes after a forward jump.
     FreezesLogTime,
@@ -39,7 +39,7 @@ thread_local! {
     static CLOCK_MS: Cell<i64> = const { Cell::new(0) };
 }
 
-/// Gives the node that runs on this thread a bug, or none, and sets its clock.
+/// Sets the active bug and the local clock for the node running on this thread.
 pub fn plant(bug: Option<Bug>, clock_ms: i64) {
     PLANTED.set(bug);
     CLOCK_MS.set(clock_ms);
@@ -49,12 +49,12 @@ pub fn is_planted(bug: Bug) -> bool {
     PLANTED.get() == Some(bug)
 }
 
-/// The time with which a batch is applied.
+/// The timestamp to apply a batch with.
 pub fn time_of(stamped_ms: i64) -> i64 {
     if is_planted(Bug::AppliesByOwnClock) { CLOCK_MS.get() } else { stamped_ms }
 }
 
-/// The command that is applied in place of `command`.
+/// The command to apply instead of `command`.
 pub fn applied(command: Command, registry: &Registry) -> Command {
     match command {
         Command::Expire { leases } if is_planted(Bug::ExpiresRenewedLeases) => {
@@ -67,7 +67,7 @@ pub fn applied(command: Command, registry: &Registry) -> Command {
     }
 }
 
-/// The state that is written to a snapshot in place of the real one.
+/// The state to write to a snapshot instead of the real one.
 pub fn written((mut header, mut snapshot): (StateHeader, Snapshot)) -> (StateHeader, Snapshot) {
     if !is_planted(Bug::SnapshotForgetsOverrides) && !is_planted(Bug::SnapshotForgetsRenewals) {
         return (header, snapshot);
@@ -80,7 +80,7 @@ pub fn written((mut header, mut snapshot): (StateHeader, Snapshot)) -> (StateHea
             Arc::make_mut(registration).lease.renew_seq = 1;
         }
     }
-    // A program that forgot the field would not hash it either.
+    // A version that omitted the field would not hash it either.
     if let Err(LoadError::HashMismatch { found, .. }) = Registry::from_snapshot(snapshot.clone()) {
         header.state_hash = found;
         snapshot.state_hash = found;
@@ -88,7 +88,8 @@ pub fn written((mut header, mut snapshot): (StateHeader, Snapshot)) -> (StateHea
     (header, snapshot)
 }
 
-/// Marks a corrupt state. It is hashed, stored and sent in snapshots like any record, but clients never see it.
+/// Key that marks a state as corrupt. It is hashed, stored and included in snapshots like any other record,
+/// but is invisible to clients.
 const CORRUPTION: &str = "corruption";
 
 /// Changes the state without a log entry, as bad memory would.
@@ -100,7 +101,7 @@ pub fn is_corrupt(machine: &StateMachine) -> bool {
     machine.with_registry(|registry| registry.peer_progress().contains_key(CORRUPTION))
 }
 
-/// Whether the node answers 404 to a renewal from its own state.
+/// Whether the node should respond 404 to a renewal based on its local state.
 pub fn denies(command: &Command, machine: &StateMachine) -> bool {
     let Command::Renew { key, .. } = command else {
         return false;

@@ -1,6 +1,6 @@
-//! Generates the stored messages from `proto/registry.proto`, without a system protoc.
+//! Generates the storage messages from `proto/registry.proto` without requiring a system `protoc`.
 
-/// With a link to the file of the repository: a package has only what is in its own folder.
+/// Holds a symlink to the repository's schema, because a Cargo package cannot include outside files.
 const PROTO: &str = "proto";
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {

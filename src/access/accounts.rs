@@ -1,7 +1,7 @@
-//! All accounts, and the credentials that were verified.
+//! The set of accounts and a cache of verified credentials.
 //!
-//! To verify a secret takes some hundredths of a second, and clients send theirs with each request. So verified
-//! credentials are remembered by a keyed hash, until the file changes: then new [`Accounts`] replace these.
+//! Verifying a secret takes tens of milliseconds and clients send theirs with every request, so verified
+//! credentials are cached by HMAC. Reloading the auth file replaces [`Accounts`], which clears the cache.
 
 use std::collections::HashMap;
 use std::sync::{Arc, PoisonError, RwLock};
@@ -14,17 +14,17 @@ use super::credentials::{Credentials, Kind};
 use super::password_hash;
 use super::password_hash::SecretError;
 
-/// No `Debug`: it holds hashes of secrets.
+/// Deliberately not `Debug`: it holds the hash of a secret.
 pub struct Account {
     pub principal: Arc<Principal>,
     pub hash: String,
 }
 
-/// A keyed hash of credentials, by which they are remembered. Without the key it reveals nothing.
+/// An HMAC of credentials, used to look them up in the cache. It reveals nothing without the key.
 #[derive(Clone, Copy)]
 pub struct Tag([u8; TAG_BYTES]);
 
-/// The part of a tag by which it is looked up.
+/// The part of a tag that serves as the map key.
 pub type TagPrefix = [u8; PREFIX_BYTES];
 
 const TAG_BYTES: usize = 32;
@@ -37,7 +37,7 @@ impl Tag {
         prefix
     }
 
-    /// Takes the same time however much of the two is equal.
+    /// Compares in constant time.
     pub fn equals(&self, other: &Self) -> bool {
         self.0.ct_eq(&other.0).into()
     }
@@ -45,18 +45,17 @@ impl Tag {
 
 pub struct Accounts {
     known: HashMap<(Kind, String), Account>,
-    /// Requests without credentials, if they are allowed anything.
+    /// The principal for requests without credentials, if anonymous access is enabled.
     anonymous: Option<Arc<Principal>>,
-    /// Verified for unknown names, so that the time of an answer does not reveal which names exist.
+    /// Verified in place of a real hash for unknown names, so that timing does not reveal which names exist.
     decoy: String,
     key: hmac::Key,
-    /// At most as many as there are accounts, since each has one secret.
+    /// Bounded by the number of accounts, since each has exactly one secret.
     verified: RwLock<HashMap<TagPrefix, (Tag, Arc<Principal>)>>,
 }
 
 impl Accounts {
-    /// # Errors
-    /// [`SecretError`] if the system has no randomness.
+    /// Fails if the system's random number generator is unavailable.
     pub fn new(
         known: HashMap<(Kind, String), Account>,
         anonymous: Option<Arc<Principal>>,
@@ -81,14 +80,14 @@ impl Accounts {
         Tag(tag)
     }
 
-    /// The owner of credentials that were verified before.
+    /// Looks up the principal for previously verified credentials.
     pub fn remembered(&self, tag: &Tag) -> Option<Arc<Principal>> {
         let verified = self.verified.read().unwrap_or_else(PoisonError::into_inner);
         let (seen, principal) = verified.get(&tag.prefix())?;
         seen.equals(tag).then(|| principal.clone())
     }
 
-    /// The owner of these credentials. Takes some hundredths of a second.
+    /// Verifies credentials and caches them on success. Blocks for tens of milliseconds.
     pub fn verify(&self, credentials: &Credentials, tag: Tag) -> Option<Arc<Principal>> {
         let account = self.known.get(&(credentials.kind, credentials.name.clone()));
         let hash = account.map_or(&self.decoy, |account| &account.hash);

@@ -1,4 +1,4 @@
-//! The applications that a user or token may write, by the patterns in the file of users.
+//! The applications that a user or token may write to, as patterns from the auth file.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -10,19 +10,19 @@ use super::listed;
 use crate::input::NamePattern;
 
 const MAX_PATTERNS: usize = 100;
-/// Names whose answers are remembered. Most clients write one application, and renew it again and again.
+/// Size limit of the match cache. Most clients write to one application and renew it repeatedly.
 const MAX_KNOWN: usize = 100;
 
 #[derive(Debug)]
 pub struct Applications {
     patterns: Box<[NamePattern]>,
-    /// Names, and whether they match. Nearly every renewal asks, and a hundred patterns take forty times as long as this.
+    /// Match results by name. Almost every renewal is checked, and matching 100 patterns is 40 times slower.
     known: RwLock<HashMap<Box<str>, bool>>,
 }
 
 impl Applications {
-    /// Whether an application, or a VIP by which callers find one, is among them. Blanks around the name do not count, as in
-    /// the questions of callers.
+    /// Whether an application or VIP name matches any pattern. Surrounding whitespace is ignored, as it is in
+    /// lookups.
     pub fn include(&self, name: &str) -> bool {
         if let Some(matches) = self.known.read().unwrap_or_else(PoisonError::into_inner).get(name) {
             return *matches;
@@ -41,19 +41,19 @@ impl Applications {
             names.filter(|name| !name.is_empty()).filter_map(|name| name.parse().ok()).collect();
         match patterns.len() {
             0 => Err(
-                "no application is named here; leave this line out to allow all, or give the role read to \
-                      allow none"
+                "no applications are listed; omit this line to allow all, or use the read role to \
+                 allow none"
                     .to_owned(),
             ),
             1..=MAX_PATTERNS => Ok(Self { patterns, known: RwLock::default() }),
             count => Err(format!(
-                "{count} names are too many, {MAX_PATTERNS} are allowed; * stands for any characters, as in ORDERS-*"
+                "{count} names exceed the limit of {MAX_PATTERNS}; use * as a wildcard, as in ORDERS-*"
             )),
         }
     }
 }
 
-/// Takes a list, or one text with commas.
+/// Accepts an array of strings or a single comma-separated string.
 impl<'de> Deserialize<'de> for Applications {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let texts = match toml::Value::deserialize(deserializer)? {
@@ -68,7 +68,7 @@ impl<'de> Deserialize<'de> for Applications {
             _ => None,
         };
         let texts = texts.ok_or_else(|| {
-            D::Error::custom("write the names in quotes: applications = [\"ORDERS\", \"ORDERS-*\"]")
+            D::Error::custom("expected quoted names: applications = [\"ORDERS\", \"ORDERS-*\"]")
         })?;
         Self::of(&texts).map_err(D::Error::custom)
     }
@@ -117,6 +117,6 @@ mod tests {
     fn the_names_that_are_remembered_are_bounded() {
         let applications = Applications::named(&["*"]);
         assert!((0..3 * MAX_KNOWN).all(|number| applications.include(&number.to_string())));
-        assert_eq!(applications.known.read().expect("no panic").len(), MAX_KNOWN);
+        assert_eq!(applications.known.read().expect("lock poisoned").len(), MAX_KNOWN);
     }
 }

@@ -1,4 +1,4 @@
-//! The file of users and tokens.
+//! Parses and validates the auth file, which defines users and tokens.
 
 use std::collections::HashMap;
 use std::path::Path;
@@ -16,11 +16,11 @@ use super::{Limit, Principal, Role};
 use crate::input::{Layout, TomlFile, word};
 
 const MAX_NAME_LEN: usize = 64;
-/// The name in audit lines for requests without credentials.
+/// The name recorded in the audit log for requests without credentials.
 pub const ANONYMOUS: &str = "anonymous";
 const LAYOUT: Layout = Layout { keys: &["anonymous", "rights"], repeated: &["user", "token"] };
 
-/// When the file is loaded.
+/// Whether the file is being loaded at startup or reloaded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LoadPhase {
     Startup,
@@ -40,7 +40,7 @@ struct AuthFile {
     token: Vec<Spanned<Token>>,
 }
 
-/// The role of requests without credentials.
+/// The role granted to requests without credentials.
 #[derive(Debug, Clone, Copy, serde::Deserialize)]
 #[serde(rename_all = "lowercase")]
 enum Anonymous {
@@ -49,7 +49,7 @@ enum Anonymous {
     Write,
 }
 
-/// What happens to a write of an application that its sender may not write.
+/// Whether writes outside an account's allowed applications are denied or only logged.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq, serde::Deserialize)]
 #[serde(rename_all = "lowercase")]
 enum Enforcement {
@@ -80,7 +80,7 @@ struct Token {
     applications: Option<Spanned<Applications>>,
 }
 
-/// An entry of the file, whichever kind it is.
+/// A user or token entry in normalized form.
 struct Entry {
     kind: Kind,
     name: String,
@@ -105,16 +105,16 @@ fn explicit_anonymous<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Opti
     word(deserializer).map(Some)
 }
 
-/// Only a string is a hash. Anything else may be the password itself, and must not be in the error.
+/// Deserializes a hash, which must be a string. Any other value may be the password itself, so the error must
+/// not echo it.
 fn hash<'de, D: Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> {
     match toml::Value::deserialize(deserializer)? {
         toml::Value::String(hash) => Ok(hash.trim().to_owned()),
-        _ => Err(D::Error::custom("this must be a hash in quotes; `rs-registry hash` makes one")),
+        _ => Err(D::Error::custom("this must be a hash in quotes; generate one with `rs-registry hash`")),
     }
 }
 
-/// # Errors
-/// The mistake and its line. No hash is in the message, which goes into the log.
+/// Parses the auth file. Errors include the line number but never a hash, because they are logged.
 pub fn accounts(file: &Path, contents: &[u8], phase: LoadPhase) -> anyhow::Result<Accounts> {
     read(contents, phase).with_context(|| format!("auth_file {}", file.display()))
 }
@@ -151,15 +151,16 @@ fn read(contents: &[u8], phase: LoadPhase) -> anyhow::Result<Accounts> {
     let anonymous_role = anonymous.map_or("none", Role::as_str);
     let anonymous =
         anonymous.map(|role| Arc::new(Principal { name: ANONYMOUS.into(), role, kind: None, limit: None }));
-    let accounts = Accounts::new(known, anonymous).context("cannot hash")?;
+    let accounts = Accounts::new(known, anonymous).context("failed to hash the dummy password")?;
     tracing::info!(users = user_count, tokens = token_count, anonymous = anonymous_role, "auth file loaded");
     Ok(accounts)
 }
 
-/// Rejects a file that locks out every client, which usually means a failed secret render or an incomplete write.
+/// Rejects a file that locks out every client, which usually means a failed secret render or an incomplete
+/// write.
 ///
-/// An explicit `anonymous = "none"` is accepted at startup, for nodes that only vote or serve DNS. It is not accepted
-/// on reload, because it is also what remains of a typical file that is truncated after its first line.
+/// An explicit `anonymous = "none"` is accepted at startup, for nodes that only vote or serve DNS. It is not
+/// accepted on reload, because it is also what remains of a typical file truncated after its first line.
 fn check_grants_access(file: &AuthFile, phase: LoadPhase) -> anyhow::Result<()> {
     const PROBLEM: &str = "it has no users, tokens or anonymous access, so every client would be locked out; add a \
                            [[user]] or [[token]], or set anonymous = \"read\"";
@@ -179,22 +180,20 @@ fn check_grants_access(file: &AuthFile, phase: LoadPhase) -> anyhow::Result<()> 
     }
 }
 
-/// Only somebody who may write, but not everything, can be limited to some applications.
+/// Only the `write` role can be restricted to specific applications.
 fn check_limited(role: Role) -> anyhow::Result<()> {
     match role {
         Role::Write => Ok(()),
-        Role::Read => bail!("the role read writes none; leave this line out, or give the role write"),
-        Role::Admin => bail!("the role admin may do everything; leave this line out, or give the role write"),
+        Role::Read => bail!("the read role cannot write; remove this line or use the write role"),
+        Role::Admin => bail!("the admin role cannot be restricted; remove this line or use the write role"),
     }
 }
 
-/// # Errors
-/// If a token cannot have this name.
 pub fn check_token_name(name: &str) -> anyhow::Result<()> {
     check_name(Kind::Token, name)
 }
 
-/// Allows only names that are unambiguous in a header and in a log line.
+/// Allows only names that are unambiguous in HTTP headers and log lines.
 fn check_name(kind: Kind, name: &str) -> anyhow::Result<()> {
     let more: &[u8] = match kind {
         Kind::User => b"_-.@",
@@ -203,7 +202,7 @@ fn check_name(kind: Kind, name: &str) -> anyhow::Result<()> {
     let plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || more.contains(&byte));
     if name.is_empty() || name.len() > MAX_NAME_LEN || !plain {
         let more = String::from_utf8_lossy(more);
-        bail!("a name has 1 to {MAX_NAME_LEN} characters of a-z A-Z 0-9 {more}");
+        bail!("a name must be 1 to {MAX_NAME_LEN} characters from a-z A-Z 0-9 {more}");
     }
     if name == ANONYMOUS {
         bail!("this name is reserved for requests without credentials");
@@ -234,7 +233,7 @@ mod tests {
         ];
         for contents in blank {
             for phase in [LoadPhase::Startup, LoadPhase::Reload] {
-                let error = super::read(contents, phase).err().expect("an error").to_string();
+                let error = super::read(contents, phase).err().expect("file should be rejected").to_string();
                 assert!(error.contains("locked out"), "{contents:?} at {phase:?}: {error}");
             }
         }
@@ -249,7 +248,7 @@ mod tests {
     }
 
     fn error(text: &str) -> String {
-        format!("{:#}", read(text.as_bytes()).err().expect("an error"))
+        format!("{:#}", read(text.as_bytes()).err().expect("file should be rejected"))
     }
 
     #[test]
@@ -264,20 +263,20 @@ mod tests {
         for (text, expected) in [
             (user("eve", "root"), "line 4"),
             (user("anonymous", "read"), "reserved"),
-            (user("e ve", "read"), "a name has"),
+            (user("e ve", "read"), "a name must be"),
             (twice, "two users have the same name"),
             (user("eve", "read").replace("$argon2id", "x"), "the hash of user \"eve\""),
             ("anonymous = \"admin\"".to_owned(), "line 1"),
             ("users = 1".to_owned(), "unknown field"),
             (
                 user("eve", "read").replace("[[user]]", "[user]"),
-                "line 1: [user] is one of several; write [[user]]",
+                "line 1: [user] is an array of tables; write [[user]]",
             ),
-            (user("eve", "read") + "anonymous = \"read\"", "line 5: anonymous stands below [user]"),
+            (user("eve", "read") + "anonymous = \"read\"", "line 5: anonymous is a top-level key but appears under [user]"),
             ("[[user]]\nname = \"eve\"\npassword_hash = 19456".to_owned(), "must be a hash in quotes"),
             ("\n".to_owned() + &user("e ve", "read"), "line 2: user \"e ve\""),
             ("rights = \"off\"".to_owned(), "line 1: unknown variant `off`, expected `enforce` or `log`"),
-            (user("eve", "write") + "rights = \"log\"", "line 5: rights stands below [user]"),
+            (user("eve", "write") + "rights = \"log\"", "line 5: rights is a top-level key but appears under [user]"),
         ] {
             let error = error(&text);
             assert!(error.contains(expected), "{expected}: {error}");
@@ -297,14 +296,14 @@ mod tests {
         }
         let many = format!("{:?}", vec!["A"; 101]);
         for (role, applications, expected) in [
-            ("write", "[]", "no application is named here; leave this line out"),
-            ("write", "[\" \"]", "no application is named here"),
+            ("write", "[]", "no applications are listed; omit this line"),
+            ("write", "[\" \"]", "no applications are listed"),
             ("write", "[ORDERS]", "needs quotes"),
-            ("write", "[\"ORDERS\", 7]", "write the names in quotes"),
-            ("write", "true", "write the names in quotes"),
-            ("write", &many, "101 names are too many, 100 are allowed"),
-            ("read", "[\"A\"]", "the applications of token \"ci\": the role read writes none"),
-            ("admin", "[\"A\"]", "the applications of token \"ci\": the role admin may do everything"),
+            ("write", "[\"ORDERS\", 7]", "expected quoted names"),
+            ("write", "true", "expected quoted names"),
+            ("write", &many, "101 names exceed the limit of 100"),
+            ("read", "[\"A\"]", "the applications of token \"ci\": the read role cannot write"),
+            ("admin", "[\"A\"]", "the applications of token \"ci\": the admin role cannot be restricted"),
         ] {
             let error = error(&file(role, applications));
             assert!(error.starts_with("line 6: ") && error.contains(expected), "{applications}: {error}");

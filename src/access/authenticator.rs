@@ -1,8 +1,8 @@
-//! Authenticates requests by their credentials.
+//! Authenticates requests.
 //!
-//! Verification is slow, so only a few run at the same time, and further requests are refused immediately: a flood of
-//! wrong passwords does not delay clients whose credentials were verified before. Requests with the same credentials
-//! share one verification, as when all instances of a service come back together.
+//! Verification is slow, so only a few run concurrently and excess requests are rejected immediately. A flood
+//! of bad passwords therefore cannot delay clients whose credentials are cached. Concurrent requests with the
+//! same credentials share one verification, for example when all instances of a service restart together.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -23,20 +23,19 @@ use crate::input::{Watched, Watcher};
 use crate::runtime::blocking;
 use crate::runtime::lock;
 
-/// Verifications that may run at the same time.
 const MAX_VERIFICATIONS: usize = 2;
-/// Verifications for one address, in a second and in a burst. This limits how fast it can guess passwords.
-const GUESSES_PER_SECOND: NonZeroU32 = NonZeroU32::new(5).expect("not zero");
-const GUESS_BURST: NonZeroU32 = NonZeroU32::new(50).expect("not zero");
+/// Per-address rate and burst limits on verifications, which slow down password guessing.
+const GUESSES_PER_SECOND: NonZeroU32 = NonZeroU32::new(5).expect("nonzero");
+const GUESS_BURST: NonZeroU32 = NonZeroU32::new(50).expect("nonzero");
 
-/// Why a request is refused.
+/// Why authentication failed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Refusal {
-    /// The credentials are missing or wrong.
+    /// The credentials are missing or invalid.
     Unknown,
-    /// Too many other credentials are being verified.
+    /// Too many other verifications are in flight.
     Busy,
-    /// Too many verifications for its address; the time to wait.
+    /// The source address exceeded its rate limit. Contains the time to wait before retrying.
     TooManyGuesses(Duration),
 }
 
@@ -50,14 +49,11 @@ pub struct Authenticator {
 }
 
 impl Authenticator {
-    /// For the users and tokens of a file. The watcher has to run for changes of the file to count.
-    ///
-    /// # Errors
-    /// If the file cannot be read or used.
+    /// Loads the accounts from `auth_file`. Run the returned watcher to pick up changes to the file.
     pub fn from_file(auth_file: PathBuf) -> anyhow::Result<(Self, Watcher<Accounts>)> {
         let files = vec![auth_file.clone()];
         let is_loaded = AtomicBool::new(false);
-        let (accounts, watcher) = Watcher::new("users and tokens", files, move |contents| {
+        let (accounts, watcher) = Watcher::new("auth file", files, move |contents| {
             let phase =
                 if is_loaded.swap(true, Ordering::Relaxed) { LoadPhase::Reload } else { LoadPhase::Startup };
             auth_file::accounts(&auth_file, contents.first().map_or(&[], Vec::as_slice), phase)
@@ -66,10 +62,7 @@ impl Authenticator {
         Ok((Self { accounts, verifying: Arc::default(), guesses }, watcher))
     }
 
-    /// Finds out who sent a request with this `Authorization` header.
-    ///
-    /// # Errors
-    /// [`Refusal`] if the credentials are not known to be right.
+    /// Resolves an `Authorization` header to a principal.
     pub async fn authenticate(&self, header: Option<&[u8]>, from: IpAddr) -> Result<Arc<Principal>, Refusal> {
         let accounts = self.accounts.current();
         let Some(header) = header else {
@@ -86,12 +79,12 @@ impl Authenticator {
         principal.ok_or(Refusal::Unknown)
     }
 
-    /// The rights of a request that is about to be authenticated.
+    /// Captures the current version of the accounts. Call this before authenticating the request.
     pub fn rights(&self) -> Rights {
         Rights { accounts: self.accounts.clone(), then: self.accounts.current() }
     }
 
-    /// Joins the verification of these credentials if one is under way, or else begins it.
+    /// Joins the in-flight verification of these credentials, or starts a new one.
     fn verification(
         &self,
         accounts: Arc<Accounts>,
@@ -111,7 +104,7 @@ impl Authenticator {
         verifying.insert(tag.prefix(), (tag, verdict.clone()));
         drop(verifying);
         let place = Place { verifying: self.verifying.clone(), tag };
-        // A task of its own: other requests may wait for it even if this one is cancelled.
+        // Spawn a task, because other requests may still be waiting for the result if this one is canceled.
         tokio::spawn(async move {
             let name = credentials.name.clone();
             let verified = blocking(move || accounts.verify(&credentials, tag)).await;
@@ -127,8 +120,8 @@ impl Authenticator {
     }
 }
 
-/// Whether the accounts are still those by which a request was let through. A stream ends when they change, and its client
-/// has to be authenticated again.
+/// Detects whether the auth file was reloaded after a request was authenticated. Streams are closed when that
+/// happens, which forces their clients to authenticate again.
 #[derive(Clone)]
 pub struct Rights {
     accounts: Watched<Accounts>,
@@ -141,7 +134,7 @@ impl Rights {
     }
 }
 
-/// The place of a verification among those that may run, freed when it ends in any way.
+/// One of the limited verification slots. Released on drop, however the verification ends.
 struct Place {
     verifying: Arc<Mutex<Verifying>>,
     tag: Tag,
@@ -200,7 +193,7 @@ mod tests {
         assert_eq!(count(&Refusal::Busy), all.len() - MAX_VERIFICATIONS);
         assert!(
             authenticator.authenticate(Some(&basic(SECRET)), FROM).await.is_ok(),
-            "the places are not freed"
+            "verification permits were not released"
         );
     }
 

@@ -4,19 +4,19 @@ use base64::Engine;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 use serde::Deserialize;
 
-/// Longer secrets are refused without hashing them, which would take time.
+/// Longer secrets are rejected without the cost of hashing them.
 const MAX_BYTES: usize = 1024;
 const ANY_PADDING: GeneralPurposeConfig =
     GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent);
 const BASE64: GeneralPurpose = GeneralPurpose::new(&base64::alphabet::STANDARD, ANY_PADDING);
 const BASE64_URL: GeneralPurpose = GeneralPurpose::new(&base64::alphabet::URL_SAFE, ANY_PADDING);
 
-/// The two schemes of credentials.
+/// The supported authentication schemes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Kind {
-    /// `Basic`: clients send the user and password of their URL like this.
+    /// `Basic`, which is how clients send the user and password from their URL.
     User,
-    /// `Bearer NAME.SECRET`, or the same in the [form](super::grpc_token) that gRPC programs send.
+    /// `Bearer NAME.SECRET`, or the [JWT-shaped variant](super::grpc_token) that gRPC clients send.
     Token,
 }
 
@@ -29,13 +29,13 @@ impl Kind {
     }
 }
 
-/// The first part of a token in the form of a JWT.
+/// The header of a JWT-shaped token.
 #[derive(Deserialize)]
 struct JwtHeader {
     kid: String,
 }
 
-/// No `Debug`: it holds a secret.
+/// Deliberately not `Debug`: it holds a secret.
 pub struct Credentials {
     pub kind: Kind,
     pub name: String,
@@ -43,7 +43,7 @@ pub struct Credentials {
 }
 
 impl Credentials {
-    /// `None` if these cannot be anybody's credentials.
+    /// Returns `None` if the header is malformed or uses an unsupported scheme.
     pub fn parse(header: &[u8]) -> Option<Self> {
         let space = header.iter().position(|byte| *byte == b' ')?;
         let (scheme, value) = (&header[..space], header[space..].trim_ascii());
@@ -63,7 +63,8 @@ impl Credentials {
         Some(Self { kind, name, secret: value[end + 1..].to_vec() })
     }
 
-    /// Names of tokens are no JSON in base64.
+    /// Takes the name from the JWT `kid`, if any. This is unambiguous: token names are never base64-encoded
+    /// JSON.
     fn named_by_header(self) -> Self {
         let header = BASE64_URL.decode(&self.name).ok().and_then(|json| serde_json::from_slice(&json).ok());
         match header {

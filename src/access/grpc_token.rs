@@ -1,6 +1,6 @@
-//! Makes tokens that gRPC programs send: they take only what looks like a JSON web token, and read from it when it ends.
+//! Generates tokens for gRPC clients, which only accept JWT-shaped tokens and read the expiry from them.
 //!
-//! It has the name of the token in its header, and is a secret as any other: nobody checks a signature.
+//! The JWT header carries the token name. The rest is an ordinary opaque secret: no signature is verified.
 
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
@@ -8,20 +8,19 @@ use serde_json::json;
 
 use super::password_hash::{SecretError, random};
 
-/// The end of 2099. The file of tokens decides how long one is good for.
+/// The end of 2099. In practice, a token is valid for as long as it is in the auth file.
 const ENDS_AT_SECS: i64 = 4_102_444_799;
 const SECRET_BYTES: usize = 32;
 
 pub struct GrpcToken {
-    /// The token as a program sends it.
+    /// The full token, as sent by the client.
     pub text: String,
     /// The part that is hashed.
     pub secret: String,
 }
 
 impl GrpcToken {
-    /// # Errors
-    /// [`SecretError`] if the system has no randomness.
+    /// Fails if the system's random number generator is unavailable.
     pub fn new(name: &str) -> Result<Self, SecretError> {
         let encoded = |bytes: &[u8]| BASE64_URL_SAFE_NO_PAD.encode(bytes);
         let header = encoded(json!({"alg": "none", "kid": name, "typ": "JWT"}).to_string().as_bytes());
@@ -38,9 +37,9 @@ mod tests {
 
     #[test]
     fn a_token_is_known_by_its_name_and_secret() {
-        let token = GrpcToken::new("billing").expect("a token");
-        let sent = Credentials::parse(format!("Bearer {}", token.text).as_bytes()).expect("credentials");
+        let token = GrpcToken::new("billing").expect("generate token");
+        let sent = Credentials::parse(format!("Bearer {}", token.text).as_bytes()).expect("parse credentials");
         assert_eq!((sent.name.as_str(), sent.secret.as_slice()), ("billing", token.secret.as_bytes()));
-        assert_ne!(GrpcToken::new("billing").expect("a token").text, token.text);
+        assert_ne!(GrpcToken::new("billing").expect("generate token").text, token.text);
     }
 }

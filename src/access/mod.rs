@@ -1,4 +1,4 @@
-//! Users and tokens from a file, which is read again when it changes: who sent a request, and what they may write.
+//! Authentication and authorization, based on users and tokens from a hot-reloaded auth file.
 
 mod accounts;
 mod applications;
@@ -26,7 +26,7 @@ pub use write_rights::{Forbidden, Write, WriteRights};
 use applications::Applications;
 use credentials::Kind;
 
-/// Each role may also do what the roles before it may.
+/// Roles in ascending order of privilege. Each role includes the ones before it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, serde::Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Role {
@@ -45,32 +45,33 @@ impl Role {
     }
 }
 
-/// Somebody whose credentials were verified, or who needs none.
+/// An authenticated user or token, or the anonymous client.
 #[derive(Debug)]
 pub struct Principal {
     pub name: Arc<str>,
     pub role: Role,
     /// `None` if the request had no credentials.
     kind: Option<Kind>,
-    /// `None` if the role says it all.
+    /// `None` if only the role restricts access.
     limit: Option<Limit>,
 }
 
-/// The only applications that somebody with the role `write` may write.
+/// Restricts a principal with the `write` role to specific applications.
 #[derive(Debug)]
 struct Limit {
     applications: Applications,
-    /// Writes beyond it are only logged otherwise.
+    /// If false, violations are logged but allowed.
     is_enforced: bool,
 }
 
 impl Principal {
-    /// Whether they may write only some applications.
+    /// Whether this principal is restricted to specific applications.
     pub fn is_limited(&self) -> bool {
         self.limit.is_some()
     }
 
-    /// Whether they may write an application, or are let through because rights are only logged.
+    /// Whether the scope allows writes to `application`. Always true in log-only mode. Does not check the
+    /// role.
     pub fn may_write(&self, application: &str) -> bool {
         let limit = self.limit.as_ref().filter(|limit| limit.is_enforced);
         limit.is_none_or(|limit| limit.applications.include(application))
@@ -86,7 +87,7 @@ impl Display for Principal {
     }
 }
 
-/// Names for people, with commas between them. Of many only the first are named.
+/// Joins names with commas for display, truncating long lists.
 fn listed(names: &[impl Display]) -> String {
     const NAMED: usize = 10;
     let mut text = names.iter().take(NAMED).map(ToString::to_string).collect::<Vec<_>>().join(", ");

@@ -1,10 +1,10 @@
-//! Hashes of secrets: argon2id, stored as PHC strings.
+//! Hashes secrets with argon2id, in PHC string format.
 
 use argon2::password_hash::{PasswordHash, PasswordHasher, PasswordVerifier, SaltString};
 use argon2::{Algorithm, Argon2, Params};
 use ring::rand::{SecureRandom, SystemRandom};
 
-/// The highest cost of a hash. With more, a few requests could keep a node busy.
+/// Upper bounds on hash cost. Above these, a few requests could tie up a node.
 const MAX_MEMORY_KIB: u32 = 256 * 1024;
 const MAX_ROUNDS: u32 = 16;
 const SALT_BYTES: usize = 16;
@@ -14,22 +14,19 @@ const MIN_SECRET_BYTES: usize = 8;
 pub enum SecretError {
     #[error("a secret must have at least {MIN_SECRET_BYTES} bytes")]
     TooShort,
-    #[error("the system has no randomness")]
+    #[error("the system random number generator is unavailable")]
     NoRandomness,
-    #[error("this is not the PHC string of an argon2id hash; `rs-registry hash` makes one: {0}")]
+    #[error("not an argon2id hash in PHC format; generate one with `rs-registry hash`: {0}")]
     NotAHash(String),
     #[error(
-        "this hash is too costly to verify: at most {MAX_MEMORY_KIB} KiB and {MAX_ROUNDS} rounds are allowed; make it with `rs-registry hash`"
+        "hash is too expensive to verify: the limits are {MAX_MEMORY_KIB} KiB and {MAX_ROUNDS} rounds; generate one with `rs-registry hash`"
     )]
     TooCostly,
-    #[error("cannot hash: {0}")]
+    #[error("hashing failed: {0}")]
     Hashing(String),
 }
 
 /// Hashes a secret for the auth file.
-///
-/// # Errors
-/// [`SecretError`] if it is too short, or there is no randomness.
 pub fn hash(secret: &[u8]) -> Result<String, SecretError> {
     if secret.len() < MIN_SECRET_BYTES {
         return Err(SecretError::TooShort);
@@ -40,16 +37,14 @@ pub fn hash(secret: &[u8]) -> Result<String, SecretError> {
     hash.map(|hash| hash.to_string()).map_err(|error| SecretError::Hashing(error.to_string()))
 }
 
-/// # Errors
-/// [`SecretError`] if the system has none.
+/// Returns `N` cryptographically secure random bytes.
 pub fn random<const N: usize>() -> Result<[u8; N], SecretError> {
     let mut bytes = [0; N];
     SystemRandom::new().fill(&mut bytes).map_err(|_| SecretError::NoRandomness)?;
     Ok(bytes)
 }
 
-/// # Errors
-/// [`SecretError`] if [`verify`] cannot use this hash, or would take too long.
+/// Checks that `phc` is an argon2id hash that [`verify`] can check at an acceptable cost.
 pub fn check_hash(phc: &str) -> Result<(), SecretError> {
     let not_a_hash = |error: argon2::password_hash::Error| SecretError::NotAHash(error.to_string());
     let hash = PasswordHash::new(phc).map_err(not_a_hash)?;
@@ -63,7 +58,7 @@ pub fn check_hash(phc: &str) -> Result<(), SecretError> {
     Ok(())
 }
 
-/// Whether a hash is that of a secret. Takes some hundredths of a second, the same for right and wrong secrets.
+/// Checks `secret` against a hash. Takes tens of milliseconds whether or not it matches.
 pub fn verify(phc: &str, secret: &[u8]) -> bool {
     PasswordHash::new(phc).is_ok_and(|hash| Argon2::default().verify_password(secret, &hash).is_ok())
 }
@@ -75,7 +70,7 @@ mod tests {
     #[test]
     fn a_hash_verifies_only_its_secret() {
         let (one, other) = (hash(b"long enough").unwrap(), hash(b"long enough").unwrap());
-        assert_ne!(one, other, "no salt");
+        assert_ne!(one, other, "hashes should be salted");
         check_hash(&one).unwrap();
         assert!(verify(&one, b"long enough") && verify(&other, b"long enough"));
         assert!(!verify(&one, b"long enougH") && !verify("", b"long enough"));

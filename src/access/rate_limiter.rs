@@ -1,4 +1,4 @@
-//! Limits how often each address may do something.
+//! Per-address rate limiting.
 
 use std::net::{IpAddr, Ipv6Addr};
 use std::num::NonZeroU32;
@@ -8,11 +8,11 @@ use std::time::{Duration, Instant};
 use governor::clock::{Clock, DefaultClock};
 use governor::{DefaultKeyedRateLimiter, Quota};
 
-/// Addresses that are counted separately. All others then share one allowance.
+/// Maximum number of individually tracked addresses. Any others share a single bucket.
 const MAX_ADDRESSES: usize = 65_536;
-/// Shortest time between two searches for addresses that have their full allowance again, and can be forgotten.
+/// Minimum interval between sweeps that evict addresses whose bucket has refilled.
 const FORGET: Duration = Duration::from_secs(1);
-/// Addresses that share these first bits belong to the same client.
+/// IPv6 addresses that share a prefix of this length count as one client.
 const IPV6_NETWORK_BITS: u32 = 64;
 
 pub struct RateLimiter {
@@ -21,22 +21,18 @@ pub struct RateLimiter {
 }
 
 impl RateLimiter {
-    /// Allows each address `burst` actions at once, and after that `per_second`.
+    /// Allows each address a burst of `burst` actions, refilled at `per_second`.
     pub fn new(per_second: NonZeroU32, burst: NonZeroU32) -> Self {
         let quota = Quota::per_second(per_second).allow_burst(burst);
         Self { limiter: governor::RateLimiter::keyed(quota), forgot: Mutex::new(Instant::now()) }
     }
 
-    /// # Errors
-    /// The time to wait, if the address has no allowance left.
+    /// Consumes one token. If the bucket is empty, returns the time to wait as the error.
     pub fn check(&self, address: IpAddr) -> Result<(), Duration> {
         self.check_many(address, NonZeroU32::MIN)
     }
 
-    /// Checks for several actions at once, of which there may be as many as `burst`.
-    ///
-    /// # Errors
-    /// As [`RateLimiter::check`].
+    /// Like [`RateLimiter::check`], but consumes `actions` tokens. More than `burst` can never succeed.
     pub fn check_many(&self, address: IpAddr, actions: NonZeroU32) -> Result<(), Duration> {
         let mut key = network(address);
         if self.limiter.len() >= MAX_ADDRESSES {
@@ -89,7 +85,7 @@ mod tests {
         let wait = limiter.check(one).unwrap_err();
         assert!(wait > Duration::ZERO && wait <= Duration::from_secs(1), "{wait:?}");
         assert!(limiter.check(other).is_ok());
-        assert!(limiter.check("::ffff:10.0.0.1".parse().unwrap()).is_err(), "the same, written otherwise");
+        assert!(limiter.check("::ffff:10.0.0.1".parse().unwrap()).is_err(), "IPv4-mapped address shares the bucket");
     }
 
     #[test]
@@ -109,7 +105,7 @@ mod tests {
         }
         let since = Instant::now();
         let beyond = (0..30).filter(|n| limiter.check(nth((1 << 24) + n)).is_ok()).count() as u64;
-        assert!((1..=1 + since.elapsed().as_secs()).contains(&beyond), "{beyond} do not share one allowance");
+        assert!((1..=1 + since.elapsed().as_secs()).contains(&beyond), "{beyond} allowed; expected a shared bucket");
         assert_eq!(limiter.limiter.len(), MAX_ADDRESSES + 1);
     }
 }

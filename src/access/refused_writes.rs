@@ -1,4 +1,4 @@
-//! Keeps the writes that were refused lately, and logs each once in a while: clients repeat them all the time.
+//! Tracks recently denied writes. Logging is rate-limited per entry, because clients retry constantly.
 
 use std::net::IpAddr;
 use std::sync::Mutex;
@@ -8,25 +8,26 @@ use tokio::time::Instant;
 
 use crate::runtime::lock;
 
-/// A refused write is forgotten after this time, and logged again if it goes on for so long or the rights have changed.
+/// An entry expires after this long without a recurrence. An ongoing one is logged again at this interval, or
+/// as soon as the permissions change.
 const PAUSE: Duration = Duration::from_secs(600);
-/// Beyond these, refused writes are only counted.
+/// Beyond this limit, denied writes are only counted in metrics.
 const MAX_ENTRIES: usize = 200;
 
-/// The refused writes of a user to an application.
+/// Aggregates the denied writes of one principal to one application.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RefusedWrite {
-    /// Such as `user developers` or `token ci`.
+    /// For example, `user developers` or `token ci`.
     pub who: String,
-    /// Several have commas between them. It is empty if the request named none.
+    /// Comma-separated if there are several; empty if the request did not name one.
     pub application: String,
-    /// The address that the last one came from.
+    /// The source address of the most recent attempt.
     pub from: Option<IpAddr>,
-    /// The names and patterns of the applications that this user may write; `*` for all, and `nothing` for none.
+    /// The application names and patterns that the principal may write to: `*` for all, `nothing` for none.
     pub may_write: String,
-    /// The last one in a sentence, without a full stop.
+    /// Describes the most recent denial in one sentence, without a trailing period.
     pub reason: String,
-    /// Whether they were refused. Otherwise they were written, because the file of users has `rights = "log"`.
+    /// False if the writes were allowed anyway because the auth file sets `rights = "log"`.
     pub is_enforced: bool,
     /// Epoch milliseconds.
     pub first_ms: i64,
@@ -52,13 +53,13 @@ impl RefusedWrites {
             return;
         }
         if is_enforced {
-            tracing::warn!(from, reason, "a write is refused");
+            tracing::warn!(from, reason, "write denied");
         } else {
-            tracing::warn!(from, reason, "a write is let through, because rights are only logged");
+            tracing::warn!(from, reason, "unauthorized write allowed in log-only mode");
         }
     }
 
-    /// Returns whether a line is due.
+    /// Records a denial and returns whether it should be logged.
     fn add(&self, write: RefusedWrite) -> bool {
         let now = Instant::now();
         let mut entries = lock(&self.0);
@@ -124,7 +125,7 @@ mod tests {
         assert!(refused.add(write("CART", 50)));
         assert!(
             refused.add(RefusedWrite { is_enforced: false, ..write("CART", 51) }),
-            "the file has changed"
+            "a permission change should be logged"
         );
         let recent = refused.recent();
         let seen: Vec<_> =

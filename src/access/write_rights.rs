@@ -1,4 +1,4 @@
-//! The one answer to who may write what: applications, and the VIPs by which callers find them.
+//! The single place that authorizes writes, based on application names and VIPs.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -9,27 +9,27 @@ use crate::input::printable;
 use crate::metrics::Metrics;
 use crate::runtime::WallClock;
 
-/// What a request is about to write.
+/// A write to be authorized.
 #[derive(Debug, Clone)]
 pub enum Write<'w> {
     /// Acknowledges or silences an alert that is not about a single application.
     SharedAlert,
-    /// An instance, which callers find by its application and by these VIPs.
+    /// Registers an instance under an application and these VIPs.
     Register { application: &'w str, vips: Vec<&'w str> },
-    /// Instances of these applications, which are registered already.
+    /// Modifies already registered instances of these applications.
     Change { applications: Vec<&'w str> },
 }
 
-/// The part of a write that somebody may not do.
+/// The part of a write that falls outside the principal's scope.
 struct Beyond {
     wish: String,
     application: String,
-    /// The applications or VIPs for which the right is missing.
+    /// The applications or VIPs that the principal has no permission for.
     names: String,
     is_vip: bool,
 }
 
-/// Why a request is refused, and what to do about it.
+/// An authorization failure. The message includes the cause and the fix.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct Forbidden(String);
@@ -45,10 +45,8 @@ impl WriteRights {
         Self { metrics, clock, refused: RefusedWrites::default() }
     }
 
-    /// Asks whether somebody may write this. What is refused is counted, logged and remembered.
-    ///
-    /// # Errors
-    /// [`Forbidden`], unless the file of users has `rights = "log"`.
+    /// Authorizes a write. Violations are counted, logged and recorded, and are an error unless the auth file
+    /// sets `rights = "log"`.
     pub fn check(&self, who: &Principal, from: Option<IpAddr>, write: &Write<'_>) -> Result<(), Forbidden> {
         let Some(limit) = &who.limit else {
             return Ok(());
@@ -66,7 +64,7 @@ impl WriteRights {
         let may_write = limit.applications.to_string();
         let reason = printable(&format!("{who} may not {wish}; it may write {may_write}"));
         let forbidden = Forbidden(format!(
-            "{reason}. Use a name that it may write, or ask whoever runs the registry to add {} to the applications of \
+            "{reason}. Use an allowed name, or ask the registry operator to add {} to the applications of \
              {who} in auth_file",
             printable(&names)
         ));
@@ -74,13 +72,14 @@ impl WriteRights {
         if limit.is_enforced { Err(forbidden) } else { Ok(()) }
     }
 
-    /// Refuses a request that needs a higher role than its sender has. `application` is empty if the request names none.
+    /// Records and denies a request that requires a higher role. `application` is empty if the request has
+    /// none.
     pub fn refuse_role(&self, who: &Principal, from: IpAddr, needed: Role, application: String) -> Forbidden {
         self.metrics.refused_writes.role.inc();
         let (has, needs) = (who.role.as_str(), needed.as_str());
         let reason = format!("{who} has the role {has}, and this needs the role {needs}");
         let forbidden = Forbidden(format!(
-            "{reason}. Use other credentials, or ask whoever runs the registry for that role in auth_file"
+            "{reason}. Use other credentials, or ask the registry operator to grant that role in auth_file"
         ));
         let may_write = match &who.limit {
             Some(limit) => limit.applications.to_string(),
@@ -91,8 +90,8 @@ impl WriteRights {
         forbidden
     }
 
-    /// The writes that were refused in the last ten minutes, in one entry for each user and application, the latest first.
-    /// There are at most 200.
+    /// Writes denied in the last ten minutes, most recent first: one entry per user and application, up to
+    /// 200.
     pub fn recent_refusals(&self) -> Vec<RefusedWrite> {
         self.refused.recent()
     }
@@ -186,7 +185,7 @@ mod tests {
             (register("OR\u{1b}[2J", &[]), "may not register OR\u{fffd}[2J; "),
             (Write::Change { applications: vec!["CART", "TEST", "ORDERS"] }, "may not change CART, ORDERS; "),
         ] {
-            let told = refused(&write).expect("a refusal");
+            let told = refused(&write).expect("write should be denied");
             assert!(told.contains(reason) && told.contains("auth_file"), "{told}");
         }
         let everything = Principal::of_user("apps", Role::Write);
@@ -209,7 +208,7 @@ mod tests {
     fn a_role_that_is_too_low_is_named() {
         let rights = rights();
         let reader = Principal::of_user("eve", Role::Read);
-        let told = rights.refuse_role(&reader, FROM.expect("an address"), Role::Write, "ORDERS".to_owned());
+        let told = rights.refuse_role(&reader, FROM.expect("FROM is set"), Role::Write, "ORDERS".to_owned());
         assert!(told.to_string().starts_with("user eve has the role read, and this needs the role write. "));
         assert_eq!(rights.recent_refusals()[0].may_write, "nothing");
     }

@@ -1,16 +1,16 @@
-//! The authors of the changes of a log entry.
+//! Maps the changes of a log entry to their authors.
 
 use std::ops::Range;
 use std::sync::Arc;
 
 use crate::registry::Author;
 
-/// The known authors, in the order of their changes.
+/// Sorted ranges of change indexes with their authors. Unattributed changes are omitted.
 #[derive(Debug, Default)]
 pub struct Authors(Vec<(Range<usize>, Arc<Author>)>);
 
 impl Authors {
-    /// Notes the author of the changes at these places, which follow all others.
+    /// Attributes a range of changes to `author`. Ranges must be added in ascending order.
     pub fn sign(&mut self, places: Range<usize>, author: Author) {
         if !author.is_unknown() && !places.is_empty() {
             self.0.push((places, Arc::new(author)));

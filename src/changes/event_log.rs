@@ -1,5 +1,5 @@
-//! The recent events of instances and of the cluster, for people who look at the dashboard. The log is in memory, limited in
-//! bytes, and empty after a restart. It reaches further back than the feed of changes that it is made from, because it keeps no
+//! Recent instance and cluster events for the dashboard. The log is in memory, bounded in bytes, and empty
+//! after a restart. It covers more time than the change feed it is built from, because it retains no
 //! documents.
 
 mod fields;
@@ -12,30 +12,30 @@ use crate::registry::{AppName, Author, Cause, InstanceId, Key, Registration, Sco
 
 pub use fields::FieldChange;
 
-/// The limit for all events together, names included.
+/// Memory limit for all events, including their strings.
 const MAX_BYTES: usize = 4 * 1024 * 1024;
-/// First registrations of an application within this time are one event.
+/// New registrations of one application within this window are merged into one event.
 const TOGETHER_MS: i64 = 60_000;
-/// A first registration joins one of this many last events, or becomes an event of its own.
+/// Maximum number of recent events to scan for one that a new registration can be merged into.
 const MOST_SEARCHED: usize = 64;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Event {
-    /// So many new instances of an application were registered.
+    /// One or more new instances of an application registered.
     Registered {
         instances: u32,
     },
-    /// Readers see a difference, or the client registered the instance again.
+    /// The instance changed visibly or re-registered.
     Changed(Difference),
     Cancelled,
-    /// The lease ended without a cancellation.
+    /// The lease expired without a deregistration.
     Expired,
     PreservationBegan {
         silent: u32,
         leases: u32,
     },
     PreservationEnded,
-    /// Another node leads, or none does.
+    /// The leader changed. `None` means that there is no leader.
     Leader {
         node_id: Option<u64>,
     },
@@ -68,13 +68,13 @@ impl Difference {
     }
 }
 
-/// An event, with what it is about and who caused it.
+/// An event with its time, subject and author.
 #[derive(Debug, Clone)]
 pub struct Noted {
-    /// Ascends from event to event.
+    /// Strictly increasing.
     pub seq: u64,
     pub at_ms: i64,
-    /// `None`: the event is about the cluster.
+    /// `None` for cluster-wide events.
     pub app: Option<AppName>,
     pub id: Option<InstanceId>,
     pub zone: Option<Box<str>>,
@@ -99,18 +99,19 @@ impl Noted {
     }
 }
 
-/// The events of an [`EventLog`] at one moment. They are shared and not copied, so that the log is locked only shortly.
+/// A point-in-time copy of an [`EventLog`]. Events are shared rather than cloned to keep lock hold times
+/// short.
 #[derive(Debug, Clone, Default)]
 pub struct Events {
     pub newest_first: Vec<Arc<Noted>>,
-    /// The time since which they are complete.
+    /// No events after this time are missing.
     pub since_ms: i64,
 }
 
-/// The last events, oldest first, with times of the log's clock.
+/// A bounded queue of recent events, oldest first, stamped with log time.
 #[derive(Debug, Default)]
 pub struct EventLog {
-    /// All changes up to there are noted.
+    /// The change feed has been consumed up to this position.
     position: Position,
     noted: VecDeque<Arc<Noted>>,
     bytes: usize,
@@ -119,7 +120,7 @@ pub struct EventLog {
 }
 
 impl EventLog {
-    /// Notes the changes that have come since the last call.
+    /// Consumes the changes added to the feed since the last call.
     pub fn follow(&mut self, changes: &ChangeFeed) {
         loop {
             match changes.after(self.position, &[]) {
@@ -130,7 +131,7 @@ impl EventLog {
                         return;
                     }
                 }
-                // The node was restarted, or got a snapshot.
+                // The node restarted or installed a snapshot.
                 Err(Outdated) => (self.position, self.since_ms) = (changes.since(), changes.since_ms()),
             }
         }
@@ -165,7 +166,7 @@ impl EventLog {
         }
     }
 
-    /// Notes an event of the cluster, as this node sees it.
+    /// Records a cluster event as observed by this node.
     pub fn note_cluster(&mut self, at_ms: i64, event: Event) {
         self.add(at_ms, None, None, None, event, Author::default());
     }
@@ -178,7 +179,7 @@ impl EventLog {
                 && at_ms.saturating_sub(noted.at_ms) <= TOGETHER_MS;
             (is_same && matches!(noted.event, Event::Registered { .. })).then_some(noted)
         });
-        // The same instance again is no further one.
+        // Do not count the same instance twice.
         if together.as_ref().is_some_and(|noted| noted.id.as_ref() == Some(&key.id)) {
             return;
         }
@@ -213,7 +214,7 @@ impl EventLog {
         }
     }
 
-    /// The time since which the log is complete.
+    /// No events after this time are missing.
     pub fn since_ms(&self) -> i64 {
         self.since_ms
     }
@@ -223,12 +224,12 @@ impl EventLog {
         self.noted.iter().rev().map(Arc::as_ref)
     }
 
-    /// All events, for work that must not keep the log locked.
+    /// Copies out all events, so that they can be processed without holding the lock.
     pub fn events(&self) -> Events {
         Events { newest_first: self.noted.iter().rev().cloned().collect(), since_ms: self.since_ms }
     }
 
-    /// The last events of one instance, newest first. Its first registration is not among them.
+    /// Up to `limit` events of one instance, newest first, excluding its initial registration.
     pub fn of(&self, key: &Key, most: usize) -> Vec<Noted> {
         let is_of_key = |noted: &&Noted| {
             noted.id.as_ref() == Some(&key.id)
@@ -251,7 +252,7 @@ mod tests {
     use crate::registry::{Change, Metadata, Origin, Registry};
 
     impl EventLog {
-        /// Notes the changes of an entry by one author. `registry` is the state after it.
+        /// Records the changes of a single-author entry. `registry` is the state after the entry.
         pub fn note_entry(&mut self, changes: &[Change], author: Author, registry: &Registry) {
             let mut authors = Authors::default();
             authors.sign(0..changes.len(), author);
@@ -261,7 +262,7 @@ mod tests {
         fn note_signed(&mut self, changes: &[Change], authors: &Authors, registry: &Registry) {
             let feed = ChangeFeed::after_entry(0, registry);
             feed.record(1, changes, authors, registry);
-            let part = feed.after(Position::end_of(0), &[]).expect("all changes");
+            let part = feed.after(Position::end_of(0), &[]).expect("feed should retain all changes");
             part.changes.iter().for_each(|recorded| self.note_change(recorded));
         }
     }

@@ -1,4 +1,4 @@
-//! One history for all threads, and the followers that wait for changes of their applications.
+//! The change feed: a thread-safe history, and the subscribers waiting for changes to their topics.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -16,29 +16,28 @@ use super::topic::Topic;
 use crate::registry::{Change, Registry};
 use crate::runtime::lock;
 
-/// The shortest time between two rounds in which followers are woken. Changes within it reach them together, which costs
-/// one write for each connection instead of several.
+/// Minimum interval between wakeup rounds. Changes within it are batched into one write per connection.
 const PAUSE: Duration = Duration::from_millis(20);
-/// This many followers are woken before the node's other work has its turn.
+/// Number of subscribers to wake before yielding to other tasks.
 const WOKEN_AT_ONCE: usize = 64;
-/// Changes that are taken from the history under its lock at once.
+/// Maximum number of changes read per acquisition of the history lock.
 const MOST_AT_ONCE: usize = 256;
 
-/// A shared [`History`].
+/// A shared [`ChangeHistory`] with change notifications.
 #[derive(Debug)]
 pub struct ChangeFeed {
     history: Mutex<History>,
-    /// Notified after an entry with changes.
+    /// Notified after each entry that has changes.
     recorded: Notify,
     changed: Mutex<Changed>,
     listeners: Mutex<Listeners>,
 }
 
-/// When this node learned of changes.
+/// When this node recorded recent changes.
 #[derive(Debug)]
 struct Changed {
     last: Instant,
-    /// The oldest change that followers were not woken for.
+    /// The oldest change that subscribers have not been woken for.
     oldest_unheard: Option<Instant>,
 }
 
@@ -48,14 +47,14 @@ impl Changed {
     }
 }
 
-/// By topic those who follow it; `None` for those who follow everything.
+/// Subscribers by topic. The `None` key holds those subscribed to all changes.
 type Listeners = HashMap<Option<Topic>, HashMap<u64, Arc<Alarm>, RandomState>, RandomState>;
 
-/// Wakes one follower.
+/// Wakes one subscriber.
 #[derive(Debug, Default)]
 struct Alarm {
     notify: Notify,
-    /// When this node learned of the oldest change that the follower has not been woken for.
+    /// When this node recorded the oldest change that the subscriber has not picked up.
     since: Mutex<Option<Instant>>,
 }
 
@@ -68,7 +67,7 @@ impl Alarm {
     }
 }
 
-/// A follower that waits for changes. Some calls of [`Listener::changed`] return although nothing matches.
+/// A subscription to the feed. [`ChangeListener::changed`] can return spuriously.
 #[derive(Debug)]
 pub struct Listener {
     changes: Arc<ChangeFeed>,
@@ -78,7 +77,7 @@ pub struct Listener {
 }
 
 impl ChangeFeed {
-    /// For a state that has all entries up to this index.
+    /// Creates an empty feed for a registry that has applied all entries up to `index`.
     pub fn after_entry(index: u64, registry: &Registry) -> Self {
         Self {
             history: Mutex::new(History::after_entry(index, registry)),
@@ -96,7 +95,7 @@ impl ChangeFeed {
         lock(&self.listeners)
     }
 
-    /// Adds the changes of the next entry. `registry` is the state after it.
+    /// Records the changes of the next log entry. `registry` is the state after the entry.
     pub fn record(&self, index: u64, changes: &[Change], authors: &Authors, registry: &Registry) {
         if self.history().record(index, changes, authors, registry) {
             self.has_changed();
@@ -111,55 +110,48 @@ impl ChangeFeed {
         self.recorded.notify_one();
     }
 
-    /// The time since the last change.
     pub fn quiet(&self) -> Duration {
         lock(&self.changed).last.elapsed()
     }
 
-    /// Begins anew after an entry, because a snapshot replaced the state. All followers have to begin anew too.
+    /// Clears the history after a snapshot has replaced the state. All subscribers must resync.
     pub fn begin_after(&self, index: u64, registry: &Registry) {
         *self.history() = History::after_entry(index, registry);
         self.has_changed();
     }
 
-    /// See [`History::since`].
+    /// See [`ChangeHistory::start`].
     pub fn since(&self) -> Position {
         self.history().since()
     }
 
-    /// The position after the last entry.
+    /// The position after the last applied entry.
     pub fn end(&self) -> Position {
         self.history().end()
     }
 
-    /// See [`History::position_at`].
+    /// See [`ChangeHistory::position_at`].
     pub fn position_at(&self, at_ms: i64) -> Position {
         self.history().position_at(at_ms)
     }
 
-    /// See [`History::since_ms`].
+    /// See [`ChangeHistory::since_ms`].
     pub fn since_ms(&self) -> i64 {
         self.history().since_ms()
     }
 
-    /// See [`History::reaches_back_to`].
+    /// See [`ChangeHistory::covers`].
     pub fn reaches_back_to(&self, at_ms: i64) -> bool {
         self.history().reaches_back_to(at_ms)
     }
 
-    /// The next changes after a position.
-    ///
-    /// # Errors
-    /// [`Outdated`] as [`History::after`].
+    /// The next batch of changes after `position`. See [`ChangeHistory::after`].
     pub fn after(&self, position: Position, topics: &[Topic]) -> Result<Part, Outdated> {
         self.history().after(position, topics, MOST_AT_ONCE)
     }
 
-    /// Moves a follower on past changes that it does not see. Returns what it sees next, at most `MOST_AT_ONCE` changes;
-    /// none if there is nothing.
-    ///
-    /// # Errors
-    /// [`Outdated`] as [`History::after`].
+    /// Returns the next changes that match `filter`, at most `MAX_BATCH_CHANGES`, and advances `position`
+    /// past them and any skipped ones. An empty result means that the subscriber is caught up.
     pub fn next(
         &self,
         position: &mut Position,
@@ -168,7 +160,7 @@ impl ChangeFeed {
         loop {
             let part = self.after(*position, filter.topics())?;
             *position = part.position;
-            // The filter decodes documents, which must not happen under the lock.
+            // The filter decodes documents, so it must run outside the lock.
             let see = |recorded: Arc<Recorded>| filter.see(&recorded).map(|seen| (recorded, seen));
             let seen: Vec<_> = part.changes.into_iter().filter_map(see).collect();
             if !seen.is_empty() || part.is_last {
@@ -177,7 +169,8 @@ impl ChangeFeed {
         }
     }
 
-    /// The last entry up to which a follower has everything that it sees, if it was sent all up to `index`.
+    /// The highest log index through which a subscriber is up to date, given that it has received everything
+    /// up to `index`.
     pub fn complete_for(&self, index: u64, filter: &Filter) -> u64 {
         let mut position = Position::end_of(index);
         match self.next(&mut position, filter) {
@@ -186,7 +179,7 @@ impl ChangeFeed {
         }
     }
 
-    /// Waits for changes with one of these topics from now on; without any, for all changes.
+    /// Subscribes to future changes on `topics`, or to all changes if `topics` is empty.
     pub fn listen(self: &Arc<Self>, topics: &[Topic]) -> Listener {
         let topics: Vec<Option<Topic>> = match topics {
             [] => vec![None],
@@ -200,7 +193,7 @@ impl ChangeFeed {
         Listener { changes: self.clone(), id, topics, alarm }
     }
 
-    /// Wakes all followers, whatever they follow.
+    /// Wakes all subscribers, regardless of topic.
     pub fn wake_all(&self) {
         self.ring_all(None);
     }
@@ -209,14 +202,15 @@ impl ChangeFeed {
         self.listeners().values().flat_map(HashMap::values).for_each(|listener| listener.ring(since));
     }
 
-    /// Wakes followers after each change of what they follow, once it is `applied`: the view has it by then. Before that it
-    /// prepares what they will all ask for. Runs until it is dropped; without it nobody is woken.
+    /// Wakes the subscribers of changed topics. Each round first waits for `applied`, so that the view
+    /// includes the changes, and runs `prepare` to warm what they will all request. Runs until dropped;
+    /// subscribers are not notified of changes without it.
     pub async fn wake_listeners<P>(&self, mut applied: watch::Receiver<u64>, prepare: impl Fn() -> P)
     where
         P: Future<Output = ()>,
     {
         let mut position = self.end();
-        // Some may have waited for changes before that.
+        // Subscribers may be waiting for changes recorded before this task started.
         self.wake_all();
         loop {
             self.recorded.notified().await;
@@ -237,7 +231,7 @@ impl ChangeFeed {
                     }
                 }
             }
-            // An error means that the node has stopped.
+            // An error means that the node is shutting down.
             drop(applied.wait_for(|applied| *applied >= position.index()).await);
             prepare().await;
             if is_outdated {
@@ -257,8 +251,8 @@ impl ChangeFeed {
 }
 
 impl Listener {
-    /// Returns after the next change, or at once if there was one since the last call, with the time when this node learned of
-    /// the first of them.
+    /// Waits for the next change, or returns immediately if one occurred since the last call. Returns when
+    /// this node recorded the oldest such change.
     pub async fn changed(&self) -> Option<Instant> {
         self.alarm.notify.notified().await;
         lock(&self.alarm.since).take()

@@ -1,4 +1,4 @@
-//! Which instances a follower wants to see.
+//! Filters that select the instances a subscriber watches.
 
 use std::sync::Arc;
 
@@ -6,48 +6,45 @@ use super::history::{Recorded, What, Zones};
 use super::topic::Topic;
 use crate::registry::{AppName, LaneApp, Registration, Status, vip_names};
 
-/// Values of one parameter.
+/// Maximum number of values per parameter.
 const MOST_VALUES: usize = 100;
 
-/// An instance matches if it has one of the values of each parameter that was given.
+/// An instance matches if, for every parameter given, it has one of the listed values.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
 pub struct Filter {
     apps: Vec<AppName>,
     vips: Vec<String>,
     zones: Vec<String>,
     statuses: Vec<Status>,
-    /// Made of the applications or else of the VIP addresses.
+    /// Derived from `apps`, or from `vips` if `apps` is empty.
     topics: Vec<Topic>,
 }
 
-/// What a follower sees of a change.
+/// How a change appears to a subscriber with a given filter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Seen {
-    /// The instance is now as the change says.
+    /// The instance was added or updated.
     Put,
-    /// The instance is gone, or does not match any more.
+    /// The instance was removed or no longer matches.
     Deleted,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum FilterError {
     #[error(
-        "there is no parameter {0:?} here; there are app, vip, zone and status, and to watch also position and wait"
+        "unknown parameter {0:?}: expected app, vip, zone or status (watches also accept position and wait)"
     )]
     UnknownParameter(String),
-    #[error("there is no status {0:?}; there are UP, DOWN, STARTING, OUT_OF_SERVICE and UNKNOWN")]
+    #[error("unknown status {0:?}: expected UP, DOWN, STARTING, OUT_OF_SERVICE or UNKNOWN")]
     UnknownStatus(String),
-    #[error("no application can be called {0:?}")]
+    #[error("invalid application name {0:?}")]
     BadApplication(String),
-    #[error("{0} has more than {MOST_VALUES} values; leave it out to get everything")]
+    #[error("{0} has more than {MOST_VALUES} values: omit it to match everything")]
     TooMany(&'static str),
 }
 
 impl Filter {
-    /// Adds the values of a parameter, separated by commas. An empty value changes nothing.
-    ///
-    /// # Errors
-    /// [`FilterError`] if the parameter does not exist or cannot have this value.
+    /// Adds a parameter's comma-separated values. Empty values are ignored.
     pub fn add(&mut self, name: &str, values: &str) -> Result<(), FilterError> {
         let values = || values.split(',').map(str::trim).filter(|value| !value.is_empty());
         match name {
@@ -69,22 +66,22 @@ impl Filter {
         Ok(())
     }
 
-    /// One of them is a topic of every change that the follower sees; empty if that can be any change.
+    /// Every matching change has at least one of these topics. Empty if any change can match.
     pub fn topics(&self) -> &[Topic] {
         &self.topics
     }
 
-    /// The applications that it is limited to; empty for all.
+    /// The selected applications; empty means all.
     pub fn apps(&self) -> &[AppName] {
         &self.apps
     }
 
-    /// The VIP addresses that it is limited to, in lower case; empty for all.
+    /// The selected VIP addresses, in lowercase; empty means all.
     pub fn vips(&self) -> &[String] {
         &self.vips
     }
 
-    /// Whether an instance matches. Its document is decoded only if the filter needs that.
+    /// Whether an instance matches. Decodes its document only if the filter requires it.
     pub fn matches(&self, app: &AppName, registration: &Registration) -> bool {
         self.matches_but_for_zone(app, registration)
             && (self.zones.is_empty() || self.has_zone(zone_of(registration).as_ref()))
@@ -97,7 +94,7 @@ impl Filter {
             && (self.vips.is_empty() || self.has_vip(registration))
     }
 
-    /// Lanes are seen only by those who ask for them by name.
+    /// Lane instances only match filters that name an application or VIP.
     fn asks_by_name(&self) -> bool {
         !self.apps.is_empty() || !self.vips.is_empty()
     }
@@ -113,7 +110,7 @@ impl Filter {
         zone.is_some_and(|zone| self.zones.contains(zone))
     }
 
-    /// What the follower sees of a change, if anything.
+    /// How a change appears through this filter, or `None` if it is filtered out.
     pub fn see(&self, recorded: &Recorded) -> Option<Seen> {
         let What::Instance { key, before, after, .. } = &recorded.what else {
             return None;
@@ -130,7 +127,7 @@ impl Filter {
     }
 }
 
-/// The zone of an instance in lower case.
+/// The instance's zone, in lowercase.
 pub(super) fn zone_of(registration: &Registration) -> Option<String> {
     registration.instance.summary().zone.map(|zone| zone.to_lowercase())
 }
@@ -140,7 +137,7 @@ fn status(text: &str) -> Result<Status, FilterError> {
     Status::from_exact(&plain).ok_or_else(|| FilterError::UnknownStatus(text.to_owned()))
 }
 
-/// Keeps the values in order and once each, so that the same filter is equal however it was written.
+/// Keeps the values sorted and deduplicated, so that equivalent filters compare equal.
 fn extend<T: Ord>(
     known: &mut Vec<T>,
     values: impl Iterator<Item = Result<T, FilterError>>,
@@ -173,16 +170,16 @@ mod tests {
     #[test]
     fn lanes_are_seen_by_those_who_name_them() {
         let key = key_of("ORDERS-LANE-A", "laptop");
-        let metadata = LaneName::parse("a").expect("a lane").metadata("orders");
+        let metadata = LaneName::parse("a").expect("valid lane name").metadata("orders");
         let instance =
             Instance { metadata, vip_address: Some("orders-lane-a".into()), ..plain_instance(&key) };
         let laptop = Registration { instance: instance.into(), ..plain_registration(&key) };
         let sees = |pairs: &[(&str, &str)], of: &Registration| {
-            filter(pairs).expect("a filter").matches(&key.app, of)
+            filter(pairs).expect("valid filter").matches(&key.app, of)
         };
         assert!(!sees(&[], &laptop) && !sees(&[("status", "UP")], &laptop));
         assert!(sees(&[("app", "orders-lane-a")], &laptop) && sees(&[("vip", "orders-lane-a")], &laptop));
-        assert!(sees(&[], &plain_registration(&key)), "it is only called so");
+        assert!(sees(&[], &plain_registration(&key)), "a qualified name alone does not make a lane");
     }
 
     #[test]

@@ -1,7 +1,7 @@
-//! The last changes of instances in the order of the log, each with what the instance was before. That is how a follower
-//! that comes back learns that an instance does not match its filter any more.
+//! Recent instance changes in log order. Each includes the previous registration, so a reconnecting
+//! subscriber can detect that an instance no longer matches its filter.
 //!
-//! It is pure, and depends on nothing but the log: nodes that applied the same entries have the same history.
+//! The history is a pure function of the log: nodes that applied the same entries have the same history.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, OnceLock};
@@ -19,30 +19,29 @@ use crate::registry::{
     AlertEvent, Author, Cause, Change, Key, Registration, Registry, Scope, SelfPreservation,
 };
 
-/// Changes are kept for so long, by the log's clock.
+/// How long changes are retained, in log time.
 pub const RETENTION_MS: i64 = 180_000;
-/// Changes that are kept at most.
+/// Maximum number of retained changes.
 pub const MAX_CHANGES: usize = 20_000;
-/// The documents of the changes may have so many bytes, with the texts that are made of them.
+/// Memory limit for the retained documents and their serialized forms.
 const MAX_BYTES: usize = 96 * 1024 * 1024;
-/// The text of an instance has about four times as many bytes as its stored document.
+/// A serialized instance is about four times the size of its stored document.
 const TEXT_PER_DOCUMENT: usize = 4;
-/// What a topic of a change takes by and large, with its place in the list of that topic.
+/// Approximate memory per topic of a change, including its entry in the topic index.
 const TOPIC_BYTES: usize = 100;
 
-/// A change, with its place in the order of all changes.
+/// A change and its position in the history.
 #[derive(Debug)]
 pub struct Recorded {
     pub position: Position,
-    /// The time of the log's clock, epoch milliseconds.
+    /// Log time in epoch milliseconds.
     pub at_ms: i64,
     pub what: What,
-    /// `None` if it is not known.
     pub author: Option<Arc<Author>>,
-    /// The mark of the cluster.
+    /// The cluster ID prefix, or 0 if there is no ID yet.
     cluster: u32,
     topics: Box<[Topic]>,
-    /// Boxed like the text, because few changes are asked for them.
+    /// Boxed, like `text`, because most changes never need it.
     zones: OnceLock<Box<Zones>>,
     text: OnceLock<Box<Bytes>>,
 }
@@ -52,38 +51,38 @@ pub enum What {
     /// An instance was registered, changed or removed.
     Instance {
         key: Key,
-        /// `None` if it was not there.
+        /// `None` if the instance is new.
         before: Option<Arc<Registration>>,
-        /// `None` if it is gone.
+        /// `None` if the instance was removed.
         after: Option<Arc<Registration>>,
         cause: Cause,
-        /// Whether this change took the last instance that was UP from its application, and how many others are left.
+        /// If this change left the application without an `UP` instance, the number of instances that remain.
         outage: Option<usize>,
     },
-    /// Self-preservation began, or ended (`None`).
+    /// Self-preservation was activated, or deactivated (`None`).
     SelfPreservation { scope: Scope, in_force: Option<SelfPreservation> },
     /// See [`Change::Alert`].
     Alert(Option<Arc<AlertEvent>>),
 }
 
-/// The zone of an instance before and after a change, in lower case.
+/// An instance's lowercase zone before and after a change.
 #[derive(Debug, Default)]
 pub(super) struct Zones {
     pub before: Option<String>,
     pub after: Option<String>,
 }
 
-/// A part of the history.
+/// The result of one read from the history.
 #[derive(Debug)]
 pub struct Part {
     pub changes: Vec<Arc<Recorded>>,
-    /// No other change up to here is about the topics that were asked for.
+    /// Where to resume. No matching change up to this position was omitted.
     pub position: Position,
-    /// Whether there is nothing later.
+    /// Whether the read reached the end of the history.
     pub is_last: bool,
 }
 
-/// The history does not reach back to a position, or not yet forward.
+/// The requested position has been evicted from the history or is ahead of it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Outdated;
 
@@ -93,26 +92,26 @@ pub struct History {
     by_topic: HashMap<Topic, VecDeque<Arc<Recorded>>, RandomState>,
     counts: Counts,
     bytes: usize,
-    /// All changes after this position are there.
+    /// All changes after this position are retained.
     since: Position,
-    /// So are all changes after this time of the log's clock.
+    /// All changes after this log time are retained.
     since_ms: i64,
-    /// The last entry that was applied.
+    /// The index of the last applied entry.
     end: u64,
 }
 
 impl Recorded {
-    /// The text of the change for its followers, which is made once for all of them.
+    /// The serialized change, computed once and shared by all subscribers.
     pub fn text(&self, make: impl FnOnce() -> Bytes) -> &Bytes {
         self.text.get_or_init(|| make().into())
     }
 
-    /// Its position as clients get it.
+    /// The event ID that is sent to clients.
     pub fn id(&self) -> MarkedPosition {
         MarkedPosition { position: self.position, cluster: self.cluster }
     }
 
-    /// The zones of the instance, which are decoded once for all followers.
+    /// The instance's zones, decoded once and shared by all subscribers.
     pub(super) fn zones(&self) -> &Zones {
         let zone = |of: &Option<Arc<Registration>>| of.as_deref().and_then(zone_of);
         self.zones.get_or_init(|| match &self.what {
@@ -121,12 +120,12 @@ impl Recorded {
         })
     }
 
-    /// What it is about; nothing if it changed no instance.
+    /// Empty unless this is an instance change.
     pub(super) fn topics(&self) -> &[Topic] {
         &self.topics
     }
 
-    /// The memory that it takes, by and large.
+    /// Approximate memory usage.
     fn bytes(&self) -> usize {
         let What::Instance { before, after, .. } = &self.what else {
             return size_of::<Self>();
@@ -138,7 +137,7 @@ impl Recorded {
 }
 
 impl History {
-    /// An empty history after the entry with this index. `registry` is the state after that entry.
+    /// An empty history that starts after log entry `index`. `registry` is the state after that entry.
     pub fn after_entry(index: u64, registry: &Registry) -> Self {
         Self {
             changes: VecDeque::new(),
@@ -151,18 +150,18 @@ impl History {
         }
     }
 
-    /// The position of the last change that was dropped. All later ones are there.
+    /// The position of the last evicted change. All later changes are retained.
     pub fn since(&self) -> Position {
         self.since
     }
 
-    /// The position after the last entry.
+    /// The position after the last applied entry.
     pub fn end(&self) -> Position {
         Position::end_of(self.end)
     }
 
-    /// Adds the changes of the next entry, and drops old ones. `registry` is the state after the entry. Returns whether
-    /// there is anything new for a follower.
+    /// Records the changes of the next log entry and evicts old ones. `registry` is the state after the
+    /// entry. Returns whether anything was recorded.
     pub fn record(&mut self, index: u64, changes: &[Change], authors: &Authors, registry: &Registry) -> bool {
         self.end = index;
         let at_ms = registry.now_ms();
@@ -185,7 +184,7 @@ impl History {
                     after: None,
                     cause: *cause,
                 },
-                // Later figures of the same self-preservation are no news.
+                // Record only activation and deactivation, not statistics updates.
                 Change::SelfPreservation { scope, in_force }
                     if in_force.is_none_or(|in_force| in_force.since_ms == at_ms) =>
                 {
@@ -238,10 +237,9 @@ impl History {
         }
     }
 
-    /// The changes after a position, at most `most` of them. With `topics`, only those about one of these.
+    /// Up to `limit` changes after `position`, restricted to `topics` unless that is empty.
     ///
-    /// # Errors
-    /// [`Outdated`] if changes after the position were dropped, or the position is later than the last entry.
+    /// Fails if changes after `position` were evicted or `position` is past the last applied entry.
     pub fn after(&self, position: Position, topics: &[Topic], most: usize) -> Result<Part, Outdated> {
         if position < self.since || position > self.end() {
             return Err(Outdated);
@@ -253,7 +251,7 @@ impl History {
                 let mut changes: Vec<_> =
                     of_topic.flat_map(|changes| later(changes, position, most + 1)).collect();
                 changes.sort_unstable_by_key(|recorded| recorded.position);
-                // A change can be about several of them.
+                // A change can match several topics.
                 changes.dedup_by_key(|recorded| recorded.position);
                 changes
             }
@@ -264,25 +262,25 @@ impl History {
         Ok(Part { changes, position: last.unwrap_or(self.end()), is_last })
     }
 
-    /// The position before the first change that is later than this time of the log's clock.
+    /// The position just before the first change after log time `at_ms`.
     pub fn position_at(&self, at_ms: i64) -> Position {
         let later = self.changes.partition_point(|recorded| recorded.at_ms <= at_ms);
         let before = later.checked_sub(1).and_then(|place| self.changes.get(place));
         before.map_or(self.since, |recorded| recorded.position)
     }
 
-    /// The time of the log's clock since which all changes are there.
+    /// The log time after which all changes are retained.
     pub fn since_ms(&self) -> i64 {
         self.since_ms
     }
 
-    /// Whether all changes after this time of the log's clock are there.
+    /// Whether all changes after log time `at_ms` are retained.
     pub fn reaches_back_to(&self, at_ms: i64) -> bool {
         at_ms >= self.since_ms
     }
 }
 
-/// The first changes of a list after a position.
+/// The first `limit` changes after `position`.
 fn later(changes: &VecDeque<Arc<Recorded>>, position: Position, most: usize) -> Vec<Arc<Recorded>> {
     let first = changes.partition_point(|recorded| recorded.position <= position);
     changes.range(first..).take(most).cloned().collect()

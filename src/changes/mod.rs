@@ -1,9 +1,9 @@
-//! The recent changes of instances, for everybody who follows them: held reads, watchers, gRPC programs and Envoys, webhooks, and
-//! the dashboard's list of events.
+//! Recent instance changes for all subscribers: long polls, watches, xDS clients, webhooks and the
+//! dashboard's event list.
 //!
-//! [`History`] is pure and bounded. [`ChangeFeed`] shares one among threads, and wakes those whose [`Topic`]s changed. A
-//! follower has no queue of its own, only a [`Position`] in the history: a slow one takes no memory, and one that falls
-//! out of the history has to begin anew.
+//! [`ChangeHistory`] is deterministic and bounded. [`ChangeFeed`] shares it between threads and wakes the
+//! subscribers of changed [`ChangeTopic`]s. A subscriber has no queue, only a [`FeedPosition`], so a slow one
+//! uses no extra memory. One that falls behind the history must resync.
 
 mod authors;
 pub mod event_log;

@@ -1,5 +1,5 @@
-//! Finds the changes that leave an application without an instance that is UP. It counts along, because a look at all
-//! instances after each change would cost the more the larger an application is.
+//! Detects changes that leave an application without an `UP` instance. Counts are maintained incrementally,
+//! because a scan after each change would be linear in the application's size.
 
 use std::collections::HashMap;
 
@@ -7,7 +7,7 @@ use foldhash::fast::RandomState;
 
 use crate::registry::{AppName, Change, Registration, Registry, Status};
 
-/// The instances of each application. Applications without instances have no entry.
+/// Instance counts per application. Applications without instances have no entry.
 #[derive(Debug, Default)]
 pub struct Counts(HashMap<AppName, Count, RandomState>);
 
@@ -29,8 +29,8 @@ impl Counts {
         Self(applications.collect())
     }
 
-    /// Counts the changes of an entry. Returns the places of those that took the last instance that was UP from an
-    /// application, with the number of instances that it still has. What a later change of the entry mends is no outage.
+    /// Applies an entry's changes to the counts. Maps the index of each change that caused an outage to the
+    /// application's remaining instance count. An outage that ends within the same entry is not reported.
     pub fn outages(&mut self, changes: &[Change]) -> HashMap<usize, usize> {
         let mut losses = HashMap::new();
         for (place, change) in changes.iter().enumerate() {

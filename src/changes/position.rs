@@ -1,27 +1,27 @@
-//! A place in the order of all changes, which is the same at every node.
+//! Positions in the change history, which are the same on every node.
 
 use std::fmt;
 use std::str::FromStr;
 
-/// The log index of an entry, and the number of a change in it, from 1 on. `17-2` is the second change of entry 17, and
-/// `17` the end of that entry.
+/// A log index and the 1-based number of a change within that entry. `17-2` is the second change of entry 17,
+/// and `17` is the end of that entry.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Position {
     index: u64,
     change: u32,
 }
 
-/// A position as clients get it, with the [mark](crate::cluster::ClusterId::mark) of its cluster: `17-2.9f3c21ab`. A cluster
-/// that was recovered or founded anew has other changes at the same positions.
+/// A position as sent to clients, qualified by the [cluster ID prefix](crate::cluster::ClusterId::prefix):
+/// `17-2.9f3c21ab`. A recovered or re-bootstrapped cluster has different changes at the same positions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct MarkedPosition {
     pub position: Position,
-    /// 0 if it is not known; then it is left out.
+    /// 0 if unknown, in which case it is omitted from the string form.
     pub cluster: u32,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("is no position; give the id of an event, such as 4711-2.9f3c21ab, or a log index")]
+#[error("is not a valid position: expected an event ID such as 4711-2.9f3c21ab, or a log index")]
 pub struct PositionError;
 
 impl Position {
@@ -38,7 +38,7 @@ impl Position {
         self.index
     }
 
-    /// The last entry whose changes are all before this position.
+    /// The last entry whose changes are all at or before this position.
     pub fn complete_index(self) -> u64 {
         if self.change == u32::MAX { self.index } else { self.index.saturating_sub(1) }
     }
@@ -69,7 +69,8 @@ impl FromStr for Position {
 }
 
 impl MarkedPosition {
-    /// Whether it is of this cluster, as far as both are known. A cluster gets its id some seconds after it was founded.
+    /// Whether this position can belong to `cluster`. An unknown ID matches any cluster, because a cluster
+    /// only gets its ID a few seconds after bootstrap.
     pub fn may_be_of(self, cluster: u32) -> bool {
         self.cluster == cluster || self.cluster == 0 || cluster == 0
     }
@@ -97,7 +98,7 @@ impl FromStr for MarkedPosition {
     }
 }
 
-/// Only digits: `parse` takes a sign too.
+/// Accepts only digits, because `parse` would also accept a sign.
 fn number(text: &str) -> Result<&str, PositionError> {
     let is_plain = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
     if is_plain { Ok(text) } else { Err(PositionError) }
@@ -120,7 +121,7 @@ mod tests {
 
     #[test]
     fn a_position_can_say_which_cluster_it_is_of() {
-        let marked: MarkedPosition = "17-2.9f3c21ab".parse().expect("a position");
+        let marked: MarkedPosition = "17-2.9f3c21ab".parse().expect("valid position");
         assert_eq!(marked, MarkedPosition { position: Position::of_change(17, 2), cluster: 0x9f3c_21ab });
         for text in ["17", "17-2", "17.0000beef", "17-2.9f3c21ab"] {
             assert_eq!(text.parse::<MarkedPosition>().expect(text).to_string(), text);
@@ -128,7 +129,7 @@ mod tests {
         for text in ["", "17.", ".1", "17.+1", "17.x", "17.1.1", "17.123456789"] {
             assert_eq!(text.parse::<MarkedPosition>(), Err(PositionError), "{text:?}");
         }
-        let plain: MarkedPosition = "17-2".parse().expect("a position");
+        let plain: MarkedPosition = "17-2".parse().expect("valid position");
         assert!(marked.may_be_of(0x9f3c_21ab) && marked.may_be_of(0) && plain.may_be_of(5));
         assert!(!marked.may_be_of(5));
     }

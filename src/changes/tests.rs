@@ -1,4 +1,4 @@
-//! Followers against the log: whoever comes and goes, at any node, has in the end what the registry has.
+//! Subscribers must converge on the registry's state, even if they disconnect or switch nodes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use crate::registry::{
 
 type Known = BTreeMap<Key, (Status, EncodedInstance)>;
 
-/// A follower that reads a few changes at a time.
+/// A simulated subscriber that reads in small batches.
 struct Follower {
     filter: Filter,
     position: Position,
@@ -30,17 +30,17 @@ impl Follower {
     fn read(&mut self, history: &History, registry: &Registry, breaks_off: bool) {
         loop {
             let Ok(part) = history.after(self.position, self.filter.topics(), 2) else {
-                assert!(self.position < history.since(), "{} is in the history", self.position);
+                assert!(self.position < history.since(), "{} is retained but was rejected", self.position);
                 let has_last_entry = self.position.complete_index() + 1 < history.end().index();
-                assert!(has_last_entry, "{}: the last entry is always in the history", self.position);
+                assert!(has_last_entry, "{}: the last entry must always be retained", self.position);
                 self.known = shown(registry, &self.filter);
                 self.position = history.end();
                 return;
             };
             for recorded in &part.changes {
-                assert!(recorded.position > self.position, "{} came twice", recorded.position);
-                // What a client sends back, whether or not it saw this change.
-                self.position = recorded.position.to_string().parse().expect("a position");
+                assert!(recorded.position > self.position, "{} was delivered twice", recorded.position);
+                // Round-trip the position as a client would, whether or not the change matched.
+                self.position = recorded.position.to_string().parse().expect("valid position");
                 if let Some(seen) = self.filter.see(recorded) {
                     self.take(recorded, seen);
                 }
@@ -59,10 +59,10 @@ impl Follower {
         let What::Instance { key, after, .. } = &recorded.what else { panic!("{recorded:?}") };
         match seen {
             Seen::Put => {
-                let after = after.as_ref().expect("an instance");
+                let after = after.as_ref().expect("a put should carry a registration");
                 self.known.insert(key.clone(), (after.status, after.instance.clone()));
             }
-            Seen::Deleted => assert!(self.known.remove(key).is_some(), "{key} was never put"),
+            Seen::Deleted => assert!(self.known.remove(key).is_some(), "{key} was deleted without a prior put"),
         }
     }
 }
@@ -79,13 +79,13 @@ fn filter() -> impl Strategy<Value = Filter> {
         let mut filter = Filter::default();
         let given = [("app", apps.as_deref()), ("status", status), ("zone", zone), ("vip", vip)].into_iter();
         for (name, value) in given.filter_map(|(name, value)| Some((name, value?))) {
-            filter.add(name, value).expect("a good filter");
+            filter.add(name, value).expect("valid filter");
         }
         filter
     })
 }
 
-/// What a follower does after an entry.
+/// What the subscriber does after each entry.
 #[derive(Debug, Clone, Copy)]
 enum Move {
     Away,
@@ -112,7 +112,7 @@ proptest! {
         for (place, (entry, next)) in entries.iter().zip(moves).enumerate() {
             let index = place as u64 + 1;
             if place == restarted {
-                // It has the state, but not how that came about.
+                // A restarted node has the state but no history.
                 nodes[1] = History::after_entry(place as u64, &registry);
             }
             let (_, changes) = entry.apply(&mut registry);
@@ -147,11 +147,11 @@ fn the_history_is_bounded_and_says_where_it_begins() {
     for index in 1..=many {
         register(&mut registry, &mut history, index, "i", Status::Up);
     }
-    let first: Position = "10-1".parse().expect("a position");
+    let first: Position = "10-1".parse().expect("valid position");
     assert_eq!(history.since(), first);
     let orders = [Topic::App(key_of("ORDERS", "i").app)];
     for topics in [&[][..], &orders] {
-        let part = history.after(first, topics, usize::MAX - 1).expect("it reaches back");
+        let part = history.after(first, topics, usize::MAX - 1).expect("position should be retained");
         assert_eq!((part.changes.len(), part.position), (MAX_CHANGES, Position::end_of(many)));
         assert!(history.after(Position::end_of(9), topics, 1).is_err());
         assert!(history.after(Position::end_of(many + 1), topics, 1).is_err());
@@ -169,7 +169,7 @@ fn the_last_instance_that_was_up_is_noticed() {
     registry.cancel(&key_of("ORDERS", "b"), Origin::Client, &mut changes);
     registry.cancel(&key_of("ORDERS", "a"), Origin::Client, &mut changes);
     history.record(4, &changes, &Authors::default(), &registry);
-    let part = history.after(Position::end_of(0), &[], 10).expect("all changes");
+    let part = history.after(Position::end_of(0), &[], 10).expect("history should retain all changes");
     let outages: Vec<_> = part
         .changes
         .iter()
@@ -189,7 +189,7 @@ async fn only_those_who_follow_an_application_or_its_vip_are_woken() {
     tokio::task::yield_now().await;
     let of = |name: &str, value: &str| {
         let mut filter = Filter::default();
-        filter.add(name, value).expect("a filter");
+        filter.add(name, value).expect("valid filter");
         changes.listen(filter.topics())
     };
     let (all, orders, billing) = (changes.listen(&[]), of("app", "orders"), of("app", "billing"));
@@ -199,7 +199,7 @@ async fn only_those_who_follow_an_application_or_its_vip_are_woken() {
     let former = Arc::new(Registration { instance: instance.into(), ..plain_registration(&key) });
     let removed = Change::Removed { key, former, cause: Cause::Expired };
     changes.record(1, &[removed], &Authors::default(), &Registry::default());
-    assert!(timeout(Duration::from_secs(60), all.changed()).await.is_err(), "the view does not have it yet");
+    assert!(timeout(Duration::from_secs(60), all.changed()).await.is_err(), "woke before the entry was applied");
     applies.send_replace(1);
     all.changed().await;
     orders.changed().await;

@@ -1,11 +1,11 @@
-//! What followers can be limited to: other changes do not wake them, and they do not look at those.
+//! Subscription topics. A subscriber is not woken for changes on other topics and does not scan them.
 
 use crate::registry::{AppName, Key, Registration, vip_names};
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Topic {
     App(AppName),
-    /// A VIP address in lower case.
+    /// A lowercase VIP name.
     Vip(Box<str>),
 }
 
@@ -14,7 +14,7 @@ impl Topic {
         Self::Vip(name.trim().to_lowercase().into())
     }
 
-    /// The topics of a change: the instance's application, and the VIP addresses that it has or had.
+    /// The topics of a change: the instance's application, and its VIPs before and after.
     pub(super) fn of_change(
         key: &Key,
         before: Option<&Registration>,

@@ -1,4 +1,4 @@
-//! `cluster`: shows the members of a running cluster, and changes them.
+//! `cluster`: shows and changes the membership of a running cluster.
 
 mod eureka_servers;
 mod health;
@@ -25,9 +25,10 @@ use crate::config::HostPort;
 use crate::input::whole_number;
 use crate::raft::{NodeId, voter_count_warning};
 
-/// Shows the members of a running cluster, adds and removes members, and transfers leadership
+/// Show cluster status, add or remove members, and transfer leadership
 ///
-/// It can ask any node, which forwards changes to the leader. The leader refuses changes that would lose the quorum.
+/// Any node accepts these requests and forwards changes to the leader. The leader rejects changes that would
+/// lose quorum.
 #[derive(Debug, Args)]
 pub struct ClusterArgs {
     #[command(flatten)]
@@ -39,76 +40,74 @@ pub struct ClusterArgs {
 
 #[derive(Debug, Subcommand)]
 enum Subcommands {
-    /// Shows the members, the leader and how far each member lags, or why there is no leader
+    /// Show the members, the leader and replication lag, or why there is no leader
     ///
-    /// It asks all nodes of --urls, so give all of them.
+    /// Queries every URL in --urls, so list all nodes.
     Status {
-        /// Prints JSON: the status from the leader, or else from another node, and the answer of each URL
+        /// Print JSON: the status from the leader (or another node) and the result for each URL
         #[arg(long)]
         json: bool,
-        /// Exits with 3 if there is no leader; without this, with 0 as soon as a node answers
+        /// Exit with 3 if there is no leader; by default, exit with 0 if any node responds
         #[arg(long)]
         exit_code: bool,
     },
-    /// Adds a node that was started with --join as a learner, which gets all data and serves reads but does not vote
+    /// Add a node started with --join as a learner, which replicates data and serves reads but cannot vote
     AddLearner {
-        /// Id of the node, and the address at which the other nodes reach it
+        /// Node ID and peer address
         #[arg(value_name = "ID=HOST:PORT", value_parser = new_member)]
         member: (NodeId, HostPort),
     },
-    /// Makes a learner a voter, once it has caught up
+    /// Promote a learner to voter once it has caught up
     Promote {
-        /// Id of the learner
+        /// Learner ID
         #[arg(value_name = "ID", value_parser = node_id)]
         node_id: NodeId,
     },
-    /// Sets the address at which the other nodes reach a member, after it was started with a new one
+    /// Update a member's peer address after restarting it with a new one
     SetAddress {
-        /// Id of the member, and its new address
+        /// Member ID and new peer address
         #[arg(value_name = "ID=HOST:PORT", value_parser = new_member)]
         member: (NodeId, HostPort),
     },
-    /// Removes a member for good; its id must never be used again
+    /// Remove a member permanently; its ID must never be reused
     ///
-    /// If there is no such member, nothing is to be done, and the exit code is 0 too: so it can be run again after an answer
-    /// was lost.
+    /// The command is idempotent: it also exits with 0 if the member does not exist, so it is safe to retry.
     Remove {
-        /// Id of the member
+        /// Member ID
         #[arg(value_name = "ID", value_parser = node_id)]
         node_id: NodeId,
     },
-    /// Makes another voter the leader
+    /// Transfer leadership to another voter
     ///
     /// With an ID, exits with 1 if a different node wins the election.
     TransferLeader {
-        /// Id of the new leader [default: the voter that lags least]
+        /// ID of the new leader [default: the voter with the least lag]
         #[arg(value_name = "ID", value_parser = node_id)]
         to: Option<NodeId>,
     },
-    /// Waits until there is a leader, and all members follow it and have caught up
+    /// Wait until there is a leader and all members follow it and have caught up
     ///
-    /// It asks each member, at its URL or through another node that reaches it.
+    /// Queries each member, directly or through another node that can reach it.
     WaitHealthy {
-        /// Fails with exit code 1 after this many seconds
+        /// Exit with 1 if the cluster is not healthy after this many seconds
         #[arg(long, value_name = "SECS", default_value_t = 60, value_parser = whole_number::<u32>(0..=1_000_000_000))]
         timeout_secs: u32,
     },
 }
 
-/// The result of a command that did not fail.
+/// The result of a successful command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Outcome {
     Done,
-    /// There is no leader, and the exit code has to say so.
+    /// There is no leader and `--exit-code` was set.
     NoLeader,
 }
 
-/// Up to a second passes until the leader notices that a member has stopped.
+/// The leader takes up to a second to detect that a member has stopped.
 const LEADER_NOTICE_TIME: Duration = Duration::from_secs(2);
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// # Errors
-/// If no node answers, or the leader refuses the change.
+/// Fails if no node responds or the leader rejects the change.
 pub fn run(args: ClusterArgs) -> anyhow::Result<Outcome> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
@@ -177,7 +176,7 @@ fn warn_about_voter_count(look: &Look) {
     }
 }
 
-/// Shows the status, and returns whether there is a leader.
+/// Prints the status and returns whether there is a leader.
 async fn show(client: &AdminClient, json: bool) -> anyhow::Result<bool> {
     let look = Look::at(client).await?;
     let (status, reasons) = (look.status.to_string(), reasons(&look));
@@ -201,11 +200,11 @@ async fn wait_healthy(client: &AdminClient, patience: Duration) -> anyhow::Resul
         let look = tokio::time::timeout_at(deadline, Look::at(client)).await;
         let reason = match look {
             Ok(Ok(look)) => {
-                // Only the first index counts: under load, a healthy member always lacks the newest entries.
+                // Pin the first commit index: under load, even a healthy member lags behind the latest.
                 committed = committed.or_else(|| look.committed_index());
                 match unhealthy(&look, committed.unwrap_or(0)) {
                     None if relies_on_leader(&look) && start.elapsed() < LEADER_NOTICE_TIME => {
-                        "some members can only be judged by the leader, which may not have noticed yet that one has stopped"
+                        "some members are visible only through the leader, which may not have detected a failure yet"
                             .to_owned()
                     }
                     None => return print(&format!("healthy: {}\n", look.status.summary())),
@@ -213,7 +212,7 @@ async fn wait_healthy(client: &AdminClient, patience: Duration) -> anyhow::Resul
                 }
             }
             Ok(Err(error)) => format!("{error:#}"),
-            Err(_) if last_reason.is_empty() => "no node answered".to_owned(),
+            Err(_) if last_reason.is_empty() => "no node responded".to_owned(),
             Err(_) => last_reason.clone(),
         };
         if Instant::now() >= deadline {
@@ -228,6 +227,6 @@ async fn wait_healthy(client: &AdminClient, patience: Duration) -> anyhow::Resul
 }
 
 fn new_member(text: &str) -> Result<(NodeId, HostPort), String> {
-    let (id, addr) = text.split_once('=').ok_or("write ID=HOST:PORT, such as 4=node4.internal:9761")?;
+    let (id, addr) = text.split_once('=').ok_or("expected ID=HOST:PORT, such as 4=node4.internal:9761")?;
     Ok((node_id(id)?, addr.parse().map_err(|error| format!("{error}"))?))
 }

@@ -1,5 +1,5 @@
-//! `config check`: shows the settings of `serve` and what would keep a node from starting with them. Also dispatches
-//! `config from-eureka`.
+//! `config check`: prints the effective `serve` configuration and anything that would prevent a node from
+//! starting. Also dispatches `config from-eureka`.
 
 use std::path::PathBuf;
 
@@ -26,17 +26,17 @@ enum Subcommands {
     FromEureka(FromEurekaArgs),
 }
 
-/// Shows every setting with its value and where that came from, and whether a node can start with them
+/// Print the value and source of every setting, and check that a node can start
 ///
-/// It takes the same flags, environment variables and config file as serve. It also checks what serve needs on this
-/// machine: the files of certificates and users, the data directory, and the ports, which it opens for a moment.
+/// Accepts the same flags, environment variables and config file as serve. Also checks the certificate and
+/// auth files, the data directory, and the ports, which it binds briefly.
 #[derive(Debug, Args)]
 struct CheckArgs {
-    /// TOML file of settings
+    /// TOML configuration file
     #[arg(long, value_name = "FILE", env = "RS_REGISTRY_CONFIG")]
     config: Option<PathBuf>,
 
-    /// Checks only the settings, for a node on another machine
+    /// Skip the file, directory and port checks, for a node on another machine
     #[arg(long)]
     settings_only: bool,
 
@@ -44,8 +44,6 @@ struct CheckArgs {
     settings: Flags,
 }
 
-/// # Errors
-/// If the configuration is invalid or cannot be translated.
 pub fn run(args: ConfigArgs) -> anyhow::Result<()> {
     match args.subcommand {
         Subcommands::Check(args) => check(&args),
@@ -62,7 +60,7 @@ fn check(args: &CheckArgs) -> anyhow::Result<()> {
     if let Some(warning) = node::unreachable_for_peers(&config) {
         print_to_stderr(&format!("warning: {warning}"));
     }
-    // A node that joins takes its membership from the cluster.
+    // A joining node takes its membership from the cluster.
     if let Some(warning) = voter_count_warning(config.initial_cluster.len()).filter(|_| !config.joins()) {
         print_to_stderr(&format!("warning: initial_cluster has two nodes, and {warning}"));
     }
@@ -73,11 +71,11 @@ fn check(args: &CheckArgs) -> anyhow::Result<()> {
     print("\na node can start with these settings\n")
 }
 
-/// Checks that this machine has what a node with these settings needs.
+/// Checks the files, directories and ports that the configuration requires on this machine.
 fn check_machine(config: &Config) -> anyhow::Result<()> {
     logging::init(LogFormat::Human, &config.log_filter)?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.context("cannot start the runtime of the check")?;
+    let runtime = runtime.context("cannot start the async runtime")?;
     let mut preflight = runtime.block_on(node::preflight(config));
     if preflight.is_running {
         print("\na node is running with this data directory, so the ports were not checked\n")?;

@@ -1,10 +1,10 @@
-//! Parses the commands in the manual's code blocks, so that no page shows an option that does not exist.
+//! Parses the commands in the manual's code blocks, to catch options that do not exist.
 
 use std::fs;
 
 use super::command;
 
-/// The code blocks that people copy, with continued lines joined.
+/// The lines of the `sh` and `ini` code blocks, with line continuations joined.
 fn code(page: &str) -> Vec<String> {
     let blocks = page.split("```").skip(1).step_by(2).filter_map(|block| block.split_once('\n'));
     let copied = blocks.filter(|(language, _)| ["sh", "ini"].contains(language));
@@ -13,7 +13,7 @@ fn code(page: &str) -> Vec<String> {
         .collect()
 }
 
-/// The words of the command of this program in the line, if there is one that is complete.
+/// The arguments of the `rs-registry` command on this line, if it has a complete one.
 fn words(line: &str) -> Option<Vec<&str>> {
     let line = if line.starts_with('#') { "" } else { line };
     let end = [" #", " | ", " > ", ";", " &"].iter().filter_map(|end| line.find(end)).min();
@@ -23,7 +23,7 @@ fn words(line: &str) -> Option<Vec<&str>> {
     let verbs = command();
     let begin =
         words.windows(2).position(|pair| is_program(pair[0]) && verbs.find_subcommand(pair[1]).is_some())?;
-    // Variables and what is left out have no value here.
+    // Skip commands with shell variables or elisions, which cannot be evaluated here.
     (!line.contains(['$', '…'])).then(|| words[begin..].to_vec())
 }
 
@@ -44,5 +44,5 @@ fn the_commands_of_the_manual_can_be_parsed() {
             }
         }
     }
-    assert!(count > 25, "only {count} commands are in the manual");
+    assert!(count > 25, "found only {count} commands in the manual");
 }

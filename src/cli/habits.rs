@@ -1,13 +1,13 @@
-//! Names the right command or option when somebody types the one of another tool: `status`, `list`, `start`, `--endpoints`.
+//! Suggests our equivalent when a user types another tool's command or option, such as `--endpoints`.
 
 use clap::Command;
 use clap::builder::StyledStr;
 use clap::error::{ContextKind, ContextValue, Error, ErrorKind};
 
-/// Words of other tools, and what to type or do here instead.
+/// Names used by other tools, and the replacement or hint to suggest.
 type Habit = (&'static [&'static str], &'static str);
 
-/// For words that are typed after a command (after the program itself, if it is empty): the command to use instead.
+/// Suggested commands, keyed by parent command. The empty string is the top level.
 const COMMANDS: [(&str, &[Habit]); 5] = [
     (
         "",
@@ -108,19 +108,19 @@ const COMMANDS: [(&str, &[Habit]); 5] = [
     ),
 ];
 
-/// Words for which there is no command, with what to do instead.
+/// Names with no equivalent command, and a hint for each.
 const NO_COMMANDS: [Habit; 2] = [
     (
         &["stop", "shutdown", "kill", "disable", "restart", "reload"],
-        "a node stops at Ctrl-C or SIGTERM; as a service, by 'systemctl stop rs-registry'",
+        "stop a node with Ctrl-C or SIGTERM, or with 'systemctl stop rs-registry' if it runs as a service",
     ),
     (
         &["renew", "heartbeat"],
-        "clients renew their leases themselves, and 'rs-registry run' does it for a program without one",
+        "clients renew their own leases; use 'rs-registry run' for a process without a Eureka client",
     ),
 ];
 
-/// Options of other tools, and those of this program.
+/// Option names used by other tools, and our equivalents.
 const OPTIONS: [Habit; 4] = [
     (
         &[
@@ -142,8 +142,8 @@ const OPTIONS: [Habit; 4] = [
     (&["user", "username", "password", "pass"], "password-file"),
 ];
 
-/// Adds to an error of a wrong command or option what to type instead. `words` are the command line, and `program` is what it
-/// was parsed with.
+/// Adds a suggestion to an unknown command or option error. `args` is the command line, and `cli` is the
+/// definition that it was parsed with.
 pub fn with_advice(mut error: Error, words: &[String], program: &Command) -> Error {
     let (kind, suggested) = match error.kind() {
         ErrorKind::InvalidSubcommand => (ContextKind::InvalidSubcommand, ContextKind::SuggestedSubcommand),
@@ -166,7 +166,7 @@ pub fn with_advice(mut error: Error, words: &[String], program: &Command) -> Err
     error
 }
 
-/// The command that the words before the wrong one lead to, with its name.
+/// The subcommand selected by the arguments before `unknown`, and its name.
 fn command_before<'c>(wrong: &str, words: &[String], program: &'c Command) -> (String, &'c Command) {
     let before = words.iter().skip(1).take_while(|word| *word != wrong);
     before.fold((String::new(), program), |(verb, command), word| match command.find_subcommand(word) {
@@ -179,7 +179,7 @@ fn for_command(verb: &str, wrong: &str) -> Option<String> {
     let wrong = wrong.to_ascii_lowercase();
     let (_, habits) = COMMANDS.iter().find(|(of, _)| *of == verb)?;
     let meant = habits.iter().find(|(words, _)| words.contains(&wrong.as_str()));
-    let meant = meant.map(|(_, command)| format!("the command for that is 'rs-registry {command}'"));
+    let meant = meant.map(|(_, command)| format!("did you mean 'rs-registry {command}'?"));
     let none = NO_COMMANDS.iter().find(|(words, _)| verb.is_empty() && words.contains(&wrong.as_str()));
     meant.or_else(|| none.map(|(_, advice)| (*advice).to_owned()))
 }
@@ -188,7 +188,7 @@ fn for_option(wrong: &str, command: &Command) -> Option<String> {
     let (_, meant) = OPTIONS.iter().find(|(words, _)| words.contains(&wrong))?;
     let option = command.get_arguments().find(|option| option.get_long() == Some(meant))?;
     let help = option.get_help().map(|help| format!(": {help}")).unwrap_or_default();
-    Some(format!("there is '{option}'{help}"))
+    Some(format!("use '{option}'{help}"))
 }
 
 #[cfg(test)]
@@ -222,7 +222,7 @@ mod tests {
         }
         let misspelt = message("rs-registry drian");
         assert!(misspelt.contains("drain"), "{misspelt}");
-        assert!(!message("rs-registry serve --endpoints a").contains("--urls"), "serve asks no node");
+        assert!(!message("rs-registry serve --endpoints a").contains("--urls"), "serve has no --urls option");
     }
 
     #[test]
@@ -236,7 +236,7 @@ mod tests {
                     .split(' ')
                     .fold(program.clone(), |command, word| below(&command, word).unwrap_or(command));
                 let is_complete = !found.is_subcommand_required_set();
-                assert!(is_complete || *meant == "--version", "there is no rs-registry {meant}");
+                assert!(is_complete || *meant == "--version", "rs-registry {meant} does not exist");
                 for word in *words {
                     assert!(parent.find_subcommand(word).is_none(), "{verb} {word} is a command");
                 }

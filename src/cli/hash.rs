@@ -10,33 +10,33 @@ use anyhow::{Context, bail};
 use super::{print, print_to_stderr};
 use crate::{access, input};
 
-/// Prints the hash of a password or token, for the file of --auth-file
+/// Hash a password or token for the auth file (--auth-file)
 ///
-/// It reads the secret from standard input, a file or an environment variable; other users could see it on the command
-/// line. One line break at its end and a byte-order mark are left out. UTF-16 is converted to UTF-8, which clients
-/// send.
+/// Reads the secret from standard input, a file or an environment variable, because other users can see
+/// command-line arguments. One trailing newline and any byte order mark are stripped. UTF-16 is converted to
+/// UTF-8, the encoding that clients send.
 ///
-/// With --grpc-token it makes a token itself, in the form that gRPC programs send, and prints what the file needs for it.
+/// With --grpc-token, generates a token in the format that gRPC clients send and prints its auth file entry.
 #[derive(Debug, clap::Args)]
 pub struct HashArgs {
-    /// File that holds the secret
+    /// Read the secret from this file
     #[arg(long, value_name = "FILE", conflicts_with = "env")]
     file: Option<PathBuf>,
 
-    /// Name of the environment variable that holds the secret
+    /// Read the secret from this environment variable
     #[arg(long, value_name = "NAME")]
     env: Option<String>,
 
-    /// Name of a new token for gRPC programs
+    /// Generate a gRPC client token with this name
     #[arg(long, value_name = "NAME", requires = "write", conflicts_with_all = ["file", "env"])]
     grpc_token: Option<String>,
 
-    /// New file for that token, which the programs read
+    /// Write the generated token to this new file, for gRPC clients to read
     #[arg(long, value_name = "FILE", requires = "grpc_token")]
     write: Option<PathBuf>,
 }
 
-/// A longer secret is probably the wrong file.
+/// Longer input most likely comes from the wrong file.
 const MAX_SECRET_BYTES: u64 = 1024;
 
 pub fn run(args: HashArgs) -> anyhow::Result<()> {
@@ -49,14 +49,14 @@ pub fn run(args: HashArgs) -> anyhow::Result<()> {
             read(opened.with_context(|| format!("cannot read {}", file.display()))?)?
         }
         (None, Some(name)) => std::env::var(name)
-            .with_context(|| format!("the environment variable {name} cannot be read"))?
+            .with_context(|| format!("cannot read the environment variable {name}"))?
             .into_bytes(),
         (None, None) => read(io::stdin().lock())?,
     };
     let text = input::decode(&secret);
     if let Err(cause) = &text {
         print_to_stderr(&format!(
-            "the secret is not UTF-8 and is hashed as it is; clients that send it as UTF-8 will be refused: {cause}"
+            "the secret is not UTF-8 and is hashed as raw bytes; clients that send it as UTF-8 will be rejected: {cause}"
         ));
     }
     let secret = text.as_ref().map_or(&secret[..], |text| text.as_bytes());
@@ -70,8 +70,8 @@ fn make_grpc_token(name: &str, file: &Path) -> anyhow::Result<()> {
     let hash = access::hash(token.secret.as_bytes())?;
     let opened = OpenOptions::new().write(true).create_new(true).mode(0o600).open(file);
     let written = opened.and_then(|mut opened| opened.write_all(token.text.as_bytes()));
-    written.with_context(|| format!("cannot write the new file {}", file.display()))?;
-    print_to_stderr(&format!("{} has the token; add this to the file of --auth-file:", file.display()));
+    written.with_context(|| format!("cannot create {}", file.display()))?;
+    print_to_stderr(&format!("wrote the token to {}; add this to the auth file (--auth-file):", file.display()));
     print(&format!("[[token]]\nname = \"{name}\"\ntoken_hash = \"{hash}\"\nrole = \"read\"\n"))
 }
 

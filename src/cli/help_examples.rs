@@ -1,17 +1,17 @@
-//! The examples in `--help` and in the man pages.
+//! The examples shown in `--help` and the man pages.
 
 use clap::Command;
 use clap::builder::Styles;
 
-/// An example: what it does, and the command.
+/// A description and a command line.
 pub type Example = (&'static str, &'static str);
 
 const EXAMPLES: [(&str, &[Example]); 39] = [
     (
         "",
         &[
-            ("try a cluster of three nodes on this machine", "rs-registry dev"),
-            ("see who leads, and what is wrong", "rs-registry cluster status --urls http://node1:8761"),
+            ("start a local three-node cluster", "rs-registry dev"),
+            ("show the leader and any problems", "rs-registry cluster status --urls http://node1:8761"),
             ("list all instances", "rs-registry get --urls http://node1:8761"),
         ],
     ),
@@ -19,11 +19,11 @@ const EXAMPLES: [(&str, &[Example]); 39] = [
         "serve",
         &[
             (
-                "run a node with the settings of a file",
+                "run a node from a configuration file",
                 "rs-registry serve --config /etc/rs-registry/node.toml",
             ),
             (
-                "run a cluster of one node",
+                "run a single-node cluster",
                 "rs-registry serve --node-id 1 --data-dir data --http-addr 127.0.0.1:8761 \\\n    \
                  --peer-addr 127.0.0.1:9761 --initial-cluster 1=127.0.0.1:9761",
             ),
@@ -32,25 +32,25 @@ const EXAMPLES: [(&str, &[Example]); 39] = [
     (
         "dev",
         &[
-            ("three nodes, whose state stays in ./rs-registry-dev", "rs-registry dev"),
-            ("one node, without a trace", "rs-registry dev --nodes 1 --ephemeral"),
+            ("start three nodes with data in ./rs-registry-dev", "rs-registry dev"),
+            ("start one node and discard its data on exit", "rs-registry dev --nodes 1 --ephemeral"),
         ],
     ),
     (
         "cluster",
         &[
-            ("see who leads, and what is wrong", "rs-registry cluster status --urls http://node1:8761"),
-            ("wait until all members are well", "rs-registry cluster wait-healthy --urls http://node1:8761"),
+            ("show the leader and any problems", "rs-registry cluster status --urls http://node1:8761"),
+            ("wait until all members are healthy", "rs-registry cluster wait-healthy --urls http://node1:8761"),
         ],
     ),
     (
         "cluster status",
         &[
             (
-                "ask all nodes",
+                "query all nodes",
                 "rs-registry cluster status \\\n    --urls http://node1:8761,http://node2:8761,http://node3:8761",
             ),
-            ("fail without a leader", "rs-registry cluster status --exit-code --urls http://node1:8761"),
+            ("fail if there is no leader", "rs-registry cluster status --exit-code --urls http://node1:8761"),
         ],
     ),
     (
@@ -59,36 +59,36 @@ const EXAMPLES: [(&str, &[Example]); 39] = [
     ),
     ("alert", &[("acknowledge an outage", "rs-registry alert ack ORDERS")]),
     ("alert ack", &[("acknowledge a zone outage", "rs-registry alert ack \"zone_lost Zone eu-1a\"")]),
-    ("alert unack", &[("hand an alert back", "rs-registry alert unack ORDERS")]),
+    ("alert unack", &[("withdraw an acknowledgment", "rs-registry alert unack ORDERS")]),
     (
         "alert silence",
         &[("silence planned downtime", "rs-registry alert silence ORDERS --for 2h --reason migration")],
     ),
     ("alert unsilence", &[("end a silence early", "rs-registry alert unsilence ORDERS")]),
-    ("alert clear", &[("forget a retired application", "rs-registry alert clear ORDERS")]),
-    ("cluster promote", &[("let node 4 vote", "rs-registry cluster promote 4")]),
+    ("alert clear", &[("clear the alert for a retired application", "rs-registry alert clear ORDERS")]),
+    ("cluster promote", &[("promote node 4 to voter", "rs-registry cluster promote 4")]),
     (
         "cluster set-address",
-        &[("reach node 3 at its new address", "rs-registry cluster set-address 3=node3b:9761")],
+        &[("update the peer address of node 3", "rs-registry cluster set-address 3=node3b:9761")],
     ),
-    ("cluster remove", &[("remove node 3 for good", "rs-registry cluster remove 3")]),
+    ("cluster remove", &[("remove node 3 permanently", "rs-registry cluster remove 3")]),
     (
         "cluster transfer-leader",
         &[
-            ("let any other node lead", "rs-registry cluster transfer-leader"),
-            ("let node 2 lead", "rs-registry cluster transfer-leader 2"),
+            ("transfer leadership to any other voter", "rs-registry cluster transfer-leader"),
+            ("transfer leadership to node 2", "rs-registry cluster transfer-leader 2"),
         ],
     ),
     (
         "cluster wait-healthy",
-        &[("wait for two minutes at most", "rs-registry cluster wait-healthy --timeout-secs 120")],
+        &[("wait up to two minutes", "rs-registry cluster wait-healthy --timeout-secs 120")],
     ),
-    ("backup", &[("write a backup", "rs-registry backup --out registry.backup --urls http://node1:8761")]),
-    ("backup verify", &[("check a backup", "rs-registry backup verify registry.backup")]),
+    ("backup", &[("take a backup", "rs-registry backup --out registry.backup --urls http://node1:8761")]),
+    ("backup verify", &[("verify a backup", "rs-registry backup verify registry.backup")]),
     (
         "restore",
         &[(
-            "make the directory of node 1 of a new cluster",
+            "create the data directory for node 1 of a new cluster",
             "rs-registry restore --in registry.backup --data-dir data --node-id 1 \\\n    \
              --initial-cluster 1=node1:9761,2=node2:9761,3=node3:9761 \\\n    --cluster-name new",
         )],
@@ -96,7 +96,7 @@ const EXAMPLES: [(&str, &[Example]); 39] = [
     (
         "recover",
         &[(
-            "show what is lost if node 1 goes on alone",
+            "preview recovery with node 1 as the only member",
             "rs-registry recover --data-dir data --members 1=node1:9761",
         )],
     ),
@@ -109,7 +109,7 @@ const EXAMPLES: [(&str, &[Example]); 39] = [
             ),
             ("check a saved /eureka/apps response", "rs-registry import --dry-run --from-file apps.xml"),
             (
-                "copy the registry and keep following its changes",
+                "copy the registry and keep it in sync",
                 "rs-registry import --follow --from http://eureka1:8761/eureka/ \\\n    --to http://node1:8761",
             ),
         ],
@@ -117,18 +117,18 @@ const EXAMPLES: [(&str, &[Example]); 39] = [
     (
         "run",
         &[(
-            "keep a program registered that has no Eureka client",
+            "register a service that has no Eureka client",
             "rs-registry run --app BILLING --port 8000 --check /health -- ./billing",
         )],
     ),
-    ("health", &[("for the health check of a container", "rs-registry health --urls http://127.0.0.1:8761")]),
+    ("health", &[("use as a container health check", "rs-registry health --urls http://127.0.0.1:8761")]),
     (
         "get",
         &[
-            ("all instances of ORDERS", "rs-registry get ORDERS"),
-            ("one of them, as Eureka's JSON", "rs-registry get ORDERS orders-1 --json"),
+            ("list the instances of ORDERS", "rs-registry get ORDERS"),
+            ("show one instance as Eureka JSON", "rs-registry get ORDERS orders-1 --json"),
             ("fail if an alert needs attention", "rs-registry get alerts --exit-code"),
-            ("what has changed, and who did it", "rs-registry get changes"),
+            ("list recent changes and who made them", "rs-registry get changes"),
         ],
     ),
     (
@@ -138,23 +138,23 @@ const EXAMPLES: [(&str, &[Example]); 39] = [
                 "take an instance out of service",
                 "rs-registry put-status ORDERS orders-1 out-of-service --reason \"new disk\"",
             ),
-            ("put it back", "rs-registry put-status ORDERS orders-1 remove"),
+            ("return it to service", "rs-registry put-status ORDERS orders-1 remove"),
         ],
     ),
-    ("delete", &[("remove an instance whose client is gone", "rs-registry delete ORDERS orders-1")]),
+    ("delete", &[("deregister an instance whose client has crashed", "rs-registry delete ORDERS orders-1")]),
     (
         "drain",
         &[
-            ("before orders-1 is stopped", "rs-registry drain ORDERS orders-1"),
-            ("before a zone is switched off", "rs-registry drain --match zone=eu-1a --timeout 5m"),
+            ("drain orders-1 before stopping it", "rs-registry drain ORDERS orders-1"),
+            ("drain a zone before shutting it down", "rs-registry drain --match zone=eu-1a --timeout 5m"),
         ],
     ),
     (
         "config check",
         &[
-            ("the settings of a file", "rs-registry config check --config /etc/rs-registry/node.toml"),
+            ("check a configuration file", "rs-registry config check --config /etc/rs-registry/node.toml"),
             (
-                "the settings of another machine",
+                "check the configuration for another machine",
                 "rs-registry config check --settings-only --config node2.toml",
             ),
         ],
@@ -172,53 +172,53 @@ const EXAMPLES: [(&str, &[Example]); 39] = [
             ),
         ],
     ),
-    ("hash", &[("the line for a user of --auth-file", "rs-registry hash --file password.txt")]),
+    ("hash", &[("hash a password for the auth file", "rs-registry hash --file password.txt")]),
     (
         "bench renew",
         &[(
-            "how many renewals a second a cluster takes",
+            "measure renewal throughput",
             "rs-registry bench renew --urls http://node1:8761,http://node2:8761",
         )],
     ),
     (
         "bench paced",
         &[(
-            "10,000 clients at the pace of Eureka's",
+            "simulate 10,000 clients with Eureka's default intervals",
             "rs-registry bench paced --instances 10000 --urls http://node1:8761",
         )],
     ),
     (
         "bench fetch",
-        &[("how fast all instances are read", "rs-registry bench fetch --urls http://node1:8761")],
+        &[("measure full registry fetches", "rs-registry bench fetch --urls http://node1:8761")],
     ),
     (
         "bench register",
         &[(
-            "how many registrations a second a cluster takes",
+            "measure registration throughput",
             "rs-registry bench register --urls http://node1:8761,http://node2:8761",
         )],
     ),
     (
         "bench delta",
-        &[("how fast the recent changes are read", "rs-registry bench delta --urls http://node1:8761")],
+        &[("measure delta fetches", "rs-registry bench delta --urls http://node1:8761")],
     ),
     (
         "bench visible",
         &[(
-            "how long it takes until other servers show an instance",
+            "measure replication delay between servers",
             "rs-registry bench visible --urls http://node1:8761,http://node2:8761",
         )],
     ),
-    ("completions", &[("for bash", "rs-registry completions bash > /etc/bash_completion.d/rs-registry")]),
-    ("man", &[("where man finds them", "rs-registry man /usr/local/share/man/man1")]),
+    ("completions", &[("install bash completions", "rs-registry completions bash > /etc/bash_completion.d/rs-registry")]),
+    ("man", &[("install the man pages", "rs-registry man /usr/local/share/man/man1")]),
 ];
 
-/// The examples of a command, which is named without the program: `cluster status`.
+/// The examples for a subcommand path such as `cluster status`.
 pub fn of(command: &str) -> &'static [Example] {
     EXAMPLES.iter().find(|(of, _)| *of == command).map_or(&[], |(_, examples)| examples)
 }
 
-/// Lets the help of each command end with its examples.
+/// Appends the examples to the help of every command.
 pub fn added_to(program: Command) -> Command {
     with_examples(program, "")
 }
@@ -246,7 +246,7 @@ mod tests {
     use super::*;
     use crate::cli::command;
 
-    /// The words of a command, with the quotes of a shell.
+    /// Splits a command line into arguments, honoring double quotes.
     fn words(line: &str) -> Vec<String> {
         let line = line.replace("\\\n", " ");
         let quoted = line.split('"').enumerate();
@@ -263,7 +263,7 @@ mod tests {
             for (what, example) in examples {
                 let words = words(example);
                 let is_own = words[1..].join(" ").starts_with(name);
-                assert!(is_own, "{example} is not of {name}");
+                assert!(is_own, "{example} is not an example of {name}");
                 assert!(what.len() < 76 && example.lines().all(|line| line.len() < 78), "{example}");
                 if let Err(error) = command().try_get_matches_from(words) {
                     panic!("{example}\n{error}");

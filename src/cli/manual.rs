@@ -1,4 +1,4 @@
-//! `completions` and `man`: write shell completions and man pages of this command line.
+//! `completions` and `man`: generate shell completions and man pages.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -12,32 +12,30 @@ use clap_mangen::roff::{Roff, roman};
 use super::help_examples::{self, Example};
 use super::print;
 
-/// Prints the completions for a shell
+/// Print a shell completion script
 #[derive(Debug, Args)]
 pub struct CompletionsArgs {
-    /// The shell
+    /// Shell to generate completions for
     #[arg(value_enum)]
     shell: Shell,
 }
 
-/// Writes a man page for each subcommand into a directory
+/// Write a man page for each subcommand to a directory
 #[derive(Debug, Args)]
 pub struct ManArgs {
-    /// The directory, such as /usr/local/share/man/man1; created if it is missing
+    /// Output directory, such as /usr/local/share/man/man1; created if missing
     #[arg(value_name = "DIR")]
     dir: PathBuf,
 }
 
-/// # Errors
-/// If standard output is closed.
 pub fn completions(args: CompletionsArgs, mut command: clap::Command) -> anyhow::Result<()> {
     print(&script(args.shell, &mut command))
 }
 
 fn script(shell: Shell, command: &mut clap::Command) -> String {
     let name = command.get_name().to_owned();
-    // For bash, clap_complete encodes a hyphen in the program's name in two different ways, so that only the first word
-    // is completed. It therefore gets a name without a hyphen, and the real one is put in where bash looks for it.
+    // For bash, clap_complete encodes a hyphen in the binary name inconsistently, so only the first word
+    // completes. Generate with a hyphen-free name, then restore the real one in the `complete` line.
     let plain = if shell == Shell::Bash { name.replace('-', "__") } else { name.clone() };
     let mut script = Vec::new();
     clap_complete::generate(shell, command, plain.as_str(), &mut script);
@@ -45,17 +43,15 @@ fn script(shell: Shell, command: &mut clap::Command) -> String {
         .replace(&format!("-o default {plain}\n"), &format!("-o default {name}\n"))
 }
 
-/// # Errors
-/// If the directory or a file in it cannot be written.
 pub fn man(args: ManArgs, command: clap::Command) -> anyhow::Result<()> {
     let dir = args.dir;
-    std::fs::create_dir_all(&dir).with_context(|| format!("cannot make {}", dir.display()))?;
+    std::fs::create_dir_all(&dir).with_context(|| format!("cannot create {}", dir.display()))?;
     let mut command = command.disable_help_subcommand(true);
     command.build();
-    write_pages(&command, "", &dir).with_context(|| format!("cannot write into {}", dir.display()))
+    write_pages(&command, "", &dir).with_context(|| format!("cannot write to {}", dir.display()))
 }
 
-/// Writes the page of a command, which is named without the program, and those of all commands below it.
+/// Writes the pages of a command and all its subcommands. `name` excludes the binary name.
 fn write_pages(command: &clap::Command, name: &str, dir: &Path) -> io::Result<()> {
     for below in command.get_subcommands().filter(|below| !below.is_hide_set()) {
         write_pages(below, format!("{name} {}", below.get_name()).trim_start(), dir)?;
@@ -67,7 +63,7 @@ fn write_pages(command: &clap::Command, name: &str, dir: &Path) -> io::Result<()
     std::fs::write(dir.join(page.get_filename()), text)
 }
 
-/// The section of examples. clap_mangen would join their lines.
+/// Builds the EXAMPLES section by hand, because clap_mangen would join the lines.
 fn examples(examples: &[Example]) -> Roff {
     let mut section = Roff::new();
     if !examples.is_empty() {
@@ -94,7 +90,7 @@ mod tests {
 
     use super::*;
 
-    /// The completions that bash proposes for the last of these words.
+    /// The completions that bash offers for the last of these words.
     fn completed(words: &[&str]) -> String {
         let script = script(Shell::Bash, &mut crate::cli::command());
         let (current, before) = words.split_last().expect("a word");
@@ -118,7 +114,7 @@ mod tests {
         let page = std::fs::read_to_string(dir.path().join("rs-registry-cluster-status.1")).expect("a page");
         let (_, examples) = page.split_once(".SH EXAMPLES\n").expect("examples");
         assert!(examples.contains(".nf\nrs\\-registry cluster status \\\\\n"), "{examples}");
-        assert!(examples.contains("\nfail without a leader\n"), "{examples}");
+        assert!(examples.contains("\nfail if there is no leader\n"), "{examples}");
     }
 
     #[test]

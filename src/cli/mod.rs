@@ -1,4 +1,4 @@
-//! The command line, with one file for each subcommand that needs the code of a node. The others are in the crate of the tools.
+//! The command line. Subcommands that depend on server code live here; the rest are in the tools crate.
 
 mod backup;
 mod cluster;
@@ -30,13 +30,13 @@ use rs_registry_tools::cli::{
     print_to_stderr, run, signals, table,
 };
 
-/// The version of this program, and the [storage formats](StorageFormats) that it reads, which decide about upgrades.
+/// The binary's version and the [storage formats](StorageFormats) it reads, which determine upgrade paths.
 static LONG_VERSION: LazyLock<String> = LazyLock::new(|| {
     let formats = StorageFormats::THIS;
     format!("{} (reads formats {} to {})", env!("CARGO_PKG_VERSION"), formats.oldest(), formats.newest())
 });
 
-/// A replicated service registry that speaks Eureka's REST protocol
+/// A replicated service registry compatible with the Eureka REST API
 #[derive(Debug, Parser)]
 #[command(name = "rs-registry", version, long_version = LONG_VERSION.as_str())]
 struct Cli {
@@ -70,14 +70,14 @@ enum Subcommands {
 /// The exit code of `cluster status --exit-code` if there is no leader.
 const NO_LEADER: u8 = 3;
 
-/// Runs the subcommand of this process's command line. The exit code is 0 for success, 1 for a failure, and 2 for a
-/// command line that cannot be parsed; that of `run` is its command's. `docs/commands.md` has them all.
+/// Parses the process's arguments and runs the subcommand. Exits with 0 on success, 1 on failure and 2 on a
+/// usage error; `run` exits with its command's code. See `docs/commands.md` for the full list.
 pub fn run() -> ExitCode {
     run_with(std::env::args_os(), StorageFormats::THIS)
 }
 
-/// Runs another command line, whose first word is the program, with these storage formats. Tests use it to play another
-/// version.
+/// Runs the given command line, including the binary name, with the given storage formats. Tests use this to
+/// emulate other versions.
 pub fn run_with(words: impl IntoIterator<Item = OsString>, formats: StorageFormats) -> ExitCode {
     let words: Vec<OsString> = words.into_iter().collect();
     let mut program = help_examples::added_to(command());
@@ -131,7 +131,7 @@ pub fn command() -> clap::Command {
     with_path_parser(Cli::command())
 }
 
-/// Lets all paths of the command line begin with `~`, as in the config file.
+/// Enables `~` expansion for all path arguments, as in the config file.
 fn with_path_parser(command: clap::Command) -> clap::Command {
     let with_parser = |arg: clap::Arg| {
         let is_path = arg.get_value_parser().type_id() == TypeId::of::<PathBuf>();
@@ -140,7 +140,7 @@ fn with_path_parser(command: clap::Command) -> clap::Command {
     command.mut_args(with_parser).mut_subcommands(with_path_parser)
 }
 
-/// The environment variables of this program that are not settings.
+/// The CLI's environment variables that are not `serve` settings.
 fn other_variables() -> Vec<String> {
     fn of(command: &clap::Command) -> Vec<String> {
         let own = command.get_arguments().filter_map(|arg| Some(arg.get_env()?.to_str()?.to_owned()));
@@ -171,7 +171,7 @@ mod tests {
         let words =
             ["rs-registry", "restore", "--in", "~/a", "--data-dir", "/no/such/dir\r", "--node-id", "1"];
         let words = words.into_iter().chain(["--initial-cluster", "1=a:1", "--same-name"]);
-        let matches = command().try_get_matches_from(words).expect("a good command line");
+        let matches = command().try_get_matches_from(words).expect("valid command line");
         let (_, restore) = matches.subcommand().expect("restore");
         assert_eq!(restore.get_one("file"), Some(&home.join("a")));
         assert_eq!(restore.get_one("data_dir"), Some(&PathBuf::from("/no/such/dir")));
@@ -211,7 +211,7 @@ mod tests {
         let mut program = command();
         program.build();
         let refusals = refusals(&program);
-        assert!(refusals.len() > 40, "only {} options are numbers", refusals.len());
+        assert!(refusals.len() > 40, "found only {} numeric options", refusals.len());
         let unexplained: Vec<&String> = refusals.iter().filter(|text| text.contains("digit found")).collect();
         assert!(unexplained.is_empty(), "{unexplained:#?}");
     }

@@ -1,9 +1,8 @@
-//! Parses the id of a node. People also write its name, such as `node4`.
+//! Parses node IDs, with a hint for users who pass a name such as `node4`.
 
 use crate::raft::NodeId;
 
-/// # Errors
-/// The advice for a text that is no id.
+/// Parses a positive integer. The error suggests the ID that was probably intended.
 pub fn node_id(text: &str) -> Result<NodeId, String> {
     let text = text.trim();
     let is_id = |id: &NodeId| *id > 0;
@@ -13,9 +12,9 @@ pub fn node_id(text: &str) -> Result<NodeId, String> {
     let number = text.trim_start_matches(|character: char| !character.is_ascii_digit());
     Err(match number.parse().ok().filter(is_id) {
         Some(id) if !text.starts_with('-') => {
-            format!("the id of a node is its number alone; did you mean {id}?")
+            format!("a node ID is just a number; did you mean {id}?")
         }
-        _ => "the id of a node is a number from 1 on, as in rs-registry cluster status".to_owned(),
+        _ => "a node ID is a positive integer, as shown by rs-registry cluster status".to_owned(),
     })
 }
 
@@ -30,7 +29,7 @@ mod tests {
             assert!(node_id(text).is_err_and(|error| error.ends_with("did you mean 4?")), "{text}");
         }
         for text in ["", "0", "-1", "one", "node0", "node4b"] {
-            assert!(node_id(text).is_err_and(|error| error.contains("from 1 on")), "{text}");
+            assert!(node_id(text).is_err_and(|error| error.contains("positive integer")), "{text}");
         }
     }
 }

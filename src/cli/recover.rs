@@ -1,4 +1,4 @@
-//! `recover`: writes new members into the data directory of a stopped node.
+//! `recover`: rewrites the membership in a stopped node's data directory.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -12,33 +12,32 @@ use crate::config::InitialCluster;
 use crate::node::{Recovery, StoppedNode};
 use crate::raft::{AddressChange, NodeId};
 
-/// Repairs a cluster that lost a majority of its voters for good, or whose addresses all changed
+/// Recover a cluster that permanently lost quorum, or whose addresses have all changed
 ///
-/// It changes the data directory of a stopped node. Without --yes it only shows what it would do, and what may be lost.
-/// While a majority runs, use `rs-registry cluster` instead.
+/// Modifies the data directory of a stopped node. Without --yes, only shows what would change and what may be
+/// lost. If a majority is still running, use `rs-registry cluster` instead.
 ///
-/// If a majority is lost, run it on one of the remaining nodes, with only that node in --members. If only addresses
-/// changed, stop all nodes and run it on each of them, with all voters in --members.
+/// After losing a majority, run this on one surviving node, with only that node in --members. If only the
+/// addresses changed, stop all nodes and run this on each, with all voters in --members.
 #[derive(Debug, Args)]
 pub struct RecoverArgs {
-    /// The data directory of the stopped node
+    /// Data directory of the stopped node
     #[arg(long, value_name = "DIR", env = "RS_REGISTRY_DATA_DIR")]
     data_dir: PathBuf,
 
-    /// The new members, with the addresses at which the other nodes reach them: ID=HOST:PORT,...
+    /// New members and their peer addresses: ID=HOST:PORT,...
     #[arg(long, value_name = "ID=HOST:PORT,...")]
     members: InitialCluster,
 
-    /// Makes the change, instead of only showing it
+    /// Apply the change instead of previewing it
     #[arg(long)]
     yes: bool,
 }
 
-/// # Errors
-/// Why nothing was changed.
+/// Prints the recovery plan, and applies it if `--yes` is set.
 pub fn run(args: RecoverArgs) -> anyhow::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    runtime.context("cannot start the writer of the log")?.block_on(recover(args))
+    runtime.context("cannot start the async runtime")?.block_on(recover(args))
 }
 
 async fn recover(args: RecoverArgs) -> anyhow::Result<()> {
@@ -54,8 +53,8 @@ async fn recover(args: RecoverArgs) -> anyhow::Result<()> {
     let copy = node.recover(&recovery).await?;
     let kept = copy.map_or_else(String::new, |copy| {
         format!(
-            "The old data is kept in {}. To go back, start the node with that as its data_dir. Remove it when the cluster \
-             works.\n",
+            "The old data is kept in {}. To roll back, start the node with that as its data_dir. Remove it once the \
+             cluster is healthy.\n",
             copy.display()
         )
     });
@@ -85,15 +84,15 @@ fn planned(node: &StoppedNode, recovery: &Recovery) -> String {
     match recovery {
         Recovery::Alone { peer_addr } => format!(
             "Node {} at {peer_addr} becomes the only member, and continues with the entries in its log.\n\
-             Writes that the lost nodes acknowledged and that are not in this log are lost. If several nodes are left, run \
-             this without --yes on each of them, and recover the one whose log ends at the highest term, and among these at \
-             the highest index.\n\
-             Never start another node of this cluster with its old data. This node will refuse it, because the cluster gets a \
-             new id; but several such nodes would continue the old cluster, and a cluster of format 1 has no id.\n",
+             Writes that the lost nodes acknowledged and that are not in this log are lost. If several nodes survive, run \
+             this without --yes on each of them, and recover the one with the highest last log term, using the highest \
+             index to break ties.\n\
+             Never start another node of this cluster with its old data. This node will reject it because the cluster gets a \
+             new ID, but several such nodes could revive the old cluster, and a format 1 cluster has no ID.\n",
             node.marker.node_id
         ),
         Recovery::Moved(moved) => format!(
-            "The voters stay, and nothing is lost. From its next start this node reaches {}.\n",
+            "The voters are unchanged, and nothing is lost. After it restarts, this node will connect to {}.\n",
             moves(moved)
         ),
     }
@@ -108,7 +107,7 @@ fn moves(moved: &BTreeMap<NodeId, AddressChange>) -> String {
 fn next(node_id: NodeId, recovery: &Recovery, members: &InitialCluster) -> String {
     match recovery {
         Recovery::Alone { peer_addr } => format!(
-            "Start this node with rs-registry serve, and now with --peer-addr {peer_addr} \
+            "Start this node with rs-registry serve --peer-addr {peer_addr} \
              --initial-cluster {node_id}={peer_addr}. Then add other nodes, each with an empty data directory: start it with \
              --join, and use `rs-registry cluster add-learner` and `promote`."
         ),

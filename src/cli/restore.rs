@@ -1,4 +1,4 @@
-//! `restore`: makes the data directory of one node of a new cluster from a backup.
+//! `restore`: creates the data directory for one node of a new cluster from a backup.
 
 use std::path::PathBuf;
 
@@ -12,29 +12,29 @@ use crate::config::{InitialCluster, check_cluster_name};
 use crate::node::{self, RestoreTarget};
 use crate::storage::Backup;
 
-/// Makes the data directory of one node of a new cluster from a backup
+/// Create the data directory for one node of a new cluster from a backup
 ///
-/// Run it once for each node of the new cluster, with the same file, cluster name and initial cluster. Then start the
-/// nodes with rs-registry serve and these settings. The new cluster may have any size, ids and addresses.
+/// Run this once per node, with the same file, cluster name and initial cluster. Then start the nodes with
+/// rs-registry serve and the same settings. The new cluster can have any size, node IDs and addresses.
 #[derive(Debug, Args)]
 pub struct RestoreArgs {
-    /// The backup file
+    /// Backup file
     #[arg(long = "in", value_name = "FILE")]
     file: PathBuf,
 
-    /// The node's data directory, which must be empty or missing
+    /// Data directory to create; must be empty or not exist
     #[arg(long, value_name = "DIR", env = "RS_REGISTRY_DATA_DIR")]
     data_dir: PathBuf,
 
-    /// The node's id in the new cluster
+    /// This node's ID in the new cluster
     #[arg(long, value_name = "ID", env = "RS_REGISTRY_NODE_ID", value_parser = node_id)]
     node_id: u64,
 
-    /// Every node of the new cluster, this one included: ID=HOST:PORT,...
+    /// All members of the new cluster, including this node: ID=HOST:PORT,...
     #[arg(long, value_name = "ID=HOST:PORT,...", env = "RS_REGISTRY_INITIAL_CLUSTER")]
     initial_cluster: InitialCluster,
 
-    /// Name of the new cluster, different from the old one's, so that no node of the old cluster can join it
+    /// Name of the new cluster; must differ from the old name so that old nodes cannot join
     #[arg(
         long,
         value_name = "NAME",
@@ -43,14 +43,13 @@ pub struct RestoreArgs {
     )]
     cluster_name: Option<String>,
 
-    /// Keeps the old cluster's name; no node of the old cluster must ever run again
+    /// Reuse the old cluster's name; no node of the old cluster may ever run again
     #[arg(long)]
     same_name: bool,
 }
 
-/// # Errors
-/// Why there is no such directory; the one that was named is as it was, or is refused by serve and taken by the next
-/// restore.
+/// On failure, the data directory is either unchanged, or left in a state that `serve` rejects and the next
+/// `restore` overwrites.
 pub fn run(args: RestoreArgs) -> anyhow::Result<()> {
     let cluster_given = args.cluster_name.as_deref().map_or(Ok(()), check_cluster_name);
     if let Err(problem) = cluster_given {
@@ -58,7 +57,7 @@ pub fn run(args: RestoreArgs) -> anyhow::Result<()> {
     }
     if !args.initial_cluster.contains_key(&args.node_id) {
         bail!(
-            "--initial-cluster {} lacks node {}; add it with its address",
+            "--initial-cluster {} does not include node {}; add it with its address",
             args.initial_cluster,
             args.node_id
         );
@@ -68,7 +67,7 @@ pub fn run(args: RestoreArgs) -> anyhow::Result<()> {
     let members = args.initial_cluster.iter().map(|(id, addr)| (*id, addr.to_string())).collect();
     let target = RestoreTarget { data_dir: args.data_dir, node_id: args.node_id, cluster_name, members };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.context("cannot start the writer of the log")?;
+    let runtime = runtime.context("cannot start the async runtime")?;
     let begin = runtime.block_on(node::restore(&target, &backup))?;
     print(&format!(
         "{}: node {} of cluster {:?}, {} voters, {} instances, begins after log index {}\n\
@@ -92,12 +91,12 @@ fn name(args: &RestoreArgs, backup: &Backup) -> anyhow::Result<String> {
     match args.cluster_name.as_deref() {
         Some(new) if args.same_name && new != old => {
             bail!(
-                "--same-name is given, but the backup is of {old:?} and --cluster-name is {new:?}; leave one out"
+                "--same-name is set, but the backup is of {old:?} and --cluster-name is {new:?}; omit one of the two flags"
             )
         }
         Some(new) if !args.same_name && new == old => bail!(
-            "the backup is of the cluster {old:?} itself, and a node of that could get among the new ones; give another \
-             --cluster-name, or --same-name if none of them ever runs again"
+            "the backup is of a cluster that is also named {old:?}, so an old node could join the new cluster; use a different \
+             --cluster-name, or pass --same-name if no old node will ever run again"
         ),
         Some(new) => Ok(new.to_owned()),
         None => Ok(old.to_owned()),

@@ -14,32 +14,29 @@ use crate::cluster::StorageFormats;
 use crate::config::{Config, Flags, remarks, variables_of_process};
 use crate::{logging, node};
 
-/// Runs one node of a cluster
+/// Run a cluster node
 ///
-/// Each setting can also be given as an environment variable (RS_REGISTRY_NODE_ID for --node-id) or as a key in the
-/// config file (node_id). Flags override environment variables, which override the file. Times and sizes may have a
-/// unit: 5s, 1MiB.
+/// Every setting can also be set as an environment variable (RS_REGISTRY_NODE_ID for --node-id) or as a key
+/// in the config file (node_id). Flags override environment variables, which override the file. Durations and
+/// sizes accept units: 5s, 1MiB.
 #[derive(Debug, clap::Args)]
 pub struct ServeArgs {
-    /// TOML file of settings
+    /// TOML configuration file
     #[arg(long, value_name = "FILE", env = "RS_REGISTRY_CONFIG")]
     config: Option<PathBuf>,
 
     #[command(flatten)]
     settings: Flags,
 
-    /// Stop when standard input ends, so that no node outlives the process that started it
+    /// Stop when standard input is closed, so that the node does not outlive its parent process
     #[arg(long, hide = true)]
     stop_on_stdin_eof: bool,
 }
 
-/// How long blocked threads, such as one in a DNS lookup, may delay the exit of a node that has stopped.
+/// How long blocked threads, such as a DNS lookup, may delay the exit after shutdown.
 const LINGER: Duration = Duration::from_secs(1);
 
-/// Returns when the node has stopped gracefully.
-///
-/// # Errors
-/// Why it could not start or continue.
+/// Runs the node until it has shut down gracefully.
 pub fn run(args: ServeArgs, formats: StorageFormats) -> anyhow::Result<()> {
     let variables = variables_of_process()?;
     let remarks = remarks(&variables, &other_variables());
@@ -52,7 +49,7 @@ pub fn run(args: ServeArgs, formats: StorageFormats) -> anyhow::Result<()> {
         _ => tokio::runtime::Builder::new_multi_thread(),
     };
     let runtime = runtime.worker_threads(config.threads).enable_all().build();
-    let runtime = runtime.context("cannot start the threads of the node")?;
+    let runtime = runtime.context("cannot start the async runtime")?;
     let outcome = runtime.block_on(serve(config, args.stop_on_stdin_eof));
     runtime.shutdown_timeout(LINGER);
     outcome
@@ -65,18 +62,18 @@ async fn serve(config: Config, stop_on_stdin_eof: bool) -> anyhow::Result<()> {
         watch_stdin(stdin_ended).context("cannot watch standard input")?;
     }
     let (stop, stopped) = oneshot::channel();
-    // In a task of its own, so that the second signal works even while the node blocks its thread. Dropping the set
-    // aborts it.
+    // Use a separate task so that a second signal is handled even while the node blocks its thread.
+    // Dropping the set aborts it.
     let mut watcher = JoinSet::new();
     watcher.spawn(watch(signals, stdin_end, stop));
     node::run(config, async {
-        // It fails only if the watcher is gone; the node then stops too.
+        // This fails only if the watcher has exited, in which case the node should stop too.
         let _ = stopped.await;
     })
     .await
 }
 
-/// Asks the node to stop at the first signal or the end of standard input, and ends the process at the next signal.
+/// Starts a graceful shutdown on the first signal or on stdin EOF, and exits on the next signal.
 async fn watch(mut signals: StopSignals, stdin_end: oneshot::Receiver<()>, stop: oneshot::Sender<()>) {
     let cause = tokio::select! {
         signal = signals.next() => signal,
@@ -85,12 +82,12 @@ async fn watch(mut signals: StopSignals, stdin_end: oneshot::Receiver<()>, stop:
     tracing::info!(cause, "stopping");
     let _ = stop.send(());
     let signal = signals.next().await;
-    print_to_stderr(&format!("{signal} while stopping: exiting at once"));
+    print_to_stderr(&format!("{signal} while stopping: exiting immediately"));
     std::process::exit(1);
 }
 
-/// Sends to `ended` when standard input ends. It uses a thread of its own because such a read cannot be cancelled, and
-/// would delay the end of a runtime.
+/// Notifies `eof_tx` when stdin closes. Uses a dedicated thread because a stdin read cannot be canceled and
+/// would block runtime shutdown.
 fn watch_stdin(ended: oneshot::Sender<()>) -> io::Result<()> {
     let wait = move || {
         let mut buffer = [0; 256];

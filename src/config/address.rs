@@ -1,6 +1,6 @@
-//! Addresses as people write them: `host:port`, and the `id=host:port` list of a cluster.
+//! Parsing of `host:port` addresses and `id=host:port` cluster member lists.
 //!
-//! Host names are not resolved here but at each connect, because their addresses may change.
+//! Host names are resolved on each connection attempt rather than here, because their addresses may change.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -12,29 +12,28 @@ use serde::Deserialize;
 use serde::de::{Deserializer, Error as _};
 use thiserror::Error;
 
-/// `HOST:PORT`, where the host is a name, an IPv4 address, or an IPv6 address in brackets, and the port is not 0.
+/// `HOST:PORT`, where the host is a name, an IPv4 address or a bracketed IPv6 address. The port is nonzero.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Deserialize)]
 #[serde(try_from = "String")]
 pub struct HostPort(String);
 
-/// The nodes a cluster starts with: ids from 1 on, each with an address of its own; at least one.
+/// The initial cluster members. Never empty; IDs are nonzero and addresses are unique.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct InitialCluster(BTreeMap<u64, HostPort>);
 
-/// Why a text is not an address or not the nodes of a cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum AddressError {
-    #[error("{0:?} is not HOST:PORT, such as 127.0.0.1:9761 or node1.internal:9761 or [::1]:9761")]
+    #[error("{0:?} is not HOST:PORT (for example 127.0.0.1:9761, node1.internal:9761 or [::1]:9761)")]
     NotHostPort(String),
-    #[error("{0:?} lacks the port; write {0}:PORT")]
+    #[error("{0:?} is missing a port; use {0}:PORT")]
     NoPort(String),
-    #[error("{0:?} is not ID=HOST:PORT, such as 1=127.0.0.1:9761, with an id from 1 on")]
+    #[error("{0:?} is not ID=HOST:PORT with a positive ID (for example 1=127.0.0.1:9761)")]
     NotMember(String),
-    #[error("names no node; write ID=HOST:PORT for each, separated by commas")]
+    #[error("no nodes listed; use a comma-separated list of ID=HOST:PORT")]
     Empty,
-    #[error("names node {0} twice")]
+    #[error("duplicate node ID {0}")]
     SameId(u64),
-    #[error("gives the address {0} to two nodes")]
+    #[error("duplicate address {0}; each node needs its own")]
     SameAddress(HostPort),
 }
 
@@ -49,7 +48,6 @@ impl HostPort {
         self.0.rsplit_once(':').map_or("", |(_, port)| port)
     }
 
-    /// The same host with another port.
     pub fn with_port(&self, port: u16) -> Self {
         let host = self.0.rsplit_once(':').map_or(self.as_str(), |(host, _)| host);
         Self(format!("{host}:{port}"))
@@ -138,7 +136,7 @@ impl FromStr for InitialCluster {
     }
 }
 
-/// The config file may have the same text as the flag, a list of its parts, or a table of ids and addresses.
+/// Accepts the flag's string syntax, an array of `ID=HOST:PORT` strings, or a table from ID to address.
 impl<'de> Deserialize<'de> for InitialCluster {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         #[derive(Deserialize)]
@@ -212,14 +210,14 @@ mod tests {
 
     #[test]
     fn the_port_is_replaced_and_the_host_kept() {
-        let v6: HostPort = "[::1]:9761".parse().expect("an address");
+        let v6: HostPort = "[::1]:9761".parse().expect("valid address");
         assert_eq!(v6.with_port(80).as_str(), "[::1]:80");
     }
 
     #[test]
     fn a_cluster_is_read_and_written_alike() {
         let text = "1=127.0.0.1:9761,2=node2:9762,10=[::1]:9763";
-        let cluster: InitialCluster = text.parse().expect("a cluster");
+        let cluster: InitialCluster = text.parse().expect("valid cluster");
         assert_eq!(cluster.len(), 3);
         assert_eq!(cluster[&2].as_str(), "node2:9762");
         assert_eq!(cluster.to_string(), text);
@@ -229,7 +227,7 @@ mod tests {
     #[test]
     fn ids_and_addresses_are_unique() {
         assert_eq!("1=a:1,1=b:1".parse::<InitialCluster>(), Err(AddressError::SameId(1)));
-        let same = AddressError::SameAddress("a:1".parse().expect("an address"));
+        let same = AddressError::SameAddress("a:1".parse().expect("valid address"));
         assert_eq!("1=a:1,2=a:1".parse::<InitialCluster>(), Err(same));
         assert_eq!(" , ".parse::<InitialCluster>(), Err(AddressError::Empty));
         for text in ["a:1", "0=a:1", "x=a:1", "-1=a:1"] {

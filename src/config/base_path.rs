@@ -1,4 +1,4 @@
-//! A path before all paths of the node, for clients and proxies that used one with their Eureka server.
+//! An optional URL prefix for all routes, for clients and proxies that used one with their Eureka server.
 
 use std::ops::Deref;
 use std::str::FromStr;
@@ -7,21 +7,21 @@ use std::sync::Arc;
 use serde::Deserialize;
 use thiserror::Error;
 
-/// First segments of the node's own paths. A base path may begin with `eureka`, because only Eureka's API is below
-/// that.
+/// First path segments of the node's routes. `eureka` is allowed as a base path because it contains only the
+/// Eureka API.
 const OWN: [&str; 9] =
     ["actuator", "api", "dashboard", "livez", "metrics", "readyz", "serverinfo", "v1", "v2"];
 
-/// Empty, or begins with a slash and does not end with one.
+/// Either empty, or a path with a leading slash and no trailing slash.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "String")]
 pub struct BasePath(Arc<str>);
 
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum BasePathError {
-    #[error("{0:?} is not a path such as /registry, with only a-z A-Z 0-9 . _ ~ - between slashes")]
+    #[error("invalid path {0:?}: segments may contain only a-z A-Z 0-9 . _ ~ - (for example /registry)")]
     Malformed(String),
-    #[error("the node has paths of its own below /{0}; choose another path")]
+    #[error("/{0} is reserved for the node's own routes; choose another path")]
     Own(String),
 }
 

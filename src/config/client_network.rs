@@ -1,4 +1,4 @@
-//! IP networks, such as `172.17.0.0/16`.
+//! IP networks in CIDR notation, such as `172.17.0.0/16`.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -6,7 +6,7 @@ use std::str::FromStr;
 
 use thiserror::Error;
 
-/// All addresses whose first `bits` are those of `address`.
+/// An IP network: all addresses that share the first `prefix_len` bits of `address`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Network {
     address: IpAddr,
@@ -14,11 +14,10 @@ pub struct Network {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[error("{0:?} is not a network; write ADDRESS/BITS, such as 172.17.0.0/16 or ::1/128, or one address")]
+#[error("invalid network {0:?}: use CIDR notation (172.17.0.0/16, ::1/128) or a single address")]
 pub struct NetworkError(String);
 
 impl Network {
-    /// How many first bits its addresses share.
     pub fn bits(&self) -> u32 {
         self.bits
     }

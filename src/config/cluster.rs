@@ -1,29 +1,28 @@
-//! The place of a node in its cluster: names, ids, addresses and the storage format.
+//! Cluster membership settings: names, IDs, addresses and the storage format.
 
 use super::{Config, HostPort, Violation};
 use crate::cluster::StorageFormat;
 
 const CLUSTER_NAME_MAX_LEN: usize = 64;
 
-/// # Errors
-/// A message that names the fault and the allowed names.
+/// Validates a cluster name. The error message lists the allowed characters.
 pub fn check_cluster_name(name: &str) -> Result<(), String> {
     let is_plain = name.bytes().all(|b| b.is_ascii_alphanumeric() || b"._-".contains(&b));
     if is_plain && (1..=CLUSTER_NAME_MAX_LEN).contains(&name.len()) {
         Ok(())
     } else {
-        Err(format!("{name:?} is not 1 to 64 of a-z A-Z 0-9 . _ -"))
+        Err(format!("invalid name {name:?}: use 1 to 64 characters from a-z A-Z 0-9 . _ -"))
     }
 }
 
 impl Config {
-    /// Whether this node joins a running cluster instead of founding one.
+    /// Whether this node joins a running cluster instead of bootstrapping one.
     pub fn joins(&self) -> bool {
         self.join || self.auto_join || self.replaces.is_some()
     }
 
-    /// The address of this node's HTTP service that others are given: `http_advertise`, or else `http_addr`. Nobody can
-    /// connect to a wildcard; instead of one it is the host of `peer_addr` with the port of `http_addr`.
+    /// The advertised HTTP address: `http_advertise` if set, otherwise `http_addr`. A wildcard address is not
+    /// reachable, so it is replaced by the host of `peer_addr`.
     pub fn advertised_http_addr(&self) -> HostPort {
         match &self.http_advertise {
             Some(address) => address.clone(),
@@ -32,7 +31,7 @@ impl Config {
         }
     }
 
-    /// The newest storage format to which this node may raise that of the cluster.
+    /// The highest storage format that this node may upgrade the cluster to.
     pub fn highest_format(&self) -> StorageFormat {
         let newest = self.formats.newest();
         self.max_format.map_or(newest, |max| newest.min(StorageFormat::from_stored(max)))
@@ -42,20 +41,20 @@ impl Config {
         check_cluster_name(&self.cluster_name)
             .map_err(|problem| Violation { key: "cluster_name", problem })?;
         if self.data_dir.as_os_str().is_empty() {
-            return Err(Violation { key: "data_dir", problem: "is empty; name a directory".into() });
+            return Err(Violation { key: "data_dir", problem: "is empty; specify a directory".into() });
         }
         if self.peer_addr == HostPort::from(self.http_addr) {
-            let problem = format!("{} is also http_addr; clients and peers need a port each", self.peer_addr);
+            let problem = format!("{} is also http_addr; clients and peers need separate ports", self.peer_addr);
             return Err(Violation { key: "peer_addr", problem });
         }
         if let Some(lost) = self.replaces.filter(|lost| self.initial_cluster.get(lost).is_some()) {
-            let problem = format!("is node {lost}, which initial_cluster has too; leave it out there");
+            let problem = format!("node {lost} is also in initial_cluster; remove it from there");
             return Err(Violation { key: "replaces", problem });
         }
         for (key, is_given) in [("join", self.join), ("auto_join", self.auto_join)] {
             if is_given && self.replaces.is_some() {
                 let problem =
-                    "is given with replaces, by which the node joins by itself; leave one out".to_owned();
+                    "cannot be combined with replaces, which joins automatically; remove one".to_owned();
                 return Err(Violation { key, problem });
             }
         }
@@ -64,14 +63,14 @@ impl Config {
             Some(address) => Err(Violation {
                 key: "initial_cluster",
                 problem: format!(
-                    "has node {} at {address}, but its peer_addr is {}; they must be the same",
+                    "lists node {} at {address}, but its peer_addr is {}; the two must match",
                     self.node_id, self.peer_addr
                 ),
             }),
             None => Err(Violation {
                 key: "initial_cluster",
                 problem: format!(
-                    "{} lacks this node; add {}={}",
+                    "{} does not include this node; add {}={}",
                     self.initial_cluster, self.node_id, self.peer_addr
                 ),
             }),

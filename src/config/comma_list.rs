@@ -1,4 +1,4 @@
-//! Lists: values separated by commas, or an array in the config file.
+//! List values: a comma-separated string, or an array in the config file.
 
 use std::fmt::Display;
 use std::ops::Deref;
@@ -36,7 +36,7 @@ impl<T: FromStr> FromStr for List<T> {
 impl<'de, T: FromStr<Err: Display>> Deserialize<'de> for List<T> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         #[derive(Deserialize)]
-        #[serde(untagged, expecting = "expected values separated by commas, or an array of strings")]
+        #[serde(untagged, expecting = "expected a comma-separated string or an array of strings")]
         enum Form {
             Text(String),
             Array(Vec<String>),
@@ -57,8 +57,8 @@ mod tests {
     use crate::config::{Config, Flags, Origin};
 
     fn origins(file: &str, flags: &[(&str, &str)], variables: &[(&str, &str)]) -> Result<usize, String> {
-        let mut written = tempfile::NamedTempFile::new().expect("a file");
-        written.write_all(file.as_bytes()).expect("to write");
+        let mut written = tempfile::NamedTempFile::new().expect("create temp file");
+        written.write_all(file.as_bytes()).expect("write temp file");
         let flags = Flags::from_pairs(base().iter().chain(flags).copied());
         let variables = variables.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
         let config =

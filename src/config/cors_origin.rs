@@ -1,4 +1,4 @@
-//! Origins of web pages, as browsers send them in the header `Origin`.
+//! CORS origins, normalized to the form that browsers send in the `Origin` header.
 
 use std::str::FromStr;
 
@@ -7,12 +7,12 @@ use thiserror::Error;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Origin {
     Any,
-    /// `scheme://host` in lower case, with the port unless it is the scheme's default.
+    /// Lowercase `scheme://host[:port]`. The scheme's default port is omitted.
     Of(String),
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[error("{0:?} is not an origin; write https://HOST or https://HOST:PORT, without a path, or * for any")]
+#[error("invalid origin {0:?}: use https://HOST or https://HOST:PORT without a path, or * for any")]
 pub struct OriginError(String);
 
 impl FromStr for Origin {
@@ -33,7 +33,7 @@ impl FromStr for Origin {
     }
 }
 
-/// Whether this is a host, with or without a port.
+/// Whether `text` is a host with an optional port.
 fn is_host(text: &str) -> bool {
     let (host, port) = match text.rsplit_once(':') {
         Some((host, port)) if !port.ends_with(']') => (host, Some(port)),

@@ -1,4 +1,4 @@
-//! The domain that the node answers for in DNS, and the networks of zones.
+//! DNS settings: the served domain and the mapping from networks to zones.
 
 use std::fmt;
 use std::str::FromStr;
@@ -8,19 +8,19 @@ use thiserror::Error;
 
 use super::Network;
 
-/// A domain in lower case, without the dot at its end.
+/// A lowercase domain without a trailing dot.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "String")]
 pub struct DnsDomain(String);
 
-/// All names below the domain have to fit into the 253 characters of a name.
+/// Leaves space for subdomains within the 253-character limit on DNS names.
 const MAX_DOMAIN_LEN: usize = 128;
 const MAX_LABEL_LEN: usize = 63;
 
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[error(
-    "{0:?} is not a domain such as eureka.internal: up to {MAX_DOMAIN_LEN} of a-z 0-9 - _ with dots between them, and up \
-     to {MAX_LABEL_LEN} between two dots"
+    "invalid domain {0:?}: use dot-separated labels of a-z 0-9 - _, with at most {MAX_LABEL_LEN} characters \
+     per label and {MAX_DOMAIN_LEN} in total (for example eureka.internal)"
 )]
 pub struct DnsDomainError(String);
 
@@ -61,7 +61,7 @@ impl fmt::Display for DnsDomain {
     }
 }
 
-/// A network whose machines are in one zone. A zone may have several.
+/// Maps a network to an availability zone. A zone may have several networks.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ZoneNetwork {
     pub zone: String,
@@ -70,7 +70,7 @@ pub struct ZoneNetwork {
 
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[error(
-    "{0:?} is not ZONE=NETWORK, such as eu-west-1a=10.1.0.0/16; write one for each network, separated by commas"
+    "{0:?} is not ZONE=NETWORK (for example eu-west-1a=10.1.0.0/16); separate multiple entries with commas"
 )]
 pub struct ZoneNetworkError(String);
 
@@ -112,7 +112,7 @@ mod tests {
             ("dns_zone_networks", "a=10.1.0.0/16, b = 10.2.0.0/16, a=::1"),
         ];
         let flags = Flags::from_pairs(base().iter().chain(&flags).copied());
-        let config = Config::load(&flags, None, []).expect("a good config");
+        let config = Config::load(&flags, None, []).expect("valid config");
         assert_eq!(config.dns_addr, Some("127.0.0.1:8600".parse().unwrap()));
         assert_eq!(config.dns_ttl, 120);
         let zones: Vec<&str> = config.dns_zone_networks.iter().map(|it| it.zone.as_str()).collect();

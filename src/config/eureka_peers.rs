@@ -9,26 +9,26 @@ use super::{Config, Violation};
 use crate::http_client::ServerUrl;
 use crate::registry::MAX_EUREKA_PEERS;
 
-/// The path of the API if the URL has none.
+/// The API path used when the URL has none.
 const DEFAULT_PATH: &str = "/eureka";
 
-/// The URLs of one server: the nodes of a cluster, and a proxy or two.
+/// Maximum URLs per peer: enough for every node of a cluster plus a proxy or two.
 const MOST_URLS: usize = 10;
 
 /// A Eureka server, or another cluster, that this cluster replicates to.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EurekaPeer {
-    /// The URLs of its API, as clients have them in `serviceUrl`. Each leads to the same registry.
+    /// API URLs, as in a client's `serviceUrl`. All of them must point to the same registry.
     pub urls: Vec<ServerUrl>,
-    /// The file with the password of the user in the URLs.
+    /// File containing the password for the user in the URLs.
     pub password_file: Option<PathBuf>,
-    /// The certificate authorities of a server with https; by default those that the system trusts.
+    /// CA bundle for HTTPS. Defaults to the system trust store.
     pub ca_file: Option<PathBuf>,
 }
 
 pub type EurekaPeers = ServerList<EurekaPeer>;
 
-/// A table `[[eureka_peer]]` of the config file.
+/// An `[[eureka_peer]]` table in the config file.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Table {
@@ -48,7 +48,7 @@ impl From<String> for Table {
 impl Server for EurekaPeer {
     type Table = Table;
     const EXPECTED: &'static str =
-        "URL,... or tables [[eureka_peer]] with url or urls and, if need be, password_file and ca_file";
+        "URL,... or [[eureka_peer]] tables with url or urls and optional password_file and ca_file";
     const MOST: usize = MAX_EUREKA_PEERS;
 
     fn new(table: Table) -> Result<Self, ServerError> {
@@ -68,14 +68,14 @@ impl Server for EurekaPeer {
         self.urls.iter().map(ToString::to_string).collect::<Vec<_>>().join(" or ")
     }
 
-    /// URLs that differ only in the user are of one server.
+    /// Compares URLs ignoring credentials.
     fn is_same(&self, other: &Self) -> bool {
         self.urls.iter().any(|url| other.urls.iter().any(|it| it.to_string() == url.to_string()))
     }
 }
 
 impl Config {
-    /// Refuses this node itself: it would take the clients of its own for those of another server.
+    /// Rejects this node as its own peer: it would mistake its own clients for another server's.
     pub(super) fn check_eureka_peers(&self) -> Result<(), Violation> {
         let own = [self.http_addr.to_string(), self.advertised_http_addr().to_string()];
         let mut urls = self.eureka_peer.iter().flat_map(|peer| &peer.urls);
@@ -83,7 +83,7 @@ impl Config {
             None => Ok(()),
             Some(url) => Err(Violation {
                 key: "eureka_peer",
-                problem: format!("{url} is this node itself; name only Eureka servers and other clusters"),
+                problem: format!("{url} is this node itself; list only Eureka servers and other clusters"),
             }),
         }
     }
@@ -98,8 +98,8 @@ mod tests {
     use crate::config::{ConfigError, Flags};
 
     fn of_file(text: &str) -> Result<Config, ConfigError> {
-        let mut file = tempfile::NamedTempFile::new().expect("a file");
-        file.write_all(text.as_bytes()).expect("to write");
+        let mut file = tempfile::NamedTempFile::new().expect("create temp file");
+        file.write_all(text.as_bytes()).expect("write temp file");
         Config::load(&Flags::from_pairs(base()), Some(file.path()), [])
     }
 
@@ -112,12 +112,12 @@ mod tests {
             "[[eureka_peer]]\nurl = \"http://u@eureka-1:8761/eureka/\"\npassword_file = \"/p\"\n\
              [[eureka_peer]]\nurl = \"https://eureka-2\"\nca_file = \"/ca\"\n",
         );
-        let peers = config.expect("a good config").eureka_peer;
+        let peers = config.expect("valid config").eureka_peer;
         assert_eq!(peers.to_string(), shown);
         assert_eq!(peers[0].password_file.as_deref(), Some("/p".as_ref()));
         assert_eq!(peers[1].ca_file.as_deref(), Some("/ca".as_ref()));
         assert!(
-            Config::load(&Flags::from_pairs(base()), None, []).expect("a good config").eureka_peer.is_empty()
+            Config::load(&Flags::from_pairs(base()), None, []).expect("valid config").eureka_peer.is_empty()
         );
     }
 
@@ -125,25 +125,25 @@ mod tests {
     fn a_cluster_has_a_url_for_each_node() {
         let of = |urls: &str| of_file(&format!("[[eureka_peer]]\n{urls}\n"));
         let config = of("urls = [\"http://us1:8761/eureka/lane-eu/\", \"http://us2:8761/eureka/lane-eu/\"]");
-        let peers = config.expect("a good config").eureka_peer;
+        let peers = config.expect("valid config").eureka_peer;
         assert_eq!(peers.to_string(), "http://us1:8761/eureka/lane-eu or http://us2:8761/eureka/lane-eu");
         for none in ["ca_file = \"/ca\"", "urls = []"] {
             let error = of(none).expect_err(none).to_string();
-            assert!(error.contains("number 1 needs url"), "{error}");
+            assert!(error.contains("entry 1 needs url"), "{error}");
         }
         let twice = of("url = \"http://a\"\n[[eureka_peer]]\nurls = [\"http://b\", \"http://a/eureka/\"]");
-        assert!(twice.expect_err("twice").to_string().contains("is there twice"));
+        assert!(twice.expect_err("duplicate peer").to_string().contains("duplicate server"));
     }
 
     #[test]
     fn what_is_wrong_is_told_without_the_password() {
         let error = "http://a,eureka-2:secret".parse::<EurekaPeers>().unwrap_err().to_string();
-        assert!(error.starts_with("number 2 is no URL of a server") && !error.contains("secret"), "{error}");
+        assert!(error.starts_with("entry 2 is not a valid server URL") && !error.contains("secret"), "{error}");
         let twice = "http://u:secret@a/eureka,http://a/eureka/".parse::<EurekaPeers>().unwrap_err();
-        assert_eq!(twice.to_string(), "number 2, http://a/eureka, is there twice");
+        assert_eq!(twice.to_string(), "entry 2: duplicate server http://a/eureka");
         let many: Vec<String> = (0..=MAX_EUREKA_PEERS).map(|number| format!("http://e{number}")).collect();
         let too_many = many.join(",").parse::<EurekaPeers>().unwrap_err().to_string();
-        assert_eq!(too_many, "there are 17, and at most 16 can be");
+        assert_eq!(too_many, "too many servers: got 17, the maximum is 16");
         let unknown = of_file("[[eureka_peer]]\nurl = \"http://a\"\nuser = \"u\"\n").unwrap_err().to_string();
         assert!(unknown.contains("[[eureka_peer]]"), "{unknown}");
     }

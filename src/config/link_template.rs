@@ -4,10 +4,10 @@ use std::str::FromStr;
 
 use thiserror::Error;
 
-/// What the URL of a link can have in braces. The dashboard puts in what an instance has.
+/// Placeholders allowed in a link URL. The dashboard substitutes the instance's values.
 const PLACEHOLDERS: [&str; 6] = ["app", "id", "host", "ip", "zone", "version"];
 
-/// The name of a link, and its URL with placeholders.
+/// A named link whose URL may contain placeholders.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LinkTemplate {
     pub name: String,
@@ -16,8 +16,8 @@ pub struct LinkTemplate {
 
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[error(
-    "{0:?} is not NAME=URL, such as Logs=https://logs.internal/?q={{app}}; in the URL can be {{app}}, {{id}}, {{host}}, \
-     {{ip}}, {{zone}} and {{version}}; write a comma as %2C and other braces as %7B and %7D"
+    "{0:?} is not NAME=URL (for example Logs=https://logs.internal/?q={{app}}); the URL may contain {{app}}, \
+     {{id}}, {{host}}, {{ip}}, {{zone}} and {{version}}; escape commas as %2C and other braces as %7B and %7D"
 )]
 pub struct LinkTemplateError(String);
 
@@ -37,7 +37,7 @@ impl FromStr for LinkTemplate {
     }
 }
 
-/// Whether all braces are those of placeholders.
+/// Whether every brace in `url` belongs to a known placeholder.
 fn has_only_placeholders(url: &str) -> bool {
     let mut parts = url.split('{');
     let before = parts.next().unwrap_or_default();
@@ -57,7 +57,7 @@ mod tests {
     fn links_have_a_name_and_a_url_with_known_placeholders() {
         let text = "Metrics = https://m.internal/d?var-app={app}&var-id={id}, Logs=HTTP://logs";
         let flags = Flags::from_pairs(base().iter().chain(&[("dashboard_links", text)]).copied());
-        let links = Config::load(&flags, None, []).expect("a good config").dashboard_links;
+        let links = Config::load(&flags, None, []).expect("valid config").dashboard_links;
         let links: Vec<_> = links.iter().map(|link| (link.name.as_str(), link.url.as_str())).collect();
         let metrics = "https://m.internal/d?var-app={app}&var-id={id}";
         assert_eq!(links, [("Metrics", metrics), ("Logs", "HTTP://logs")]);

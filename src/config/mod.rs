@@ -1,8 +1,8 @@
-//! The settings of a node: what they are, where their values come from, and which values are allowed.
+//! Node configuration: definition, loading and validation.
 //!
-//! [`Config`] in `settings` has a field for each setting; the flag, the environment variable, the key in the config
-//! file and their help follow from it. `sources` reads the values. The other files are the types of values, and the
-//! checks that a single value or several together must pass.
+//! [`Config`] in `settings` has one field per setting. The flag, environment variable, config file key and
+//! help text are all derived from that field. `sources` loads the values. The other modules contain value
+//! types and validation.
 
 mod address;
 mod base_path;
@@ -39,12 +39,12 @@ pub use settings::Config;
 pub use sources::{ConfigError, Explained, Flags, remarks, variables_of_process};
 pub use webhooks::{Webhook, WebhookEvents, WebhookFormat, Webhooks};
 
-/// A setting whose value is not allowed.
+/// A setting that failed validation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Violation {
-    /// The setting's name, as in the file.
+    /// The setting's key in the config file.
     pub key: &'static str,
-    /// A message that names the fault and the allowed values.
+    /// Describes the problem and the allowed values.
     pub problem: String,
 }
 
@@ -52,10 +52,7 @@ const MIB: u64 = 1024 * 1024;
 const GIB: u64 = 1024 * MIB;
 
 impl Config {
-    /// Checks each setting by itself and against the others.
-    ///
-    /// # Errors
-    /// The first [`Violation`].
+    /// Validates individual settings and their combinations, returning the first violation.
     pub fn check(&self) -> Result<(), Violation> {
         self.check_cluster()?;
         self.check_security()?;
@@ -66,7 +63,7 @@ impl Config {
         self.check_election()
     }
 
-    /// A cluster of one node, for tests that start one without its ports.
+    /// A single-node configuration for tests that do not bind ports.
     #[cfg(test)]
     pub fn of_one_node(data_dir: &std::path::Path) -> Self {
         let data_dir = data_dir.display().to_string();

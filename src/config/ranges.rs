@@ -1,11 +1,11 @@
-//! The ranges of numbers.
+//! Range checks for numeric settings.
 
 use std::ops::RangeInclusive;
 
 use super::{Config, GIB, MIB, Violation};
 use crate::eureka::MAX_DOCUMENT_BYTES;
 
-/// A number that may only have some values.
+/// A numeric setting and its allowed range.
 struct Ranged {
     key: &'static str,
     value: u64,
@@ -13,7 +13,7 @@ struct Ranged {
 }
 
 impl Config {
-    /// Every number with a range. A test names numbers that are neither here nor in its list of those without one.
+    /// All range-checked settings. A test fails if a numeric setting is neither listed here nor exempted.
     fn ranged(&self) -> impl Iterator<Item = Ranged> {
         let ranges = [
             ("node_id", self.node_id, 1..=u64::MAX),
@@ -48,27 +48,27 @@ impl Config {
         match self.ranged().find(|number| !number.range.contains(&number.value)) {
             Some(Ranged { key, value, range }) => Err(Violation {
                 key,
-                problem: format!("{value} is not in {} to {}", range.start(), range.end()),
+                problem: format!("{value} is out of range; must be {} to {}", range.start(), range.end()),
             }),
             None => Ok(()),
         }
     }
 
     pub(super) fn check_election(&self) -> Result<(), Violation> {
-        // An election starts at the earliest when the leader's lease, which lasts longer than this, and then this time
-        // have passed since its last heartbeat. With fewer than three heartbeats in both, one lost packet could start
-        // one.
+        // An election starts no earlier than the leader lease (which is longer than the minimum election
+        // timeout) plus that timeout after the last heartbeat. If fewer than three heartbeats fit into that
+        // period, a single lost packet could trigger an election.
         let least_ms = self.heartbeat_interval_ms * 3 / 2;
         if self.election_timeout_min_ms < least_ms {
             let problem = format!(
-                "{} is below {least_ms}, 1.5 times heartbeat_interval_ms",
+                "{} is below {least_ms} (1.5 times heartbeat_interval_ms)",
                 self.election_timeout_min_ms
             );
             return Err(Violation { key: "election_timeout_min_ms", problem });
         }
         if self.election_timeout_max_ms <= self.election_timeout_min_ms {
             let problem = format!(
-                "{} is not above election_timeout_min_ms, {}",
+                "{} must be greater than election_timeout_min_ms ({})",
                 self.election_timeout_max_ms, self.election_timeout_min_ms
             );
             return Err(Violation { key: "election_timeout_max_ms", problem });
@@ -83,7 +83,7 @@ mod tests {
     use crate::config::sources::{Form, settings};
     use crate::config::tests::config;
 
-    /// These may have any value.
+    /// Numeric settings that accept any value.
     const WITHOUT_RANGE: [&str; 4] = ["replaces", "client_requests_per_second", "client_burst", "max_format"];
 
     #[test]
@@ -97,7 +97,7 @@ mod tests {
             assert_eq!(
                 is_known,
                 is_number,
-                "add {key} to the ranges in {}, or to those without one",
+                "add {key} to the ranges in {}, or exempt it in this test",
                 file!()
             );
         }
@@ -119,13 +119,13 @@ mod tests {
             let (start, end) = (written(key, *range.start()), written(key, *range.end()));
             assert!(
                 row(key).contains(&format!("{start} to {end}")),
-                "{key} is {start} to {end}: {}",
+                "the manual should give {key} the range {start} to {end}: {}",
                 row(key)
             );
         }
     }
 
-    /// A number as the manual has it: `10,000`, or `64 MiB`.
+    /// Formats a number the way the manual does: `10,000` or `64 MiB`.
     fn written(key: &str, number: u64) -> String {
         if key.ends_with("_bytes") {
             let unit =

@@ -8,23 +8,23 @@ use serde::Deserialize;
 use super::{Config, Violation};
 use crate::tls::{PairFiles, PeerFiles};
 
-/// The writes that get an audit line in the log.
+/// Which writes are recorded in the audit log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Audit {
     None,
-    /// All but renewals, which are a hundred times as frequent.
+    /// All writes except renewals, which are about 100 times as frequent.
     Changes,
     All,
 }
 
 impl Config {
-    /// The certificate and key for clients; `None` without TLS.
+    /// The certificate and key for the client port, or `None` if TLS is disabled.
     pub fn client_tls(&self) -> Option<PairFiles> {
         pair_files(&self.tls_cert_file, &self.tls_key_file)
     }
 
-    /// The certificate, key and authority for the other nodes; `None` without TLS.
+    /// The certificate, key and CA for peer connections, or `None` if peer TLS is disabled.
     pub fn peer_tls(&self) -> Option<PeerFiles> {
         let pair = pair_files(&self.peer_tls_cert_file, &self.peer_tls_key_file)?;
         Some(PeerFiles { pair, ca_file: self.peer_tls_ca_file.clone()? })
@@ -40,13 +40,12 @@ impl Config {
     }
 }
 
-/// Checks that either all of these settings are given or none.
 fn check_together(settings: &[(&'static str, &Option<PathBuf>)]) -> Result<(), Violation> {
     let given = settings.iter().find(|(_, file)| file.is_some());
     let missing = settings.iter().find(|(_, file)| file.is_none());
     match (given, missing) {
         (Some((key, _)), Some((missing, _))) => {
-            Err(Violation { key, problem: format!("is set without {missing}; give all of them or none") })
+            Err(Violation { key, problem: format!("is set without {missing}; set all of them or none") })
         }
         _ => Ok(()),
     }
@@ -71,8 +70,8 @@ mod tests {
         let insecure = |more: &[&str]| {
             let line = needed.iter().chain(&["--peer-addr=127.0.0.1:9761"]).chain(more);
             let matches = Flags::augment_args(Command::new("serve")).try_get_matches_from(line);
-            let flags = Flags::from_arg_matches(&matches.expect("good flags")).expect("flags");
-            Config::load(&flags, None, []).expect("a good config").insecure
+            let flags = Flags::from_arg_matches(&matches.expect("valid flags")).expect("flags");
+            Config::load(&flags, None, []).expect("valid config").insecure
         };
         assert!(insecure(&["--insecure"]) && insecure(&["--insecure", "true"]));
         assert!(!insecure(&["--insecure=false"]) && !insecure(&[]));

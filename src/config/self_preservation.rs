@@ -1,18 +1,18 @@
-//! The settings of self-preservation, as the lessor takes them.
+//! Self-preservation settings in the form that the lessor uses.
 
 use std::time::Duration;
 
 use super::Config;
 
-/// Whether, when and for how long leases are kept that fell silent together.
+/// Controls when and for how long leases are held if many become overdue at the same time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SelfPreservationSettings {
     pub enabled: bool,
-    /// More than this share of the leases must be silent, in percent.
+    /// Self-preservation activates when more than this percentage of leases is overdue.
     pub threshold_percent: u32,
-    /// How long before its end a lease counts as silent; a third of its duration at most.
+    /// A lease counts as overdue this long before it expires. Capped at a third of the lease duration.
     pub window: Duration,
-    /// How long a lease is kept after its end, at most.
+    /// Maximum time that a lease is held past its expiry.
     pub longest_hold: Duration,
 }
 

@@ -1,4 +1,4 @@
-//! Lists of servers that a node sends changes to, as people write them.
+//! Parsing of lists of servers that receive changes: Eureka peers and webhooks.
 
 use std::fmt;
 use std::marker::PhantomData;
@@ -14,25 +14,23 @@ use thiserror::Error;
 use crate::http_client::ServerUrlError;
 use crate::input::{self, PathError};
 
-/// A server in a list.
+/// An entry of a [`ServerList`].
 pub trait Server: Sized {
-    /// A table of the config file with this server. A URL alone is enough for one.
+    /// The config file table for one server. A bare URL converts into a table.
     type Table: DeserializeOwned + From<String>;
-    /// The forms of the setting, for error messages.
+    /// Describes the accepted syntax in error messages.
     const EXPECTED: &'static str;
     const MOST: usize;
 
-    /// # Errors
-    /// [`ServerError`] if the table cannot be used.
     fn new(table: Self::Table) -> Result<Self, ServerError>;
 
-    /// The server without what may be secret.
+    /// A description of the server with secrets removed.
     fn shown(&self) -> String;
 
     fn is_same(&self, other: &Self) -> bool;
 }
 
-/// A list that may be empty. It is shown without secrets.
+/// A possibly empty list of servers. `Display` omits secrets.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ServerList<S>(Vec<S>);
 
@@ -42,18 +40,18 @@ pub enum ServerError {
     Url(#[from] ServerUrlError),
     #[error(transparent)]
     File(#[from] PathError),
-    #[error("needs url, or urls with up to {most} of them")]
+    #[error("needs url, or urls with at most {most} entries")]
     UrlCount { most: usize },
 }
 
-/// Why a text is not a list of servers. The message never repeats the text, which may have a secret.
+/// An invalid server list. Messages never quote the input, which may contain secrets.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum ServerListError {
-    #[error("number {number} {cause}")]
+    #[error("entry {number} {cause}")]
     Server { number: usize, cause: ServerError },
-    #[error("number {number}, {server}, is there twice")]
+    #[error("entry {number}: duplicate server {server}")]
     Twice { number: usize, server: String },
-    #[error("there are {there}, and at most {most} can be")]
+    #[error("too many servers: got {there}, the maximum is {most}")]
     TooMany { there: usize, most: usize },
 }
 
@@ -74,8 +72,7 @@ impl<S: Server> ServerList<S> {
     }
 }
 
-/// # Errors
-/// [`PathError`] if it begins with the home directory, and there is none.
+/// Expands a leading `~`. Fails if there is no home directory.
 pub fn expanded(file: Option<PathBuf>) -> Result<Option<PathBuf>, PathError> {
     file.map(|file| input::expand_path(&file)).transpose()
 }
@@ -110,7 +107,7 @@ impl<S: Server> fmt::Display for ServerList<S> {
     }
 }
 
-/// The config file may have the same text as the flag, a list of URLs, or tables.
+/// Accepts the flag's string syntax, an array of URLs, or an array of tables.
 impl<'de, S: Server> Deserialize<'de> for ServerList<S> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         deserializer.deserialize_any(ListVisitor(PhantomData))
@@ -139,7 +136,7 @@ impl<'de, S: Server> Visitor<'de> for ListVisitor<S> {
     }
 }
 
-/// A URL or a table. Not an untagged enum, whose errors would not name a wrong key.
+/// A URL or a table. Not an untagged enum, because its errors would not name an unknown key.
 struct Item<T>(T);
 
 impl<'de, T: Deserialize<'de> + From<String>> Deserialize<'de> for Item<T> {
@@ -154,7 +151,7 @@ impl<'de, T: Deserialize<'de> + From<String>> Visitor<'de> for ItemVisitor<T> {
     type Value = Item<T>;
 
     fn expecting(&self, f: &mut fmt::Formatter) -> fmt::Result {
-        f.write_str("a URL or a table with url")
+        f.write_str("a URL or a table with a url key")
     }
 
     fn visit_str<E: Error>(self, url: &str) -> Result<Self::Value, E> {

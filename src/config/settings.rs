@@ -1,6 +1,6 @@
-//! Every setting of a node, with its help text, its unit and its default.
+//! Every node setting, with its help text and default.
 //!
-//! The unit of a number is the end of its name: `_ms`, `_bytes`, `_percent`.
+//! Numeric settings carry their unit as a suffix: `_ms`, `_bytes`, `_percent`.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -14,60 +14,60 @@ use super::{
 use crate::cluster::StorageFormats;
 use crate::logging::LogFormat;
 
-/// The settings of one node. The first paragraph of each field's comment is the help of its flag.
+/// Node configuration. The first paragraph of each field's doc comment is its `--help` text.
 #[derive(Debug, Clone, PartialEq, Eq, clap::Args, Deserialize)]
 pub struct Config {
-    /// Id of this node in the cluster, from 1 on; the node keeps it even if it loses its disk
+    /// Node ID, 1 or higher; a node that loses its disk keeps its ID
     #[arg(long, value_name = "ID")]
     pub node_id: u64,
 
-    /// Name of the cluster, 1 to 64 of a-z A-Z 0-9 . _ -; nodes with another name are refused
+    /// Cluster name, 1 to 64 characters from a-z A-Z 0-9 . _ -; peers with a different name are rejected
     #[arg(long, value_name = "NAME", default_value = "rs-registry")]
     pub cluster_name: String,
 
-    /// Directory of this node's log and state; created if it is missing
+    /// Directory for the Raft log and state; created if missing
     #[arg(long, value_name = "DIR")]
     pub data_dir: PathBuf,
 
-    /// Address to listen at for clients, IP:PORT
+    /// Address to listen on for client traffic, IP:PORT
     #[arg(long, value_name = "IP:PORT")]
     pub http_addr: SocketAddr,
 
-    /// Address at which the other nodes reach this one, HOST:PORT; it also listens there
+    /// Address to advertise to peers and listen on for peer traffic, HOST:PORT
     #[arg(long, value_name = "HOST:PORT")]
     pub peer_addr: HostPort,
 
-    /// Address to listen at for the other nodes, IP:PORT [default: the address of peer_addr]
+    /// Address to listen on for peer traffic, IP:PORT [default: resolved from peer_addr]
     ///
-    /// Needed if the host of peer_addr has no address yet when the node starts, or one that is not this machine's own.
+    /// Set this if the host of peer_addr does not resolve at startup, or resolves to a non-local address.
     #[arg(long, value_name = "IP:PORT")]
     #[serde(default)]
     pub peer_listen_addr: Option<SocketAddr>,
 
-    /// All nodes that found the cluster, this one included: ID=HOST:PORT,...
+    /// Initial cluster members for bootstrapping, including this node: ID=HOST:PORT,...
     #[arg(long, value_name = "ID=HOST:PORT,...")]
     pub initial_cluster: InitialCluster,
 
-    /// Id of a node that is lost for good and that this new node replaces; initial_cluster names the others
+    /// ID of a permanently lost node that this new node replaces; list the others in initial_cluster
     ///
-    /// Only needed for the first start, with an empty data_dir and a node_id higher than that of every node so far.
+    /// Only needed on first start. Requires an empty data_dir and a node_id higher than any used before.
     #[arg(long, value_name = "ID")]
     #[serde(default)]
     pub replaces: Option<u64>,
 
-    /// Waits until `rs-registry cluster add-learner` adds this node to a running cluster
+    /// Wait to be added to a running cluster with `rs-registry cluster add-learner`
     ///
-    /// Only needed for the first start, with an empty data_dir and a node_id higher than that of every node so far.
+    /// Only needed on first start. Requires an empty data_dir and a node_id higher than any used before.
     #[arg(long, value_name = "true|false", action = clap::ArgAction::Set, num_args = 0..=1, default_missing_value = "true", default_value_t = false)]
     pub join: bool,
 
-    /// Joins a running cluster as a learner without a command, through the nodes of initial_cluster
+    /// Automatically join a running cluster as a learner, through the nodes in initial_cluster
     ///
-    /// Only needed for the first start, with an empty data_dir and a node_id higher than that of every node so far.
+    /// Only needed on first start. Requires an empty data_dir and a node_id higher than any used before.
     #[arg(long, value_name = "true|false", action = clap::ArgAction::Set, num_args = 0..=1, default_missing_value = "true", default_value_t = false)]
     pub auto_join: bool,
 
-    /// Address for clients that this node shows to others, HOST:PORT [default: http_addr]
+    /// Client address to advertise, HOST:PORT [default: http_addr]
     ///
     /// If http_addr is a wildcard such as 0.0.0.0:8761, the default is the host of peer_addr with the port of
     /// http_addr.
@@ -75,256 +75,258 @@ pub struct Config {
     #[serde(default)]
     pub http_advertise: Option<HostPort>,
 
-    /// Path below which the node answers too, such as /registry, for proxies and clients that use one [default: none]
+    /// Also serve all routes under this path prefix, such as /registry [default: none]
     #[arg(long, value_name = "PATH")]
     #[serde(default)]
     pub http_base_path: BasePath,
 
-    /// Origins whose web pages may read what the node serves: https://HOST,... or * for any [default: none]
+    /// Origins allowed to read responses through CORS: https://HOST,... or * for any [default: none]
     ///
-    /// Pages of origins that are named may also send the password that the browser knows.
+    /// Explicitly listed origins may also send browser credentials.
     #[arg(long, value_name = "ORIGIN,...")]
     #[serde(default)]
     pub cors_origins: List<Origin>,
 
-    /// Links to other tools that the dashboard shows, such as metrics and logs: NAME=URL,... [default: none]
+    /// Dashboard links to other tools, such as metrics and logs: NAME=URL,... [default: none]
     ///
-    /// {app}, {id}, {host}, {ip}, {zone} and {version} in a URL stand for those of an instance.
+    /// {app}, {id}, {host}, {ip}, {zone} and {version} in a URL are replaced with the instance's values.
     #[arg(long, value_name = "NAME=URL,...")]
     #[serde(default)]
     pub dashboard_links: List<LinkTemplate>,
 
-    /// Networks from which clients may register no ipAddr: 127.0.0.0/8,::1/128,172.17.0.0/16 [default: none]
+    /// Reject registrations with an ipAddr in these networks: 127.0.0.0/8,172.17.0.0/16 [default: none]
     ///
     /// Eureka servers may still replicate such instances.
     #[arg(long, value_name = "NETWORK,...")]
     #[serde(default)]
     pub refused_networks: List<Network>,
 
-    /// PEM file of the certificates for clients, the node's own first; clients then use https
+    /// PEM certificate chain for client traffic, leaf first; enables HTTPS
     ///
-    /// The node reads it again when it changes.
+    /// The file is reloaded when it changes.
     #[arg(long, value_name = "FILE")]
     #[serde(default)]
     pub tls_cert_file: Option<PathBuf>,
 
-    /// PEM file of the private key for tls_cert_file
+    /// PEM private key for tls_cert_file
     #[arg(long, value_name = "FILE")]
     #[serde(default)]
     pub tls_key_file: Option<PathBuf>,
 
-    /// PEM file of the certificates for the other nodes, this node's own first; nodes then use TLS with each other
+    /// PEM certificate chain for peer traffic, leaf first; enables mutual TLS between nodes
     ///
-    /// The node's own certificate must name the host of peer_addr, and be valid for a server and for a client. The node
-    /// reads the file again when it changes.
+    /// The certificate must cover the host of peer_addr and be valid for both server and client
+    /// authentication. The file is reloaded when it changes.
     #[arg(long, value_name = "FILE")]
     #[serde(default)]
     pub peer_tls_cert_file: Option<PathBuf>,
 
-    /// PEM file of the private key for peer_tls_cert_file
+    /// PEM private key for peer_tls_cert_file
     #[arg(long, value_name = "FILE")]
     #[serde(default)]
     pub peer_tls_key_file: Option<PathBuf>,
 
-    /// PEM file of the certificate authority of the nodes; certificates of any other are refused
+    /// PEM CA certificate for verifying peers; certificates from other CAs are rejected
     #[arg(long, value_name = "FILE")]
     #[serde(default)]
     pub peer_tls_ca_file: Option<PathBuf>,
 
-    /// TOML file of users and tokens; without credentials, only health checks then answer, unless the file allows more
+    /// TOML file with users and tokens; enables authentication for everything except health checks
     ///
-    /// The node reads it again when it changes.
+    /// The file can grant additional anonymous access. It is reloaded when it changes.
     #[arg(long, value_name = "FILE")]
     #[serde(default)]
     pub auth_file: Option<PathBuf>,
 
-    /// Allows the node to listen beyond loopback without TLS and authentication, for clients and for other nodes
+    /// Allow client and peer listeners on non-loopback addresses without TLS and authentication
     #[arg(long, value_name = "true|false", action = clap::ArgAction::Set, num_args = 0..=1, default_missing_value = "true", default_value_t = false)]
     pub insecure: bool,
 
-    /// Writes that get a line in the log: none, changes (all but renewals) or all
+    /// Writes to record in the audit log: none, changes (all except renewals) or all
     #[arg(long, value_enum, value_name = "WRITES", default_value = "changes")]
     pub audit: Audit,
 
-    /// Most requests that one client address may send in a second; 0 is no limit
+    /// Maximum requests per second per client address; 0 disables the limit
     #[arg(long, value_name = "N", default_value_t = 0)]
     pub client_requests_per_second: u32,
 
-    /// Most requests that one client address may send at once after a pause; 0 is as many as in a second
+    /// Maximum request burst per client address; 0 uses client_requests_per_second
     #[arg(long, value_name = "N", default_value_t = 0)]
     pub client_burst: u32,
 
-    /// Most requests in progress at once; more get a 503
+    /// Maximum concurrent requests; excess requests get a 503
     #[arg(long, value_name = "N", default_value_t = 4096)]
     pub max_requests_in_flight: usize,
 
-    /// Most reads of the delta held at once, for clients with hold-... in their URL; more are answered without waiting
+    /// Maximum concurrent delta long polls (clients with hold-... in their URL); excess polls do not wait
     ///
-    /// They do not count as requests in progress. 0 holds none.
+    /// Long polls do not count toward max_requests_in_flight. 0 disables long polling.
     #[arg(long, value_name = "N", default_value_t = 20_000)]
     pub max_held_requests: usize,
 
-    /// Most streams by which gRPC programs and Envoys get their endpoints from this node; more get RESOURCE_EXHAUSTED
+    /// Maximum xDS streams from gRPC clients and Envoy proxies; excess streams get RESOURCE_EXHAUSTED
     ///
-    /// Most gRPC programs have one for each service that they call. They do not count as requests in progress. 0 serves none.
+    /// A gRPC client typically opens one stream per service that it calls. Streams do not count toward
+    /// max_requests_in_flight. 0 disables xDS.
     #[arg(long, value_name = "N", default_value_t = 20_000)]
     pub max_xds_streams: usize,
 
-    /// Milliseconds between two heartbeats of the leader to a follower
+    /// Raft heartbeat interval in milliseconds
     #[arg(long, value_name = "MS", default_value_t = 100)]
     pub heartbeat_interval_ms: u64,
 
-    /// Shortest time in milliseconds from the end of a leader's lease to an election; at least 1.5 heartbeats
+    /// Minimum election timeout in milliseconds, counted from leader lease expiry; at least 1.5 heartbeats
     ///
-    /// A vote, with its write to the voter's disk, may take three quarters of it.
+    /// A vote request, including the voter's disk write, times out after three quarters of this value.
     #[arg(long, value_name = "MS", default_value_t = 150)]
     pub election_timeout_min_ms: u64,
 
-    /// Longest such time in milliseconds, above the shortest; a leader's lease lasts as long after each heartbeat
+    /// Maximum election timeout in milliseconds, and the leader lease duration; must exceed the minimum
     #[arg(long, value_name = "MS", default_value_t = 300)]
     pub election_timeout_max_ms: u64,
 
-    /// Newest storage format that the cluster may write [default: the newest that all members can read]
+    /// Highest storage format the cluster may write [default: the newest that all members support]
     ///
-    /// Set it so that you can go back to a program that reads no newer format. The format of a cluster is never
-    /// lowered.
+    /// Set this to allow rolling back to a version that does not support newer formats. A cluster's format is
+    /// never downgraded.
     #[arg(long, value_name = "N")]
     #[serde(default)]
     pub max_format: Option<u32>,
 
-    /// Log entries between two snapshots
+    /// Take a snapshot after this many log entries
     #[arg(long, value_name = "N", default_value_t = 100_000)]
     pub snapshot_entries: u64,
 
-    /// Bytes of log between two snapshots
+    /// Take a snapshot after this many bytes of log
     #[arg(long, value_name = "BYTES", default_value_t = 64 * MIB)]
     pub snapshot_log_bytes: u64,
 
-    /// Log entries that are kept behind a snapshot for followers that lag
+    /// Log entries to retain after a snapshot so that slow followers can catch up
     #[arg(long, value_name = "N", default_value_t = 20_000)]
     pub snapshot_keep_entries: u64,
 
-    /// Milliseconds between two writes of the state to disk; only the log makes a write durable
+    /// Interval in milliseconds between state flushes to disk; does not affect durability
     #[arg(long, value_name = "MS", default_value_t = 5000)]
     pub state_flush_interval_ms: u64,
 
-    /// Milliseconds between two searches of the leader for leases that have ended
+    /// Interval in milliseconds between the leader's scans for expired leases
     #[arg(long, value_name = "MS", default_value_t = 250)]
     pub lease_tick_ms: u64,
 
-    /// Keeps leases when so many fall silent together that the network has probably failed
+    /// Suspend lease expiry when many instances miss heartbeats together, which suggests a network failure
     #[arg(long, value_name = "true|false", action = clap::ArgAction::Set, default_value_t = true)]
     pub self_preservation: bool,
 
-    /// Self-preservation begins when more than this percentage of an application's leases, or of all, is silent
+    /// Enter self-preservation when over this percentage of leases is overdue, per application or overall
     #[arg(long, value_name = "PERCENT", default_value_t = 15)]
     pub self_preservation_threshold_percent: u32,
 
-    /// Milliseconds before the end of a lease from which it counts as silent; a third of its duration at most
+    /// Count a lease as overdue this many milliseconds before it expires; capped at a third of its duration
     #[arg(long, value_name = "MS", default_value_t = 30_000)]
     pub self_preservation_window_ms: u64,
 
-    /// Longest time in milliseconds that a lease is kept after its end
+    /// Maximum time in milliseconds that self-preservation holds a lease past its expiry
     #[arg(long, value_name = "MS", default_value_t = 600_000)]
     pub self_preservation_longest_hold_ms: u64,
 
-    /// Longest time in milliseconds that a client waits for a write to reach a majority
+    /// Timeout in milliseconds for a write to reach a quorum
     #[arg(long, value_name = "MS", default_value_t = 2000)]
     pub write_timeout_ms: u64,
 
-    /// Eureka servers to replicate to, with the URLs that their clients use: http://HOST:PORT/eureka/,...
+    /// Eureka servers to replicate to, by their client service URLs: http://HOST:PORT/eureka/,...
     ///
-    /// Set the same servers at every node; only the leader sends to them. In the config file they can also be tables
-    /// [[eureka_peer]] with url, or urls of one cluster, and, if needed, password_file (for the user in the url) and ca_file.
+    /// Use the same value on every node; only the leader replicates. The config file also accepts
+    /// [[eureka_peer]] tables with url (or urls, for the nodes of one cluster) and optional password_file
+    /// (for the user in the URL) and ca_file.
     #[arg(long, value_name = "URL,...")]
     #[serde(default)]
     pub eureka_peer: EurekaPeers,
 
-    /// Webhooks that are sent the changes of instances: https://HOST/PATH,...
+    /// Webhooks to notify of instance changes: https://HOST/PATH,...
     ///
-    /// Set the same at every node; only the leader sends. In the config file they can also be tables [[webhook]] with url
-    /// and, if needed, events (all or outages), secret_file, token_file and ca_file.
+    /// Use the same value on every node; only the leader sends notifications. The config file also accepts
+    /// [[webhook]] tables with url and optional events (all or outages), secret_file, token_file and ca_file.
     #[arg(long, value_name = "URL,...")]
     #[serde(default)]
     pub webhook: Webhooks,
 
-    /// Longest time in milliseconds that a Eureka server waits for what it replicates to this node; it then gets a 503
+    /// Timeout in milliseconds for replication requests from Eureka servers, which then get a 503
     ///
-    /// The server sends it again after a 503. Keep this below 200 ms, after which Spring Cloud's servers give up.
+    /// Eureka retries after a 503. Keep this below 200 ms, the timeout of Spring Cloud's Eureka server.
     #[arg(long, value_name = "MS", default_value_t = 150)]
     pub replication_timeout_ms: u64,
 
-    /// Address to answer DNS questions at, by UDP and TCP, IP:PORT [default: none]
+    /// Address to serve DNS on, over UDP and TCP, IP:PORT [default: none]
     ///
-    /// DNS has no users: whoever reaches this address can ask for the addresses of all instances that are UP.
+    /// DNS is unauthenticated: any client that can reach this address can look up all instances that are UP.
     #[arg(long, value_name = "IP:PORT")]
     #[serde(default)]
     pub dns_addr: Option<SocketAddr>,
 
-    /// Domain below which applications and VIPs have their names in DNS
+    /// DNS domain under which applications and VIPs are served
     #[arg(long, value_name = "DOMAIN", default_value = "eureka.internal")]
     pub dns_domain: DnsDomain,
 
-    /// Seconds for which a DNS answer may be kept
+    /// TTL of DNS records in seconds
     #[arg(long, value_name = "SECONDS", default_value_t = 1)]
     pub dns_ttl: u32,
 
-    /// Networks of zones, so that SRV prefers instances in the asker's zone: ZONE=NETWORK,... [default: none]
+    /// Map networks to zones so that SRV records prefer the client's zone: ZONE=NETWORK,... [default: none]
     #[arg(long, value_name = "ZONE=NETWORK,...")]
     #[serde(default)]
     pub dns_zone_networks: List<ZoneNetwork>,
 
-    /// Threads that serve clients and take part in Raft; by default half as many as there are processors
+    /// Worker threads for client requests and Raft; defaults to half the number of CPUs
     #[arg(long, value_name = "N", default_value_t = half_of_the_processors())]
     pub threads: usize,
 
-    /// Most HTTP connections at once
+    /// Maximum concurrent HTTP connections
     #[arg(long, value_name = "N", default_value_t = 10_000)]
     pub max_connections: usize,
 
-    /// Largest request body in bytes
+    /// Maximum request body size in bytes
     #[arg(long, value_name = "BYTES", default_value_t = 1024 * 1024)]
     pub max_body_bytes: usize,
 
-    /// Longest time in milliseconds until the head of a request has arrived on an open connection, and then its body
+    /// Timeout in milliseconds for receiving request headers on an open connection, and again for the body
     ///
-    /// Keep it above the 30 s between two renewals, or Eureka's clients find their connection closed at each of them.
+    /// Keep this above the 30 s renewal interval, or Eureka clients have to reconnect for every renewal.
     #[arg(long, value_name = "MS", default_value_t = 75_000)]
     pub request_header_timeout_ms: u64,
 
-    /// Longest time in milliseconds for a graceful stop
+    /// Graceful shutdown timeout in milliseconds
     #[arg(long, value_name = "MS", default_value_t = 10_000)]
     pub stop_timeout_ms: u64,
 
-    /// OpenTelemetry collector that gets traces, by OTLP over gRPC, such as http://127.0.0.1:4317 [default: none]
+    /// OpenTelemetry collector for traces (OTLP over gRPC), such as http://127.0.0.1:4317 [default: none]
     #[arg(long, value_name = "URL")]
     #[serde(default)]
     pub otlp_endpoint: Option<String>,
 
-    /// One request in so many is traced; a request with a traceparent is traced if that says so
+    /// Trace one in N requests; requests with a traceparent header follow its sampled flag
     #[arg(long, value_name = "N", default_value_t = 1000)]
     pub otlp_sample_one_in: u64,
 
-    /// The service.name of the traces
+    /// Value of the service.name attribute in traces
     #[arg(long, value_name = "NAME", default_value = "rs-registry")]
     pub otlp_service_name: String,
 
-    /// Format of the log lines; auto is human on a terminal and JSON elsewhere
+    /// Log format; auto selects human on a terminal and JSON otherwise
     #[arg(long, value_enum, value_name = "FORM", default_value = "auto")]
     pub log_format: LogFormat,
 
-    /// What to log: a level, and others for modules, as in rs_registry::raft=debug; the variable RUST_LOG overrides it
+    /// Log level and per-module overrides, such as rs_registry::raft=debug; RUST_LOG takes precedence
     #[arg(long, value_name = "FILTER", default_value = "warn,rs_registry=info")]
     pub log_filter: String,
 
-    /// The storage formats that this program reads and writes. They are not a setting; tests replace them.
+    /// The storage formats that this binary supports. Not user-configurable; tests override it.
     #[arg(skip)]
     #[serde(skip)]
     pub formats: StorageFormats,
 }
 
-/// A request is done within some microseconds, less than it takes another processor to wake up. The other half is for
-/// threads that wait for disks or encode large pages, and for the operating system.
+/// A request takes a few microseconds, less than waking another CPU, so more workers do not help. The other
+/// half is left for disk I/O, encoding of large responses and the operating system.
 fn half_of_the_processors() -> usize {
     std::thread::available_parallelism().map_or(1, |processors| processors.get().div_ceil(2))
 }

@@ -1,4 +1,4 @@
-//! Tests of which values are allowed.
+//! Tests for configuration validation.
 
 use std::path::Path;
 
@@ -16,13 +16,13 @@ pub(super) fn base() -> [(&'static str, &'static str); 5] {
 }
 
 pub(super) fn config() -> Config {
-    Config::load(&Flags::from_pairs(base()), None, []).expect("a good config")
+    Config::load(&Flags::from_pairs(base()), None, []).expect("valid config")
 }
 
 pub(super) fn violation(change: impl FnOnce(&mut Config)) -> (&'static str, String) {
     let mut config = config();
     change(&mut config);
-    let violation = config.check().expect_err("a violation");
+    let violation = config.check().expect_err("invalid config");
     (violation.key, violation.problem)
 }
 
@@ -32,7 +32,7 @@ fn the_node_must_be_in_its_cluster_at_its_own_address() {
     assert_eq!(key, "initial_cluster");
     assert!(problem.contains("add 3=127.0.0.1:9762"), "{problem}");
 
-    let (key, problem) = violation(|c| c.peer_addr = "127.0.0.1:9999".parse().expect("an address"));
+    let (key, problem) = violation(|c| c.peer_addr = "127.0.0.1:9999".parse().expect("valid address"));
     assert_eq!(key, "initial_cluster");
     assert!(problem.contains("127.0.0.1:9762") && problem.contains("127.0.0.1:9999"), "{problem}");
 }
@@ -44,14 +44,14 @@ fn a_node_that_is_replaced_is_not_there() {
     config.replaces = Some(3);
     assert_eq!(config.check(), Ok(()));
     let both = Config { join: true, ..config.clone() };
-    assert_eq!(both.check().expect_err("two ways to join").key, "join");
+    assert_eq!(both.check().expect_err("conflicting join modes").key, "join");
     let both = Config { auto_join: true, ..config };
-    assert_eq!(both.check().expect_err("two ways to join").key, "auto_join");
+    assert_eq!(both.check().expect_err("conflicting join modes").key, "auto_join");
 }
 
 #[test]
 fn clients_and_peers_need_a_port_each() {
-    let (key, _) = violation(|c| c.http_addr = "127.0.0.1:9762".parse().expect("an address"));
+    let (key, _) = violation(|c| c.http_addr = "127.0.0.1:9762".parse().expect("valid address"));
     assert_eq!(key, "peer_addr");
 }
 
@@ -68,7 +68,7 @@ fn elections_wait_for_three_heartbeats() {
 
 #[test]
 fn each_number_has_a_range() {
-    assert_eq!(violation(|c| c.max_connections = 0), ("max_connections", "0 is not in 1 to 1000000".into()));
+    assert_eq!(violation(|c| c.max_connections = 0), ("max_connections", "0 is out of range; must be 1 to 1000000".into()));
     assert_eq!(violation(|c| c.lease_tick_ms = 251).0, "lease_tick_ms");
     assert_eq!(violation(|c| c.heartbeat_interval_ms = u64::MAX).0, "heartbeat_interval_ms");
 }
@@ -84,10 +84,10 @@ fn the_cluster_name_is_plain() {
 fn a_wildcard_is_not_advertised() {
     let mut config = config();
     assert_eq!(config.advertised_http_addr().as_str(), "127.0.0.1:8762");
-    config.http_addr = "0.0.0.0:8762".parse().expect("an address");
-    config.peer_addr = "node2.internal:9762".parse().expect("an address");
+    config.http_addr = "0.0.0.0:8762".parse().expect("valid address");
+    config.peer_addr = "node2.internal:9762".parse().expect("valid address");
     assert_eq!(config.advertised_http_addr().as_str(), "node2.internal:8762");
-    config.http_advertise = Some("registry.example:80".parse().expect("an address"));
+    config.http_advertise = Some("registry.example:80".parse().expect("valid address"));
     assert_eq!(config.advertised_http_addr().as_str(), "registry.example:80");
 }
 
@@ -105,12 +105,12 @@ fn the_format_is_raised_no_further_than_allowed_or_read() {
 fn what_is_installed_with_systemd_fits_the_settings() {
     let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("deploy/systemd");
     let example = dir.join("node.toml");
-    let config = Config::load(&Flags::default(), Some(&example), []).expect("a good example");
-    let unit = std::fs::read_to_string(dir.join("rs-registry.service")).expect("the unit");
+    let config = Config::load(&Flags::default(), Some(&example), []).expect("valid example config");
+    let unit = std::fs::read_to_string(dir.join("rs-registry.service")).expect("read unit file");
     let number = |key: &str| -> u64 {
         let value = unit.lines().find_map(|line| line.strip_prefix(key)).expect(key);
         value.trim_end_matches('s').parse().expect(key)
     };
-    assert!(number("TimeoutStopSec=") * 1000 > config.stop_timeout_ms, "a stop is cut short");
-    assert!(number("LimitNOFILE=") > config.max_connections as u64, "no files left for connections");
+    assert!(number("TimeoutStopSec=") * 1000 > config.stop_timeout_ms, "TimeoutStopSec is too short");
+    assert!(number("LimitNOFILE=") > config.max_connections as u64, "LimitNOFILE is too low");
 }

@@ -1,4 +1,4 @@
-//! The settings of traces, and the variables of OpenTelemetry's specification that set them too.
+//! Tracing settings and the standard OpenTelemetry environment variables that also set them.
 
 use std::collections::BTreeMap;
 
@@ -7,11 +7,11 @@ use hyper::Uri;
 use super::{Config, Violation};
 use crate::input::unquoted;
 
-const WANTED: &str = "is not http://HOST:PORT of a collector that takes OTLP over gRPC";
-/// The usual port for OTLP over HTTP, which this program does not speak.
+const WANTED: &str = "is not http://HOST:PORT of an OTLP/gRPC collector";
+/// The default port of OTLP/HTTP, which is not supported.
 const HTTP_PORT: u16 = 4318;
 
-/// The value of a setting that comes from a variable of OpenTelemetry.
+/// A setting taken from an `OTEL_*` environment variable.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Given<'v> {
     pub key: &'static str,
@@ -19,8 +19,8 @@ pub(super) struct Given<'v> {
     pub value: &'v str,
 }
 
-/// Reads the settings from OpenTelemetry's variables. These are meant for all programs of a machine or cluster, so a
-/// value that this program cannot use is no error.
+/// Reads settings from the `OTEL_*` variables. They are often shared by all processes on a host or cluster,
+/// so unsupported values are ignored rather than rejected.
 pub(super) fn open_telemetry(variables: &BTreeMap<String, String>) -> Vec<Given<'_>> {
     let name = first(variables, &["OTEL_SERVICE_NAME"]);
     let name = name.map(|(variable, value)| Given { key: "otlp_service_name", variable, value });
@@ -29,16 +29,16 @@ pub(super) fn open_telemetry(variables: &BTreeMap<String, String>) -> Vec<Given<
     name.into_iter().chain(endpoint).collect()
 }
 
-/// Says why the endpoint that these variables name is not used, if it is not.
+/// Returns a warning if the variables specify an endpoint that is ignored.
 pub(super) fn unused_endpoint(variables: &BTreeMap<String, String>) -> Option<String> {
     let (variable, value) = endpoint(variables)?;
     let problem = unfit(variables, value)?;
     Some(format!(
-        "the environment variable {variable} is not used: it {problem}; set otlp_endpoint to one that can be used"
+        "ignoring environment variable {variable}: it {problem}; set otlp_endpoint to a supported endpoint"
     ))
 }
 
-/// The variable for traces overrides the one for all signals.
+/// The traces-specific variable takes precedence over the generic one.
 fn endpoint(variables: &BTreeMap<String, String>) -> Option<(&'static str, &str)> {
     let is_disabled =
         first(variables, &["OTEL_SDK_DISABLED"]).is_some_and(|(_, is)| is.eq_ignore_ascii_case("true"));
@@ -52,17 +52,17 @@ fn unfit(variables: &BTreeMap<String, String>, endpoint: &str) -> Option<String>
     let uri = endpoint.parse().ok().filter(is_plain);
     match (uri, first(variables, &names)) {
         (_, Some((variable, protocol))) if protocol != "grpc" => {
-            Some(format!("uses {protocol}, as {variable} says, and this program speaks grpc"))
+            Some(format!("uses {protocol} according to {variable}, but only grpc is supported"))
         }
         (None, _) => Some(WANTED.to_owned()),
         (Some(uri), None) if uri.port_u16() == Some(HTTP_PORT) => {
-            Some(format!("names port {HTTP_PORT}, which is for OTLP over HTTP, and this program speaks gRPC"))
+            Some(format!("uses port {HTTP_PORT}, which is for OTLP/HTTP, but only gRPC is supported"))
         }
         _ => None,
     }
 }
 
-/// The first of these variables that is set and not empty.
+/// Returns the first of `names` that is set and not empty.
 fn first<'v>(
     variables: &'v BTreeMap<String, String>,
     names: &[&'static str],
@@ -82,7 +82,7 @@ impl Config {
         if endpoint.parse().is_ok_and(|uri| is_plain(&uri)) {
             return Ok(());
         }
-        // Without the value, which may have a password.
+        // Do not quote the value: it may contain a password.
         Err(Violation { key: "otlp_endpoint", problem: WANTED.to_owned() })
     }
 }
@@ -112,7 +112,7 @@ mod tests {
         ];
         let of = |flags: &[(&'static str, &'static str)], pairs: &[(&str, &str)]| {
             let flags = Flags::from_pairs(base().into_iter().chain(flags.iter().copied()));
-            let config = Config::load(&flags, None, variables(pairs)).expect("a good config");
+            let config = Config::load(&flags, None, variables(pairs)).expect("valid config");
             (config.otlp_endpoint, config.otlp_service_name)
         };
         let given = |endpoint: &str, name: &str| (Some(endpoint.to_owned()), name.to_owned());
@@ -129,12 +129,12 @@ mod tests {
         let name = "OTEL_EXPORTER_OTLP_ENDPOINT";
         for (pairs, told) in [
             (&[(name, "https://u:secret@all:4317")][..], "is not http://HOST:PORT"),
-            (&[(name, "http://all:4318")], "names port 4318"),
-            (&[(name, "http://all:4317"), ("OTEL_EXPORTER_OTLP_PROTOCOL", "http/protobuf")], "speaks grpc"),
+            (&[(name, "http://all:4318")], "uses port 4318"),
+            (&[(name, "http://all:4317"), ("OTEL_EXPORTER_OTLP_PROTOCOL", "http/protobuf")], "only grpc"),
         ] {
             let variables = variables(pairs);
             assert_eq!(open_telemetry(&variables), []);
-            let remark = unused_endpoint(&variables).expect("a remark");
+            let remark = unused_endpoint(&variables).expect("warning");
             assert!(remark.contains(told) && remark.contains(name) && !remark.contains("secret"), "{remark}");
         }
         assert_eq!(unused_endpoint(&variables(&[(name, "http://all:4317")])), None);

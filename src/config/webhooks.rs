@@ -1,4 +1,4 @@
-//! The webhooks that are sent the changes of instances.
+//! Webhooks that are notified of instance changes.
 
 use std::path::PathBuf;
 
@@ -13,48 +13,48 @@ use crate::registry::MAX_EUREKA_PEERS;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Webhook {
-    /// Without the slash at the end and the query.
+    /// The URL without its trailing slash and query string.
     pub url: ServerUrl,
-    /// The slash at the end and the query, if there are any.
+    /// The trailing slash and query string, if any.
     pub rest_of_url: String,
     pub events: WebhookEvents,
     pub format: WebhookFormat,
-    /// Only events of these applications; of all if it names none.
+    /// Send only events for these applications. Empty means all applications.
     pub applications: List<NamePattern>,
     /// Send secret metadata values, such as `user.password`, instead of redacting them.
     pub include_secrets: bool,
-    /// The file with the secrets that sign the requests, one a line.
+    /// File containing the request signing secrets, one per line.
     pub secret_file: Option<PathBuf>,
-    /// The file with the token for the header `Authorization`.
+    /// File containing the token for the `Authorization` header.
     pub token_file: Option<PathBuf>,
-    /// The certificate authorities of a server with https; by default those that the system trusts.
+    /// CA bundle for HTTPS. Defaults to the system trust store.
     pub ca_file: Option<PathBuf>,
 }
 
-/// Which events a webhook gets.
+/// Which events a webhook receives.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum WebhookEvents {
     #[default]
     All,
-    /// That an application has no instance left, and self-preservation.
+    /// Only applications that lose their last instance, and self-preservation events.
     Outages,
-    /// Warning and critical alerts, when they start, change severity and end.
+    /// Warning and critical alerts, when they fire, change severity or resolve.
     Alerts,
-    /// The same in the form that version 0.3 released.
+    /// Like `Alerts`, but with the legacy payload of version 0.3.
     Troubles,
 }
 
-/// The form of the body of a request.
+/// The request body format.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum WebhookFormat {
-    /// The form that fits the host name of the receiver: the text for chats, and the events for others.
+    /// Chosen from the receiver's host name: a text message for known chat services, events otherwise.
     #[default]
     Auto,
-    /// The events for programs, and a text.
+    /// Structured events plus a text summary.
     Events,
-    /// The text alone, for chats.
+    /// Only the text summary, for chat services.
     Text,
     Discord,
     Teams,
@@ -63,13 +63,13 @@ pub enum WebhookFormat {
 pub type Webhooks = ServerList<Webhook>;
 
 impl Webhook {
-    /// Its server, for people.
+    /// A display name: the URL without its path.
     pub fn name(&self) -> String {
         self.url.clone().with_path("").to_string()
     }
 }
 
-/// A table `[[webhook]]` of the config file.
+/// A `[[webhook]]` table in the config file.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Table {
@@ -105,8 +105,8 @@ impl From<String> for Table {
 
 impl Server for Webhook {
     type Table = Table;
-    const EXPECTED: &'static str = "URL,... or tables [[webhook]] with url and, if need be, events (all, alerts or outages), \
-                                    format, applications, include_secrets, secret_file, token_file and ca_file";
+    const EXPECTED: &'static str = "URL,... or [[webhook]] tables with url and optional events (all, alerts or \
+     outages), format, applications, include_secrets, secret_file, token_file and ca_file";
     const MOST: usize = 8;
 
     fn new(table: Table) -> Result<Self, ServerError> {
@@ -127,7 +127,7 @@ impl Server for Webhook {
         })
     }
 
-    /// Its path often has a secret.
+    /// Omits the path, which often contains a secret.
     fn shown(&self) -> String {
         self.name() + "/…"
     }
@@ -138,7 +138,7 @@ impl Server for Webhook {
 }
 
 impl Config {
-    /// How far each of them has come is stored in one list.
+    /// Webhooks and Eureka peers share one limit because their delivery progress is stored in one list.
     pub(super) fn check_webhooks(&self) -> Result<(), Violation> {
         let both = self.webhook.len() + self.eureka_peer.len();
         if both <= MAX_EUREKA_PEERS {
@@ -147,7 +147,7 @@ impl Config {
         Err(Violation {
             key: "webhook",
             problem: format!(
-                "there are {both} webhooks and Eureka servers, and at most {MAX_EUREKA_PEERS} can be"
+                "too many webhooks and Eureka servers: got {both}, the combined maximum is {MAX_EUREKA_PEERS}"
             ),
         })
     }
@@ -171,9 +171,9 @@ mod tests {
             assert_eq!(webhooks.to_string(), "https://hooks.example/…");
         }
         let error = "https://a/x,hooks.example/SECRET".parse::<Webhooks>().unwrap_err().to_string();
-        assert!(error.starts_with("number 2 is no URL") && !error.contains("SECRET"), "{error}");
+        assert!(error.starts_with("entry 2 is not a valid server URL") && !error.contains("SECRET"), "{error}");
         let twice = "http://a/x,http://a/x".parse::<Webhooks>().unwrap_err().to_string();
-        assert_eq!(twice, "number 2, http://a/…, is there twice");
+        assert_eq!(twice, "entry 2: duplicate server http://a/…");
     }
 
     #[test]
@@ -185,13 +185,13 @@ mod tests {
         let file: File = toml::from_str(
             "[[webhook]]\nurl = \"http://a/x\"\nevents = \"outages\"\nsecret_file = \"/s\"\n[[webhook]]\nurl = \"http://b\"\n",
         )
-        .expect("a good file");
+        .expect("valid file");
         assert_eq!(file.webhook[0].events, WebhookEvents::Outages);
         assert_eq!(file.webhook[0].secret_file.as_deref(), Some("/s".as_ref()));
         assert_eq!(file.webhook[1].events, WebhookEvents::All);
         let error = toml::from_str::<File>("[[webhook]]\nurl = \"http://a\"\nsecret = \"s\"\n")
             .err()
-            .expect("an error");
+            .expect("unknown key is rejected");
         assert!(error.to_string().contains("secret_file"), "{error}");
     }
 }

@@ -1,28 +1,28 @@
-//! Bounds what is sent by UDP to an address, which may be forged to have the answers flood somebody else.
+//! Response rate limiting for UDP, where a spoofed source address enables amplification attacks.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::num::NonZeroU32;
 
 use crate::access::RateLimiter;
 
-/// The largest answer to an address of a private network: what HAProxy accepts at most, in its manual's advice.
+/// Maximum UDP response size for private addresses. Matches the limit that the HAProxy manual recommends.
 const PRIVATE_BYTES: usize = 8192;
-/// The largest answer to any other address. It fits into one packet everywhere.
+/// Maximum UDP response size for public addresses. Avoids IP fragmentation on any path.
 const PUBLIC_BYTES: usize = 1232;
 
-/// Answers are counted in units of so many bytes.
+/// Responses are charged in units of this size.
 const UNIT_BYTES: usize = 512;
-/// What a private address may get in a second: 2 MiB.
+/// Budget of a private address: 2 MiB/s.
 const UNITS_PER_SECOND: NonZeroU32 = NonZeroU32::new(4096).unwrap();
-/// One unit costs others so many: they get 64 KiB in a second.
+/// Cost multiplier for public addresses, which limits them to 64 KiB/s.
 const PUBLIC_PRICE: usize = 32;
-/// Other addresses that share these first bits have one allowance, because forged questions can name all of a network.
-/// Name servers that limit their answers usually count so.
+/// Public addresses with the same prefix share a budget, because an attacker can spoof every address in a
+/// subnet. These are the customary prefix lengths for DNS response rate limiting (RRL).
 const PUBLIC_IPV4_BITS: u32 = 24;
 const PUBLIC_IPV6_BITS: u32 = 56;
 
-/// The answers that each private address and each other network may still get by UDP. Whoever has no allowance left is sent
-/// to TCP, where addresses cannot be forged.
+/// Limits UDP response bytes per private address and per public subnet. A client that exceeds its budget is
+/// told to retry over TCP, where the source address cannot be spoofed.
 pub struct Allowance(RateLimiter);
 
 impl Allowance {
@@ -30,7 +30,7 @@ impl Allowance {
         Self(RateLimiter::new(UNITS_PER_SECOND, UNITS_PER_SECOND))
     }
 
-    /// Whether an answer of this length may be sent now.
+    /// Charges a response to the destination's budget. Returns false if the budget is exhausted.
     pub fn takes(&self, to: IpAddr, bytes: usize) -> bool {
         let price = if is_private(to) { 1 } else { PUBLIC_PRICE };
         let cost = u32::try_from(bytes.div_ceil(UNIT_BYTES) * price).unwrap_or(u32::MAX);
@@ -52,16 +52,15 @@ fn network(address: IpAddr) -> IpAddr {
     }
 }
 
-/// The length of the largest answer by UDP to this address.
 pub fn largest_answer(to: IpAddr) -> usize {
     if is_private(to) { PRIVATE_BYTES } else { PUBLIC_BYTES }
 }
 
-/// Whether the address is of this machine or of a private network, so that nobody outside can be flooded there.
+/// Whether the address is loopback or private, and so cannot be used to flood a third party.
 fn is_private(address: IpAddr) -> bool {
     match address.to_canonical() {
         IpAddr::V4(address) => {
-            // Between carriers and their customers; some clouds give it to containers.
+            // Shared address space for carrier-grade NAT (RFC 6598); some clouds assign it to containers.
             let is_shared = matches!(address.octets(), [100, 64..=127, ..]);
             address.is_loopback() || address.is_private() || address.is_link_local() || is_shared
         }
@@ -81,17 +80,17 @@ mod tests {
         let address = |text: &str| text.parse::<IpAddr>().unwrap();
         let (public, other, private) = (address("192.0.2.1"), address("192.0.3.1"), address("10.1.1.1"));
         let answers = |to, bytes| (0..10_000).take_while(|_| allowance.takes(to, bytes)).count();
-        // And a few more that are earned meanwhile.
+        // The bucket refills while the loop runs, so the count is not exact.
         let taken = answers(public, UNIT_BYTES);
         assert!((128..1000).contains(&taken), "{taken}");
         let beside = (0..=255).filter(|end| allowance.takes(Ipv4Addr::new(192, 0, 2, *end).into(), 1232));
-        assert!(beside.count() < 10, "forged questions could flood the whole network");
+        assert!(beside.count() < 10, "addresses in one public subnet should share a budget");
         assert!(allowance.takes(other, 100));
         let (v6, other_v6) = (address("2001:db8:0:1::1"), address("2001:db8:0:100::1"));
         assert!(answers(v6, UNIT_BYTES) >= 128);
         assert!(!allowance.takes(address("2001:db8:0:ff::1"), 1232) && allowance.takes(other_v6, 100));
         assert!(answers(private, 100) >= 4096);
-        assert!(allowance.takes(address("10.1.1.2"), 8192), "private addresses have each their own");
+        assert!(allowance.takes(address("10.1.1.2"), 8192), "private addresses have separate budgets");
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Turns instances into the content of records.
+//! Converts instances into DNS record data.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -19,7 +19,7 @@ pub type OwnedName = Name<Vec<u8>>;
 /// HAProxy divides the weights of SRV records by this.
 const WEIGHT_STEP: f64 = 256.0;
 
-/// The content of an SRV record, with the address of its target if that is known.
+/// SRV record data, plus the target's IP address if known.
 #[derive(Debug)]
 pub struct Service {
     pub priority: u16,
@@ -29,7 +29,7 @@ pub struct Service {
     pub address: Option<IpAddr>,
 }
 
-/// The different addresses of one family, in an order that `seed` chooses.
+/// Returns the distinct addresses of one family, shuffled by `seed`.
 pub fn addresses(endpoints: &[&Endpoint], is_wanted: fn(&IpAddr) -> bool, seed: u64) -> Vec<IpAddr> {
     let addresses = endpoints.iter().filter_map(|endpoint| match endpoint.host {
         Host::Address(address) => Some(address).filter(is_wanted),
@@ -40,8 +40,8 @@ pub fn addresses(endpoints: &[&Endpoint], is_wanted: fn(&IpAddr) -> bool, seed: 
     addresses
 }
 
-/// The host name that stands for all instances, if they have the same and no address. Only then it may be an alias,
-/// which must be the only record of its name.
+/// Returns the CNAME target if all instances share one host name and have no IP address. A CNAME must be the
+/// only record for its name, so no other case qualifies.
 pub fn alias(endpoints: &[&Endpoint]) -> Option<OwnedName> {
     let (first, others) = endpoints.split_first()?;
     match &first.host {
@@ -50,7 +50,8 @@ pub fn alias(endpoints: &[&Endpoint]) -> Option<OwnedName> {
     }
 }
 
-/// The instances with a port: those in the asker's zone first, and else in an order that `seed` chooses.
+/// Returns SRV records for the instances that expose `port`, shuffled by `seed`, with the client's zone
+/// first.
 pub fn services(
     endpoints: &[&Endpoint],
     port: ServicePort,
@@ -76,7 +77,7 @@ pub fn services(
         })
     };
     let mut services: Vec<Service> = endpoints.iter().filter_map(service).collect();
-    // One that crashed may still be registered beside its successor, and no record may be there twice.
+    // A crashed instance may still be registered next to its replacement, and records must be unique.
     services.sort_by(|one, other| (&one.target, one.port).cmp(&(&other.target, other.port)));
     services.dedup_by(|one, other| (&one.target, one.port) == (&other.target, other.port));
     services.shuffle(&mut SmallRng::seed_from_u64(seed));
@@ -84,18 +85,18 @@ pub fn services(
     services
 }
 
-/// With 0, an instance would get no calls at all.
+/// Scales a weight for SRV. Never returns 0, which would stop all traffic to the instance.
 fn weight(weight: f64) -> u16 {
-    // Conversion stops at the largest number.
+    // The cast saturates at `u16::MAX`.
     ((weight * WEIGHT_STEP).round() as u16).max(1)
 }
 
-/// `None` if the name has no place in DNS.
+/// Returns `None` if `name` is not a valid DNS host name.
 fn host(name: &str) -> Option<OwnedName> {
     OwnedName::from_str(name.trim()).ok().filter(|name| !name.is_root())
 }
 
-/// `None` if the name would be too long.
+/// Prepends `label` to `domain`. Returns `None` if the result is too long.
 pub fn below(label: &str, domain: &OwnedName) -> Option<OwnedName> {
     let mut name = NameBuilder::new_vec();
     name.append_label(label.as_bytes()).ok()?;

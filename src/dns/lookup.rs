@@ -1,11 +1,11 @@
-//! Finds what a name below the domain stands for:
+//! Resolves a name relative to the DNS domain:
 //!
 //! ```text
-//! orders                         an application, or a VIP, which may have dots
-//! _orders._tcp                   the same, in the form that SRV records have
-//! _http._tcp.orders              the same, in the form of Kubernetes, with the name of a port
-//! orders.zone-a                  its instances in zone a; so does _orders._tcp.zone-a
-//! i-0a000001-1f90                the address 10.0.0.1, for an instance there at port 8080
+//! orders                         an application or VIP (may contain dots)
+//! _orders._tcp                   the same, in RFC 2782 SRV form
+//! _http._tcp.orders              the same, in Kubernetes form with a named port
+//! orders.zone-a                  only the instances in zone a (also _orders._tcp.zone-a)
+//! i-0a000001-1f90                the SRV target for the instance at 10.0.0.1:8080
 //! ```
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -13,37 +13,38 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use crate::registry::Endpoint;
 use crate::view::{View, folded};
 
-/// `_tcp` in its [folded] form, as all labels here are.
+/// `_tcp` as normalized by `folded`, like every label in this module.
 const TCP: &str = "-tcp";
 const ZONE: &str = "zone-";
 const TARGET: &str = "i-";
 
 #[derive(Debug)]
 pub enum Found<'v> {
-    /// The instances that are `UP` of an application or VIP; there may be none.
+    /// The `UP` instances of an application or VIP. May be empty.
     Service {
         endpoints: Vec<&'v Endpoint>,
-        /// `Some` if the name is of a form that SRV records have.
+        /// Set if the name is in one of the SRV forms.
         port: Option<ServicePort>,
     },
     /// The target of an SRV record.
     Target(IpAddr),
-    /// The name has no records, but there are names below it.
+    /// The name has no records of its own, but has subdomains.
     Between,
     Unknown,
 }
 
-/// The port that a question is about.
+/// The port that a query selects.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ServicePort {
-    /// The one that is called without a word about ports.
+    /// The port that clients use unless they request a specific one.
     Usual,
     Secure,
     Grpc,
 }
 
 impl ServicePort {
-    /// By a label such as `_https`, in its folded form. People have many names for the usual one.
+    /// Parses a normalized port label such as `_https`. Unknown labels select the default port, because its
+    /// name varies (`_http`, `_web`).
     fn named(label: &str) -> Self {
         match label {
             "-https" => Self::Secure,
@@ -61,7 +62,7 @@ impl ServicePort {
     }
 }
 
-/// Finds the name with these labels, which are [folded].
+/// Resolves a name from its labels, which must be normalized with `folded`.
 pub fn find<'v>(view: &'v View, labels: &[String]) -> Found<'v> {
     let name = labels.join(".");
     if let Some(endpoints) = view.endpoints(&name) {
@@ -77,7 +78,7 @@ pub fn find<'v>(view: &'v View, labels: &[String]) -> Found<'v> {
                 None => Found::Unknown,
             };
         }
-        // `_tcp.orders`, above the names of its ports.
+        // `_tcp.orders`: the parent of the named-port records.
         [protocol, service @ ..] if protocol == TCP && view.endpoints(&service.join(".")).is_some() => {
             return Found::Between;
         }
@@ -87,7 +88,7 @@ pub fn find<'v>(view: &'v View, labels: &[String]) -> Found<'v> {
     if view.has_names_below(&name) { Found::Between } else { Found::Unknown }
 }
 
-/// Finds `_orders`, or the last labels of such a name.
+/// Resolves the part before `._tcp`: a name such as `_orders`, or a suffix of one.
 fn find_underscored<'v>(view: &'v View, labels: &[String]) -> Found<'v> {
     let written = labels.join(".");
     let name = written.strip_prefix('-').unwrap_or(&written);
@@ -99,7 +100,7 @@ fn find_underscored<'v>(view: &'v View, labels: &[String]) -> Found<'v> {
 }
 
 impl Found<'_> {
-    /// Only the instances whose zone `label` names. People write `zone-a` for a zone of that very name too.
+    /// Keeps only the instances in the zone that `label` names. `zone-a` matches both `a` and `zone-a`.
     fn in_zone(mut self, label: &str) -> Self {
         if let Found::Service { endpoints, .. } = &mut self {
             endpoints.retain(|endpoint| {
@@ -111,10 +112,10 @@ impl Found<'_> {
     }
 }
 
-/// The label below the domain that SRV records name as the target of an instance.
+/// Builds the label of an instance's SRV target.
 ///
-/// It has the address in it: who keeps an SRV record for a while asks for its target when the instance may have left. The
-/// port is there because HAProxy takes two instances with one target for one.
+/// The label encodes the address, so a client with a cached SRV record can still resolve the target after the
+/// instance has deregistered. It includes the port because HAProxy merges instances with the same target.
 pub fn target_label(address: IpAddr, port: u16) -> String {
     match address {
         IpAddr::V4(address) => format!("{TARGET}{:08x}-{port:x}", address.to_bits()),

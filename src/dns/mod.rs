@@ -1,8 +1,8 @@
-//! Answers DNS questions from this node's view: the addresses and ports of the instances that are `UP`.
+//! DNS interface: serves the addresses and ports of `UP` instances from this node's view.
 //!
-//! [`Responder`] is a pure function from a message and a view to the answer. `lookup` finds what a name stands for, and
-//! `endpoints` turns instances into records. [`serve`] receives questions by UDP and TCP; `allowance` bounds what it sends
-//! to addresses that may be forged. Nothing here asks other servers.
+//! [`Responder`] is a pure function from a query and a view to a response. `lookup` resolves names, and
+//! `endpoints` converts instances into records. [`DnsService`] listens on UDP and TCP, and `rate_limit`
+//! guards against amplification attacks. The server is authoritative only: it never recurses or forwards.
 
 mod allowance;
 mod endpoints;

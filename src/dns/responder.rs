@@ -1,4 +1,4 @@
-//! Answers a DNS message from a view. It reads no clock and no socket, and the same arguments give the same answer.
+//! Builds DNS responses from a view. Deterministic: it performs no I/O and reads no clock.
 
 use std::net::IpAddr;
 use std::str::FromStr;
@@ -19,41 +19,41 @@ use crate::metrics::{DnsQuestionType, DnsResult};
 use crate::registry::Endpoint;
 use crate::view::{View, folded};
 
-/// What every client takes by UDP, and most that says nothing else.
+/// UDP payload size that every client accepts, and the limit for clients without EDNS.
 const PLAIN_BYTES: usize = 512;
-/// The length of questions that this server takes by UDP.
+/// Maximum size of an incoming query, advertised as the EDNS UDP payload size.
 pub const MAX_QUESTION_BYTES: usize = 4096;
-/// The longest time for which resolvers remember that something does not exist.
+/// Upper bound on how long resolvers cache a negative response.
 const MAX_NEGATIVE_TTL_SECS: u32 = 1;
-/// How often secondary servers would look for changes, of which there are none.
+/// Placeholder for the SOA refresh, retry and expire timers. There are no secondary servers.
 const SECONDARY: Ttl = Ttl::from_secs(3600);
 
 type Target = StaticCompressor<Vec<u8>>;
 type Asked<'m> = Question<ParsedName<&'m [u8]>>;
 
-/// The names that this node answers for, and what it adds to their records.
+/// Answers queries for the configured domain.
 #[derive(Debug, Clone)]
 pub struct Responder {
     domain: OwnedName,
-    /// The mailbox in the SOA record.
+    /// The RNAME field of the SOA record.
     mailbox: OwnedName,
     ttl: Ttl,
     negative_ttl: Ttl,
     zones: Vec<ZoneNetwork>,
 }
 
-/// Who asks, and how.
+/// The source and transport of a query.
 #[derive(Debug, Clone, Copy)]
 pub struct Asker {
     pub address: IpAddr,
     pub transport: Transport,
-    /// Decides the order of records.
+    /// Seed for shuffling records.
     pub seed: u64,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Transport {
-    /// The answer has at most so many bytes, whatever the client says that it takes.
+    /// Responses are capped at this size in bytes, even if the client advertises a larger payload size.
     Udp {
         largest: usize,
     },
@@ -67,7 +67,7 @@ pub struct Answer {
     pub result: DnsResult,
 }
 
-/// What a client says by EDNS.
+/// The EDNS parameters of a query.
 #[derive(Debug, Clone, Copy)]
 struct Edns {
     version: u8,
@@ -75,23 +75,23 @@ struct Edns {
     client_subnet: Option<ClientSubnet>,
 }
 
-/// The part of an answer that every kind has.
+/// Builds the parts common to all responses: header, question and OPT record.
 struct Reply<'m> {
     request: &'m Message<[u8]>,
     question: Asked<'m>,
     edns: Option<Edns>,
-    /// The length of the answer without its OPT record.
+    /// Maximum response size, excluding the OPT record.
     largest: usize,
     is_tcp: bool,
 }
 
 impl Responder {
     /// # Panics
-    /// Never: the config has checked the domain.
+    /// If the DNS domain is invalid, which configuration validation rules out.
     pub fn new(config: &Config) -> Self {
-        let domain = OwnedName::from_str(config.dns_domain.as_str()).expect("the config has a good domain");
+        let domain = OwnedName::from_str(config.dns_domain.as_str()).expect("DNS domain was validated");
         Self {
-            mailbox: endpoints::below("hostmaster", &domain).expect("the domain is short enough"),
+            mailbox: endpoints::below("hostmaster", &domain).expect("DNS domain length was validated"),
             domain,
             ttl: Ttl::from_secs(config.dns_ttl),
             negative_ttl: Ttl::from_secs(config.dns_ttl.min(MAX_NEGATIVE_TTL_SECS)),
@@ -99,8 +99,8 @@ impl Responder {
         }
     }
 
-    /// The answer to a message; `None` if it is too short for a question, or is itself an answer. Without a view the node
-    /// may not answer yet, and the asker is sent to another one.
+    /// Returns `None` if the message is shorter than a header or is itself a response. Without a view the
+    /// node is not ready and returns SERVFAIL, so that the client tries another server.
     pub fn answer(&self, message: &[u8], view: Option<&View>, asker: &Asker) -> Option<Answer> {
         let request = Message::from_slice(message).ok().filter(|request| !request.header().qr())?;
         let question = match request.sole_question() {
@@ -141,7 +141,7 @@ impl Responder {
                 records.unwrap_or_else(|| (self.nothing(reply, Rcode::NOERROR, view), DnsResult::Empty))
             }
             Found::Service { endpoints, port } => {
-                // An alias is the only record of its name, so the one with SRV records has none.
+                // A CNAME must be the only record for its name, so SRV-form names never get one.
                 if port.is_none()
                     && let Some(host) = endpoints::alias(&endpoints)
                 {
@@ -159,7 +159,7 @@ impl Responder {
         }
     }
 
-    /// The labels in front of the domain, folded; `None` if the name is not in the domain.
+    /// Returns the normalized labels that precede the domain, or `None` if the name is outside it.
     fn below_domain(&self, name: &ParsedName<&[u8]>) -> Option<Vec<String>> {
         let count = name.label_count().checked_sub(self.domain.label_count())?;
         let labels = || name.iter().take(count).map(|label| folded(&String::from_utf8_lossy(label.as_ref())));
@@ -173,7 +173,7 @@ impl Responder {
         (reply.finish(answer.additional(), 0), result(is_cut))
     }
 
-    /// `None` if there is no address of this family.
+    /// Returns `None` if no instance has an address of this family.
     fn hosts(
         &self,
         reply: &Reply<'_>,
@@ -193,7 +193,7 @@ impl Responder {
         (reply.finish(answer.additional(), 0), result(is_cut))
     }
 
-    /// `None` if no instance has a port.
+    /// Returns `None` if no instance exposes the port.
     fn services(
         &self,
         reply: &Reply<'_>,
@@ -215,47 +215,47 @@ impl Responder {
         });
         let is_cut = reply.mark_if_cut(&mut answer, pushed);
         let mut additional = answer.additional();
-        // Clients ask for the addresses that do not fit.
+        // Additional records are best effort: clients look up the addresses that do not fit.
         services.truncate(written);
         let mut known = services.iter().filter_map(|it| Some((&it.target, it.address?)));
         let _ = known.try_for_each(|(target, ip)| push_address(&mut additional, target, self.ttl, ip));
-        // The answer is for the whole subnet that was named, if the zone of its addresses matters.
+        // With zones configured, the response is specific to the client subnet (ECS scope, RFC 7871).
         let scope = if self.zones.is_empty() { 0 } else { subnet.map_or(0, |it| it.source_prefix_len()) };
         Some((reply.finish(additional, scope), result(is_cut)))
     }
 
-    /// The zone of the smallest network with this address.
+    /// Returns the zone of the longest matching prefix.
     fn zone_of(&self, address: IpAddr) -> Option<&str> {
         let networks = self.zones.iter().filter(|zone| zone.network.contains(address));
         networks.max_by_key(|zone| zone.network.bits()).map(|zone| zone.zone.as_str())
     }
 
-    /// An answer without records, which says for how long it may be kept. Who asks for any records takes an empty answer for a
-    /// name without one, and gets a record that says so little (RFC 8482).
+    /// Builds a negative response, with an SOA record for negative caching. ANY queries get a minimal HINFO
+    /// record instead (RFC 8482), because an empty response would imply that the name has no records at all.
     fn nothing(&self, reply: &Reply<'_>, rcode: Rcode, view: &View) -> Vec<u8> {
         if rcode == Rcode::NOERROR && reply.question.qtype() == Rtype::ANY {
             let mut answer = reply.start(rcode);
-            let text = |text: &'static str| CharStr::from_octets(text.as_bytes()).expect("it is short");
+            let text = |text: &'static str| CharStr::from_octets(text.as_bytes()).expect("under 256 bytes");
             let record = Hinfo::new(text("RFC8482"), text(""));
-            // It always fits: it is short.
+            // Cannot fail: the record is only a few bytes.
             let _ = answer.push((reply.question.qname(), self.negative_ttl, record));
             return reply.finish(answer.additional(), 0);
         }
         let mut authority = reply.start(rcode).authority();
-        // It always fits: the domain is short.
+        // Cannot fail: the length of the domain is bounded.
         let _ = authority.push((&self.domain, self.negative_ttl, self.soa(view)));
         reply.finish(authority.additional(), 0)
     }
 
     fn soa(&self, view: &View) -> Soa<&OwnedName> {
-        // Serial numbers start again after the largest.
+        // Truncation is intended: serial numbers wrap around.
         let serial = Serial(view.index() as u32);
         Soa::new(&self.domain, &self.mailbox, serial, SECONDARY, SECONDARY, SECONDARY, self.negative_ttl)
     }
 }
 
 impl Edns {
-    /// The length of an OPT record without options, and of a client subnet in it without the address.
+    /// Sizes of an OPT record without options, and of a client subnet option without its address.
     const OPT_BYTES: usize = 11;
     const SUBNET_BYTES: usize = 8;
 
@@ -268,7 +268,7 @@ impl Edns {
         })
     }
 
-    /// The length of the OPT record that answers this one.
+    /// Size of the OPT record in the response.
     fn answer_bytes(&self) -> usize {
         let subnet = |it: ClientSubnet| Self::SUBNET_BYTES + usize::from(it.source_prefix_len()).div_ceil(8);
         Self::OPT_BYTES + self.client_subnet.map_or(0, subnet)
@@ -287,22 +287,23 @@ impl<'m> Reply<'m> {
         Self { request, question, edns, largest, is_tcp: transport == Transport::Tcp }
     }
 
-    /// The header and the question, as they came.
+    /// Starts a response that echoes the query's header and question.
     fn start(&self, rcode: Rcode) -> AnswerBuilder<Target> {
         let mut answer = empty_message().start_error(self.request, rcode);
         answer.header_mut().set_aa(matches!(rcode, Rcode::NOERROR | Rcode::NXDOMAIN));
-        // A record must end before the limit.
+        // The push limit is exclusive.
         answer.set_push_limit(self.largest + 1);
         answer
     }
 
-    /// Has the client ask again by TCP if not all records fitted. By TCP, where it cannot get more, it gets as many as fit.
+    /// Returns whether records were dropped, and sets the TC bit so that a UDP client retries over TCP. A TCP
+    /// client cannot get more, so it receives the records that fit without the TC bit.
     fn mark_if_cut(&self, answer: &mut AnswerBuilder<Target>, pushed: Result<(), PushError>) -> bool {
         answer.header_mut().set_tc(pushed.is_err() && !self.is_tcp);
         pushed.is_err()
     }
 
-    /// Adds the OPT record, if the client sent one. `scope` is how many bits of the client's subnet the answer is for.
+    /// Appends an OPT record if the query had one. `scope` is the ECS scope prefix length.
     fn finish(&self, mut additional: AdditionalBuilder<Target>, scope: u8) -> Vec<u8> {
         additional.clear_push_limit();
         if let Some(edns) = self.edns {
@@ -316,13 +317,13 @@ impl<'m> Reply<'m> {
                     None => Ok(()),
                 }
             });
-            debug_assert!(pushed.is_ok(), "a vector takes everything");
+            debug_assert!(pushed.is_ok(), "push cannot fail without a limit");
         }
         additional.finish().into_target()
     }
 }
 
-/// The answer that has a client ask by TCP. It is no longer than the question.
+/// Builds an empty truncated response, which makes the client retry over TCP. Never larger than the query.
 pub fn ask_by_tcp(message: &[u8]) -> Option<Vec<u8>> {
     let request = Message::from_slice(message).ok()?;
     let mut answer = empty_message().start_error(request, Rcode::NOERROR);
@@ -339,7 +340,7 @@ pub fn ask_by_tcp(message: &[u8]) -> Option<Vec<u8>> {
     (answer.len() <= message.len()).then_some(answer)
 }
 
-/// A header alone.
+/// Builds a header-only error response.
 fn malformed(request: &Message<[u8]>, rcode: Rcode) -> Answer {
     let mut builder = empty_message();
     let (header, asked) = (builder.header_mut(), request.header());

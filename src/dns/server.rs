@@ -1,4 +1,4 @@
-//! Receives questions by UDP and TCP, and sends the answers.
+//! UDP and TCP listeners for the DNS interface.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -16,17 +16,17 @@ use super::responder::{Asker, MAX_QUESTION_BYTES, Responder, Transport, ask_by_t
 use crate::metrics::{DnsResult, Metrics};
 use crate::view::View;
 
-/// TCP connections at once. More wait until one ends.
+/// Maximum concurrent TCP connections. Further connections wait in the accept queue.
 pub const MAX_CONNECTIONS: usize = 256;
-/// How long a connection may be idle, and how long a question or an answer may take.
+/// Idle timeout for TCP connections. Also bounds reading a query and writing a response.
 const IDLE: Duration = Duration::from_secs(10);
-/// The same while few places are left, so that idle clients keep nobody out.
+/// Shorter timeout used when few connection slots are free, so that idle clients cannot starve others.
 const BRIEFLY_IDLE: Duration = Duration::from_millis(500);
 const FEW_PLACES: usize = MAX_CONNECTIONS / 4;
-/// After an error of a socket (no file descriptors left, mostly), wait before the next try.
+/// Backoff after a socket error, typically file descriptor exhaustion.
 const RETRY: Duration = Duration::from_millis(50);
 
-/// Both sockets of an address.
+/// A UDP socket and a TCP listener bound to the same address.
 #[derive(Debug)]
 pub struct Sockets {
     udp: UdpSocket,
@@ -34,16 +34,12 @@ pub struct Sockets {
 }
 
 impl Sockets {
-    /// # Errors
-    /// If the address cannot be bound for one of both.
     pub async fn bind(address: SocketAddr) -> io::Result<Self> {
         let tcp = TcpListener::bind(address).await?;
         let udp = UdpSocket::bind(tcp.local_addr()?).await?;
         Ok(Self { udp, tcp })
     }
 
-    /// # Errors
-    /// If the system does not know it.
     pub fn local_addr(&self) -> io::Result<SocketAddr> {
         self.tcp.local_addr()
     }
@@ -57,7 +53,7 @@ pub struct DnsService {
 }
 
 impl DnsService {
-    /// `view` is the present one; `None` while this node has none that it may answer from.
+    /// `view` returns the current view, or `None` while the node is not ready to serve.
     pub fn new(
         responder: Responder,
         metrics: Arc<Metrics>,
@@ -66,7 +62,7 @@ impl DnsService {
         Self { responder, view: Box::new(view), allowance: Allowance::new(), metrics }
     }
 
-    /// Answers questions until it is dropped.
+    /// Serves queries until the future is dropped.
     pub async fn serve(self: Arc<Self>, sockets: Arc<Sockets>) {
         tokio::join!(self.answer_datagrams(&sockets.udp), self.accept(&sockets.tcp));
     }
@@ -89,7 +85,7 @@ impl DnsService {
             let (length, from) = match socket.recv_from(&mut message).await {
                 Ok(received) => received,
                 Err(error) => {
-                    tracing::debug!(%error, "cannot receive DNS questions");
+                    tracing::debug!(%error, "failed to receive DNS query");
                     sleep(RETRY).await;
                     continue;
                 }
@@ -98,7 +94,7 @@ impl DnsService {
             if let Some(answer) = self.answer(&message[..length], from.ip(), transport)
                 && let Err(error) = socket.send_to(&answer, from).await
             {
-                tracing::debug!(%error, %from, "cannot send a DNS answer");
+                tracing::debug!(%error, %from, "failed to send DNS response");
             }
         }
     }
@@ -107,17 +103,17 @@ impl DnsService {
         let places = Arc::new(Semaphore::new(MAX_CONNECTIONS));
         let mut connections = JoinSet::new();
         loop {
-            let place = places.clone().acquire_owned().await.expect("nobody closes the semaphore");
+            let place = places.clone().acquire_owned().await.expect("semaphore is never closed");
             match listener.accept().await {
                 Ok((stream, from)) => {
                     let (service, places) = (self.clone(), places.clone());
                     connections.spawn(async move {
                         let ended = service.answer_stream(stream, from.ip(), &places, place).await;
-                        tracing::trace!(?ended, %from, "a DNS connection ended");
+                        tracing::trace!(?ended, %from, "DNS connection closed");
                     });
                 }
                 Err(error) => {
-                    tracing::debug!(%error, "cannot accept DNS connections");
+                    tracing::debug!(%error, "failed to accept DNS connection");
                     sleep(RETRY).await;
                 }
             }
@@ -125,7 +121,7 @@ impl DnsService {
         }
     }
 
-    /// Answers the questions of a connection one after another. Each message follows its length.
+    /// Serves the length-prefixed queries on one connection, in order.
     async fn answer_stream(
         &self,
         mut stream: TcpStream,
@@ -133,7 +129,7 @@ impl DnsService {
         places: &Semaphore,
         _place: OwnedSemaphorePermit,
     ) -> io::Result<()> {
-        // Answers to questions that follow each other at once do not wait for each other.
+        // Disable Nagle's algorithm so that responses to pipelined queries are not delayed.
         stream.set_nodelay(true)?;
         let mut message = [0; MAX_QUESTION_BYTES];
         loop {

@@ -1,4 +1,4 @@
-//! Questions and their answers, as a client reads them.
+//! Tests of DNS responses, decoded as a client would decode them.
 
 mod properties;
 
@@ -22,7 +22,7 @@ use crate::view::View;
 
 const UDP: Transport = Transport::Udp { largest: 8192 };
 
-/// An instance of an application. Its number is also the end of its address and of its port.
+/// A test instance. `number` also determines the last octet of its address and its port.
 #[derive(Debug, Clone)]
 struct Sample {
     app: &'static str,
@@ -85,10 +85,10 @@ fn responder(more: &[(&str, &str)]) -> Responder {
         ("initial_cluster", "1=127.0.0.1:9761"),
     ];
     let flags = Flags::from_pairs(base.iter().chain(more).copied());
-    Responder::new(&Config::load(&flags, None, []).expect("a good config"))
+    Responder::new(&Config::load(&flags, None, []).expect("valid config"))
 }
 
-/// What a client adds to its question by EDNS.
+/// EDNS options for a test query.
 #[derive(Debug, Clone, Copy, Default)]
 struct Extras {
     takes_bytes: Option<u16>,
@@ -116,7 +116,7 @@ fn asker(address: &str, transport: Transport) -> Asker {
     Asker { address: address.parse().unwrap(), transport, seed: 5 }
 }
 
-/// An answer in the words of `dig`.
+/// A response with its records formatted as `dig` prints them.
 #[derive(Debug)]
 struct Read {
     rcode: Rcode,
@@ -143,7 +143,7 @@ fn read(answer: &Answer) -> Read {
         is_cut: message.header().tc(),
         answer: records(message.answer().expect("answers")),
         authority: records(message.authority().expect("authorities")),
-        additional: records(message.additional().expect("more records")),
+        additional: records(message.additional().expect("valid additional section")),
         subnet: message.opt().and_then(|opt| opt.opt().client_subnet()),
         result: answer.result,
     }
@@ -169,7 +169,7 @@ fn a_name_has_the_addresses_of_the_instances_that_are_up() {
     }
 }
 
-/// As nginx and programs for Kubernetes ask.
+/// The form that nginx and Kubernetes-oriented clients use.
 #[test]
 fn the_name_of_a_port_may_stand_before_that_of_the_service() {
     let both = Sample { metadata: vec![("gRPC_port", "9090")], ..up("ORDERS", 1) };
@@ -208,11 +208,11 @@ fn a_vip_with_dots_and_the_names_between_exist() {
     for name in ["cart.shop.example.eureka.internal", "_cart.shop.example._tcp.eureka.internal"] {
         assert_eq!(ask(&view, name, Rtype::A).answer, ["A 10.0.0.1", "A 10.0.0.2"], "{name}");
     }
-    assert_eq!(ask(&view, "other.eureka.internal", Rtype::A).answer.len(), 2, "with a blank before it");
+    assert_eq!(ask(&view, "other.eureka.internal", Rtype::A).answer.len(), 2, "VIPs are trimmed");
     assert_eq!(
         ask(&view, "cart.eureka.internal", Rtype::A).answer,
         ["A 10.0.0.1"],
-        "applications come first"
+        "applications take precedence over VIPs"
     );
     for between in ["", "example.", "shop.example.", "_tcp.", "shop.example._tcp.", "zone-a.", "_tcp.zone-a."]
     {
@@ -240,7 +240,7 @@ fn what_does_not_exist_is_told_from_what_is_empty() {
         let found = ask(&view, name, wanted);
         assert_eq!((found.rcode, found.answer.len()), (rcode, 0), "{name}");
         let soa = found.authority.first().expect("an SOA record");
-        assert!(soa.starts_with("SOA") && soa.ends_with(" 1"), "kept for a second: {soa}");
+        assert!(soa.starts_with("SOA") && soa.ends_with(" 1"), "negative TTL should be 1 s: {soa}");
     }
     for name in ["orders.example.org", "internal", "orderseureka.internal", "."] {
         assert_eq!(ask(&view, name, Rtype::A).rcode, Rcode::REFUSED, "{name}");
@@ -269,7 +269,7 @@ fn each_instance_has_a_target_that_is_resolved_also_after_it_left() {
     }
     assert_eq!(ports.len(), 2);
     let by_vip = ask(&view, "shop.eureka.internal", Rtype::SRV);
-    assert_eq!(by_vip.answer, found.answer, "two at one address and port are one");
+    assert_eq!(by_vip.answer, found.answer, "duplicate address and port should be merged");
 }
 
 #[test]
@@ -310,10 +310,10 @@ fn the_askers_zone_comes_first() {
         (ports.collect::<Vec<_>>().join(","), found.subnet.map(|it| it.scope_prefix_len()))
     };
     assert_eq!(near("10.2.0.1", None), ("8001".to_owned(), None));
-    assert_eq!(near("10.1.0.1", None), ("8002".to_owned(), None), "the smaller network");
+    assert_eq!(near("10.1.0.1", None), ("8002".to_owned(), None), "longest prefix wins");
     assert_eq!(near("10.2.0.1", Some(("192.0.2.0", 24))), ("8002".to_owned(), Some(24)));
     let (all, _) = near("198.51.100.1", None);
-    assert_eq!(all.split(',').count(), 3, "of no known zone: {all}");
+    assert_eq!(all.split(',').count(), 3, "unknown zone should get equal priorities: {all}");
 }
 
 #[test]
@@ -354,5 +354,5 @@ fn answers_and_other_operations_are_not_taken_for_questions() {
     message[2] = Opcode::UPDATE.to_int() << 3;
     assert_eq!(read(&answer(&message).unwrap()).rcode, Rcode::NOTIMP);
     message[2] = 0x80;
-    assert_eq!(answer(&message), None, "an answer");
+    assert_eq!(answer(&message), None, "responses should be ignored");
 }

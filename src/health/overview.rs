@@ -1,4 +1,4 @@
-//! `/api/applications`: all applications with their instances counted by zone and version.
+//! `/api/applications`: instance counts per application, by zone and version.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,30 +7,30 @@ use serde::Serialize;
 use super::scan::{Counts, InstanceHealth, LeaseClock, ScannedApplication};
 use crate::view::View;
 
-/// Most registries have a handful of zones, and a person can compare no more columns.
+/// Each zone is a dashboard column; more would be unreadable, and most registries have only a few.
 const MOST_ZONES: usize = 12;
-/// An application shows its most common versions.
+/// Only the most common versions of an application are listed.
 const MOST_VERSIONS: usize = 3;
 const MOST_APPLICATIONS: usize = 5000;
 
-/// Lanes are left out of the counts and the table.
+/// Lanes are excluded from the counts and the table.
 #[derive(Debug, Serialize)]
 pub struct Overview {
     view_index: u64,
     now_ms: i64,
-    /// Events are known since then.
+    /// Start of the retained event history.
     history_since_ms: i64,
     instances: usize,
     pub(super) counts: Counts,
     /// Applications that are listed only because they have an alert.
     pub(super) without_instances: usize,
-    /// Instances in lanes, which `instances` includes.
+    /// Instances in lanes; included in `instances`.
     lane_instances: usize,
     zones: Vec<String>,
     application_count: usize,
-    /// Those that lack instances first.
+    /// Sorted by health, worst first.
     applications: Vec<Application>,
-    /// How many the limit left out.
+    /// Number of applications omitted because of the limit.
     more_applications: usize,
 }
 
@@ -40,7 +40,7 @@ struct Application {
     /// See [`ScannedApplication::total`].
     total: usize,
     counts: Counts,
-    /// Of each zone: how many instances are up, and how many are registered.
+    /// `(up, registered)` instance counts per zone.
     zones: BTreeMap<String, (usize, usize)>,
     versions: Vec<(String, usize)>,
     more_versions: usize,
@@ -88,7 +88,7 @@ fn zones<'g>(group: &'g ScannedApplication<'_>) -> impl Iterator<Item = &'g str>
 }
 
 impl Application {
-    /// The share of instances that are up, in steps as people see them, and then the exact one.
+    /// Sort key: severity bucket, then the per-mille share of instances that are up, then name.
     fn rank(&self) -> (u8, usize, String) {
         let up = self.counts.up;
         let step = match up {

@@ -1,4 +1,4 @@
-//! What clients get when they ask for an application, and which of its instances they miss.
+//! Reports what clients get when they look up an application, and which instances they cannot reach.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,34 +7,34 @@ use serde::Serialize;
 use super::scan::{InstanceHealth, ScannedInstance};
 use crate::registry::Summary;
 
-/// A finding names so many instances.
+/// Maximum number of instance IDs listed in a warning.
 const NAMED: usize = 20;
-/// Each instance may have VIPs of its own.
+/// Bounds the list of lookup names, because every instance can have its own VIPs.
 const MOST_SERVED: usize = 100;
-/// A VIP that is shared names so many of the other applications.
+/// Maximum number of other applications listed for a shared VIP.
 const MOST_OTHERS: usize = 100;
 
-/// Something about an application's instances that clients or their operators may not expect.
+/// A likely misconfiguration of an application's instances.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Finding {
     pub text: String,
     pub ids: Vec<String>,
-    /// Whether clients miss instances that are up, or cannot call them.
+    /// Whether clients fail to discover or call instances that are up.
     pub is_missed: bool,
 }
 
-/// The names that clients ask for, and how many callable instances they get.
+/// A name that clients look up, and the number of routable instances it resolves to.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Served {
     /// `application`, `vip` or `secure_vip`.
     pub by: &'static str,
     pub name: String,
     pub called: usize,
-    /// The other applications whose instances have the same VIP.
+    /// Other applications with instances under the same VIP.
     pub others: BTreeSet<String>,
 }
 
-/// Whether an instance can be found only on its own machine. That is no fault if all are like that.
+/// Whether an instance is reachable only from its own host. This is fine if all instances are local.
 pub fn is_local(summary: &Summary) -> bool {
     let host = summary.host_name.as_str();
     host.eq_ignore_ascii_case("localhost")
@@ -42,13 +42,13 @@ pub fn is_local(summary: &Summary) -> bool {
         || matches!(host, "::1" | "0.0.0.0" | "")
 }
 
-/// The names in a VIP address, each once. Clients compare them in capitals.
+/// Splits a VIP address into distinct lowercase names. Clients compare them case-insensitively.
 fn names(address: Option<&str>) -> BTreeSet<String> {
     let names = address.unwrap_or_default().split(',').map(|name| name.trim().to_lowercase());
     names.filter(|name| !name.is_empty()).collect()
 }
 
-/// What is unexpected about the instances of one application.
+/// Checks the instances of one application for likely misconfigurations.
 pub fn findings(app: &str, scanned: &[ScannedInstance<'_>], is_distributed: bool) -> Vec<Finding> {
     let called: Vec<&ScannedInstance<'_>> =
         scanned.iter().filter(|scanned| scanned.health.is_called()).collect();
@@ -70,33 +70,34 @@ pub fn findings(app: &str, scanned: &[ScannedInstance<'_>], is_distributed: bool
             .find_map(|scanned| scanned.summary.vip_address.clone().filter(|vip| !vip.is_empty()));
         find(lacking, true, &|number| match &other {
             Some(other) => {
-                format!("Clients that ask for the VIP {usual} miss {number}, with the VIP {other}.")
+                format!("Lookups of VIP {usual} miss {number} instances, which use VIP {other}.")
             }
-            None => format!("Clients that ask for the VIP {usual} miss {number}, without a VIP."),
+            None => format!("Lookups of VIP {usual} miss {number} instances, which have no VIP."),
         });
         if is_misspelt(&usual, &name) {
             find(called.clone(), true, &|_| {
-                format!("Clients that ask for {name} find nobody: the VIP is {usual}. Is it misspelt?")
+                format!("Lookups of {name} return no instances: the VIP is {usual}. Is it misspelled?")
             });
         }
     }
     let has_no_port = |scanned: &&&ScannedInstance<'_>| scanned.summary.endpoint().port.is_none();
     find(called.iter().filter(has_no_port).copied().collect(), true, &|number| {
-        format!("Clients cannot call {number}: the port is disabled or invalid.")
+        format!("Clients cannot call {number} instances: the port is disabled or invalid.")
     });
     if is_distributed {
         find(
             called.iter().filter(|scanned| is_local(&scanned.summary)).copied().collect(),
             true,
-            &|number| format!("Only their own machine can call {number}: they are registered as localhost."),
+            &|number| format!("Other hosts cannot call {number} instances: they registered as localhost."),
         );
     }
     let unknown = scanned.iter().filter(|scanned| scanned.health == InstanceHealth::Unknown).collect();
-    find(unknown, false, &|_| "Some have the status UNKNOWN, and clients do not call them.".to_owned());
+    find(unknown, false, &|_| "Some instances have status UNKNOWN, so clients skip them.".to_owned());
     findings
 }
 
-/// The VIP that more than half of the instances have; or else the name of the application, if the others have it misspelt.
+/// Returns the VIP shared by a majority of instances. Without a majority, returns the application name if
+/// some instances use it and others misspell it.
 fn usual_vip(called: &[&ScannedInstance<'_>], app: &str) -> Option<String> {
     let mut counts: BTreeMap<String, usize> = BTreeMap::new();
     for scanned in called {
@@ -109,14 +110,14 @@ fn usual_vip(called: &[&ScannedInstance<'_>], app: &str) -> Option<String> {
     if count * 2 > called.len() { Some(vip) } else { is_name_misspelt.then(|| app.to_owned()) }
 }
 
-/// Whether a VIP is the application's name but for one letter. Digits may differ on purpose.
+/// Whether a VIP is one edit away from the application name. Digits are ignored: they may differ on purpose.
 fn is_misspelt(vip: &str, app: &str) -> bool {
     let letters = |text: &str| text.chars().filter(|letter| letter.is_alphabetic()).collect::<String>();
     let (vip, app) = (letters(vip), letters(app));
     vip != app && app.chars().count() >= 4 && differ_by_one(&vip, &app)
 }
 
-/// Whether one letter was changed, added or left out, or two neighbours were exchanged.
+/// Whether the strings differ by one substitution, insertion, deletion or adjacent transposition.
 fn differ_by_one(one: &str, other: &str) -> bool {
     let (one, other): (Vec<char>, Vec<char>) = (one.chars().collect(), other.chars().collect());
     let same_begin = one.iter().zip(&other).take_while(|(one, other)| one == other).count();
@@ -130,7 +131,7 @@ fn differ_by_one(one: &str, other: &str) -> bool {
     }
 }
 
-/// Counts what clients get for each name under which they may ask for an application.
+/// Counts the routable instances behind each lookup name of an application.
 pub struct ServedNames<'a> {
     app: &'a str,
     by_name: Served,
@@ -139,13 +140,13 @@ pub struct ServedNames<'a> {
 }
 
 impl<'a> ServedNames<'a> {
-    /// Collects the names of an application from its instances.
+    /// Collects the application's lookup names from its instances.
     pub fn of<'s, 'v: 's>(
         app: &'a str,
         instances: impl IntoIterator<Item = &'s ScannedInstance<'v>>,
     ) -> Self {
         let new = |by, name: &str| Served { by, name: name.to_owned(), called: 0, others: BTreeSet::new() };
-        // Spring Cloud asks for the VIP that is the application's name.
+        // Spring Cloud uses the application name as the VIP.
         let own = app.to_lowercase();
         let mut vips = BTreeMap::from([(own.clone(), new("vip", &own))]);
         let mut secure_vips = BTreeMap::new();
@@ -160,7 +161,7 @@ impl<'a> ServedNames<'a> {
         Self { app, by_name: new("application", app), vips, secure_vips }
     }
 
-    /// Counts one of all instances.
+    /// Adds an instance to the counts. Call this for every instance in the registry.
     pub fn count(&mut self, scanned: &ScannedInstance<'_>) {
         if !scanned.health.is_called() {
             return;
@@ -181,7 +182,7 @@ impl<'a> ServedNames<'a> {
         }
     }
 
-    /// The first names, and how many more there are.
+    /// Returns up to [`MAX_LOOKUP_NAMES`] names and the number omitted.
     pub fn finish(self) -> (Vec<Served>, usize) {
         let count = 1 + self.vips.len() + self.secure_vips.len();
         let Self { app, by_name, mut vips, secure_vips } = self;
@@ -215,7 +216,7 @@ mod tests {
         ] {
             assert_eq!(is_misspelt(vip, "mailer"), is_wrong, "{vip}");
         }
-        assert!(!is_misspelt("pax", "pay"), "short names differ by a letter on purpose");
+        assert!(!is_misspelt("pax", "pay"), "short names may differ by one letter on purpose");
     }
 
     #[test]

@@ -1,5 +1,5 @@
-//! Builds responses. Eureka's clients read the body of any answer to a write as a document, so these bodies are empty,
-//! except for the texts of a 400.
+//! Response builders. Eureka clients parse the body of any response to a write as a document, so those
+//! bodies are empty, except for the message of a 400.
 
 use std::convert::Infallible;
 use std::pin::Pin;
@@ -17,7 +17,7 @@ const CHALLENGE: HeaderValue = HeaderValue::from_static("Basic realm=\"rs-regist
 
 pub type Answer = Response<Body>;
 
-/// How long a request was held. It marks the answer, so that this time does not count as the node's.
+/// Response extension: how long a long poll waited. This time is excluded from the latency metrics.
 #[derive(Debug, Clone, Copy)]
 pub struct HeldFor(pub Duration);
 
@@ -27,7 +27,7 @@ pub fn empty(status: StatusCode) -> Answer {
     response
 }
 
-/// A 304 without `Content-Length`: it would have to be the document's.
+/// Omits `Content-Length`, which on a 304 would have to match the full document.
 pub fn not_modified() -> Answer {
     let mut response = Response::new(Body::from_stream(stream::empty::<Result<Bytes, Infallible>>()));
     *response.status_mut() = StatusCode::NOT_MODIFIED;
@@ -41,22 +41,22 @@ pub fn text(status: StatusCode, media_type: &'static str, text: impl Into<Bytes>
     response
 }
 
-/// The answer to a path with a name that is not UTF-8 once decoded.
+/// A 400 for a path segment that is not valid UTF-8 after percent-decoding.
 pub fn not_utf8() -> Answer {
-    text(StatusCode::BAD_REQUEST, "text/plain", "a name in the path is not UTF-8")
+    text(StatusCode::BAD_REQUEST, "text/plain", "path segment is not valid UTF-8")
 }
 
 pub fn json(status: StatusCode, value: &serde_json::Value) -> Answer {
     text(status, "application/json", value.to_string())
 }
 
-/// `place` is relative to the requested path: a proxy may have put something before that.
+/// `location` must be relative to the request path, because a proxy may have added a prefix.
 pub fn redirect(place: &str) -> Answer {
     let place = HeaderValue::try_from(place).unwrap_or(HeaderValue::from_static("./"));
     with(empty(StatusCode::FOUND), header::LOCATION, place)
 }
 
-/// Asks for a name and a password. Browsers get a page too, for people who enter none.
+/// A 401 with a Basic challenge. Browsers also get `page`, which they show if the user cancels the prompt.
 pub fn ask_who(headers: &HeaderMap, page: &'static str) -> Answer {
     let accept = headers.get(header::ACCEPT).map(HeaderValue::as_bytes).unwrap_or_default();
     let answer = if accept.starts_with(b"text/html") {
@@ -83,7 +83,7 @@ pub fn page(page: Page) -> Answer {
     response
 }
 
-/// Sends a page's chunks without copying them. Their length is known in advance.
+/// Streams a page's chunks without copying them, with an exact size hint.
 struct PageBody {
     chunks: Chunks,
     left: u64,

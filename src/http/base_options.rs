@@ -1,8 +1,8 @@
-//! Options in the base URL: segments between Eureka's prefix and the resource, as in
+//! Base URL options: path segments between the Eureka prefix and the resource, as in
 //! `/eureka/hold-900ms/only-ORDERS+BILLING/apps/delta`.
 //!
-//! The base URL is the one thing that every Eureka client lets its user set, and clients keep a longer path in it. There
-//! are no commas in options, because commas separate the URLs in the clients' settings.
+//! The base URL is the only setting that every Eureka client exposes, and clients preserve extra path
+//! segments in it. Options never contain commas, because clients use commas to separate server URLs.
 
 use std::num::NonZeroU16;
 use std::time::Duration;
@@ -18,46 +18,43 @@ const LONGEST_HOLD: Duration = Duration::from_secs(60);
 const MOST_APPLICATIONS: usize = 100;
 const MOST_OTHER_LANES: usize = 3;
 
-/// The options of one request.
+/// The base URL options of a request.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct BaseOptions {
-    /// How long `GET apps/delta` may wait for something that the client does not have.
+    /// Long poll timeout for `GET apps/delta`.
     pub hold: Option<Duration>,
-    /// Where in the path the names of applications begin.
+    /// Path offset of the application names in `only-`.
     only_at: Option<usize>,
-    /// Where the name of the client's own lane begins.
+    /// Path offset of the client's lane name.
     lane_at: Option<NonZeroU16>,
-    /// The same of the lanes that it reads where its own names have nobody up.
+    /// Path offsets of the fallback lanes, used for applications with no instance up in the client's lane.
     else_at: [Option<NonZeroU16>; MOST_OTHER_LANES],
     with_lanes: bool,
 }
 
-/// An option that is known, but malformed.
+/// A recognized but malformed option.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum OptionError {
-    #[error("hold- in the URL needs a time from 1ms to 60s with its unit, such as hold-900ms or hold-4s")]
+    #[error("invalid hold- option in URL: use a duration from 1ms to 60s, such as hold-900ms or hold-4s")]
     Hold,
     #[error(
-        "only- in the URL needs the names of 1 to 100 applications with + between them, such as only-ORDERS+BILLING"
+        "invalid only- option in URL: list 1 to 100 application names separated by +, such as only-ORDERS+BILLING"
     )]
     Only,
-    #[error("lane- and else- in the URL need the name of a lane, such as lane-pr-512: {0}")]
+    #[error("invalid lane- or else- option in URL: use a lane name, such as lane-pr-512: {0}")]
     Lane(#[from] LaneNameError),
-    #[error("the URL has more than {MOST_OTHER_LANES} else-; leave some of them out")]
+    #[error("too many else- options in URL: the limit is {MOST_OTHER_LANES}")]
     TooManyOthers,
     #[error(
-        "with-lanes in the URL shows every lane by itself, and lane- and else- join some; leave one of both out"
+        "conflicting options in URL: with-lanes lists lanes separately, but lane- and else- merge them; remove one"
     )]
     WithLanes,
-    #[error("the URL has the same option twice; leave one of them out")]
+    #[error("duplicate option in URL: specify each option only once")]
     Twice,
 }
 
 impl BaseOptions {
-    /// Adds the option that begins at `start` in the path.
-    ///
-    /// # Errors
-    /// [`OptionError`] if it is malformed, or there already.
+    /// Adds the option `segment`, which starts at byte offset `start` of the path.
     pub fn with(self, segment: &str, start: usize) -> Result<Self, OptionError> {
         if let Some(time) = segment.strip_prefix(HOLD) {
             let hold = Some(parse_hold(time).ok_or(OptionError::Hold)?);
@@ -94,12 +91,12 @@ impl BaseOptions {
         if self.with_lanes && joins { Err(OptionError::WithLanes) } else { Ok(self) }
     }
 
-    /// The lane in which the client registers. `path` is the request's.
+    /// Returns the lane that the client registers in. `path` is the request path.
     pub fn lane(&self, path: &str) -> Option<LaneName> {
         lane_at(path, self.lane_at)
     }
 
-    /// The lanes that the client reads; `None` for none.
+    /// Returns the lanes that the client reads, if any.
     pub fn lanes(&self, path: &str) -> Option<Lanes> {
         if self.with_lanes {
             return Some(Lanes::Listed);
@@ -110,8 +107,8 @@ impl BaseOptions {
         is_any.then(|| Lanes::Layered(Layers::new(own, &mut others)))
     }
 
-    /// All names under which the applications may be registered that the client wants to read, in ascending order; `None` for
-    /// all names.
+    /// Returns the sorted names, including lane-qualified ones, under which the requested applications may be
+    /// registered. `None` means all names.
     pub fn registered_names(&self, path: &str) -> Option<Vec<AppName>> {
         let applications = self.applications(path)?;
         match self.lanes(path) {
@@ -121,18 +118,18 @@ impl BaseOptions {
         }
     }
 
-    /// The applications that the client wants to read, in ascending order; `None` for all. `path` is the request's.
+    /// Returns the sorted applications in `only-`, or `None` for all. `path` is the request path.
     pub fn applications(&self, path: &str) -> Option<Vec<AppName>> {
         parse_applications(self.names(path)?)
     }
 
-    /// The names of these applications, as the path spells them.
+    /// Returns the unparsed application list of `only-`.
     pub fn names<'p>(&self, path: &'p str) -> Option<&'p str> {
         path.get(self.only_at?..)?.split(['/', ';']).next()
     }
 }
 
-/// Servers accept no longer paths.
+/// An offset fits in a `u16` because the server rejects longer paths.
 fn place(at: usize) -> Option<NonZeroU16> {
     NonZeroU16::new(u16::try_from(at).ok()?)
 }
@@ -230,7 +227,7 @@ mod tests {
     fn an_option_stands_once() {
         let options =
             BaseOptions::default().with("hold-1s", 8).and_then(|options| options.with("only-A", 16));
-        let options = options.expect("two options");
+        let options = options.expect("both options are valid");
         assert_eq!(options.hold, Some(Duration::from_secs(1)));
         let path = "/eureka/hold-1s/only-A/apps";
         assert_eq!(options.applications(path), Some(vec![AppName::parse("A").unwrap()]));

@@ -1,5 +1,5 @@
-//! All errors of requests, and their answers in HTTP. Eureka's clients read the body of an error as a document, so only
-//! errors that name a mistake in the request have one.
+//! Request errors and their HTTP responses. Eureka clients parse an error body as a document, so only errors
+//! caused by an invalid request have a body.
 
 use axum::http::{HeaderValue, StatusCode, header};
 
@@ -17,28 +17,28 @@ use crate::registry::{
 
 #[derive(Debug, thiserror::Error)]
 pub enum HttpError {
-    #[error("neither JSON nor XML is accepted")]
+    #[error("the Accept header allows neither JSON nor XML")]
     NotAcceptable,
     #[error(
-        "the request has no Content-Type; send JSON as application/json, or an instance in XML as application/xml"
+        "missing Content-Type; use application/json, or application/xml for an instance in XML"
     )]
     NoContentType,
     #[error("{}", UnsupportedMediaType)]
     UnsupportedMediaType,
-    #[error("this Content-Encoding is not taken; send the body as it is, or as gzip")]
+    #[error("unsupported Content-Encoding; send the body uncompressed or with gzip")]
     UnsupportedEncoding,
-    #[error("the parameter {0} is missing or wrong; give {expected}", expected = meaning(.0))]
+    #[error("missing or invalid parameter {0}; expected {expected}", expected = meaning(.0))]
     BadParameter(&'static str),
     #[error(transparent)]
     BadName(#[from] NameError),
     #[error(transparent)]
     BadMetadata(#[from] MetadataNameTooLong),
-    #[error("the body cannot be read: {reason}")]
+    #[error("cannot parse request body: {reason}")]
     Unreadable { format: RequestFormat, content_type: Option<HeaderValue>, reason: String },
-    #[error("the registration is refused: {refusal}")]
+    #[error("registration rejected: {refusal}")]
     Refused { refusal: Refusal, format: WireFormat },
     #[error(
-        "too large: the body may have --max-body-bytes, and an instance's texts {MAX_INSTANCE_BYTES} bytes"
+        "request too large: the body is limited to --max-body-bytes, and an instance's text fields to {MAX_INSTANCE_BYTES} bytes"
     )]
     TooLarge,
     #[error(
@@ -53,19 +53,19 @@ pub enum HttpError {
     NeedsUpgrade,
     #[error(transparent)]
     Forbidden(#[from] Forbidden),
-    #[error("the body did not arrive")]
+    #[error("incomplete request body")]
     Incomplete,
     #[error("no leader with a quorum")]
     NoLeader,
-    #[error("this node has nothing of the registry yet")]
+    #[error("this node has no registry data yet")]
     NothingYet,
-    #[error("this node has not caught up with the others since its start")]
+    #[error("this node has not caught up with the cluster since it started")]
     NotCaughtUp,
-    #[error("the client has read a newer state at another node")]
+    #[error("the client has already read a newer version from another node")]
     Behind,
     #[error(transparent)]
     NoQuorum(#[from] NoQuorum),
-    #[error("not decided: {0}")]
+    #[error("write outcome unknown: {0}")]
     Undecided(#[from] ProposeError),
     #[error(transparent)]
     AddressRefused(#[from] AddressRefused),
@@ -73,7 +73,7 @@ pub enum HttpError {
 
 impl From<HttpError> for Answer {
     fn from(error: HttpError) -> Self {
-        tracing::debug!(%error, "a request is refused");
+        tracing::debug!(%error, "request rejected");
         let explained = |status| text(status, "text/plain", error.to_string());
         match error {
             HttpError::NotAcceptable => empty(StatusCode::NOT_ACCEPTABLE),
@@ -109,20 +109,20 @@ impl From<HttpError> for Answer {
     }
 }
 
-/// The allowed values of a parameter.
+/// Describes the valid values of a parameter.
 fn meaning(parameter: &str) -> &'static str {
     match parameter {
         "lastDirtyTimestamp" => "epoch milliseconds, such as 1700000000000",
         "consistency" => "local or linearizable",
-        "reason" => "a text of at most 300 bytes",
+        "reason" => "a string of at most 300 bytes",
         "until" => "removed, or a duration of up to 365d, such as 2h",
         "wait" => "readers, together with value=OUT_OF_SERVICE",
-        "settle" | "timeout" | "peer_wait" => "a time of up to 60m, such as 900ms or 40s",
-        _ => "UP, DOWN, STARTING, OUT_OF_SERVICE or UNKNOWN, in capitals",
+        "settle" | "timeout" | "peer_wait" => "a duration of up to 60m, such as 900ms or 40s",
+        _ => "UP, DOWN, STARTING, OUT_OF_SERVICE or UNKNOWN, in uppercase",
     }
 }
 
-/// The client may try again, here or at another node.
+/// A retryable 503: the client may try this node again or fail over.
 fn unavailable() -> Answer {
     with(empty(StatusCode::SERVICE_UNAVAILABLE), header::RETRY_AFTER, HeaderValue::from_static("1"))
 }

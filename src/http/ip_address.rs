@@ -1,25 +1,24 @@
-//! Refuses addresses that other machines cannot reach, such as those inside of Docker.
+//! Rejects instance addresses that other hosts cannot reach, such as Docker-internal ones.
 
 use std::net::IpAddr;
 
 use crate::config::Network;
 use crate::registry::parse_address;
 
-/// Its text is the body of the 400.
+/// The message is the body of the 400 response.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "ipAddr {ip_addr} is in {network}, and refused_networks of this registry has that; register an address at which \
-     others reach this instance (Spring Cloud: eureka.instance.ip-address)"
+    "ipAddr {ip_addr} is in {network}, which is listed in refused_networks; register an address that \
+     other hosts can reach (Spring Cloud: eureka.instance.ip-address)"
 )]
 pub struct AddressRefused {
     ip_addr: IpAddr,
     network: Network,
 }
 
-/// # Errors
-/// [`AddressRefused`] if this is an address in one of the networks. Names of hosts are in none.
+/// Rejects an address in any of the `denied` networks. Hostnames always pass.
 pub fn check(ip_addr: &str, refused: &[Network]) -> Result<(), AddressRefused> {
-    // Java writes the interface behind an address: fe80::1%eth0.
+    // Java appends the zone ID, as in fe80::1%eth0.
     let address = ip_addr.split('%').next().and_then(parse_address);
     let network = |ip_addr| refused.iter().copied().find(|network| network.contains(ip_addr));
     match address.and_then(|ip_addr| Some((ip_addr, network(ip_addr)?))) {

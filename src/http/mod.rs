@@ -1,14 +1,15 @@
 //! The HTTP server for clients, browsers and operators.
 //!
-//! [`route_table`] has every route. [`connection`] accepts clients, admits their requests and notices what they were sent. By its
-//! [`routing`], [`service`] hands a request to a handler:
+//! [`route_table`] lists every route. [`connection`] accepts clients, admits requests and tracks response
+//! delivery. [`service`] then dispatches each request, using [`routing`]:
 //!
-//! - [`eureka`] answers Eureka's clients. A handler that writes makes a command of the request, proposes it, and answers by its
-//!   outcome. Reads are answered from this node's own view.
-//! - [`following`] has what waits for changes: held reads, watchers and drains.
-//! - [`operators`] has the node's own pages: health checks, metrics, the dashboard and the API behind it.
+//! - [`eureka`] serves Eureka clients. Write handlers propose a command and map its outcome to a response.
+//!   Reads are served from the local view.
+//! - [`following`] handles requests that wait for changes: long polls, watches and drains.
+//! - [`operators`] serves health checks, metrics, the dashboard and the admin API.
 //!
-//! Each uses those below it in this list of files: connection, service, operators, eureka, following, state, and what all share.
+//! Each module depends only on later ones in this list: `connection`, `service`, `operators`, `eureka`,
+//! `following`, `state`, and the shared helpers.
 
 mod answer;
 mod base_options;

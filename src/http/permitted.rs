@@ -1,5 +1,5 @@
-//! Asks for each command whether who sent it may write that. Every handler that writes comes by here: single commands in
-//! [`AppState::write`], batches item by item, and drains as a whole.
+//! Write authorization. Every write handler passes through here: single commands via [`AppState::write`],
+//! batches per item, and drains as a whole.
 
 use std::collections::BTreeSet;
 
@@ -10,11 +10,10 @@ use crate::http::state::AppState;
 use crate::registry::{AppName, vip_names};
 
 impl AppState {
-    /// Returns what its requester may write of a command. That is all or nothing, but for renewals: one is never refused, since
-    /// a slip in the file of users would end every lease of a team. Without the right only the renewal is left of it.
+    /// Returns the command if the requester may write it.
     ///
-    /// # Errors
-    /// [`Forbidden`]
+    /// Renewals are never denied, because a mistake in the auth file would expire all of a team's leases.
+    /// An unauthorized renewal is stripped of everything but the lease extension.
     pub fn permitted(&self, requester: &Requester, command: Command) -> Result<Command, Forbidden> {
         let Some(who) = requester.principal.as_deref().filter(|who| who.is_limited()) else {
             return Ok(command);
@@ -26,7 +25,7 @@ impl AppState {
             let (key, origin) = (key.clone(), *origin);
             return Ok(Command::Renew { key, last_dirty_ms: None, overridden: None, reported: None, origin });
         }
-        // Commands without an entry in the audit log change no instance.
+        // Commands without an audit entry do not modify instances.
         let Some(application) = command.properties().audit.map(|entry| entry.key.app.as_str()) else {
             return Ok(command);
         };
@@ -35,7 +34,7 @@ impl AppState {
             let vips = instance.vips();
             let addresses = [vips.vip_address.as_deref(), vips.secure_vip_address.as_deref()];
             let names = addresses.into_iter().flatten().flat_map(vip_names).map(str::trim);
-            // Clients that have none send an empty one.
+            // Clients without a VIP send an empty string.
             let names: BTreeSet<&str> = names.filter(|name| !name.is_empty()).collect();
             check(Write::Register { application, vips: names.into_iter().collect() })?;
         } else {
@@ -44,8 +43,8 @@ impl AppState {
         Ok(command)
     }
 
-    /// Checks that the requester may acknowledge or silence an alert. One that is not about a single application concerns every
-    /// team, so it needs permission for all applications.
+    /// Checks that the requester may acknowledge or silence an alert. An alert that is not specific to one
+    /// application affects every team, so it requires permission for all applications.
     pub fn check_alert(&self, requester: &Requester, application: Option<&str>) -> Result<(), Forbidden> {
         let Some(who) = &requester.principal else {
             return Ok(());
@@ -54,10 +53,7 @@ impl AppState {
         self.write_rights.check(who, requester.from.map(|from| from.ip()), &write)
     }
 
-    /// Asks whether the requester may change the instances of all these applications.
-    ///
-    /// # Errors
-    /// [`Forbidden`], with the applications for which the right is missing.
+    /// Checks that the requester may modify all of these applications. The error lists the denied ones.
     pub fn check_change<'a>(
         &self,
         requester: &Requester,

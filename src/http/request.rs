@@ -1,4 +1,4 @@
-//! Parses the names, parameters and headers of a request.
+//! Parses path names, query parameters and headers.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -12,17 +12,16 @@ use crate::registry::{AppName, InstanceId, Key, MAX_REASON_BYTES, Origin, Status
 const REPLICATION: HeaderName = HeaderName::from_static("x-netflix-discovery-replication");
 const EUREKA_ACCEPT: HeaderName = HeaderName::from_static("x-eureka-accept");
 
-/// Marks a request that came after a pause. The first of a connection is not marked: there are clients that make a
-/// connection for each.
+/// Marks a request that follows an idle period on its connection. The first request is never marked, because
+/// some clients open a new connection for every request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct AfterPause;
 
-/// Marks a request on one of the last connections that the node may have, which are for requests that end soon.
+/// Marks a request on a single-request connection slot, which must not be held for long.
 #[derive(Debug, Clone, Copy)]
 pub struct OnLastPlace;
 
-/// Query parameters, form-decoded; of a name that occurs twice the first value counts, and a value
-/// without a name does not.
+/// Form-decoded query parameters. The first value of a repeated name wins; unnamed values are ignored.
 pub struct Parameters<'a>(&'a str);
 
 impl<'a> Parameters<'a> {
@@ -38,10 +37,7 @@ impl<'a> Parameters<'a> {
         form_urlencoded::parse(self.0.as_bytes()).into_owned().filter(|(name, _)| !name.is_empty())
     }
 
-    /// `lastDirtyTimestamp`, epoch milliseconds.
-    ///
-    /// # Errors
-    /// [`HttpError::BadParameter`] if it is there and no number, or no time.
+    /// Parses `lastDirtyTimestamp`, in epoch milliseconds.
     pub fn last_dirty_ms(&self) -> Result<Option<i64>, HttpError> {
         const NAME: &str = "lastDirtyTimestamp";
         let Some(value) = self.first(NAME) else {
@@ -51,18 +47,12 @@ impl<'a> Parameters<'a> {
         time.map(Some).ok_or(HttpError::BadParameter(NAME))
     }
 
-    /// `reason`: why somebody changes an instance.
-    ///
-    /// # Errors
-    /// [`HttpError::BadParameter`] if it is too long.
+    /// Parses `reason`, the operator's explanation for a change.
     pub fn reason(&self) -> Result<Option<Arc<str>>, HttpError> {
         reason(self.first("reason").as_deref())
     }
 
-    /// A status spelled exactly.
-    ///
-    /// # Errors
-    /// [`HttpError::BadParameter`] if it is there and no status.
+    /// Parses a status parameter, case-sensitively.
     pub fn status(&self, name: &'static str) -> Result<Option<Status>, HttpError> {
         let Some(value) = self.first(name) else {
             return Ok(None);
@@ -71,10 +61,7 @@ impl<'a> Parameters<'a> {
     }
 }
 
-/// The reason without spaces around it; `None` if nothing is left.
-///
-/// # Errors
-/// [`HttpError::BadParameter`] if it is too long.
+/// Trims a reason and checks its length. A blank reason is `None`.
 pub fn reason(given: Option<&str>) -> Result<Option<Arc<str>>, HttpError> {
     let reason = given.map(str::trim).filter(|reason| !reason.is_empty());
     if reason.is_some_and(|reason| reason.len() > MAX_REASON_BYTES) {
@@ -83,7 +70,7 @@ pub fn reason(given: Option<&str>) -> Result<Option<Arc<str>>, HttpError> {
     Ok(reason.map(Arc::from))
 }
 
-/// The application and the id of an instance, as a path names them.
+/// The application name and instance ID from a request path, not yet validated.
 #[derive(Debug, Clone, Copy)]
 pub struct InstancePath<'p> {
     pub app: &'p str,
@@ -91,36 +78,29 @@ pub struct InstancePath<'p> {
 }
 
 impl InstancePath<'_> {
-    /// # Errors
-    /// As [`key`].
     pub fn key(self) -> Result<Key, HttpError> {
         key(self.app, self.id)
     }
 }
 
-/// # Errors
-/// [`HttpError::BadName`] if no instance can have these names.
 pub fn key(app: &str, id: &str) -> Result<Key, HttpError> {
     Ok(Key::new(AppName::parse(app)?, InstanceId::parse(id)?))
 }
 
-/// Whether a client sent the request, or another Eureka server that replicates.
+/// Whether the request comes from a client or is replicated by a Eureka peer.
 pub fn origin(headers: &HeaderMap) -> Origin {
     let is_replicated = headers.get(REPLICATION).is_some_and(|value| value.as_bytes() == b"true");
     if is_replicated { Origin::Replication } else { Origin::Client }
 }
 
-/// The format that the client accepts.
-///
-/// # Errors
-/// [`HttpError::NotAcceptable`] if neither JSON nor XML is.
+/// Negotiates the response format.
 pub fn format(headers: &HeaderMap) -> Result<WireFormat, HttpError> {
     let accept = joined(headers, &header::ACCEPT);
     let compact = joined(headers, &EUREKA_ACCEPT);
     response_format(accept.as_deref(), compact.as_deref()).map_err(|_| HttpError::NotAcceptable)
 }
 
-/// All values of a header, as one.
+/// Joins all values of a header with commas.
 pub fn joined<'h>(headers: &'h HeaderMap, name: &HeaderName) -> Option<Cow<'h, str>> {
     let mut values = headers.get_all(name).iter().map(|value| String::from_utf8_lossy(value.as_bytes()));
     let first = values.next()?;

@@ -1,4 +1,4 @@
-//! Reads request bodies, plain or gzipped, up to a maximum length.
+//! Reads plain or gzipped request bodies, with a size limit.
 
 use crate::http::answer::{Answer, json as json_answer};
 use axum::body::{Body, Bytes};
@@ -14,28 +14,22 @@ use crate::http::request;
 use crate::http::state::AppState;
 use crate::input::gunzip;
 
-/// Longest reason that is answered for a body that cannot be read.
+/// Maximum length of a parse error in a response.
 const MAX_REASON_CHARS: usize = 300;
 
-/// A body, and its format by the Content-Type.
+/// A request body and the format given by its Content-Type.
 pub struct SentBody {
     pub format: RequestFormat,
     pub bytes: Bytes,
 }
 
-/// The format of a body by its Content-Type.
-///
-/// # Errors
-/// [`HttpError::UnsupportedMediaType`] if that is neither JSON nor XML, [`HttpError::NoContentType`] if there is none.
+/// Determines the body format from the Content-Type.
 pub fn format(headers: &HeaderMap) -> Result<RequestFormat, HttpError> {
     let content_type = request::joined(headers, &header::CONTENT_TYPE).ok_or(HttpError::NoContentType)?;
     request_format(Some(&content_type)).map_err(|_| HttpError::UnsupportedMediaType)
 }
 
-/// Reads a whole body. The maximum length applies both before and after it is unpacked.
-///
-/// # Errors
-/// [`HttpError`] if it has another type, is too long, does not arrive, or is not the gzip that its header claims.
+/// Reads the entire body. The size limit applies both before and after decompression.
 pub async fn read(state: &AppState, headers: &HeaderMap, body: Body) -> Result<SentBody, HttpError> {
     let format = format(headers)?;
     let max_bytes = state.config.max_body_bytes;
@@ -55,7 +49,7 @@ pub async fn read(state: &AppState, headers: &HeaderMap, body: Body) -> Result<S
     match encoding {
         None => Ok(SentBody { format, bytes }),
         Some(_) if is(b"identity") => Ok(SentBody { format, bytes }),
-        // Two names of one encoding (RFC 9110).
+        // `x-gzip` is an alias of `gzip` (RFC 9110).
         Some(_) if is(b"gzip") || is(b"x-gzip") => {
             let unreadable = |error: std::io::Error| unreadable(headers, format, error);
             let bytes = gunzip(&bytes, max_bytes).map_err(unreadable)?.ok_or(HttpError::TooLarge)?;
@@ -65,10 +59,7 @@ pub async fn read(state: &AppState, headers: &HeaderMap, body: Body) -> Result<S
     }
 }
 
-/// Reads the body as JSON.
-///
-/// # Errors
-/// The answer to a request whose body is something else.
+/// Deserializes a JSON body, or returns the error response.
 pub async fn json<T: DeserializeOwned>(state: &AppState, request: Request<Body>) -> Result<T, Answer> {
     let (head, body) = request.into_parts();
     let is_json = head.headers.contains_key(header::CONTENT_TYPE)
@@ -81,12 +72,12 @@ pub async fn json<T: DeserializeOwned>(state: &AppState, request: Request<Body>)
         .map_err(|error| json_answer(StatusCode::BAD_REQUEST, &json!({"error": error.to_string()})))
 }
 
-/// The error for a body that cannot be parsed. Its answer has the Content-Type of the request, without parameters.
+/// Builds the error for an unparsable body. The response echoes the request's media type, without parameters.
 pub fn unreadable(headers: &HeaderMap, format: RequestFormat, reason: impl ToString) -> HttpError {
     let content_type = headers.get(header::CONTENT_TYPE).map(|value| value.as_bytes());
     let media_type = content_type.and_then(|value| value.split(|byte| *byte == b';').next());
     let media_type = media_type.and_then(|value| HeaderValue::from_bytes(value).ok());
-    // A parser may repeat what it found, of any length.
+    // Parser errors can quote arbitrarily long input.
     let reason = reason.to_string().chars().take(MAX_REASON_CHARS).collect();
     HttpError::Unreadable { format, content_type: media_type, reason }
 }

@@ -1,7 +1,7 @@
-//! Every route of a node, in one table: its path, who may use it, and for each of its methods what is done and under
-//! which label the metrics count it.
+//! The route table: each path with its access level, and each method with its action and metrics label.
 //!
-//! To add a route, add a line here and a variant to [`Page`] or [`EurekaAction`]; the compiler then asks for its handler.
+//! To add a route, add an entry here and a variant to [`NodeAction`] or [`EurekaAction`]; the compiler then
+//! requires a handler.
 
 use axum::http::Method;
 
@@ -9,10 +9,10 @@ use crate::access::Role;
 use crate::dashboard::ASSETS;
 use crate::metrics::Route;
 
-/// Words of the longest path in the table, with Eureka's prefix: `/eureka/v2/apps/{app}/{id}/status`.
+/// Segments in the longest route, including the Eureka prefix: `/eureka/v2/apps/{app}/{id}/status`.
 pub const MOST_WORDS: usize = 6;
 
-/// A request's method, as far as routes differ by it. `HEAD` is served as `GET`.
+/// The HTTP methods that routes distinguish. `HEAD` is served as `GET`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Verb {
     Delete,
@@ -23,25 +23,25 @@ pub enum Verb {
     Other,
 }
 
-/// Who may send a request to a path. `GET`, `HEAD` and `OPTIONS` count as reading.
+/// The access level of a path. `GET`, `HEAD` and `OPTIONS` count as reads.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Access {
-    /// Everybody, also without credentials and while the node refuses others for its load.
+    /// No authentication, and exempt from load shedding.
     Open,
-    /// `read` to read, `write` for all else.
+    /// Reads require the `read` role; other methods require `write`.
     Registry,
-    /// As `Registry`, but `OPTIONS` is open: it is HAProxy's health check unless another is set up.
+    /// Like `Registry`, but `OPTIONS` is public, because it is HAProxy's default health check.
     Home,
-    /// `read` to read, `admin` for all else. Handlers learn who sent the request.
+    /// Reads require `read`; other methods require `admin`. Handlers always receive the requester.
     Operations,
-    /// `admin`, whatever the method.
+    /// All methods require `admin`.
     Admin,
 }
 
-/// A path of the table, with all its methods.
+/// A route table entry: one path and its methods.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Path<A: 'static> {
-    /// `{name}` stands for any word, [`FILE`] for a file of the dashboard.
+    /// `{name}` matches any segment; [`FILE`] matches a dashboard asset.
     pub words: &'static [&'static str],
     pub access: Access,
     pub methods: &'static [Endpoint<A>],
@@ -55,7 +55,7 @@ pub struct Endpoint<A> {
     pub label: Route,
 }
 
-/// What a request asks of Eureka's API.
+/// An operation of the Eureka API.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum EurekaAction {
     Applications,
@@ -76,7 +76,7 @@ pub enum EurekaAction {
     SetAsg,
 }
 
-/// The node's own pages: health checks, metrics, the dashboard and the API for operators.
+/// A non-Eureka operation: health checks, metrics, the dashboard and the admin API.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Page {
     Live,
@@ -120,7 +120,7 @@ pub enum Page {
 
 const FILE: &str = "{file}";
 
-/// Eureka's paths, without their prefix: `/eureka`, `/eureka/v2`, `/v2` and the like.
+/// Eureka routes, relative to a prefix such as `/eureka`, `/eureka/v2` or `/v2`.
 #[rustfmt::skip]
 pub static EUREKA: &[Path<EurekaAction>] = {
     use EurekaAction::*;
@@ -147,8 +147,8 @@ pub static EUREKA: &[Path<EurekaAction>] = {
     ]
 };
 
-/// The node's own paths. Their first words are refused as a base path, in `config/base_path.rs`, but for those that other servers
-/// have: below a base path, they lead to the same.
+/// Non-Eureka routes. `config/base_path.rs` rejects their first segments as a base path, except for the
+/// aliases of other servers' endpoints, which resolve to the same handlers under such a base path.
 #[rustfmt::skip]
 pub static PAGES: &[Path<Page>] = {
     use Access::{Admin, Home, Open, Operations, Registry};
@@ -156,13 +156,13 @@ pub static PAGES: &[Path<Page>] = {
         page(&["livez"], Open, &[get(Page::Live, Route::Livez)]),
         page(&["readyz"], Open, &[get(Page::Ready, Route::Readyz)]),
         page(&["actuator"], Registry, &[get(Page::Actuator, Route::Actuator)]),
-        // Spring Boot's probes send no credentials.
+        // Spring Boot health probes send no credentials.
         page(&["actuator", "health"], Open, &[get(Page::ActuatorHealth, Route::Actuator)]),
         page(&["actuator", "health", "liveness"], Open, &[get(Page::ActuatorLiveness, Route::Actuator)]),
         page(&["actuator", "health", "readiness"], Open, &[get(Page::ActuatorHealth, Route::Actuator)]),
         page(&["actuator", "info"], Registry, &[get(Page::ActuatorInfo, Route::Actuator)]),
         page(&["actuator", "prometheus"], Registry, &[get(Page::Metrics, Route::Metrics)]),
-        // The pages of Spring Boot 1 and of JHipster, which scripts read that wait for a Eureka server.
+        // Spring Boot 1 and JHipster paths, polled by scripts that wait for a Eureka server.
         page(&["health"], Open, &[get(Page::ActuatorHealth, Route::Actuator)]),
         page(&["info"], Registry, &[get(Page::ActuatorInfo, Route::Actuator)]),
         page(&["management", "health"], Open, &[get(Page::ActuatorHealth, Route::Actuator)]),
@@ -176,7 +176,7 @@ pub static PAGES: &[Path<Page>] = {
         page(&["api", "cluster", "members", "{id}", "promote"], Operations, &[post(Page::PromoteMember, Route::Cluster)]),
         page(&["api", "cluster", "members", "{id}", "address"], Operations, &[post(Page::SetMemberAddress, Route::Cluster)]),
         page(&["api", "cluster", "transfer-leader"], Operations, &[post(Page::TransferLeadership, Route::Cluster)]),
-        // A backup has everything at once, and costs the node a lot.
+        // A backup exposes all data and is expensive to produce.
         page(&["api", "backup"], Admin, &[get(Page::Backup, Route::Backup)]),
         page(&["api", "instances"], Operations, &[get(Page::Instances, Route::Instances)]),
         page(&["api", "instances", "{app}", "{id}"], Operations, &[get(Page::Instance, Route::Instances)]),
@@ -207,7 +207,7 @@ pub static PAGES: &[Path<Page>] = {
     ]
 };
 
-/// Access and label of paths that lead nowhere: those of their neighbours.
+/// Unmatched paths inherit the access level and metrics label of their sibling routes.
 pub fn unknown(words: &[&str]) -> (Access, Route) {
     match words {
         ["actuator", "health", ..] => (Access::Open, Route::Actuator),
@@ -283,7 +283,7 @@ impl Verb {
         }
     }
 
-    /// As an `Allow` header names it.
+    /// The method as listed in an `Allow` header.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Delete => "DELETE",
@@ -297,7 +297,7 @@ impl Verb {
 }
 
 impl Access {
-    /// The role that a request needs; `None` if it is open to everybody.
+    /// The role that a request requires, or `None` if it is public.
     pub fn role(self, verb: Verb) -> Option<Role> {
         let reads = matches!(verb, Verb::Get | Verb::Options);
         match self {

@@ -1,8 +1,8 @@
-//! Where a request leads: its path is taken apart once, and looked up in the [route table](super::route_table).
+//! Request routing: splits the path once and looks it up in the [route table](super::route_table).
 //!
-//! Eureka's paths are read as Eureka reads them: each word is percent-decoded by itself (an id may hold `%2F`),
-//! `;matrix=parameters` are dropped, and empty words and a slash at the end are ignored. Between the prefix and the rest
-//! there may be [options](super::base_options).
+//! Eureka paths are parsed the way Eureka parses them: each segment is percent-decoded separately (an ID may
+//! contain `%2F`), `;matrix=parameters` are dropped, and empty segments and a trailing slash are ignored.
+//! [Options](super::base_options) may follow the prefix.
 
 use std::borrow::Cow;
 use std::ops::Range;
@@ -16,17 +16,17 @@ use crate::http::base_options::{BaseOptions, OptionError};
 use crate::http::route_table::{Access, EUREKA, EurekaAction, MOST_WORDS, PAGES, Page, Path, Verb, unknown};
 use crate::metrics::Route;
 
-/// What a request's method and path lead to, and what follows from that before any handler runs.
+/// The result of routing a request, available before any handler runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Target {
     pub leads_to: LeadsTo,
-    /// The label of the metrics.
+    /// The route label in metrics.
     pub label: Route,
     /// The options in the client's base URL.
     pub options: BaseOptions,
     access: Access,
     verb: Verb,
-    /// Where in the path the names begin: what the route table has as `{app}`, `{id}` and the like.
+    /// Path offset of the first parameter, such as `{app}` or `{id}`.
     names_at: usize,
     names_application: bool,
 }
@@ -35,35 +35,35 @@ pub struct Target {
 pub enum LeadsTo {
     Eureka(EurekaAction),
     Page(Page),
-    /// The path is known, but not with this method. `OPTIONS` asks for those that it has.
+    /// The path exists but does not support this method. Also used to respond to `OPTIONS`.
     OtherMethods(Methods),
     Nothing,
-    /// A word of the path is not UTF-8 once decoded.
+    /// A path segment is not valid UTF-8 after percent-decoding.
     NotUtf8,
     /// An option in the base URL is malformed.
     BadOption(OptionError),
 }
 
-/// The methods of a path.
+/// The methods that a path supports.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Methods {
     OfEureka(&'static Path<EurekaAction>),
     OfPage(&'static Path<Page>),
 }
 
-/// A name in a path is not UTF-8 once decoded.
+/// A path parameter is not valid UTF-8 after percent-decoding.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct NotUtf8;
 
-/// A path, taken apart. Options are not among its words.
+/// The segments of a path, excluding base URL options.
 struct Words<'p> {
     words: [&'p str; MOST_WORDS],
-    /// Where each begins in the path.
+    /// Byte offset of each segment in the path.
     starts: [usize; MOST_WORDS],
-    /// May be more than there is room for: no route is that long.
+    /// Can exceed [`MOST_WORDS`], in which case no route matches.
     count: usize,
     options: Result<BaseOptions, OptionError>,
-    /// Where in the path the options are.
+    /// Byte range of the options in the path.
     options_at: Range<usize>,
 }
 
@@ -74,7 +74,7 @@ impl Target {
         if !path.bytes().any(|byte| matches!(byte, b'%' | b';')) {
             return target;
         }
-        // Metrics and traces go by the path as it is spelled: a fixed word with a `%` in it is counted as `other`.
+        // Metrics and traces use the raw path, so a percent-encoded literal segment is counted as `other`.
         let Self { label, names_application, .. } = target;
         Self { label, names_application, ..Self::decoded(verb, path) }
     }
@@ -100,30 +100,28 @@ impl Target {
         if below_eureka(words.known()).is_some() { words.target(verb) } else { target }
     }
 
-    /// Whether the answer has everything that the client reads of the registry.
+    /// Whether this is a full or delta read, which covers everything that the client caches.
     pub fn reads_all(&self) -> bool {
         matches!(self.leads_to, LeadsTo::Eureka(EurekaAction::Applications | EurekaAction::Delta))
     }
 
-    /// Whether the client follows changes, for as long as it likes.
+    /// Whether this is a watch, which can stay open indefinitely.
     pub fn follows(&self) -> bool {
         self.leads_to == LeadsTo::Page(Page::Watch)
     }
 
-    /// The role that the request needs; `None` if everybody may send it.
+    /// The role that the request requires, or `None` if it is public.
     pub fn role(&self) -> Option<Role> {
         self.access.role(self.verb)
     }
 
-    /// Whether the handler learns who sent the request. Reads of the registry are many, and no handler asks.
+    /// Whether the handler receives the requester. Registry reads are the hot path and do not need it.
     pub fn names_requester(&self) -> bool {
         self.access == Access::Operations || self.role() > Some(Role::Read)
     }
 
-    /// The path's words from its first name on, such as an application and an instance id; empty if there are fewer.
-    ///
-    /// # Errors
-    /// [`NotUtf8`] if one is not once decoded.
+    /// Decodes the two segments starting at the first path parameter, such as an application and an
+    /// instance ID. Missing segments are empty.
     pub fn names<'p>(&self, path: &'p str) -> Result<[Cow<'p, str>; 2], NotUtf8> {
         let is_eureka = matches!(self.leads_to, LeadsTo::Eureka(_));
         let read = |name| decode(if is_eureka { without_matrix(name) } else { name });
@@ -131,7 +129,7 @@ impl Target {
         Ok([read(names.next().unwrap_or_default())?, read(names.next().unwrap_or_default())?])
     }
 
-    /// The application that the request is about, as the path spells it.
+    /// The raw application name in the path, if the route has one.
     pub fn application<'p>(&self, path: &'p str) -> Option<&'p str> {
         self.spelled_names(path).next().map(without_matrix).filter(|_| self.names_application)
     }
@@ -166,7 +164,7 @@ impl<'p> Words<'p> {
         found
     }
 
-    /// Whether these words are one of Eureka's prefixes, with nothing below it.
+    /// Whether the segments are exactly a Eureka prefix.
     fn is_prefix(&self) -> bool {
         let words = self.words.map(without_matrix);
         words.get(..self.count).and_then(below_eureka).is_some_and(<[&str]>::is_empty)
@@ -182,7 +180,7 @@ impl<'p> Words<'p> {
         &self.words[..self.count.min(MOST_WORDS)]
     }
 
-    /// Looks the path up as it stands here.
+    /// Looks up the segments as they are, without decoding.
     fn target(&self, verb: Verb) -> Target {
         let words = self.known();
         let (access, label) = unknown(words);
@@ -206,7 +204,7 @@ impl<'p> Words<'p> {
     }
 
     fn eureka_target(&self, rest: &[&str], nothing: Target) -> Target {
-        // Each of Eureka's paths begins with one fixed word.
+        // Every Eureka route starts with exactly one literal segment.
         let names_at = self.start(self.count - rest.len() + 1);
         let names_application = matches!(rest, ["apps", app, ..] if *app != "delta");
         let nothing = Target { names_at, names_application, ..nothing };
@@ -232,7 +230,7 @@ impl<'p> Words<'p> {
         };
         Target {
             leads_to,
-            // The same for all methods, also those that it does not have.
+            // All methods of a path share one label, including unsupported ones.
             label: path.methods.first().map_or(nothing.label, |endpoint| endpoint.label),
             access: path.access,
             names_at: first_name.map_or(usize::MAX, |place| self.start(place)),
@@ -246,8 +244,7 @@ impl<'p> Words<'p> {
 }
 
 impl Methods {
-    /// As the value of an `Allow` header: in alphabetical order for Eureka's paths, and with `OPTIONS` at the end for
-    /// others.
+    /// Builds the `Allow` header: sorted alphabetically for Eureka paths, and with `OPTIONS` last otherwise.
     pub fn allow(self) -> HeaderValue {
         let verbs = match self {
             Self::OfEureka(path) => {
@@ -262,13 +259,13 @@ impl Methods {
     }
 }
 
-/// Whether a path is below one of Eureka's prefixes, without anything decoded.
+/// Whether the raw path starts with a Eureka prefix.
 pub fn is_eureka(path: &str) -> bool {
     let first = path.split('/').find(|word| !word.is_empty());
     first.is_some_and(|first| first == "eureka" || is_version(first))
 }
 
-/// The words of a path that are not empty, and where each begins.
+/// Iterates over the non-empty segments of a path, with their byte offsets.
 fn words_of(path: &str) -> impl Iterator<Item = (usize, &str)> {
     let mut next = 0;
     let with_start = path.split('/').map(move |word| {
@@ -279,7 +276,7 @@ fn words_of(path: &str) -> impl Iterator<Item = (usize, &str)> {
     with_start.filter(|(_, word)| !word.is_empty())
 }
 
-/// Whether a path is one of Eureka's prefixes, perhaps with options, and nothing below it.
+/// Whether the path is exactly a Eureka prefix, optionally followed by options.
 pub fn is_prefix(path: &str) -> bool {
     Words::new(path, |word| word).is_prefix()
 }

@@ -1,4 +1,4 @@
-//! Answers requests: each goes to the handler of its [`Target`].
+//! Dispatches each request to the handler for its [`Target`].
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -31,27 +31,24 @@ impl HttpService {
         Self { state }
     }
 
-    /// The clients that read from this node.
     pub fn readers(&self) -> &Readers {
         &self.state.readers
     }
 
-    /// Tells this cluster from others in the cookies of readers.
+    /// Identifies this cluster in reader cookies.
     pub fn cluster_mark(&self) -> u32 {
         self.state.state_machine.cluster_mark()
     }
 
-    /// Who may write what.
     pub fn write_rights(&self) -> &WriteRights {
         &self.state.write_rights
     }
 
-    /// The streams of gRPC programs and Envoys.
     pub fn xds(&self) -> &XdsService {
         &self.state.following.xds
     }
 
-    /// Whether a further gRPC program or Envoy may open a stream now.
+    /// Whether this node accepts a new xDS stream.
     pub fn serves_streams(&self) -> bool {
         self.state.standing.now().serves(Clients::Stay) && self.state.following.xds.has_place()
     }
@@ -65,9 +62,9 @@ impl HttpService {
         self.answer_at(target, request).await
     }
 
-    /// Holds a request if it reads the delta and its URL says so, and lets a client wait that has read a newer state at another
-    /// node. The future returns how long it took. It is boxed, because every connection has room for the future of an answer,
-    /// and few have to wait.
+    /// Returns a future to await before handling the request, if it must wait: either for this node to
+    /// catch up with the client, or as a long poll. The future resolves to the time waited. It is boxed to
+    /// keep the per-connection future small, since few requests wait.
     pub fn hold<B>(
         &self,
         target: &Target,
@@ -102,7 +99,7 @@ impl HttpService {
         }))
     }
 
-    /// Answers a request whose target is known already.
+    /// Handles a request that has already been routed.
     pub async fn answer_at<B>(&self, target: Target, request: Request<B>) -> Answer
     where
         B: http_body::Body<Data = Bytes> + Send + 'static,
@@ -115,7 +112,7 @@ impl HttpService {
         }
         let is_head_of_page = request.method() == Method::HEAD && !is_eureka(path);
         let request = request.map(|body| if body.is_end_stream() { Body::empty() } else { Body::new(body) });
-        // Every connection has room for this future. What few clients ask for is boxed, here and in `eureka`.
+        // Rarely used handlers are boxed, here and in `eureka`, to keep the per-connection future small.
         let answer = match target.leads_to {
             LeadsTo::Eureka(action) => eureka::handlers::answer(&self.state, target, action, request).await,
             LeadsTo::Page(page) => {
@@ -138,8 +135,7 @@ impl HttpService {
     }
 }
 
-/// The relative way to `/`, for browsers at a prefix of Eureka's paths with nothing below it: people open the address of
-/// the API too.
+/// The relative path to the dashboard, for a browser that opens a bare Eureka prefix such as `/eureka/`.
 fn way_to_dashboard(request: &Request<Body>) -> Option<String> {
     let accept = request::joined(request.headers(), &header::ACCEPT);
     let is_browser = matches!(*request.method(), Method::GET | Method::HEAD)
@@ -151,7 +147,7 @@ fn way_to_dashboard(request: &Request<Body>) -> Option<String> {
     })
 }
 
-/// The answer to a HEAD: it keeps the length of the body, as far as that is known. A stream ends at once.
+/// Converts a response for a HEAD request: drops the body, even a stream, but keeps its length if known.
 fn without_body(mut answer: Answer) -> Answer {
     if let Some(length) = http_body::Body::size_hint(answer.body()).exact() {
         answer.headers_mut().entry(header::CONTENT_LENGTH).or_insert(HeaderValue::from(length));
@@ -165,7 +161,7 @@ mod tests {
     use super::*;
     use crate::node::leading_node;
 
-    /// 10,000 clients have room for 10,000 of them.
+    /// Every connection holds one of these futures, so the size is multiplied by the number of clients.
     const MOST_BYTES: usize = 4500;
 
     #[tokio::test]

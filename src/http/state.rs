@@ -1,4 +1,4 @@
-//! The parts of the node that handlers of requests use.
+//! Node state shared by all request handlers.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,12 +22,12 @@ use crate::standing::StandingKeeper;
 use crate::state_machine::StateMachine;
 use crate::xds::XdsService;
 
-/// Each drain asks the other nodes again and again.
+/// Bounded because each drain repeatedly polls the other nodes.
 const DRAINS_AT_ONCE: usize = 500;
-/// A list goes through all instances, and keeps a processor busy for up to some tenths of a second.
+/// A listing scans all instances and can occupy a CPU core for several hundred milliseconds.
 const LISTINGS_AT_ONCE: usize = 2;
 
-/// The parts that requests of several kinds need. `following` and `operators` are for one kind each.
+/// State shared by all handlers.
 pub struct AppState {
     pub config: Arc<Config>,
     pub consensus: Consensus,
@@ -35,11 +35,9 @@ pub struct AppState {
     pub metrics: Arc<Metrics>,
     pub proposer: Proposer,
     pub linearizer: Linearizer,
-    /// Who may write what.
     pub write_rights: WriteRights,
-    /// Whether this node may answer, and whom.
+    /// Decides which kinds of clients this node serves.
     pub standing: Arc<StandingKeeper>,
-    /// The clients that read from this node.
     pub readers: Arc<Readers>,
     pub health: Arc<HealthMonitor>,
     pub misconfigurations: MisconfigurationLog,
@@ -50,29 +48,28 @@ pub struct AppState {
     pub operators: Operators,
 }
 
-/// The other nodes, and the Eureka servers that this cluster replicates to.
+/// The other cluster members, and the Eureka peers that this cluster replicates to.
 pub struct ClusterInfo {
     pub peers: Arc<Peers>,
     pub comparison: watch::Receiver<Comparison>,
     pub eureka_peers: Arc<EurekaPeers>,
 }
 
-/// The state that clients share who wait for changes.
+/// State for requests that wait for changes.
 pub struct Following {
     pub held: HeldRequests,
     pub snapshots: Snapshots,
-    /// The streams of gRPC programs and Envoys.
     pub xds: XdsService,
-    /// Places for drains.
+    /// Limits concurrent drains.
     pub drains: Arc<Semaphore>,
 }
 
-/// The state that requests of operators share.
+/// State for the operator endpoints.
 pub struct Operators {
     pub live: Live,
-    /// Places for requests that make a list.
+    /// Limits concurrent listings.
     pub listings: Semaphore,
-    /// The place for the one backup that is sent at a time.
+    /// Allows one backup at a time.
     pub backups: Arc<Semaphore>,
 }
 
@@ -133,14 +130,14 @@ impl AppState {
         }
     }
 
-    /// Makes this node not ready, so that load balancers turn to others, and ends held requests and the streams of dashboards,
-    /// watchers, gRPC programs and Envoys.
+    /// Starts a graceful shutdown: fails readiness so that load balancers move traffic away, and ends long
+    /// polls and all dashboard, watch and xDS streams.
     pub fn stop(&self) {
         self.standing.stop();
         self.operators.live.close();
     }
 
-    /// For the URLs of all nodes, which are meant to be set up alike.
+    /// The URL scheme for any node, assuming that all nodes have the same TLS configuration.
     pub fn scheme(&self) -> &'static str {
         if self.config.client_tls().is_some() { "https" } else { "http" }
     }

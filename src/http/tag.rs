@@ -1,10 +1,10 @@
-//! Entity tags and the log index of an answer, by which clients say what they have.
+//! ETags and the log index header, which identify the version that a client has.
 
 use axum::http::{HeaderMap, HeaderName, HeaderValue, header};
 
 use crate::http::request::joined;
 
-/// The last log index that the node had applied.
+/// The node's applied log index when it built the response.
 pub const INDEX: HeaderName = HeaderName::from_static("x-registry-index");
 
 pub fn is_known(headers: &HeaderMap, tag: &HeaderValue) -> bool {
@@ -14,7 +14,7 @@ pub fn is_known(headers: &HeaderMap, tag: &HeaderValue) -> bool {
     known.split(',').map(str::trim).any(|known| known == "*" || known.as_bytes() == tag.as_bytes())
 }
 
-/// The log index that a header's entity tags are of; the newest if there are several.
+/// Returns the highest log index among the ETags in a header.
 pub fn tagged_index(headers: &HeaderMap, name: &HeaderName) -> Option<u64> {
     let tags = joined(headers, name)?;
     let index = |tag: &str| tag.trim().strip_prefix("W/\"")?.split_once('-')?.0.parse().ok();

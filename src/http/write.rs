@@ -1,4 +1,4 @@
-//! Proposes commands that their requester may write, and writes their audit lines.
+//! Authorizes, proposes and audits writes.
 
 use std::slice;
 
@@ -11,10 +11,8 @@ use crate::raft::Written;
 use crate::registry::Outcome;
 
 impl AppState {
-    /// Proposes a command, and waits for its outcome.
-    ///
-    /// # Errors
-    /// [`HttpError`] if its requester may not write it, or if it is not known to be written.
+    /// Authorizes and proposes a command, and waits for its outcome. After a proposal error, the command may
+    /// still have been committed.
     pub async fn write(&self, requester: &Requester, command: Command) -> Result<Outcome, HttpError> {
         let command = self.permitted(requester, command)?;
         let undecided = self.config.audit.begin(requester, slice::from_ref(&command));
@@ -23,10 +21,7 @@ impl AppState {
         Ok(self.audited(requester, &command, decided)?)
     }
 
-    /// As [`Self::write`], for a command that may be written 0.1 s later, together with others.
-    ///
-    /// # Errors
-    /// As [`Self::write`].
+    /// Like [`Self::write`], but the command may be delayed by up to 100 ms for batching.
     pub async fn write_deferrable(
         &self,
         requester: &Requester,
@@ -39,11 +34,8 @@ impl AppState {
         Ok(self.audited(requester, &command, decided)?)
     }
 
-    /// Proposes many commands together, of which the caller has asked whether they are [permitted](Self::permitted). Returns
-    /// their outcomes in the same order.
-    ///
-    /// # Errors
-    /// [`ProposeError`] if they are not known to be written.
+    /// Proposes commands as one log entry and returns their outcomes in order. The caller must
+    /// [authorize](Self::authorize) them first.
     pub async fn write_all(
         &self,
         requester: &Requester,
@@ -52,10 +44,7 @@ impl AppState {
         self.write_together(requester, commands).await.map(|written| written.outcomes)
     }
 
-    /// As [`Self::write_all`], with the index of their log entry.
-    ///
-    /// # Errors
-    /// [`ProposeError`] if they are not known to be written.
+    /// Like [`Self::write_all`], but also returns the log index.
     pub async fn write_together(
         &self,
         requester: &Requester,
@@ -77,7 +66,7 @@ impl AppState {
         decided
     }
 
-    /// Writes the audit line of a command, and returns its outcome.
+    /// Writes the audit line for a command and returns its outcome.
     fn audited(
         &self,
         requester: &Requester,

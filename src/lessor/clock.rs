@@ -1,4 +1,5 @@
-//! The clock by which leases expire: monotonic, and it does not count time in which this process did not run.
+//! The monotonic clock that drives lease expiration. It excludes time during which the process was not
+//! running.
 
 use std::time::Duration;
 
@@ -6,9 +7,8 @@ use tokio::time::Instant;
 
 use crate::runtime::millis;
 
-/// Advances at each pulse by the time since the last one, but never by more than two pulse intervals. When this
-/// process was stopped, frozen or starved, it could not take renewals either, and no lease may expire
-/// because of that.
+/// Advances on each pulse by the elapsed time, capped at two pulse intervals. A process that was suspended or
+/// starved of CPU could not accept renewals either, so that time must not count against any lease.
 #[derive(Debug)]
 pub struct LeaseClock {
     longest_step: Duration,
@@ -17,12 +17,12 @@ pub struct LeaseClock {
 }
 
 impl LeaseClock {
-    /// Makes a clock that gets a pulse every `pulse`.
+    /// Creates a clock that expects a pulse every `pulse`.
     pub fn new(pulse: Duration, now: Instant) -> Self {
         Self { longest_step: pulse * 2, last_pulse: now, at_last_pulse: Duration::ZERO }
     }
 
-    /// Advances the clock, or pauses it if not `counting`.
+    /// Advances the clock, unless it is paused (`running` is false).
     pub fn pulse(&mut self, now: Instant, counting: bool) {
         if counting {
             self.at_last_pulse += self.step(now);
@@ -30,14 +30,13 @@ impl LeaseClock {
         self.last_pulse = now;
     }
 
-    /// The time of the last pulse in milliseconds.
     pub fn at_last_pulse_ms(&self) -> u64 {
         millis(self.at_last_pulse)
     }
 
-    /// The present time in milliseconds, also between two pulses.
+    /// Returns the current time, including the time since the last pulse.
     pub fn read_ms(&self, now: Instant) -> u64 {
-        // Rounded up: a deadline counted from it must not come early.
+        // Round up so that a deadline derived from this reading never fires early.
         millis(self.at_last_pulse + self.step(now)) + 1
     }
 

@@ -1,24 +1,24 @@
-//! Counts all leases and the silent ones, for the cluster, each site and each application. The counts follow each change
-//! of a lease, so that no scan is ever needed.
+//! Total and overdue lease counts for the cluster, each site and each application. The counts are maintained
+//! incrementally, so reading them never requires a scan.
 
 use foldhash::HashMap;
 
 use super::replacements::{Replacements, Role};
 use crate::registry::{AppName, LaneApp, Scope};
 
-/// The state of a lease at the leader.
+/// The state of a lease as tracked by the leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LeaseState {
-    /// It has not been renewed since this node leads, and is not silent yet.
+    /// Not renewed since this node became leader, but not yet overdue.
     Inherited,
     Renewed,
-    /// It has expired or is about to.
+    /// Expired or about to expire.
     Silent,
-    /// It has expired, and self-preservation keeps it.
+    /// Expired, but held by self-preservation.
     Held,
 }
 
-/// The properties by which a lease is counted.
+/// The attributes that determine how a lease is counted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct CountedLease {
     pub state: LeaseState,
@@ -26,18 +26,18 @@ pub struct CountedLease {
     pub is_from_site: bool,
 }
 
-/// The numbers of leases in one scope. Silent leases that a new instance has replaced are not counted.
+/// Lease counts for one scope, excluding overdue leases that a new instance has replaced.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct LeaseCounts {
     pub leases: u32,
     pub inherited: u32,
-    /// This includes the held ones.
+    /// Includes held leases.
     pub silent: u32,
 }
 
 #[derive(Debug, Default)]
 pub struct CountsByScope {
-    /// The cluster and the sites.
+    /// Totals for the cluster and for each site.
     totals: HashMap<Scope, Totals>,
     applications: HashMap<AppName, Application>,
 }
@@ -50,9 +50,9 @@ struct Totals {
 
 #[derive(Debug)]
 struct Application {
-    /// The cluster or site that it counts toward.
+    /// The cluster or site that this application counts toward.
     enclosing: Scope,
-    /// The counts of all leases, including the replaced ones.
+    /// Counts including replaced leases.
     all: LeaseCounts,
     replacements: Replacements,
     replaced: u32,
@@ -68,7 +68,7 @@ impl CountsByScope {
         }
     }
 
-    /// How many applications of the cluster or a site have silent leases.
+    /// Returns the number of applications with overdue leases in the cluster or a site.
     pub fn silent_applications(&self, scope: &Scope) -> u32 {
         self.totals(scope).silent_applications
     }
@@ -83,7 +83,7 @@ impl CountsByScope {
         self.totals.get(scope).copied().unwrap_or_default()
     }
 
-    /// Notes that a lease of an application has come (`None` before), has gone (`None` after), or has changed.
+    /// Records that a lease was added (`before` is `None`), removed (`after` is `None`) or updated.
     pub fn change(&mut self, app: &AppName, before: Option<CountedLease>, after: Option<CountedLease>) {
         if before == after {
             return;
@@ -143,7 +143,7 @@ impl LeaseCounts {
         }
     }
 
-    /// Updates the sum after one of its parts has changed.
+    /// Updates this sum after one of its terms changed from `previous` to `current`.
     fn replace(&mut self, former: Self, now: Self) {
         self.leases = self.leases + now.leases - former.leases;
         self.inherited = self.inherited + now.inherited - former.inherited;
@@ -163,7 +163,7 @@ mod tests {
 
     use super::*;
 
-    /// The third lease replaces the last one.
+    /// The third lease is a replacement for the last.
     const LEASES: [CountedLease; 5] = [
         CountedLease { state: LeaseState::Inherited, role: Role::None, is_from_site: false },
         CountedLease { state: LeaseState::Renewed, role: Role::Started(5), is_from_site: false },
@@ -208,7 +208,7 @@ mod tests {
                 counts.change(&apps[app], before, Some(after));
                 compare(&counts, &held);
             }
-            // Renewed leases go first, so that they replace no others at the end.
+            // Remove renewed leases first so that they do not become replacements for the remaining ones.
             let mut left: Vec<_> = held.clone().into_iter().collect();
             left.sort_by_key(|(_, lease)| matches!(lease.role, Role::Stopped(_)));
             for (place, lease) in left {

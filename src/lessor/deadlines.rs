@@ -1,4 +1,4 @@
-//! The expiry times of all leases, in buckets of time: finding the expired ones costs nothing for the others.
+//! Lease deadlines, grouped into time buckets so that finding expired leases does not scan the live ones.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -9,24 +9,24 @@ use super::counts::{CountedLease, CountsByScope, LeaseState};
 use super::replacements::Role;
 use crate::registry::{AppName, Key, LaneApp, Lease, LeaseTerms, Registration, Scope};
 
-/// An expired lease is reported again after this time, in case its end did not get into the log.
+/// An expired lease is reported again after this delay, in case its expiration was not committed.
 const REPEAT_AFTER_MS: u64 = 1000;
 
-/// Each lease is checked at least this often, so that the entry of a removed one does not stay for the rest of a long
-/// duration.
+/// Every lease is checked at least this often, so that the bucket entry of a removed lease does not linger
+/// for the rest of a long duration.
 const LONGEST_UNCHECKED_MS: u64 = 60_000;
 
-/// So many expired leases are reported at once: few enough that renewals hardly wait for the batch that ends them.
+/// Maximum expirations per batch. Small enough that the batch barely delays renewals.
 const DUE_AT_ONCE: usize = 200;
-/// So many leases are checked at once: log entries are not applied meanwhile.
+/// Maximum leases checked per batch. Checking blocks the application of log entries.
 const CHECKS_AT_ONCE: usize = 2000;
 
 #[derive(Debug)]
 pub struct Deadlines {
     bucket_ms: u64,
     window_ms: u64,
-    /// The keys that have to be checked in each bucket of time. A renewal does not move its key; that happens when the
-    /// bucket is checked.
+    /// The keys to check in each time bucket. A renewal does not move its key; it is rescheduled lazily when
+    /// the bucket is checked.
     buckets: BTreeMap<u64, Vec<Key>>,
     leases: HashMap<Key, Deadline>,
     counts: CountsByScope,
@@ -35,7 +35,7 @@ pub struct Deadlines {
     first_contact_ms: BTreeMap<Source, u64>,
 }
 
-/// The path by which renewals arrive. Each can fail independently of the others.
+/// The path over which renewals arrive. Each path can fail independently.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 enum Source {
     Clients,
@@ -43,7 +43,7 @@ enum Source {
     Replication(Scope),
 }
 
-/// What the lessor needs from an instance's document. It is cached so that a renewal decodes nothing.
+/// The instance fields that the lessor needs, cached so that a renewal does not decode the instance.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct LeaseProfile {
     pub interval_ms: u64,
@@ -57,13 +57,13 @@ impl LeaseProfile {
     }
 }
 
-/// Whether a lease was renewed after this node started.
+/// Whether a lease has been renewed since this node started.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Provenance {
     Live,
-    /// Loaded from disk and not renewed since. The network may still be down, so it counts like any other lease.
+    /// Loaded from disk and not renewed since. The network may still be down, so it counts like a live lease.
     Restored,
-    /// Restored, and not renewed although its source is getting through. It is no evidence of a network fault.
+    /// Restored and not renewed although its source is reachable, so it is not evidence of a network fault.
     Abandoned,
 }
 
@@ -73,13 +73,13 @@ struct Deadline {
     /// As declared by the client.
     duration_ms: u64,
     renew_seq: u64,
-    /// A key can be in several buckets; only its entry in this one is valid.
+    /// A key can appear in several buckets; only the entry in this one is valid.
     bucket: u64,
     state: LeaseState,
     profile: LeaseProfile,
     is_client_owned: bool,
     provenance: Provenance,
-    /// The times at which the instance became `UP` and was renewed, by the log's clock.
+    /// When the instance became `UP` and when it was last renewed, in log time.
     up_ms: i64,
     renewed_ms: i64,
 }
@@ -89,7 +89,7 @@ impl Deadline {
         LeaseTerms { interval_ms: self.profile.interval_ms, duration_ms: self.duration_ms }
     }
 
-    /// Agrees with [`Scope::enclosing`], without the document.
+    /// Must match [`Scope::enclosing`], but does not need the decoded instance.
     fn source(&self, app: &AppName) -> Source {
         if self.is_client_owned {
             return Source::Clients;
@@ -98,7 +98,7 @@ impl Deadline {
         Source::Replication(site.map_or(Scope::Cluster, |named| Scope::Site(named.lane)))
     }
 
-    /// `None` if the lease neither counts toward self-preservation nor can be held by it.
+    /// Returns `None` if the lease is exempt from self-preservation: it is neither counted nor held.
     fn counted(&self) -> Option<CountedLease> {
         let is_developers = self.profile.is_in_lane && self.is_client_owned;
         if is_developers || self.provenance == Provenance::Abandoned {
@@ -113,32 +113,32 @@ impl Deadline {
     }
 }
 
-/// A lease that has expired.
+/// A lease whose deadline has passed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Due {
     pub key: Key,
-    /// Its sequence when it expired.
+    /// The renewal sequence number at the time of expiration.
     pub renew_seq: u64,
-    /// How long ago it expired.
+    /// Time since the deadline.
     pub overdue_ms: u64,
-    /// Whether self-preservation may keep it.
+    /// Whether self-preservation may hold the lease.
     pub may_be_kept: bool,
 }
 
 /// How this leader learned of a lease.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Known {
-    /// It was renewed just now.
+    /// It was just renewed.
     Renewed,
-    /// It was there when this node began to lead.
+    /// It already existed when this node became leader.
     Inherited,
-    /// Inherited, and last renewed before this node started.
+    /// It was inherited and last renewed before this node started.
     Restored,
 }
 
 impl Deadlines {
-    /// Makes deadlines that are checked every `bucket`. A lease counts as silent from `window` before its
-    /// end, but not before two thirds of its duration are over and it has missed a heartbeat.
+    /// `bucket` is the check interval. A lease becomes overdue `window` before its deadline, but only once
+    /// two thirds of its duration have elapsed and it has missed a heartbeat.
     pub fn new(bucket: Duration, window: Duration) -> Self {
         let millis = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
         Self {
@@ -160,7 +160,7 @@ impl Deadlines {
         self.first_contact_ms = BTreeMap::new();
     }
 
-    /// Reserves memory for so many leases. Growing step by step would double the cost of adding them.
+    /// Preallocates capacity. Growing incrementally would double the cost of inserting the leases.
     pub fn make_room(&mut self, leases: usize) {
         self.leases.reserve(leases);
     }
@@ -170,7 +170,7 @@ impl Deadlines {
         self.leases.contains_key(key)
     }
 
-    /// Whether this leader has seen a renewal of the lease that is still fresh.
+    /// Whether this leader has seen a renewal of the lease and the lease is not yet overdue.
     pub fn is_renewed(&self, key: &Key) -> bool {
         self.leases.get(key).is_some_and(|deadline| deadline.state == LeaseState::Renewed)
     }
@@ -179,12 +179,12 @@ impl Deadlines {
         &self.counts
     }
 
-    /// Restarts a lease at `now_ms`, keeping its profile.
+    /// Resets the deadline as of `now_ms`, keeping the cached profile.
     pub fn renew(&mut self, key: &Key, lease: &Lease, known: Known, now_ms: u64) {
         self.update(key, lease, None, known, now_ms);
     }
 
-    /// Restarts a lease at `now_ms` with a new profile.
+    /// Resets the deadline as of `now_ms` and replaces the cached profile.
     pub fn put(&mut self, key: &Key, lease: &Lease, profile: LeaseProfile, known: Known, now_ms: u64) {
         self.update(key, lease, Some(profile), known, now_ms);
     }
@@ -214,7 +214,7 @@ impl Deadlines {
             None => drop(self.leases.insert(key.clone(), renewed)),
         }
         self.count(key, former, Some(renewed));
-        // Routine renewals cannot be the first from their source.
+        // A routine renewal cannot be the first contact from its source.
         let may_be_first =
             profile.is_some() || former.is_some_and(|former| former.state != LeaseState::Renewed);
         if known == Known::Renewed && may_be_first {
@@ -227,7 +227,8 @@ impl Deadlines {
             return;
         }
         self.first_contact_ms.insert(source, now_ms);
-        // Other restored leases are reconsidered at their next check, but held ones have none until the hold ends.
+        // Restored leases are reevaluated at their next check. Held leases have no check scheduled until the
+        // hold expires, so reschedule them now.
         let is_restored =
             |key: &&Key| self.leases.get(*key).is_some_and(|it| it.provenance == Provenance::Restored);
         let held: Vec<Key> = self.held.values().flatten().filter(is_restored).cloned().collect();
@@ -236,7 +237,7 @@ impl Deadlines {
         }
     }
 
-    /// Once its source is getting through, a restored lease has one duration left to be renewed and is never held.
+    /// Once its source is reachable, a restored lease gets one more duration to be renewed and is never held.
     fn abandon_if_reachable(&mut self, key: &Key, restored: Deadline) -> Deadline {
         let Some(contact_ms) = self.first_contact_ms.get(&restored.source(&key.app)) else {
             return restored;
@@ -251,15 +252,16 @@ impl Deadlines {
 
     pub fn remove(&mut self, key: &Key) {
         if let Some(former) = self.leases.remove(key) {
-            // Counting it as silent first uses up its replacement, which then replaces no other lease.
+            // Passing through the overdue state consumes its replacement, which then cannot cover another
+            // lease.
             let stopped = Deadline { state: LeaseState::Silent, ..former };
             self.count(key, Some(former), Some(stopped));
             self.count(key, Some(stopped), None);
         }
     }
 
-    /// Returns leases that have expired at `now_ms`, in the order of their buckets. If they are many, it returns only
-    /// some of them, see [`Deadlines::is_behind`].
+    /// Returns a batch of the leases that have expired by `now_ms`, in bucket order. Use
+    /// [`Deadlines::has_backlog`] to find out whether more remain.
     pub fn due(&mut self, now_ms: u64) -> Vec<Due> {
         let mut due = Vec::new();
         let mut checks = 0;
@@ -279,18 +281,18 @@ impl Deadlines {
         due
     }
 
-    /// Whether there are still leases to check at `now_ms`.
+    /// Whether any leases are still due for a check at `now_ms`.
     pub fn is_behind(&self, now_ms: u64) -> bool {
         self.buckets.first_key_value().is_some_and(|(bucket, _)| *bucket <= now_ms / self.bucket_ms)
     }
 
-    /// Keeps an expired lease, which is reported again at `until_ms`.
+    /// Holds an expired lease and reports it again at `until_ms`.
     pub fn hold(&mut self, key: &Key, until_ms: u64) {
         self.refile(key, until_ms, LeaseState::Held);
     }
 
-    /// Ends the hold of the leases in a scope, except those that an `active` scope still covers. Each lease is reported again
-    /// at `until_ms(expired_ms, duration_ms)`.
+    /// Releases the held leases in `scope`, except those still covered by an `active` scope. Each one is
+    /// reported again at `until_ms(expired_ms, duration_ms)`.
     pub fn release(
         &mut self,
         scope: &Scope,
@@ -314,7 +316,7 @@ impl Deadlines {
         }
     }
 
-    /// Ends the hold of all leases in those applications where new instances have replaced every silent one.
+    /// Releases the held leases of applications in which every overdue instance has been replaced.
     pub fn release_replaced(&mut self, now_ms: u64) {
         let is_replaced = |app: &AppName| self.counts.of(&Scope::Application(app.clone())).silent == 0;
         let replaced = self.held.iter().filter(|(app, _)| is_replaced(app));
@@ -375,7 +377,7 @@ impl Deadlines {
         self.count(key, Some(before), Some(after));
     }
 
-    /// Updates the counts, and the held leases, after a lease has changed.
+    /// Updates the counts and the index of held leases after a lease has changed.
     fn count(&mut self, key: &Key, before: Option<Deadline>, after: Option<Deadline>) {
         let counted = |deadline: Option<Deadline>| deadline.and_then(|deadline| deadline.counted());
         self.counts.change(&key.app, counted(before), counted(after));
@@ -396,7 +398,7 @@ impl Deadlines {
         }
     }
 
-    /// The first bucket that begins at this time or later.
+    /// Returns the first bucket that starts at or after `at_ms`.
     fn bucket(&self, at_ms: u64) -> u64 {
         at_ms.div_ceil(self.bucket_ms)
     }

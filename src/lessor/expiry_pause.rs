@@ -1,4 +1,4 @@
-//! The reasons for which the lease clock is paused, and the log lines about long pauses.
+//! Decides when to pause the lease clock, and logs long pauses.
 
 use std::fmt;
 use std::time::Duration;
@@ -7,12 +7,12 @@ use tokio::time::Instant;
 
 use crate::runtime::millis;
 
-/// If writes take longer than this, clients or this node may give up renewals.
+/// Above this write latency, renewals may time out at the client or on this node.
 const SLOW_WRITE: Duration = Duration::from_millis(300);
-/// Longer pauses are logged.
+/// Pauses at least this long are logged.
 const LONG_PAUSE: Duration = Duration::from_secs(1);
 
-/// Why renewals may not get into the log although clients send them. No lease may expire meanwhile.
+/// A condition that can keep renewals from being committed. Leases must not expire while it holds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PauseReason {
     OutOfTouch,
@@ -20,7 +20,7 @@ pub enum PauseReason {
 }
 
 impl PauseReason {
-    /// `undecided` is how long writes have been waiting on this node without any of them being decided.
+    /// `stalled_for` is how long writes have been pending on this node without any of them completing.
     pub fn find(in_touch: bool, undecided: Duration) -> Option<Self> {
         if !in_touch {
             Some(Self::OutOfTouch)
@@ -35,13 +35,13 @@ impl PauseReason {
 impl fmt::Display for PauseReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::OutOfTouch => "a quorum is out of touch",
-            Self::SlowWrites => "writes take too long; look at the disks and the processors of the nodes",
+            Self::OutOfTouch => "quorum is unreachable",
+            Self::SlowWrites => "writes are slow; check disk latency and CPU usage on the nodes",
         })
     }
 }
 
-/// The present pause of the lease clock, if there is one.
+/// Tracks the current pause of the lease clock, if any.
 #[derive(Debug, Default)]
 pub struct ExpiryPause {
     since: Option<Instant>,
@@ -49,12 +49,12 @@ pub struct ExpiryPause {
 }
 
 impl ExpiryPause {
-    /// Begins, continues or ends the pause. Logs a warning when it has lasted long, and another at its end.
+    /// Starts, continues or ends the pause. A long pause logs one warning when detected and one when it ends.
     pub fn update(&mut self, now: Instant, reason: Option<PauseReason>) {
         let Some(reason) = reason else {
             if let Self { since: Some(since), is_logged: true } = self {
                 let for_ms = millis(now - *since);
-                tracing::warn!(for_ms, "leases can expire again after a pause");
+                tracing::warn!(for_ms, "lease expiration resumed");
             }
             *self = Self::default();
             return;
@@ -62,7 +62,7 @@ impl ExpiryPause {
         let since = *self.since.get_or_insert(now);
         if !self.is_logged && now - since >= LONG_PAUSE {
             self.is_logged = true;
-            tracing::warn!(reason = %reason, "the lease clock is paused: no lease expires for now");
+            tracing::warn!(reason = %reason, "lease expiration paused");
         }
     }
 }

@@ -1,7 +1,8 @@
-//! Expires leases, at the leader.
+//! Lease expiration, which runs on the leader.
 //!
-//! Only the leader keeps the deadlines of leases. It proposes to end those that have expired, unless
-//! self-preservation keeps them. The log decides whether a lease really ends: it may have been renewed meanwhile.
+//! Only the leader tracks deadlines. It proposes the expiration of leases that are due, unless
+//! self-preservation holds them. The state machine makes the final decision, because a renewal may be
+//! committed first.
 
 mod clock;
 mod counts;
@@ -29,14 +30,14 @@ use deadlines::{Deadlines, Known, LeaseProfile};
 use expiry_pause::{ExpiryPause, PauseReason};
 use self_preservation::{Decisions, Ended, SelfPreservation};
 
-/// How often the lease clock advances. It does not count time in which a starved process missed its pulses.
+/// How often the lease clock advances. Pulses that a starved process misses are not counted.
 const PULSE: Duration = Duration::from_millis(50);
-/// So many leases are taken over at once: log entries are not applied meanwhile.
+/// Leases taken over per batch. A batch blocks the application of log entries.
 const TAKEN_OVER_AT_ONCE: usize = 2000;
-/// A log line names so many leases at most: thousands may expire together.
+/// Maximum leases listed in one log line. Thousands can expire together.
 const NAMED: usize = 10;
 
-/// Follows the registry's leases while this node leads.
+/// Tracks lease deadlines while this node is the leader.
 pub struct Lessor {
     state: Mutex<State>,
 }
@@ -51,27 +52,27 @@ struct State {
     startup: Option<Startup>,
 }
 
-/// What this node found on disk when it started, which tells restored leases from those renewed since.
+/// The on-disk state at startup, used to distinguish restored leases from those renewed since.
 #[derive(Debug, Clone, Copy)]
 pub struct Startup {
-    /// The log time of its last entry.
+    /// Log time of the last entry on disk.
     pub last_entry_ms: i64,
-    /// The time from that entry to the start.
+    /// Time between that entry and startup.
     pub downtime_ms: u64,
 }
 
-/// How far a new leader is in giving a deadline to each of the leases that it found.
+/// A new leader's progress in assigning deadlines to the leases that it inherited.
 #[derive(Debug, Default)]
 enum TakeOver {
     #[default]
     Done,
     Begins,
-    /// Leases up to this one have a deadline.
+    /// All leases up to and including this key have a deadline.
     After(Key),
 }
 
 impl Lessor {
-    /// Makes a lessor that decides about leases every `tick`.
+    /// Creates a lessor that checks for expired leases every `tick`.
     pub fn new(tick: Duration, settings: SelfPreservationSettings) -> Self {
         let state = State {
             leading: false,
@@ -85,27 +86,27 @@ impl Lessor {
         Self { state: Mutex::new(state) }
     }
 
-    /// Must be called before this node can lead.
+    /// Must be called before this node can become leader.
     pub fn set_startup(&self, startup: Startup) {
         self.state().startup = Some(startup);
     }
 
-    /// Begins to keep deadlines. Every lease gets its whole duration anew when it is taken over, see
-    /// [`Self::take_over`]. No log entry may be applied during the call.
+    /// Starts tracking deadlines. Every lease gets a full duration again when [`Self::take_over`] reaches it.
+    /// The caller must ensure that no log entry is applied during the call.
     pub fn lead(&self, registry: &Registry) {
         let mut state = self.state();
         state.leading = true;
         state.restart(registry);
     }
 
-    /// Takes over some more of the leases that this node found when it began to lead: taking all at once would keep a
-    /// new leader from its work. Returns whether there may be more. No log entry may be applied during the call.
+    /// Takes over the next batch of inherited leases, and returns whether more may remain. Batching keeps a
+    /// new leader responsive. The caller must ensure that no log entry is applied during the call.
     pub fn take_over(&self, registry: &Registry) -> bool {
         let mut state = self.state();
         state.leading && state.take_over(registry)
     }
 
-    /// Stops keeping deadlines, because another node leads.
+    /// Stops tracking deadlines after this node loses leadership.
     pub fn follow(&self) {
         let mut state = self.state();
         state.leading = false;
@@ -114,7 +115,7 @@ impl Lessor {
         state.expiry_pause = ExpiryPause::default();
     }
 
-    /// Advances the lease clock, or pauses it for a reason for which clients may be unable to renew.
+    /// Advances the lease clock, or pauses it if `reason` may be keeping clients from renewing.
     fn pulse(&self, reason: Option<PauseReason>) {
         let mut state = self.state();
         let now = Instant::now();
@@ -123,8 +124,8 @@ impl Lessor {
         state.expiry_pause.update(now, reason);
     }
 
-    /// Decides about expired leases, if this node leads and has taken over all leases: before that it does not know how
-    /// many are silent.
+    /// Decides which leases expire. Returns `None` unless this node is the leader and has finished the
+    /// takeover, because the overdue counts are incomplete until then.
     fn decide(&self) -> Option<Decisions> {
         let State { leading, clock, deadlines, self_preservation, take_over, .. } = &mut *self.state();
         let decides = *leading && matches!(take_over, TakeOver::Done);
@@ -179,8 +180,8 @@ impl Observer for Lessor {
 }
 
 impl State {
-    /// Returns `Restored` if the lease was last renewed before this node started. That includes the end of the log, which a
-    /// restarted node may apply only after it has become leader.
+    /// Returns `Restored` if the lease was last renewed before this node started. This also covers renewals
+    /// in the log tail, which a restarted node may apply only after it has become leader.
     fn classify(&self, lease: &Lease, otherwise: Known) -> Known {
         let Some(startup) = self.startup.filter(|startup| lease.renewed_ms <= startup.last_entry_ms) else {
             return otherwise;
@@ -212,7 +213,7 @@ impl State {
         false
     }
 
-    /// Gives deadlines to the next leases. Returns the last of them if there may be more.
+    /// Assigns deadlines to the next batch of leases. Returns the last key if more may remain.
     fn inherit<'r>(
         &mut self,
         registrations: impl Iterator<Item = (Key, &'r Arc<Registration>)>,
@@ -233,8 +234,8 @@ impl State {
     }
 }
 
-/// Advances the lease clock while renewals can get into the log: while this node is `in_touch` with a
-/// quorum, and its writes are decided in time. Runs until it is dropped; needed while this node leads.
+/// Advances the lease clock as long as renewals can be committed: this node can reach a quorum and its writes
+/// complete promptly. Must run while this node is the leader; runs until dropped.
 pub async fn keep_time(lessor: &Lessor, proposer: &Proposer, in_touch: impl Fn() -> bool) {
     let mut pulses = interval(PULSE);
     loop {
@@ -243,8 +244,8 @@ pub async fn keep_time(lessor: &Lessor, proposer: &Proposer, in_touch: impl Fn()
     }
 }
 
-/// Every `tick`, has the lessor take leases over ([`Lessor::take_over`]), and then proposes its decisions, one after
-/// the other. Runs until it is dropped; needed while this node leads.
+/// On every `tick`, completes any pending takeover ([`Lessor::take_over`]) and then proposes the lessor's
+/// decisions batch by batch. Must run while this node is the leader; runs until dropped.
 pub async fn expire(
     lessor: &Lessor,
     proposer: &Proposer,
@@ -258,9 +259,9 @@ pub async fn expire(
         while take_over() {
             tokio::task::yield_now().await;
         }
-        // The lessor is asked again each time: once another node leads, it decides nothing.
+        // Query the lessor for every batch, so that the loop stops as soon as leadership is lost.
         while let Some(mut decisions) = lessor.decide() {
-            // Older formats cannot record a site's scope. Its leases are still held, one second at a time.
+            // Older formats cannot record a site scope. Its leases are still held, one second at a time.
             decisions
                 .begin
                 .retain(|scope, _| scope.site().is_none() || format() >= StorageFormat::INDEPENDENT_SITES);
@@ -270,13 +271,13 @@ pub async fn expire(
             if !(more && carried_out) {
                 break;
             }
-            // This leaves half of the time to renewals, however many leases expire.
+            // Cap the duty cycle at 50% so that mass expiration cannot starve renewals.
             tokio::time::sleep(begin.elapsed()).await;
         }
     }
 }
 
-/// Proposes the decisions. Returns whether all of them are in the log.
+/// Proposes the decisions and returns whether all of them were committed.
 async fn carry_out(proposer: &Proposer, decisions: Decisions) -> bool {
     let Decisions { expire, begin, update, end, more: _ } = decisions;
     let mut carried_out = true;
@@ -284,7 +285,7 @@ async fn carry_out(proposer: &Proposer, decisions: Decisions) -> bool {
         let Silence { silent, leases } = silence;
         tracing::warn!(
             %scope, silent, leases,
-            "self-preservation begins: many leases fell silent together, and none of them ends for now"
+            "self-preservation activated: too many overdue leases; expiration is suspended"
         );
         carried_out &= set_self_preservation(proposer, scope, Some(silence)).await;
     }
@@ -293,10 +294,10 @@ async fn carry_out(proposer: &Proposer, decisions: Decisions) -> bool {
     }
     for (scope, ended) in end {
         let reason = match ended {
-            Ended::FewSilent => "few leases are silent now",
-            Ended::SwitchedOff => "it is switched off at this leader",
+            Ended::FewSilent => "overdue leases are no longer above the threshold",
+            Ended::SwitchedOff => "disabled on the current leader",
         };
-        tracing::warn!(%scope, reason, "self-preservation ends");
+        tracing::warn!(%scope, reason, "self-preservation deactivated");
         carried_out &= set_self_preservation(proposer, scope, None).await;
     }
     carried_out & expire_together(proposer, expire).await
@@ -315,19 +316,19 @@ async fn expire_together(proposer: &Proposer, leases: Vec<(Key, u64)>) -> bool {
     let (due, instances) = (leases.len(), named(&leases));
     match proposer.propose_as_leader(&Command::Expire { leases }).await {
         Ok(outcome) => {
-            // Fewer leases ended than were due if some were renewed at the last moment.
+            // Can be less than `due`: a lease that was renewed in the meantime does not expire.
             let ended = if let Outcome::Expired(ended) = outcome { ended } else { 0 };
             tracing::info!(due, ended, instances, "leases expired");
         }
         Err(error) => {
-            tracing::warn!(%error, due, instances, "expired leases stay for now");
+            tracing::warn!(%error, due, instances, "failed to expire leases; will retry");
             return false;
         }
     }
     true
 }
 
-/// Names the first of these leases by application and instance id, and says how many more there are.
+/// Lists the first few leases by application and instance ID, followed by a count of the rest.
 fn named(leases: &[(Key, u64)]) -> String {
     let mut names: Vec<String> = leases.iter().take(NAMED).map(|(key, _)| key.to_string()).collect();
     if let Some(more) = leases.len().checked_sub(NAMED).filter(|more| *more > 0) {
@@ -341,7 +342,7 @@ async fn set_self_preservation(proposer: &Proposer, scope: Scope, silence: Optio
     match proposer.propose_as_leader(&command).await {
         Ok(_) => true,
         Err(error) => {
-            tracing::warn!(%error, %scope, "self-preservation is not written to the log; it will be tried again");
+            tracing::warn!(%error, %scope, "failed to commit self-preservation state; will retry");
             false
         }
     }

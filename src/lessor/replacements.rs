@@ -1,35 +1,34 @@
-//! Finds silent leases whose instances were replaced: another instance of the same application started when they fell
-//! silent, or shortly before. So a deployment is not taken for a broken network, behind which no instance can register.
-
+//! Detects overdue leases whose instances were replaced: another instance of the same application started
+//! when they stopped renewing, or shortly before. This distinguishes a deployment from a network partition,
+//! during which no new instance can register.
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
 use crate::registry::replaced_after_ms;
 
-/// The part of a lease in replacements. Times are in seconds of the log's clock.
+/// A lease's role in replacement matching. Timestamps are in seconds of log time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Role {
-    /// It is neither replaced nor a replacement: the leader does not know yet whether it is renewed, or it was never `UP`.
+    /// Not matched: the leader has not yet seen whether it is being renewed, or it was never `UP`.
     None,
-    /// It is renewed, and has been `UP` since then.
+    /// Renewed, and `UP` since this time.
     Started(i64),
-    /// It is silent. An instance that started after this time can be its replacement.
+    /// Overdue. An instance that started after this time can replace it.
     Stopped(i64),
 }
 
 impl Role {
-    /// The role of a lease that is renewed. `up_ms` is 0 if it was never `UP`.
+    /// Returns the role of a renewed lease. `up_ms` is 0 if the instance was never `UP`.
     pub fn renewed(up_ms: i64) -> Self {
         if up_ms == 0 { Self::None } else { Self::Started(up_ms.div_euclid(1000)) }
     }
 
-    /// The role of a lease that is silent.
     pub fn silent(up_ms: i64, renewed_ms: i64) -> Self {
         Self::Stopped(replaced_after_ms(up_ms, renewed_ms).div_euclid(1000))
     }
 }
 
-/// The leases of one application by their [`Role`].
+/// The leases of one application, indexed by [`Role`].
 #[derive(Debug, Default)]
 pub struct Replacements {
     started: BTreeMap<i64, Started>,
@@ -40,12 +39,12 @@ pub struct Replacements {
 #[derive(Debug, Default)]
 struct Started {
     leases: u32,
-    /// So many of them replaced a lease that is gone. Each replaces one lease only.
+    /// How many of them have already replaced a removed lease. Each can replace only one.
     used: u32,
 }
 
 impl Replacements {
-    /// Notes that a lease has come (`None` before), has gone (`None` after), or has another role.
+    /// Records that a lease was added (`before` is `None`), removed (`after` is `None`) or changed its role.
     pub fn change(&mut self, before: Option<Role>, after: Option<Role>) {
         match before {
             Some(Role::Started(at)) => self.remove_started(at),
@@ -60,7 +59,7 @@ impl Replacements {
         }
     }
 
-    /// How many of the silent leases have a replacement of their own.
+    /// Returns the number of overdue leases that can each be matched to a distinct replacement.
     pub fn count(&self) -> u32 {
         let Some((first, _)) = self.stopped.first_key_value() else {
             return 0;
@@ -69,7 +68,7 @@ impl Replacements {
         if started.peek().is_none() {
             return 0;
         }
-        // The lease that stopped last has the fewest candidates, so it chooses first.
+        // Greedy matching: the lease that stopped last has the fewest candidates, so it goes first.
         let (mut free, mut replaced) = (0, 0);
         for (stopped, leases) in self.stopped.iter().rev() {
             while let Some((_, later)) = started.next_if(|(started, _)| *started > stopped) {
@@ -127,7 +126,7 @@ mod tests {
         replacements
     }
 
-    /// The most that can be replaced, by trying each choice of each.
+    /// Computes the maximum matching by brute force.
     fn most(started: &[i64], stopped: &[i64]) -> u32 {
         let Some((first, others)) = stopped.split_first() else {
             return 0;
@@ -145,7 +144,7 @@ mod tests {
         fn as_many_are_replaced_as_can_be(started in vec(0..6_i64, 0..6), stopped in vec(0..6_i64, 0..6)) {
             let mut replacements = replacements(&started, &stopped);
             prop_assert_eq!(replacements.count(), most(&started, &stopped));
-            // Nothing is left when all leases are gone.
+            // Removing every lease must leave no state behind.
             started.iter().for_each(|at| replacements.change(Some(Role::Started(*at)), None));
             prop_assert_eq!(replacements.count(), 0);
             stopped.iter().for_each(|at| replacements.change(Some(Role::Stopped(*at)), None));
@@ -153,7 +152,7 @@ mod tests {
         }
     }
 
-    /// Otherwise one new instance could replace a whole application, one lease after the other.
+    /// Otherwise a single new instance could replace a whole application, one lease at a time.
     #[test]
     fn an_instance_replaces_only_one_even_when_that_is_gone() {
         let mut replacements = replacements(&[10, 11], &[5, 5, 5]);
@@ -172,8 +171,8 @@ mod tests {
     fn a_replacement_may_start_before_the_old_instance_stops() {
         let (up_ms, renewed_ms) = (1_000_000, 2_000_000);
         assert_eq!(Role::silent(up_ms, renewed_ms), Role::Stopped(1910));
-        assert_eq!(Role::silent(renewed_ms - 60_000, renewed_ms), Role::Stopped(2000), "all are new");
-        assert_eq!(Role::silent(renewed_ms - 1_000, renewed_ms), Role::Stopped(2029), "they start together");
+        assert_eq!(Role::silent(renewed_ms - 60_000, renewed_ms), Role::Stopped(2000), "recent start");
+        assert_eq!(Role::silent(renewed_ms - 1_000, renewed_ms), Role::Stopped(2029), "concurrent start");
         assert_eq!((Role::renewed(0), Role::renewed(1_999_999)), (Role::None, Role::Started(1999)));
     }
 }

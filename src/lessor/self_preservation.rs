@@ -1,10 +1,10 @@
-//! Self-preservation: keeps leases beyond their duration when many of them fall silent together.
+//! Self-preservation: holds leases past their deadline when many become overdue at the same time.
 //!
-//! When the network between clients and the cluster fails, many leases fall silent together; when an instance
-//! crashes, only few do. Self-preservation begins in an application, a site or the cluster when a lease expires there
-//! and the share of silent leases is above the threshold. It ends when the share is no longer above it. No lease is kept for
-//! longer than the longest hold. Silent instances that new ones have replaced belong to a deployment: they do not
-//! count, and are not kept. Neither are those of developers, in lanes.
+//! A network failure between clients and the cluster makes many leases overdue together, whereas a crash
+//! affects only a few. Self-preservation activates for an application, a site or the cluster when a lease in
+//! that scope expires while the overdue ratio is above the threshold, and deactivates once it no longer is.
+//! No lease is held for longer than the maximum hold time. Two kinds of leases are neither counted nor held:
+//! overdue instances that a deployment has replaced, and developer instances in lanes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,36 +13,36 @@ use super::deadlines::{Deadlines, Due};
 use crate::config::SelfPreservationSettings;
 use crate::registry::{AppName, Key, Scope, Silence};
 
-/// Among fewer leases, a share says nothing about the network: a small application can crash as a
-/// whole.
+/// Below this size the overdue ratio is not evidence of a network fault: a small application can crash
+/// entirely.
 const LEAST_LEASES: u32 = 6;
-/// So many leases at least must be silent: a single one has a fault of its own.
+/// Minimum number of overdue leases. A single one indicates an instance failure, not a network fault.
 const LEAST_SILENT_OF_APPLICATION: u32 = 2;
 const LEAST_SILENT_OF_CLUSTER: u32 = 5;
 /// A network fault affects more than one application.
 const LEAST_SILENT_APPLICATIONS: u32 = 2;
-/// A lease that is kept before self-preservation is in the log is checked again after this time.
+/// Recheck delay for a lease that is held while the activation is not yet committed.
 const UNDECIDED_MS: u64 = 1000;
-/// The log gets new numbers of silent leases no more often than this.
+/// Minimum interval between log entries that update the overdue counts.
 const UPDATE_INTERVAL_MS: u64 = 1000;
 
-/// Why self-preservation ended in a scope.
+/// Why self-preservation was deactivated in a scope.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Ended {
-    /// Few leases are silent now: the others were renewed, or ended after the longest hold.
+    /// The overdue ratio recovered: the leases were renewed, or expired after the maximum hold time.
     FewSilent,
     SwitchedOff,
 }
 
-/// The changes that the lessor has to propose.
+/// The changes that the lessor must propose.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Decisions {
-    /// The leases that expire, each with its sequence at that moment.
+    /// The leases to expire, each with its renewal sequence number at the deadline.
     pub expire: Vec<(Key, u64)>,
-    /// Whether more leases have to be decided about at once.
+    /// Whether another batch is already due.
     pub more: bool,
     pub begin: BTreeMap<Scope, Silence>,
-    /// Scopes whose numbers of silent leases have changed.
+    /// Scopes whose overdue counts have changed.
     pub update: Vec<(Scope, Silence)>,
     pub end: Vec<(Scope, Ended)>,
 }
@@ -50,10 +50,10 @@ pub struct Decisions {
 #[derive(Debug)]
 pub struct SelfPreservation {
     settings: SelfPreservationSettings,
-    /// The scopes in which self-preservation is in force according to the log.
+    /// The scopes in which self-preservation is active according to the replicated state.
     in_force: BTreeMap<Scope, Silence>,
-    /// Scopes whose end is proposed; they keep no lease any more. The end is proposed again at the next decision, unless
-    /// it is in the log by then.
+    /// Scopes with a proposed deactivation, which no longer hold leases. The proposal is repeated in the next
+    /// round unless it has been committed by then.
     ending: BTreeSet<Scope>,
     updated_ms: u64,
 }
@@ -75,7 +75,7 @@ impl SelfPreservation {
         self.updated_ms = 0;
     }
 
-    /// Decides which leases expire, and where self-preservation begins, continues or ends.
+    /// Decides which leases expire, and which scopes to activate, update or deactivate.
     pub fn decide(&mut self, deadlines: &mut Deadlines, now_ms: u64) -> Decisions {
         deadlines.release_replaced(now_ms);
         let due = deadlines.due(now_ms);
@@ -114,7 +114,7 @@ impl SelfPreservation {
                 scope,
                 |scope| self.is_active(scope),
                 |expired_ms, duration_ms| match ended {
-                    // The leases that are still silent may be about to be renewed, as the others were.
+                    // Grant a grace period: the remaining overdue leases may be about to renew too.
                     Ended::FewSilent => {
                         now_ms.saturating_add(duration_ms).min(expired_ms.saturating_add(longest_ms))
                     }
@@ -124,7 +124,7 @@ impl SelfPreservation {
         }
     }
 
-    /// How long to keep a lease that is due; `None` if it expires.
+    /// Returns how long to hold an expired lease, or `None` to let it expire.
     fn hold_ms(
         &self,
         app: &AppName,
@@ -190,8 +190,8 @@ impl SelfPreservation {
         leases >= LEAST_LEASES && silent >= least_silent && self.is_beyond_threshold(silent, leases)
     }
 
-    /// Whether self-preservation continues. Inherited leases count as silent: a new leader does not know yet whether they
-    /// are renewed.
+    /// Inherited leases count as overdue here, because a new leader does not yet know whether they are being
+    /// renewed.
     fn continues(&self, counts: LeaseCounts) -> bool {
         self.is_beyond_threshold(counts.silent + counts.inherited, counts.leases)
     }

@@ -1,4 +1,4 @@
-//! Leases in simulated time, with a process that is stopped now and then.
+//! Lease expiration tests in simulated time, including process stalls.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +11,7 @@ use super::*;
 use crate::arbitrary::{APPS, key_of, plain_instance, plain_registration};
 use crate::registry::{Cause, Key, Lease, Origin};
 
-/// The time between two checks, each with a pulse of the clock before it.
+/// Interval between checks. Each check is preceded by a clock pulse.
 const TICK_MS: u64 = 100;
 const IDS: [&str; 4] = ["a", "b", "c", "d"];
 
@@ -20,7 +20,7 @@ const IDS: [&str; 4] = ["a", "b", "c", "d"];
 struct Interval {
     length_ms: u64,
     kind: Kind,
-    /// Events in ascending order of time, with the place of the instance.
+    /// `(offset_ms, instance index, event)`, sorted by time.
     events: Vec<(u64, usize, Event)>,
 }
 
@@ -28,9 +28,9 @@ struct Interval {
 enum Kind {
     /// At most two ticks long.
     Regular,
-    /// The process runs only in the first tick and the last moment.
+    /// The process is suspended except during the first tick and at the very end.
     Stopped,
-    /// Renewals may not reach us.
+    /// The quorum is unreachable, so renewals may be lost.
     OutOfTouch,
 }
 
@@ -67,13 +67,12 @@ fn interval() -> impl Strategy<Value = Interval> {
     })
 }
 
-/// A lease with the true times, for comparison.
+/// Reference model of a lease, in real time.
 #[derive(Debug)]
 struct TrueLease {
     renew_seq: u64,
     duration_ms: u64,
-    /// Since its renewal: the time that passed, the time that this process ran and was in touch, and how
-    /// often it was stopped.
+    /// Since the last renewal: elapsed time, time spent running with a quorum, and the number of stalls.
     passed_ms: u64,
     ran_ms: u64,
     stops: u64,
@@ -161,22 +160,22 @@ impl World {
     fn check(&mut self, clock_ms: u64) {
         let due = self.deadlines.due(clock_ms);
         for (place, Due { key, renew_seq, .. }) in due.iter().enumerate() {
-            assert!(due[..place].iter().all(|other| other.key != *key), "{key} is due twice at once");
+            assert!(due[..place].iter().all(|other| other.key != *key), "{key} reported twice in one batch");
             let id = IDS.iter().position(|id| key.id.as_str() == *id).unwrap();
-            let lease = self.leases[id].as_mut().expect("only a lease that is there is due");
+            let lease = self.leases[id].as_mut().expect("removed lease should not be reported");
             assert_eq!(*renew_seq, lease.renew_seq);
-            assert!(lease.passed_ms >= lease.duration_ms, "due before its duration: {lease:?}");
+            assert!(lease.passed_ms >= lease.duration_ms, "expired early: {lease:?}");
             let counted_at_most = lease.ran_ms + lease.stops * 2 * TICK_MS;
-            assert!(counted_at_most >= lease.duration_ms, "due for a stop of the process: {lease:?}");
+            assert!(counted_at_most >= lease.duration_ms, "expired because of a process stall: {lease:?}");
             lease.reported = true;
         }
         for lease in self.leases.iter().flatten() {
-            // One tick is for the bucket; another may pass until the next check.
+            // Allow one tick for bucket rounding; another may pass before the next check.
             let mut latest_ms = lease.duration_ms + TICK_MS;
             if lease.renewed_out_of_touch {
                 latest_ms += 2 * TICK_MS;
             }
-            assert!(lease.reported || lease.ran_ms < latest_ms, "should be due by now: {lease:?}");
+            assert!(lease.reported || lease.ran_ms < latest_ms, "should have expired by now: {lease:?}");
         }
     }
 }
@@ -188,7 +187,7 @@ proptest! {
         intervals.iter().for_each(|interval| world.live(interval));
     }
 
-    /// A client that renews every third of the duration while we run, and cannot while we do not.
+    /// The client renews every third of the duration, but cannot renew while the process is stalled.
     #[test]
     fn no_stop_of_the_process_makes_a_lease_due_that_is_renewed_in_time(
         stops_ms in vec(0..600_000_u64, 1..20),
@@ -223,11 +222,11 @@ fn lease(duration_ms: u64) -> Lease {
     Lease { duration_ms, renew_seq: 1, ..Lease::default() }
 }
 
-/// When many leases expire, some end at a time, and no more once another node leads.
+/// Mass expiration proceeds in batches and stops when leadership is lost.
 #[tokio::test(start_paused = true)]
 async fn many_leases_end_a_few_at_a_time() {
     let lessor = lessor();
-    assert!(lessor.decide().is_none(), "a follower decides nothing");
+    assert!(lessor.decide().is_none(), "a follower should not expire leases");
     lessor.lead(&Registry::default());
     assert!(!lessor.take_over(&Registry::default()));
     let keys: BTreeSet<Key> = (0..10_000).map(|place| key_of("APP", &place.to_string())).collect();
@@ -251,7 +250,7 @@ async fn many_leases_end_a_few_at_a_time() {
                     former: Arc::new(plain_registration(&key)),
                     cause: Cause::Cancelled(Origin::Client),
                 }]);
-                assert!(ended.insert(key), "it ends once");
+                assert!(ended.insert(key), "lease expired twice");
             }
             if !more {
                 break;
@@ -259,12 +258,12 @@ async fn many_leases_end_a_few_at_a_time() {
         }
     }
     assert_eq!(ended, keys);
-    assert!(most < 1000, "{most} at once");
+    assert!(most < 1000, "batch of {most} is too large");
     lessor.follow();
-    assert!(lessor.decide().is_none(), "a former leader decides nothing");
+    assert!(lessor.decide().is_none(), "a demoted leader should not expire leases");
 }
 
-/// Clients and this node may give up renewals that take so long.
+/// Renewals that take this long may time out at the client or on this node.
 #[tokio::test(start_paused = true)]
 async fn no_lease_expires_while_no_write_is_decided() {
     let lessor = lessor();
@@ -281,7 +280,7 @@ async fn no_lease_expires_while_no_write_is_decided() {
             lessor.pulse(PauseReason::find(true, undecided));
         }
         let decisions = lessor.decide().unwrap();
-        assert_eq!(decisions.expire.len(), run_out, "with writes undecided for {undecided:?}");
+        assert_eq!(decisions.expire.len(), run_out, "with writes stalled for {undecided:?}");
     }
 }
 
@@ -302,7 +301,7 @@ fn a_brief_restart_during_self_preservation_does_not_mark_leases_as_restored() {
     assert_eq!(classify(1000, 86_400_000, true), Known::Restored);
 }
 
-/// Commands that are applied while a new leader takes leases over.
+/// Batches of commands to apply between takeover steps.
 fn meanwhile() -> impl Strategy<Value = Vec<Vec<(usize, usize, u8)>>> {
     vec(vec((0..APPS.len(), 0..2 * TAKEN_OVER_AT_ONCE, 0..3_u8), 0..200), 0..6)
 }
@@ -310,7 +309,8 @@ fn meanwhile() -> impl Strategy<Value = Vec<Vec<(usize, usize, u8)>>> {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(20))]
 
-    /// A new leader goes on while it takes leases over: in the end each has a deadline, and nothing else has one.
+    /// A new leader keeps applying entries during the takeover. Afterward, exactly the registered leases have
+    /// a deadline.
     #[test]
     fn all_leases_are_taken_over_whatever_is_applied_meanwhile(
         sizes in [0..2 * TAKEN_OVER_AT_ONCE, 0..2_usize, 0..2 * TAKEN_OVER_AT_ONCE],
@@ -332,7 +332,7 @@ proptest! {
         }
         lessor.lead(&registry);
         let (mut meanwhile, mut renewed) = (meanwhile.into_iter(), BTreeSet::new());
-        prop_assert!(lessor.decide().is_none(), "nothing before that");
+        prop_assert!(lessor.decide().is_none(), "no decisions before the takeover completes");
         while lessor.take_over(&registry) || meanwhile.len() > 0 {
             for (app, id, act) in meanwhile.next().unwrap_or_default() {
                 let (key, origin, mut changes) = (key(app, id), Origin::Client, Vec::new());

@@ -1,5 +1,5 @@
-//! The file `ADDRESSES` in the data directory: new addresses of members, which `recover` writes while the
-//! cluster has no leader. It is removed once a leader has written them into the log.
+//! The `ADDRESSES` file in the data directory. `recover` writes new member addresses to it while the cluster
+//! has no leader, and it is removed once a leader has written them to the log.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -15,7 +15,7 @@ use crate::raft::{AddressChange, Consensus, NodeId};
 use crate::runtime::blocking;
 
 const FILE_NAME: &str = "ADDRESSES";
-/// The interval at which the node checks whether the log has the addresses.
+/// How often to check whether the new addresses are in the log.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Serialize, Deserialize)]
@@ -30,10 +30,7 @@ struct MovedMember {
     addresses: AddressChange,
 }
 
-/// Writes the changes durably, in place of earlier ones.
-///
-/// # Errors
-/// If the file cannot be written.
+/// Durably writes the address changes, replacing any earlier ones.
 pub fn write(dir: &Path, moves: &BTreeMap<NodeId, AddressChange>) -> anyhow::Result<()> {
     let moved =
         moves.iter().map(|(id, addresses)| MovedMember { node_id: *id, addresses: addresses.clone() });
@@ -48,10 +45,7 @@ pub fn write(dir: &Path, moves: &BTreeMap<NodeId, AddressChange>) -> anyhow::Res
     written.with_context(|| format!("cannot write {}", path.display()))
 }
 
-/// Reads the changes that may not be in the log yet; none if there is no file.
-///
-/// # Errors
-/// If the file exists and cannot be read.
+/// Reads address changes that may not be in the log yet. A missing file means no changes.
 pub fn read(dir: &Path) -> anyhow::Result<BTreeMap<NodeId, AddressChange>> {
     let path = dir.join(FILE_NAME);
     let text = match fs::read_to_string(&path) {
@@ -59,20 +53,20 @@ pub fn read(dir: &Path) -> anyhow::Result<BTreeMap<NodeId, AddressChange>> {
         text => text.with_context(|| format!("cannot read {}", path.display()))?,
     };
     let written: FileContents = toml::from_str(&text)
-        .with_context(|| format!("{} cannot be understood; run recover again", path.display()))?;
+        .with_context(|| format!("cannot parse {}; run recover again", path.display()))?;
     Ok(written.moved.into_iter().map(|moved| (moved.node_id, moved.addresses)).collect())
 }
 
-/// Removes the file once the log has the addresses. Run it only if there is a file.
+/// Removes the file once the addresses are in the log. Call only if the file exists.
 pub async fn remove_when_logged(dir: PathBuf, consensus: Consensus) {
     while !consensus.addresses().is_written() {
         tokio::time::sleep(CHECK_INTERVAL).await;
     }
     let removing = move || fs::remove_file(dir.join(FILE_NAME)).and_then(|()| sync_dir(&dir));
     match blocking(removing).await.flatten() {
-        Ok(()) => tracing::info!("the log has the members' new addresses"),
+        Ok(()) => tracing::info!("new member addresses written to the log"),
         Err(error) => {
-            tracing::warn!(%error, "the file {FILE_NAME} in the data directory cannot be removed; remove it")
+            tracing::warn!(%error, "failed to remove {FILE_NAME} from the data directory; remove it manually")
         }
     }
 }
@@ -83,14 +77,14 @@ mod tests {
 
     #[test]
     fn what_is_written_is_read_again() {
-        let dir = tempfile::tempdir().expect("a directory");
-        assert_eq!(read(dir.path()).expect("nothing yet"), BTreeMap::new());
+        let dir = tempfile::tempdir().expect("create temp dir");
+        assert_eq!(read(dir.path()).expect("missing file is not an error"), BTreeMap::new());
         let to = |port: u16| AddressChange { from: "a:1".to_owned(), to: format!("a:{port}") };
         for moves in [BTreeMap::from([(1, to(2)), (7, to(3))]), BTreeMap::from([(1, to(4))])] {
             write(dir.path(), &moves).expect("written");
             assert_eq!(read(dir.path()).expect("read"), moves);
         }
-        fs::write(dir.path().join(FILE_NAME), "moved = 1").expect("to write");
-        assert!(read(dir.path()).expect_err("damaged").to_string().contains("run recover again"));
+        fs::write(dir.path().join(FILE_NAME), "moved = 1").expect("write file");
+        assert!(read(dir.path()).expect_err("corrupt file").to_string().contains("run recover again"));
     }
 }

@@ -1,4 +1,4 @@
-//! Tasks that run beside the serving of requests, until the node stops.
+//! Background tasks that run for the lifetime of the node.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,7 +20,7 @@ use crate::raft::{
 use crate::runtime::blocking;
 use crate::state_machine::StateMachine;
 
-/// The parts of a node that its background tasks work with.
+/// The components shared by the background tasks.
 #[derive(Clone)]
 pub struct Background {
     pub config: Config,
@@ -32,7 +32,7 @@ pub struct Background {
 }
 
 impl Background {
-    /// Starts every task. They end when the set is dropped.
+    /// Spawns all tasks. Dropping the returned set aborts them.
     pub fn start(self, comparer: Comparer) -> JoinSet<()> {
         let mut tasks = JoinSet::new();
         self.start_raft_tasks(&mut tasks);
@@ -46,7 +46,7 @@ impl Background {
         tasks
     }
 
-    /// Compaction of the log, heartbeats, elections and changes of membership.
+    /// Spawns the tasks for log compaction, heartbeats, elections and membership changes.
     fn start_raft_tasks(&self, tasks: &mut JoinSet<()>) {
         let Self { config, consensus, .. } = self;
         tasks.spawn(consensus.compaction(config).run());
@@ -64,7 +64,7 @@ impl Background {
         tasks.spawn(warn_about_two_voters(consensus.clone()));
     }
 
-    /// Expires leases while this node leads.
+    /// Spawns the tasks that expire leases while this node is the leader.
     fn start_leader_tasks(&self, tasks: &mut JoinSet<()>) {
         let (state_machine, lessor) = (self.state_machine.clone(), self.lessor.clone());
         tasks.spawn(follow_roles(self.consensus.clone(), move |leads| {
@@ -77,7 +77,7 @@ impl Background {
         tasks.spawn(self.clone().expire_leases());
     }
 
-    /// Sends changes to each receiver while this node leads.
+    /// Spawns the tasks that deliver changes to Eureka peers and webhooks while this node is the leader.
     pub fn start_sending(&self, outgoing: &Outgoing, parts: &mut OptionalParts) {
         let receivers: Arc<[_]> = outgoing.receivers().into();
         for receiver in &*receivers {
@@ -102,7 +102,7 @@ impl Background {
         }
     }
 
-    /// Tasks that keep what the nodes know of each other up to date, such as their addresses.
+    /// Spawns the tasks that keep peer information, such as addresses, up to date.
     fn start_peer_tasks(&self, tasks: &mut JoinSet<()>) {
         let (consensus, peers) = (self.consensus.clone(), self.peers.clone());
         tasks.spawn(keep_peers_current(consensus.clone(), peers.clone()));
@@ -119,7 +119,7 @@ impl Background {
     async fn expire_leases(self) {
         let Self { config, consensus, state_machine, proposer, lessor, .. } = self;
         let tick = Duration::from_millis(config.lease_tick_ms);
-        // Without contact to a quorum for this long, the node refuses writes, and so renewals too.
+        // After this long without contact with a quorum, the node rejects writes, including renewals.
         let quorum_silence = Duration::from_millis(config.election_timeout_max_ms);
         let in_touch = || consensus.last_contact() < quorum_silence;
         let work = || async {
@@ -134,8 +134,8 @@ impl Background {
     }
 }
 
-/// Stores the changes of the state at this interval. After a long write it pauses for four times as long: the
-/// disk is left to the log, and there is less to store, as only the last change to a record counts.
+/// Flushes the state periodically. After a slow flush it waits four times the flush duration. This leaves
+/// disk bandwidth for the log and coalesces more updates to the same record.
 async fn store_regularly(state_machine: StateMachine, interval: Duration) {
     const PAUSE_PER_WRITE: u32 = 4;
     let mut took = Duration::ZERO;
@@ -144,15 +144,15 @@ async fn store_regularly(state_machine: StateMachine, interval: Duration) {
         let begin = Instant::now();
         let state_machine = state_machine.clone();
         match blocking(move || state_machine.store_at_low_priority()).await {
-            // The state machine itself logs errors of the disk, once each.
+            // The state machine already logs each disk error once.
             Ok(result) => {
                 if let Err(error) = result
                     && error.disk_error().is_none()
                 {
-                    tracing::error!(%error, "the state cannot be stored; the log keeps what is missing");
+                    tracing::error!(%error, "failed to persist state; the changes remain in the log");
                 }
             }
-            Err(error) => tracing::error!(%error, "storing the state ended abnormally"),
+            Err(error) => tracing::error!(%error, "state flush task failed"),
         }
         took = begin.elapsed();
     }

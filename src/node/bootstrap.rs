@@ -1,4 +1,4 @@
-//! Brings a node into its cluster: it forms a new one with the other initial nodes, or joins one that runs.
+//! Bootstraps a new cluster with the other initial members, or joins an existing one.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -6,17 +6,16 @@ use std::time::Duration;
 use crate::config::Config;
 use crate::raft::{Consensus, Peers, Start, ask_for_admission, auto_join, replace_lost_node};
 
-/// The initial node with the lowest id forms the new cluster; the others wait this long before they do it
-/// instead.
+/// The initial member with the lowest ID bootstraps the cluster. The others wait this long before they try.
 const FOUNDER_HEAD_START: Duration = Duration::from_millis(1500);
 
-/// Brings the node into its cluster. Meanwhile it remembers the first moment at which it is caught up: a node that loses
-/// its disk or the cluster soon after shows the state that it has.
+/// Bootstraps or joins the cluster, and concurrently records when the node first catches up. From then on
+/// it serves its local state, even if its disk fails or it loses contact with the cluster.
 pub async fn found_or_join(consensus: Consensus, peers: Arc<Peers>, config: Config) {
     tokio::join!(consensus.until_caught_up(), take_part(&consensus, &peers, &config));
 }
 
-/// Asks the other nodes whether this one may take part, then forms a cluster with them or joins theirs.
+/// Requests admission from the peers, then bootstraps a cluster with them or joins theirs.
 async fn take_part(consensus: &Consensus, peers: &Arc<Peers>, config: &Config) {
     let may_found = !config.joins();
     match ask_for_admission(consensus, peers, may_found).await {
@@ -32,20 +31,20 @@ async fn take_part(consensus: &Consensus, peers: &Arc<Peers>, config: &Config) {
     }
 }
 
-/// Forms a new cluster of the initial nodes. Any of them may do so; the head start of one keeps them from all
-/// standing for election at once.
+/// Bootstraps a cluster from the initial members. Any of them may do so; giving one a head start prevents
+/// them all from campaigning at the same time.
 async fn found_cluster(consensus: &Consensus, config: &Config) {
     let founder = config.initial_cluster.iter().next().map(|(id, _)| *id);
     if founder != Some(config.node_id) {
         tokio::time::sleep(FOUNDER_HEAD_START).await;
     }
     if let Err(error) = consensus.initialize(config).await {
-        tracing::error!(%error, "cannot form the initial cluster");
+        tracing::error!(%error, "failed to bootstrap the cluster");
     }
 }
 
-/// Warns if `initial_cluster` names nodes that are not members. People add a node there to a running cluster
-/// and expect it to join.
+/// Warns if `initial_cluster` lists non-members. Operators often add a node there and expect it to join the
+/// running cluster.
 fn warn_of_missing_members(consensus: &Consensus, config: &Config) {
     let members = consensus.status().nodes;
     let named = config.initial_cluster.keys().copied();
@@ -53,8 +52,8 @@ fn warn_of_missing_members(consensus: &Consensus, config: &Config) {
     if !config.joins() && !members.is_empty() && !missing.is_empty() {
         tracing::warn!(
             ?missing,
-            "initial_cluster names nodes that are no members; it does not change a cluster that is in use: start a new \
-             node with --join, then take it in with `rs-registry cluster add-learner` and `promote`"
+            "initial_cluster lists nodes that are not members; it has no effect on an existing cluster: start the \
+             new node with --join, then add it with `rs-registry cluster add-learner` and `promote`"
         );
     }
 }

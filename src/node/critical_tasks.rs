@@ -1,27 +1,27 @@
-//! Tasks that a node needs. When one of them fails, the process ends, so that its supervisor restarts it.
+//! Monitors critical tasks. If one fails, the process exits so that its supervisor can restart it.
 
 use std::any::Any;
 use std::future::pending;
 
 use tokio::task::{JoinError, JoinHandle, JoinSet};
 
-/// Returns once one of `tasks` has panicked. Some of them end by design; those are ignored.
+/// Resolves when one of `tasks` panics. Tasks that finish normally are ignored.
 pub async fn first_panic(tasks: &mut JoinSet<()>) -> String {
     while let Some(ended) = tasks.join_next().await {
         if let Err(error) = ended
             && error.is_panic()
         {
-            return format!("a task that this node needs has panicked: {}", reason(error));
+            return format!("a critical task panicked: {}", reason(error));
         }
     }
     pending().await
 }
 
-/// Returns once `task` has ended. It is one that runs as long as the node works.
+/// Resolves when `task`, which should run for the lifetime of the node, exits.
 pub async fn unexpected_end(name: &str, task: &mut JoinHandle<()>) -> String {
     match task.await {
-        Ok(()) => format!("{name} has ended"),
-        Err(error) => format!("{name} has ended: {}", reason(error)),
+        Ok(()) => format!("{name} exited unexpectedly"),
+        Err(error) => format!("{name} exited unexpectedly: {}", reason(error)),
     }
 }
 
@@ -31,7 +31,7 @@ fn reason(error: JoinError) -> String {
     panic.as_deref().and_then(panic_message).map_or(text, str::to_owned)
 }
 
-/// The text that a panic was given, if it was one.
+/// Returns the panic payload if it is a string.
 pub fn panic_message(panic: &(dyn Any + Send)) -> Option<&str> {
     panic.downcast_ref::<&str>().copied().or_else(|| panic.downcast_ref::<String>().map(String::as_str))
 }
@@ -47,7 +47,7 @@ mod tests {
     use super::*;
     use crate::config::Config;
 
-    /// Starts a node that serves, in a cluster of its own.
+    /// Starts a single-node cluster.
     async fn node(dir: &std::path::Path) -> Node {
         let config = Config::of_one_node(dir);
         let any_port = "127.0.0.1:0".parse().unwrap();
@@ -60,16 +60,16 @@ mod tests {
         const PATIENCE: Duration = Duration::from_secs(60);
         type Break = fn(&mut Node);
         let breaks: [(Break, &str); 3] = [
-            (|node| node.http.abort(), "the HTTP service has ended"),
-            (|node| node.peers.abort(), "the service for peers has ended"),
-            (|node| drop(node.file_tasks.spawn(async { panic!("planted") })), "has panicked: planted"),
+            (|node| node.http.abort(), "the HTTP server exited"),
+            (|node| node.peers.abort(), "the peer server exited"),
+            (|node| drop(node.file_tasks.spawn(async { panic!("injected") })), "panicked: injected"),
         ];
         for (break_it, reason) in breaks {
             let dir = tempfile::tempdir().unwrap();
             let mut node = node(dir.path()).await;
-            assert!(timeout(Duration::from_millis(200), node.broken()).await.is_err(), "it works");
+            assert!(timeout(Duration::from_millis(200), node.broken()).await.is_err(), "node failed early");
             break_it(&mut node);
-            let message = timeout(PATIENCE, node.broken()).await.expect("it has failed");
+            let message = timeout(PATIENCE, node.broken()).await.expect("failure is detected");
             assert!(message.contains(reason), "{message}");
         }
     }
@@ -79,16 +79,16 @@ mod tests {
         let mut tasks = JoinSet::new();
         tasks.spawn(async {});
         tasks.spawn(pending());
-        tasks.spawn(async { panic!("no {}", "room") });
-        assert_eq!(first_panic(&mut tasks).await, "a task that this node needs has panicked: no room");
+        tasks.spawn(async { panic!("no {}", "space") });
+        assert_eq!(first_panic(&mut tasks).await, "a critical task panicked: no space");
     }
 
     #[tokio::test]
     async fn any_end_of_a_service_is_reported() {
-        assert_eq!(unexpected_end("it", &mut tokio::spawn(async {})).await, "it has ended");
+        assert_eq!(unexpected_end("task", &mut tokio::spawn(async {})).await, "task exited unexpectedly");
         assert_eq!(
-            unexpected_end("it", &mut tokio::spawn(async { panic!("bad") })).await,
-            "it has ended: bad"
+            unexpected_end("task", &mut tokio::spawn(async { panic!("bad") })).await,
+            "task exited unexpectedly: bad"
         );
     }
 }

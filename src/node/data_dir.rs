@@ -1,5 +1,4 @@
-//! Opens the data directory of a node, keeps its marker up to date, and quarantines a state that turned out
-//! to be wrong.
+//! Opens the data directory, keeps its marker up to date, and quarantines diverged state.
 
 use std::io;
 use std::panic::resume_unwind;
@@ -21,7 +20,7 @@ use crate::storage::marker::{self, Marker};
 use crate::storage::{self, OutOfFiles, SnapshotDir, StateError, StateStore, StoredState, fix_hint};
 
 const NO_THREAD: &str =
-    "the log cannot be opened, because no thread can be started; raise the limit of threads for this user";
+    "cannot spawn a thread to open the log; raise this user's thread limit";
 
 /// The opened data directory of a node.
 pub struct DataDir {
@@ -30,20 +29,17 @@ pub struct DataDir {
     pub state_machine: StateMachine,
 }
 
-/// Claims the data directory for this node and opens everything in it. The log is opened on a second thread,
-/// since loading the state takes longer.
+/// Locks the data directory for this node and opens its contents. The log is opened on a second thread
+/// while this one loads the state, which takes longer.
 ///
-/// Call this on the process's first thread: on any other, glibc asks the system for memory page by page,
-/// which took a seventh of the whole start. At this point of the start nothing else needs the thread.
-///
-/// # Errors
-/// If the directory belongs to something else or is in use, or if the log, the snapshot or the state cannot be opened.
+/// Call this on the main thread. On any other thread glibc grows the heap page by page, which costs about a
+/// seventh of the startup time. Blocking is harmless this early in startup.
 pub fn open(config: &Config, observer: Arc<dyn Observer>, metrics: Arc<Metrics>) -> anyhow::Result<DataDir> {
     let dir = &config.data_dir;
     let (marked, lock) =
         marker::claim(dir, &Marker::new(&config.cluster_name, config.node_id), config.formats)?;
-    if storage::move_quarantined(dir).context("a stored state that deviated cannot be put aside")? {
-        tracing::warn!("the stored state deviated from that of the other nodes; it is put aside and rebuilt");
+    if storage::move_quarantined(dir).context("cannot quarantine the diverged state")? {
+        tracing::warn!("stored state diverged from the other replicas; quarantined it and rebuilding");
     }
     let (log, state) = thread::scope(|scope| {
         let log = thread::Builder::new()
@@ -53,18 +49,18 @@ pub fn open(config: &Config, observer: Arc<dyn Observer>, metrics: Arc<Metrics>)
         anyhow::Ok((log.join().unwrap_or_else(|panic| resume_unwind(panic)), state))
     })?;
     let ((log, snapshots), (store, stored)) = (log?, state?);
-    sync_dir(dir).context("the data directory")?;
-    let machine = StateMachine::open(store, stored, snapshots, observer, metrics).context("the state")?;
-    // The state on disk may be older than the marker.
+    sync_dir(dir).context("cannot sync the data directory")?;
+    let machine = StateMachine::open(store, stored, snapshots, observer, metrics).context("cannot load the state")?;
+    // The persisted state may be older than the marker.
     if let Some(id) = marked.cluster_uid {
         machine.know_cluster_id(id);
     }
-    // A node writes its vote before it applies anything. One that has applied entries and has no vote lost
-    // its log, and could vote twice in a term.
+    // A node persists its vote before it applies anything. Applied entries without a vote mean that the log
+    // was lost, and the node could vote twice in one term.
     if machine.last_applied() > 0 && !log.has_vote() {
         bail!(
-            "{} has a state but no log: what this node had is on the others; give it an empty data directory \
-             and start it again",
+            "{} contains state but no Raft log; restart the node with an empty data directory to restore its \
+             data from the other nodes",
             dir.display()
         );
     }
@@ -82,11 +78,10 @@ pub fn open_log(
         snapshots.current()?;
         Ok(snapshots)
     });
-    Ok((log, opened.context("the snapshot directory")?))
+    Ok((log, opened.context("cannot open the snapshot directory")?))
 }
 
-/// Opens the stored state. A damaged one is moved aside and rebuilt, since it is derived from the log and the
-/// snapshot.
+/// Opens the state store. A corrupt store is moved aside, since it can be rebuilt from the snapshot and log.
 pub fn open_state(dir: &Path, formats: StorageFormats) -> anyhow::Result<(StateStore, Option<StoredState>)> {
     let error =
         match StateStore::open(dir, formats).and_then(|store| store.load().map(|stored| (store, stored))) {
@@ -94,13 +89,13 @@ pub fn open_state(dir: &Path, formats: StorageFormats) -> anyhow::Result<(StateS
             Err(error) => error,
         };
     if let Some(cause) = error.disk_error().filter(is_access_error) {
-        return Err(error).with_context(|| format!("{}, then start this node again", fix_hint(&cause)));
+        return Err(error).with_context(|| format!("{}, then restart this node", fix_hint(&cause)));
     }
     if matches!(error, StateError::Format(_)) {
         return Err(error.into());
     }
     let aside = dir.with_extension("damaged");
-    tracing::warn!(%error, aside = %aside.display(), "the stored state is put aside and rebuilt");
+    tracing::warn!(%error, aside = %aside.display(), "stored state is corrupt; moving it aside and rebuilding");
     if aside.exists() {
         std::fs::remove_dir_all(&aside)?;
     }
@@ -108,18 +103,18 @@ pub fn open_state(dir: &Path, formats: StorageFormats) -> anyhow::Result<(StateS
     Ok((StateStore::open(dir, formats)?, None))
 }
 
-/// Whether the file system refuses access, which says nothing about the contents of the files.
+/// Whether the error comes from permissions or resource limits, and so does not indicate corruption.
 fn is_access_error(error: &io::Error) -> bool {
     use io::ErrorKind::{PermissionDenied, QuotaExceeded, ReadOnlyFilesystem, StorageFull};
     OutOfFiles::from_error(error).is_some()
         || [PermissionDenied, QuotaExceeded, ReadOnlyFilesystem, StorageFull].contains(&error.kind())
 }
 
-/// The pause before the marker is written again after a failure.
+/// Delay before retrying a failed marker update.
 const MARKER_RETRY: Duration = Duration::from_secs(30);
 
-/// Keeps the storage format and the cluster id in the directory's marker up to date. An older program reads
-/// the format there and does not start with the directory.
+/// Keeps the storage format and cluster ID in the marker up to date. An older version checks the format
+/// there and does not start if it is unsupported.
 pub async fn update_marker(config: Config, machine: StateMachine) {
     let (mut format, mut cluster_ids) = (machine.format_raised(), machine.cluster_ids());
     loop {
@@ -128,11 +123,11 @@ pub async fn update_marker(config: Config, machine: StateMachine) {
         match blocking(move || Marker::renew(&dir, raised, id, config.formats)).await {
             Ok(Ok(())) => {}
             Ok(Err(error)) => {
-                tracing::warn!(%error, "the data directory's marker cannot be renewed; trying again");
+                tracing::warn!(%error, "failed to update the data directory marker; retrying");
                 tokio::time::sleep(MARKER_RETRY).await;
                 continue;
             }
-            Err(error) => tracing::error!(%error, "renewing the marker ended abnormally"),
+            Err(error) => tracing::error!(%error, "marker update task failed"),
         }
         let changed = tokio::select! {
             changed = format.changed() => changed,
@@ -144,15 +139,15 @@ pub async fn update_marker(config: Config, machine: StateMachine) {
     }
 }
 
-/// Logs that this node's state deviates from the others', and marks the stored state so that the next start
-/// does not load it. Returns the deviation as the error that ends the process.
+/// Logs the divergence and flags the stored state so that the next start does not load it. Returns the
+/// error that the process exits with.
 pub async fn quarantine(config: &Config, deviation: Deviation) -> anyhow::Error {
     tracing::error!("{deviation}");
     let (data_dir, reason) = (config.data_dir.clone(), deviation.to_string());
     let marked = blocking(move || storage::quarantine(&data_dir, &reason)).await.flatten();
     if let Err(error) = marked {
         let dir = config.data_dir.display();
-        tracing::error!(%error, "the state cannot be marked: remove {dir}/state and {dir}/snapshot before the next start");
+        tracing::error!(%error, "failed to quarantine the state: remove {dir}/state and {dir}/snapshot before restarting");
     }
     deviation.into()
 }

@@ -1,5 +1,5 @@
-//! The limit of open files. Each connection of a client counts against it, so the node limits connections to
-//! keep enough file descriptors for its log, its state and its peers.
+//! Manages the open file limit. Client connections count against it, so they are capped to reserve file
+//! descriptors for the log, the state store and peers.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -13,17 +13,16 @@ use crate::storage::{DiskFailures, DiskPart, OutOfFiles};
 
 /// File descriptors reserved for the state, snapshots, peers, Eureka servers and watched files.
 const RESERVED_FILES: u64 = 128;
-/// While a snapshot is written, the log grows to twice the length that triggers one.
+/// The log can grow to this multiple of the snapshot threshold while a snapshot is being written.
 const LOGS: u64 = 2;
-/// Clients get at least one in this many file descriptors, however low the limit is.
+/// Clients get at least 1/N of the file descriptors, however low the limit is.
 const LEAST_SHARE: u64 = 4;
-/// The interval at which the node checks whether it can open a file.
+/// How often to probe for file descriptor exhaustion.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// The shortage is reported after this many failed checks in a row. A shorter one does no harm.
+/// Exhaustion is reported after this many consecutive failed probes. Shorter shortages are harmless.
 const FAILED_CHECKS: u32 = 3;
 
-/// Raises the soft limit of open files to the hard limit, and lowers `max_connections` if the limit does not
-/// allow it.
+/// Raises the soft open file limit to the hard limit, and lowers `max_connections` to fit if necessary.
 pub fn limit_connections(mut config: Config) -> Config {
     let Some(limit) = raise_limit() else {
         return config;
@@ -32,19 +31,19 @@ pub fn limit_connections(mut config: Config) -> Config {
     let for_dns = config.dns_addr.map_or(0, |_| dns::MAX_CONNECTIONS as u64);
     let reserved = reserved(config.snapshot_log_bytes) + for_dns;
     config.max_connections = connections(wanted, limit, reserved);
-    tracing::info!(limit, connections = config.max_connections, "the limit of open files is set");
+    tracing::info!(limit, connections = config.max_connections, "open file limit set");
     if config.max_connections < wanted {
         tracing::warn!(
-            "this process may have {limit} files open, and keeps {reserved} for log, state and peers: it serves {} \
-             connections at once, not the {wanted} of max_connections; raise the hard limit (LimitNOFILE, ulimit -Hn, \
-             ulimits of the container) or lower max_connections",
+            "open file limit is {limit}, with {reserved} reserved for the log, state and peers: allowing {} \
+             concurrent connections instead of {wanted}; raise the hard limit (LimitNOFILE, ulimit -Hn, container \
+             ulimits) or lower max_connections",
             config.max_connections
         );
     }
     config
 }
 
-/// Returns the limit that is now in force; `None` if there is none.
+/// Returns the resulting soft limit, or `None` if it is unlimited.
 fn raise_limit() -> Option<u64> {
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
     if current == maximum {
@@ -53,7 +52,7 @@ fn raise_limit() -> Option<u64> {
     match setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }) {
         Ok(()) => maximum,
         Err(error) => {
-            tracing::warn!(%error, soft = current, hard = maximum, "the soft limit of open files stays as it is");
+            tracing::warn!(%error, soft = current, hard = maximum, "failed to raise the soft open file limit");
             current
         }
     }
@@ -68,11 +67,11 @@ fn connections(wanted: usize, limit: u64, reserved: u64) -> usize {
     wanted.min(usize::try_from(left).unwrap_or(usize::MAX))
 }
 
-/// Reports when the node has been out of file descriptors for a few seconds, and when it has some again.
+/// Reports sustained file descriptor exhaustion, and clears the report on recovery.
 pub async fn watch(data_dir: PathBuf, failures: DiskFailures) {
     let mut in_a_row = 0;
     loop {
-        // Opening this file needs no disk, so that it never blocks.
+        // Opening `/dev/null` does no disk I/O, so it cannot block the runtime.
         match std::fs::File::open("/dev/null") {
             Err(error) if OutOfFiles::from_error(&error).is_some() => {
                 in_a_row += 1;
@@ -107,7 +106,7 @@ mod tests {
     #[test]
     fn few_files_are_shared() {
         for (limit, left) in [(256, 64), (20, 5), (1, 1)] {
-            assert_eq!(connections(10_000, limit, reserved(64 * MIB)), left, "of {limit} files");
+            assert_eq!(connections(10_000, limit, reserved(64 * MIB)), left, "with a limit of {limit}");
         }
     }
 }

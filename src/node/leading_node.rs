@@ -1,4 +1,4 @@
-//! A node for unit tests, which leads a cluster of one and has no ports.
+//! Test helper that starts the leader of a single-node cluster without binding ports.
 
 use std::path::Path;
 use std::sync::Arc;

@@ -1,8 +1,8 @@
-//! Assembles a node from the other modules, and starts and stops its parts in order.
+//! Assembles a node from the other modules and manages its startup and shutdown.
 //!
-//! [`run`] is the whole life of a node. `Node::start` and `Node::stop` are the order of its parts.
-//! [`NodeCore`] is everything but the ports and the data directory; simulations run it on simulated disks,
-//! networks and clocks.
+//! [`run`] drives the whole lifecycle; `Node::start` and `Node::stop` define the order of the steps.
+//! [`NodeCore`] is everything except the listeners and the data directory, so that the simulation can run it
+//! on simulated disks, networks and clocks.
 
 mod address_changes;
 mod background;
@@ -63,11 +63,11 @@ pub use recover::{Recovery, StoppedNode};
 pub use restore::{RestoreTarget, restore};
 use tls_peers::TlsPeerConnector;
 
-/// Runs a node until `stop` completes, then stops it gracefully.
+/// Runs a node until `stop` resolves, then shuts it down gracefully.
 ///
 /// # Errors
-/// If the node cannot start (nothing was served then), does not stop in time, loses a task that it needs, or has a state
-/// that deviates from the other nodes' at the same log index.
+/// Fails if startup fails (before anything is served), shutdown times out, a critical task exits, or the
+/// state diverges from the other replicas.
 pub async fn run(config: Config, stop: impl Future<Output = ()>) -> anyhow::Result<()> {
     let config = file_limit::limit_connections(config);
     let peer_addr = listeners::peer_listen_addr(&config).await?;
@@ -92,11 +92,11 @@ pub async fn run(config: Config, stop: impl Future<Output = ()>) -> anyhow::Resu
     tokio::pin!(stop);
     tokio::select! {
         () = &mut stop => {}
-        // The node ends without handing over leadership or storing its state, because that state is wrong.
+        // The state is wrong, so exit without transferring leadership or persisting it.
         deviation = node.core.deviation() => return Err(data_dir::quarantine(&config, deviation).await),
-        // Here too the state is not stored: a panic may have left it half changed, and the log has
-        // everything.
-        reason = node.broken() => bail!("{reason}; this process ends, and the node goes on once it is started again"),
+        // Do not persist the state here either: a panic may have left it partially updated, and the log has
+        // every change.
+        reason = node.broken() => bail!("{reason}; exiting, restart the node to recover"),
     }
     tracing::info!("stopping");
     status_reports.shutdown().await;
@@ -110,15 +110,15 @@ struct Node {
     peers: JoinHandle<()>,
     stop_http: watch::Sender<bool>,
     stop_peers: watch::Sender<bool>,
-    /// Tasks that reload changed files, and keep the node's own up to date.
+    /// Tasks that reload changed files and update the node's own files.
     file_tasks: JoinSet<()>,
     metrics: Arc<Metrics>,
     _lock: DirLock,
 }
 
 impl Node {
-    /// Loads certificates and accounts, opens the data directory, starts the core, and then serves peers and
-    /// clients.
+    /// Loads certificates and credentials, opens the data directory, starts the core, and then starts the
+    /// peer and client servers.
     async fn start(config: &Config, http: TcpListener, peer: TcpListener) -> anyhow::Result<Self> {
         let mut file_tasks = JoinSet::new();
         let metrics = Arc::new(Metrics::with_traces(traces(config)?));
@@ -166,56 +166,55 @@ impl Node {
         Ok(Self { core, http, peers, stop_http, stop_peers, file_tasks, metrics, _lock: lock })
     }
 
-    /// Answers DNS questions until the node has stopped.
+    /// Serves DNS until the node shuts down.
     fn answer_dns(&mut self, config: &Config, sockets: dns::Sockets) {
         let (standing, state_machine) = (self.core.standing().clone(), self.core.state_machine().clone());
         let view = move || standing.now().serves(Clients::Believe).then(|| state_machine.view());
         let service = dns::DnsService::new(dns::Responder::new(config), self.metrics.clone(), view);
         let (service, sockets) = (Arc::new(service), Arc::new(sockets));
         self.core.optional_parts().run("dns", move || service.clone().serve(sockets.clone()));
-        tracing::info!(addr = ?config.dns_addr, domain = %config.dns_domain, "answering DNS questions");
+        tracing::info!(addr = ?config.dns_addr, domain = %config.dns_domain, "DNS server started");
     }
 
-    /// Returns the reason once a part has failed that only a restart of the process can bring back.
+    /// Resolves with the reason when a component fails in a way that requires a process restart.
     async fn broken(&mut self) -> String {
         tokio::select! {
             reason = self.core.broken() => reason,
-            reason = critical_tasks::unexpected_end("the HTTP service", &mut self.http) => reason,
-            reason = critical_tasks::unexpected_end("the service for peers", &mut self.peers) => reason,
+            reason = critical_tasks::unexpected_end("the HTTP server", &mut self.http) => reason,
+            reason = critical_tasks::unexpected_end("the peer server", &mut self.peers) => reason,
             reason = critical_tasks::first_panic(&mut self.file_tasks) => reason,
         }
     }
 
-    /// Fails the readiness check and transfers leadership, finishes requests of clients, then those of peers,
-    /// stores the state, and sends the last traces. Each step has a share of `stop_timeout_ms`.
+    /// Shuts down gracefully: fails readiness, transfers leadership, drains client and then peer requests,
+    /// persists the state and flushes traces. Each step gets a share of `stop_timeout_ms`.
     async fn stop(mut self, config: &Config) -> anyhow::Result<()> {
         let patience = Duration::from_millis(config.stop_timeout_ms);
         let stopping = async {
             self.core.step_down(patience / 10).await;
             self.stop_http.send_replace(true);
             if tokio::time::timeout(patience / 4, &mut self.http).await.is_err() {
-                tracing::warn!("some requests were still under way");
+                tracing::warn!("timed out draining in-flight requests");
                 self.http.abort();
             }
             self.stop_peers.send_replace(true);
             let stored = self.core.stop(patience / 4).await;
             self.peers.abort();
             let traces = self.metrics.traces.clone();
-            // Losing the last traces is no reason to report a failed stop.
+            // Losing the last traces does not make the shutdown a failure.
             drop(blocking(move || traces.stop(patience / 10)).await);
             stored
         };
         let stopped = tokio::time::timeout(patience, stopping).await;
         stopped
-            .context("did not stop in time; nothing acknowledged is lost")?
-            .context("the state is not stored, and nothing acknowledged is lost by that")?;
+            .context("graceful shutdown timed out; no acknowledged writes were lost")?
+            .context("failed to persist state on shutdown; no acknowledged writes were lost")?;
         tracing::info!("stopped");
         Ok(())
     }
 }
 
-/// Has the node warn of certificates that are about to end, of an address that others cannot reach, and when it runs out of
-/// file descriptors.
+/// Spawns monitors for certificate expiry, an unreachable peer address and file descriptor exhaustion.
 fn warn_early(config: &Config, core: &mut NodeCore) {
     let (metrics, failures) =
         (core.state_machine().metrics().clone(), core.state_machine().failures().clone());
@@ -226,7 +225,7 @@ fn warn_early(config: &Config, core: &mut NodeCore) {
     parts.run("open_files", move || file_limit::watch(data_dir.clone(), failures.clone()));
 }
 
-/// Traces that go to `otlp_endpoint`; without that setting they are off.
+/// Builds the trace exporter. Tracing is disabled unless `otlp_endpoint` is set.
 fn traces(config: &Config) -> anyhow::Result<Traces> {
     let Some(endpoint) = &config.otlp_endpoint else {
         return Ok(Traces::default());
@@ -239,7 +238,7 @@ fn traces(config: &Config) -> anyhow::Result<Traces> {
     Ok(Traces::sent_to(Arc::new(Otlp::new(endpoint, &identity)?), config.otlp_sample_one_in))
 }
 
-/// Completes once `stop` is set to true or dropped.
+/// Resolves when `stop` is set to true or dropped.
 fn stopped(stop: &watch::Sender<bool>) -> impl Future<Output = ()> + Send + 'static {
     let mut stop = stop.subscribe();
     async move { drop(stop.wait_for(|stop| *stop).await) }

@@ -1,5 +1,5 @@
-//! The part of a node that decides: consensus, the state machine, and what proposes, replicates and expires.
-//! It has no sockets and no log of its own, so that simulations run it on theirs.
+//! The core of a node: consensus, the state machine, proposals, replication and lease expiry. Sockets and the
+//! log are injected so that the simulation can substitute its own.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -30,11 +30,10 @@ use crate::runtime::{WallClock, blocking};
 use crate::standing::StandingKeeper;
 use crate::state_machine::StateMachine;
 
-/// How long a connection from a peer may be silent before the node sends a ping, and how long it waits for
-/// the answer.
+/// HTTP/2 keepalive interval and timeout for incoming peer connections.
 const PEER_KEEP_ALIVE: Duration = Duration::from_secs(5);
 
-/// The parts that a core is started with. `lessor` observes the state machine.
+/// The components injected into [`NodeCore::start`]. `lessor` must be the state machine's observer.
 pub struct Dependencies<L> {
     pub log: L,
     pub state_machine: StateMachine,
@@ -58,10 +57,10 @@ pub struct NodeCore {
 }
 
 impl NodeCore {
-    /// Restores what the log and the state lack, starts consensus, and then the background tasks.
+    /// Restores anything missing from the log and state, then starts consensus and the background tasks.
     ///
     /// # Errors
-    /// [`ConsensusError`] if the settings contradict each other, or the log and the state do not belong together.
+    /// Fails if the configuration is inconsistent or the log does not match the state.
     pub async fn start<L: NodeLog>(
         config: &Config,
         dependencies: Dependencies<L>,
@@ -138,12 +137,12 @@ impl NodeCore {
         &self.state_machine
     }
 
-    /// Answers the requests of clients.
+    /// Returns the service that handles client requests.
     pub fn http_service(&self) -> HttpService {
         HttpService::new(self.app_state.clone())
     }
 
-    /// Whether this node may answer, and whom.
+    /// Tracks which kinds of clients this node may currently serve.
     pub fn standing(&self) -> &Arc<StandingKeeper> {
         &self.app_state.standing
     }
@@ -152,7 +151,7 @@ impl NodeCore {
         &mut self.optional_parts
     }
 
-    /// Starts what serves those who follow changes: dashboards, held requests, watchers, gRPC programs and Envoys.
+    /// Starts the tasks that serve subscribers: dashboards, long polls, watchers and xDS clients.
     pub fn serve_followers(&mut self) {
         let parts = &mut self.optional_parts;
         let state = self.app_state.clone();
@@ -177,7 +176,7 @@ impl NodeCore {
         });
     }
 
-    /// Serves peers on these connections until `stopped` completes.
+    /// Serves the peer gRPC service on `incoming` until `stopped` resolves.
     pub fn serve_peers<I, C>(
         &self,
         incoming: I,
@@ -205,51 +204,48 @@ impl NodeCore {
                 .add_service(service)
                 .serve_with_incoming_shutdown(incoming.map_ok(MeteredConnection::new), stopped);
             if let Err(error) = serving.await {
-                tracing::error!(%error, "the peer service ended");
+                tracing::error!(%error, "peer server failed");
             }
         })
     }
 
-    /// The latest comparison of this node's state with the other nodes'.
+    /// The result of the latest state comparison with the other nodes.
     pub fn comparison(&self) -> Comparison {
         self.comparison.borrow().clone()
     }
 
-    /// Returns once this node's state deviates from the others'. It must not be served or stored any more
-    /// then.
+    /// Resolves when this node's state diverges from the other replicas. After that, the state must not be
+    /// served or persisted.
     pub fn deviation(&self) -> impl Future<Output = Deviation> + use<> {
         let mut comparison = self.comparison.clone();
         async move {
             let found = comparison.wait_for(|comparison| comparison.deviation.is_some()).await;
             match found.ok().and_then(|comparison| comparison.deviation.clone()) {
                 Some(deviation) => deviation,
-                // The comparer has ended, because the node stops.
+                // The comparison task exited because the node is shutting down.
                 None => std::future::pending().await,
             }
         }
     }
 
-    /// Returns the reason once a part has failed that only a restart of the process can bring back.
+    /// Resolves with the reason when a component fails in a way that requires a process restart.
     pub async fn broken(&mut self) -> String {
         tokio::select! {
             reason = self.consensus.until_restart_is_needed() => reason,
             reason = first_panic(&mut self.background) => reason,
-            reason = unexpected_end("the task that proposes writes", &mut self.batcher) => reason,
+            reason = unexpected_end("the proposal batcher", &mut self.batcher) => reason,
         }
     }
 
-    /// Fails the readiness check from now on, and transfers leadership, which may take `patience`.
+    /// Starts failing the readiness check and transfers leadership, waiting at most `timeout`.
     pub async fn step_down(&self, patience: Duration) {
         self.app_state.stop();
-        self.consensus.obstacles().set(ObstacleKind::Stopping, "this node is stopping");
+        self.consensus.obstacles().set(ObstacleKind::Stopping, "this node is shutting down");
         self.consensus.transfer_leadership(patience).await;
     }
 
-    /// Stops taking part in the cluster, and stores the state, which may take `patience`. A state that is not
-    /// stored only makes the next start apply more of the log.
-    ///
-    /// # Errors
-    /// If the state cannot be stored; nothing acknowledged is lost by that.
+    /// Shuts down Raft and persists the state, waiting at most `timeout`. If the state is not persisted, no
+    /// acknowledged write is lost; the next start just replays more of the log.
     pub async fn stop(mut self, patience: Duration) -> anyhow::Result<()> {
         self.optional_parts.stop().await;
         self.background.shutdown().await;
@@ -259,7 +255,7 @@ impl NodeCore {
         let storing = blocking(move || state_machine.store_durably());
         let Ok(stored) = tokio::time::timeout(patience, storing).await else {
             tracing::warn!(
-                "the state is not stored in time; the next start makes it of what was stored and the log"
+                "timed out persisting state; the next start will replay the log"
             );
             return Ok(());
         };

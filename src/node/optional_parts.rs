@@ -1,4 +1,4 @@
-//! Parts that a node can do without. When one panics, it is started again, and the node goes on.
+//! Supervises non-critical tasks. A task that panics is restarted while the node continues to run.
 
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
@@ -13,13 +13,13 @@ use tokio::time::sleep;
 use super::critical_tasks::panic_message;
 use crate::metrics::Metrics;
 
-/// How long a part that panicked pauses. One that panics each time must not keep a processor busy.
+/// Delay before restarting a task, so that one that always panics does not spin a CPU.
 const PAUSE: Duration = Duration::from_secs(1);
 
 pub struct OptionalParts {
     parts: JoinSet<()>,
     metrics: Arc<Metrics>,
-    /// Has all parts panic that run when it changes.
+    /// Sending on this channel makes every running task panic.
     #[cfg(test)]
     pub panics: watch::Sender<()>,
 }
@@ -34,7 +34,8 @@ impl OptionalParts {
         }
     }
 
-    /// Runs a part until it ends or the node stops. `start` begins it, also after each panic. Metrics have its `name`.
+    /// Runs the future returned by `start` until it completes or the node shuts down, calling `start` again
+    /// after each panic. `name` is the metric label.
     pub fn run<P>(&mut self, name: &'static str, start: impl Fn() -> P + Send + Sync + 'static)
     where
         P: Future<Output = ()> + Send + 'static,
@@ -45,8 +46,8 @@ impl OptionalParts {
         self.parts.spawn(async move {
             while let Err(panic) = AssertUnwindSafe(start()).catch_unwind().await {
                 panics.inc();
-                let reason = panic_message(&*panic).unwrap_or("it gives no reason");
-                tracing::error!(part = name, reason, "a part of this node panicked, and is started again");
+                let reason = panic_message(&*panic).unwrap_or("no panic message");
+                tracing::error!(part = name, reason, "background task panicked; restarting");
                 sleep(PAUSE).await;
             }
         });
@@ -57,7 +58,7 @@ impl OptionalParts {
     }
 }
 
-/// The same part, which panics when `panics` changes.
+/// Wraps a task so that it panics when `panics` changes.
 #[cfg(test)]
 fn planted<P>(
     start: impl Fn() -> P,
@@ -71,7 +72,7 @@ where
         Box::pin(async move {
             tokio::select! {
                 () = part => {}
-                Ok(()) = panics.changed() => panic!("planted"),
+                Ok(()) = panics.changed() => panic!("injected"),
             }
         })
     }
@@ -94,16 +95,16 @@ mod tests {
 
     const PATIENCE: Duration = Duration::from_secs(60);
 
-    /// Accepts every request, and passes on what it receives.
+    /// A webhook receiver that accepts every request and forwards it to `received`.
     async fn receive_events(listener: TcpListener, received: mpsc::UnboundedSender<String>) {
         while let Ok((mut stream, _)) = listener.accept().await {
             let mut request = Vec::new();
             while !request.ends_with(b"]}") {
-                stream.read_buf(&mut request).await.expect("a request");
+                stream.read_buf(&mut request).await.expect("read request");
             }
-            received.send(String::from_utf8_lossy(&request).into()).expect("the test goes on");
+            received.send(String::from_utf8_lossy(&request).into()).expect("receiver is open");
             let answer = b"HTTP/1.1 204 No Content\r\nConnection: close\r\n\r\n";
-            stream.write_all(answer).await.expect("a client that waits for the answer");
+            stream.write_all(answer).await.expect("write response");
         }
     }
 
@@ -131,7 +132,7 @@ mod tests {
         let dns_addr = sockets.local_addr().unwrap();
         node.answer_dns(&config, sockets);
         register(&node, "first").await;
-        timeout(PATIENCE, received.recv()).await.expect("an event").expect("an event");
+        timeout(PATIENCE, received.recv()).await.expect("event in time").expect("channel is open");
 
         node.core.optional_parts().panics.send_replace(());
         let metrics = node.metrics.clone();
@@ -143,17 +144,17 @@ mod tests {
                     sleep(Duration::from_millis(1)).await;
                 }
             };
-            timeout(PATIENCE, panicked).await.unwrap_or_else(|_| panic!("{part} has not panicked"));
+            timeout(PATIENCE, panicked).await.unwrap_or_else(|_| panic!("{part} did not panic"));
         }
         register(&node, "second").await;
-        let is_sent = async { while !received.recv().await.expect("an event").contains("second") {} };
-        timeout(PATIENCE, is_sent).await.expect("the webhook is sent changes again");
+        let is_sent = async { while !received.recv().await.expect("channel is open").contains("second") {} };
+        timeout(PATIENCE, is_sent).await.expect("webhook delivery resumes");
         let question = b"\0\x01\x01\0\0\x01\0\0\0\0\0\0\x06orders\x06eureka\x08internal\0\0\x01\0\x01";
         let client = UdpSocket::bind(any_port).await.unwrap();
         client.send_to(question, dns_addr).await.unwrap();
         let mut answer = [0; 512];
-        let (length, _) = timeout(PATIENCE, client.recv_from(&mut answer)).await.expect("an answer").unwrap();
+        let (length, _) = timeout(PATIENCE, client.recv_from(&mut answer)).await.expect("DNS response").unwrap();
         assert!(answer[..length].ends_with(&[10, 0, 0, 1]), "{:?}", &answer[..length]);
-        assert!(timeout(Duration::ZERO, node.broken()).await.is_err(), "the node goes on");
+        assert!(timeout(Duration::ZERO, node.broken()).await.is_err(), "the node should still be running");
     }
 }

@@ -1,19 +1,19 @@
-//! Warns about a `peer_addr` at which other machines cannot reach this node.
+//! Warns when `peer_addr` is unreachable from other hosts.
 
 use std::net::{IpAddr, ToSocketAddrs};
 
 use crate::config::{Config, HostPort};
 use crate::runtime::blocking;
 
-/// Logs a warning if members on other machines cannot connect to this node.
+/// Logs a warning if members on other hosts cannot connect to this node.
 pub async fn warn_if_unreachable(config: Config) {
     if let Ok(Some(warning)) = blocking(move || unreachable_for_peers(&config)).await {
         tracing::warn!("{warning}");
     }
 }
 
-/// Explains why members on other machines cannot connect to a node with these settings, and what to change;
-/// `None` if they can. Resolves names, so it may block.
+/// Returns a warning, including the fix, if members on other hosts cannot connect to this node. Blocks on
+/// DNS resolution.
 pub fn unreachable_for_peers(config: &Config) -> Option<String> {
     warning(config, |address| {
         let found = address.as_str().to_socket_addrs();
@@ -26,14 +26,14 @@ fn warning(config: &Config, resolve: impl Fn(&HostPort) -> Vec<IpAddr>) -> Optio
         return None;
     }
     let own = resolve(&config.peer_addr).first().copied().filter(IpAddr::is_loopback)?;
-    // A name that does not resolve belongs to another machine: the names of this one are in its /etc/hosts.
+    // Assume that an unresolvable name is remote: local names are in /etc/hosts.
     let is_elsewhere = |address: &HostPort| !resolve(address).iter().any(IpAddr::is_loopback);
     let mut others = config.initial_cluster.iter().filter(|(id, _)| **id != config.node_id);
     let (id, address) = others.find(|(_, address)| is_elsewhere(address))?;
     let port = config.peer_addr.port();
     Some(format!(
-        "peer_addr {} stands for {own} on this machine, where node {id} at {address} cannot connect; give \
-         peer_listen_addr too, such as 0.0.0.0:{port} (Debian and Ubuntu have a machine's own name at 127.0.1.1, in \
+        "peer_addr {} resolves to {own} on this host, so node {id} at {address} cannot connect; set \
+         peer_listen_addr, for example to 0.0.0.0:{port} (Debian and Ubuntu map the host name to 127.0.1.1 in \
          /etc/hosts)",
         config.peer_addr
     ))
@@ -53,12 +53,12 @@ mod tests {
             ("initial_cluster", members),
         ];
         let flags = Flags::from_pairs(base.iter().chain(more).copied());
-        let config = Config::load(&flags, None, []).expect("a good config");
-        super::warning(&config, |address| match address.as_str().rsplit_once(':').expect("a port").0 {
+        let config = Config::load(&flags, None, []).expect("valid config");
+        super::warning(&config, |address| match address.as_str().rsplit_once(':').expect("has a port").0 {
             "node1" => vec!["127.0.1.1".parse().unwrap()],
             "node2" => vec!["10.0.0.2".parse().unwrap()],
             "unknown" => vec![],
-            literal => vec![literal.parse().expect("an address")],
+            literal => vec![literal.parse().expect("valid address")],
         })
     }
 
@@ -66,11 +66,11 @@ mod tests {
     fn a_peer_addr_that_resolves_to_loopback_is_a_warning() {
         for other in ["node2", "unknown", "10.0.0.2"] {
             let text =
-                warning("node1:9761", &format!("1=node1:9761,2={other}:9762"), &[]).expect("a warning");
+                warning("node1:9761", &format!("1=node1:9761,2={other}:9762"), &[]).expect("warning");
             for part in
                 ["peer_addr node1:9761", "127.0.1.1", "node 2", other, "peer_listen_addr", "0.0.0.0:9761"]
             {
-                assert!(text.contains(part), "{text} lacks {part}");
+                assert!(text.contains(part), "{text} does not contain {part}");
             }
         }
         assert!(warning("127.0.0.1:9761", "1=127.0.0.1:9761,2=node2:9761", &[]).is_some());

@@ -1,4 +1,4 @@
-//! Connections to other nodes without TLS.
+//! Plaintext connections to peers.
 
 use std::io;
 
@@ -11,7 +11,7 @@ use tower::{Service, service_fn};
 use crate::raft::{Connector, Resolver};
 use crate::tls::{FirstBytes, is_tls};
 
-/// Connects to peers, and explains the error if a peer expects TLS.
+/// Connects to peers without TLS, and reports a helpful error if a peer expects TLS.
 #[derive(Debug)]
 pub struct PlainPeerConnector(pub Resolver);
 
@@ -33,8 +33,8 @@ async fn dial(
             return Ok(());
         }
         Err(io::Error::other(
-            "it speaks TLS, and this node does not; give this one peer_tls_cert_file, peer_tls_key_file and \
-             peer_tls_ca_file too",
+            "the peer uses TLS but this node does not; set peer_tls_cert_file, peer_tls_key_file and \
+             peer_tls_ca_file on this node",
         ))
     })))
 }
@@ -57,6 +57,6 @@ mod tests {
         };
         let (dialed, _stream) = tokio::join!(dial(Resolver::system(), peer), complaining);
         let error = dialed.unwrap().into_inner().read(&mut [0; 9]).await.unwrap_err();
-        assert!(error.to_string().contains("it speaks TLS, and this node does not"), "{error}");
+        assert!(error.to_string().contains("the peer uses TLS but this node does not"), "{error}");
     }
 }

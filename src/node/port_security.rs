@@ -1,5 +1,4 @@
-//! Refuses to listen at an address that other machines can reach, unless the port has TLS and authentication,
-//! or `insecure` is set.
+//! Rejects non-loopback listen addresses that lack TLS and authentication, unless `insecure` is set.
 
 use std::net::SocketAddr;
 
@@ -7,10 +6,8 @@ use anyhow::bail;
 
 use crate::config::Config;
 
-/// Only warns about `dns_addr`, because DNS has no credentials to ask for.
-///
-/// # Errors
-/// If a port would be open to everybody; the error names the missing settings.
+/// Fails, naming the missing settings, if a port would be exposed without protection. `dns_addr` only
+/// causes a warning because DNS has no authentication.
 pub fn check_listen_addresses(config: &Config, peer_addr: SocketAddr) -> anyhow::Result<()> {
     let clients = missing(&[
         ("tls_cert_file and tls_key_file", config.client_tls().is_some()),
@@ -28,17 +25,17 @@ pub fn check_listen_addresses(config: &Config, peer_addr: SocketAddr) -> anyhow:
         }
         if !config.insecure {
             bail!(
-                "{setting}: {addr} can be reached from other machines; give {missing} too, or insecure if \
-                 everybody there may read and write"
+                "{setting}: {addr} is reachable from other hosts; set {missing}, or set insecure to allow \
+                 unprotected reads and writes"
             );
         }
-        tracing::warn!(setting, %addr, lacking = missing, "insecure is set: everybody who reaches this port may use it");
+        tracing::warn!(setting, %addr, lacking = missing, "insecure is set: this port is not fully protected");
     }
     if let Some(addr) = config.dns_addr
         && !addr.ip().is_loopback()
         && config.auth_file.is_some()
     {
-        tracing::warn!(%addr, "whoever reaches dns_addr learns the addresses of all instances without credentials");
+        tracing::warn!(%addr, "dns_addr exposes all instance addresses without authentication");
     }
     Ok(())
 }
@@ -63,7 +60,7 @@ mod tests {
             ("initial_cluster", "1=127.0.0.1:9761"),
         ];
         let pairs = base.iter().chain(more).copied();
-        Config::load(&Flags::from_pairs(pairs), None, []).expect("a good config")
+        Config::load(&Flags::from_pairs(pairs), None, []).expect("valid config")
     }
 
     const LOOPBACK: &str = "[::1]:9761";

@@ -1,5 +1,4 @@
-//! Checks whether a node could start with these settings on this machine, without starting one. It runs the
-//! same checks as a start.
+//! Runs the startup checks for a configuration on this host without starting a node.
 
 use std::sync::Arc;
 
@@ -20,29 +19,28 @@ use crate::storage::marker::{self, Marker, MarkerError};
 use crate::tls;
 use crate::trace::Traces;
 
-/// The result of the checks.
 #[derive(Debug)]
 pub struct Preflight {
-    /// The errors with which a start would end, and certificates that have ended.
+    /// Errors that would abort startup, plus expired certificates.
     pub problems: Vec<anyhow::Error>,
-    /// A node runs with this data directory. It holds the ports, so they were not checked.
+    /// Whether a node is already running on this data directory. If so, the ports were not checked.
     pub is_running: bool,
 }
 
-/// Runs all checks. It writes nothing, and binds the ports for a moment.
+/// Runs all checks. Writes nothing, but briefly binds the ports.
 pub async fn preflight(config: &Config) -> Preflight {
     let mut problems = Vec::new();
     let metrics = Arc::new(Metrics::with_traces(Traces::default()));
-    // Dropped at the end, before a watcher reads its files a second time.
+    // Dropped on return, before any watcher polls its files.
     let mut watchers = JoinSet::new();
     if let Some(files) = config.client_tls() {
-        problems.extend(tls::load_client_tls(files, metrics.clone()).context("TLS for clients").err());
+        problems.extend(tls::load_client_tls(files, metrics.clone()).context("client TLS").err());
     }
     if let Some(file) = &config.auth_file {
         problems.extend(Authenticator::from_file(file.clone()).err());
     }
     problems.extend(peer_tls(config, &metrics, &mut watchers).err());
-    // A node starts with them, and nobody accepts them.
+    // Expired certificates do not abort startup, but clients and peers reject them.
     let ended = tls::ended_certificates(&metrics, &WallClock::system());
     problems.extend(ended.into_iter().map(anyhow::Error::msg));
     problems.extend(EurekaPeers::new(&config.eureka_peer).err().map(anyhow::Error::from));
@@ -61,7 +59,7 @@ pub async fn preflight(config: &Config) -> Preflight {
         Ok(peer_addr) => {
             problems.extend(port_security::check_listen_addresses(config, peer_addr).err());
             if !is_running {
-                // Both stay bound until the end, as in a node, so that equal ports are found.
+                // Hold both listeners, as a node does, to detect a port conflict between them.
                 let http = listen(config.http_addr).await.context("http_addr");
                 let peer = listen(peer_addr).await.context("peer_addr");
                 problems.extend([http, peer].into_iter().filter_map(Result::err));
@@ -83,7 +81,7 @@ mod tests {
     use crate::config::Flags;
     use crate::samples::Authority;
 
-    /// Settings with ports that the system chooses.
+    /// A configuration with ephemeral ports.
     fn config(data_dir: &Path, more: &[(&str, &str)]) -> Config {
         let base = [
             ("node_id", "1"),
@@ -94,7 +92,7 @@ mod tests {
             ("initial_cluster", "1=127.0.0.1:9761"),
         ];
         let kept = base.iter().filter(|(key, _)| more.iter().all(|(other, _)| other != key));
-        Config::load(&Flags::from_pairs(kept.chain(more).copied()), None, []).expect("a good config")
+        Config::load(&Flags::from_pairs(kept.chain(more).copied()), None, []).expect("valid config")
     }
 
     async fn problems(config: &Config) -> Vec<String> {
@@ -143,7 +141,7 @@ mod tests {
         let found = problems(&config(&dir.path().join("node"), &more)).await;
         assert_eq!(found.len(), 1, "{found:#?}");
         assert!(
-            found[0].contains("cert.pem has ended on") && found[0].contains("put a new one"),
+            found[0].contains("cert.pem has ended on") && found[0].contains("replace it"),
             "{found:#?}"
         );
     }
@@ -153,7 +151,7 @@ mod tests {
         let found = problems(&config(Path::new("/proc/node"), &[("auth_file", "/no/such/auth.toml")])).await;
         assert_eq!(found.len(), 2, "{found:#?}");
         assert!(
-            found[0].contains("/no/such/auth.toml") && found[1].contains("cannot write into /proc"),
+            found[0].contains("/no/such/auth.toml") && found[1].contains("cannot write to /proc"),
             "{found:#?}"
         );
     }
@@ -169,6 +167,6 @@ mod tests {
         let found = preflight(&config).await;
         assert!(found.is_running && found.problems.is_empty(), "{found:?}");
         drop(running);
-        assert_eq!(preflight(&config).await.problems.len(), 1, "the port is another's");
+        assert_eq!(preflight(&config).await.problems.len(), 1, "the port should be reported as in use");
     }
 }

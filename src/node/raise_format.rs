@@ -1,5 +1,5 @@
-//! Raises the storage format of the cluster once every member can read a newer one. With the first format
-//! that stores a cluster id, the cluster gets its id. Only the leader does this.
+//! Upgrades the cluster's storage format, on the leader, once every member supports a newer one. The cluster
+//! ID is assigned along with the first format that can store it.
 
 use std::time::Duration;
 
@@ -9,12 +9,12 @@ use crate::propose::Proposer;
 use crate::raft::{Consensus, Peers, new_cluster_id};
 use crate::state_machine::StateMachine;
 
-/// The interval at which the leader asks the members which formats they read.
+/// How often the leader polls the members for their supported formats.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// The interval at which a new leader checks whether it has applied every committed entry.
+/// How often a new leader checks whether it has applied all committed entries.
 const APPLIED_CHECK_INTERVAL: Duration = Duration::from_millis(5);
 
-/// Raises the format step by step as members are upgraded. Returns once the cluster writes `highest`.
+/// Upgrades the format as members are upgraded. Returns once the cluster has reached `highest`.
 pub async fn raise_format(
     consensus: &Consensus,
     machine: &StateMachine,
@@ -40,8 +40,7 @@ async fn raise_while_leading(
     while !consensus.caught_up() {
         tokio::time::sleep(APPLIED_CHECK_INTERVAL).await;
     }
-    // Without any registration so far, a member that does not answer cannot have stored anything in an older
-    // format.
+    // Before the first registration, an unreachable member cannot hold any data in an older format.
     let is_new = machine.with_registry(|registry| registry.sequence() == 0);
     loop {
         let members = consensus.status().nodes;
@@ -51,10 +50,10 @@ async fn raise_while_leading(
         if let Some(to) = to.filter(|to| *to > machine.format()) {
             tracing::info!(
                 format = to.number(),
-                "every member reads this format; the cluster is to write it"
+                "all members support a newer storage format; upgrading"
             );
             if let Err(error) = proposer.propose_all_as_leader(&raise(consensus, to)).await {
-                tracing::info!(%error, "the format is not raised yet");
+                tracing::info!(%error, "storage format upgrade failed; will retry");
             }
         }
         tokio::time::sleep(CHECK_INTERVAL).await;
@@ -68,8 +67,8 @@ fn raise(consensus: &Consensus, to: StorageFormat) -> Vec<Command> {
     [Command::RaiseFormat { to }].into_iter().chain(id).collect()
 }
 
-/// The newest format, up to `highest`, that every member reads. `None` while a member does not answer, since
-/// it may come back with an older program. In a new cluster such a member is ignored.
+/// The newest format, up to `highest`, that all members support. `None` if a member is unreachable, since it
+/// may come back with an older version. Unreachable members are ignored in a new cluster.
 fn read_by_all(
     read: impl IntoIterator<Item = Option<StorageFormat>>,
     highest: StorageFormat,

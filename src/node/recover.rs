@@ -1,5 +1,5 @@
-//! Changes the members of a cluster, or their addresses, in the data directory of a stopped node. This is for
-//! clusters that cannot elect a leader.
+//! Offline recovery for a cluster that cannot elect a leader: rewrites the membership or member addresses in
+//! a stopped node's data directory.
 
 mod data_copy;
 
@@ -19,7 +19,7 @@ use crate::registry::{Change, Registry};
 use crate::state_machine::{Observer, StateMachine};
 use crate::storage::marker::{self, Marker};
 
-/// The data directory of a stopped node. The node cannot start while this value lives.
+/// A stopped node's data directory. Holds the directory lock, so the node cannot start until this is dropped.
 pub struct StoppedNode {
     dir: PathBuf,
     pub marker: Marker,
@@ -28,25 +28,22 @@ pub struct StoppedNode {
     _lock: DirLock,
 }
 
-/// The kind of recovery that follows from the members an operator names.
+/// The recovery to perform, derived from the members that the operator lists.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Recovery {
-    /// The other members are lost: this node becomes the only one.
+    /// The other members are lost, and this node becomes the only member.
     Alone { peer_addr: String },
-    /// The members stay, and some have new addresses.
+    /// The membership is unchanged, but some members have new addresses.
     Moved(BTreeMap<NodeId, AddressChange>),
 }
 
 impl Recovery {
-    /// Chooses the kind of recovery. All voters must be named to change addresses, or this node alone if the
-    /// others are lost.
-    ///
-    /// # Errors
-    /// If these members allow neither kind; the text says which members to name.
+    /// Chooses the recovery. `requested` must list either all voters, to change addresses, or only this node,
+    /// if the others are lost. Otherwise the error message explains which members to list.
     pub fn plan(node_id: NodeId, on_disk: &OnDisk, named: &BTreeMap<NodeId, String>) -> Result<Self, String> {
         let OnDisk { voters, members, .. } = on_disk;
         if members.is_empty() {
-            return Err("this node has nothing yet, and needs no recovery; start it by serve".to_owned());
+            return Err("this node has no data and needs no recovery; start it with serve".to_owned());
         }
         let names_all_voters = voters.iter().all(|id| named.contains_key(id));
         if !names_all_voters {
@@ -55,14 +52,14 @@ impl Recovery {
                     Ok(Self::Alone { peer_addr: peer_addr.clone() })
                 }
                 _ => Err(format!(
-                    "name either all voters ({}), if only addresses changed, or node {node_id} alone, if a majority is \
-                     lost; others then join it anew",
+                    "list either all voters ({}) if only addresses changed, or node {node_id} alone if quorum is \
+                     permanently lost; the others then rejoin as new nodes",
                     list(voters)
                 )),
             };
         }
         if let Some(stranger) = named.keys().find(|id| !members.contains_key(id)) {
-            return Err(format!("node {stranger} is no member; add it when the cluster runs again"));
+            return Err(format!("node {stranger} is not a member; add it once the cluster is running again"));
         }
         let moved = members.iter().filter_map(|(id, from)| {
             let to = named.get(id).filter(|to| *to != from)?;
@@ -70,7 +67,7 @@ impl Recovery {
         });
         let moved: BTreeMap<NodeId, AddressChange> = moved.collect();
         if moved.is_empty() {
-            return Err("the members are these already, at these addresses".to_owned());
+            return Err("the cluster already has these members at these addresses".to_owned());
         }
         Ok(Self::Moved(moved))
     }
@@ -80,7 +77,7 @@ fn list(ids: &BTreeSet<NodeId>) -> String {
     ids.iter().map(NodeId::to_string).collect::<Vec<_>>().join(", ")
 }
 
-/// A stopped node has no lessor and does not replicate to Eureka servers.
+/// Offline recovery has no lessor and does not replicate to Eureka servers.
 struct NoObserver;
 
 impl Observer for NoObserver {
@@ -89,27 +86,21 @@ impl Observer for NoObserver {
 }
 
 impl StoppedNode {
-    /// Locks the data directory of a stopped node, and reads its log and state.
-    ///
-    /// # Errors
-    /// If the node runs, or its data directory cannot be read.
+    /// Locks the data directory and reads its log and state. Fails if the node is running.
     pub async fn open(dir: &Path, formats: StorageFormats) -> anyhow::Result<Self> {
         let (marker, lock) = marker::claim_stopped(dir, formats)?;
         let metrics = Arc::new(Metrics::default());
         let (log, snapshots) = open_log(dir, formats, &metrics)?;
         let (store, stored) = open_state(&dir.join("state"), formats)?;
         let observer = Arc::new(NoObserver);
-        let machine = StateMachine::open(store, stored, snapshots, observer, metrics).context("the state")?;
+        let machine = StateMachine::open(store, stored, snapshots, observer, metrics).context("cannot load the state")?;
         let mut stopped = StoppedData::new(log, machine);
-        let on_disk = stopped.on_disk().await.context("the Raft log")?;
+        let on_disk = stopped.on_disk().await.context("cannot read the Raft log")?;
         Ok(Self { dir: dir.to_owned(), marker, on_disk, stopped, _lock: lock })
     }
 
-    /// Carries out the recovery durably. If more than addresses changes, it first copies the data and returns
-    /// the path of the copy.
-    ///
-    /// # Errors
-    /// If the disk fails; the recovery can be repeated then.
+    /// Durably applies the recovery. A membership change first backs up the data and returns the backup's
+    /// path. Safe to retry after a failure.
     pub async fn recover(mut self, recovery: &Recovery) -> anyhow::Result<Option<PathBuf>> {
         match recovery {
             Recovery::Moved(moved) => {
@@ -117,12 +108,12 @@ impl StoppedNode {
                 Ok(None)
             }
             Recovery::Alone { peer_addr } => {
-                self.stopped.fill_gap().await.context("the Raft log")?;
+                self.stopped.fill_gap().await.context("cannot repair the Raft log")?;
                 let OnDisk { term, index, .. } = self.on_disk;
                 let copy = data_copy::keep(&self.dir, &format!("before-recovery-{term}-{index}"));
-                let copy = copy.context("no copy can be kept, and nothing was changed")?;
+                let copy = copy.context("cannot back up the data directory; nothing was changed")?;
                 let written = self.stopped.make_only_member(self.marker.node_id, peer_addr).await;
-                written.context("the Raft log cannot be written")?;
+                written.context("cannot write the Raft log")?;
                 Ok(Some(copy))
             }
         }
@@ -137,7 +128,7 @@ mod tests {
         named.iter().map(|(id, addr)| (*id, (*addr).to_owned())).collect()
     }
 
-    /// Plans a recovery of a cluster with the voters 1 to 3 and the learner 4.
+    /// Plans a recovery for a cluster with voters 1 to 3 and learner 4.
     fn plan(node_id: NodeId, named: &[(NodeId, &str)]) -> Result<Recovery, String> {
         let members = addresses(&[(1, "a:1"), (2, "b:1"), (3, "c:1"), (4, "d:1")]);
         let on_disk = OnDisk { term: 3, index: 70, voters: BTreeSet::from([1, 2, 3]), members };
@@ -149,7 +140,7 @@ mod tests {
         let alone = Ok(Recovery::Alone { peer_addr: "b:2".to_owned() });
         assert_eq!(plan(2, &[(2, "b:2")]), alone);
         for several in [&[(3, "c:1")][..], &[(1, "a:1"), (2, "b:1")], &[(1, "a:1"), (4, "d:1")]] {
-            let reason = plan(2, several).expect_err("their logs may end differently");
+            let reason = plan(2, several).expect_err("their logs may differ");
             assert!(reason.contains("all voters (1, 2, 3)") && reason.contains("node 2 alone"), "{reason}");
         }
     }
@@ -165,7 +156,7 @@ mod tests {
         let all = plan(1, &[(1, "a:1"), (2, "b:1"), (3, "c:1")]);
         assert!(all.expect_err("nothing to do").contains("already"));
         let more = plan(1, &[(1, "a:2"), (2, "b:1"), (3, "c:1"), (5, "e:1")]);
-        assert!(more.expect_err("a stranger").contains("node 5 is no member"));
+        assert!(more.expect_err("unknown node").contains("node 5 is not a member"));
     }
 
     #[test]

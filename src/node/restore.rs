@@ -1,4 +1,4 @@
-//! Makes a data directory for one node of a new cluster from a backup of another cluster.
+//! Restores a backup into the data directory of one node of a new cluster.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -21,15 +21,13 @@ pub struct RestoreTarget {
     pub members: BTreeMap<NodeId, String>,
 }
 
-/// Fills the directory. If this is interrupted, no node starts with what is there, and it can be run again.
-///
-/// # Errors
-/// If the directory is not empty, or cannot be written.
+/// Populates the data directory, which must be empty. If interrupted, no node will start from the partial
+/// result, and the restore can be rerun.
 pub async fn restore(target: &RestoreTarget, backup: &Backup) -> anyhow::Result<Seeded> {
     let RestoreTarget { data_dir, node_id, cluster_name, members } = target;
     let provisioning = marker::provision(data_dir)?;
     let seeded = seed(data_dir, *node_id, members, backup).await;
-    let seeded = seeded.with_context(|| format!("cannot fill {}", data_dir.display()))?;
+    let seeded = seeded.with_context(|| format!("cannot restore into {}", data_dir.display()))?;
     provisioning.finish(&Marker {
         format_version: StorageFormats::THIS.newest().number(),
         cluster_uid: Some(seeded.cluster_id),

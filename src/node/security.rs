@@ -1,4 +1,4 @@
-//! Loads certificates, keys and accounts, and starts the tasks that reload them when their files change.
+//! Loads certificates, keys and credentials, and spawns the tasks that reload them when their files change.
 
 use std::sync::Arc;
 
@@ -11,10 +11,7 @@ use crate::http::{AccessControl, Guard};
 use crate::metrics::Metrics;
 use crate::tls::{self, PeerTls};
 
-/// TLS and authentication for the HTTP port, as far as they are configured.
-///
-/// # Errors
-/// If a certificate, key or `auth_file` cannot be read or used.
+/// Sets up TLS and authentication for the HTTP port, if configured.
 pub fn http_guard(
     config: &Config,
     metrics: &Arc<Metrics>,
@@ -23,7 +20,7 @@ pub fn http_guard(
     let tls = match config.client_tls() {
         None => None,
         Some(files) => {
-            let (tls, watcher) = tls::load_client_tls(files, metrics.clone()).context("TLS for clients")?;
+            let (tls, watcher) = tls::load_client_tls(files, metrics.clone()).context("client TLS")?;
             watchers.spawn(watcher.run());
             Some(tls)
         }
@@ -39,10 +36,7 @@ pub fn http_guard(
     Ok(Guard { tls, access_control: AccessControl::new(config, authenticator) })
 }
 
-/// TLS for connections between nodes; `None` if it is not configured.
-///
-/// # Errors
-/// If a certificate, key or authority cannot be read or used.
+/// Sets up TLS for peer connections, if configured.
 pub fn peer_tls(
     config: &Config,
     metrics: &Arc<Metrics>,
@@ -52,7 +46,7 @@ pub fn peer_tls(
         return Ok(None);
     };
     let peers = tls::load_peer_tls(files, config.peer_addr.to_string(), metrics.clone());
-    let (tls, watcher) = peers.context("TLS between nodes")?;
+    let (tls, watcher) = peers.context("peer TLS")?;
     watchers.spawn(watcher.run());
     Ok(Some(tls))
 }

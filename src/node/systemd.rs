@@ -1,5 +1,4 @@
-//! Reports to systemd by `sd_notify`: that the node is ready, its role, signs of life for the watchdog, and
-//! that it stops.
+//! systemd integration through `sd_notify`: readiness, status, watchdog pings and shutdown.
 
 use std::env;
 use std::io;
@@ -11,15 +10,15 @@ use tokio::time::{sleep, timeout};
 use crate::raft::{Consensus, Role};
 use crate::runtime::blocking;
 
-/// The interval at which the status is reported if it has changed.
+/// How often to check for a status change to report.
 const STATUS_INTERVAL: Duration = Duration::from_secs(1);
-/// The watchdog gets signs of life no more often than this.
+/// Minimum interval between watchdog pings.
 const LEAST_INTERVAL: Duration = Duration::from_millis(10);
-/// How long a stopping node waits for systemd to read from the socket.
+/// How long to wait for systemd to accept the shutdown notification.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// Reports that the node is ready, and then its role and signs of life, until it is dropped. A node is ready
-/// without a quorum too: otherwise the first of three nodes would not finish starting before the second.
+/// Signals readiness, then sends status updates and watchdog pings until dropped. Readiness does not require
+/// a quorum; otherwise the first of three nodes could not finish starting before the second.
 pub async fn report_status(consensus: Consensus) {
     if !is_supervised() {
         return;
@@ -29,7 +28,7 @@ pub async fn report_status(consensus: Consensus) {
         watchdog.map_or(STATUS_INTERVAL, |limit| (limit / 2).clamp(LEAST_INTERVAL, STATUS_INTERVAL));
     let mut reported = status_text(&consensus);
     if let Err(error) = notify(format!("READY=1\nSTATUS={reported}")).await {
-        tracing::warn!(%error, "cannot write to the socket in NOTIFY_SOCKET: systemd does not learn that this node is ready");
+        tracing::warn!(%error, "cannot write to NOTIFY_SOCKET: systemd will not see this node as ready");
         return;
     }
     loop {
@@ -40,7 +39,7 @@ pub async fn report_status(consensus: Consensus) {
         if !lines.is_empty()
             && let Err(error) = notify(lines.join("\n")).await
         {
-            tracing::debug!(%error, "cannot report the status to systemd");
+            tracing::debug!(%error, "failed to report status to systemd");
         }
         reported = now;
         sleep(interval).await;
@@ -49,7 +48,7 @@ pub async fn report_status(consensus: Consensus) {
 
 pub async fn notify_stopping() {
     if is_supervised() {
-        // systemd waits for the end of the process even if this report is lost.
+        // systemd waits for the process to exit even if this notification is lost.
         let _ = timeout(PATIENCE, notify("STOPPING=1\nSTATUS=stopping".to_owned())).await;
     }
 }
@@ -58,7 +57,7 @@ fn is_supervised() -> bool {
     env::var_os("NOTIFY_SOCKET").is_some()
 }
 
-/// Writes on a blocking thread, because systemd may be slow to read.
+/// Runs on a blocking thread because systemd may be slow to read the socket.
 async fn notify(state: String) -> io::Result<()> {
     blocking(move || sd_notify::notify(&[NotifyState::Custom(&state)])).await.flatten()
 }
@@ -67,8 +66,8 @@ fn status_text(consensus: &Consensus) -> String {
     let status = consensus.status();
     let leader = status.leader_id.filter(|_| consensus.knows_leader());
     match (status.role, leader) {
-        (Role::Leader, Some(_)) => format!("leads in term {}", status.term),
+        (Role::Leader, Some(_)) => format!("leader in term {}", status.term),
         (role, Some(leader)) => format!("{} of node {leader} in term {}", role.as_str(), status.term),
-        (role, None) => format!("{}, knows no leader", role.as_str()),
+        (role, None) => format!("{}, no known leader", role.as_str()),
     }
 }

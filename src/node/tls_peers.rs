@@ -1,4 +1,4 @@
-//! TLS connections between nodes, outgoing and incoming.
+//! Incoming and outgoing TLS connections between peers.
 
 use std::io;
 use std::net::SocketAddr;
@@ -19,21 +19,21 @@ use crate::logging::LogThrottle;
 use crate::raft::{Connector, Resolver};
 use crate::tls::{PeerTls, RemoteSide, is_without_tls, log_if_certificate_refused, outdated_certificate};
 
-/// Longer than the time that a peer takes to give up connecting.
+/// Longer than a peer's connect timeout.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
-/// Limit of handshakes at the same time. Further connections are closed, since the peer would give up while
-/// they wait.
+/// Maximum concurrent handshakes. Excess connections are closed rather than queued, since the peer would time
+/// out while waiting.
 const HANDSHAKES: usize = 64;
-/// The pause after an error of `accept`, which mostly means that no file descriptors are left.
+/// Delay after an `accept` error, which usually means that file descriptors are exhausted.
 const ACCEPT_RETRY: Duration = Duration::from_millis(50);
-/// Refused connections are logged at most this often.
+/// Minimum interval between log messages about rejected connections.
 const REFUSAL_LOG_INTERVAL: Duration = Duration::from_secs(1);
-/// Errors of `accept` are logged at most this often.
+/// Minimum interval between log messages about `accept` errors.
 const FAILURE_LOG_INTERVAL: Duration = Duration::from_secs(60);
 
-const TLS_EVERYWHERE: &str = "give that one peer_tls_cert_file, peer_tls_key_file and peer_tls_ca_file too";
+const TLS_EVERYWHERE: &str = "set peer_tls_cert_file, peer_tls_key_file and peer_tls_ca_file on that node";
 
-/// Connects to peers whose certificate is from the configured authority and names the host of their address.
+/// Connects to peers over TLS, verifying their certificate against the configured CA and their host name.
 #[derive(Debug)]
 pub struct TlsPeerConnector {
     pub tls: PeerTls,
@@ -54,7 +54,7 @@ async fn dial(
     resolver: Resolver,
     peer: Uri,
 ) -> io::Result<TokioIo<client::TlsStream<TcpStream>>> {
-    let host = peer.host().ok_or_else(|| io::Error::other(format!("{peer} is no address of a peer")))?;
+    let host = peer.host().ok_or_else(|| io::Error::other(format!("peer address {peer} has no host")))?;
     let name = host.trim_matches(['[', ']']).to_owned();
     let name = ServerName::try_from(name).map_err(io::Error::other)?;
     let stream = resolver.connector().call(peer).await.map_err(io::Error::other)?;
@@ -68,14 +68,13 @@ async fn dial(
         if !is_without_tls(&error) {
             return error;
         }
-        io::Error::other(format!("it does not speak TLS, and this node does; {TLS_EVERYWHERE}"))
+        io::Error::other(format!("this node uses TLS but the peer does not; {TLS_EVERYWHERE}"))
     })
 }
 
 type Peer = server::TlsStream<TcpStream>;
 
-/// Accepts connections from peers with a certificate of the configured authority. Stops accepting when it is
-/// dropped.
+/// Accepts connections from peers with a certificate from the configured CA, until the stream is dropped.
 pub fn incoming(listener: TcpListener, tls: PeerTls) -> impl Stream<Item = io::Result<Peer>> + Send {
     let (accepted, mut peers) = mpsc::channel(1);
     tokio::spawn(accept(listener, tls, accepted));
@@ -96,7 +95,7 @@ async fn accept(listener: TcpListener, tls: PeerTls, accepted: mpsc::Sender<Peer
             }
             connected = listener.accept() => match connected {
                 Ok((_, from)) if handshakes.len() >= HANDSHAKES => {
-                    log_refusal(&mut refusals, from, &io::Error::other("too many others are connecting"));
+                    log_refusal(&mut refusals, from, &io::Error::other("too many concurrent handshakes"));
                 }
                 Ok((stream, from)) => {
                     let acceptor = TlsAcceptor::from(tls.current().accepting.clone());
@@ -105,7 +104,7 @@ async fn accept(listener: TcpListener, tls: PeerTls, accepted: mpsc::Sender<Peer
                 }
                 Err(error) => {
                     if let Some(suppressed) = failures.due() {
-                        tracing::warn!(%error, untold = suppressed, "cannot accept a connection of a peer; trying again");
+                        tracing::warn!(%error, untold = suppressed, "failed to accept peer connection; retrying");
                     }
                     tokio::time::sleep(ACCEPT_RETRY).await;
                 }
@@ -117,7 +116,7 @@ async fn accept(listener: TcpListener, tls: PeerTls, accepted: mpsc::Sender<Peer
 async fn handshake(acceptor: TlsAcceptor, stream: TcpStream, accepted: mpsc::Sender<Peer>) -> io::Result<()> {
     stream.set_nodelay(true)?;
     let peer = tokio::time::timeout(HANDSHAKE_TIMEOUT, acceptor.accept(stream)).await??;
-    // Sending fails only when this node stops.
+    // Sending fails only during shutdown.
     let _ = accepted.send(peer).await;
     Ok(())
 }
@@ -130,15 +129,15 @@ fn log_refusal(refusals: &mut LogThrottle, from: SocketAddr, reason: &io::Error)
         return;
     };
     let advice = if is_without_tls(reason) {
-        format!("{TLS_EVERYWHERE}, as it comes without TLS")
+        format!("{TLS_EVERYWHERE}, which connected without TLS")
     } else if let Some(problem) = outdated_certificate(reason) {
         format!("its certificate {problem}")
     } else {
-        "look at its certificate and at both peer_tls_ca_file".to_owned()
+        "check its certificate, and peer_tls_ca_file on both nodes".to_owned()
     };
     tracing::warn!(
         %from, %reason, untold = suppressed,
-        "a connection to the peer port is refused; if it is a node's, {advice}"
+        "rejected connection on the peer port; if it came from a node, {advice}"
     );
 }
 
@@ -173,12 +172,12 @@ mod tests {
         let answering = async {
             let (mut stream, _) = listener.accept().await.unwrap();
             stream.read_u8().await.unwrap();
-            // The settings that HTTP/2 begins with.
+            // The SETTINGS frame that starts a plaintext HTTP/2 connection.
             stream.write_all(&[0, 0, 0, 4, 0, 0, 0, 0, 0]).await.unwrap();
             stream
         };
         let (dialed, _stream) = tokio::join!(dial(tls, Resolver::system(), peer), answering);
-        let error = dialed.expect_err("no TLS").to_string();
-        assert!(error.contains("it does not speak TLS") && error.contains("peer_tls_ca_file"), "{error}");
+        let error = dialed.expect_err("peer has no TLS").to_string();
+        assert!(error.contains("but the peer does not") && error.contains("peer_tls_ca_file"), "{error}");
     }
 }

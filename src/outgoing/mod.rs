@@ -1,7 +1,7 @@
-//! Sends the changes of instances to [Eureka servers](eureka_peers) and [webhooks]. Only the leader does.
+//! Delivers instance changes to [Eureka peers](eureka_peers) and [webhooks]. Runs only on the leader.
 //!
-//! How far each [`Receiver`] has come is stored in the log, by the receiver's key. The next leader goes on from there, and sends
-//! what came after it once more.
+//! The progress of each [`ChangeSink`] is checkpointed in the log under its key. A new leader resumes from
+//! the checkpoint, so changes after it may be delivered twice.
 
 pub mod eureka_peers;
 mod progress;
@@ -19,33 +19,30 @@ use webhooks::Webhooks;
 
 pub use progress::keep_progress;
 
-/// Somebody outside who is sent changes.
+/// An external destination for changes.
 pub trait Receiver: Send + Sync + 'static {
-    /// Its kind, for people.
+    /// A human-readable name for this type of sink.
     fn kind(&self) -> &'static str;
 
-    /// The key of its progress in the replicated state.
+    /// The key under which its progress is stored in the replicated state.
     fn key(&self) -> &str;
 
-    /// It has all changes up to this time of the log's clock, in epoch milliseconds. `None` if that is not known.
+    /// Log time (epoch milliseconds) up to which it has received all changes, if known.
     fn received_ms(&self) -> Option<i64>;
 
-    /// Its progress is stored again once it has come this much further.
+    /// How far its progress must advance before a new checkpoint is written.
     fn progress_step_ms(&self) -> i64;
 
-    /// Sends changes from its progress on. Runs until it is dropped, when this node no longer leads.
+    /// Delivers changes, starting at the last checkpoint. Runs until dropped on loss of leadership.
     fn send<'s>(&'s self, machine: &'s StateMachine, proposer: &'s Proposer) -> BoxFuture<'s, ()>;
 }
 
-/// Does work that grows with the registry on a blocking thread.
-///
-/// # Panics
-/// If the work does.
+/// Runs work that scales with the registry size on a blocking thread. Propagates panics.
 async fn off_thread<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
-    blocking(work).await.expect("the work does not panic")
+    blocking(work).await.expect("blocking task panicked")
 }
 
-/// The configured receivers.
+/// The configured sinks.
 #[derive(Clone, Default)]
 pub struct Outgoing {
     pub eureka_peers: Arc<EurekaPeers>,

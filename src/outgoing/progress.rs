@@ -1,4 +1,4 @@
-//! Stores in the log how far each receiver has come.
+//! Checkpoints the delivery progress of each sink in the log.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,14 +9,13 @@ use crate::propose::Proposer;
 use crate::registry::PeerProgress;
 use crate::state_machine::StateMachine;
 
-/// How often it is checked how far the receivers have come.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// The same until all have a progress: the next leader would take a receiver without one for a new one.
+/// Faster poll interval until every sink has a checkpoint: the next leader would treat one without as new.
 const FIRST_INTERVAL: Duration = Duration::from_millis(100);
-/// The progress of a receiver that was sent nothing yet in a new cluster. It is before all changes.
+/// Progress of a sink that has received nothing yet in a new cluster. Precedes every change.
 pub const NOTHING_RECEIVED_MS: i64 = 1;
 
-/// Proposes the progress of all receivers when one has come far enough. Runs until it is dropped.
+/// Proposes a checkpoint for all sinks whenever one of them has advanced far enough. Runs until dropped.
 pub async fn keep_progress(receivers: &[Arc<dyn Receiver>], machine: &StateMachine, proposer: &Proposer) {
     let mut pause = FIRST_INTERVAL;
     loop {
@@ -29,12 +28,12 @@ pub async fn keep_progress(receivers: &[Arc<dyn Receiver>], machine: &StateMachi
         if let Some(progress) = due(receivers, &known)
             && let Err(error) = proposer.propose_as_leader(&Command::SetPeerProgress { progress }).await
         {
-            tracing::debug!(%error, "the progress of webhooks and Eureka servers is not stored yet");
+            tracing::debug!(%error, "failed to checkpoint webhook and Eureka peer progress");
         }
     }
 }
 
-/// The progress of these receivers and of no others, if it has to be stored again.
+/// Returns the progress to store, if a checkpoint is due. Sinks that are no longer configured are omitted.
 fn due(receivers: &[Arc<dyn Receiver>], known: &PeerProgress) -> Option<PeerProgress> {
     let (mut progress, mut is_due) = (PeerProgress::new(), false);
     for receiver in receivers {
@@ -90,8 +89,8 @@ mod tests {
         let known = [("a", 100), ("b", 100)];
         assert_eq!(due(&[("a", Some(109)), ("b", None)], &known), None);
         assert_eq!(due(&[("a", Some(110)), ("b", Some(101))], &known).as_deref(), Some("a 110, b 101"));
-        assert_eq!(due(&[("a", Some(50)), ("b", None)], &known), None, "it never goes back");
+        assert_eq!(due(&[("a", Some(50)), ("b", None)], &known), None, "progress never regresses");
         assert_eq!(due(&[("a", Some(50)), ("c", Some(7))], &known).as_deref(), Some("a 100, c 7"));
-        assert_eq!(due(&[("a", None), ("c", None)], &known[..1]), None, "nothing is known of a new one yet");
+        assert_eq!(due(&[("a", None), ("c", None)], &known[..1]), None, "a new sink has no progress yet");
     }
 }

@@ -1,4 +1,4 @@
-//! The gRPC service for the other nodes of the cluster.
+//! The gRPC peer service.
 
 mod recipient;
 
@@ -25,7 +25,7 @@ use crate::trace::Parent;
 
 pub use recipient::RecipientCheck;
 
-/// How many batches of one follower are proposed at the same time. It sends few.
+/// Maximum number of batches from one follower that are proposed concurrently. Followers stay well below it.
 const MAX_FORWARDED: usize = 16;
 
 pub struct PeerService {
@@ -49,12 +49,12 @@ impl PeerService {
         Self { consensus, machine, proposer, peers, readers, http_addr }
     }
 
-    /// Checks that the sender knows the cluster's id, which requests that change the log or elect a leader require.
+    /// Requires the sender to know the cluster ID. Guards RPCs that change the log or elect a leader.
     fn check_cluster<T>(&self, request: &Request<T>) -> Result<(), Status> {
         match self.consensus.identity().check(request.metadata()) {
             Ok(Sender::SameCluster) => Ok(()),
             Ok(Sender::Unidentified) => Err(Status::failed_precondition(format!(
-                "this node belongs to the cluster {}, and the sender does not know that id",
+                "this node belongs to cluster {}, but the request does not carry that cluster ID",
                 self.consensus.identity()
             ))),
             Err(error) => Err(Status::failed_precondition(error.to_string())),
@@ -164,7 +164,7 @@ impl Peer for PeerService {
                 let peer::ForwardRequest { commands, count, id, format, deferrable, trace_parent, .. } =
                     request?;
                 if is_late {
-                    tracing::debug!("a forwarded batch arrived late, and is not proposed");
+                    tracing::debug!("dropping forwarded batch that arrived late");
                     return Ok(peer::ForwardResponse { result: Some(ForwardResult::NotLeader(true)), id });
                 }
                 let format = StorageFormat::from_stored(format);
@@ -196,7 +196,7 @@ impl Peer for PeerService {
         request: Request<peer::MembershipChange>,
     ) -> Answer<peer::MembershipResponse> {
         let change = MembershipChange::from_message(request.into_inner())
-            .ok_or_else(|| Status::unimplemented("a change that this node's version does not know"))?;
+            .ok_or_else(|| Status::unimplemented("membership change not supported by this version"))?;
         let changed = self.consensus.change_membership_as_leader(&self.peers, &change).await;
         Ok(Response::new(changed.into()))
     }
@@ -218,7 +218,7 @@ impl Peer for PeerService {
             .partition(|checkpoint| hashes.is_independent_at(checkpoint.index));
         let formats = self.consensus.formats();
         let readers = self.readers.clone();
-        // With 100,000 readers this takes some hundredths of a second.
+        // Takes tens of milliseconds with 100,000 readers.
         let longest_interval = blocking(move || readers.longest_interval(Instant::now())).await;
         let longest_interval = longest_interval.unwrap_or_default();
         Ok(Response::new(peer::DescribeResponse {

@@ -1,5 +1,5 @@
-//! Refuses requests for another cluster or another node. If this node answered them, the sender would count it as that
-//! node.
+//! Rejects requests addressed to another cluster or node. If this node responded, the sender would mistake
+//! it for the intended recipient.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -12,7 +12,7 @@ use crate::logging::TextThrottle;
 use crate::raft::{Identity, NodeId, TO_HEADER};
 use crate::runtime::lock;
 
-/// How long the same refusal is not logged again: senders try many times a second, and there may be several.
+/// Minimum interval between identical log lines: several senders may each retry many times per second.
 const LOG_AGAIN: Duration = Duration::from_secs(60);
 
 #[derive(Clone)]
@@ -27,8 +27,7 @@ impl RecipientCheck {
         Self { identity, node_id, logged: Arc::new(Mutex::new(TextThrottle::new(LOG_AGAIN))) }
     }
 
-    /// # Errors
-    /// A sentence that names this node and the one that the request is for, if they differ.
+    /// The error names both this node and the intended recipient.
     fn check(&self, headers: &MetadataMap) -> Result<(), String> {
         let to = headers.get(TO_HEADER).and_then(|to| to.to_str().ok()).unwrap_or("?");
         let checked = self.identity.check(headers);
@@ -45,7 +44,7 @@ impl RecipientCheck {
     fn log(&self, refusal: &str) {
         if lock(&self.logged).is_due(refusal) {
             tracing::warn!(
-                "a request for another node arrived here: {refusal}; check the peer addresses of both"
+                "rejected peer request addressed to another node: {refusal}; check both peer addresses"
             );
         }
     }

@@ -1,4 +1,4 @@
-//! The proposals that are in no batch yet, and the time at which the next batch is sent.
+//! Queues proposals and decides when the next batch is sent.
 
 use std::time::Duration;
 
@@ -8,34 +8,33 @@ use tokio::time::{Instant, timeout_at};
 use super::{Proposal, Request};
 
 const BATCH_COMMANDS: u32 = 4096;
-/// A batch is closed when the next proposal would make it larger than this; a proposal that is larger
-/// is a batch of its own.
+/// Maximum batch size in bytes. A single proposal that exceeds it forms its own batch.
 const BATCH_BYTES: usize = 1 << 20;
-/// A batch with so many commands is sent at once: more of them would hardly make each of them cheaper.
+/// A batch with this many commands is sent immediately: a larger one would barely lower the cost per command.
 pub(super) const LARGE_BATCH: u32 = 256;
-/// If fewer commands are expected, waiting for more would cost their senders more time than it saves the machine.
+/// If fewer commands than this are expected, lingering adds more latency than it saves in CPU time.
 pub(super) const LEAST_TO_GATHER: u32 = 16;
-/// How long after a batch the next one waits for more commands, by a clock of whole milliseconds: about the time that a
-/// client takes to send again.
+/// Maximum time to linger for more commands after a batch, roughly a client's turnaround time. Subject to
+/// the timer's millisecond granularity.
 pub(super) const LONGEST_WAIT: Duration = Duration::from_millis(1);
 
 pub struct BatchQueue {
     proposals: mpsc::Receiver<Proposal>,
-    /// The next batch, which waits for more commands or for [`BatchQueue::take_batch`].
+    /// The batch being assembled, until [`BatchQueue::take_batch`] takes it.
     batch: Vec<Proposal>,
     commands: u32,
     bytes: usize,
-    /// Whether the batch has a command that is not deferrable.
+    /// Whether the batch contains a non-deferrable command.
     is_urgent: bool,
-    /// When the batch has to be sent at the latest; `None` if it is empty.
+    /// Deadline for sending the batch, or `None` if it is empty.
     send_at: Option<Instant>,
-    /// A proposal that did not fit into the last batch.
+    /// A proposal that did not fit into the batch and will start the next one.
     leftover: Option<Proposal>,
-    /// The number of commands in the last batch.
+    /// Number of commands in the previous batch.
     last_commands: u32,
-    /// An urgent batch waits until it has so many commands.
+    /// An urgent batch lingers until it has this many commands.
     wanted_commands: u32,
-    /// An urgent batch does not wait longer than this.
+    /// Deadline for an urgent batch to stop lingering.
     gather_until: Option<Instant>,
 }
 
@@ -59,14 +58,14 @@ impl BatchQueue {
         self.batch.is_empty() && self.leftover.is_none() && self.proposals.is_empty()
     }
 
-    /// Returns true when a batch has to be sent, and false if there will be no more batches.
+    /// Waits until a batch is due and returns true, or returns false once the queue is closed and drained.
     ///
-    /// Deferrable commands wait for the next flush, which is `until_flush` away. All others are sent at once, unless
-    /// `gathers` is set and they come right after the last batch: then they wait until half as many commands have arrived
-    /// as were written lately. Those senders send again when they have their answers, and a small batch costs as much as
-    /// a large one.
+    /// Deferrable commands wait for the next flush, `until_flush` from now. Other commands are sent
+    /// immediately, unless `linger` is set and they arrive right after the previous batch. In that case the
+    /// batch waits for half of the recent command count: those clients send again as soon as they get a
+    /// response, and a small batch costs as much as a large one.
     ///
-    /// Dropping the future loses no proposal.
+    /// This method is cancel safe.
     pub async fn batch_due(&mut self, until_flush: impl Fn() -> Duration, gathers: bool) -> bool {
         if self.batch.is_empty() {
             self.gather_until = gathers.then(|| Instant::now() + LONGEST_WAIT);
@@ -94,9 +93,9 @@ impl BatchQueue {
         }
     }
 
-    /// Takes the waiting proposals, as many as fit into one batch.
+    /// Takes as many queued proposals as fit into one batch.
     pub fn take_batch(&mut self) -> Vec<Proposal> {
-        // They are sent now, so that their flush does not matter.
+        // The batch is sent now, so the flush time is irrelevant.
         self.fill(Duration::default);
         self.last_commands = self.commands;
         self.commands = 0;
@@ -106,7 +105,7 @@ impl BatchQueue {
         std::mem::take(&mut self.batch)
     }
 
-    /// Moves proposals from the queue into the batch while they fit, and returns how many commands it has then.
+    /// Moves queued proposals into the batch while they fit. Returns the batch's command count.
     fn fill(&mut self, until_flush: impl Fn() -> Duration) -> u32 {
         let mut leftover = self.leftover.take();
         while self.leftover.is_none()
@@ -117,7 +116,7 @@ impl BatchQueue {
         self.commands
     }
 
-    /// Adds a proposal to the batch, or keeps it for the next one if it does not fit.
+    /// Adds a proposal to the batch, or saves it for the next one if it does not fit.
     fn add(&mut self, proposal: Proposal, until_flush: impl Fn() -> Duration) {
         let Request { commands, deferrable, .. } = &proposal.request;
         let (commands, bytes) = (self.commands + commands.count(), self.bytes + commands.len());

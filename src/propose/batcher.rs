@@ -1,4 +1,4 @@
-//! The task that makes batches and sends them.
+//! The task that assembles batches and sends them.
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
@@ -9,11 +9,11 @@ use super::batch_queue::BatchQueue;
 use super::flush_schedule::FlushSchedule;
 use super::route::Route;
 
-/// How often a batch yields to other tasks before it is sent. Clients that got the answers of the last batch send again at
-/// about the same time, and their requests are read meanwhile; a yield costs next to nothing if there are none.
+/// Number of yields before a batch is sent. Clients served by the previous batch send again at about the same
+/// time, and yielding lets their requests be read. A yield is nearly free if there are none.
 const YIELDS_TO_GATHER: usize = 10;
 
-/// Decides the proposals of a [`Proposer`](super::Proposer).
+/// Batches and submits the proposals of a [`Proposer`](super::Proposer).
 pub struct Batcher {
     pub(super) queue: BatchQueue,
     pub(super) flush_schedule: FlushSchedule,
@@ -22,7 +22,7 @@ pub struct Batcher {
 }
 
 impl Batcher {
-    /// Runs until every [`Proposer`](super::Proposer) is gone and every batch has been answered.
+    /// Runs until every [`Proposer`](super::Proposer) is dropped and all in-flight batches have completed.
     pub async fn run(self) {
         let Batcher { mut queue, flush_schedule, route, undecided_since } = self;
         let until_flush = || flush_schedule.next(route.leads());

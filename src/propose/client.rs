@@ -1,18 +1,17 @@
-//! Tells whether the client that sent a write still waits for the answer.
+//! Detects whether the client that sent a write is still connected.
 //!
-//! A client that gave up has closed its connection, and may have said something else at another node since. A node that
-//! was frozen meanwhile still has the old request, in a socket or in a queue, and must not carry it out.
+//! A client that timed out closes its connection and may since have sent a newer write to another node. A
+//! node that was frozen in the meantime still has the stale request in a socket or queue and must drop it.
 
 use std::fmt::Debug;
 use std::sync::{Arc, Weak};
 
-/// The socket of a client's connection.
 pub trait ClientSocket: Debug + Send + Sync {
-    /// Whether the client has closed the connection, or only its sending side: both look the same.
+    /// Whether the client has closed the connection. A half-close is indistinguishable from a full close.
     fn is_closed(&self) -> bool;
 }
 
-/// The connection of the client that sent a write. By default there is none: the node itself writes.
+/// The connection that a write arrived on. The default value has none and is used for internal writes.
 #[derive(Debug, Clone, Default)]
 pub struct ClientConnection(Option<Weak<dyn ClientSocket>>);
 
@@ -22,7 +21,7 @@ impl ClientConnection {
         Self(Some(socket))
     }
 
-    /// Whether the client has gone. What it asked for must not be written then, unless that is under way already.
+    /// Whether the client has disconnected. If so, its write must be dropped unless it is already in flight.
     pub fn has_ended(&self) -> bool {
         self.0.as_ref().is_some_and(|socket| socket.upgrade().is_none_or(|socket| socket.is_closed()))
     }

@@ -1,19 +1,19 @@
-//! The moments at which batches of deferrable commands are sent.
+//! Schedules flushes of deferrable commands.
 
 use std::time::Duration;
 
 use crate::runtime::WallClock;
 
-/// The time between two flushes: longer than a batch takes, and much shorter than a second, the shortest interval at which
-/// clients renew a lease.
+/// Interval between flushes: longer than a batch takes to commit, and well below the shortest renewal
+/// interval of one second.
 pub const PERIOD: Duration = Duration::from_millis(100);
-/// The period is at most the write timeout divided by this.
+/// The flush interval is capped at 1/N of the write timeout.
 const PERIODS_IN_TIMEOUT: u32 = 10;
-/// The leader flushes later than the followers, by the period divided by this: what they forwarded has arrived then.
+/// The leader flushes 1/N of an interval after the followers, so that their forwarded commands have arrived.
 const LEADER_DELAY_DIVISOR: i64 = 20;
 
-/// Flushes happen at the same moments in all nodes, as far as their wall clocks agree. If they do not, commands that a
-/// follower forwards wait for the leader's next flush. No command waits longer than one period in each node.
+/// Aligns flushes across nodes by wall clock. With clock skew, forwarded commands wait for the leader's next
+/// flush. A command waits at most one interval on each node.
 pub struct FlushSchedule {
     wall_clock: WallClock,
     period_ms: i64,
@@ -25,7 +25,7 @@ impl FlushSchedule {
         Self { wall_clock, period_ms: i64::try_from(period.as_millis()).unwrap_or(i64::MAX).max(1) }
     }
 
-    /// The time until the next flush of this node.
+    /// Time until this node's next flush.
     pub fn next(&self, leads: bool) -> Duration {
         let later_ms = if leads { self.period_ms / LEADER_DELAY_DIVISOR } else { 0 };
         let since_last_ms = self.wall_clock.epoch_ms().wrapping_sub(later_ms).rem_euclid(self.period_ms);

@@ -1,11 +1,11 @@
-//! Group commit: commands that arrive while a batch is being written make up the next batch.
+//! Group commit: commands that arrive while one batch is in flight form the next batch.
 //!
-//! Before a batch is sent, requests that have already arrived at this node's sockets are read. Under load, the leader's
-//! batches also wait a moment for more commands. Deferrable commands wait longer.
+//! Before a batch is sent, requests already waiting on this node's sockets are read. Under load, the leader
+//! also lingers briefly for more commands. Deferrable commands wait longer.
 //!
-//! The leader writes its batches to the log; a follower forwards them to the leader, whose own
-//! batches they join. A command is answered only when this node has applied it, so that its sender reads
-//! its own write here.
+//! The leader appends its batches to the log. A follower forwards its batches to the leader, which merges
+//! them into its own. A proposal completes only after this node has applied it, which gives clients
+//! read-your-writes consistency on this node.
 
 mod batch_queue;
 mod batcher;
@@ -39,33 +39,33 @@ use flush_schedule::FlushSchedule;
 use retry::Retry;
 use route::Route;
 
-/// So many proposals can wait for a batch; further ones are refused.
+/// Maximum number of queued proposals. Further proposals are rejected.
 const QUEUE: usize = 16_384;
-/// A follower may have applied the entry that raises the format a moment before this leader.
+/// How long to wait for a format upgrade that a forwarding follower may have applied just before the leader.
 const FORMAT_PATIENCE: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
-    #[error("too many writes are waiting; nothing was written, try again")]
+    #[error("too many pending writes; nothing was written, try again")]
     Overloaded,
-    #[error("this node does not lead; nothing was written")]
+    #[error("this node is not the leader; nothing was written")]
     NotLeader,
-    #[error("no leader with a quorum in time")]
+    #[error("timed out waiting for a leader with a quorum")]
     NoQuorum,
-    #[error("not decided in time, or the leader was lost meanwhile; it may have been written or not")]
+    #[error("timed out or lost the leader; the write may or may not have been applied")]
     Unknown,
-    #[error("Raft has stopped on this node; look into its log")]
+    #[error("Raft has stopped on this node; check its logs")]
     Stopped,
-    #[error("some node runs an older program that cannot read this; upgrade every node first")]
+    #[error("a node runs an older version that does not support this write; upgrade every node first")]
     TooNew,
-    #[error("the client had closed its connection; nothing was written")]
+    #[error("the client disconnected; nothing was written")]
     ClientGone,
 }
 
-/// The result of a command that is in the log.
+/// The result of a committed command.
 #[derive(Debug)]
 pub struct Decided {
-    /// The index of its log entry, which it shares with other commands.
+    /// Index of the log entry, shared by all commands in the batch.
     pub log_index: u64,
     pub outcome: Outcome,
 }
@@ -85,7 +85,7 @@ impl ProposeError {
 
     fn count(self, failed: &FailedProposals) {
         let counter = match self {
-            // Counted where it is found: with the connection, its request has mostly gone too.
+            // Counted at the point of detection, because the request future is usually dropped by now.
             ProposeError::ClientGone => return,
             ProposeError::Overloaded => &failed.overloaded,
             ProposeError::NotLeader => &failed.not_leader,
@@ -100,15 +100,15 @@ impl ProposeError {
 
 type Answer = Result<Written, ProposeError>;
 
-/// Who waits for the answer.
+/// Who submitted a proposal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Source {
     Client,
-    /// It has a shorter timeout than clients, and sends again what is not decided by then.
+    /// A replicating Eureka server. It has a shorter timeout than clients and retries on its own.
     EurekaServer,
-    /// A follower that forwarded its clients' commands, which must not be forwarded again.
+    /// A follower that forwarded its clients' commands. They must not be forwarded again.
     Peer,
-    /// Its decisions are valid only while this node leads.
+    /// The leader itself. Its commands are only valid while this node remains the leader.
     Lessor,
 }
 
@@ -125,15 +125,15 @@ impl Source {
     }
 }
 
-/// Commands of one sender.
+/// The commands submitted by one caller.
 struct Request {
     commands: EncodedCommands,
     retry: Retry,
-    /// Whether they were sent before, and nobody knows what became of them.
+    /// Whether an earlier attempt had an unknown outcome.
     may_be_written: bool,
     source: Source,
     client: ClientConnection,
-    /// Whether they may wait up to a tenth of a second for other commands to share a batch with.
+    /// Whether the commands may wait up to 100 ms to share a batch with others.
     deferrable: bool,
     /// The request's span, if it is traced.
     span: Option<TraceContext>,
@@ -141,13 +141,13 @@ struct Request {
 
 struct Proposal {
     request: Request,
-    /// When its sender stops waiting.
+    /// When the caller stops waiting.
     deadline: Instant,
     reply: oneshot::Sender<Answer>,
 }
 
 impl Proposal {
-    /// Whether nobody waits for the answer any more.
+    /// Whether the caller has stopped waiting or its client has disconnected.
     fn is_abandoned(&self) -> bool {
         #[cfg(feature = "planted-bugs")]
         if crate::planted::is_planted(crate::planted::Bug::WritesForNobody) {
@@ -157,11 +157,11 @@ impl Proposal {
     }
 }
 
-/// How long senders wait for an answer.
+/// How long callers wait for a proposal to complete.
 #[derive(Debug, Clone, Copy)]
 pub struct Timeouts {
     pub write: Duration,
-    /// The timeout of commands that a Eureka server sent.
+    /// Timeout for commands replicated from a Eureka server.
     pub replication: Duration,
 }
 
@@ -171,20 +171,20 @@ fn encode_all(commands: &[Command], author: &Author, format: StorageFormat) -> E
     encoded
 }
 
-/// Proposes commands for the log. Clones share the same batches.
+/// A handle for proposing commands. Clones share one queue.
 #[derive(Clone)]
 pub struct Proposer {
     queue: mpsc::Sender<Proposal>,
     timeouts: Timeouts,
     undecided_since: watch::Receiver<Option<Instant>>,
     machine: StateMachine,
-    /// The storage format that the cluster writes.
+    /// The cluster's current storage format.
     format: watch::Receiver<StorageFormat>,
     metrics: Arc<Metrics>,
 }
 
 impl Proposer {
-    /// Makes a proposer, and the batcher that has to run for it.
+    /// Creates a proposer and its batcher, which the caller must run.
     pub fn new(
         consensus: Consensus,
         machine: StateMachine,
@@ -202,15 +202,13 @@ impl Proposer {
         (Self { queue, timeouts, undecided_since: undecided, machine, format, metrics }, batcher)
     }
 
-    /// How long proposals have been waiting on this node without any of them being decided.
+    /// How long proposals have been pending on this node without any being committed.
     pub fn undecided_for(&self) -> Duration {
         self.undecided_since.borrow().map_or(Duration::ZERO, |since| since.elapsed())
     }
 
-    /// Proposes a command of this client, unless it has gone by then.
-    ///
-    /// # Errors
-    /// [`ProposeError`] if it is not known to be written.
+    /// Proposes a client's command, unless the client disconnects first. An error does not always mean that
+    /// the command was not committed; see [`ProposeError`].
     pub async fn propose(
         &self,
         command: &Command,
@@ -220,10 +218,7 @@ impl Proposer {
         self.propose_one(command, author, Source::of(command), client, false).await
     }
 
-    /// Proposes a command that may wait up to a tenth of a second to share a batch with others, which is cheaper.
-    ///
-    /// # Errors
-    /// [`ProposeError`] if it is not known to be written.
+    /// Like [`Self::propose`], but the command may wait up to 100 ms to share a batch, which is cheaper.
     pub async fn propose_deferrable(
         &self,
         command: &Command,
@@ -232,10 +227,7 @@ impl Proposer {
         self.propose_one(command, &Author::default(), Source::Client, client, true).await
     }
 
-    /// Proposes one of the leader's own commands, if this node leads.
-    ///
-    /// # Errors
-    /// [`ProposeError`] if it is not known to be written.
+    /// Proposes an internal command. Fails instead of forwarding if this node is not the leader.
     pub async fn propose_as_leader(&self, command: &Command) -> Result<Outcome, ProposeError> {
         let (author, client) = (Author::default(), ClientConnection::default());
         Ok(self.propose_one(command, &author, Source::Lessor, &client, false).await?.outcome)
@@ -257,10 +249,7 @@ impl Proposer {
         Ok(Decided { log_index: written.log_index, outcome })
     }
 
-    /// Proposes commands of one sender together; each has its outcome, in their order.
-    ///
-    /// # Errors
-    /// [`ProposeError`] if they are not known to be written.
+    /// Proposes several commands in one batch. Outcomes are returned in command order.
     pub async fn propose_all(
         &self,
         commands: &[Command],
@@ -275,26 +264,23 @@ impl Proposer {
         self.submit(self.request(encoded, source, client)).await
     }
 
-    /// Proposes several of the leader's own commands together, if this node leads.
-    ///
-    /// # Errors
-    /// [`ProposeError`] if they are not known to be written.
+    /// Proposes several internal commands in one batch. Fails if this node is not the leader.
     pub async fn propose_all_as_leader(&self, commands: &[Command]) -> Answer {
         let encoded = encode_all(commands, &Author::default(), self.machine.format());
         self.submit(self.request(encoded, Source::Lessor, &ClientConnection::default())).await
     }
 
-    /// Proposes commands that a follower forwarded, if this node leads.
+    /// Proposes commands forwarded by a follower. Fails if this node is not the leader.
     ///
     /// # Errors
-    /// [`ProposeError`]; all but `Unknown` and `Stopped` mean that nothing was proposed.
+    /// Every error except `Unknown` and `Stopped` guarantees that nothing was proposed.
     pub async fn propose_forwarded(&self, forwarded: Forwarded) -> Answer {
         let Forwarded { commands, deferrable, span, .. } = forwarded;
         let request = self.request(commands, Source::Peer, &ClientConnection::default());
         self.submit(Request { deferrable, span, ..request }).await
     }
 
-    /// A request that is sent at once, and not again.
+    /// Builds a request that is neither deferred nor retried.
     fn request(&self, commands: EncodedCommands, source: Source, client: &ClientConnection) -> Request {
         Request {
             commands,
@@ -316,7 +302,7 @@ impl Proposer {
         answer
     }
 
-    /// Whether every member can read these commands.
+    /// Whether the cluster's storage format supports these commands.
     async fn is_readable(&self, request: &Request) -> bool {
         let needed = request.commands.needed_format();
         let mut format = self.format.clone();
@@ -342,7 +328,7 @@ impl Proposer {
             mpsc::error::TrySendError::Full(_) => ProposeError::Overloaded,
             mpsc::error::TrySendError::Closed(_) => ProposeError::Stopped,
         })?;
-        // Its batch may have senders with later deadlines, and wait for a leader that hangs until the last of them.
+        // Enforce the deadline here: if the leader hangs, the batch waits until its latest deadline.
         match tokio::time::timeout_at(deadline, answer).await {
             Ok(Ok(answer)) => answer,
             Ok(Err(_)) | Err(_) => Err(ProposeError::Unknown),

@@ -1,4 +1,4 @@
-//! Sends commands again when the leader was lost before it answered: not all clients do that themselves.
+//! Retries commands when the leader is lost before it responds, because not all clients retry on their own.
 
 use super::{Answer, ProposeError, Request};
 use crate::command::{Command, Repeat};
@@ -9,13 +9,13 @@ use crate::state_machine::StateMachine;
 
 #[derive(Debug)]
 pub enum Retry {
-    /// Nothing is sent again: the sender gets [`ProposeError::Unknown`].
+    /// Do not retry. The caller gets [`ProposeError::Unknown`].
     Never,
-    /// The same commands are sent again.
+    /// Resend the same commands.
     Same,
-    /// These commands are sent instead; they do nothing if the first ones were written.
+    /// Send these commands instead. They are a no-op if the originals were committed.
     With(EncodedCommands),
-    /// The commands of [`Retry::With`] were sent.
+    /// The replacement commands from [`Retry::With`] have been sent.
     Sent,
 }
 
@@ -31,7 +31,7 @@ impl Retry {
     }
 }
 
-/// `None` if there is no such lease, or the cluster writes a format without this command.
+/// Returns `None` if the lease does not exist or the cluster's format does not support this command.
 fn cancel_unrenewed(key: &Key, author: &Author, machine: &StateMachine) -> Option<EncodedCommands> {
     let renew_seq = machine.with_registry(|registry| registry.get(key).map(|held| held.lease.renew_seq))?;
     let command = Command::CancelUnrenewed { key: key.clone(), renew_seq };
@@ -40,7 +40,7 @@ fn cancel_unrenewed(key: &Key, author: &Author, machine: &StateMachine) -> Optio
 }
 
 impl Request {
-    /// Turns this request into its retry; false if it must not be sent again.
+    /// Converts this request into its retry. Returns false if it must not be retried.
     pub fn prepare_retry(&mut self) -> bool {
         self.may_be_written = true;
         match std::mem::replace(&mut self.retry, Retry::Sent) {
@@ -50,14 +50,14 @@ impl Request {
         !matches!(self.retry, Retry::Never)
     }
 
-    /// The error that its sender gets. After a retry that failed, the first commands may have been written all the same, so
-    /// that the outcome is unknown.
+    /// Maps an error for the caller. After a failed retry the outcome is unknown, because the first attempt
+    /// may have been committed.
     pub fn error(&self, error: ProposeError) -> ProposeError {
         if self.may_be_written { ProposeError::Unknown } else { error }
     }
 
-    /// The answer that its sender gets. If a retry found no lease to cancel, nobody knows why: the first command may have
-    /// been written, or another one.
+    /// Maps a committed result for the caller. If a retried deregistration finds no lease, the outcome is
+    /// unknown: either the first attempt or another write may have removed it.
     pub fn answer(&self, written: Written) -> Answer {
         match (&self.retry, written.outcomes.as_slice()) {
             (Retry::Sent, [Outcome::NotFound]) => Err(ProposeError::Unknown),

@@ -1,4 +1,4 @@
-//! Sends a batch to the log or to the leader, and gives each sender its answer.
+//! Routes a batch to the local log or to the leader, and delivers each proposal's result.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -15,12 +15,12 @@ use crate::runtime::lock;
 use crate::state_machine::{LogPosition, StateMachine};
 use crate::trace::{AttributeValue, Span, TraceContext};
 
-/// How many batches are written to the log at once. With more, each would be smaller and cost the same.
+/// Maximum in-flight batches on the leader. With more, each batch would be smaller but cost the same.
 const BATCHES_WRITTEN_AT_ONCE: usize = 1;
-/// How many batches are forwarded at once. At the leader they join its own batches: a batch that waited here for the answer
-/// to another would wait there again.
+/// Maximum in-flight forwarded batches. The leader merges them into its own batches, so serializing them here
+/// as well would make commands queue twice.
 const BATCHES_FORWARDED_AT_ONCE: usize = 4;
-/// How soon to look again for a leader that is not known or does not answer.
+/// Delay before retrying when the leader is unknown or unresponsive.
 const LEADER_RETRY: Duration = Duration::from_millis(10);
 /// Minimum interval between repeated log lines.
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
@@ -28,7 +28,7 @@ const LOG_INTERVAL: Duration = Duration::from_secs(60);
 static LEFT_OUT: Mutex<LogThrottle> = Mutex::new(LogThrottle::new(LOG_INTERVAL));
 static CLOCK_BEHIND: Mutex<LogThrottle> = Mutex::new(LogThrottle::new(LOG_INTERVAL));
 
-/// The way of batches into the log, directly or by way of the leader.
+/// Submits batches to the log, directly or through the leader.
 pub struct Route {
     pub consensus: Consensus,
     pub machine: StateMachine,
@@ -38,7 +38,7 @@ pub struct Route {
 
 enum Attempt {
     Written(Written),
-    /// Certainly not written; worth another try while there is time.
+    /// Definitely not written, so it is safe to retry until the deadline.
     NotWritten,
     Failed(ProposeError),
 }
@@ -55,7 +55,7 @@ impl Route {
         }
     }
 
-    /// Has a batch decided and answers its proposals; true if they were decided in the log.
+    /// Submits a batch, retrying as needed, and completes its proposals. Returns whether it was committed.
     pub async fn decide(&self, mut batch: Vec<Proposal>) -> bool {
         loop {
             let now = Instant::now();
@@ -64,7 +64,7 @@ impl Route {
                 answer(batch, ProposeError::Stopped);
                 return false;
             }
-            // Senders with an earlier deadline stop waiting by themselves.
+            // Callers with an earlier deadline time out on their own.
             let Some(deadline) = batch.iter().map(|proposal| proposal.deadline).max() else {
                 return false;
             };
@@ -108,8 +108,8 @@ impl Route {
         }
     }
 
-    /// Leaves out what nobody waits for. A client that gave up may have said something else at another node since, and this
-    /// node may have been frozen meanwhile. So this comes right before each attempt.
+    /// Drops proposals whose caller has stopped waiting. Runs right before each attempt, because this node
+    /// may have been frozen while the client timed out and sent a newer write to another node.
     fn leave_out_abandoned(&self, batch: &mut Vec<Proposal>) {
         let abandoned: Vec<Proposal> = batch.extract_if(.., |proposal| proposal.is_abandoned()).collect();
         let writes = abandoned.iter().filter(|proposal| !proposal.request.may_be_written).count();
@@ -119,14 +119,14 @@ impl Route {
                 tracing::info!(
                     writes,
                     untold,
-                    "writes are not carried out: their clients have closed the connection"
+                    "dropped writes from disconnected clients"
                 );
             }
         }
         answer(abandoned, ProposeError::ClientGone);
     }
 
-    /// Begins a span below that of the first traced proposal, with links to the others.
+    /// Starts a child span of the first traced proposal, with links to the others.
     fn span(&self, leader: Leader, batch: &[Proposal]) -> Option<Span> {
         let traces = &self.machine.metrics().traces;
         if !traces.are_on() {
@@ -187,7 +187,7 @@ impl Route {
                 Attempt::Written(written)
             }
             Ok(Err(WriteError::NotLeader)) => Attempt::NotWritten,
-            // If Raft stopped meanwhile, it may have written the batch; the next attempt finds that it has stopped.
+            // Raft may have written the batch before it stopped. The next attempt detects the stop.
             Ok(Err(WriteError::Unknown | WriteError::Stopped(_))) | Err(_) => {
                 Attempt::Failed(ProposeError::Unknown)
             }
@@ -240,7 +240,7 @@ impl Route {
         }
     }
 
-    /// Returns once another node leads: a leader that hangs may never answer, but the others elect a new one.
+    /// Resolves once another node is the leader. A hung leader may never respond, but it does get replaced.
     async fn deposed(&self, leader: u64) {
         let same = [Leader::Other(leader), Leader::Unknown];
         self.consensus.until_leader(|now| !same.contains(&now)).await;
@@ -266,7 +266,7 @@ fn end(mut span: Span, attempt: &Attempt) {
 
 fn answer(proposals: impl IntoIterator<Item = Proposal>, error: ProposeError) {
     for proposal in proposals {
-        // A sender that has stopped waiting needs no answer.
+        // Ignore send errors: the caller has stopped waiting.
         let error = proposal.request.error(error);
         drop(proposal.reply.send(Err(error)));
     }

@@ -110,7 +110,7 @@ async fn waiting_commands_are_sent_after_the_last_proposer_is_gone() {
     assert!(!queue.batch_due(one_period, true).await);
 }
 
-/// A sender that has just sent a batch of so many commands.
+/// Returns a queue that has just sent a batch with the given number of commands.
 fn after_a_batch_of(commands: u32) -> (mpsc::Sender<Proposal>, BatchQueue) {
     let (sender, mut queue) = new_queue();
     (0..commands).for_each(|number| put(&sender, &number.to_string(), false));
@@ -122,7 +122,7 @@ fn after_a_batch_of(commands: u32) -> (mpsc::Sender<Proposal>, BatchQueue) {
 #[tokio::test(start_paused = true)]
 async fn a_batch_waits_for_half_as_many_commands_as_were_written_lately() {
     let (sender, mut queue) = after_a_batch_of(20);
-    // These arrive while that batch is being written.
+    // These arrive while that batch is in flight.
     (0..4).for_each(|number| put(&sender, &number.to_string(), false));
     assert_eq!(queue.batch_due(one_period, true).now_or_never(), None);
     (4..11).for_each(|number| put(&sender, &number.to_string(), false));
@@ -144,7 +144,7 @@ async fn a_batch_does_not_wait_long_for_commands_that_do_not_come() {
     assert!(queue.batch_due(one_period, true).await);
     assert_eq!((start.elapsed(), taken(&mut queue)), (LONGEST_WAIT, 3));
 
-    // A batch that begins long after the last one does not wait at all.
+    // A batch that starts long after the previous one does not linger.
     assert_eq!(queue.batch_due(one_period, true).now_or_never(), None);
     (0..20).for_each(|number| put(&sender, &number.to_string(), false));
     assert!(queue.batch_due(one_period, true).await);
@@ -157,12 +157,12 @@ async fn a_batch_does_not_wait_long_for_commands_that_do_not_come() {
     assert!(tokio::join!(queue.batch_due(one_period, true), late).0);
     assert_eq!((start.elapsed(), taken(&mut queue)), (2 * LONGEST_WAIT, 1));
 
-    // A follower's batch does not wait: it joins others at the leader anyway.
+    // A follower does not linger: the leader merges its batch with others anyway.
     let (sender, mut queue) = after_a_batch_of(20);
     put(&sender, "a", false);
     assert_eq!(queue.batch_due(one_period, false).now_or_never(), Some(true));
 
-    // Few commands do not wait for more.
+    // Small batches do not linger.
     let (sender, mut queue) = after_a_batch_of(LEAST_TO_GATHER - 2);
     put(&sender, "a", false);
     assert_eq!(queue.batch_due(one_period, true).now_or_never(), Some(true));
@@ -193,8 +193,8 @@ fn a_cancellation_is_sent_again_in_a_form_that_does_nothing_twice() {
         assert!(request.prepare_retry());
         assert_eq!((request.commands.len(), request.commands.count()), (length, 1));
     }
-    assert_eq!(request.error(ProposeError::NoQuorum), ProposeError::Unknown, "the first may be written");
+    assert_eq!(request.error(ProposeError::NoQuorum), ProposeError::Unknown, "first attempt may have committed");
     let answer = |outcome| request.answer(Written { log_index: 1, term: 1, outcomes: vec![outcome] });
     assert!(answer(Outcome::Done).is_ok());
-    assert_eq!(answer(Outcome::NotFound).unwrap_err(), ProposeError::Unknown, "by it or by another");
+    assert_eq!(answer(Outcome::NotFound).unwrap_err(), ProposeError::Unknown, "NotFound is ambiguous");
 }

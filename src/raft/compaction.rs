@@ -14,8 +14,8 @@ use crate::storage::SnapshotDir;
 
 /// At full load the log grows by some megabytes in this time. A snapshot takes seconds.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
-/// The log may grow to this multiple of its size limit while a follower is catching up. The node reserves file
-/// descriptors for a log of that size.
+/// The log may grow to this multiple of its size limit while a follower is catching up. The node reserves
+/// file descriptors for a log of that size.
 const MAX_CATCH_UP_FACTOR: u64 = 2;
 
 pub struct Compaction {
@@ -59,8 +59,8 @@ enum Step {
 }
 
 impl Policy {
-    /// An oversized log gets a snapshot and then a purge of everything it covers, however much was applied since. Only
-    /// then is another snapshot useful.
+    /// An oversized log gets a snapshot and then a purge of everything it covers, however much was applied
+    /// since. Only then is another snapshot useful.
     fn next_step(&mut self, log: LogStatus) -> Step {
         let is_oversized = log.bytes > self.max_bytes;
         let is_forced = log.bytes > self.max_bytes * MAX_CATCH_UP_FACTOR;
@@ -85,7 +85,7 @@ impl Policy {
 }
 
 impl Consensus {
-    /// The task that keeps the log short. To be run once.
+    /// Creates the log compaction task. Run only one per node.
     pub fn compaction(&self, config: &Config) -> Compaction {
         Compaction {
             raft: self.raft.clone(),
@@ -103,7 +103,7 @@ impl Consensus {
 }
 
 impl Compaction {
-    /// Runs until it is dropped, or Raft stops.
+    /// Runs until dropped or until Raft stops.
     pub async fn run(mut self) {
         loop {
             tokio::time::sleep(CHECK_INTERVAL).await;

@@ -1,7 +1,7 @@
-//! The cluster that this node belongs to, and the check that a request comes from the same one.
+//! This node's cluster identity, and the check that a request comes from the same cluster.
 //!
-//! Nodes of two clusters may have the same ids and the same cluster name. So a cluster also has a random id: each
-//! request carries it, and a request from another cluster is refused.
+//! Two clusters may share a name and node IDs, so each cluster also has a random ID. Every request carries
+//! it, and requests from another cluster are rejected.
 
 use std::sync::{Arc, Mutex, OnceLock};
 
@@ -19,37 +19,37 @@ use crate::command::Command;
 use crate::runtime::lock;
 use crate::state_machine::StateMachine;
 
-/// The cluster's name in the sender's settings.
+/// The sender's configured cluster name.
 pub const CLUSTER_HEADER: &str = "x-registry-cluster";
-/// The ids that the cluster has had, as far as the sender knows, the present one first.
+/// The cluster IDs known to the sender: the current one first, then previous ones.
 pub const CLUSTER_ID_HEADER: &str = "x-registry-cluster-id";
-/// The id of the node that a request is for. Another node that receives it must not answer in its place.
+/// The ID of the intended recipient. Any other node must reject the request.
 pub const TO_HEADER: &str = "x-registry-to";
 
-/// A handle; clones belong to the same node.
+/// Shared handle to the node's cluster name and IDs.
 #[derive(Debug, Clone)]
 pub struct Identity {
     name: Arc<str>,
-    /// The ids as of the last applied log entry.
+    /// The IDs as of the last applied entry.
     ids: watch::Receiver<ClusterIds>,
-    /// The id in a log entry that may not be committed yet. It is sent, since the others may have applied it and would
-    /// refuse this node without it, but no request is refused because of it.
+    /// The ID in a possibly uncommitted entry. It is sent, because peers that have applied it would reject
+    /// this node otherwise, but it is never used to reject a request.
     proposed: Arc<Mutex<Option<ClusterId>>>,
-    /// The id that the members had which said what this node has forgotten. Until the node has applied an id, it
-    /// accepts no other cluster.
+    /// The ID reported by the peers that readmitted this node after it lost state. Until the node applies an
+    /// ID, it accepts no other cluster.
     expected: Arc<OnceLock<ClusterId>>,
 }
 
-/// The sender of a request that is not refused.
+/// Classifies the sender of an accepted request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Sender {
     SameCluster,
-    /// The sender does not know the cluster's present id: it is new, lags far behind, or belongs to a cluster without
-    /// an id.
+    /// The sender does not know the current cluster ID: it is new, lags far behind, or belongs to a cluster
+    /// without an ID.
     Unidentified,
 }
 
-/// A random id for a cluster that has none.
+/// Generates a random cluster ID.
 pub fn new_cluster_id() -> ClusterId {
     ClusterId::new(Runtime::thread_rng().random())
 }
@@ -59,7 +59,7 @@ impl Identity {
         Self::with_ids(name, machine.cluster_ids())
     }
 
-    /// The identity of a node that knows no cluster id.
+    /// An identity without a cluster ID.
     #[cfg(test)]
     pub fn named(name: &str) -> Self {
         Self::with_ids(name, watch::channel(ClusterIds::default()).1)
@@ -69,8 +69,7 @@ impl Identity {
         Self { name: name.into(), ids, proposed: Arc::default(), expected: Arc::default() }
     }
 
-    /// Sets the id of the only cluster that a node which has lost its log accepts. To be called before it takes part
-    /// again.
+    /// Pins the only cluster that this node accepts after losing its log. Call before admitting the node.
     pub fn expect_cluster(&self, cluster: Option<ClusterId>) {
         if let Some(id) = cluster {
             self.expected.get_or_init(|| id);
@@ -85,7 +84,7 @@ impl Identity {
         self.ids.borrow().present()
     }
 
-    /// The value of [`CLUSTER_ID_HEADER`] in the requests of this node.
+    /// The [`CLUSTER_ID_HEADER`] value for outgoing requests.
     pub fn sent_ids(&self) -> Option<String> {
         let proposed = || *lock(&self.proposed);
         let ids = self.ids.borrow();
@@ -94,7 +93,7 @@ impl Identity {
         Some(all.collect::<Vec<_>>().join(","))
     }
 
-    /// Looks for an id in log entries that are not applied yet, if there is none so far.
+    /// Records a cluster ID proposed in unapplied entries, unless one has already been applied.
     pub fn note_proposed(&self, entries: &[RaftEntry]) {
         if self.id().is_some() {
             return;
@@ -105,9 +104,6 @@ impl Identity {
     }
 
     /// Checks that a request comes from this node's cluster.
-    ///
-    /// # Errors
-    /// [`OtherCluster`] with both names if it does not.
     pub fn check(&self, headers: &MetadataMap) -> Result<Sender, OtherCluster> {
         let header = |name: &str| headers.get(name).and_then(|value| value.to_str().ok());
         let name = header(CLUSTER_HEADER).unwrap_or_default();
@@ -120,13 +116,14 @@ impl Identity {
         let sender = match (ours.present(), theirs.first()) {
             (None, Some(_)) if self.expected.get().is_some_and(|id| !theirs.contains(id)) => None,
             (None, _) => Some(Sender::SameCluster),
-            // The cluster has a new id, which this node has not applied yet.
+            // Also matches if the cluster has a new ID that this node has not applied yet.
             (Some(id), Some(_)) if theirs.contains(&id) => Some(Sender::SameCluster),
             (Some(_), Some(id)) if ours.former().contains(id) => Some(Sender::Unidentified),
             (Some(_), None) => Some(Sender::Unidentified),
             (Some(_), Some(_)) => None,
         };
-        // Making the error borrows the ids again, which could deadlock with a writer that waits for this borrow to end.
+        // Building the error borrows the IDs again, which could deadlock with a writer waiting on this
+        // borrow.
         drop(ours);
         sender.filter(|_| name == &*self.name).ok_or_else(|| OtherCluster {
             this: self.to_string(),
@@ -142,18 +139,18 @@ impl std::fmt::Display for Identity {
 }
 
 fn describe(name: &str, id: Option<ClusterId>) -> String {
-    let name = if name.is_empty() { "without a name" } else { name };
+    let name = if name.is_empty() { "(unnamed)" } else { name };
     id.map_or_else(|| name.to_owned(), |id| format!("{name} (id {id})"))
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("this node belongs to the cluster {this}, and the request is of the cluster {other}")]
+#[error("this node belongs to cluster {this}, but the request is from cluster {other}")]
 pub struct OtherCluster {
     pub this: String,
     pub other: String,
 }
 
-/// The id that the last of these log entries which sets one sets.
+/// Returns the last cluster ID that these entries set.
 pub(super) fn proposed_id(entries: &[RaftEntry]) -> Option<ClusterId> {
     entries.iter().rev().find_map(id_in)
 }
@@ -187,7 +184,7 @@ mod tests {
         headers
     }
 
-    /// `ids` are in order of time, the present one last.
+    /// `ids` are in chronological order, the current one last.
     fn identity(ids: impl IntoIterator<Item = u128>) -> Identity {
         let (_, ids) = watch::channel(ids.into_iter().map(ClusterId::new).collect());
         Identity { ids, ..Identity::named("blue") }

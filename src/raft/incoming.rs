@@ -1,4 +1,4 @@
-//! Handles Raft's requests from other nodes: appends, votes and leadership transfers.
+//! Handles incoming Raft RPCs: appends, votes and leadership transfers.
 
 use std::future::ready;
 use std::io;
@@ -19,21 +19,21 @@ use crate::state_machine::LogPosition;
 
 #[derive(Debug, thiserror::Error)]
 pub enum IncomingError {
-    #[error("the request cannot be understood: {0}")]
+    #[error("malformed request: {0}")]
     Malformed(#[from] DecodeError),
     #[error("the snapshot transfer was interrupted: {0}")]
     BrokenOff(String),
     #[error("{0}")]
     CorruptSnapshot(String),
-    #[error("the snapshot cannot be kept: {0}")]
+    #[error("cannot save the snapshot: {0}")]
     Disk(#[from] io::Error),
-    #[error("there is no such snapshot yet; one is on its way")]
+    #[error("the requested snapshot is not available yet; one is being built")]
     NotYet,
     #[error(transparent)]
     Untrusted(#[from] UntrustedSnapshot),
     #[error(transparent)]
     Diverged(#[from] DivergedHistory),
-    #[error("Raft does not run on this node: {0}")]
+    #[error("Raft is not running on this node: {0}")]
     Stopped(String),
     #[error(transparent)]
     NotAdmitted(#[from] NotAdmitted),
@@ -43,13 +43,13 @@ pub enum IncomingError {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum UntrustedSnapshot {
     #[error(
-        "the leader's state diverged from the majority. The leader exits when it detects this and repairs itself on \
-         restart; if it keeps running, check its network connection to the other nodes"
+        "the leader's state diverged from the majority. The leader exits when it detects this and repairs \
+         itself on restart; if it keeps running, check its network connection to the other nodes"
     )]
     Outvoted,
     #[error(
-        "the receiver's state differs from another node's and may be the only correct one; start any stopped voters, \
-         and if this persists see \"Nodes have different states\" in troubleshooting.md"
+        "the receiver's state differs from another node's and may be the only correct one; start any \
+         stopped voters, and if this persists see \"Nodes have different states\" in troubleshooting.md"
     )]
     Disputed,
 }
@@ -58,20 +58,20 @@ pub(super) fn stopped(error: impl std::fmt::Display) -> IncomingError {
     IncomingError::Stopped(error.to_string())
 }
 
-/// The log index up to which everything is committed, by what the leader says. It is 0 until the leader has committed an
-/// entry of its own term: before that it may not know what former leaders have committed.
+/// The leader's commit index, or 0 until it has committed an entry of its own term: before that, it may not
+/// know what previous leaders committed.
 fn known_commit(request: &AppendEntriesRequest<TypeConfig>) -> u64 {
     let committed = request.leader_commit.as_ref().map(position);
     committed.filter(|committed| committed.term == request.vote.leader_id.term).map_or(0, |it| it.index)
 }
 
 impl Consensus {
-    /// Checked before each request, since Raft would log an error for each that it gets after it has stopped.
+    /// Checked before each request, because a stopped Raft logs an error for every request it receives.
     pub(super) fn check_running(&self) -> Result<(), IncomingError> {
         self.failure().map_or(Ok(()), |failure| Err(IncomingError::Stopped(failure)))
     }
 
-    /// Checks that the leader who sent an append may write to this node's log.
+    /// Checks that the sending leader may write to this node's log.
     fn check_append(&self, request: &AppendEntriesRequest<TypeConfig>) -> Result<(), IncomingError> {
         self.admission.check_leader(request.vote.leader_id.term)?;
         let entries = request.entries.iter().map(|entry| entry.log_id);
@@ -79,8 +79,6 @@ impl Consensus {
         Ok(self.check_history(&request.vote, log_ids)?)
     }
 
-    /// # Errors
-    /// [`IncomingError`] if the request is malformed or Raft has stopped.
     pub async fn append(&self, request: peer::AppendRequest) -> Result<peer::AppendResponse, IncomingError> {
         self.check_running()?;
         self.admission.check().await?;
@@ -96,17 +94,14 @@ impl Consensus {
         Ok(rpc::appended_to_message(&response))
     }
 
-    /// Takes the leader's word that an entry is committed, as if it came with an append. So the leader need not send that at
-    /// once to a node that it answers anyway. Returns once this node's log is on disk.
-    ///
-    /// # Errors
-    /// [`IncomingError`] if Raft has stopped.
+    /// Advances the commit index from a forwarded write's response, as if the leader had sent an empty
+    /// append. This saves the leader an immediate append to this node. Returns once the local log is durable.
     pub(super) async fn learn_committed(
         &self,
         leader: NodeId,
         position: LogPosition,
     ) -> Result<(), IncomingError> {
-        // An older leader does not name the term, but sends an append at once.
+        // Older leaders omit the term, but send an append immediately.
         if position.term == 0 || self.machine().last_applied() >= position.index {
             return Ok(());
         }
@@ -123,11 +118,7 @@ impl Consensus {
         self.raft.append_entries(word).await.map(drop).map_err(stopped)
     }
 
-    /// Handles a stream of appends, and returns a stream of the answers. It ends at the first append that cannot be
-    /// read or is refused.
-    ///
-    /// # Errors
-    /// [`IncomingError`] if Raft has stopped.
+    /// Handles a stream of appends. The response stream ends at the first malformed or rejected append.
     pub async fn append_stream<S, E>(
         &self,
         requests: S,
@@ -163,16 +154,14 @@ impl Consensus {
         Ok(answers.boxed())
     }
 
-    /// Logs that a message cannot be read. A storage format that this program does not know is logged only once.
+    /// Logs a decode failure. An unsupported storage format is logged only once.
     pub(super) fn log_unreadable(&self, error: &DecodeError) {
         match error {
             DecodeError::Format(error) => self.note_outdated(error),
-            error => tracing::warn!(%error, "an append cannot be read"),
+            error => tracing::warn!(%error, "failed to decode append request"),
         }
     }
 
-    /// # Errors
-    /// [`IncomingError`] if the request is malformed or Raft has stopped.
     pub async fn vote(&self, request: peer::VoteRequest) -> Result<peer::VoteResponse, IncomingError> {
         self.check_running()?;
         let request = rpc::vote_request_from_message(request)?;
@@ -183,8 +172,6 @@ impl Consensus {
         Ok(rpc::voted_to_message(&response.map_err(stopped)?))
     }
 
-    /// # Errors
-    /// [`IncomingError`] if the request is malformed or Raft has stopped.
     pub async fn pre_vote(&self, request: peer::VoteRequest) -> Result<peer::VoteResponse, IncomingError> {
         self.check_running()?;
         let request = rpc::vote_request_from_message(request)?;
@@ -195,7 +182,7 @@ impl Consensus {
         Ok(rpc::voted_to_message(&response.map_err(stopped)?))
     }
 
-    /// The refusal for a candidate that lacks what this node may have confirmed, if it does.
+    /// Returns a rejection if the candidate lacks entries that this node may have acknowledged.
     async fn refused_vote(
         &self,
         request: &VoteRequest<TypeConfig>,
@@ -209,8 +196,6 @@ impl Consensus {
         Ok(Some(rpc::voted_to_message(&VoteResponse::new(vote, Some(least_log), false))))
     }
 
-    /// # Errors
-    /// [`IncomingError`] if the request is malformed or Raft has stopped.
     pub async fn transfer_leader(
         &self,
         request: peer::TransferLeaderRequest,

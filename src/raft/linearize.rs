@@ -1,5 +1,4 @@
-//! Linearizable reads: this node answers from its own state, but only once that has everything that was committed when
-//! the read began.
+//! Linearizable reads: a node serves from its local state once it has applied the leader's read index.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,14 +7,14 @@ use tokio::time::Instant;
 
 use crate::raft::{Consensus, Leader, Peers};
 
-/// The pause before the leader is asked again, if there is none or it has no quorum.
+/// Delay before retrying when there is no leader or it has no quorum.
 const LEADER_RETRY: Duration = Duration::from_millis(10);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("no leader with a quorum in time, or this node did not catch up with it")]
+#[error("timed out waiting for a leader with a quorum, or for this node to catch up with it")]
 pub struct NoQuorum;
 
-/// Waits until this node's state is new enough for a linearizable read.
+/// Waits until this node's state is fresh enough for a linearizable read.
 #[derive(Clone)]
 pub struct Linearizer {
     consensus: Consensus,
@@ -28,10 +27,10 @@ impl Linearizer {
         Self { consensus, peers, timeout }
     }
 
-    /// Returns once this node's state has everything that was committed before the call.
+    /// Waits until this node has applied every entry committed before the call.
     ///
     /// # Errors
-    /// [`NoQuorum`] if that takes longer than the timeout, or this node takes no part in the cluster.
+    /// [`NoQuorum`] on timeout or if this node has failed.
     pub async fn wait(&self) -> Result<(), NoQuorum> {
         #[cfg(feature = "planted-bugs")]
         if crate::planted::is_planted(crate::planted::Bug::ReadsOwnStateAtOnce) {

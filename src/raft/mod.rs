@@ -1,9 +1,9 @@
-//! The replicated log: this cluster's use of the Raft protocol. Only this module uses openraft.
+//! The replicated log. This is the only module that uses openraft.
 //!
-//! `consensus` is the handle that the rest of the program uses. Below it are the `log` on disk and the `transport` to
-//! the other nodes; `incoming` handles their requests. The other rooms build on it: `peers` asks other nodes,
-//! `leadership`, `membership` and `admission` change who leads and who takes part, `diagnosis` explains what is wrong,
-//! and `recovery` protects the data.
+//! `consensus` is the handle that the rest of the binary uses. Below it are the on-disk `log` and the peer
+//! `transport`; `incoming` handles the peers' RPCs. The other modules build on it: `peers` queries other
+//! nodes, `leadership`, `membership` and `admission` control which nodes lead and participate, `diagnosis`
+//! explains readiness blockers, and `recovery` handles backup, restore and state verification.
 
 mod admission;
 mod compaction;

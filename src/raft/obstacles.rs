@@ -1,43 +1,43 @@
-//! Reasons why this node cannot take part in its cluster. Each part of the program that finds one keeps it here for as
-//! long as it lasts; `/readyz`, `/api/cluster` and `cluster status` show them.
+//! Readiness blockers: reasons why this node cannot participate in its cluster. Components register them here
+//! for as long as they apply; `/readyz`, `/api/cluster` and `cluster status` report them.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use crate::runtime::lock;
 
-/// The kind of an obstacle. Scripts read its name in `/api/cluster`, so names must not change.
+/// The kind of a readiness blocker. The [`Self::as_str`] names appear in `/api/cluster` and must not change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ObstacleKind {
-    /// This node and another one belong to different clusters, and refuse each other.
+    /// This node and a peer belong to different clusters and reject each other's requests.
     OtherCluster,
-    /// This node has lost log entries or votes that it had confirmed.
+    /// This node has lost acknowledged log entries or votes.
     Forgotten,
-    /// This node is about to stop.
+    /// This node is shutting down.
     Stopping,
-    /// This node takes no part in the cluster until it is restarted.
+    /// This node has withdrawn from the cluster until it is restarted.
     Stopped,
-    /// Two processes use one id.
+    /// Two processes use the same node ID.
     RunsTwice,
-    /// This node is not a member yet: an operator has to add it.
+    /// This node is not a member yet; an operator must add it.
     NotTakenIn,
-    /// This node joins by itself, but cannot yet.
+    /// This node is trying to join automatically but cannot yet.
     CannotJoin,
     /// This node was removed from the cluster.
     Removed,
-    /// Fewer voters answer than an election needs.
+    /// Fewer than a quorum of voters are reachable.
     NoQuorum,
-    /// A voter does not answer.
+    /// A voter is unreachable.
     Silent,
-    /// Another node, or one of another cluster, answers at the address of a voter.
+    /// A different node, or one from another cluster, responds at a voter's address.
     WrongNode,
-    /// A node has another address than the other nodes know.
+    /// A node's address differs from the one that its peers have.
     OtherAddress,
-    /// There is a leader, but it does not reach this node.
+    /// There is a leader, but it cannot reach this node.
     Unheard,
-    /// A node does not reach another one that is up.
+    /// A node cannot reach another running node.
     CutOff,
-    /// An election is under way, and nothing prevents it.
+    /// An election is in progress and nothing is blocking it.
     Election,
 }
 
@@ -63,39 +63,38 @@ impl ObstacleKind {
     }
 }
 
-/// One reason. The text says what is wrong and what to do, in whole sentences.
+/// A reason why the node is not ready. `text` states the problem and the remedy in full sentences.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Obstacle {
     pub kind: ObstacleKind,
     pub text: String,
 }
 
-/// The present reasons, at most one of each kind. Clones share them.
+/// The active blockers, at most one per kind. Clones share the same set.
 #[derive(Debug, Clone, Default)]
 pub struct Obstacles(Arc<Mutex<BTreeMap<ObstacleKind, String>>>);
 
 impl Obstacles {
-    /// Sets the reason of this kind. It is logged if it is new or its text has changed, so the text should not contain
-    /// what changes all the time.
+    /// Sets the blocker of this kind, and logs it if it is new or its text changed. Keep volatile values out
+    /// of the text.
     pub fn set(&self, kind: ObstacleKind, text: impl Into<String>) {
         let text = text.into();
-        // The node logs its stop itself.
+        // Shutdown is logged elsewhere.
         if self.set_unlogged(kind, text.clone()) && kind != ObstacleKind::Stopping {
             tracing::warn!(obstacle = kind.as_str(), "{text}");
         }
     }
 
-    /// Sets the reason of this kind, for callers that log it themselves. Returns whether it is new or its text has changed.
+    /// Like [`Self::set`], but leaves logging to the caller. Returns whether the blocker is new or changed.
     pub fn set_unlogged(&self, kind: ObstacleKind, text: String) -> bool {
         let former = self.lock().insert(kind, text.clone());
         former.as_ref() != Some(&text)
     }
 
-    /// Removes the reason of this kind.
     pub fn clear(&self, kind: ObstacleKind) {
         let former = self.lock().remove(&kind);
         if former.is_some() {
-            tracing::info!(obstacle = kind.as_str(), "an obstacle has gone");
+            tracing::info!(obstacle = kind.as_str(), "readiness blocker cleared");
         }
     }
 
@@ -121,10 +120,10 @@ mod tests {
         let obstacles = Obstacles::default();
         let same = obstacles.clone();
         obstacles.set(ObstacleKind::Forgotten, "it lacks entry 7");
-        obstacles.set(ObstacleKind::OtherCluster, "node 2 is of another cluster");
+        obstacles.set(ObstacleKind::OtherCluster, "node 2 is in another cluster");
         obstacles.set(ObstacleKind::Forgotten, "it lacks entry 9");
         let texts = |of: &Obstacles| of.list().into_iter().map(|obstacle| obstacle.text).collect::<Vec<_>>();
-        assert_eq!(texts(&same), ["node 2 is of another cluster", "it lacks entry 9"]);
+        assert_eq!(texts(&same), ["node 2 is in another cluster", "it lacks entry 9"]);
         same.clear(ObstacleKind::OtherCluster);
         assert_eq!(texts(&obstacles), ["it lacks entry 9"]);
     }

@@ -1,7 +1,7 @@
-//! Notices panics in the tasks of Raft.
+//! Detects panics in Raft tasks.
 //!
-//! Raft itself notices only some of them: it goes on silently without the task that applies entries, or one that sends
-//! them to a follower.
+//! openraft detects only some of them: it keeps running without the task that applies entries or one that
+//! replicates to a follower.
 
 use std::future::Future;
 use std::thread;
@@ -9,33 +9,32 @@ use std::thread;
 use tokio::sync::watch;
 
 tokio::task_local! {
-    /// The panics of the node that the task works for. Tasks that it spawns work for the same node.
+    /// The monitor of the node that owns the current task. Spawned tasks inherit it.
     static PANICS: Panics;
 }
 
-/// A handle; clones belong to the same node.
+/// Shared flag that is set when any of the node's Raft tasks panics.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Panics(watch::Sender<bool>);
 
 impl Panics {
-    /// Runs `start`, and notes the panics of all tasks that it spawns, and that those spawn.
+    /// Runs `start` and records panics in every task that it spawns, transitively.
     pub async fn watch<F: Future>(&self, start: F) -> F::Output {
         PANICS.scope(self.clone(), start).await
     }
 
-    /// Whether a task has panicked.
     pub fn any(&self) -> bool {
         *self.0.borrow()
     }
 
-    /// Returns once a task has panicked.
+    /// Waits until a task has panicked.
     pub async fn first(&self) {
-        // The sender is here, so there is no error.
+        // Cannot fail: `self` owns the sender.
         drop(self.0.subscribe().wait_for(|any| *any).await);
     }
 }
 
-/// Wraps a task before it is spawned, so that its panic is noted if it works for a node.
+/// Wraps a task before it is spawned, so that a panic is recorded with the owning node's monitor, if any.
 pub(super) fn watched<F: Future>(task: F) -> impl Future<Output = F::Output> {
     let panics = PANICS.try_with(Panics::clone).ok();
     async move {

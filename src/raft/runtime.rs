@@ -1,4 +1,4 @@
-//! The Tokio runtime as openraft uses it, with random numbers that a simulation can repeat and a note of each panic.
+//! The Tokio runtime adapter for openraft. Adds a seedable RNG for simulations, and panic monitoring.
 
 use std::future::Future;
 use std::io;

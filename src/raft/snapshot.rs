@@ -1,5 +1,5 @@
-//! Builds snapshots: the state is captured at one moment, without copying, and written to disk while further entries
-//! are applied. Verifies them before they are sent.
+//! Builds snapshots and verifies them before they are sent. The state is captured without copying, and is
+//! written to disk while later entries are applied.
 
 use std::io;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use crate::runtime::blocking;
 use crate::state_machine::{LoadedSnapshot, StateMachine};
 use crate::storage::{DiskFailures, DiskPart, SnapshotDir, SnapshotError, SnapshotFile};
 
-/// The pause before a snapshot that could not be written is tried again.
+/// Delay before retrying a failed snapshot write.
 const RETRY_AFTER: Duration = Duration::from_secs(10);
 
 /// A snapshot as it passes through Raft.
@@ -24,7 +24,8 @@ const RETRY_AFTER: Duration = Duration::from_secs(10);
 pub enum SnapshotData {
     /// This node's current snapshot.
     Local(SnapshotFile),
-    /// Received from the leader. It is loaded before Raft sees it, because Raft treats a failed installation as fatal.
+    /// Received from the leader. It is loaded before Raft sees it, because Raft treats a failed installation
+    /// as fatal.
     Received(LoadedSnapshot),
 }
 
@@ -49,16 +50,16 @@ impl SnapshotBuilder {
 impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
     type SnapshotData = SnapshotData;
 
-    /// Retries disk errors until the snapshot is written: the log has everything in the meantime, and any error
-    /// returned from here stops the node. That is the right response only to corrupt memory.
+    /// Retries disk errors until the snapshot is written: the log has everything in the meantime, and any
+    /// error returned from here stops the node. That is the right response only to corrupt memory.
     async fn build_snapshot(&mut self) -> Result<RaftSnapshot, io::Error> {
         let captured = self.captured.take();
         let captured = Arc::new(captured.ok_or_else(|| io::Error::other("already built"))?);
         let verifying = captured.clone();
         blocking(move || verifying.1.verify_hash()).await?.map_err(|error| {
             io::Error::other(format!(
-                "the state in memory is corrupt: {error}. A restart rebuilds it from disk; if this recurs, replace the \
-                 machine"
+                "the state in memory is corrupt: {error}. A restart rebuilds it from disk; if this recurs, \
+                 replace the machine"
             ))
         })?;
         let (header, file) = loop {
@@ -81,7 +82,7 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
 }
 
 impl SnapshotBuilder {
-    /// Writes the snapshot. Returns the current one instead, if a newer one was received meanwhile.
+    /// Writes the snapshot, unless a newer one was received in the meantime; then returns that one.
     async fn write(&self, captured: Arc<(StateHeader, Snapshot)>) -> io::Result<(StateHeader, SnapshotFile)> {
         let snapshots = self.snapshots.clone();
         let writing = blocking(move || {
@@ -92,7 +93,8 @@ impl SnapshotBuilder {
     }
 }
 
-/// Runs `check` on this node's snapshot before it is sent. A failure schedules a rebuild, also for a read error.
+/// Runs `check` on this node's snapshot before it is sent. Any failure, even a read error, schedules a
+/// rebuild.
 pub async fn verified(
     snapshot: SnapshotData,
     check: fn(&SnapshotFile) -> Result<(), SnapshotError>,
@@ -110,10 +112,7 @@ pub async fn verified(
     checking.await?
 }
 
-/// Raft's metadata of a snapshot, from its header.
-///
-/// # Errors
-/// [`DecodeError`] if the header is incomplete.
+/// Extracts the Raft snapshot metadata from a state header.
 pub fn snapshot_meta(header: StateHeader) -> Result<SnapshotMetaOf<TypeConfig>, DecodeError> {
     Ok(SnapshotMetaOf::<TypeConfig> {
         last_log_id: header.applied.as_ref().map(log_id_from_message),

@@ -1,4 +1,4 @@
-//! Drives the [`StateMachine`] as Raft asks: it translates entries, positions and memberships, and decides nothing.
+//! Adapts [`StateMachine`] to openraft. It only translates entries, positions and memberships.
 
 use std::io;
 

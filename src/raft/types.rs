@@ -1,5 +1,5 @@
-//! Openraft's types with this project's parameters, and their protobuf messages. Each term has at most one leader, as
-//! in standard Raft.
+//! The openraft type configuration and its protobuf conversions. Each term has at most one leader, as in
+//! standard Raft.
 
 use std::collections::BTreeSet;
 
@@ -14,10 +14,10 @@ use crate::encoding::{DecodeError, EncodedBatch};
 use crate::registry::Outcome;
 use crate::state_machine::LogPosition;
 
-/// The permanent id of a node. A node that lost its disk keeps its id.
+/// A node's permanent ID, which it retains even after losing its disk.
 pub type NodeId = u64;
 
-/// The address of a node.
+/// The per-member data stored in the membership.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Node {
     /// `host:port` of its peer service.
@@ -75,8 +75,6 @@ pub fn vote_to_message(vote: &RaftVote) -> message::Vote {
     }
 }
 
-/// # Errors
-/// [`DecodeError::Missing`] if there is no vote.
 pub fn vote_from_message(message: Option<message::Vote>) -> Result<RaftVote, DecodeError> {
     let message = message.ok_or(DecodeError::Missing("a vote"))?;
     let leader_id = LeaderId { term: message.term, voted_for: message.node_id };
@@ -92,8 +90,7 @@ pub fn membership_to_message(membership: &RaftMembership) -> message::Membership
     }
 }
 
-/// # Errors
-/// [`DecodeError::Missing`] if a voter's address is.
+/// Fails if a voter has no address.
 pub fn membership_from_message(message: message::Membership) -> Result<RaftMembership, DecodeError> {
     let voters: Vec<BTreeSet<NodeId>> =
         message.voters.into_iter().map(|set| set.node_ids.into_iter().collect()).collect();
@@ -113,8 +110,6 @@ pub fn stored_membership_to_message(stored: &RaftStoredMembership) -> message::S
     }
 }
 
-/// # Errors
-/// [`DecodeError`] if it is incomplete.
 pub fn stored_membership_from_message(
     message: Option<message::StoredMembership>,
 ) -> Result<RaftStoredMembership, DecodeError> {
@@ -138,14 +133,13 @@ pub fn entry_to_message(entry: &RaftEntry) -> message::Entry {
     message::Entry { log_id: Some(log_id_to_message(&entry.log_id)), payload, format, synced_bytes: 0 }
 }
 
-/// # Errors
-/// [`DecodeError`] if it is incomplete, or of none of these formats.
+/// Fails if the entry is incomplete or its format is not in `formats`.
 pub fn entry_from_message(
     message: message::Entry,
     formats: StorageFormats,
 ) -> Result<RaftEntry, DecodeError> {
     use message::entry::Payload;
-    let log_id = message.log_id.as_ref().ok_or(DecodeError::Missing("a log id"))?;
+    let log_id = message.log_id.as_ref().ok_or(DecodeError::Missing("a log ID"))?;
     let format = StorageFormat::from_stored(message.format);
     formats.check("a log entry", format)?;
     let payload = match message.payload {

@@ -1,5 +1,5 @@
-//! Clients that are sent each change as it happens: watchers, gRPC programs and Envoys. Unlike a client that reads now and
-//! then, each is known for as long as it is connected, and it is one process.
+//! Subscribers: watchers and xDS clients, which receive each change as it happens. Unlike a polling reader, a
+//! subscriber is exactly one process and is tracked for as long as it is connected.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -14,8 +14,8 @@ use super::info::{Interest, ReaderInfo};
 use super::lock;
 use super::residents::ByAddress;
 
-/// A client that lost its connection comes back within this time, to this node or another one. Until then it may call what
-/// it knows.
+/// A disconnected subscriber is expected to reconnect to some node within this time. Until then, it may
+/// still call the instances that it has cached.
 pub const ABSENCE: Duration = Duration::from_secs(5);
 
 #[derive(Default)]
@@ -24,31 +24,31 @@ pub struct Followers(Mutex<Inner>);
 #[derive(Default)]
 struct Inner {
     connected: HashMap<ReaderId, Arc<Follower>, RandomState>,
-    /// Those who left lately, by what a client is known by while it sends no cookie.
+    /// Recently disconnected subscribers, keyed by their address-based ID.
     absent: HashMap<ReaderId, Vec<(Instant, Arc<Follower>)>, RandomState>,
     tidied: Option<Instant>,
 }
 
 struct Follower {
-    /// The same for all clients with this address and `User-Agent`.
+    /// Shared by all clients with the same address and `User-Agent`.
     known_by: ReaderId,
     address: IpAddr,
     agent: Box<str>,
     interest: Mutex<Interest<'static>>,
-    /// The log index up to which it was sent everything.
+    /// Returns the log index up to which all changes were delivered.
     index: Box<dyn Fn() -> u64 + Send + Sync>,
-    /// The applications whose endpoints it refuses, and the log index up to which it had accepted them.
+    /// The applications whose endpoints it rejected (xDS NACK), and the last log index that it accepted.
     refused: Mutex<Option<(Interest<'static>, u64)>>,
 }
 
-/// A connected follower. It counts as absent once this is dropped.
+/// Guard for a connected subscriber. Dropping it starts the reconnect grace period.
 pub struct Following {
     followers: Arc<Followers>,
     id: ReaderId,
 }
 
 impl Followers {
-    /// Notes that a client follows. One of the same kind that left lately has come back.
+    /// Registers a subscriber. It replaces a recently disconnected one with the same identity and interest.
     pub fn begin(
         self: &Arc<Self>,
         who: &Requester<'_>,
@@ -70,7 +70,7 @@ impl Followers {
         Following { followers: self.clone(), id }
     }
 
-    /// Whether there is none, and none that may come back.
+    /// Whether no subscriber is connected or within its reconnect grace period.
     pub fn is_empty(&self, now: Instant) -> bool {
         let mut inner = lock(&self.0);
         inner.tidy(now);
@@ -81,9 +81,9 @@ impl Followers {
         lock(&self.0).connected.len()
     }
 
-    /// The followers that were not sent this log index yet, also those who left and may come back.
+    /// Returns the subscribers that have not received `index`, including recently disconnected ones.
     pub fn behind(&self, index: u64, residents: &ByAddress, now: Instant) -> Vec<ReaderInfo> {
-        // Without the lock: each index may need a look at the changes.
+        // Outside the lock, because computing an index can scan the change history.
         let followers = self.known(now).into_iter();
         let behind = followers.filter_map(|(id, left, follower)| {
             let (interest, index) = follower.lacks(index)?;
@@ -103,7 +103,7 @@ impl Followers {
         behind.collect()
     }
 
-    /// The followers with their ids, and the times when the absent ones left.
+    /// Returns all subscribers with their IDs and, if disconnected, the disconnect time.
     fn known(&self, now: Instant) -> Vec<(ReaderId, Option<Instant>, Arc<Follower>)> {
         let mut inner = lock(&self.0);
         inner.tidy(now);
@@ -116,7 +116,7 @@ impl Followers {
 }
 
 impl Inner {
-    /// Forgets one absent follower of this kind.
+    /// Removes one disconnected subscriber with this identity and interest, because it has reconnected.
     fn is_back(&mut self, known_by: ReaderId, interest: &Interest<'_>) {
         if let Some(absent) = self.absent.get_mut(&known_by)
             && let Some(same) = absent.iter().rposition(|(_, other)| other.interest() == *interest)
@@ -139,8 +139,8 @@ impl Follower {
         lock(&self.interest).clone()
     }
 
-    /// The part of the registry of which it does not have all changes up to this log index, and the log index that it has.
-    /// A client that refuses a part lacks only that part.
+    /// If the subscriber is behind `index`, returns the affected interest and the index that it has. A
+    /// rejection affects only the rejected applications.
     fn lacks(&self, index: u64) -> Option<(Interest<'static>, u64)> {
         let everything = (self.interest(), (self.index)());
         let refused = lock(&self.refused).clone();
@@ -149,7 +149,7 @@ impl Follower {
 }
 
 impl Following {
-    /// Notes what the client follows from now on.
+    /// Replaces the subscriber's interest.
     pub fn set_interest(&self, interest: Interest<'static>) {
         let mut inner = lock(&self.followers.0);
         let Some(follower) = inner.connected.get(&self.id).cloned() else { return };
@@ -158,7 +158,7 @@ impl Following {
         *lock(&follower.interest) = interest;
     }
 
-    /// Notes the applications whose endpoints the client refuses, and the log index up to which it had accepted them.
+    /// Records the applications whose endpoints the client rejected, and the last log index that it accepted.
     pub fn set_refused(&self, refused: Option<(Interest<'static>, u64)>) {
         if let Some(follower) = lock(&self.followers.0).connected.get(&self.id) {
             *lock(&follower.refused) = refused.map(|(interest, index)| (interest.bounded(), index));
@@ -212,11 +212,11 @@ mod tests {
         drop(one);
         assert_eq!((indexes(), followers.count()), (vec![5, 9], 1));
         let back = begin("curl", 6);
-        assert_eq!(indexes(), [6, 9], "it is the same one");
+        assert_eq!(indexes(), [6, 9], "a reconnect replaces the disconnected subscriber");
         let other = begin("python", 7);
         drop((back, two));
         assert_eq!(indexes(), [6, 7, 9]);
-        // One that says only later what it follows.
+        // A subscriber that declares its interest only after connecting.
         other.set_interest(Interest::Vip("orders".into()));
         drop(other);
         let other = begin("python", 8);

@@ -1,10 +1,10 @@
-//! Recognizes a reader by what its request has.
+//! Derives a reader's identity from its request.
 
 use std::net::IpAddr;
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-/// Identifies a reader, at all nodes alike.
+/// Identifies a reader. The ID is the same on every node.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Debug)]
 pub struct ReaderId(u64);
 
@@ -12,14 +12,14 @@ pub struct ReaderId(u64);
 #[derive(Debug, Clone, Copy)]
 pub struct Requester<'r> {
     pub address: IpAddr,
-    /// `DiscoveryIdentity-Id` if it sends that, else its `User-Agent`.
+    /// `DiscoveryIdentity-Id` if present, otherwise `User-Agent`.
     pub agent: &'r str,
-    /// The id in its cookie, if it sent one back.
+    /// The ID from the reader cookie, if the client returned one.
     pub cookie: Option<ReaderId>,
 }
 
 impl ReaderId {
-    /// The id of a new cookie.
+    /// Generates the ID for a new cookie.
     pub fn random() -> Self {
         Self(rand::random())
     }
@@ -34,12 +34,12 @@ impl ReaderId {
 }
 
 impl Requester<'_> {
-    /// The id in the cookie, else one made of the address and the agent.
+    /// The cookie ID, falling back to a hash of the address and agent.
     pub fn id(&self) -> ReaderId {
         self.cookie.unwrap_or_else(|| self.id_by_address())
     }
 
-    /// The id that the client has while it sends no cookie.
+    /// The ID of a client that sends no cookie.
     pub fn id_by_address(&self) -> ReaderId {
         let address = match self.address.to_canonical() {
             IpAddr::V4(address) => u64::from(address.to_bits()),

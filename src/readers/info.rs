@@ -1,4 +1,4 @@
-//! The description of a reader for the API and the commands.
+//! Reader descriptions and queries for the API and the CLI.
 
 use std::borrow::Cow;
 use std::net::IpAddr;
@@ -9,22 +9,22 @@ use tokio::time::Instant;
 use super::ReaderId;
 use crate::registry::Key;
 
-/// The names that one client reads are remembered up to this length.
+/// Maximum stored length of the names in one interest.
 const MAX_NAMES_BYTES: usize = 512;
 
 /// The part of the registry that a client reads.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Interest<'n> {
-    /// All applications, or their delta.
+    /// The full registry or the delta.
     Everything,
-    /// An application's name, or several with `+` between them.
+    /// One or more application names, separated by `+`.
     Applications(Cow<'n, str>),
-    /// A VIP address, or a secure one.
+    /// A VIP or secure VIP.
     Vip(Cow<'n, str>),
 }
 
 impl Interest<'_> {
-    /// Names that are too long to be remembered count as everything.
+    /// Widens the interest to `Everything` if its names are too long to store.
     pub(super) fn bounded(self) -> Self {
         match &self {
             Interest::Applications(names) | Interest::Vip(names) if names.len() > MAX_NAMES_BYTES => {
@@ -43,43 +43,44 @@ impl Interest<'_> {
     }
 }
 
-/// A reader that is alive.
+/// An active reader.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ReaderInfo {
     pub reader: ReaderId,
     pub address: IpAddr,
     /// `DiscoveryIdentity-Id` or `User-Agent`.
     pub agent: String,
-    /// Whether it sends its cookie back: then it is one process, with the same id at all nodes.
+    /// Whether it returns the reader cookie. If so, it is a single process with the same ID on every node.
     pub has_cookie: bool,
-    /// Whether it is connected and gets each change at once: a watcher, a gRPC program or an Envoy.
+    /// Whether it is a connected subscriber (watcher or xDS client).
     pub is_connected: bool,
-    /// The instances of the registry that have its address: the reader is one of them, if there are any.
+    /// Registered instances at the reader's address. The reader is presumably one of them.
     pub instances: Vec<Key>,
     pub interests: Vec<Interest<'static>>,
-    /// How often it reads; `None` after a single read.
+    /// The poll interval; `None` after only one read.
     pub interval: Option<Duration>,
-    /// When it read last.
+    /// Time of the last read.
     pub last: Instant,
-    /// The log index up to which it was sent everything; 0 if nothing was sent in full yet.
+    /// The log index up to which all changes were delivered; 0 if no response has completed yet.
     pub index: u64,
 }
 
-/// Which readers to list.
+/// A filter for listing readers.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ReaderQuery {
-    /// Only those that were not sent this log index or newer yet.
+    /// Only readers that have not received this log index.
     pub behind: Option<u64>,
-    /// Only those that read this application or VIP by its name. Empty for all.
+    /// Only readers that request this application or VIP by name. Empty matches all.
     pub name: String,
-    /// Only those that may call one of these applications: they read it, or everything, or a VIP. Empty for all.
+    /// Only readers that may call one of these applications, because they read it, any VIP, or the full
+    /// registry. Empty matches all.
     pub applications: Vec<String>,
 }
 
-/// The readers that a query asks for.
+/// The result of a [`ReaderQuery`].
 #[derive(Debug)]
 pub struct Selected {
-    /// The first ones, by their names; known services come first.
+    /// Possibly truncated. Sorted by name, with registered services first.
     pub readers: Vec<ReaderInfo>,
     pub total: usize,
 }
@@ -98,7 +99,7 @@ impl ReaderQuery {
 }
 
 impl ReaderInfo {
-    /// Whether it reads this application or VIP by its name, whatever the case.
+    /// Whether the reader requests this application or VIP by name, ignoring case.
     pub fn names(&self, name: &str) -> bool {
         let name = name.to_uppercase();
         self.interests.iter().any(|interest| match interest {
@@ -108,8 +109,8 @@ impl ReaderInfo {
         })
     }
 
-    /// Its applications and address if instances of the registry have that: `BILLING (10.0.0.7)`. Else the address and
-    /// what it calls itself.
+    /// A display name: `BILLING (10.0.0.7)` if instances are registered at the reader's address, otherwise
+    /// the address and agent.
     pub fn name(&self) -> String {
         let mut apps: Vec<&str> = self.instances.iter().map(|key| key.app.as_str()).collect();
         apps.dedup();

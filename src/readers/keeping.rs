@@ -1,7 +1,7 @@
-//! Recognizes clients that keep the list of instances which they read. Only these can call an instance that is gone, so only
-//! these count as readers.
+//! Detects clients that cache the instance list. Only they can call an instance after it was removed, so only
+//! they count as readers.
 
-/// Programs that ask anew for every use, by the name that their `User-Agent` begins with. PowerShell is a `Mozilla` too.
+/// `User-Agent` prefixes of tools that never cache. `Mozilla` also covers PowerShell.
 const TOOLS: [&str; 18] = [
     "bruno-runtime",
     "check_http",
@@ -23,24 +23,24 @@ const TOOLS: [&str; 18] = [
     "xh",
 ];
 
-/// Whether a client keeps the list that it gets, as far as its request shows.
+/// Whether a client caches the instance list, as inferred from its request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Keeps {
-    /// It is a tool that a person or a script uses.
+    /// An interactive or scripting tool.
     Nothing,
-    /// Not known: it keeps the list if it reads again and again.
+    /// Assumed to cache if it polls regularly.
     Unknown,
-    /// It has a list: it asks for the changes alone, or says which version it has.
+    /// The client fetches deltas or sends `If-None-Match`, so it has a cache.
     List,
 }
 
-/// Whether a program with this `User-Agent` asks anew for every use.
+/// Whether the `User-Agent` belongs to a tool that never caches.
 pub fn is_tool(user_agent: &str) -> bool {
     let is_it = |tool: &&str| {
         let (name, rest) = user_agent.as_bytes().split_at_checked(tool.len()).unwrap_or_default();
         name.eq_ignore_ascii_case(tool.as_bytes()) && matches!(rest.first(), None | Some(b'/' | b' '))
     };
-    // Java puts its own name behind the one that somebody has set for all requests of a process.
+    // Java appends its version to a custom process-wide agent, which may imitate a tool.
     TOOLS.iter().any(is_it) && !user_agent.contains(" Java/")
 }
 

@@ -1,8 +1,8 @@
-//! The clients that read the registry: who they are, what they read and how often, and up to which log index each was
-//! sent it in full. A deployment waits for them before it stops an instance.
+//! Tracks the clients that read the registry: who they are, what they read, how often, and the log index
+//! delivered to each. Drains wait for these readers before an instance is stopped.
 //!
-//! The list is in memory only, and each node has its own. A reader is known by the id in the cookie that it sends back,
-//! else by its address and `User-Agent`. It is alive until it is silent for two of its intervals.
+//! Tracking is in memory and per node. A reader is identified by its cookie, or otherwise by its address and
+//! `User-Agent`. It expires after two poll intervals without a read.
 
 mod followers;
 mod identity;
@@ -31,12 +31,12 @@ pub use identity::{ReaderId, Requester};
 pub use info::{Interest, ReaderInfo, ReaderQuery, Selected};
 pub use keeping::{Keeps, is_tool};
 
-/// Readers that a node remembers at most.
+/// Maximum number of readers tracked per node.
 const MOST_READERS: usize = 100_000;
-/// The readers are divided among so many locks, so that reads do not wait for each other.
+/// Number of lock shards, to reduce contention between reads.
 const SHARDS: usize = 64;
 
-/// The readers that this node has answered lately.
+/// The readers that this node has served recently.
 pub struct Readers {
     start: Instant,
     has_run_before: bool,
@@ -45,7 +45,7 @@ pub struct Readers {
     followers: Arc<Followers>,
 }
 
-/// One read, from its request to the last byte of its answer. If it is dropped, nothing was sent in full.
+/// An in-flight read, from the request to the last byte of the response. Dropping it records no delivery.
 pub struct Reading {
     shard: Arc<Mutex<Shard>>,
     place: Place,
@@ -54,11 +54,11 @@ pub struct Reading {
 }
 
 impl Readers {
-    /// Readers of one node in an answer.
+    /// Maximum number of readers per node in a response.
     pub const MOST_LISTED: usize = 1000;
 
-    /// `view` returns the current view. Its instances give their names to the readers at their addresses. `has_run_before` says
-    /// whether clients may have read from this node before its present process began.
+    /// `view` returns the current view, used to name readers after the instances at their address.
+    /// `has_run_before` is whether clients may have read from this node before this process started.
     pub fn new(view: impl Fn() -> Arc<View> + Send + Sync + 'static, has_run_before: bool) -> Self {
         Self {
             start: Instant::now(),
@@ -69,12 +69,12 @@ impl Readers {
         }
     }
 
-    /// How long this list has existed, if there was another one before: its readers are not known until they read again.
+    /// Time since a restart, or `None` on the first start. Earlier readers are unknown until they read again.
     pub fn listed_for(&self, now: Instant) -> Option<Duration> {
         self.has_run_before.then(|| now.duration_since(self.start))
     }
 
-    /// Notes that a read begins.
+    /// Records the start of a read.
     pub fn begin(&self, who: Requester<'_>, interest: Interest<'_>, keeps: Keeps, now: Instant) -> Reading {
         let (reader, begun) = (who.id(), moment(self.start, now));
         let request = Request { who: &who, interest: &interest.bounded(), keeps, begun };
@@ -84,7 +84,7 @@ impl Readers {
         Reading { shard: shard.clone(), place, begun, start: self.start }
     }
 
-    /// Notes that a client follows the changes. `index` says up to which log index it was sent everything.
+    /// Registers a subscriber. `index` returns the log index delivered to it.
     pub fn follow(
         &self,
         who: &Requester<'_>,
@@ -95,7 +95,7 @@ impl Readers {
     }
 
     fn begin_unknown(&self, reader: ReaderId, request: &Request<'_>) -> Place {
-        // The first request of a client had no cookie yet.
+        // Carry over the client's first read, which had no cookie and was tracked by address.
         let former = request.who.cookie.and_then(|cookie| {
             let by_address = request.who.id_by_address();
             lock(self.shard(by_address)).take_offered(by_address, cookie)
@@ -103,14 +103,14 @@ impl Readers {
         lock(self.shard(reader)).add(reader, request, former)
     }
 
-    /// The log index up to which this reader was sent everything, if it is known here.
+    /// The log index delivered to a reader, if this node tracks it.
     pub fn index_of(&self, reader: ReaderId) -> Option<u64> {
         let shard = lock(self.shard(reader));
         let known = shard.get(reader)?;
         known.reads().map(|read| read.pace.index(known.known_by(0))).min().filter(|index| *index > 0)
     }
 
-    /// The living readers that a query asks for.
+    /// Returns the active readers that match a query.
     pub fn select(&self, query: &ReaderQuery, now: Instant) -> Selected {
         let mut readers = self.behind(query.behind.unwrap_or(u64::MAX), now);
         readers.retain(|reader| query.asks_for(reader));
@@ -118,19 +118,19 @@ impl Readers {
         let total = readers.len();
         let is_split =
             |end: &usize| readers.get(*end).is_some_and(|next| readers[*end - 1].address == next.address);
-        // Those behind one address stay together: a single one there may be the instance itself.
+        // Never split readers with the same address: a lone one could be mistaken for the drained instance.
         let end = (1..=Self::MOST_LISTED.min(total)).rev().find(|end| !is_split(end));
         readers.truncate(end.unwrap_or(Self::MOST_LISTED));
         Selected { readers, total }
     }
 
-    /// The readers that are alive.
+    /// Returns all active readers.
     pub fn list(&self, now: Instant) -> Vec<ReaderInfo> {
         self.behind(u64::MAX, now)
     }
 
-    /// Living readers that were not sent `index` or newer yet. This may go through all instances of the registry: call it
-    /// from a blocking thread.
+    /// Returns the active readers that have not received `index`. May scan all instances, so call it from a
+    /// blocking thread.
     pub fn behind(&self, index: u64, now: Instant) -> Vec<ReaderInfo> {
         let candidates = self.candidates(index, now);
         if candidates.is_empty() && self.followers.is_empty(now) {
@@ -143,8 +143,8 @@ impl Readers {
         described.filter(|reader| reader.index < index).chain(followers).collect()
     }
 
-    /// Copies of all readers that may be alive and behind. What their addresses say decides, and is found out without the
-    /// lock.
+    /// Clones every reader that could be active and behind. The exact check needs an address lookup, which
+    /// runs outside the shard locks.
     fn candidates(&self, index: u64, now: Instant) -> Vec<(ReaderId, Reader)> {
         let now = moment(self.start, now);
         let may_wait = |reader: &Reader| {
@@ -160,7 +160,7 @@ impl Readers {
         found
     }
 
-    /// `None` if the reader does not count.
+    /// Returns `None` if the reader is expired or does not cache the registry.
     fn describe(
         &self,
         id: ReaderId,
@@ -186,7 +186,7 @@ impl Readers {
         })
     }
 
-    /// The longest pause between two reads of a living reader, also of one that may not count. Zero if there is none.
+    /// The longest poll interval of any active reader, including unconfirmed ones. Zero if there are none.
     pub fn longest_interval(&self, now: Instant) -> Duration {
         let at = moment(self.start, now);
         let longest = |reader: &Reader| {
@@ -199,7 +199,7 @@ impl Readers {
         self.shards.iter().filter_map(of_shard).chain(following).max().unwrap_or_default()
     }
 
-    /// The number of readers that are alive. This may go through all instances of the registry: call it from a blocking thread.
+    /// Counts the active readers. May scan all instances, so call it from a blocking thread.
     pub fn count(&self, now: Instant) -> usize {
         let (residents, at) = (self.residents.by_address(now), moment(self.start, now));
         let counts = |(_, reader): &(ReaderId, &Reader)| {
@@ -219,17 +219,17 @@ impl Reading {
         self.place.reader
     }
 
-    /// The id for a cookie, if the client has none and may send it back.
+    /// The ID to offer in a new cookie, if the client has none and might return one.
     pub fn new_cookie(&self) -> Option<ReaderId> {
         self.place.new_cookie
     }
 
-    /// The id in the cookie that the client sent.
+    /// The ID in the cookie that the client sent.
     pub fn cookie(&self) -> Option<ReaderId> {
         self.place.cookie()
     }
 
-    /// The client was sent everything up to this log index: its socket has taken the last byte.
+    /// Records that the socket accepted the last byte of a response that covers `index`.
     pub fn delivered(self, index: u64, now: Instant) {
         lock(&self.shard).deliver(&self.place, self.begun, moment(self.start, now), index);
     }

@@ -1,16 +1,16 @@
-//! How often a reader reads, and up to which log index it was sent everything.
+//! Estimates a reader's poll interval and the log index delivered to it.
 //!
-//! A client that sends its cookie back is one process, and has what it was sent last. The others are known by their address
-//! and `User-Agent`, so several processes may look like one reader. They have a change once each of them has fetched since.
-//! How many they are shows in the times of their fetches:
+//! A client that returns its cookie is a single process, so its index is that of its last response. Other
+//! clients are identified by address and `User-Agent`, so several processes can appear as one reader. That
+//! reader has a change only once every process has fetched it. The process count is inferred from timing:
 //!
-//! | the fetches | one of each process is among |
+//! | fetch pattern | fetches that cover every process |
 //! | --- | --- |
-//! | repeat: if three processes fetch every 30 s, each fetch comes 30 s after the third one before it | the last three |
-//! | do not repeat, because there are more processes, or they fetch at odd times | those of the last 30 s |
+//! | periodic: with three processes polling every 30 s, fetch N follows fetch N-3 by 30 s | the last three |
+//! | irregular, or too many processes | all in the last 30 s |
 //!
-//! Processes that take turns at equal distances look like one that fetches more often. Where several instances of the registry
-//! have the address, as many fetches count.
+//! Evenly staggered processes look like one process that polls faster. So if N registered instances share
+//! the address, at least N fetches are considered.
 
 mod processes;
 #[cfg(test)]
@@ -18,65 +18,65 @@ mod tests;
 
 use std::time::Duration;
 
-/// Times are multiples of this, which fit into 32 bits for a year.
+/// Timestamp resolution. A `u32` of ticks covers more than a year.
 const TICK: Duration = Duration::from_millis(10);
-/// Smaller differences mean nothing. Clients fetch the delta, and then everything at once if they differ: that is one fetch.
+/// Fetches this close together count as one: a delta hash mismatch triggers an immediate full fetch.
 const BURST: Duration = Duration::from_millis(250);
-/// How often Eureka's clients fetch by default.
+/// The default fetch interval of Eureka clients.
 pub const USUAL_INTERVAL: Duration = Duration::from_secs(30);
-/// The fetches of this time are remembered: a little more than [`USUAL_INTERVAL`], because clients are sometimes late.
+/// How long fetches are retained: slightly more than [`DEFAULT_FETCH_INTERVAL`], to allow for late clients.
 const REMEMBERED: Duration = Duration::from_secs(31);
-/// Among the fetches of so long a time are those of all processes, however many instances have their address.
+/// Every process is assumed to fetch within this window, however many instances share the address.
 const COVERED: Duration = Duration::from_secs(2 * USUAL_INTERVAL.as_secs());
-/// No client fetches more seldom because of a setting below a second.
+/// Lower bound for interval estimates; clients configure their interval in whole seconds.
 const SHORTEST_INTERVAL: Duration = Duration::from_secs(1);
-/// After a longer pause, other processes may fetch: what is known of the fetches until then is forgotten.
+/// After a longer gap the history is discarded, because different processes may be fetching.
 const LONGEST_PAUSE: Duration = Duration::from_secs(600);
-/// More processes behind one address are not counted.
+/// Maximum number of processes that can be inferred behind one address.
 const MOST_PROCESSES: usize = 5;
-/// The fetches of a single process that are remembered, for its last two pauses.
+/// History length for a single process: enough for its last two intervals.
 pub const OF_ONE: usize = 3;
-/// This number of fetches is remembered for several processes, however old: fewer do not show how many processes there are.
+/// Minimum history length for several processes, regardless of age. Fewer fetches cannot reveal their number.
 const LEAST_REMEMBERED: usize = 2 * MOST_PROCESSES + 1;
 const MOST_REMEMBERED: usize = 100;
 
-/// The time since the list was made, in [`TICK`]s.
+/// Time since the tracker was created, in [`TICK`]s.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Moment(u32);
 
-/// A read that was answered in full.
+/// A fully delivered read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Fetch {
     pub begun: Moment,
-    /// From its begin to the last byte of the answer, in [`TICK`]s.
+    /// Time from the request to the last byte of the response, in [`TICK`]s.
     took: u16,
-    /// Whether the client had a list already, and asked for its changes.
+    /// Whether the client already had a cache and requested only changes.
     has_list: bool,
-    /// Whether it stands for several.
+    /// Whether several fetches were merged into this one.
     is_joined: bool,
-    /// The log index up to which the answer had everything.
+    /// The log index that the response covered.
     index: u64,
 }
 
-/// What a reader is recognized by, which limits how many processes it may be.
+/// How a reader is identified, which bounds the number of processes behind it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum KnownBy {
     Cookie,
-    /// The address, which so many instances of the registry have.
+    /// By address, with the number of registered instances at that address.
     Address(usize),
 }
 
-/// The last fetches, the newest at the end.
+/// A reader's recent fetches, oldest first.
 #[derive(Debug, Clone, Default)]
 pub struct Pace(Vec<Fetch>);
 
 impl Moment {
     pub fn after(elapsed: Duration) -> Self {
-        // A list that is older than a year begins anew at 0, and so do the differences.
+        // Wraps after more than a year; differences use wrapping arithmetic.
         Self((elapsed.as_millis() / TICK.as_millis()) as u32)
     }
 
-    /// Zero if `earlier` is later.
+    /// Saturates at zero if `earlier` is later.
     pub fn since(self, earlier: Self) -> Duration {
         TICK * self.0.wrapping_sub(earlier.0).cast_signed().max(0).cast_unsigned()
     }
@@ -100,7 +100,7 @@ impl Fetch {
 }
 
 impl Pace {
-    /// Adds a fetch. `has_room` says whether more than the last few may be remembered.
+    /// Records a fetch. Without `has_capacity`, only the minimum history is retained.
     pub fn add(&mut self, fetch: Fetch, known_by: KnownBy, has_room: bool) {
         let is_one = known_by == KnownBy::Cookie;
         if let Some(newest) = self.0.last_mut() {
@@ -108,7 +108,7 @@ impl Pace {
             if pause < BURST && (is_one || (newest.has_list && !fetch.has_list)) {
                 newest.end_at(fetch.ended());
                 newest.has_list = fetch.has_list;
-                // Without a cookie the other fetch may be of another process.
+                // Without a cookie, the two fetches may come from different processes.
                 let (older, newer) = (newest.index.min(fetch.index), newest.index.max(fetch.index));
                 newest.index = if is_one { newer } else { older };
                 return;
@@ -128,14 +128,14 @@ impl Pace {
         }
     }
 
-    /// Forgets fetches that are too old to matter, and keeps at most this number.
+    /// Drops obsolete fetches and limits the history to `max_len`.
     fn forget(&mut self, most: usize) {
         let old = self.0.len() - self.within(REMEMBERED);
-        // The last one of them shows how long the pause after it was.
+        // Keep the newest obsolete fetch: it marks the start of the following interval.
         let needless = old.saturating_sub(1).min(self.0.len().saturating_sub(LEAST_REMEMBERED));
         self.0.drain(..needless);
         if self.0.len() > most {
-            // Those that follow each other become one, so that fewer cover the same time.
+            // Merge adjacent fetches so that fewer entries cover the same time span.
             let joined = REMEMBERED / (most - 1).min(30) as u32;
             self.0.dedup_by(|newer, older| {
                 let is_same = newer.begun.since(older.begun) < joined;
@@ -152,31 +152,30 @@ impl Pace {
         }
     }
 
-    /// The number of fetches that are remembered.
     pub fn len(&self) -> usize {
         self.0.len()
     }
 
-    /// The log index up to which each of the processes was sent everything; 0 if nothing was sent yet.
+    /// The log index delivered to every process; 0 if nothing was delivered yet.
     pub fn index(&self, known_by: KnownBy) -> u64 {
         let of_all = self.0.iter().rev().take(self.fetches_of_all(known_by));
         of_all.map(|fetch| fetch.index).min().unwrap_or_default()
     }
 
-    /// The time between two fetches of one process; `None` after a single one.
+    /// The poll interval of a single process; `None` after only one fetch.
     pub fn interval(&self, known_by: KnownBy) -> Option<Duration> {
         let of_all = self.fetches_of_all(known_by);
         let begun = |place: usize| self.0.iter().rev().nth(place).or(self.0.first()).map(|it| it.begun);
         let pause = |newer: usize| Some(begun(newer)?.since(begun(newer + of_all)?));
-        // A client that does not reach its server pauses for longer and longer: the last interval alone would be short
-        // once it is back.
+        // Also consider the previous interval: a client backs off while its server is unreachable, so the
+        // last interval alone would be too short once it recovers.
         let former = if self.0.len() > of_all + 1 { pause(1) } else { None };
         let longest = pause(0).max(former).filter(|_| self.0.len() > 1)?.max(SHORTEST_INTERVAL);
         let is_measured = known_by == KnownBy::Cookie || self.processes().is_some();
         Some(if is_measured { longest } else { longest.min(USUAL_INTERVAL) })
     }
 
-    /// How many of the newest fetches have one of each process among them.
+    /// The number of most recent fetches that includes at least one from every process.
     fn fetches_of_all(&self, known_by: KnownBy) -> usize {
         match known_by {
             KnownBy::Cookie | KnownBy::Address(1) => 1,
@@ -188,14 +187,14 @@ impl Pace {
         .min(self.0.len())
     }
 
-    /// The number of fetches that ended so short a time before the newest one began, or later.
+    /// The number of fetches that ended at most `time` before the newest one started.
     fn within(&self, time: Duration) -> usize {
         let Some(newest) = self.0.last() else { return 0 };
         self.0.iter().rev().take_while(|fetch| newest.begun.since(fetch.ended()) <= time).count()
     }
 
-    /// Whether some process fetches again and again: two fetches are [`USUAL_INTERVAL`] apart, or three are equally far apart
-    /// and the next one may still come.
+    /// Whether some process polls regularly: two fetches are [`DEFAULT_FETCH_INTERVAL`] apart, or three are
+    /// evenly spaced and the next is not yet overdue.
     pub fn is_steady(&self) -> bool {
         let Some(newest) = self.0.last() else { return false };
         self.0.iter().enumerate().rev().any(|(place, third)| {
@@ -203,7 +202,7 @@ impl Pace {
             earlier.iter().rev().any(|second| {
                 let pause = third.begun.since(second.begun);
                 let tolerance = BURST / 2 + pause / 64;
-                // The first one that is not too early.
+                // The earliest fetch that is at most one interval before `second`.
                 let first = earlier.partition_point(|it| second.begun.since(it.begun) > pause + tolerance);
                 let is_repeated = pause + BURST >= SHORTEST_INTERVAL
                     && newest.begun.since(third.begun) <= 2 * pause
@@ -213,7 +212,7 @@ impl Pace {
         })
     }
 
-    /// Removes the fetch that began then, and returns it as the pace of another reader.
+    /// Removes the fetch that started at `started` and returns it as a new history.
     pub fn take(&mut self, begun: Moment) -> Option<Self> {
         let place = self.0.iter().position(|fetch| fetch.begun == begun)?;
         Some(Self(vec![self.0.remove(place)]))

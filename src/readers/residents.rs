@@ -1,4 +1,4 @@
-//! The instances of the registry by their addresses. A reader at such an address has a name.
+//! Indexes registered instances by IP address, to attribute readers to services.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -12,7 +12,7 @@ use super::lock;
 use crate::registry::{Host, Key};
 use crate::view::View;
 
-/// How long a list of the addresses is used: making one goes through all instances.
+/// How long a stale index is reused, because rebuilding it scans all instances.
 const USED_FOR: Duration = Duration::from_millis(250);
 
 pub struct Residents {
@@ -35,7 +35,7 @@ impl Residents {
 
     pub fn by_address(&self, now: Instant) -> Arc<ByAddress> {
         let view = (self.view)();
-        // Others that ask meanwhile wait for the same list.
+        // Build under the lock, so that concurrent callers share one rebuild.
         let mut latest = lock(&self.latest);
         let is_current =
             |of: &&Latest| of.view_index == view.index() || now.duration_since(of.made) < USED_FOR;

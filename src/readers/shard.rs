@@ -1,4 +1,4 @@
-//! A part of the readers, with a lock of its own.
+//! One independently locked shard of the reader table.
 
 use std::collections::{HashMap, HashSet};
 use std::net::IpAddr;
@@ -12,29 +12,29 @@ use super::info::Interest;
 use super::keeping::Keeps;
 use super::pace::{Fetch, KnownBy, Moment, Pace, USUAL_INTERVAL};
 
-/// Things that one reader reads and that are remembered. Beyond that, the one that it did not read for longest goes.
+/// Maximum number of interests tracked per reader. Beyond that, the least recently read is evicted.
 const MOST_INTERESTS: usize = 16;
-/// A client that did not send so many cookies back will not send any.
+/// A client that has ignored this many cookies is offered no more.
 const MOST_COOKIES: usize = 3;
-/// Fetches that are remembered for each thing that is read, on average. Several processes that look like one reader have more.
+/// Average fetch history budget per interest. Readers that consist of several processes use more.
 const FETCHES_EACH: usize = 8;
-/// Names that clients give themselves are cut off here.
+/// Longer agent strings are truncated.
 const MAX_AGENT_BYTES: usize = 64;
-/// Readers that are silent for so long are forgotten when there is no room for others.
+/// Readers that are idle for this long are evicted when the shard needs space.
 const FORGET_AFTER: Duration = Duration::from_secs(600);
-/// The least number of readers before any is forgotten.
+/// No eviction runs below this number of interests.
 const ROOM: usize = 16;
 
 #[derive(Debug)]
 pub struct Shard {
     readers: HashMap<ReaderId, Box<Reader>, RandomState>,
-    /// The agents' names, which many readers share.
+    /// Interned agent strings.
     agents: HashSet<ArcStr, RandomState>,
-    /// How many things they read, all together.
+    /// Total number of interests across all readers.
     reads: usize,
-    /// How many fetches of them are remembered.
+    /// Total number of retained fetches.
     fetches: usize,
-    /// The number of those at which silent readers are forgotten.
+    /// The interest count that triggers the next eviction pass.
     room: usize,
     most: usize,
 }
@@ -44,36 +44,36 @@ pub struct Reader {
     pub address: IpAddr,
     pub agent: ArcStr,
     pub has_cookie: bool,
-    /// Whether all its requests were those of a tool.
+    /// Whether every request came from a non-caching tool.
     is_tool: bool,
-    /// The cookies that it did not send back.
+    /// Cookies that were offered but not returned.
     offers: [Option<Offer>; MOST_COOKIES],
-    /// Most clients read everything, and nothing else.
+    /// Stored inline, because most clients have a single interest.
     first: Read,
     others: Vec<Read>,
 }
 
-/// A cookie that came with an answer.
+/// A cookie that was set in a response.
 #[derive(Debug, Clone, Copy)]
 struct Offer {
-    /// The half of the id in it that tells it from the others.
+    /// The low 32 bits of the ID, enough to tell a reader's offers apart.
     id: u32,
-    /// When the read began.
+    /// Start time of the read that set the cookie.
     begun: Moment,
 }
 
-/// The reads of one reader: which part of the registry, and how often.
+/// One interest of a reader, and its fetch history.
 #[derive(Debug, Clone)]
 pub struct Read {
     pub interest: Known,
-    /// When the last read began, whether or not it was answered in full.
+    /// Time of the last read, even if its response was not fully delivered.
     pub last: Moment,
-    /// Whether one of its requests showed lately that it keeps what it reads.
+    /// Whether a recent request showed that the client caches the result.
     keeps_list: bool,
     pub pace: Pace,
 }
 
-/// An [`Interest`] that was stored.
+/// An owned, compact form of [`Interest`].
 #[derive(Debug, Clone)]
 pub enum Known {
     Everything,
@@ -81,7 +81,7 @@ pub enum Known {
     Vip(ArcStr),
 }
 
-/// A request for a part of the registry.
+/// A read to be recorded.
 #[derive(Debug, Clone, Copy)]
 pub struct Request<'r> {
     pub who: &'r Requester<'r>,
@@ -90,25 +90,25 @@ pub struct Request<'r> {
     pub begun: Moment,
 }
 
-/// Where a read is noted once it was answered.
+/// Identifies the entry to update once a read is delivered.
 #[derive(Debug, Clone, Copy)]
 pub struct Place {
     pub reader: ReaderId,
     interest: u8,
     has_list: bool,
-    /// The id for a cookie, if the client has none and may send it back.
+    /// The ID to offer in a new cookie, if the client has none and might return one.
     pub new_cookie: Option<ReaderId>,
     has_cookie: bool,
 }
 
 impl Shard {
-    /// For `most` readers of one thing each, or fewer that read several.
+    /// `capacity` counts interests, so readers with several interests use more of it.
     pub fn new(most: usize) -> Self {
         let room = ROOM.min(most);
         Self { readers: HashMap::default(), agents: HashSet::default(), reads: 0, fetches: 0, room, most }
     }
 
-    /// Notes that a read begins. `None` if the reader is not known.
+    /// Records the start of a read. Returns `None` for an unknown reader.
     pub fn begin(&mut self, reader: ReaderId, request: &Request<'_>) -> Option<Place> {
         let known = self.readers.get_mut(&reader)?;
         known.address = request.who.address.to_canonical();
@@ -118,7 +118,7 @@ impl Shard {
         Some(place)
     }
 
-    /// Adds a reader with its first read. `former` is what the same one read before it sent a cookie.
+    /// Adds a reader with its first read. `previous` is the client's read from before it had a cookie.
     pub fn add(&mut self, reader: ReaderId, request: &Request<'_>, former: Option<Read>) -> Place {
         self.make_room(request.begun);
         let mut new = Box::new(Reader {
@@ -131,7 +131,7 @@ impl Shard {
             others: Vec::new(),
         });
         let place = new.begin(reader, request, true);
-        // Another request of the same client may have been faster.
+        // A concurrent request from the same client may have added it already.
         self.remove(reader);
         self.reads += new.reads().count();
         self.fetches += new.fetches();
@@ -139,7 +139,7 @@ impl Shard {
         place
     }
 
-    /// Takes the read that came before the client sent this cookie back for the first time. Until then it was one of this reader.
+    /// Removes and returns the read that set `cookie`, which was attributed to the address-based `reader`.
     pub fn take_offered(&mut self, reader: ReaderId, cookie: ReaderId) -> Option<Read> {
         let known = self.readers.get_mut(&reader)?;
         let begun = known.take_offer(cookie)?;
@@ -151,7 +151,7 @@ impl Shard {
         read
     }
 
-    /// Notes that a read was answered in full: its last byte was sent at `ended`, and it had everything up to this log index.
+    /// Records a fully delivered response that ended at `ended` and covered `index`.
     pub fn deliver(&mut self, place: &Place, begun: Moment, ended: Moment, index: u64) {
         let has_room = self.fetches < FETCHES_EACH * self.most;
         let Some(reader) = self.readers.get_mut(&place.reader) else { return };
@@ -176,8 +176,8 @@ impl Shard {
         self.readers.iter().map(|(id, reader)| (*id, &**reader))
     }
 
-    /// Forgets readers that were silent for long. If there are still too many, the one that is silent for longest goes;
-    /// first one that has read only once, so that nobody can drive the others out by inventing cookies.
+    /// Evicts expired readers, then the least recently active ones while over capacity. Readers with a single
+    /// fetch go first, so that forged cookies cannot evict established readers.
     fn make_room(&mut self, now: Moment) {
         if self.reads < self.room {
             return;
@@ -221,7 +221,7 @@ impl Shard {
 }
 
 impl Place {
-    /// The id in the cookie that the client sent.
+    /// The ID in the cookie that the client sent.
     pub fn cookie(&self) -> Option<ReaderId> {
         self.has_cookie.then_some(self.reader)
     }
@@ -245,23 +245,23 @@ impl Reader {
         reads.fold(self.first.last, |last, other| if other.since(last).is_zero() { last } else { other })
     }
 
-    /// What the reader is recognized by, if so many instances of the registry have its address.
+    /// How the reader is identified, given the number of registered instances at its address.
     pub fn known_by(&self, instances: usize) -> KnownBy {
         if self.has_cookie {
             KnownBy::Cookie
         } else if self.address.is_loopback() {
-            // Everybody on this machine has it.
+            // Every local process shares the loopback address.
             KnownBy::Address(0)
         } else {
             KnownBy::Address(instances)
         }
     }
 
-    /// What it reads and keeps, so that it may call an instance that it read of, if so many instances have its address. A
-    /// reader of which this is empty does not count.
+    /// The interests that the reader caches, given the number of instances at its address. A reader with
+    /// none is not counted.
     ///
-    /// One that sends a cookie back, has the address of an instance, or has shown that it has a list, counts at once. Anybody else
-    /// counts once it reads at a steady interval, which people and scripts that ask anew for every use do not.
+    /// A reader counts immediately if it returns a cookie, shares an instance's address, or has shown that it
+    /// caches. Any other reader counts once it polls at a regular interval, which ad hoc requests do not.
     pub fn kept(&self, instances: usize, now: Moment) -> impl Iterator<Item = &Read> {
         let known_by = self.known_by(instances);
         let is_client = known_by != KnownBy::Address(0);
@@ -269,7 +269,7 @@ impl Reader {
             .filter(move |read| is_client || read.keeps_list || read.pace.is_steady())
     }
 
-    /// What it may read again soon, whether or not it counts. Empty for a tool.
+    /// The unexpired interests, whether or not they are known to be cached. Empty for a tool.
     pub fn read_lately(&self, instances: usize, now: Moment) -> impl Iterator<Item = &Read> {
         let known_by = self.known_by(instances);
         self.reads().filter(move |read| !self.is_tool && !read.is_silent(known_by, now))
@@ -286,7 +286,7 @@ impl Reader {
         }
     }
 
-    /// The place of what is read now. If there is no room, it replaces what was not read for longest.
+    /// Returns the index of the request's interest. When full, evicts the least recently read one.
     fn place_of(&mut self, request: &Request<'_>, has_room: bool) -> u8 {
         for (place, read) in (0..).zip(self.reads_mut()) {
             if read.interest.is(request.interest) {
@@ -315,13 +315,13 @@ impl Reader {
         Some(cookie)
     }
 
-    /// When the read began whose answer had this cookie.
+    /// Removes the offer of `cookie` and returns the start time of its read.
     fn take_offer(&mut self, cookie: ReaderId) -> Option<Moment> {
         let is_its = |offer: &&mut Option<Offer>| offer.is_some_and(|it| it.id == cookie.to_u64() as u32);
         Some(self.offers.iter_mut().find(is_its)?.take()?.begun)
     }
 
-    /// `None` if that was not answered in full.
+    /// Returns `None` if that read was not fully delivered.
     fn take_read(&mut self, begun: Moment) -> Option<Read> {
         let taken = self.reads_mut().find_map(|read| Some((read.pace.take(begun)?, read)));
         taken.map(|(pace, read)| Read { last: begun, pace, ..read.clone() })
@@ -344,13 +344,13 @@ impl Read {
     }
 
     fn begin(&mut self, request: &Request<'_>) {
-        // After a long pause it may be somebody else.
+        // After a long gap, this may be a different client.
         let is_same = request.begun.since(self.last) <= 2 * USUAL_INTERVAL;
         self.keeps_list = request.keeps == Keeps::List || (self.keeps_list && is_same);
         self.last = request.begun;
     }
 
-    /// Whether it was not read for two of its intervals, so that it will not be read again.
+    /// Whether two poll intervals have passed without a read.
     fn is_silent(&self, known_by: KnownBy, now: Moment) -> bool {
         now.since(self.last) > 2 * self.pace.interval(known_by).unwrap_or(USUAL_INTERVAL)
     }

@@ -7,7 +7,7 @@ use crate::registry::{AppName, InstanceId, Key, Origin, Registry};
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// A list of readers in a registry with one instance, BILLING at 10.0.0.7, and a time after which it was made.
+/// Returns a tracker for a registry with one instance, BILLING at 10.0.0.7, and a time after its creation.
 fn readers() -> (Readers, Instant) {
     readers_at("10.0.0.7")
 }
@@ -30,7 +30,7 @@ fn who(address: &str, cookie: Option<ReaderId>) -> Requester<'static> {
     Requester { address: address.parse().unwrap(), agent: "Java", cookie }
 }
 
-/// A read that is answered at once. Returns the id of a new cookie.
+/// Performs a read that is delivered immediately. Returns the ID of the offered cookie, if any.
 fn read(readers: &Readers, who: Requester<'_>, index: u64, now: Instant) -> Option<ReaderId> {
     read_by(readers, who, Keeps::Unknown, index, now)
 }
@@ -62,7 +62,7 @@ fn a_client_that_sends_its_cookie_back_is_one_reader() {
         assert_eq!(
             read(&readers, who("10.0.0.9", cookie), 5 + u64::from(round), now),
             None,
-            "a second cookie"
+            "no second cookie should be offered"
         );
         let found = readers.list(now);
         assert_eq!(found.len(), 1, "{found:?}");
@@ -80,7 +80,7 @@ fn a_client_without_cookies_is_known_by_its_address() {
     let (readers, start) = readers();
     for round in 0..10 {
         let offered = read(&readers, who("10.0.0.9", None), 5, start + 10 * SECOND * round);
-        assert_eq!(offered.is_some(), round < 3, "it sends none back, in round {round}");
+        assert_eq!(offered.is_some(), round < 3, "only three cookies are offered; round {round}");
     }
     assert_eq!(names(&readers.list(start + 90 * SECOND)), ["10.0.0.9 (Java)"]);
 }
@@ -123,7 +123,7 @@ fn who_shows_that_it_has_a_list_counts_at_once() {
     let second = start + 20 * SECOND;
     read_by(&readers, who("10.0.0.9", None), Keeps::List, 5, second);
     assert_eq!(names(&readers.list(second)), ["10.0.0.9 (Java)"]);
-    // Much later, somebody else looks.
+    // Much later, a different client at the same address reads once.
     let later = start + 200 * SECOND;
     read(&readers, who("10.0.0.9", None), 5, later);
     assert!(readers.list(later).is_empty());
@@ -142,7 +142,7 @@ fn a_loopback_address_says_nothing() {
 fn clients_that_take_their_cookies_leave_the_others_at_their_address() {
     let (readers, start) = readers();
     let at = |seconds: f64| start + Duration::from_secs_f64(seconds);
-    // Four processes at the address of an instance, of which only three use cookies.
+    // Four processes share an instance's address, and only three of them return cookies.
     let mut cookies = [0.0, 0.1, 0.2].map(|time| read(&readers, who("10.0.0.7", None), 5, at(time)));
     assert!(cookies.iter().all(Option::is_some));
     read(&readers, who("10.0.0.7", None), 5, at(0.5));
@@ -256,13 +256,13 @@ fn what_is_remembered_of_what_readers_read_is_bounded() {
 
 #[test]
 fn a_reader_takes_little_memory() {
-    // With its last fetches.
+    // Includes the fetch history.
     let size = size_of::<Reader>() + pace::OF_ONE * size_of::<pace::Fetch>();
     assert!(size <= 184, "{size}");
 }
 
 proptest! {
-    /// Clients with cookies read at random times, and some answers are broken off.
+    /// Clients with cookies read at random times, and some responses are aborted.
     #[test]
     fn readers_that_are_behind_are_found(
         reads in prop::collection::vec((0..6_u64, 300..3000_u64, 0..3_u64, any::<bool>()), 1..60),
@@ -286,7 +286,7 @@ proptest! {
                 let is_behind = behind.iter().any(|reader| reader.reader == ReaderId::from_u64(client));
                 let (sent, last) = (sent[client as usize], last[client as usize]);
                 if sent >= newest || last.is_none() {
-                    prop_assert!(!is_behind, "{client} has everything: {behind:?}");
+                    prop_assert!(!is_behind, "{client} is up to date: {behind:?}");
                 } else if last.is_some_and(|last| now - last < Duration::from_millis(1900)) {
                     prop_assert!(is_behind, "{client} was sent {sent} of {newest}");
                 }

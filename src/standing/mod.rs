@@ -1,4 +1,4 @@
-//! Whether this node may answer, and whom: one value for all who ask.
+//! The node's serving state: the single source of truth for which kinds of clients it may serve.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -8,52 +8,52 @@ use tokio::time::sleep;
 
 use crate::raft::Consensus;
 
-/// How often the standing is found out anew.
+/// How often the serving state is recomputed.
 const LOOK: Duration = Duration::from_millis(100);
-/// Without contact to the leader for this long, the node sends clients to others. An election takes less.
+/// Without leader contact for this long, the node sheds streaming clients. Longer than an election.
 const CUT_OFF: Duration = Duration::from_secs(5);
-/// Clients have found another node by then, if there is one that is better.
+/// By this time, clients have failed over to a healthier node if there is one.
 const ALONE: Duration = Duration::from_secs(20);
 
-/// How far clients can rely on this node's state of the registry.
+/// How far clients can rely on this node's copy of the registry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Standing {
-    /// It has none yet.
+    /// The node has no registry data yet.
     Nothing,
-    /// It was restarted, and still has the instances that left meanwhile.
+    /// The node has restarted and may still list instances that deregistered while it was down.
     CatchingUp,
     Current,
-    /// It was cut off from the leader, and has not caught up since. Others know more.
+    /// The node lost contact with the leader and has not caught up since. Other nodes have newer data.
     Behind,
-    /// It has not heard from the leader for so long that others are probably no better off.
+    /// The node has had no leader for so long that other nodes probably have none either.
     Alone,
-    /// The process ends.
+    /// The process is shutting down.
     Stopping,
 }
 
-/// Clients by what they do with an answer.
+/// Classifies clients by how they handle stale or failed responses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Clients {
-    /// Eureka's clients read again and again, and turn to another node after an error.
+    /// Eureka clients, which poll and fail over on errors.
     Read,
-    /// DNS clients and Prometheus believe whichever node they ask, as HAProxy believes the first answer to a question.
+    /// DNS clients and Prometheus, which trust any node that responds. HAProxy takes the first DNS answer.
     Believe,
-    /// gRPC programs, Envoys, watchers and held requests stay with one node, and learn only from it that something changes.
+    /// xDS clients, watchers and long polls, which stay on one node and depend on it for updates.
     Stay,
 }
 
-/// How fresh the node's state is.
+/// The inputs that determine the serving state.
 #[derive(Debug, Clone, Copy)]
 pub struct Freshness {
     pub has_state: bool,
-    /// At some moment since the start.
+    /// Whether the node has caught up at least once since it started.
     pub was_caught_up: bool,
     pub is_caught_up: bool,
-    /// The time since the last contact with the leader, or since the start.
+    /// Time since the last leader contact, or since startup if there was none.
     pub silence: Duration,
 }
 
-/// Keeps the standing of this node.
+/// Tracks this node's serving state and notifies waiters when it changes.
 pub struct StandingKeeper {
     freshness: Box<dyn Fn() -> Freshness + Send + Sync>,
     is_stopping: AtomicBool,
@@ -61,7 +61,7 @@ pub struct StandingKeeper {
 }
 
 impl Standing {
-    /// Whether these clients get answers from this node. An old list is better than none, unless others have a newer one.
+    /// Whether this node serves `kind`. Stale data is better than none, unless another node has newer data.
     pub fn serves(self, clients: Clients) -> bool {
         match self {
             Self::Nothing => false,
@@ -82,7 +82,7 @@ impl Standing {
         } else if silence >= ALONE {
             Self::Alone
         } else if silence < CUT_OFF && (self == Self::Current || is_caught_up) {
-            // One that serves goes on with that while it is a little behind.
+            // Hysteresis: a node that is already serving tolerates a small lag.
             Self::Current
         } else {
             Self::Behind
@@ -91,7 +91,7 @@ impl Standing {
 }
 
 impl StandingKeeper {
-    /// `freshness` finds out how fresh the state is now.
+    /// `freshness` is called on every refresh.
     pub fn new(freshness: impl Fn() -> Freshness + Send + Sync + 'static) -> Self {
         Self {
             freshness: Box::new(freshness),
@@ -109,7 +109,7 @@ impl StandingKeeper {
         })
     }
 
-    /// Finds out the standing again and again. Runs until it is dropped.
+    /// Refreshes the serving state periodically, until the future is dropped.
     pub async fn keep(&self) {
         loop {
             self.look();
@@ -119,7 +119,7 @@ impl StandingKeeper {
 
     pub fn now(&self) -> Standing {
         let known = *self.standing.borrow();
-        // Otherwise it may have caught up this moment.
+        // Recompute in any other state, because the node may have just caught up.
         if known == Standing::Current { known } else { self.look() }
     }
 
@@ -132,15 +132,15 @@ impl StandingKeeper {
         *self.standing.borrow()
     }
 
-    /// Returns once this node no longer serves these clients.
+    /// Resolves once this node no longer serves `kind`.
     pub async fn until_closed_to(&self, clients: Clients) {
         if self.now().serves(clients) {
-            // The sender lives as long as this.
+            // Cannot fail: `self` owns the sender.
             drop(self.standing.subscribe().wait_for(|standing| !standing.serves(clients)).await);
         }
     }
 
-    /// Sends clients to other nodes from now on, because the process ends.
+    /// Marks the node as shutting down, so that streaming clients move to other nodes.
     pub fn stop(&self) {
         self.is_stopping.store(true, Ordering::Relaxed);
         self.look();
@@ -155,7 +155,7 @@ impl StandingKeeper {
 mod tests {
     use super::*;
 
-    /// The standings of a node that has these silences one after the other, in seconds.
+    /// Returns the state after each value in a sequence of seconds since the last leader contact.
     fn standings(begin: Standing, freshness: Freshness, silences: &[u64]) -> Vec<Standing> {
         let next = |standing: &mut Standing, silence: &u64| {
             *standing =
@@ -179,7 +179,7 @@ mod tests {
         assert_eq!(
             standings(Current, late, &[0, 6, 0]),
             [Current, Behind, Behind],
-            "it has to catch up again"
+            "the node must catch up before it is current again"
         );
     }
 

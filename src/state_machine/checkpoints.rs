@@ -1,22 +1,22 @@
-//! Hashes of the state at fixed log indexes. Nodes compare them to find damaged states.
+//! State hashes at fixed log indexes, which nodes compare to detect divergence.
 
 use std::collections::VecDeque;
 
-/// The distance between checkpoints, in log entries. It is short because a cluster with few clients writes few entries.
+/// Log entries between checkpoints. Small, because a cluster with few clients writes few entries.
 pub const EVERY_ENTRIES: u64 = 128;
-/// The number of checkpoints that are kept. Two nodes whose logs are further apart cannot be compared until one catches
-/// up.
+/// Number of checkpoints retained. If two nodes are further apart than this, they cannot be compared until
+/// one catches up.
 const KEPT: usize = 128;
 
-/// The version of the hash. It has to change when the hash covers other data or is computed differently: nodes compare
-/// only hashes of the same version.
+/// Version of the hash. Bump it whenever the hashed data or the algorithm changes: nodes only compare hashes
+/// of the same version.
 pub const CHECKPOINT_FORM: u32 = 2;
 
-/// The hash of the state right after the log entry at an index.
+/// The state hash immediately after applying the entry at `index`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Checkpoint {
     pub index: u64,
-    /// The term of that entry; 0 from versions that do not report it.
+    /// The entry's term, or 0 if the peer's version does not report it.
     pub term: u64,
     pub hash: u64,
 }
@@ -47,17 +47,17 @@ impl StateHashes {
     }
 }
 
-/// The last checkpoints, in ascending order.
+/// The most recent checkpoints, in ascending order.
 #[derive(Debug, Default)]
 pub struct Checkpoints(VecDeque<Checkpoint>);
 
 impl Checkpoints {
-    /// Whether there is a checkpoint at an index.
+    /// Whether a checkpoint is taken at `index`.
     pub fn are_due_at(index: u64) -> bool {
         index > 0 && index.is_multiple_of(EVERY_ENTRIES)
     }
 
-    /// The first index from this one on that has a checkpoint.
+    /// The first checkpoint index at or after `index`.
     pub fn due_from(index: u64) -> Option<u64> {
         index.max(1).checked_next_multiple_of(EVERY_ENTRIES)
     }

@@ -1,4 +1,4 @@
-//! Counts the successful commands of one log entry for the metrics. The registry itself counts nothing.
+//! Counts the successful commands in one log entry, so that the registry itself needs no metrics code.
 
 use crate::command::Counter;
 use crate::metrics::AppliedCommands;

@@ -1,4 +1,4 @@
-//! The records that changed since the stored state was last written. Each flush takes them.
+//! Tracks the records that changed since the last flush.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,7 +15,7 @@ pub struct Dirty {
     kept_overrides: BTreeMap<Key, Option<KeptOverride>>,
     turnovers: BTreeSet<AppName>,
     health: BTreeSet<HealthKey>,
-    /// The whole state was replaced, so that the next flush has to write all of it.
+    /// The whole state was replaced, so the next flush must rewrite all of it.
     everything: bool,
 }
 
@@ -54,7 +54,7 @@ impl Dirty {
                     self.delta_added.insert(*seq);
                 }
                 Change::DeltaDropped { seq, .. } => {
-                    // An entry that was added and dropped between two flushes was never stored.
+                    // An entry that was added and dropped between two flushes was never persisted.
                     if !self.delta_added.remove(seq) {
                         self.delta_dropped.insert(*seq);
                     }
@@ -68,13 +68,13 @@ impl Dirty {
                 Change::HealthRecord(key) => {
                     self.health.insert(key.clone());
                 }
-                // These are in the header, which every flush stores, or are not stored at all.
+                // These are either part of the header, which every flush writes, or not persisted at all.
                 Change::SelfPreservation { .. } | Change::Alert(_) | Change::StaleHeartbeat { .. } => {}
             }
         }
     }
 
-    /// Takes the changed records in their present form. The caller fills in the header.
+    /// Returns the current values of the dirty records and resets the set. The caller fills in the header.
     pub fn take(&mut self, registry: &Registry) -> StateUpdate {
         let taken = std::mem::take(self);
         let instances = taken.instances.into_iter().map(|(key, part)| {

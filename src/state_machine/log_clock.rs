@@ -1,9 +1,10 @@
 //! Log time between entries: the timestamp for the leader's next batch, and an estimate for display.
 //!
-//! The registry applies `max(previous, stamp)`, so plain wall clock stamps would freeze log time whenever the wall clock is
-//! behind it, for example after a forward jump was corrected. The leader therefore stamps the later of its wall clock and the
-//! previous log time advanced by its monotonic clock. The latter runs slightly slow (it is slewed), so that the wall clock
-//! eventually catches up. Slewing only lengthens intervals measured in log time, such as the delta's retention.
+//! The registry applies `max(previous, stamp)`, so plain wall clock stamps would freeze log time whenever the
+//! wall clock is behind it, for example after a forward jump was corrected. The leader therefore stamps the
+//! later of its wall clock and the previous log time advanced by its monotonic clock. The latter runs
+//! slightly slow (it is slewed), so that the wall clock eventually catches up. Slewing only lengthens
+//! intervals measured in log time, such as the delta's retention.
 
 use std::sync::Mutex;
 use std::time::Duration;
@@ -46,10 +47,12 @@ impl Anchor {
 struct Anchors {
     /// The log time of the applied state.
     applied: Anchor,
-    /// Whether `applied` comes from the current leader. Otherwise it may be arbitrarily old, as after a restart.
+    /// Whether `applied` comes from the current leader. If not, it may be arbitrarily old, as after a
+    /// restart.
     is_current: bool,
-    /// The base of this node's stamps in the current term. It moves only when another clock overtakes it: restarting from
-    /// `applied` for each batch would lose the commit latency every time, and under load that is nearly all of the time.
+    /// The base of this node's stamps in the current term. It moves only when another clock overtakes it:
+    /// restarting from `applied` for each batch would lose the commit latency every time, and under load that
+    /// is nearly all of the elapsed time.
     stamp_base: Option<Anchor>,
 }
 
@@ -81,7 +84,8 @@ impl LogClock {
         anchors.is_current = true;
     }
 
-    /// Records a leader's first entry, which has no timestamp. Stamps from earlier terms may never have been committed.
+    /// Records a leader's first entry, which has no timestamp. Stamps from earlier terms may never have been
+    /// committed.
     pub(crate) fn begin_term(&self) {
         let mut anchors = lock(&self.0);
         anchors.is_current = false;
@@ -98,7 +102,8 @@ impl LogClock {
         stamp_ms
     }
 
-    /// Estimates the current log time. The local wall clock is used only until the current leader has written an entry.
+    /// Estimates the current log time. The local wall clock is used only until the current leader has written
+    /// an entry.
     pub fn estimate_ms(&self, wall_ms: i64) -> i64 {
         let anchors = lock(&self.0);
         if anchors.is_current {

@@ -1,6 +1,6 @@
-//! The replicated state: committed log entries are applied here, to the registry in memory. Views, leases, the stored
-//! state and replication to other servers follow the changes. `raft/state_machine.rs` calls it for Raft; nothing here
-//! depends on Raft.
+//! The replicated state machine. Applies committed log entries to the in-memory registry and propagates the
+//! changes to the view, the lessor, the state store and outgoing replication. It does not depend on Raft;
+//! `raft/state_machine.rs` is the adapter.
 
 pub mod checkpoints;
 mod command_counts;
@@ -39,15 +39,15 @@ pub use duplicate_ids::{DuplicateId, DuplicateIds};
 pub use loading::LoadedSnapshot;
 pub use position::{EntryContent, LogPosition};
 
-/// Receives every change in the order of the log. It is called while the state is locked, so it has to be quick and
-/// must not call the state machine.
+/// Receives every change in log order. Callbacks run with the state locked, so they must be fast and must not
+/// call back into the state machine.
 pub trait Observer: Send + Sync + 'static {
     fn applied(&self, changes: &[Change]);
-    /// The whole registry was replaced by a snapshot.
+    /// Called when the whole registry is replaced by a snapshot.
     fn replaced(&self, registry: &Registry);
 }
 
-/// A handle: clones share the same state.
+/// A handle to the state machine. Clones share the same state.
 #[derive(Clone)]
 pub struct StateMachine(Arc<Shared>);
 
@@ -62,7 +62,7 @@ struct Shared {
     changes: Arc<ChangeFeed>,
     duplicate_ids: DuplicateIds,
     store: StateStore,
-    /// Locked from taking the changes until they are stored, so that updates are written in their order.
+    /// Held for the duration of a flush, so that updates are written in order.
     storing: Mutex<()>,
     snapshots: SnapshotDir,
     provenance: ProvenanceFile,
@@ -70,7 +70,7 @@ struct Shared {
     metrics: Arc<Metrics>,
 }
 
-/// Figures of the state at one moment, for `/api/cluster`.
+/// A point-in-time summary of the state, for `/api/cluster`.
 #[derive(Debug, Clone, Copy)]
 pub struct AppliedState {
     pub index: u64,
@@ -79,15 +79,15 @@ pub struct AppliedState {
 }
 
 impl AppliedState {
-    /// The state hash as the API shows it.
+    /// The state hash as formatted in the API.
     pub fn hash_hex(&self) -> String {
         format!("{:016x}", self.state_hash)
     }
 }
 
 impl StateMachine {
-    /// Loads the snapshot or the `stored` state, whichever is newer. If one is corrupt, the other is used, and Raft
-    /// replays the log from there.
+    /// Loads the snapshot or the `stored` state, whichever is newer. If one is corrupt, the other is used,
+    /// and Raft replays the log from there.
     pub fn open(
         store: StateStore,
         stored: Option<StoredState>,
@@ -125,12 +125,12 @@ impl StateMachine {
         })))
     }
 
-    /// The view that readers see, after the last applied entry.
+    /// The read view as of the last applied entry.
     pub fn view(&self) -> Arc<View> {
         self.0.view.load_full()
     }
 
-    /// The index of the last applied entry, to be watched.
+    /// Subscribes to the index of the last applied entry.
     pub fn applied_index(&self) -> watch::Receiver<u64> {
         self.0.applied_index.subscribe()
     }
@@ -140,27 +140,28 @@ impl StateMachine {
         *self.0.applied_index.borrow()
     }
 
-    /// The storage format that the cluster writes.
+    /// The cluster's current storage format.
     pub fn format(&self) -> StorageFormat {
         *self.0.format.borrow()
     }
 
-    /// The storage format that the cluster writes, to be watched.
+    /// Subscribes to the cluster's storage format.
     pub fn format_raised(&self) -> watch::Receiver<StorageFormat> {
         self.0.format.subscribe()
     }
 
-    /// The cluster's present id, once it is known.
+    /// The current cluster ID, if known.
     pub fn cluster_id(&self) -> Option<ClusterId> {
         self.0.cluster_ids.borrow().present()
     }
 
-    /// Tells this cluster from others in the versions that clients send back; 0 if its id is not known.
+    /// A short tag embedded in the versions that clients echo back, to distinguish this cluster from others.
+    /// Zero if the cluster ID is not known yet.
     pub fn cluster_mark(&self) -> u32 {
         self.cluster_id().map_or(0, ClusterId::mark)
     }
 
-    /// The cluster's ids, to be watched.
+    /// Subscribes to the cluster's IDs.
     pub fn cluster_ids(&self) -> watch::Receiver<ClusterIds> {
         self.0.cluster_ids.subscribe()
     }
@@ -174,7 +175,7 @@ impl StateMachine {
         }
     }
 
-    /// Reads the registry. No entry is applied meanwhile.
+    /// Runs `f` on the registry. Blocks the application of entries until it returns.
     pub fn with_registry<T>(&self, look: impl FnOnce(&Registry) -> T) -> T {
         look(&self.state().registry)
     }
@@ -188,7 +189,7 @@ impl StateMachine {
         &self.0.log_clock
     }
 
-    /// The recent changes of instances, for those who follow them.
+    /// The feed of recent instance changes, for subscribers.
     pub fn changes(&self) -> &Arc<ChangeFeed> {
         &self.0.changes
     }
@@ -203,7 +204,7 @@ impl StateMachine {
         let mut checkpoints = state.checkpoints.to_vec();
         checkpoints.extend(state.checkpoint());
         checkpoints.dedup();
-        // Read under the state's lock, so that a copy's checkpoints never appear with an earlier provenance.
+        // Read under the state lock, so that a copy's checkpoints never pair with an earlier provenance.
         StateHashes { checkpoints, independent_from: self.0.provenance.get().independent_from() }
     }
 
@@ -220,12 +221,11 @@ impl StateMachine {
         &self.0.snapshots
     }
 
-    /// The parts of the data directory that cannot be written at present.
+    /// The parts of the data directory that are currently unwritable.
     pub fn failures(&self) -> &DiskFailures {
         &self.0.failures
     }
 
-    /// The metrics of this node.
     pub fn metrics(&self) -> &Arc<Metrics> {
         &self.0.metrics
     }
@@ -242,17 +242,14 @@ impl StateMachine {
         lock(&self.0.state)
     }
 
-    /// The position of the last applied entry, and the members that the entries up to there make.
+    /// The position of the last applied entry and the membership as of that entry.
     pub(crate) fn applied_with_membership(&self) -> (Option<LogPosition>, StoredMembership) {
         let state = self.state();
         (state.applied, state.membership.clone())
     }
 
-    /// Applies one entry and publishes what it changed before it returns the outcomes: a client that gets its answer
-    /// finds the change in the next view.
-    ///
-    /// # Errors
-    /// If the commands cannot be decoded.
+    /// Applies one entry. Its changes are published before the outcomes are returned, so a client that has
+    /// received its response sees its write in the view. Fails if the commands cannot be decoded.
     pub fn apply_entry(&self, position: LogPosition, content: EntryContent<'_>) -> io::Result<Vec<Outcome>> {
         let mut changes = Vec::new();
         let mut outcomes = Vec::new();
@@ -303,7 +300,7 @@ impl StateMachine {
         if View::is_visible(&changes) {
             state.visible_index = position.index;
             let view = view.update(&changes, position.index);
-            // Followers begin with a view, and go on with the changes after it: these must not be behind.
+            // Subscribers start from a view and continue with the feed, so the feed must never lag the view.
             self.0.changes.record(position.index, &changes, &authors, &state.registry);
             self.0.view.store(Arc::new(view));
         } else {
@@ -318,7 +315,7 @@ impl StateMachine {
         Ok(outcomes)
     }
 
-    /// Takes the cluster's id from the data directory's marker, which may be newer than the state.
+    /// Sets the cluster ID from the data directory marker, which may be newer than the state.
     pub fn know_cluster_id(&self, id: ClusterId) {
         self.0.cluster_ids.send_if_modified(|ids| {
             let is_new = ids.present() != Some(id);
@@ -332,7 +329,7 @@ impl StateMachine {
     fn publish_cluster_ids(&self, state: &State) {
         let ids = state.registry.cluster_ids();
         if let Some(id) = ids.present() {
-            tracing::info!(%id, "the id of this cluster");
+            tracing::info!(%id, "cluster ID set");
             self.0.cluster_ids.send_replace(ids.clone());
         }
     }
@@ -341,12 +338,12 @@ impl StateMachine {
         let format = state.registry.format();
         let raised = |known: &mut StorageFormat| std::mem::replace(known, format) != format;
         if self.0.format.send_if_modified(raised) {
-            tracing::info!(format = format.number(), "the cluster writes a newer format from here on");
+            tracing::info!(format = format.number(), "storage format upgraded");
         }
     }
 
-    /// Durably records that another node's snapshot is about to be installed. This is separate from `install` so that a
-    /// disk error rejects the snapshot instead of stopping Raft.
+    /// Durably records that another node's snapshot is about to be installed. This is separate from `install`
+    /// so that a disk error rejects the snapshot instead of stopping Raft.
     pub(crate) async fn mark_copied(&self, snapshot: &LoadedSnapshot) -> io::Result<()> {
         #[cfg(feature = "planted-bugs")]
         if crate::planted::is_planted(crate::planted::Bug::TrustsCopies) {
@@ -361,7 +358,7 @@ impl StateMachine {
         let LoadedSnapshot { file, state } = snapshot;
         let snapshots = self.0.snapshots.clone();
         blocking(move || snapshots.adopt(file)).await??;
-        tracing::info!(index = state.applied_index(), "installed a snapshot");
+        tracing::info!(index = state.applied_index(), "installed snapshot");
         self.replace(*state);
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! The position of a log entry, and its content.
+//! Log entry positions and contents.
 
 use std::cmp::Ordering;
 
@@ -12,7 +12,7 @@ pub struct LogPosition {
 }
 
 impl LogPosition {
-    /// Whether no log can contain both entries: terms never decrease along a log.
+    /// Whether the two positions cannot belong to the same log, given that terms never decrease.
     pub fn contradicts(self, other: Self) -> bool {
         match self.index.cmp(&other.index) {
             Ordering::Less => self.term > other.term,
@@ -25,10 +25,10 @@ impl LogPosition {
 /// The content of a committed log entry.
 #[derive(Debug)]
 pub enum EntryContent<'e> {
-    /// No content. A new leader writes such an entry to commit those before it.
+    /// The empty entry that a new leader appends to commit the entries of earlier terms.
     Blank,
     Commands(&'e EncodedBatch),
-    /// The cluster's members from here on. The state only keeps them for Raft.
+    /// A membership change. The state machine only stores it on behalf of Raft.
     Membership(message::Membership),
 }
 

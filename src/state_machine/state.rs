@@ -1,4 +1,4 @@
-//! Everything that is derived from the log: the registry, and the records beside it.
+//! The state derived from the log: the registry and its bookkeeping.
 
 use prost::Message;
 use xxhash_rust::xxh3::xxh3_64;
@@ -16,11 +16,11 @@ use crate::storage::{SnapshotError, StoredState};
 pub(crate) struct State {
     pub(crate) registry: Registry,
     pub(crate) applied: Option<LogPosition>,
-    /// Only kept for Raft: nothing in the state depends on it.
+    /// Stored only on behalf of Raft; nothing else in the state depends on it.
     pub(crate) membership: StoredMembership,
     pub(crate) visible_index: u64,
     pub(crate) dirty: Dirty,
-    /// The position of the stored state, unless everything is dirty.
+    /// The position of the last flush. Meaningless while everything is dirty.
     pub(crate) stored: Option<LogPosition>,
     pub(crate) checkpoints: Checkpoints,
 }
@@ -62,7 +62,7 @@ impl State {
         }
     }
 
-    /// The hash at the applied index. The header covers the whole state, because it includes the hash of the records.
+    /// The hash at the applied index. Hashing the header suffices, because it includes the records' hash.
     pub(crate) fn checkpoint(&self) -> Option<Checkpoint> {
         let LogPosition { term, index } = self.applied.filter(|applied| applied.index > 0)?;
         Some(Checkpoint { index, term, hash: xxh3_64(&self.header().encode_to_vec()) })
@@ -105,12 +105,12 @@ fn complete(stored: Option<StoredMembership>) -> Result<StoredMembership, Decode
     Ok(stored)
 }
 
-/// Loads the stored state, if its records are consistent.
+/// Loads the persisted state, or returns `None` if its records are inconsistent.
 pub(crate) fn whole(stored: StoredState) -> Option<State> {
     match State::from_stored(stored) {
         Ok(state) => Some(State { dirty: Dirty::default(), stored: state.applied, ..state }),
         Err(error) => {
-            tracing::warn!(%error, "the stored state is not used; it is rebuilt from the snapshot and the log");
+            tracing::warn!(%error, "stored state is inconsistent; rebuilding it from the snapshot and log");
             None
         }
     }

@@ -1,4 +1,4 @@
-//! Writes the state in memory to the stored state on disk.
+//! Flushes the in-memory state to the state store.
 
 use super::StateMachine;
 use super::dirty::Dirty;
@@ -8,27 +8,21 @@ use crate::registry::Snapshot;
 use crate::runtime::lock;
 use crate::storage::{DiskPart, StateError, StateUpdate, low_priority};
 
-/// The difference between the stored state and memory, taken at one moment.
+/// A point-in-time capture of what the state store is missing.
 enum Unstored {
     Everything(StateHeader, Snapshot),
     Changes(StateUpdate),
 }
 
 impl StateMachine {
-    /// Brings the stored state up to date with memory.
-    ///
-    /// # Errors
-    /// [`StateError`] if it cannot be written; nothing acknowledged is lost by that.
+    /// Brings the state store up to date. A failure loses no acknowledged writes, since they are in the log.
     pub fn store(&self) -> Result<(), StateError> {
         self.store_by(|unstored| self.write(&unstored))
     }
 
-    /// The same on a thread of low priority.
-    ///
-    /// # Errors
-    /// As [`StateMachine::store`].
+    /// Like [`StateMachine::flush`], but writes on a low-priority thread.
     pub fn store_at_low_priority(&self) -> Result<(), StateError> {
-        // The changes are taken at normal priority, because the state is locked meanwhile and commands wait for it.
+        // Collect the changes at normal priority: that holds the state lock, which blocks commands.
         self.store_by(|unstored| low_priority(|| self.write(&unstored)).map_err(StateError::NoThread)?)
     }
 
@@ -38,7 +32,7 @@ impl StateMachine {
         match &stored {
             Ok(()) => self.0.failures.clear(DiskPart::State),
             Err(error) => {
-                // The changes that were taken are lost, so that the next flush has to write the whole state.
+                // The collected changes are lost, so the next flush must write the whole state.
                 self.state().dirty = Dirty::everything();
                 if let Some(cause) = error.disk_error() {
                     self.0.failures.report(DiskPart::State, self.0.store.dir(), &cause);
@@ -71,10 +65,7 @@ impl StateMachine {
         }
     }
 
-    /// [`StateMachine::store`], then syncs the files, so that the state survives a power cut.
-    ///
-    /// # Errors
-    /// [`StateError`] if it cannot be written or synced.
+    /// Like [`StateMachine::flush`], but also syncs the files so that the state survives power loss.
     pub fn store_durably(&self) -> Result<(), StateError> {
         self.store()?;
         self.0.store.sync()

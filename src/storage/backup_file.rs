@@ -1,8 +1,7 @@
 //! Reads and writes backup files.
 //!
-//! A file consists of a magic number, the version of its format, the length of the head (both big-endian
-//! `u32`), the head, which says what the backup is of, the bytes of a snapshot file, and a SHA-256 of
-//! everything before it.
+//! Layout: magic number, format version and metadata length (both big-endian `u32`), metadata describing the
+//! source cluster, the contents of a snapshot file, and a SHA-256 of all preceding bytes.
 
 use std::fs::File;
 use std::io::{self, BufReader, Read, Seek, SeekFrom, Write};
@@ -17,33 +16,33 @@ use crate::encoding::message::{BackupHead, StateHeader};
 use crate::registry::{LoadError, Registry, Snapshot};
 
 const MAGIC: &[u8; 8] = b"RSRGBKUP";
-/// The format that this program writes, and the newest that it reads.
+/// The backup format that this version writes, and the newest that it can read.
 const FORMAT_VERSION: u32 = 1;
-/// A head has a few names and numbers, and is always shorter than this.
+/// Upper bound on the metadata, which holds only a few names and numbers.
 const MAX_HEAD_BYTES: usize = 64 << 10;
 
-/// The reason why a backup file cannot be used. Each message says what to do.
+/// An unusable backup file. Messages are meant to follow the file name.
 #[derive(Debug, thiserror::Error)]
 pub enum BackupError {
     #[error("cannot be read: {0}")]
     Io(#[from] io::Error),
-    #[error("is not a backup; give a file that rs-registry backup wrote")]
+    #[error("is not a backup; use a file created by rs-registry backup")]
     Foreign,
     #[error(
-        "has format {0} and this program knows up to {FORMAT_VERSION}; use the program that wrote it, or a newer one"
+        "has format {0}, but this version supports up to {FORMAT_VERSION}; use the version that created it or a newer one"
     )]
     NewerFormat(u32),
-    #[error("is cut short; use another copy or another backup")]
+    #[error("is truncated; use another copy or backup")]
     CutShort,
     #[error(
-        "is damaged or cut short: its SHA-256 is {found} and should be {stored}; use another copy or another backup"
+        "is corrupt or truncated: SHA-256 is {found}, expected {stored}; use another copy or backup"
     )]
     Checksum { stored: String, found: String },
-    #[error("has a head that cannot be read: {0}; use the program that wrote it, or a newer one")]
+    #[error("has unreadable metadata: {0}; use the version that created it or a newer one")]
     Head(String),
-    #[error("has a state that cannot be read: {0}; use the program that wrote it, or a newer one")]
+    #[error("has unreadable state: {0}; use the version that created it or a newer one")]
     State(#[from] SnapshotError),
-    #[error("has a state that does not add up: {0}; use another backup")]
+    #[error("has inconsistent state: {0}; use another backup")]
     Load(#[from] LoadError),
 }
 
@@ -58,8 +57,6 @@ pub struct Backup {
     pub sha256: String,
 }
 
-/// # Errors
-/// If `out` fails.
 pub fn write_backup(
     out: impl Write,
     head: &BackupHead,
@@ -78,10 +75,8 @@ pub fn write_backup(
     out.flush()
 }
 
-/// Reads the file twice: first to verify its checksum, then to decode it. So a damaged length is never used.
-///
-/// # Errors
-/// [`BackupError`] if it is not a whole backup in a format that this program knows.
+/// Reads the file twice, first to verify the checksum and then to decode it, so that a corrupt length field
+/// is never trusted.
 pub fn read_backup(mut file: &File) -> Result<Backup, BackupError> {
     let bytes = file.metadata()?.len();
     file.rewind()?;
@@ -93,7 +88,7 @@ pub fn read_backup(mut file: &File) -> Result<Backup, BackupError> {
     let mut reader = BufReader::new(file);
     let head = read_head(&mut reader)?;
     let (header, snapshot) = read_state(&mut reader, StorageFormats::THIS)?;
-    // The records are shared by both.
+    // Validate the records. The clone is cheap because they are shared.
     Registry::from_snapshot(snapshot.clone())?;
     Ok(Backup { head, header, snapshot, bytes, sha256 })
 }
@@ -123,7 +118,7 @@ fn read_or(
     }
 }
 
-/// Compares the checksum at the end with the bytes before it. Returns the SHA-256 of the whole file.
+/// Verifies the trailing checksum. Returns the SHA-256 of the whole file, including that checksum.
 fn verify(file: &File, covered: u64) -> Result<String, BackupError> {
     let mut reader = BufReader::with_capacity(1 << 16, file);
     let mut digest_writer = DigestWriter { out: io::sink(), digest: Context::new(&SHA256) };
@@ -148,7 +143,7 @@ fn read_head(reader: &mut impl Read) -> Result<BackupHead, BackupError> {
     reader.read_exact(&mut length)?;
     let length = u32::from_be_bytes(length) as usize;
     if length > MAX_HEAD_BYTES {
-        return Err(BackupError::Head(format!("it is {length} bytes long")));
+        return Err(BackupError::Head(format!("invalid length of {length} bytes")));
     }
     let mut head = vec![0; length];
     reader.read_exact(&mut head)?;
@@ -160,7 +155,7 @@ fn hexadecimal(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// A writer that computes the checksum of what it passes on.
+/// A writer that hashes the bytes passing through it.
 struct DigestWriter<W> {
     out: W,
     digest: Context,

@@ -1,5 +1,5 @@
-//! Keeps track of the parts of the data directory that cannot be written now. Each failure is logged once,
-//! with advice for the operator, and is visible to health checks and metrics.
+//! Tracks which parts of the data directory are currently unwritable. Each failure is logged once with a
+//! suggested fix, and is exposed to health checks and metrics.
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
@@ -13,14 +13,13 @@ use super::open_files::OutOfFiles;
 /// Parts of the data directory that can fail independently.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum DiskPart {
-    /// The Raft log. Without it a node cannot acknowledge anything: it takes no part in the cluster until it
-    /// is restarted.
+    /// The Raft log. Without it the node cannot acknowledge anything and is unavailable until restarted.
     Log,
-    /// Snapshots. Writing them is retried until it succeeds.
+    /// Snapshots. Writes are retried until they succeed.
     Snapshot,
-    /// The stored state, which is derived from the log.
+    /// The state store, which can be rebuilt from the log.
     State,
-    /// All files, because no file descriptor is free. This passes by itself.
+    /// All files, because file descriptors are exhausted. Recovers automatically.
     Files,
 }
 
@@ -37,7 +36,7 @@ impl DiskPart {
     }
 }
 
-/// The current failures. Clones share them.
+/// The active disk failures, shared between clones.
 #[derive(Debug, Clone)]
 pub struct DiskFailures(Arc<watch::Sender<BTreeMap<DiskPart, String>>>);
 
@@ -48,8 +47,7 @@ impl Default for DiskFailures {
 }
 
 impl DiskFailures {
-    /// Records and logs that `part`, in `dir`, cannot be written. If it is failing already, this does
-    /// nothing.
+    /// Records and logs a write failure for `part` in `dir`. Does nothing if `part` is already failing.
     pub fn report(&self, part: DiskPart, dir: &Path, error: &io::Error) {
         let reason = message(part, dir, error);
         let is_new = self.0.send_if_modified(|failures| {
@@ -66,17 +64,17 @@ impl DiskFailures {
     pub fn clear(&self, part: DiskPart) {
         if self.0.send_if_modified(|failures| failures.remove(&part).is_some()) {
             let again =
-                if part == DiskPart::Files { "files can be opened again" } else { "it can be written again" };
+                if part == DiskPart::Files { "files can be opened again" } else { "disk writes recovered" };
             tracing::info!(part = part.as_str(), "{again}");
         }
     }
 
-    /// The message of the failure of `part`; `None` if it works.
+    /// The failure message for `part`, or `None` if it is healthy.
     pub fn reason(&self, part: DiskPart) -> Option<String> {
         self.0.borrow().get(&part).cloned()
     }
 
-    /// A receiver that is notified of each change.
+    /// Subscribes to changes in the set of failures.
     pub fn watch(&self) -> watch::Receiver<BTreeMap<DiskPart, String>> {
         self.0.subscribe()
     }
@@ -90,36 +88,36 @@ fn message(part: DiskPart, dir: &Path, error: &io::Error) -> String {
             format!("the log cannot be written: {error} ({dir}); {hint}, then restart this node")
         }
         DiskPart::Snapshot => format!(
-            "no snapshot can be written: {error} ({dir}); {hint}, then it is written by itself: until then the \
-             log only grows"
+            "no snapshot can be written: {error} ({dir}); {hint}, then it is retried automatically; until then \
+             the log cannot be compacted"
         ),
         DiskPart::State => {
             let then = if OutOfFiles::from_error(error).is_some() {
-                "it is written by itself"
+                "it is retried automatically"
             } else {
                 "restart this node"
             };
             format!(
-                "the state cannot be written: {error} ({dir}); {hint}, then {then}: nothing is lost, but the next \
-                 start reads more of the log"
+                "the state cannot be written: {error} ({dir}); {hint}, then {then}; no data is lost, but the next \
+                 start replays more of the log"
             )
         }
         DiskPart::Files => format!(
-            "no file can be opened: {error} ({dir}); {hint}, then all goes on by itself: until then the log only \
-             grows, and no snapshot is written"
+            "no file can be opened: {error} ({dir}); {hint}, then the node recovers automatically; until then no \
+             snapshots are written and the log cannot be compacted"
         ),
     }
 }
 
-/// Advice for the operator.
+/// Suggests how the operator can fix `error`.
 pub fn fix_hint(error: &io::Error) -> &'static str {
     if let Some(out_of_files) = OutOfFiles::from_error(error) {
         return out_of_files.fix_hint();
     }
     match error.kind() {
-        ErrorKind::StorageFull | ErrorKind::QuotaExceeded => "free space",
+        ErrorKind::StorageFull | ErrorKind::QuotaExceeded => "free up disk space",
         ErrorKind::ReadOnlyFilesystem | ErrorKind::PermissionDenied => "make it writable",
-        _ => "mend the disk",
+        _ => "repair the disk",
     }
 }
 
@@ -135,13 +133,13 @@ mod tests {
         let error = io::Error::from_raw_os_error(NO_SPACE);
         assert_eq!(
             message(DiskPart::Log, Path::new("/data/log"), &error),
-            "the log cannot be written: No space left on device (os error 28) (/data/log); free space, then \
-             restart this node"
+            "the log cannot be written: No space left on device (os error 28) (/data/log); free up disk space, \
+             then restart this node"
         );
         let error = io::Error::from_raw_os_error(INPUT_OUTPUT);
         let mended = message(DiskPart::Log, Path::new("/data/log"), &error);
         assert!(
-            mended.contains("Input/output error (os error 5) (/data/log); mend the disk, then"),
+            mended.contains("Input/output error (os error 5) (/data/log); repair the disk, then"),
             "{mended}"
         );
         let error = io::Error::from(ErrorKind::ReadOnlyFilesystem);
@@ -158,7 +156,7 @@ mod tests {
         for (code, wanted) in [(SYSTEM_FILES, "fs.file-max"), (PROCESS_FILES, "LimitNOFILE")] {
             for part in DiskPart::ALL {
                 let text = message(part, Path::new("/data/it"), &io::Error::from_raw_os_error(code));
-                assert!(text.contains(wanted) && !text.contains("mend the disk"), "{text}");
+                assert!(text.contains(wanted) && !text.contains("repair the disk"), "{text}");
                 assert_eq!(text.contains("restart this node"), part == DiskPart::Log, "{text}");
             }
         }

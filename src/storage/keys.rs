@@ -1,8 +1,8 @@
-//! The keys of the stored state. Each kind of record has its prefix byte.
+//! Key layout of the state store. Each kind of record has its own prefix byte.
 
-/// The header, which names the blocks that count.
+/// Key of the header, which determines which blocks are valid.
 pub const HEADER: &[u8] = b"h";
-/// Prefix of blocks. The generation and the block's number follow, both big-endian.
+/// Prefix of block keys, followed by the generation and the block number, both big-endian.
 pub const BLOCK: u8 = b'b';
 
 pub fn generation(generation: u64) -> Vec<u8> {

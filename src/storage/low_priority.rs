@@ -1,16 +1,16 @@
-//! Runs work at low priority.
+//! Runs work on a low-priority thread.
 
 use std::io;
 use std::panic::resume_unwind;
 use std::thread;
 
-/// The `nice` value: the thread gets about a tenth of a processor while others are busy.
+/// At this `nice` value the thread gets about a tenth of a contended CPU.
 const NICENESS: i32 = 10;
 
-/// Runs `work` on a thread of low priority, and waits for it. Do not hold a lock meanwhile that others need.
+/// Runs `work` on a low-priority thread and waits for it. Do not hold a contended lock across this call.
 ///
 /// # Errors
-/// If no thread can be started. `work` did not run then.
+/// Fails without running `work` if the thread cannot be spawned.
 pub fn low_priority<T: Send>(work: impl FnOnce() -> T + Send) -> io::Result<T> {
     thread::scope(|scope| {
         let thread = thread::Builder::new().spawn_scoped(scope, || {
@@ -21,18 +21,18 @@ pub fn low_priority<T: Send>(work: impl FnOnce() -> T + Send) -> io::Result<T> {
     })
 }
 
-/// On Linux each thread has a priority of its own. That of a process which was started with a lower one stays.
+/// On Linux, priority is per thread. An already lower priority is left unchanged.
 #[cfg(target_os = "linux")]
 fn lower_priority() {
     if rustix::process::getpriority_process(None).is_ok_and(|niceness| niceness >= NICENESS) {
         return;
     }
     if let Err(error) = rustix::process::setpriority_process(None, NICENESS) {
-        tracing::debug!(%error, "the priority of a thread cannot be lowered");
+        tracing::debug!(%error, "failed to lower thread priority");
     }
 }
 
-/// On other systems this would lower the priority of the whole process.
+/// A no-op: on other systems the call would lower the priority of the whole process.
 #[cfg(not(target_os = "linux"))]
 fn lower_priority() {}
 
@@ -42,9 +42,9 @@ mod tests {
 
     #[test]
     fn only_the_work_has_a_low_priority() {
-        let niceness = || rustix::process::getpriority_process(None).expect("a priority");
+        let niceness = || rustix::process::getpriority_process(None).expect("get priority");
         let before = niceness();
-        assert_eq!(low_priority(niceness).expect("a thread"), NICENESS.max(before));
+        assert_eq!(low_priority(niceness).expect("spawn thread"), NICENESS.max(before));
         assert_eq!(niceness(), before);
     }
 

@@ -1,8 +1,7 @@
-//! Ties a data directory to one node, and locks it for one process.
+//! Binds a data directory to one node and locks it for one process.
 //!
-//! The file `MARKER` names the node and its cluster. If a node started with the log and vote of another one,
-//! it could vote twice in a term, and acknowledged writes could be lost. The file `LOCK` keeps a second
-//! process out while the first one lives.
+//! The `MARKER` file identifies the node and its cluster. A node that started with another node's log and
+//! vote could vote twice in a term and lose acknowledged writes. The `LOCK` file excludes a second process.
 
 mod available;
 mod error;
@@ -23,31 +22,30 @@ pub use error::MarkerError;
 pub use provisioning::{Provisioning, provision};
 pub use stopped::claim_stopped;
 
-/// The contents of the file `MARKER`.
+/// The contents of the `MARKER` file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Marker {
-    /// The newest format of anything in the directory. It is raised shortly after the first write in a newer
-    /// one.
+    /// The newest storage format in the directory. Updated shortly after the first write in a newer format.
     pub format_version: u32,
-    /// The cluster's name in its configuration.
+    /// The configured cluster name.
     pub cluster_id: String,
     /// At least 1.
     pub node_id: u64,
-    /// The cluster's random id, once it has one.
+    /// The random cluster ID, once assigned.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster_uid: Option<ClusterId>,
 }
 
 const MARKER_NAME: &str = "MARKER";
 const MARKER_TMP_NAME: &str = "MARKER.tmp";
-/// Files that an unused directory may have: ours from before the marker was complete, and what mkfs leaves in
-/// a new volume.
+/// Entries that an unused directory may contain: leftovers from an interrupted first start, and `lost+found`
+/// on a new volume.
 const NAMES_OF_AN_EMPTY_DIR: [&str; 3] = [MARKER_TMP_NAME, LOCK_NAME, "lost+found"];
-/// A marker of any version is shorter. The limit matters for a file that is no marker.
+/// Bounds the read in case the file is not a marker. Markers of every version are smaller.
 const MARKER_MAX_BYTES: u64 = 4096;
 
 impl Marker {
-    /// The marker of a new node.
+    /// Creates the marker for a new node.
     pub fn new(cluster_id: &str, node_id: u64) -> Self {
         Self {
             format_version: StorageFormat::FIRST.number(),
@@ -57,10 +55,9 @@ impl Marker {
         }
     }
 
-    /// Returns the marker of `dir` if it names the expected node. If the directory is empty, it writes the
-    /// marker first.
+    /// Returns the marker in `dir` if it matches `expected`, creating it if the directory is empty.
     ///
-    /// Hold the [`DirLock`] of `dir` meanwhile. A directory that is refused is not changed.
+    /// The caller must hold the [`DirLock`]. A rejected directory is left unmodified.
     pub fn check_or_create(
         dir: &Path,
         expected: &Marker,
@@ -76,10 +73,7 @@ impl Marker {
         }
     }
 
-    /// Records the storage format and the cluster id, durably. Call it when one of them changes.
-    ///
-    /// # Errors
-    /// [`MarkerError`] if the marker cannot be read or written.
+    /// Durably records the storage format and cluster ID. Call this whenever either changes.
     pub fn renew(
         dir: &Path,
         format: StorageFormat,
@@ -106,10 +100,10 @@ impl Marker {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             Err(cause) => return Err(MarkerError::Io { action: "cannot read", path, cause }),
         }
-        // A newer format may have other keys, so the version is read by itself first.
+        // A newer format may have different keys, so parse only the version first.
         let version = toml::from_str::<Version>(&text).map_err(|error| damaged(path.clone(), &error))?;
         formats
-            .check("what is in it", StorageFormat::from_stored(version.format_version))
+            .check("its data", StorageFormat::from_stored(version.format_version))
             .map_err(|cause| MarkerError::Format { dir: dir.to_owned(), cause })?;
         toml::from_str(&text).map(Some).map_err(|error| damaged(path, &error))
     }
@@ -140,10 +134,10 @@ impl Marker {
     }
 }
 
-/// Locks `dir` for this process and checks that it belongs to the expected node. A missing directory is
-/// created, and an empty one is marked. Keep the lock for the life of the node.
+/// Locks `dir` and verifies that it belongs to the expected node, creating the directory and marker if
+/// necessary. Hold the lock for the lifetime of the node.
 ///
-/// A directory that is refused is not changed.
+/// A rejected directory is left unmodified.
 pub fn claim(
     dir: &Path,
     expected: &Marker,
@@ -155,7 +149,7 @@ pub fn claim(
         None => refuse_foreign(dir, &[])?,
     }
     let lock = DirLock::acquire(dir)?;
-    // Again, for another process may have marked the directory before it was locked.
+    // Check again: another process may have written a marker before we took the lock.
     Ok((Marker::check_or_create(dir, expected, formats)?, lock))
 }
 
@@ -164,7 +158,7 @@ struct Version {
     format_version: u32,
 }
 
-/// Refuses a directory with files other than `ours` and those of an unused directory.
+/// Rejects a directory that contains anything other than `allowed` and [`IGNORED_ENTRIES`].
 fn refuse_foreign(dir: &Path, ours: &[&str]) -> Result<(), MarkerError> {
     let unreadable =
         |cause| MarkerError::Io { action: "cannot read data directory", path: dir.to_owned(), cause };
@@ -190,13 +184,13 @@ mod tests {
     const FORMATS: StorageFormats = StorageFormats::THIS;
 
     fn dir() -> tempfile::TempDir {
-        tempfile::tempdir().expect("a directory")
+        tempfile::tempdir().expect("create temp dir")
     }
 
     fn names(dir: &Path) -> Vec<String> {
         let mut names: Vec<_> = fs::read_dir(dir)
-            .expect("to list")
-            .map(|entry| entry.expect("an entry").file_name().to_string_lossy().into_owned())
+            .expect("read dir")
+            .map(|entry| entry.expect("read dir entry").file_name().to_string_lossy().into_owned())
             .collect();
         names.sort();
         names
@@ -205,8 +199,8 @@ mod tests {
     #[test]
     fn an_empty_directory_is_marked_and_known_again() {
         let dir = dir();
-        fs::create_dir(dir.path().join("lost+found")).expect("a directory");
-        fs::write(dir.path().join(MARKER_TMP_NAME), "torn").expect("to write");
+        fs::create_dir(dir.path().join("lost+found")).expect("create dir");
+        fs::write(dir.path().join(MARKER_TMP_NAME), "torn").expect("write file");
         let ours = Marker::new("rs-registry", 2);
         assert_eq!(Marker::check_or_create(dir.path(), &ours, FORMATS).expect("marked"), ours);
         assert_eq!(names(dir.path()), ["MARKER", "lost+found"]);
@@ -239,19 +233,19 @@ mod tests {
         let dir = dir();
         let path = dir.path().join(MARKER_NAME);
         let newer = FORMATS.and_the_next().newest();
-        fs::write(&path, format!("format_version = {newer}\nowner = \"someone\"\n")).expect("to write");
+        fs::write(&path, format!("format_version = {newer}\nowner = \"someone\"\n")).expect("write file");
         let error = Marker::check_or_create(dir.path(), &Marker::new("c", 1), FORMATS).expect_err("newer");
         assert!(matches!(error, MarkerError::Format { .. }), "{error}");
 
         for text in
             ["", "format_version = 1\n", "\0\0\0", "format_version = 1\ncluster_id = \"c\"\nnode_id = -1\n"]
         {
-            fs::write(&path, text).expect("to write");
+            fs::write(&path, text).expect("write file");
             let error =
-                Marker::check_or_create(dir.path(), &Marker::new("c", 1), FORMATS).expect_err("damaged");
+                Marker::check_or_create(dir.path(), &Marker::new("c", 1), FORMATS).expect_err("corrupt");
             assert!(matches!(error, MarkerError::Damaged { .. }), "{text:?}: {error}");
             assert_eq!(error.to_string().lines().count(), 1);
-            assert_eq!(fs::read_to_string(&path).expect("to read"), text);
+            assert_eq!(fs::read_to_string(&path).expect("read file"), text);
         }
     }
 
@@ -261,18 +255,18 @@ mod tests {
         let (both, id) = (FORMATS.and_the_next(), ClusterId::new(7));
         Marker::check_or_create(dir.path(), &ours, FORMATS).expect("marked");
         Marker::renew(dir.path(), both.newest(), Some(id), both).expect("raised");
-        Marker::renew(dir.path(), StorageFormat::FIRST, None, both).expect("left as it is");
+        Marker::renew(dir.path(), StorageFormat::FIRST, None, both).expect("no-op update");
         let found = Marker::check_or_create(dir.path(), &ours, both).expect("known");
         let format_version = both.newest().number();
         assert_eq!(found, Marker { format_version, cluster_uid: Some(id), ..ours.clone() });
         let error = claim(dir.path(), &ours, FORMATS).expect_err("newer").to_string();
-        assert!(error.contains("start the newer program"), "{error}");
+        assert!(error.contains("the newest that this version supports"), "{error}");
     }
 
     #[test]
     fn a_directory_of_something_else_is_left_as_it_is() {
         let dir = dir();
-        fs::write(dir.path().join("thesis.tex"), "").expect("to write");
+        fs::write(dir.path().join("thesis.tex"), "").expect("write file");
         let error = claim(dir.path(), &Marker::new("c", 1), FORMATS).expect_err("foreign");
         assert!(matches!(error, MarkerError::Foreign { .. }), "{error}");
         let error = Marker::check_or_create(dir.path(), &Marker::new("c", 1), FORMATS).expect_err("foreign");
@@ -292,7 +286,7 @@ mod tests {
             "{error}"
         );
         drop(held);
-        assert_eq!(claim(&dir, &ours, FORMATS).expect("free again").0, ours);
+        assert_eq!(claim(&dir, &ours, FORMATS).expect("lock was released").0, ours);
     }
 
     #[test]
@@ -306,8 +300,8 @@ mod tests {
     fn a_file_in_the_place_of_the_directory_is_an_error() {
         let parent = dir();
         let path = parent.path().join("file");
-        fs::write(&path, "").expect("to write");
-        let error = claim(&path, &Marker::new("c", 1), FORMATS).expect_err("no directory").to_string();
+        fs::write(&path, "").expect("write file");
+        let error = claim(&path, &Marker::new("c", 1), FORMATS).expect_err("not a directory").to_string();
         assert!(error.starts_with("cannot create data directory"), "{error}");
     }
 }

@@ -1,5 +1,5 @@
-//! Everything in the data directory except the Raft log: the stored state, the newest snapshot, backup files,
-//! and the marker that ties the directory to one node.
+//! Everything in the data directory except the Raft log: the state store, the latest snapshot, backup files
+//! and the marker that binds the directory to one node.
 
 mod backup_file;
 mod disk_failures;

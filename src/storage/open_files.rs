@@ -1,17 +1,17 @@
-//! Recognizes the error "Too many open files". It is no fault of the disk, and passes when a connection or a
-//! file is closed.
+//! Detects file descriptor exhaustion ("Too many open files"). Unlike a disk failure it is transient, and
+//! clears when a connection or file is closed.
 
 use std::future::Future;
 use std::io;
 use std::time::Duration;
 
-/// The pause before the next attempt while no file descriptor is free.
+/// Delay between attempts while file descriptors are exhausted.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
 const SYSTEM_LIMIT: i32 = rustix::io::Errno::NFILE.raw_os_error();
 const PROCESS_LIMIT: i32 = rustix::io::Errno::MFILE.raw_os_error();
 
-/// The limit of open files that was reached.
+/// Which open file limit was reached.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum OutOfFiles {
     Process,
@@ -19,7 +19,7 @@ pub enum OutOfFiles {
 }
 
 impl OutOfFiles {
-    /// `None` if the error has another cause.
+    /// Returns `None` unless `error` is `EMFILE` or `ENFILE`.
     pub fn from_error(error: &io::Error) -> Option<Self> {
         match error.raw_os_error()? {
             PROCESS_LIMIT => Some(Self::Process),
@@ -28,22 +28,19 @@ impl OutOfFiles {
         }
     }
 
-    /// Advice for the operator.
+    /// Suggests how the operator can fix the condition.
     pub fn fix_hint(self) -> &'static str {
         match self {
             Self::Process => {
-                "let this process open more files (LimitNOFILE, ulimit -Hn) or close connections"
+                "raise the process's open file limit (LimitNOFILE, ulimit -Hn) or close connections"
             }
-            Self::System => "let this system open more files (sysctl fs.file-max)",
+            Self::System => "raise the system's open file limit (sysctl fs.file-max)",
         }
     }
 }
 
-/// Repeats `attempt` while it fails only for lack of file descriptors. Use it where an error would end the
-/// node's part in the cluster for good. Drop the future to give up.
-///
-/// # Errors
-/// Any other error of `attempt`.
+/// Retries `attempt` for as long as it fails with file descriptor exhaustion. Use this where an error would
+/// take the node out of the cluster until it is restarted. Drop the future to cancel.
 pub async fn retry_when_out_of_files<T, F>(mut attempt: impl FnMut() -> F) -> io::Result<T>
 where
     F: Future<Output = io::Result<T>>,

@@ -1,4 +1,4 @@
-//! Quarantines a stored state that deviates from the other nodes': it is marked at once, and moved aside at
+//! Quarantines state that has diverged from the other replicas. It is flagged immediately and moved aside on
 //! the next start.
 
 use std::fs::{self, File};
@@ -8,14 +8,11 @@ use std::path::Path;
 use crate::dir_lock::sync_dir;
 
 const MARK_NAME: &str = "DISTRUSTED";
-/// The files with the state, and the names under which they are kept for inspection.
+/// The state files and the names that they are moved to for inspection.
 const MOVED_FILES: [(&str, &str); 2] =
     [("state", "state.distrusted"), ("snapshot/current", "snapshot/distrusted")];
 
-/// Marks the state in a data directory as wrong, durably. The log and the vote stay in use.
-///
-/// # Errors
-/// If the mark cannot be written.
+/// Durably flags the state in `data_dir` as diverged. The log and the vote remain in use.
 pub fn quarantine(data_dir: &Path, reason: &str) -> io::Result<()> {
     let mut mark = File::create(data_dir.join(MARK_NAME))?;
     writeln!(mark, "{reason}")?;
@@ -23,10 +20,8 @@ pub fn quarantine(data_dir: &Path, reason: &str) -> io::Result<()> {
     sync_dir(data_dir)
 }
 
-/// Moves a marked state aside, and returns whether there was one. Call it before the state is opened.
-///
-/// # Errors
-/// If a file cannot be moved. The next start tries again.
+/// Moves flagged state aside and returns whether there was any. Call this before opening the state. After a
+/// failure, the next start retries.
 pub fn move_quarantined(data_dir: &Path) -> io::Result<bool> {
     let mark = data_dir.join(MARK_NAME);
     if !mark.try_exists()? {
@@ -46,7 +41,7 @@ pub fn move_quarantined(data_dir: &Path) -> io::Result<bool> {
         fs::rename(&path, &aside)?;
         sync_dir(path.parent().unwrap_or(data_dir))?;
     }
-    // The mark goes last, so that an interrupted move is repeated.
+    // Remove the flag last, so that an interrupted move is retried.
     fs::remove_file(mark)?;
     sync_dir(data_dir)?;
     Ok(true)
@@ -78,7 +73,7 @@ mod tests {
     fn a_marked_state_is_put_aside_once_and_the_log_stays() {
         let dir = data_dir();
         for _ in 0..2 {
-            quarantine(dir.path(), "it deviates").unwrap();
+            quarantine(dir.path(), "diverged").unwrap();
             assert!(move_quarantined(dir.path()).unwrap());
             assert!(!move_quarantined(dir.path()).unwrap());
             for gone in ["state", "snapshot/current", MARK_NAME] {
@@ -87,7 +82,7 @@ mod tests {
             for kept in ["state.distrusted/db", "snapshot/distrusted", "log/0"] {
                 assert!(dir.path().join(kept).exists(), "{kept}");
             }
-            // A state that deviates once more takes the former one's place.
+            // A second divergence replaces the previously quarantined state.
             fs::create_dir(dir.path().join("state")).unwrap();
             fs::write(dir.path().join("state/db"), "again").unwrap();
             fs::write(dir.path().join("snapshot/current"), "again").unwrap();
@@ -97,7 +92,7 @@ mod tests {
     #[test]
     fn what_was_interrupted_is_done_at_the_next_start() {
         let dir = data_dir();
-        quarantine(dir.path(), "it deviates").unwrap();
+        quarantine(dir.path(), "diverged").unwrap();
         fs::rename(dir.path().join("state"), dir.path().join("state.distrusted")).unwrap();
         assert!(move_quarantined(dir.path()).unwrap());
         assert!(dir.path().join("state.distrusted/db").exists());

@@ -1,5 +1,5 @@
-//! The directory with the newest snapshot. A new snapshot is written under another name and synced before it
-//! replaces the current one.
+//! The snapshot directory. A new snapshot is written under a temporary name and synced before it replaces the
+//! current one.
 
 use std::fmt::Display;
 use std::fs::{File, OpenOptions};
@@ -19,8 +19,8 @@ const WRITING: &str = "writing";
 const INCOMING_PREFIX: &str = "incoming-";
 const DAMAGED: &str = "damaged";
 
-/// An open snapshot file. It stays readable after a newer one has replaced it. A file that never became the
-/// current snapshot is removed when this is dropped.
+/// An open snapshot file, which remains readable after a newer one replaces it. If it never became the
+/// current snapshot, it is deleted on drop.
 #[derive(Debug)]
 pub struct SnapshotFile {
     path: PathBuf,
@@ -30,11 +30,11 @@ pub struct SnapshotFile {
     formats: StorageFormats,
 }
 
-/// What all open handles of a current snapshot share.
+/// State shared by all open handles of a current snapshot.
 #[derive(Debug)]
 struct Adopted {
-    /// Cached, so that Raft still gets valid metadata after the file has become corrupt. It treats a failure to read
-    /// the metadata as fatal.
+    /// Cached so that Raft still gets valid metadata after the file has become corrupt. Raft treats a failure
+    /// to read the metadata as fatal.
     header: StateHeader,
     is_corrupt: AtomicBool,
 }
@@ -49,26 +49,22 @@ impl Adopted {
     }
 }
 
-/// The directory with the newest snapshot. Clones share it.
+/// The directory that holds the latest snapshot. Clones share state.
 #[derive(Debug, Clone)]
 pub struct SnapshotDir {
     dir: PathBuf,
-    /// The open directory, so that it can be synced when no file descriptor is free. If a snapshot replaced
-    /// the current one and the directory could not be synced, the node would have to leave the cluster.
+    /// Held open so that the directory can be synced even when file descriptors are exhausted. A failed sync
+    /// after replacing the current snapshot would take the node out of the cluster.
     opened: Arc<File>,
-    /// The current snapshot, once its checksum is verified. The lock is held while a snapshot replaces it, so that
-    /// the newer of two concurrent ones wins.
+    /// The current snapshot, once its checksum has been verified. Locked during replacement, so that the
+    /// newer of two concurrent snapshots wins.
     current: Arc<Mutex<Option<Arc<Adopted>>>>,
     received: Arc<AtomicU64>,
     formats: StorageFormats,
 }
 
 impl SnapshotDir {
-    /// Opens or creates the directory, and removes unfinished files. Only snapshots in one of `formats` are
-    /// read.
-    ///
-    /// # Errors
-    /// If the file system fails.
+    /// Opens or creates the directory and removes unfinished files. Only snapshots in `formats` can be read.
     pub fn open(dir: &Path, formats: StorageFormats) -> io::Result<Self> {
         std::fs::create_dir_all(dir)?;
         for entry in std::fs::read_dir(dir)? {
@@ -83,7 +79,7 @@ impl SnapshotDir {
         Ok(Self { dir: dir.to_owned(), opened, current: Arc::default(), received: Arc::default(), formats })
     }
 
-    /// The formats that can be read.
+    /// The supported storage formats.
     pub fn formats(&self) -> StorageFormats {
         self.formats
     }
@@ -92,10 +88,7 @@ impl SnapshotDir {
         &self.dir
     }
 
-    /// Writes a snapshot and makes it the current one, durably.
-    ///
-    /// # Errors
-    /// If the file system fails. The current snapshot stays then.
+    /// Durably writes a snapshot and makes it current. On failure, the current snapshot is unchanged.
     pub fn write(&self, header: &StateHeader, snapshot: &Snapshot) -> Result<SnapshotFile, SnapshotError> {
         let writing = self.create(WRITING)?;
         let mut out = BufWriter::new(&writing.file);
@@ -108,12 +101,9 @@ impl SnapshotDir {
         }
     }
 
-    /// Creates an empty file for a snapshot that another node sends.
-    ///
-    /// # Errors
-    /// If the file cannot be created.
+    /// Creates an empty file for receiving a snapshot from another node.
     pub fn incoming(&self) -> io::Result<SnapshotFile> {
-        // Each file has its own name, since a former leader may still be sending another snapshot.
+        // Use a unique name, since a previous leader may still be sending another snapshot.
         let number = self.received.fetch_add(1, Ordering::Relaxed);
         self.create(&format!("{INCOMING_PREFIX}{number}"))
     }
@@ -124,13 +114,10 @@ impl SnapshotDir {
         Ok(SnapshotFile { path, file, adopted: None, formats: self.formats })
     }
 
-    /// Makes a finished file the current snapshot, durably, and returns it. If the current snapshot is newer,
-    /// the file is dropped and this returns `None`. It needs no further file descriptor.
-    ///
-    /// # Errors
-    /// If the file system fails, or the file has no readable header.
+    /// Durably makes a complete file the current snapshot and returns it. If the current snapshot is newer,
+    /// drops the file and returns `None`. Opens no new file descriptors.
     pub fn adopt(&self, mut finished: SnapshotFile) -> Result<Option<SnapshotFile>, SnapshotError> {
-        // This may take long, so it is done before the lock, which readers of the current snapshot need too.
+        // Syncing can be slow, so do it before taking the lock that readers also need.
         finished.file.sync_all()?;
         let adopted = Adopted::new(finished.header()?);
         let mut current = self.lock_current();
@@ -149,11 +136,8 @@ impl SnapshotDir {
         Ok(Some(finished))
     }
 
-    /// Opens the current snapshot, if there is one. The first call verifies its checksum, and moves a damaged
-    /// snapshot aside.
-    ///
-    /// # Errors
-    /// If the file system fails, or the format of the snapshot cannot be read.
+    /// Opens the current snapshot, if any. The first call verifies the checksum and moves a corrupt snapshot
+    /// aside. An unsupported format is an error.
     pub fn current(&self) -> io::Result<Option<SnapshotFile>> {
         let mut current = self.lock_current();
         let path = self.dir.join(CURRENT);
@@ -172,8 +156,8 @@ impl SnapshotDir {
         Ok(Some(SnapshotFile { path, file, adopted: current.clone(), formats: self.formats }))
     }
 
-    /// Moves the current snapshot aside because it cannot be loaded. Only for startup: Raft expects a snapshot that it
-    /// has seen to remain.
+    /// Moves the current snapshot aside because it cannot be loaded. Only for startup: Raft expects a
+    /// snapshot that it has seen to remain available.
     pub fn discard_current(&self, error: &SnapshotError) -> io::Result<()> {
         let mut current = self.lock_current();
         *current = None;
@@ -182,12 +166,12 @@ impl SnapshotDir {
 
     fn move_aside(&self, error: &SnapshotError) -> io::Result<()> {
         let aside = self.dir.join(DAMAGED);
-        tracing::warn!(%error, aside = %aside.display(), "the snapshot is not used and put aside");
+        tracing::warn!(%error, aside = %aside.display(), "snapshot is corrupt; moving it aside");
         std::fs::rename(self.dir.join(CURRENT), &aside)?;
         self.opened.sync_all()
     }
 
-    /// Whether the current snapshot was [marked corrupt](SnapshotFile::mark_corrupt) and has not been replaced yet.
+    /// Whether the current snapshot is [marked corrupt](SnapshotFile::mark_corrupt) and not yet replaced.
     pub fn needs_rebuild(&self) -> bool {
         self.lock_current().as_ref().is_some_and(|current| current.is_corrupt.load(Ordering::Relaxed))
     }
@@ -202,7 +186,7 @@ impl Drop for SnapshotFile {
         if self.adopted.is_none()
             && let Err(error) = std::fs::remove_file(&self.path)
         {
-            tracing::warn!(%error, path = %self.path.display(), "an unfinished snapshot stays behind");
+            tracing::warn!(%error, path = %self.path.display(), "failed to remove unfinished snapshot");
         }
     }
 }
@@ -212,14 +196,10 @@ impl SnapshotFile {
         &self.file
     }
 
-    /// # Errors
-    /// If the file system fails.
     pub fn size_bytes(&self) -> io::Result<u64> {
         Ok(self.file.metadata()?.len())
     }
 
-    /// # Errors
-    /// [`SnapshotError`] if the file cannot be read or is no snapshot.
     pub fn header(&self) -> Result<StateHeader, SnapshotError> {
         match &self.adopted {
             Some(adopted) => Ok(adopted.header.clone()),
@@ -228,15 +208,12 @@ impl SnapshotFile {
     }
 
     /// Verifies the checksum and reads the state.
-    ///
-    /// # Errors
-    /// [`SnapshotError`] if the file cannot be read or is damaged.
     pub fn read(&self) -> Result<(StateHeader, Snapshot), SnapshotError> {
         self.verify()?;
         read_state(&mut reader(&self.file)?, self.formats)
     }
 
-    /// Reads the whole file and compares the checksum.
+    /// Reads the whole file and verifies its checksum.
     pub fn verify(&self) -> Result<(), SnapshotError> {
         verify_checksum(&self.file)
     }

@@ -1,8 +1,9 @@
-//! The format of snapshots.
+//! The snapshot file format.
 //!
-//! A snapshot consists of a magic number, records, and a CRC-32 of everything before it. Each record follows
-//! its length, a big-endian `u32`. The first is a `StateHeader`; it says how many `Registration`s, `DeltaEntry`s,
-//! `KeptOverride`s, `Turnover`s and `HealthRecord`s follow, in this order.
+//! Layout: magic number, records, and a CRC-32 of all preceding bytes. Each record is prefixed with its
+//! length as a big-endian `u32`. The first record is a `StateHeader`, which gives the number of
+//! `Registration`, `DeltaEntry`, `KeptOverride`, `Turnover` and `HealthRecord` records that follow, in that
+//! order.
 
 use std::io::{self, Read, Write};
 use std::sync::Arc;
@@ -19,18 +20,18 @@ use crate::encoding::{
 use crate::registry::{LoadError, Snapshot};
 
 const MAGIC: &[u8; 8] = b"RSRGSNP2";
-/// No record is longer: the size of an instance has a much lower limit, and so has a header.
+/// Upper bound on a record's size. Instances and headers have much lower limits.
 const MAX_RECORD_BYTES: usize = 16 << 20;
 
 #[derive(Debug, thiserror::Error)]
 pub enum SnapshotError {
-    #[error("the snapshot cannot be read or written: {0}")]
+    #[error("snapshot I/O failed: {0}")]
     Io(#[from] io::Error),
-    #[error("the snapshot is not one of this version")]
+    #[error("the snapshot is corrupt or incompatible: bad magic number")]
     Magic,
-    #[error("the snapshot is corrupt: its checksum is {found:08x} and should be {stored:08x}")]
+    #[error("the snapshot is corrupt: checksum is {found:08x}, expected {stored:08x}")]
     Checksum { stored: u32, found: u32 },
-    #[error("the snapshot is corrupt: a record of {0} bytes")]
+    #[error("the snapshot is corrupt: invalid record length {0}")]
     Record(usize),
     #[error("the snapshot is corrupt: {0}")]
     Decode(#[from] DecodeError),
@@ -41,7 +42,7 @@ pub enum SnapshotError {
 }
 
 impl SnapshotError {
-    /// Whether the contents are at fault, as opposed to the file system or a format that this version cannot read.
+    /// Whether the contents are at fault, as opposed to the file system or an unsupported format.
     pub fn is_corruption(&self) -> bool {
         match self {
             Self::Io(error) => error.kind() == io::ErrorKind::UnexpectedEof,
@@ -64,10 +65,6 @@ impl From<SnapshotError> for io::Error {
     }
 }
 
-/// Writes a snapshot.
-///
-/// # Errors
-/// If `out` fails.
 pub fn write_state(out: impl Write, header: &StateHeader, snapshot: &Snapshot) -> io::Result<()> {
     let mut out = ChecksumWriter { out, crc: crc32fast::Hasher::new() };
     out.write_all(MAGIC)?;
@@ -91,10 +88,8 @@ pub fn write_state(out: impl Write, header: &StateHeader, snapshot: &Snapshot) -
     out.out.write_all(&checksum.to_be_bytes())
 }
 
-/// Reads what [`write_state`] wrote, up to the checksum. The caller verifies that.
-///
-/// # Errors
-/// [`SnapshotError`] if the snapshot cannot be read or is damaged, or its format is not one of `formats`.
+/// Reads a snapshot written by [`write_state`], up to the checksum, which the caller must verify. Fails if
+/// its format is not in `formats`.
 pub fn read_state(
     reader: &mut impl Read,
     formats: StorageFormats,
@@ -134,10 +129,7 @@ pub fn read_state(
     Ok((header, snapshot))
 }
 
-/// Reads the header, which is at the beginning of a snapshot.
-///
-/// # Errors
-/// [`SnapshotError`] if this is no snapshot, or its format is not one of `formats`.
+/// Reads the header at the start of a snapshot. Fails if its format is not in `formats`.
 pub fn read_header(reader: &mut impl Read, formats: StorageFormats) -> Result<StateHeader, SnapshotError> {
     let mut magic = [0; MAGIC.len()];
     reader.read_exact(&mut magic)?;

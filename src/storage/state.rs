@@ -1,8 +1,8 @@
-//! Stores the state of the state machine in sled, some time after it changed in memory.
+//! The state store: persists the state machine in sled, asynchronously.
 //!
-//! This is derived data: everything in it is also in the log or the snapshot, so after a lost or torn write
-//! the node only replays more of the log. sled's `flush` only starts the write (`sync_file_range`);
-//! [`StateStore::sync`] makes it durable.
+//! Everything here is derived from the log and the snapshot, so a lost or torn write only means replaying
+//! more of the log. sled's `flush` only initiates writeback (`sync_file_range`); [`StateStore::sync`] makes
+//! the data durable.
 
 use std::fs::File;
 use std::io;
@@ -28,13 +28,12 @@ use crate::registry::{
 };
 use crate::runtime::lock;
 
-/// The size of sled's page cache. It is small because the node reads everything once, at the start. sled
-/// applies the limit only after 64 accesses to one of its 256 shards, and caches more until then.
+/// Size of sled's page cache. Small, because the node reads the store only once, at startup. sled enforces
+/// the limit only after 64 accesses to one of its 256 shards, and may exceed it until then.
 const CACHE_BYTES: u64 = 1 << 20;
-/// The number of blocks in a sled batch. sled holds a whole batch in memory.
+/// Blocks per sled batch. sled holds a whole batch in memory.
 const BATCH_BLOCKS: usize = 32;
-/// A new image is written when the changes since the last one exceed half of its size, and at least this
-/// size.
+/// A new image is written once the changes since the last one exceed both this and half the image size.
 const LEAST_CHANGES_BYTES: u64 = 1 << 20;
 
 #[derive(Debug, thiserror::Error)]
@@ -44,28 +43,28 @@ pub enum StateError {
     #[error("the stored state in {dir} cannot be synced: {source}")]
     Sync { dir: PathBuf, source: io::Error },
     #[error(
-        "the stored state cannot be written, because no thread can be started: {0}; raise the limit of threads for this user"
+        "cannot spawn a thread to write the stored state: {0}; raise this user's thread limit"
     )]
     NoThread(#[source] io::Error),
-    #[error("a record of the stored state is damaged: {0}")]
+    #[error("the stored state has a corrupt record: {0}")]
     Record(#[from] DecodeError),
-    #[error("the stored state lacks {0}")]
+    #[error("the stored state is missing {0}")]
     Missing(&'static str),
     #[error(transparent)]
     Format(#[from] FormatError),
-    #[error("the stored state in {dir} is damaged: sled gave up on it")]
+    #[error("the stored state in {dir} is corrupt: sled panicked")]
     Panicked { dir: PathBuf },
 }
 
 impl StateError {
-    /// The I/O error, if the disk failed and not the data on it.
+    /// The underlying I/O error, if this is a disk failure rather than corruption.
     pub fn disk_error(&self) -> Option<io::Error> {
         let error = match self {
             StateError::Sled { source: sled::Error::Io(error), .. } => error,
             StateError::Sync { source, .. } => source,
             _ => return None,
         };
-        // sled keeps only the debug text of the system's error. This restores the text for users.
+        // sled retains only the `Debug` text of the OS error, so rebuild a readable message.
         Some(match error.kind() {
             _ if OutOfFiles::from_error(error).is_some() => {
                 error.raw_os_error().map_or(error.kind().into(), io::Error::from_raw_os_error)
@@ -76,16 +75,16 @@ impl StateError {
     }
 }
 
-/// The changes since the last update.
+/// The changes since the last flush.
 #[derive(Debug, Default)]
 pub struct StateUpdate {
     pub header: StateHeader,
     pub instances: Vec<InstanceUpdate>,
     pub delta_added: Vec<(u64, DeltaEntry)>,
     pub delta_dropped: Vec<u64>,
-    /// Operators' overrides; `None` for those that were removed.
+    /// Changed operator overrides. `None` means removed.
     pub kept_overrides: Vec<(Key, Option<KeptOverride>)>,
-    /// An empty one replaces one that is not known any more.
+    /// An empty value replaces churn data that is no longer tracked.
     pub turnovers: Vec<(AppName, Turnover)>,
     pub health: Vec<HealthRecord>,
 }
@@ -93,31 +92,29 @@ pub struct StateUpdate {
 #[derive(Debug)]
 pub enum InstanceUpdate {
     Document(Key, Arc<Registration>),
-    /// Only the lease; the document is stored already.
+    /// Only the lease changed; the document is already stored.
     Lease(Key, Arc<Registration>),
     Removed(Key),
 }
 
-/// A stored state, with the header that says up to which log entry it goes.
+/// A persisted state. The header gives the last log entry that it includes.
 pub type StoredState = (StateHeader, Snapshot);
 
-/// The stored state: an image of the whole state, followed by blocks of later changes. When there are too
-/// many changes, a new image begins a new generation. Blocks are only appended, and only those that the
-/// header names count.
+/// Stores a full image of the state followed by blocks of incremental changes. When the changes grow too
+/// large, a new image starts a new generation. Blocks are append-only, and only those referenced by the
+/// header are valid.
 #[derive(Debug)]
 pub struct StateStore {
     db: sled::Db,
     dir: PathBuf,
-    /// The header that was stored last; `None` if the store is empty.
+    /// The last header written, or `None` if the store is empty.
     header: Mutex<Option<StoredHeader>>,
     formats: StorageFormats,
 }
 
 impl StateStore {
-    /// Opens the store. Only [`StateStore::load`] checks whether its contents are complete.
-    ///
-    /// # Errors
-    /// [`StateError`] if sled cannot open the store, or its format is not one of `formats`.
+    /// Opens the store, failing if its format is not in `formats`. The contents are not validated until
+    /// [`StateStore::load`].
     pub fn open(dir: &Path, formats: StorageFormats) -> Result<Self, StateError> {
         let config = sled::Config::new().path(dir).cache_capacity(CACHE_BYTES).flush_every_ms(None);
         let opened = catch_panic(dir, || config.open())?;
@@ -131,11 +128,8 @@ impl StateStore {
         &self.dir
     }
 
-    /// Reads the stored state; `None` if the store is empty.
-    ///
-    /// # Errors
-    /// [`StateError`] if a record cannot be read. Whether the records belong together is checked by
-    /// [`crate::registry::Registry::from_snapshot`].
+    /// Reads the stored state, or returns `None` if the store is empty. Consistency between records is
+    /// checked later, by [`crate::registry::Registry::from_snapshot`].
     pub fn load(&self) -> Result<Option<StoredState>, StateError> {
         catch_panic(&self.dir, || self.read_all())?
     }
@@ -190,8 +184,8 @@ impl StateStore {
         Ok(Some((header, snapshot)))
     }
 
-    /// Whether the next write must be a whole state: the store is empty, was written by a program that did
-    /// not compress blocks, or has too many changes.
+    /// Whether the next write must be a full image: the store is empty, predates block compression, or has
+    /// accumulated too many changes.
     pub fn needs_whole(&self) -> bool {
         self.header().as_ref().is_none_or(|stored| {
             let changes_bytes = stored.bytes.saturating_sub(stored.image_bytes);
@@ -199,22 +193,16 @@ impl StateStore {
         })
     }
 
-    /// Stores the changes since the last write, all or none of them.
-    ///
-    /// # Errors
-    /// [`StateError`] if sled cannot write, or the store is empty.
+    /// Atomically appends the changes since the last write. Fails if the store has no image yet.
     pub fn write(&self, update: &StateUpdate) -> Result<(), StateError> {
         let mut header = self.header();
-        let mut stored = header.clone().ok_or(StateError::Missing("a whole state"))?;
+        let mut stored = header.clone().ok_or(StateError::Missing("a full image"))?;
         self.append(&mut stored, state_block::changes(update))?;
         stored.state = Some(update.header.clone());
         self.finish(&mut header, stored)
     }
 
-    /// Replaces the stored state by this one. If it fails, the old one stays.
-    ///
-    /// # Errors
-    /// [`StateError`] if sled cannot write.
+    /// Replaces the stored state with a full image. On failure, the previous state remains intact.
     pub fn replace(&self, state: &StateHeader, snapshot: &Snapshot) -> Result<(), StateError> {
         let mut header = self.header();
         let generation = header.as_ref().map_or(0, |stored| stored.generation + 1);
@@ -227,7 +215,7 @@ impl StateStore {
         self.remove_all_but(generation)
     }
 
-    /// Appends blocks. They count once the header names them.
+    /// Appends blocks. They take effect once the header references them.
     fn append(
         &self,
         stored: &mut StoredHeader,
@@ -283,10 +271,7 @@ impl StateStore {
         lock(&self.header)
     }
 
-    /// Makes everything stored so far survive a power cut.
-    ///
-    /// # Errors
-    /// [`StateError`] if it cannot be written or synced.
+    /// Syncs all previous writes so that they survive power loss.
     pub fn sync(&self) -> Result<(), StateError> {
         self.db.flush().map_err(|error| self.sled(error))?;
         let synced = File::open(self.dir.join("db")).and_then(|file| file.sync_data());
@@ -309,14 +294,14 @@ impl StateStore {
     }
 }
 
-/// Turns a panic into an error, because sled panics on some kinds of damage. The message of the panic is on
-/// standard error.
+/// Converts a panic into an error, because sled panics on some kinds of corruption. The panic message still
+/// goes to stderr.
 fn catch_panic<T>(dir: &Path, read: impl FnOnce() -> T) -> Result<T, StateError> {
     std::panic::catch_unwind(AssertUnwindSafe(read)).map_err(|_| StateError::Panicked { dir: dir.to_owned() })
 }
 
-/// Frees the memory of the pages that a batch replaced. The collector frees a little each time that a thread
-/// enters sled. A batch enters only once, so without this more memory would be replaced than freed.
+/// Frees the pages that a batch replaced. The epoch collector frees a little each time a thread enters sled,
+/// but a batch enters only once, so garbage would otherwise accumulate faster than it is freed.
 fn collect_garbage() {
     const ROUNDS: usize = 8;
     for _ in 0..ROUNDS {
@@ -341,7 +326,7 @@ mod tests {
     #[test]
     fn a_panic_of_sled_is_an_error_that_names_the_directory() {
         let panicked = catch_panic(Path::new("some/state"), || panic!("tried to serialize"));
-        let text = panicked.map(|()| "none").expect_err("a panic").to_string();
+        let text = panicked.map(|()| "none").expect_err("panic is caught").to_string();
         assert!(text.contains("some/state"), "{text}");
         assert_eq!(catch_panic(Path::new("some/state"), || 7).expect("no panic"), 7);
     }

@@ -1,4 +1,4 @@
-//! Blocks of the stored state. A block joins many small records into one that is worth a record in sled.
+//! Packs many small state records into blocks, to amortize sled's per-record overhead.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,12 +19,11 @@ use crate::registry::{
     Snapshot, Turnover,
 };
 
-/// The size at which a block is complete. sled rewrites up to sixteen neighbouring records at a time, and
-/// stores more than 128 KiB in a separate file. Sixteen blocks stay below that, even if they cannot be
-/// compressed.
+/// Target block size. sled rewrites up to 16 adjacent records at a time and spills anything over 128 KiB to a
+/// separate file. Sixteen blocks stay below that even if they are incompressible.
 const BLOCK_BYTES: usize = 7 << 10;
 
-/// Encodes a whole state.
+/// Encodes a full image of the state.
 pub fn image(snapshot: &Snapshot) -> impl Iterator<Item = Vec<u8>> {
     let registrations = snapshot.registrations.iter().map(|(key, held)| encode_registration(key, held));
     let delta = snapshot.delta.iter().map(|(seq, entry)| encode_delta_entry(*seq, entry));
@@ -41,7 +40,7 @@ pub fn image(snapshot: &Snapshot) -> impl Iterator<Item = Vec<u8>> {
     )
 }
 
-/// Encodes the changes since the last update.
+/// Encodes the changes since the last flush.
 pub fn changes(update: &StateUpdate) -> impl Iterator<Item = Vec<u8>> {
     let instances = update.instances.iter().map(|instance| match instance {
         InstanceUpdate::Document(key, held) => encode_registration(key, held),
@@ -86,8 +85,8 @@ fn turnover((app, turnover): &(AppName, Turnover)) -> StateBlock {
     StateBlock { turnovers: vec![encode_turnover(app, turnover)], ..StateBlock::default() }
 }
 
-/// Joins small blocks into larger ones. Concatenated protobuf messages decode as one message with the fields
-/// of both.
+/// Merges single-record blocks into larger ones. This relies on concatenated protobuf messages decoding as
+/// one merged message.
 fn blocks(small: impl Iterator<Item = StateBlock>) -> impl Iterator<Item = Vec<u8>> {
     let mut small = small.peekable();
     std::iter::from_fn(move || {
@@ -102,7 +101,7 @@ fn blocks(small: impl Iterator<Item = StateBlock>) -> impl Iterator<Item = Vec<u
     })
 }
 
-/// Decodes a stored state. It takes the blocks in the order in which they were written.
+/// Decodes a stored state from its blocks, which must be added in write order.
 #[derive(Default)]
 pub struct StateDecoder {
     keys: StoredKeys,
@@ -114,7 +113,7 @@ pub struct StateDecoder {
     health: HealthState,
 }
 
-/// The records of a stored state: entries of the delta in the order of their sequence numbers, all others in that of their keys.
+/// The decoded records. Delta entries are sorted by sequence number and all others by key.
 #[derive(Default)]
 pub struct Records {
     pub registrations: Vec<(Key, Arc<Registration>)>,
@@ -126,16 +125,13 @@ pub struct Records {
 
 enum ChangedInstance {
     Replaced(Registration),
-    /// Only the lease changed; the document is stored already.
+    /// Only the lease changed; the document is already stored.
     Lease(message::Lease),
     Removed,
 }
 
 impl StateDecoder {
-    /// Adds a block of the whole state.
-    ///
-    /// # Errors
-    /// [`DecodeError`] if the block is damaged.
+    /// Adds a block of the full image.
     pub fn add_image(&mut self, block: Bytes) -> Result<(), DecodeError> {
         let block = StateBlock::decode(block)?;
         for stored in block.registrations {
@@ -150,10 +146,7 @@ impl StateDecoder {
         self.add_delta(block.delta, block.delta_dropped)
     }
 
-    /// Adds a block of later changes.
-    ///
-    /// # Errors
-    /// [`DecodeError`] if the block is damaged, or has a lease for an instance that was removed.
+    /// Adds a block of incremental changes. Fails if it is corrupt or has a lease for a removed instance.
     pub fn add_changes(&mut self, block: Bytes) -> Result<(), DecodeError> {
         let block = StateBlock::decode(block)?;
         for stored in block.registrations {
@@ -214,8 +207,7 @@ impl StateDecoder {
         Ok(())
     }
 
-    /// # Errors
-    /// [`DecodeError`] if there is a lease without a document.
+    /// Applies the changes to the image. Fails if a lease has no document.
     pub fn finish(self) -> Result<Records, DecodeError> {
         let delta = self.delta.into_iter().collect();
         let kept_overrides = self.kept_overrides.into_iter().collect();
@@ -249,7 +241,7 @@ impl StateDecoder {
 }
 
 impl ChangedInstance {
-    /// The registration after this change; `None` if it was removed.
+    /// Returns the registration after this change, or `None` if it was removed.
     fn apply(self, before: Option<Arc<Registration>>) -> Result<Option<Arc<Registration>>, DecodeError> {
         Ok(match self {
             ChangedInstance::Replaced(registration) => Some(Arc::new(registration)),

@@ -1,21 +1,20 @@
-//! Compresses the blocks of the stored state: an LZ4 block after its uncompressed length, four bytes in
-//! little-endian order. Records repeat much of each other. sled keeps some megabytes of recent writes in
-//! memory, and copies and checksums whole pages, so that smaller blocks save memory and processor time.
+//! Compresses state blocks as a little-endian `u32` uncompressed length followed by an LZ4 block. Records are
+//! highly repetitive, and smaller blocks save memory and CPU time because sled buffers several megabytes of
+//! recent writes and copies and checksums whole pages.
 
 use bytes::Bytes;
 use lz4_flex::block::{self, compress_prepend_size, uncompressed_size};
 
 use crate::encoding::DecodeError;
 
-/// The highest compression ratio that LZ4 can reach.
+/// The maximum compression ratio of LZ4.
 const MAX_RATIO: usize = 255;
 
 pub fn compress(block: &[u8]) -> Vec<u8> {
     compress_prepend_size(block)
 }
 
-/// # Errors
-/// [`DecodeError`] if [`compress`] did not make this. A false length is found before memory is allocated for it.
+/// Reverses [`compress`]. An implausible length is rejected before any memory is allocated.
 pub fn decompress(compressed: &[u8]) -> Result<Bytes, DecodeError> {
     let (length, rest) = uncompressed_size(compressed).map_err(|_| NOT_COMPRESSED)?;
     if length > rest.len().saturating_mul(MAX_RATIO) {
@@ -25,7 +24,7 @@ pub fn decompress(compressed: &[u8]) -> Result<Bytes, DecodeError> {
     if block.len() == length { Ok(block.into()) } else { Err(NOT_COMPRESSED) }
 }
 
-const NOT_COMPRESSED: DecodeError = DecodeError::Missing("a packed block");
+const NOT_COMPRESSED: DecodeError = DecodeError::Missing("a compressed block");
 
 #[cfg(test)]
 mod tests {
@@ -43,7 +42,7 @@ mod tests {
             let packed = compress(&block);
             prop_assert_eq!(decompress(&packed).unwrap(), &block);
             for cut in 0..packed.len() {
-                prop_assert!(decompress(&packed[..cut]).is_err(), "cut to {}", cut);
+                prop_assert!(decompress(&packed[..cut]).is_err(), "truncated to {}", cut);
             }
         }
 

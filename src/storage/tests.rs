@@ -1,4 +1,4 @@
-//! Tests that stored data is read back completely or refused.
+//! Tests that stored data is either read back intact or rejected.
 
 use std::fs;
 use std::io;
@@ -89,7 +89,7 @@ proptest! {
     }
 }
 
-/// Opens a directory whose current snapshot has these bytes. It must be moved aside and not read.
+/// Asserts that a current snapshot with these bytes is moved aside instead of being read.
 fn assert_moved_aside(bytes: &[u8], damage: &str) {
     let dir = tempfile::tempdir().unwrap();
     fs::write(dir.path().join("current"), bytes).unwrap();
@@ -99,7 +99,7 @@ fn assert_moved_aside(bytes: &[u8], damage: &str) {
     assert_eq!(fs::read(dir.path().join("damaged")).unwrap(), bytes, "{damage}");
     assert!(snapshots.current().unwrap().is_none(), "{damage}");
 
-    // The same bytes from another node.
+    // The same bytes must also be rejected when received from another node.
     let incoming = snapshots.incoming().unwrap();
     io::Write::write_all(&mut incoming.file(), bytes).unwrap();
     incoming.read().expect_err(damage);
@@ -113,7 +113,7 @@ fn a_snapshot_that_is_cut_short_anywhere_is_refused() {
     for length in 0..bytes.len() {
         assert_moved_aside(&bytes[..length], &format!("{length} bytes"));
     }
-    assert_moved_aside(&[&bytes[..], &[0]].concat(), "a byte more");
+    assert_moved_aside(&[&bytes[..], &[0]].concat(), "one extra byte");
 }
 
 #[test]
@@ -130,7 +130,7 @@ fn a_snapshot_with_any_byte_changed_is_refused() {
     }
 }
 
-/// The files are not damaged, and the newer program can use them again.
+/// The files are not corrupt, so the newer version must still be able to use them.
 #[test]
 fn files_of_a_newer_program_are_refused_and_not_changed() {
     let newer = StorageFormats::THIS.and_the_next();
@@ -145,7 +145,7 @@ fn files_of_a_newer_program_are_refused_and_not_changed() {
 
     let refused =
         SnapshotDir::open(&snapshots, StorageFormats::THIS).unwrap().current().unwrap_err().to_string();
-    assert!(refused.contains("start the newer program"), "{refused}");
+    assert!(refused.contains("the newest that this version supports"), "{refused}");
     assert_eq!(names(&snapshots), ["current"]);
     assert!(matches!(StateStore::open(&state, StorageFormats::THIS), Err(StateError::Format(_))));
 
@@ -164,7 +164,7 @@ fn only_unfinished_files_are_removed() {
     let incoming = snapshots.incoming().unwrap();
     io::Write::write_all(&mut incoming.file(), b"half").unwrap();
     fs::write(dir.path().join("incoming-7"), b"half, before a crash").unwrap();
-    fs::write(dir.path().join("damaged"), b"for whoever wants to look").unwrap();
+    fs::write(dir.path().join("damaged"), b"retained for inspection").unwrap();
     assert_eq!(names(dir.path()), ["current", "damaged", "incoming-0", "incoming-7", "writing"]);
     drop(incoming);
     assert_eq!(names(dir.path()), ["current", "damaged", "incoming-7", "writing"]);
@@ -199,7 +199,7 @@ fn an_older_snapshot_does_not_replace_a_newer_one() {
     assert_eq!(names(dir.path()), ["current"]);
 }
 
-/// Stores a state, damages its records and loads it again.
+/// Stores a state, corrupts its records and reloads it.
 fn load_after(damage: impl FnOnce(&sled::Db)) -> Result<Option<StoredState>, StateError> {
     let dir = tempfile::tempdir().unwrap();
     let registry = small_registry();
@@ -211,7 +211,7 @@ fn load_after(damage: impl FnOnce(&sled::Db)) -> Result<Option<StoredState>, Sta
     store.load()
 }
 
-/// An update that turns an empty registry into this one.
+/// An update that turns an empty registry into `registry`.
 fn everything(registry: &Registry) -> StateUpdate {
     let instances = registry.registrations();
     StateUpdate {
@@ -253,7 +253,7 @@ fn a_lost_or_damaged_record_of_the_stored_state_is_an_error() {
             let mut damaged = value.clone();
             damaged[at] ^= 1;
             let loaded = load_after(|db| drop(db.insert(key, damaged.clone()).unwrap()));
-            // LZ4 can encode the same data in several ways, so a changed byte may do no harm.
+            // LZ4 can encode the same data in several ways, so a flipped bit may be harmless.
             let says_the_same = decompress(&damaged).is_ok_and(|block| block == decompress(value).unwrap());
             assert_eq!(is_whole(loaded), says_the_same, "byte {at} of {key:?}");
             harmless += usize::from(says_the_same);
@@ -353,7 +353,7 @@ fn changes_are_appended_until_a_new_image_is_due() {
         store.write(&update).unwrap();
         stored_delta.extend(delta.iter().map(|(seq, _)| *seq));
         written += 1;
-        // To load it takes longer with each update.
+        // Loading gets slower with each update, so check at exponential intervals.
         if written.is_power_of_two() || store.needs_whole() {
             assert_eq!(store.load().unwrap().unwrap(), (header(&registry), registry.snapshot()));
         }
@@ -372,7 +372,7 @@ fn unfinished_writes_are_ignored() {
     let store = StateStore::open(dir.path(), StorageFormats::THIS).unwrap();
     let registry = small_registry();
     store.replace(&header(&registry), &registry.snapshot()).unwrap();
-    // A block that the header does not name, and the first block of the next generation.
+    // Unreferenced blocks in the current generation and the next one.
     for (generation, number) in [(0, 1), (0, 2), (1, 0), (1, 1)] {
         store.records().insert(keys::block(generation, number), b"half of it").unwrap();
     }

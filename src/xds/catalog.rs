@@ -1,4 +1,5 @@
-//! Finds the resources of a name in a view. What was encoded is shared by all streams, until an instance of it changes.
+//! Builds xDS resources from a view. Encoded resources are cached across streams until one of their instances
+//! changes.
 
 use std::borrow::Cow;
 use std::collections::{BTreeSet, HashMap};
@@ -19,20 +20,19 @@ use crate::registry::AppName;
 use crate::runtime::lock;
 use crate::view::{AppView, Members, View};
 
-/// The encoded resources that are kept have so many bytes at most, with their names.
+/// Size limit of the resource cache, including keys. The cache is cleared when it is exceeded.
 const MOST_BYTES: usize = 64 * 1024 * 1024;
 
-/// An encoded resource.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Resource {
-    /// Depends on the content alone, and for endpoints on that of their cluster, so that it is the same at all nodes.
+    /// A content hash, so that all nodes agree on it. For endpoints it also covers the cluster's content.
     pub version: u64,
     pub value: Bytes,
-    /// Whether anything is registered by its name.
+    /// Whether any instance is registered under the resource's name.
     pub is_registered: bool,
 }
 
-/// The encoded resources, with the stamps of the instances that they were made of.
+/// Cache of encoded resources. An entry is valid while the stamp of its instances is unchanged.
 #[derive(Debug, Default)]
 pub struct Catalog {
     kept: Mutex<Kept>,
@@ -49,7 +49,7 @@ struct Kept {
 struct Made {
     stamp: u64,
     resource: Resource,
-    /// Those of the endpoints.
+    /// The zones in which the resource has endpoints.
     zones: Arc<[String]>,
 }
 
@@ -57,12 +57,12 @@ struct Made {
 struct Key {
     resource_type: ResourceType,
     name: Box<str>,
-    /// The VIP address that the name stands for, if it is not an application's.
+    /// The VIP address that the name resolves to, if it is not an application name.
     vip: Option<Box<str>>,
     client: Client,
 }
 
-/// The resources of one view, as one client gets them.
+/// Provides the resources of one view for one client.
 pub struct Source<'s> {
     pub catalog: &'s Catalog,
     pub view: &'s View,
@@ -70,8 +70,8 @@ pub struct Source<'s> {
     pub changed_since: ChangedSince<'s>,
 }
 
-/// The applications of which an instance has changed after a log index, or `None` if that is not known any more. It may have
-/// changes that the view does not have yet.
+/// Returns the applications that changed after a log index, or `None` if that is no longer known. The result
+/// may include changes that are not in the view yet.
 pub type ChangedSince<'s> = &'s dyn Fn(u64) -> Option<BTreeSet<AppName>>;
 
 impl Catalog {
@@ -99,8 +99,9 @@ impl Kept {
 }
 
 impl Source<'_> {
-    /// The names of a client that wants everything, or those `among` some applications. There is a listener only for those who
-    /// ask for it. Applications with a port for gRPC have a second cluster for that.
+    /// Returns the resource names of a wildcard subscription, optionally limited to the applications in
+    /// `among`. Listeners must be requested by name. An application with a gRPC port has a second cluster for
+    /// it.
     pub fn names<'n>(
         &'n self,
         resource_type: &ResourceType,
@@ -121,22 +122,25 @@ impl Source<'_> {
         [Some(Cow::Borrowed(name)), for_grpc].into_iter().flatten()
     }
 
-    /// Whether a client that wants everything has a resource of this name.
+    /// Whether a wildcard subscription includes this name.
     pub fn is_listed(&self, name: &str) -> bool {
         let for_grpc = || self.view.application(name::without_port(name));
         self.view.application(name).is_some()
             || for_grpc().is_some_and(|it| self.names_of(it).any(|listed| listed == name))
     }
 
-    /// Whether it is certain that a resource is the same as at this log index.
+    /// Whether the resource is known to be unchanged since this log index. May return false negatives.
     pub fn is_same_since(&self, index: u64, name: &str) -> bool {
         let members = name::members(self.view, name).filter(|members| members.vip().is_none());
         members.is_some_and(|members| members.applications().all(|it| it.changed_at() <= index))
     }
 
-    /// Endpoints are there for every name, perhaps none: without an answer a client waits for 15 s. So are clusters and listeners
-    /// for gRPC programs, but only for those in Node.js if the client `had_instances` of this name: gRPC for Java goes on calling
-    /// the last endpoints of a cluster that has none.
+    /// Returns the resource, or `None` if it should be reported as absent.
+    ///
+    /// Endpoints exist for every name, possibly empty, because a client that gets no response blocks for 15
+    /// s. gRPC clients likewise get a cluster and a listener for every name, unless they `had_instances`
+    /// under it: grpc-java keeps calling the last endpoints of an emptied cluster. Node.js clients always get
+    /// them.
     pub fn resource(
         &self,
         resource_type: &ResourceType,
@@ -151,7 +155,8 @@ impl Source<'_> {
         }
         let in_no_zone = Client { zone: Box::default(), ..*self.client };
         let made = self.made(resource_type, name, &in_no_zone)?;
-        // All clients in zones without instances share one copy: some programs give the name of their host as their zone.
+        // Clients in zones without instances share one cache entry: some report their host name as their
+        // zone.
         let is_near = made.zones.iter().any(|zone| self.client.is_in_zone(zone));
         let made = if is_near { self.made(resource_type, name, self.client)? } else { made };
         Some(made.resource)
@@ -200,8 +205,8 @@ impl Source<'_> {
                 self.catalog.metrics.without_address.inc_by(left_out.without_address);
                 self.catalog.metrics.without_port.inc_by(left_out.without_port);
                 self.catalog.metrics.replaced.inc_by(left_out.replaced);
-                // An Envoy does not use the new form of a cluster before it gets endpoints for it. So they are new too, even if
-                // it loses its node between both.
+                // Envoy does not activate an updated cluster until it receives endpoints for it. Seeding with
+                // the cluster version forces a resend, even if Envoy reconnects between the two responses.
                 seed =
                     self.resource(&ResourceType::Clusters, name, true).map_or(0, |cluster| cluster.version);
                 let localities = assignment.endpoints.iter().filter_map(|it| it.locality.as_ref());
@@ -211,7 +216,8 @@ impl Source<'_> {
             ResourceType::Listeners => listener(name).encode_to_vec(),
             ResourceType::Other(_) => Vec::new(),
         };
-        // A client whose empty cluster gets instances has to be sent it, or it would not count as one that had them.
+        // Change the version when an empty cluster gains instances, so that it is resent and the subscription
+        // records `had_instances`.
         let version = xxh3_64_with_seed(&value, seed.wrapping_add(u64::from(is_registered)));
         let resource = Resource { version, value: value.into(), is_registered };
         Made { stamp, resource, zones: zones.into() }

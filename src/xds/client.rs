@@ -1,20 +1,20 @@
-//! What a client says of itself in its first request.
+//! Client attributes, taken from the `Node` message in a stream's first request.
 
 use super::message::Node;
 
-/// No zone is longer.
+/// Longer zone names are ignored.
 const MAX_ZONE_BYTES: usize = 256;
 
-/// The properties of a client by which its resources differ.
+/// The client attributes that affect the content of resources.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
 pub struct Client {
-    /// In lower case. Empty if it names none.
+    /// Lowercase. Empty if the client reports no zone.
     pub zone: Box<str>,
-    /// A gRPC program, which calls the port for gRPC. Otherwise an Envoy.
+    /// A proxyless gRPC client, which is given the gRPC port. Any other client is treated as Envoy.
     pub is_grpc: bool,
-    /// A gRPC program in Node.js. It does not notice that a cluster or a listener is back if that is as it was before.
+    /// grpc-js, which does not notice when a deleted cluster or listener reappears unchanged.
     pub is_node_js: bool,
-    /// An Envoy that has its main stream with somebody else, and asks here by one for each type.
+    /// An Envoy that uses another control plane for ADS and opens one stream per resource type here.
     pub is_apart: bool,
 }
 
@@ -22,7 +22,7 @@ impl Client {
     pub fn new(node: &Node, is_apart: bool) -> Self {
         let zone = node.locality.as_ref().map(|locality| locality.zone.trim());
         let zone = zone.filter(|zone| zone.len() <= MAX_ZONE_BYTES).unwrap_or_default();
-        // `gRPC C-core`, `gRPC Java`, `gRPC Go` and the like.
+        // For example `gRPC C-core`, `gRPC Java` or `gRPC Go`.
         let is_grpc = node.user_agent_name.get(..4).is_some_and(|name| name.eq_ignore_ascii_case("grpc"));
         let is_node_js = is_grpc && node.user_agent_name.to_ascii_lowercase().contains("node");
         Self { zone: zone.to_ascii_lowercase().into(), is_grpc, is_node_js, is_apart }

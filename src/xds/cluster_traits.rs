@@ -1,4 +1,4 @@
-//! What the instances of a cluster want and need of those who call them, by their ports and metadata.
+//! Derives cluster options such as load balancing, TLS and HTTP/2 from instance ports and metadata.
 
 use std::collections::BTreeMap;
 
@@ -14,39 +14,39 @@ use super::name;
 use super::resource_type::any;
 use crate::registry::Registration;
 
-/// The metadata of endpoints that are called by TLS.
+/// Endpoint metadata key that selects the TLS transport socket.
 pub const TLS: &str = "tls";
-/// The metadata by which a route may choose some of the instances, such as a canary.
+/// Metadata key by which routes can select a subset of instances, such as a canary.
 const VERSION: &str = "version";
 
 const HTTP_OPTIONS: &str = "envoy.extensions.upstreams.http.v3.HttpProtocolOptions";
 const TLS_SOCKET: &str = "envoy.transport_sockets.tls";
 const TLS_CONTEXT: &str = "type.googleapis.com/envoy.extensions.transport_sockets.tls.v3.UpstreamTlsContext";
 
-/// Calls in a row that did not reach an endpoint until an Envoy leaves it out.
+/// Consecutive connection failures after which Envoy ejects an endpoint.
 const MOST_UNREACHED: u32 = 3;
-/// For how long it does at first. An instance that crashed is registered to the end of its lease.
+/// Base ejection time. Ejection covers the gap until a crashed instance's lease expires.
 const LEFT_OUT_SECS: i64 = 5;
-/// So many of 100 endpoints may be left out at once: with fewer, an Envoy calls all of them again.
+/// Maximum share of ejected endpoints. Beyond it, Envoy enters panic mode and routes to all of them.
 const MOST_LEFT_OUT: u32 = 50;
 
-/// How calls are spread over the endpoints of one zone.
+/// The load balancing policy within a zone.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Balancing {
     #[default]
     RoundRobin,
     LeastRequest,
-    /// By weights that gRPC measures. Envoy's round robin goes by the weights of the endpoints.
+    /// Uses weights that gRPC measures on the client. Envoy's round robin uses the endpoint weights instead.
     WeightedRoundRobin,
 }
 
-/// Of metadata, the first instance that has them counts.
+/// For options set through metadata, the first instance that has a value wins.
 #[derive(Debug, Default)]
 pub struct ClusterTraits {
     pub balancing: Balancing,
     max_requests: Option<u32>,
     keeps_unreached: bool,
-    /// The port that is called is the one for gRPC.
+    /// Whether the cluster targets the gRPC port.
     is_http2: bool,
     has_tls: bool,
     has_versions: bool,
@@ -82,7 +82,8 @@ impl ClusterTraits {
         }
     }
 
-    /// Without these, gRPC programs and Envoys refuse calls beyond 1,024 at once.
+    /// Overrides the default circuit breakers, with which gRPC and Envoy reject more than 1,024 concurrent
+    /// requests.
     pub fn circuit_breakers(&self) -> CircuitBreakers {
         let unlimited = Some(UInt32Value { value: u32::MAX });
         let thresholds = |priority: RoutingPriority| Thresholds {
@@ -97,7 +98,7 @@ impl ClusterTraits {
         }
     }
 
-    /// Adds what only Envoys take. gRPC programs refuse some of it.
+    /// Adds the Envoy-only options. gRPC clients reject some of them.
     pub fn add_for_envoy(&self, cluster: &mut Cluster) {
         cluster.outlier_detection = (!self.keeps_unreached).then(outlier_detection);
         if self.is_http2 {
@@ -121,8 +122,8 @@ impl ClusterTraits {
     }
 }
 
-/// Has an Envoy leave out endpoints that it cannot reach, until the registry knows that they are gone. What instances answer
-/// does not count: an Envoy cannot know which errors are theirs.
+/// Makes Envoy eject unreachable endpoints before their leases expire. Error responses do not count, because
+/// Envoy cannot tell whether the instance itself is at fault.
 fn outlier_detection() -> OutlierDetection {
     let number = |value| Some(UInt32Value { value });
     OutlierDetection {
@@ -137,7 +138,7 @@ fn outlier_detection() -> OutlierDetection {
     }
 }
 
-/// TLS for the endpoints that say so in their metadata. The others are called without.
+/// Enables TLS for endpoints whose metadata requests it. All others use plaintext.
 fn tls() -> TransportSocketMatch {
     let context = UpstreamTlsContext { common_tls_context: Some(CommonTlsContext {}), auto_host_sni: true };
     let transport_socket =

@@ -1,4 +1,4 @@
-//! Makes clusters. A cluster says where its endpoints come from, and how to spread calls over them.
+//! Builds CDS clusters, which specify the endpoint source and the load balancing policy.
 
 use super::client::Client;
 use super::cluster_traits::{Balancing, ClusterTraits};
@@ -14,7 +14,7 @@ use super::message::{
 use super::resource_type::any;
 use crate::registry::Registration;
 
-/// What an Envoy calls the nodes, if it has its main stream with somebody else. The manual says so.
+/// The documented name of the Envoy cluster that points to the registry when it is not the ADS server.
 const REGISTRY: &str = "registry";
 const LB_POLICIES: &str = "type.googleapis.com/envoy.extensions.load_balancing_policies";
 
@@ -29,7 +29,7 @@ pub fn cluster<'r>(
         name: name.to_owned(),
         r#type: DiscoveryType::Eds.into(),
         eds_cluster_config: Some(EdsClusterConfig { eds_config: Some(source(client)) }),
-        // A gRPC client refuses all clusters of a response for a policy here that it does not know.
+        // A gRPC client rejects the entire response if it does not support the policy in this field.
         lb_policy: if is_least_request { LbPolicy::LeastRequest } else { LbPolicy::RoundRobin }.into(),
         circuit_breakers: Some(traits.circuit_breakers()),
         ..Cluster::default()
@@ -42,7 +42,6 @@ pub fn cluster<'r>(
     cluster
 }
 
-/// Where the endpoints come from.
 fn source(client: &Client) -> ConfigSource {
     let resource_api_version = ApiVersion::V3.into();
     if !client.is_apart {
@@ -58,7 +57,7 @@ fn source(client: &Client) -> ConfigSource {
     ConfigSource { api_config_source, resource_api_version, ..ConfigSource::default() }
 }
 
-/// A list, so that clients without the first policy take the next one.
+/// Returns a policy list, so that clients that do not support the preferred policy fall back to round robin.
 fn grpc_policy(balancing: Balancing) -> Option<LoadBalancingPolicy> {
     let first = match balancing {
         Balancing::RoundRobin => return None,

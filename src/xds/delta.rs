@@ -1,4 +1,5 @@
-//! The incremental form of the protocol, for Envoys with thousands of clusters: requests and responses have the differences.
+//! Incremental (delta) xDS. Requests and responses carry only changes, which suits Envoys with thousands of
+//! clusters.
 
 use super::catalog::Source;
 use super::message::{Any, DeltaDiscoveryRequest, DeltaDiscoveryResponse, Node, Resource};
@@ -11,7 +12,7 @@ use super::warming::Warming;
 pub struct Delta {
     subscriptions: Subscriptions,
     last_nonce: u64,
-    /// An Envoy waits for the endpoints of these, and does not ask for them again.
+    /// Clusters whose endpoints Envoy is waiting for but will not request again.
     warming: Warming,
 }
 
@@ -31,7 +32,7 @@ impl Protocol for Delta {
         if subscription.is_latest(&request.response_nonce) {
             refusal = subscription.answered(request.error_detail);
         }
-        // Names count whatever response the client has seen.
+        // Subscription changes apply even if the request has a stale nonce.
         let dropped = request.resource_names_unsubscribe;
         let mut names = request.resource_names_subscribe;
         let is_everything = names.iter().any(|name| name == EVERYTHING)
@@ -48,7 +49,7 @@ impl Protocol for Delta {
             let mut again = names.clone();
             again.sort_unstable();
             subscription.add(names)?;
-            // Who subscribes to something again has dropped it meanwhile.
+            // A client that resubscribes to a resource has discarded its copy.
             subscription.repeat(|name| again.binary_search_by(|again| (**again).cmp(name)).is_ok());
         }
         if !is_known {

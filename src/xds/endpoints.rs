@@ -1,8 +1,8 @@
-//! Makes the endpoints of a name from its registered instances.
+//! Builds EDS load assignments from registered instances.
 //!
-//! A client that does not like one endpoint refuses all of them, so this sends only what every client accepts. Rules that
-//! come from clients: the address is an IP address and occurs once, weights are never 0, each locality has a weight, and
-//! priorities have no gaps.
+//! A client rejects the whole resource if one endpoint is invalid, so the output satisfies every client's
+//! validation rules: addresses are unique IP addresses, weights are never 0, every locality has a weight, and
+//! priorities are contiguous.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -18,44 +18,44 @@ use super::message::{
 use super::name;
 use crate::registry::{Endpoint, Host, Registration, Status, Summary};
 
-/// Weights are whole numbers: this many stand for a weight of 1, so that a tenth of that can be said too.
+/// xDS weights are integers. An instance weight of 1 maps to this value, which allows fractional weights.
 const WEIGHT_STEP: f64 = 100.0;
 
-/// Where an Envoy looks for the metadata by which a route chooses endpoints, and for those that say how to call one.
+/// Envoy's metadata namespaces for subset load balancing and for transport socket matching.
 const FOR_ROUTES: &str = "envoy.lb";
 const FOR_SOCKETS: &str = "envoy.transport_socket_match";
-/// Metadata that an Envoy gets of an instance, and how long names and values may be. What routes choose by is short.
+/// Limits on the number and size of an endpoint's metadata entries. Subset selectors are short.
 const MOST_METADATA: usize = 32;
 const MAX_METADATA_BYTES: usize = 128;
 
-/// The number of instances that should be called but are left out, by the reason.
+/// Counts of instances that should receive traffic but were skipped, by reason.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct LeftOut {
-    /// The instance has a host name in place of an IP address.
+    /// The instance has a host name instead of an IP address.
     pub without_address: u64,
     pub without_port: u64,
     /// Merged with another instance at the same address and port, because gRPC rejects duplicate endpoints.
     pub replaced: u64,
 }
 
-/// An instance that clients know.
+/// An instance that is included in the load assignment.
 struct Served {
     /// Region and zone. Both may be empty.
     locality: (String, String),
-    /// Whether it gets new calls.
+    /// Whether it receives new requests.
     is_up: bool,
     weight: f64,
     registered_ms: i64,
-    /// For Envoys.
+    /// Only set for Envoy.
     metadata: Option<Metadata>,
-    /// The name that its certificate should have, if it is called by TLS.
+    /// The name expected in its certificate, if it uses TLS.
     host_name: String,
 }
 
-/// The endpoints that `name` stands for: instances that are UP, in the client's zone first.
+/// Builds the load assignment for `name`. `UP` instances in the client's zone get the highest priority.
 ///
-/// Instances that are `OUT_OF_SERVICE` get no new calls. They are there as long as another one of their zone is called, because
-/// Envoy calls endpoints of any status if it has no better ones. Those with the weight 0 are not there.
+/// `OUT_OF_SERVICE` instances are listed as draining, but only while their zone has an `UP` instance: Envoy
+/// routes to endpoints of any status when it has no healthy ones. Instances with weight 0 are omitted.
 pub fn assignment<'r>(
     name: &str,
     registrations: impl Iterator<Item = &'r Registration>,
@@ -68,7 +68,7 @@ pub fn assignment<'r>(
     for (addr, instance) in served {
         let (up, endpoints) = localities.entry(instance.locality).or_default();
         *up += u32::from(instance.is_up);
-        // The sum of all weights has to fit into 32 bits.
+        // The sum of all weights must fit in 32 bits.
         let weight = (instance.weight * WEIGHT_STEP).round().clamp(1.0, most_weight.floor()) as u32;
         endpoints.push(LbEndpoint {
             endpoint: Some(message::Endpoint { address: Some(address(addr)), hostname: instance.host_name }),
@@ -83,7 +83,7 @@ pub fn assignment<'r>(
         priority: u32::from(has_near && !client.is_in_zone(&zone)),
         locality: Some(Locality { region, zone }),
         lb_endpoints,
-        // Without those that get no calls: the others would get their share.
+        // Exclude draining endpoints, or the rest of the locality would absorb their share.
         load_balancing_weight: Some(UInt32Value { value: up }),
     });
     (ClusterLoadAssignment { cluster_name: name.to_owned(), endpoints: endpoints.collect() }, left_out)
@@ -108,7 +108,7 @@ fn served<'r>(
         }
         let port = match (client.is_grpc, is_for_grpc) {
             (true, _) => endpoint.grpc_port.or(endpoint.port),
-            // Some instances of the application may have no such port.
+            // Not every instance of the application necessarily has a gRPC port.
             (false, true) if endpoint.grpc_port.is_none() => continue,
             (false, true) => endpoint.grpc_port,
             (false, false) => endpoint.port,
@@ -148,8 +148,9 @@ fn served<'r>(
     (served, left_out)
 }
 
-/// What routes may choose an instance by: its metadata, and its zone. Names with a dot are settings of programs, and may be
-/// secrets, such as Spring Boot Admin's `user.password`.
+/// Returns the endpoint metadata for subset routing: the instance's metadata and zone. Keys that contain a
+/// dot are skipped, because they are application settings and may be secret, like Spring Boot Admin's
+/// `user.password`.
 fn metadata(summary: &Summary, endpoint: &Endpoint, has_tls: bool) -> Metadata {
     let is_for_routes = |(name, value): &(&str, &str)| {
         !name.contains('.') && !value.is_empty() && name.len().max(value.len()) <= MAX_METADATA_BYTES

@@ -1,4 +1,4 @@
-//! Makes the listener that a gRPC channel begins with.
+//! Builds the LDS API listener, the first resource that a gRPC channel requests.
 
 use super::message::{
     Any, ApiListener, HttpConnectionManager, HttpFilter, Listener, Route, RouteAction, RouteConfiguration,
@@ -10,7 +10,7 @@ const MANAGER: &str =
     "type.googleapis.com/envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager";
 const ROUTER: &str = "type.googleapis.com/envoy.extensions.filters.http.router.v3.Router";
 
-/// All calls go to the cluster of the same name.
+/// Routes all calls to the cluster of the same name.
 pub fn listener(name: &str) -> Listener {
     let route = Route {
         r#match: Some(RouteMatch { prefix: Some(String::new()) }),

@@ -1,3 +1,3 @@
-//! The messages generated from `xds.proto`: Envoy's, with the fields that are needed here.
+//! Types generated from `xds.proto`, a subset of the Envoy API with only the fields used here.
 
 tonic::include_proto!("envoy.service.discovery.v3");

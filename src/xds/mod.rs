@@ -1,8 +1,10 @@
-//! Serves xDS, the protocol by which gRPC programs (`xds:///orders`) and Envoys ask for endpoints, from the node's view.
+//! xDS server: serves endpoints from this node's view to Envoy and to proxyless gRPC clients
+//! (`xds:///orders`).
 //!
-//! [`Source`] makes the resources of a name: a pure function of a view, the name and the client. The state of one stream is
-//! pure too, in either form of the protocol, [`StateOfTheWorld`] and [`Delta`]: it takes requests, and returns what the client
-//! does not have yet. [`XdsService`] brings both to gRPC, and has streams look again after each change.
+//! [`Source`] builds resources as a pure function of the view, the name and the client. The per-stream state
+//! machines for the two protocol variants, [`StateOfTheWorld`] and [`Delta`], perform no I/O either: they
+//! consume requests and return the resources that the client is missing. [`XdsService`] exposes both over
+//! gRPC and wakes streams when the registry changes.
 
 mod catalog;
 mod client;

@@ -1,18 +1,18 @@
-//! What the name of a resource stands for. It is that of an application or a VIP address, and may have a port behind it.
+//! Resolves resource names: an application name or VIP address, with an optional port suffix.
 
 use crate::view::{Members, View};
 
-/// The port by which an Envoy names the one for gRPC, as in `ORDERS:grpc`.
+/// The port suffix with which Envoy selects the gRPC port, as in `ORDERS:grpc`.
 const GRPC: &str = "grpc";
 
-/// The instances with this name.
+/// Returns the instances that `name` resolves to.
 pub fn members<'v>(view: &'v View, name: &str) -> Option<Members<'v>> {
     spoken(view, name).map(|(_, members)| members)
 }
 
-/// The name that is registered, and its instances. People also write a port, as other resolvers want it: `orders:8080` is
-/// `orders`, unless something is registered as `orders:8080`. `ORDERS:grpc` is always the port of `ORDERS` while that is
-/// registered.
+/// Returns the registered name and its instances. Users often append a port out of habit, so `orders:8080`
+/// resolves to `orders` unless `orders:8080` is itself registered. `ORDERS:grpc` always resolves to `ORDERS`
+/// if that is registered.
 pub fn spoken<'n, 'v>(view: &'v View, name: &'n str) -> Option<(&'n str, Members<'v>)> {
     let bare = without_port(name);
     let names = if wants_grpc(name) { [bare, name] } else { [name, bare] };
@@ -26,12 +26,12 @@ pub fn without_port(name: &str) -> &str {
     }
 }
 
-/// Whether the name has the port for gRPC behind it.
+/// Whether the name ends in `:grpc`.
 pub fn wants_grpc(name: &str) -> bool {
     name.rsplit_once(':').is_some_and(|(_, port)| port.eq_ignore_ascii_case(GRPC))
 }
 
-/// The name by which an Envoy calls the port for gRPC of an application.
+/// Returns the name of the Envoy cluster for an application's gRPC port.
 pub fn with_grpc(application: &str) -> String {
     format!("{application}:{GRPC}")
 }

@@ -1,4 +1,4 @@
-//! Up to which log index a client has everything, by its own word. Drains wait for that.
+//! Tracks the log index that each client has acknowledged. Drains wait on this index.
 
 use std::sync::{Arc, Mutex, MutexGuard};
 
@@ -11,7 +11,7 @@ use crate::readers::{Following, Interest, Requester};
 use crate::runtime::lock;
 use crate::state_machine::StateMachine;
 
-/// A client that follows the changes of its scope.
+/// An xDS client's subscription to the changes in its scope.
 pub struct Follower {
     listener: Listener,
     progress: Arc<Progress>,
@@ -26,12 +26,12 @@ struct Progress {
 
 struct Known {
     scope: Scope,
-    /// The log index of the newest view of which the client has accepted everything. `None` if there is none yet.
+    /// Log index of the newest view that the client has fully acknowledged, if any.
     accepted: Option<u64>,
 }
 
 impl Follower {
-    /// `agent` is what the client calls itself.
+    /// `agent` is the client's self-reported identity.
     pub fn new(shared: &Shared, asker: &Asker, agent: &str, scope: Scope) -> Self {
         let state_machine = shared.state_machine.clone();
         let listener = state_machine.changes().listen(&scope.topics());
@@ -44,7 +44,7 @@ impl Follower {
         Self { listener, progress, following, refuses: None }
     }
 
-    /// Follows the changes of another scope from now on. `false` if it is the same.
+    /// Resubscribes to a new scope. Returns false if the scope is unchanged.
     pub fn set_scope(&mut self, scope: Scope) -> bool {
         let scope = scope.after(&self.progress.known().scope);
         if self.progress.known().scope == scope {
@@ -56,7 +56,7 @@ impl Follower {
         true
     }
 
-    /// Notes the applications whose endpoints the client refuses, and the log index up to which it had accepted them.
+    /// Records the applications whose endpoints the client rejects, and the last index it accepted for them.
     pub fn refuses(&mut self, refused: Option<(Interest<'static>, u64)>) {
         if self.refuses != refused {
             self.following.set_refused(refused.clone());
@@ -64,8 +64,8 @@ impl Follower {
         }
     }
 
-    /// Notes that the client has accepted everything of the view with this log index, but what it refuses. `None` if it has
-    /// accepted nothing yet.
+    /// Records that the client has acknowledged the view at `index`, apart from the resources it rejects.
+    /// `None` means that it has acknowledged nothing yet.
     pub fn accepted(&self, index: Option<u64>) {
         self.progress.known().accepted = index;
     }
@@ -84,7 +84,7 @@ impl Progress {
     fn index(&self) -> u64 {
         let known = self.known();
         let Some(accepted) = known.accepted else { return 0 };
-        // Before the view, which then has all of it.
+        // Read before the view, so that the view includes everything up to this index.
         let applied = self.state_machine.last_applied();
         let has_all = known.scope.last_change(&self.state_machine.view()) <= accepted;
         if has_all { applied.max(accepted) } else { accepted }

@@ -1,5 +1,5 @@
-//! What the two forms of the protocol have in common. Each is the state of one stream: a function of the requests and of the
-//! registry's views, without clock or I/O.
+//! The interface shared by both xDS protocol variants. Each is a per-stream state machine driven by requests
+//! and registry views, with no clock or I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,13 +12,14 @@ use super::wanted_name::TooManyNames;
 use crate::runtime::FEW_INSTANCES;
 use crate::view::{AppView, View};
 
-/// Types that one client may ask for. Envoy knows a dozen.
+/// Maximum resource types per stream. Envoy has about a dozen.
 const MOST_TYPES: usize = 32;
 const MAX_URL_BYTES: usize = 1024;
-/// Limit of the memory for the names of a stream, of all types. More than 100,000 clusters with their endpoints fit into it.
+/// Memory limit for a stream's resource names across all types. Fits over 100,000 clusters and their
+/// endpoints.
 const MOST_BYTES: usize = 32 * 1024 * 1024;
 
-/// Looking up more names than this takes a while.
+/// Resolving more names than this is considered expensive.
 const MANY_NAMES: usize = 64;
 
 fn instances_of(subscription: &Subscription, view: &View) -> usize {
@@ -26,53 +27,50 @@ fn instances_of(subscription: &Subscription, view: &View) -> usize {
     members.map(|members| members.applications().map(AppView::instance_count).sum::<usize>()).sum()
 }
 
-/// Stands for everything among the names of a request.
+/// The resource name that subscribes to all resources of a type.
 pub const EVERYTHING: &str = "*";
 
-/// The state of one stream.
+/// The protocol state of one stream.
 pub trait Protocol: Default + Send + 'static {
     type Request: Send + 'static;
     type Response: Send + 'static;
 
-    /// What the client says of itself. Only the first request surely has it.
+    /// Returns the client's identity, which only the first request is guaranteed to carry.
     fn node(request: &Self::Request) -> Option<&Node>;
 
-    /// Takes a request. Returns what the client refuses, if it does.
+    /// Handles a request and returns its NACK, if it is one.
     ///
     /// # Errors
-    /// [`TooMuch`] if no client needs so much: the stream has to end.
+    /// Fails if the request exceeds a subscription limit. The caller must then close the stream.
     fn take(&mut self, request: Self::Request) -> Result<Option<Refusal>, TooMuch>;
 
-    /// The next response, if there is something that the client does not have.
+    /// Returns the next response, or `None` if there is nothing to send yet.
     fn next(&mut self, source: &Source<'_>) -> Option<Self::Response>;
 
     fn subscriptions(&self) -> &Subscriptions;
 }
 
-/// The subscriptions of a stream, in the order in which they are served.
+/// A stream's subscriptions, in the order in which they are served.
 #[derive(Debug, Default)]
 pub struct Subscriptions {
     by_type: BTreeMap<ResourceType, Subscription>,
 }
 
-/// A client asks for more than anybody needs.
+/// A stream exceeded a subscription limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum TooMuch {
     #[error(transparent)]
     Names(#[from] TooManyNames),
     #[error(
-        "a stream may ask for {MOST_TYPES} types of resources at most, each with a URL of {MAX_URL_BYTES} bytes at most"
+        "resource type limit exceeded: at most {MOST_TYPES} types, with URLs of up to {MAX_URL_BYTES} bytes"
     )]
     Types,
-    #[error("the names that this stream asks for take more than {} MiB: ask for fewer or shorter ones", MOST_BYTES >> 20)]
+    #[error("resource names exceed {} MiB per stream: request fewer or shorter names", MOST_BYTES >> 20)]
     Bytes,
 }
 
 impl Subscriptions {
-    /// The subscription to this type. It is new if there was none.
-    ///
-    /// # Errors
-    /// [`TooMuch::Types`]
+    /// Returns the subscription for this type, creating it if the type limits allow.
     pub fn of(&mut self, resource_type: &ResourceType) -> Result<&mut Subscription, TooMuch> {
         let is_known = self.by_type.contains_key(resource_type);
         if !is_known && (self.by_type.len() >= MOST_TYPES || resource_type.url().len() > MAX_URL_BYTES) {
@@ -82,10 +80,7 @@ impl Subscriptions {
         Ok(self.by_type.entry(resource_type.clone()).or_insert_with(new))
     }
 
-    /// Call this after names were added.
-    ///
-    /// # Errors
-    /// [`TooMuch::Bytes`]
+    /// Enforces the memory limit. Call after adding names.
     pub fn check_size(&self) -> Result<(), TooMuch> {
         let bytes: usize = self.iter().map(Subscription::bytes).sum();
         if bytes > MOST_BYTES { Err(TooMuch::Bytes) } else { Ok(()) }
@@ -99,14 +94,13 @@ impl Subscriptions {
         self.by_type.values_mut()
     }
 
-    /// The log index up to which the client has accepted everything that it asks for and does not refuse. `None` until it has
-    /// accepted something of each type.
+    /// Returns the log index up to which the client has acknowledged every resource that it does not reject,
+    /// or `None` until it has acknowledged a response of each type.
     pub fn delivered(&self) -> Option<u64> {
         self.iter().map(Subscription::delivered).min().flatten()
     }
 
-    /// The names whose resources the client refuses, and the log index up to which it had accepted those. `None` if it
-    /// refuses nothing.
+    /// Returns the last accepted log index and the names of the resources that the client rejects, if any.
     pub fn refused(&self) -> Option<(u64, BTreeSet<&str>)> {
         let refused = self.iter().filter_map(Subscription::refused);
         refused.reduce(|(index, mut names), (other_index, others)| {
@@ -115,14 +109,14 @@ impl Subscriptions {
         })
     }
 
-    /// The names whose endpoints the client wants, and that nobody has registered. Only for clients that want few.
+    /// Returns the requested endpoint names that match no registration. Empty for large subscriptions.
     pub fn unknown_names(&self, view: &View) -> impl Iterator<Item = &str> {
         let endpoints = self.iter().find(|it| *it.resource_type() == ResourceType::Endpoints);
         let endpoints = endpoints.filter(|it| it.name_count() <= MANY_NAMES).into_iter();
         endpoints.flat_map(Subscription::given_names).filter(|name| name::members(view, name).is_none())
     }
 
-    /// Whether a look at everything that the client wants may take a while.
+    /// Whether computing a response for these subscriptions may be expensive.
     pub fn are_large(&self, view: &View) -> bool {
         self.iter().any(|subscription| {
             subscription.wants_all()

@@ -1,4 +1,4 @@
-//! The types of resources, and their type URLs.
+//! xDS resource types and their type URLs.
 
 use prost::Message;
 
@@ -8,13 +8,13 @@ const CLUSTER: &str = "type.googleapis.com/envoy.config.cluster.v3.Cluster";
 const ENDPOINTS: &str = "type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment";
 const LISTENER: &str = "type.googleapis.com/envoy.config.listener.v3.Listener";
 
-/// In the order in which resources are sent: an Envoy drops endpoints of a cluster that it does not have yet.
+/// Variants are in send order: Envoy discards endpoints for a cluster that it has not received yet.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ResourceType {
     Clusters,
     Endpoints,
     Listeners,
-    /// A type that the registry has no resources of.
+    /// A type for which the registry has no resources.
     Other(Box<str>),
 }
 
@@ -38,7 +38,7 @@ impl ResourceType {
     }
 }
 
-/// Packs a message of this type.
+/// Packs a message into a protobuf `Any`.
 pub fn any(type_url: &str, message: &impl Message) -> Any {
     Any { type_url: type_url.to_owned(), value: message.encode_to_vec().into() }
 }

@@ -1,4 +1,4 @@
-//! The names whose changes concern a stream, so that others do not wake it.
+//! The set of names that a stream watches, so that unrelated changes do not wake it.
 
 use std::collections::BTreeSet;
 
@@ -10,33 +10,34 @@ use crate::readers::Interest;
 use crate::registry::AppName;
 use crate::view::{AppView, Members, View};
 
-/// Every change concerns a client that asks for more names than this.
+/// A stream with more names than this watches all changes.
 const MOST_NAMES: usize = 64;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Scope {
-    /// In ascending order. Empty if all changes concern the stream.
+    /// Sorted by name. Empty if the stream watches all changes.
     names: Vec<Meaning>,
 }
 
-/// The applications that a name stands for in a view.
+/// A requested name and the applications it resolves to in a view.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Meaning {
-    /// As the client spells it.
+    /// The name as the client sent it.
     name: Box<str>,
-    /// The same without a port that is no part of it.
+    /// The name without its port suffix, unless the suffix is part of the registered name.
     spoken: Box<str>,
-    /// The applications with its instances. There are none if nothing goes by this name.
+    /// The applications that its instances belong to. Empty if nothing is registered under the name.
     applications: Vec<AppName>,
-    /// The log index of the first view in which it stood for these. Not all of that view need have changed then.
+    /// Log index of the first view in which the name resolved to these applications. The applications
+    /// themselves may have last changed earlier.
     since: u64,
 }
 
 impl Scope {
-    /// The scope of a stream with these subscriptions, as its names are registered in this view.
+    /// Resolves the subscribed names against `view`.
     pub fn of(subscriptions: &Subscriptions, view: &View) -> Self {
         let mut names = BTreeSet::new();
-        // The registry has nothing of other types, whatever happens.
+        // Unsupported types never have resources, so no change affects them.
         let known = subscriptions.iter().filter(|it| !matches!(it.resource_type(), ResourceType::Other(_)));
         for subscription in known {
             if subscription.wants_all() {
@@ -51,7 +52,7 @@ impl Scope {
         Self { names: Vec::new() }
     }
 
-    /// The scope of a stream that asks for these names alone.
+    /// Returns the scope that covers exactly these names.
     pub fn of_names(names: &BTreeSet<&str>, view: &View) -> Self {
         if names.len() > MOST_NAMES {
             return Self::everything();
@@ -59,7 +60,7 @@ impl Scope {
         Self { names: names.iter().map(|name| Meaning::of(name, view)).collect() }
     }
 
-    /// The same scope with what is known from an earlier one: since when each name has stood for the same applications.
+    /// Carries over `since` from the previous scope for names that still resolve to the same applications.
     #[must_use]
     pub fn after(mut self, former: &Self) -> Self {
         for meaning in &mut self.names {
@@ -73,8 +74,8 @@ impl Scope {
         self
     }
 
-    /// The topics of the changes that concern the stream; empty for all. A name may become that of an application or a VIP
-    /// address at any time.
+    /// Returns the change feed topics to watch; empty means all. Each name is watched as both an application
+    /// and a VIP address, because it can become either at any time.
     pub fn topics(&self) -> Vec<Topic> {
         let application = |name: &str| AppName::parse(name).ok().map(Topic::App);
         let names = self.names.iter().flat_map(|meaning| [&*meaning.name, name::without_port(&meaning.name)]);
@@ -82,7 +83,7 @@ impl Scope {
         topics.flatten().collect::<BTreeSet<Topic>>().into_iter().collect()
     }
 
-    /// How the client is listed among the readers.
+    /// Describes the scope for the list of readers.
     pub fn interest(&self) -> Interest<'static> {
         match &self.names[..] {
             [] => Interest::Everything,
@@ -94,7 +95,7 @@ impl Scope {
         }
     }
 
-    /// The log index of the last change that concerns the stream.
+    /// Returns the log index of the last change that affects the stream.
     pub fn last_change(&self, view: &View) -> u64 {
         let last = |meaning: &Meaning| meaning.last_change(view);
         self.names.iter().map(last).max().unwrap_or_else(|| view.newest_change(None))
@@ -116,7 +117,7 @@ impl Meaning {
         self.applications.first().is_some_and(|first| *first.as_str() != *self.spoken.to_uppercase())
     }
 
-    /// The applications that a client calls by this name, now or once there is one.
+    /// Returns the applications that the name resolves to, or would resolve to once registered.
     fn applications(&self) -> Vec<String> {
         if self.applications.is_empty() {
             return vec![self.spoken.to_uppercase()];
@@ -128,7 +129,7 @@ impl Meaning {
         let members = name::members(view, &self.name);
         let now = || applications(members.as_ref());
         if !now().map(AppView::name).eq(&self.applications) {
-            // It changed after the stream was looked after, and it has yet to be found out what that means.
+            // The resolution changed and the stream has not processed that yet, so it cannot be up to date.
             return u64::MAX;
         }
         now().map(AppView::changed_at).max().unwrap_or_default().max(self.since)

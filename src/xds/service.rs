@@ -1,4 +1,4 @@
-//! The gRPC service, and what its streams share.
+//! The ADS gRPC service and the state shared by its streams.
 
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
@@ -28,16 +28,16 @@ use crate::state_machine::StateMachine;
 /// A request may name thousands of resources.
 const MAX_REQUEST_BYTES: usize = 4 * 1024 * 1024;
 
-/// Looks at many names that run at once. Others wait, and then find most resources encoded.
+/// Concurrency limit for expensive responses. Streams that wait then find most resources already cached.
 const LARGE_LOOKS: usize = 2;
-/// The same reason for a refusal, or that there is no place, is logged again after this time.
+/// Minimum interval between repeats of the same log message.
 const LOG_AGAIN: Duration = Duration::from_secs(60);
 
-/// The service for HTTP/2 connections.
+/// The tonic server for [`XdsService`].
 pub type XdsServer = AggregatedDiscoveryServiceServer<XdsService>;
 
-/// The methods for streams of one type each, which an Envoy opens that has its main stream with another server. Messages are the
-/// same, so they are served as the methods for all types.
+/// Maps the single-type CDS and EDS methods to their ADS equivalents, which use the same messages. Envoy
+/// calls them when its ADS stream goes to another control plane.
 const OF_ONE_TYPE: [(&str, &str); 4] = [
     ("/envoy.service.cluster.v3.ClusterDiscoveryService/StreamClusters", FOR_ALL),
     ("/envoy.service.cluster.v3.ClusterDiscoveryService/DeltaClusters", FOR_ALL_BY_DIFFERENCES),
@@ -48,15 +48,14 @@ const FOR_ALL: &str = "/envoy.service.discovery.v3.AggregatedDiscoveryService/St
 const FOR_ALL_BY_DIFFERENCES: &str =
     "/envoy.service.discovery.v3.AggregatedDiscoveryService/DeltaAggregatedResources";
 
-/// The method that serves one for a single type. `None` if it is no such method.
+/// Returns the ADS method that handles a single-type method, or `None` for any other path.
 pub fn method_for_all(path: &str) -> Option<&'static str> {
     OF_ONE_TYPE.iter().find(|(of_one_type, _)| *of_one_type == path).map(|(_, for_all)| *for_all)
 }
 
-/// The responses of a stream.
 type Responses<R> = BoxStream<'static, Result<R, Status>>;
 
-/// A handle: clones share the same streams.
+/// Cheap to clone; all clones share the same state.
 #[derive(Clone)]
 pub struct XdsService(Arc<Shared>);
 
@@ -74,13 +73,13 @@ pub struct Shared {
     pub standing: Arc<StandingKeeper>,
 }
 
-/// Who opens a stream. Each request has to bring this as an extension.
+/// Describes the caller that opens a stream. Every request must carry it as an extension.
 #[derive(Clone)]
 pub struct Asker {
     pub address: IpAddr,
-    /// `None` if everybody may read.
+    /// `None` if reads do not require authentication.
     pub rights: Option<Rights>,
-    /// Whether it opened a stream for one type of resources.
+    /// Whether the caller used a single-type method instead of ADS.
     pub is_apart: bool,
 }
 
@@ -111,7 +110,7 @@ impl XdsService {
         XdsServer::new(self.clone()).max_decoding_message_size(MAX_REQUEST_BYTES)
     }
 
-    /// Whether another client may open a stream. Logs it if not.
+    /// Whether another stream can be opened. Logs a warning if not.
     pub fn has_place(&self) -> bool {
         let Shared { places, max_streams, full, .. } = &*self.0;
         let has_place = places.available_permits() > 0;
@@ -122,14 +121,14 @@ impl XdsService {
             tracing::warn!(
                 max_xds_streams = max_streams,
                 untold = suppressed,
-                "further gRPC programs and Envoys are not served, and go to other nodes: raise --max-xds-streams, or add \
+                "xDS stream limit reached; new clients must use other nodes: raise --max-xds-streams or add \
                  nodes"
             );
         }
         has_place
     }
 
-    /// Returns once this node sends its clients away.
+    /// Completes when this node stops serving streaming clients.
     pub async fn closed(&self) {
         self.0.standing.until_closed_to(Clients::Stay).await;
     }
@@ -139,9 +138,9 @@ impl XdsService {
         request: Request<Streaming<P::Request>>,
     ) -> Result<Response<Responses<P::Response>>, Status> {
         let asker = request.extensions().get::<Asker>().cloned();
-        let asker = asker.ok_or_else(|| Status::internal("the address of the client is not known"))?;
+        let asker = asker.ok_or_else(|| Status::internal("client address is missing from the request"))?;
         let place = self.0.places.clone().try_acquire_owned().map_err(|_| {
-            Status::resource_exhausted("this node has as many streams as max_xds_streams allows")
+            Status::resource_exhausted("max_xds_streams limit reached on this node")
         })?;
         let stream = Stream::<P>::new(self.0.clone(), asker, request.into_inner(), place);
         Ok(Response::new(stream.responses()))
@@ -149,13 +148,13 @@ impl XdsService {
 }
 
 impl Shared {
-    /// `Some` if this reason for a refusal may be logged now, with the number of refusals that were not logged since the last
-    /// one. Thousands of clients may give the same reason.
+    /// Throttles NACK logging by reason, because thousands of clients may report the same one. If this NACK
+    /// should be logged, returns the number suppressed since the last log line.
     pub fn refusal_due(&self, reason: &str) -> Option<u64> {
         lock(&self.refusals).due(reason)
     }
 
-    /// The same for a name that nobody has registered.
+    /// Like [`Self::throttle_nack_log`], for a requested name that is not registered.
     pub fn unknown_name_due(&self, name: &str) -> Option<u64> {
         lock(&self.unknown_names).due(name)
     }

@@ -1,5 +1,5 @@
-//! The form of the protocol that gRPC and most Envoys use: each request names everything that the client wants, and each
-//! response has all clusters and listeners, or some endpoints.
+//! State-of-the-world xDS, used by gRPC and most Envoys. Each request lists the full subscription. A CDS or
+//! LDS response carries every resource, and an EDS response only the changed ones.
 
 use super::catalog::Source;
 use super::message::{Any, DiscoveryRequest, DiscoveryResponse, Node};
@@ -12,7 +12,7 @@ use super::warming::Warming;
 pub struct StateOfTheWorld {
     subscriptions: Subscriptions,
     last_nonce: u64,
-    /// An Envoy asks again for the endpoints of these, although nothing in its request says so.
+    /// Clusters whose endpoints Envoy will request again, with a request that looks like a plain ACK.
     warming: Warming,
 }
 
@@ -29,8 +29,8 @@ impl Protocol for StateOfTheWorld {
         let is_known = self.subscriptions.iter().any(|known| *known.resource_type() == resource_type);
         let subscription = self.subscriptions.of(&resource_type)?;
         let mut refusal = None;
-        // A request with an older number has the names that the client wants all the same. It may be the last one with them:
-        // some clients do not answer a response of a type of which they want nothing any more.
+        // Apply the names even if the nonce is stale. This may be the last request that carries them: some
+        // clients do not acknowledge a response for a type they have fully unsubscribed from.
         if subscription.is_latest(&request.response_nonce) {
             refusal = subscription.answered(request.error_detail);
         }

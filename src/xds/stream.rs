@@ -1,6 +1,6 @@
-//! One stream: passes requests to its state, and sends what that finds.
+//! Drives one xDS stream: feeds requests to the protocol state machine and yields its responses.
 //!
-//! It runs only while its client takes responses, so nothing is queued for one that does not.
+//! The stream only makes progress while the client reads, so nothing is buffered for a stalled client.
 
 use std::collections::BTreeSet;
 use std::future::pending;
@@ -28,13 +28,13 @@ use crate::registry::AppName;
 use crate::runtime::blocking;
 use crate::standing::Clients;
 
-/// How often it is checked that the client still may read.
+/// How often to recheck that the client is still authorized.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
-/// A client that has asked for nothing by then loses its place.
+/// A stream that sends no request within this time is closed to free its slot.
 const FIRST_REQUEST: Duration = Duration::from_secs(30);
-/// Letters that are kept of what a client calls itself.
+/// Client IDs are truncated to this length.
 const MAX_NAME_CHARS: usize = 128;
-/// Letters that are logged of the reason for a refusal.
+/// NACK reasons are truncated to this length in logs.
 const MAX_REASON_CHARS: usize = 1000;
 
 pub struct Stream<P: Protocol> {
@@ -42,7 +42,7 @@ pub struct Stream<P: Protocol> {
     asker: Asker,
     requests: Streaming<P::Request>,
     protocol: P,
-    /// Known from the first request on.
+    /// `None` until the first request.
     client: Option<Known>,
     begun: Instant,
     _count: GaugeGuard,
@@ -55,20 +55,20 @@ struct Known {
     follower: Follower,
 }
 
-/// What a stream waits for.
+/// The events that wake a stream.
 enum Event<R> {
     Request(R),
-    /// The registry has changed, at this time if it is known.
+    /// The registry changed, at the given time if known.
     Change(Option<Instant>),
-    /// The rights of the client may have changed.
+    /// Time to recheck the client's permissions.
     Check,
-    /// The client has ended the stream.
+    /// The client closed the stream.
     End,
-    /// A request cannot be read, or the client is gone.
+    /// A request could not be decoded, or the connection was lost.
     Failed(Status),
-    /// This node sends its clients away.
+    /// This node stopped serving streaming clients.
     Closed,
-    /// The client asks for nothing.
+    /// The client sent no initial request in time.
     Silence,
 }
 
@@ -91,7 +91,7 @@ impl<P: Protocol> Stream<P> {
         }
     }
 
-    /// The responses, until the client or this node ends the stream.
+    /// Yields responses until either side closes the stream.
     pub fn responses(self) -> BoxStream<'static, Result<P::Response, Status>> {
         let next = |stream: Option<Self>| async move {
             let mut stream = stream?;
@@ -109,7 +109,7 @@ impl<P: Protocol> Stream<P> {
         loop {
             if !self.asker.rights.as_ref().is_none_or(Rights::hold) {
                 return Err(Status::unavailable(
-                    "the users of this node have changed: send your credentials again",
+                    "the auth file on this node changed: reconnect to authenticate again",
                 ));
             }
             if let Some(response) = self.look().await? {
@@ -130,12 +130,12 @@ impl<P: Protocol> Stream<P> {
                 Event::Failed(status) => return Err(status),
                 Event::Closed => {
                     return Err(Status::unavailable(
-                        "this node stops, or is cut off from the others: ask another one",
+                        "node is shutting down or isolated from the cluster: connect to another node",
                     ));
                 }
                 Event::Silence => {
                     return Err(Status::deadline_exceeded(format!(
-                        "no request came within {FIRST_REQUEST:?}"
+                        "no request received within {FIRST_REQUEST:?}"
                     )));
                 }
             }
@@ -164,7 +164,7 @@ impl<P: Protocol> Stream<P> {
         }
     }
 
-    /// The response to what the client does not have of the current view.
+    /// Computes the next response from the current view, and publishes the client's progress.
     async fn look(&mut self) -> Result<Option<P::Response>, Status> {
         let Self { shared, protocol, client, .. } = self;
         let Some(known) = client else { return Ok(None) };
@@ -209,14 +209,14 @@ impl<P: Protocol> Stream<P> {
                 tracing::warn!(
                     client = known.id, from = %self.asker.address, resources = resource_type.url(), reason,
                     untold = suppressed,
-                    "a gRPC program or an Envoy refused what it was sent, and goes on with what it had"
+                    "xDS client rejected an update and keeps its previous configuration"
                 );
             }
         }
         Ok(())
     }
 
-    /// Somebody may have misspelt them, and sees no more than that calls fail.
+    /// Helps diagnose misspelled names, which the client sees only as failing calls.
     fn log_unknown_names(&self) {
         let Some(known) = &self.client else { return };
         let view = self.shared.state_machine.view();
@@ -224,7 +224,7 @@ impl<P: Protocol> Stream<P> {
             if let Some(suppressed) = self.shared.unknown_name_due(name) {
                 tracing::info!(
                     client = known.id, from = %self.asker.address, name, untold = suppressed,
-                    "a gRPC program or an Envoy wants to call a name that nobody has registered"
+                    "xDS client requested a name that is not registered"
                 );
             }
         }
@@ -240,7 +240,7 @@ impl<P: Protocol> Stream<P> {
     }
 }
 
-/// The next response by the present view.
+/// Computes the next response from the current view.
 fn next<P: Protocol>(shared: &Shared, protocol: &mut P, client: &Client) -> Option<P::Response> {
     let view = shared.state_machine.view();
     let changes = shared.state_machine.changes();
@@ -253,7 +253,7 @@ fn next<P: Protocol>(shared: &Shared, protocol: &mut P, client: &Client) -> Opti
     protocol.next(&source)
 }
 
-/// As [`next`], on a blocking thread: the first client that wants everything has the whole registry decoded.
+/// Runs [`next_response`] on a blocking thread: the first wildcard subscription decodes the whole registry.
 async fn look_elsewhere<P: Protocol>(
     shared: &Arc<Shared>,
     mut protocol: P,
@@ -270,7 +270,8 @@ async fn look_elsewhere<P: Protocol>(
     looking.await.map_err(|error| Status::internal(error.to_string()))
 }
 
-/// The applications that have changed after a log index. `None` if there are many, or if they are not known any more.
+/// Returns the applications that changed after a log index, or `None` if there are too many or the change
+/// feed has been truncated.
 fn changed_since(changes: &ChangeFeed, index: u64) -> Option<BTreeSet<AppName>> {
     let part = changes.after(Position::end_of(index), &[]).ok()?;
     let application = |what: &What| match what {

@@ -1,7 +1,7 @@
-//! What a client wants of one type of resources, and what it was sent of that.
+//! A stream's subscription to one resource type: what the client requested and what it has been sent.
 //!
-//! A client has at most one response of a type that it has not answered. The next one has the state of that moment, so a
-//! slow client costs no more than a quick one, and skips what is outdated.
+//! At most one response per type is unacknowledged at a time. The next response reflects the latest state, so
+//! a slow client skips intermediate versions and costs no more than a fast one.
 
 use std::collections::BTreeSet;
 
@@ -12,59 +12,60 @@ use super::resource_type::ResourceType;
 use super::wanted_name::{MOST_NAMES, Name, Sent, TooManyNames, check};
 use crate::registry::AppName;
 
-/// A response with more than this is divided. gRPC programs accept up to 4 MiB.
+/// Larger responses are split. gRPC clients accept up to 4 MiB.
 const MOST_BYTES: usize = 1024 * 1024;
 #[derive(Debug)]
 pub struct Subscription {
     resource_type: ResourceType,
-    /// Whether the client wants every application, beside the names that it gave.
+    /// Whether the client subscribes to every application, in addition to its explicit names.
     wants_all: bool,
-    /// In ascending order.
+    /// Sorted by name.
     names: Vec<Name>,
-    /// Whether it ever gave one.
+    /// Whether the client has ever requested an explicit name.
     had_names: bool,
-    /// A response has to follow even if nothing is new.
+    /// A response is required even if nothing has changed.
     is_due: bool,
-    /// The last response did not have everything that was new.
+    /// Some updates did not fit in the last response.
     has_more: bool,
-    /// The number of the last response, and whether the client has answered it.
+    /// The nonce of the last response, and whether the client has ACKed or NACKed it.
     nonce: u64,
     is_answered: bool,
-    /// Whether it had several resources, also of names that the client has dropped since.
+    /// Whether the last response had more than one resource, counting names that were later unsubscribed.
     had_several: bool,
-    /// The log index of the view in which all names were looked up last.
+    /// Log index of the view against which all names were last compared.
     compared_at: u64,
-    /// Each name was that of an application then, or of its port for gRPC. Only a change of that application concerns it.
+    /// At that comparison, every name referred to an application or its gRPC port. Such a name is affected
+    /// only by changes to that application.
     are_listed: bool,
-    /// The log index up to which the client has everything but what it refuses. `None` until it has anything.
+    /// Log index up to which the client has every resource that it does not reject. `None` initially.
     delivered: Option<u64>,
-    /// The same index when the client began to refuse something. `None` if it refuses nothing.
+    /// The acknowledged index when the client began rejecting resources. `None` if it rejects none.
     refused_at: Option<u64>,
 }
 
-/// A part of a response.
+/// One resource in a response.
 #[derive(Debug)]
 pub struct Found {
     pub name: Box<str>,
-    /// `None` if there is no such resource.
+    /// `None` if the resource does not exist.
     pub resource: Option<Resource>,
-    /// Whether the client was not sent it like this before.
+    /// Whether it differs from the version last sent to the client.
     pub is_new: bool,
 }
 
-/// A response that the client did not accept.
+/// The client's rejection of a response.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Refusal {
     pub resource_type: ResourceType,
     pub reason: String,
 }
 
-/// How responses of a type are put together.
+/// Which resources a response carries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Form {
-    /// Everything that the client wants: it drops what is missing.
+    /// Every subscribed resource. The client deletes those that are missing.
     Whole,
-    /// What is new.
+    /// Only the resources that changed.
     Changes,
 }
 
@@ -91,7 +92,7 @@ impl Subscription {
         &self.resource_type
     }
 
-    /// Whether the client ever gave a name. Until then, no names mean everything.
+    /// Until the client has requested an explicit name, an empty name list is a wildcard subscription.
     pub fn had_names(&self) -> bool {
         self.had_names
     }
@@ -100,7 +101,7 @@ impl Subscription {
         self.wants_all
     }
 
-    /// The names that the client gave.
+    /// Returns the names that the client requested explicitly.
     pub fn given_names(&self) -> impl Iterator<Item = &str> {
         self.names.iter().filter(|name| name.is_given).map(|name| &*name.name)
     }
@@ -109,20 +110,21 @@ impl Subscription {
         self.names.len()
     }
 
-    /// The memory for names that come from the client. Those of a client that wants everything come from the registry.
+    /// Memory used by client-supplied names. Names added by a wildcard come from the registry and do not
+    /// count.
     pub fn bytes(&self) -> usize {
         let is_foreign = |name: &&Name| name.is_given || (name.nonce == 0 && name.sent != Sent::Nothing);
         let names = self.names.iter().filter(is_foreign);
         names.map(|name| size_of::<Name>() + name.name.len()).sum()
     }
 
-    /// The log index up to which the client has accepted everything that it does not refuse. `None` until it has accepted
-    /// anything.
+    /// Returns the log index up to which the client has acknowledged every resource that it does not reject,
+    /// or `None` before the first ACK.
     pub fn delivered(&self) -> Option<u64> {
         self.delivered
     }
 
-    /// The names whose resources the client refuses, and the log index up to which it had accepted those.
+    /// Returns the last accepted log index and the names of the resources that the client rejects, if any.
     pub fn refused(&self) -> Option<(u64, BTreeSet<&str>)> {
         let refused_at = self.refused_at?;
         let refused = self.names.iter().filter(|name| name.is_refused);
@@ -130,12 +132,11 @@ impl Subscription {
         (!names.is_empty()).then_some((refused_at, names))
     }
 
-    /// Whether this is the number of the last response.
     pub fn is_latest(&self, nonce: &str) -> bool {
         nonce.parse() == Ok(self.nonce)
     }
 
-    /// The client answered the last response. Returns why, if it refuses that.
+    /// Handles the ACK or NACK of the last response. Duplicates are ignored.
     pub fn answered(&mut self, detail: Option<RpcStatus>) -> Option<Refusal> {
         if std::mem::replace(&mut self.is_answered, true) {
             return None;
@@ -147,7 +148,7 @@ impl Subscription {
         for name in self.names.iter_mut().filter(|name| name.nonce == self.nonce) {
             name.is_refused = is_refused;
             if is_refused && self.had_several && self.resource_type == ResourceType::Endpoints {
-                // Others may be refused because of one: each is sent again by itself.
+                // One bad resource may have caused the NACK, so resend each one separately.
                 name.sent = Sent::Nothing;
                 self.has_more = true;
             }
@@ -155,17 +156,14 @@ impl Subscription {
         if !is_refused {
             self.refused_at = self.refused_at.filter(|_| self.names.iter().any(|name| name.is_refused));
             if !self.has_more {
-                // There may be newer changes already.
+                // The current view may already be newer than the one acknowledged.
                 self.delivered = Some(self.compared_at);
             }
         }
         Some(Refusal { resource_type: self.resource_type.clone(), reason: detail?.message })
     }
 
-    /// Sets all names that the client wants.
-    ///
-    /// # Errors
-    /// [`TooManyNames`]
+    /// Replaces the set of subscribed names.
     pub fn replace(&mut self, names: Vec<String>, wants_all: bool) -> Result<(), TooManyNames> {
         self.is_due |= wants_all && !self.wants_all;
         self.wants_all = wants_all;
@@ -177,16 +175,13 @@ impl Subscription {
             name.is_given || wants_all
         });
         if wanted.is_empty() && !wants_all {
-            // Nothing is to be sent, and a response that is on its way may get no answer.
+            // Nothing is subscribed, and the client may never acknowledge a response that is in flight.
             (self.is_answered, self.is_due, self.has_more, self.refused_at) = (true, false, false, None);
         }
         self.add(wanted)
     }
 
-    /// Adds names. Those that are there already stay as they are.
-    ///
-    /// # Errors
-    /// [`TooManyNames`]
+    /// Subscribes to `names`. Existing entries keep their state.
     pub fn add(&mut self, names: Vec<String>) -> Result<(), TooManyNames> {
         check(names.iter())?;
         let mut new = Vec::new();
@@ -208,7 +203,7 @@ impl Subscription {
         self.names.retain(|name| name.is_given || wants_all);
     }
 
-    /// Drops names.
+    /// Unsubscribes from `names`.
     pub fn remove(&mut self, names: &[String]) {
         let wants_all = self.wants_all;
         for name in names {
@@ -219,10 +214,7 @@ impl Subscription {
         self.names.retain(|name| name.is_given || wants_all);
     }
 
-    /// The client has these versions from an earlier stream.
-    ///
-    /// # Errors
-    /// [`TooManyNames`]
+    /// Records the resource versions that the client received on a previous stream.
     pub fn has(&mut self, versions: Vec<(String, u64)>) -> Result<(), TooManyNames> {
         check(versions.iter().map(|(name, _)| name))?;
         let mut new = Vec::new();
@@ -240,12 +232,12 @@ impl Subscription {
         Ok(())
     }
 
-    /// The client has something from an earlier stream under each of its names.
+    /// Assumes that the client received instances for each of its names on a previous stream.
     pub fn is_resumed(&mut self) {
         self.names.iter_mut().for_each(|name| name.had_instances = true);
     }
 
-    /// Has these names sent again although the client has them.
+    /// Schedules the matching resources to be sent again, even if they are unchanged.
     pub fn repeat(&mut self, is_repeated: impl Fn(&str) -> bool) {
         for name in self.names.iter_mut().filter(|name| is_repeated(&name.name)) {
             name.sent = Sent::Nothing;
@@ -257,7 +249,7 @@ impl Subscription {
         self.names.binary_search_by(|known| (*known.name).cmp(name))
     }
 
-    /// The names of these applications and of their ports for gRPC.
+    /// Returns the entries for these applications and their gRPC ports.
     fn of<'s>(&'s self, applications: &'s BTreeSet<AppName>) -> impl Iterator<Item = &'s Name> {
         let places = |app: &AppName| [self.place(app.as_str()), self.place(&name::with_grpc(app.as_str()))];
         applications.iter().flat_map(places).flatten().map(|place| &self.names[place])
@@ -271,8 +263,8 @@ impl Subscription {
         }
     }
 
-    /// The next response, which then counts as sent under the number `nonce`. `None` if there is nothing to send, or the
-    /// client has not answered the last one.
+    /// Builds the next response and records it as sent under `nonce`. Returns `None` if there is nothing to
+    /// send or the previous response is still unacknowledged.
     pub fn next(&mut self, source: &Source<'_>, form: Form, nonce: u64) -> Option<Vec<Found>> {
         if !self.is_answered {
             return None;
@@ -306,8 +298,8 @@ impl Subscription {
         None
     }
 
-    /// Adds the applications that are new. Those that are gone stay until the client knows that. If it is known which
-    /// applications have `changed`, the others are the same.
+    /// Adds new applications to a wildcard subscription. Removed ones stay until the client has been
+    /// notified. If `changed` is set, only those applications are examined.
     fn follow(&mut self, source: &Source<'_>, changed: Option<&BTreeSet<AppName>>) {
         let resource_type = &self.resource_type;
         if changed.is_none() {
@@ -322,7 +314,7 @@ impl Subscription {
         self.extend(new);
     }
 
-    /// Names whose resources the client does not have as they are now, and whether those are all.
+    /// Returns the resources that are stale at the client, and whether the list is complete.
     fn outdated(&self, source: &Source<'_>, changed: Option<&BTreeSet<AppName>>) -> (Vec<Found>, bool) {
         let (mut found, mut bytes) = (Vec::new(), 0);
         let names: Box<dyn Iterator<Item = &Name>> = match changed {
@@ -330,7 +322,8 @@ impl Subscription {
             Some(changed) => Box::new(self.of(changed)),
         };
         for name in names {
-            // Before the first comparison, what the client has is from another stream.
+            // Before the first comparison, the client's versions come from another stream and must be
+            // checked.
             let was_compared = self.compared_at > 0 && name.sent != Sent::Nothing;
             if was_compared && source.is_same_since(self.compared_at, &name.name) {
                 continue;

@@ -1,41 +1,39 @@
-//! A name that a client wants resources of, and what it was sent under that name.
+//! The per-name state of a subscription.
 
 use super::catalog::{Resource, Source};
 use super::resource_type::ResourceType;
 
-/// Names that one client may ask for, and their length.
+/// Limits on the number and length of names in a subscription.
 pub const MOST_NAMES: usize = 100_000;
 const MAX_NAME_BYTES: usize = 1024;
 
 #[derive(Debug)]
 pub struct Name {
     pub name: Box<str>,
-    /// Whether the client asked for this name itself.
+    /// Whether the client requested this name explicitly, as opposed to through a wildcard.
     pub is_given: bool,
     pub sent: Sent,
-    /// The response that had it last.
+    /// Nonce of the last response that included it.
     pub nonce: u64,
-    /// The client refused that response. From then on this name is sent alone, so that it takes no others along.
+    /// The client rejected that response. The resource is now sent alone, so that a NACK affects no others.
     pub is_refused: bool,
-    /// The client was sent something with instances under this name, in this stream or an earlier one.
+    /// The client has received instances under this name, on this stream or a previous one.
     pub had_instances: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Sent {
     Nothing,
-    /// That there is no such resource.
+    /// The client was notified that the resource does not exist.
     Absence,
     Version(u64),
 }
 
-/// A client gave more names than anybody needs, or longer ones.
+/// A client requested too many names, or a name that is too long.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("a stream may ask for {MOST_NAMES} names at most, each of {MAX_NAME_BYTES} bytes at most")]
+#[error("resource name limit exceeded: at most {MOST_NAMES} names of up to {MAX_NAME_BYTES} bytes each")]
 pub struct TooManyNames;
 
-/// # Errors
-/// [`TooManyNames`]
 pub fn check<'n>(mut names: impl ExactSizeIterator<Item = &'n String>) -> Result<(), TooManyNames> {
     let is_fine = names.len() <= MOST_NAMES && names.all(|name| name.len() <= MAX_NAME_BYTES);
     if is_fine { Ok(()) } else { Err(TooManyNames) }

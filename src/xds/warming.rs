@@ -1,24 +1,24 @@
-//! Repeats endpoints for an Envoy that was sent a new form of their cluster.
+//! Resends endpoints to complete Envoy's cluster warming.
 //!
-//! An Envoy calls a cluster that is new or has changed only after it got endpoints for it, and does not take those that it has.
-//! Meanwhile it uses the former cluster, or none. If no endpoints come, it waits for 15 s.
+//! Envoy activates a new or updated cluster only after receiving endpoints for it, and does not reuse the
+//! ones it already has. Until then it keeps using the previous cluster, if any, and it waits up to 15 s.
 
 use std::collections::BTreeSet;
 
 use super::subscription::{Found, Subscription};
 
-/// The clusters that were sent anew since their endpoints were repeated last.
+/// The clusters that were added or updated since their endpoints were last resent.
 #[derive(Debug, Default)]
 pub struct Warming(BTreeSet<Box<str>>);
 
 impl Warming {
-    /// Notes the clusters of a response. An Envoy ignores those that it has already.
+    /// Records the new and updated clusters in a response. Envoy ignores unchanged ones.
     pub fn note(&mut self, clusters: &[Found]) {
         let new = clusters.iter().filter(|cluster| cluster.is_new && cluster.resource.is_some());
         self.0.extend(new.map(|cluster| cluster.name.clone()));
     }
 
-    /// Has the endpoints of these clusters sent again.
+    /// Schedules the endpoints of the warming clusters to be sent again.
     pub fn repeat(&mut self, endpoints: &mut Subscription) {
         let clusters = std::mem::take(&mut self.0);
         if !clusters.is_empty() {

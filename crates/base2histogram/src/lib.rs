@@ -1,7 +1,7 @@
-//! Stands in for the crate of this name, which openraft counts with. Nobody reads its figures here, and the tables for them take
-//! 26 MiB of each process. It has what openraft uses, and counts nothing.
+//! No-op stub of the `base2histogram` crate, which openraft uses for internal statistics. We never read them,
+//! and the real crate's lookup tables cost 26 MiB per process. Only the API that openraft calls is provided.
 //!
-//! `[patch.crates-io]` in the workspace's `Cargo.toml` puts it in place.
+//! Substituted through `[patch.crates-io]` in the workspace `Cargo.toml`.
 
 use std::fmt;
 use std::marker::PhantomData;

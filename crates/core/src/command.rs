@@ -1,7 +1,7 @@
-//! The commands of the replicated log: everything that can change the registry.
+//! The commands in the replicated log. Every registry mutation is one of these.
 //!
-//! To add one, write its variant, its row in [`Command::properties`] and its effect in [`Command::apply`] here, and its
-//! message in `encoding/command.rs`. The compiler names each of these places.
+//! To add a command, add its variant, its arms in [`Command::properties`] and [`Command::apply`], and its
+//! encoding in `encoding/command.rs`. The matches are exhaustive, so the compiler flags any that you miss.
 
 use crate::cluster::ClusterId;
 use crate::cluster::StorageFormat;
@@ -15,14 +15,14 @@ pub enum Command {
     Register {
         key: Key,
         instance: EncodedInstance,
-        /// `None` if the document has no such timestamp; the log's time is taken instead.
+        /// The document's `lastDirtyTimestamp`. Defaults to log time.
         last_dirty_ms: Option<i64>,
         origin: Origin,
     },
     Renew {
         key: Key,
         last_dirty_ms: Option<i64>,
-        /// The override that a replicating server has; `None` for none or `UNKNOWN`.
+        /// The override on the replicating Eureka server; `None` if absent or `UNKNOWN`.
         overridden: Option<Status>,
         /// The status that the client reports for itself.
         reported: Option<Status>,
@@ -32,8 +32,8 @@ pub enum Command {
         key: Key,
         origin: Origin,
     },
-    /// A client's cancellation, sent again because nobody knows whether the first one was written. It ends the lease only
-    /// while its sequence is unchanged: a client that has registered or renewed since keeps its lease.
+    /// The retry of a client's `Cancel` whose outcome is unknown. It applies only if `renew_seq` still
+    /// matches, so a client that has since registered or renewed keeps its lease.
     CancelUnrenewed {
         key: Key,
         renew_seq: u64,
@@ -42,18 +42,19 @@ pub enum Command {
         key: Key,
         status: Status,
         last_dirty_ms: Option<i64>,
-        /// An operator sets it, to stay until somebody removes it.
+        /// Makes this an operator override, which persists until it is explicitly removed.
         until_removed: bool,
         origin: Origin,
     },
     RemoveStatus {
         key: Key,
-        /// The status to show if the client's own is not known; `None` is `UNKNOWN`.
+        /// The fallback if the client's own status is not known. Defaults to `UNKNOWN`.
         status: Option<Status>,
         last_dirty_ms: Option<i64>,
         origin: Origin,
     },
-    /// Ends the drain of an instance that is out of service: the client's next registration ends the override.
+    /// Marks a drain as finished, so that the client's next registration clears the `OUT_OF_SERVICE`
+    /// override.
     FinishDrain {
         key: Key,
     },
@@ -61,17 +62,17 @@ pub enum Command {
         key: Key,
         pairs: Metadata,
     },
-    /// Ends leases that expired by the leader's clock, each only while its sequence is unchanged.
+    /// Evicts leases that expired on the leader's clock, skipping any whose renewal sequence has changed.
     Expire {
         leases: Vec<(Key, u64)>,
     },
-    /// An operator override that lasts for a limited time.
+    /// Sets an operator override with a TTL.
     SetTimedOverride {
         key: Key,
         status: Status,
         duration_ms: u64,
     },
-    /// Removes an operator override if its time is up.
+    /// Removes an operator override if its TTL has elapsed.
     ExpireOverride {
         key: Key,
     },
@@ -79,54 +80,54 @@ pub enum Command {
         key: Box<str>,
         update: AlertUpdate,
     },
-    /// Forgets an application's outage and expired instances.
+    /// Clears an application's outage and expired instances.
     ClearApplication {
         app: AppName,
     },
-    /// Format 6: forgets an instance that is gone without a cancellation: it is gone for good.
+    /// Format 6 only: drops the record of an instance that expired without deregistering.
     ForgetGone {
         key: Key,
     },
-    /// Format 6: notes that a trouble began, or that it is over (`None`).
+    /// Format 6 only: starts an alert, or resolves it (`None`).
     NoteTrouble {
         key: Box<str>,
         found: Option<FoundTrouble>,
     },
-    /// Format 6: notes who looks after a trouble; `None` if nobody does any more.
+    /// Format 6 only: acknowledges an alert, or clears the acknowledgment (`None`).
     TakeTrouble {
         key: Box<str>,
         who: Option<Box<str>>,
     },
-    /// Begins self-preservation in a scope, or updates the reason for it; `None` ends it.
+    /// Activates self-preservation in a scope, updates its statistics, or deactivates it (`None`).
     SetSelfPreservation {
         scope: Scope,
         silence: Option<Silence>,
     },
-    /// Replaces the record of how far each Eureka server has received the changes that clients made here.
+    /// Replaces the replication checkpoints of all Eureka peers.
     SetPeerProgress {
         progress: PeerProgress,
     },
-    /// Makes the cluster write this format, which every member reads, from this log entry on.
+    /// Raises the storage format from this log entry onward. Every member must support the new format.
     RaiseFormat {
         to: StorageFormat,
     },
-    /// Gives the cluster an id, if its present id is still `replaces`.
+    /// Sets the cluster ID if the current one is `replaces` (compare-and-swap).
     SetClusterId {
         id: ClusterId,
         replaces: Option<ClusterId>,
     },
 }
 
-/// All that the rest of the program has to know about a command, except its effect ([`Command::apply`]) and its encoding.
+/// Everything about a command other than its effect ([`Command::apply`]) and its encoding.
 #[derive(Debug, Clone, Copy)]
 pub struct Properties<'c> {
     /// The kind of sender; `None` for commands that only the leader proposes.
     pub origin: Option<Origin>,
-    /// Its entry in the audit log; `None` if it changes no instance.
+    /// `None` if the command does not modify an instance.
     pub audit: Option<AuditEntry<'c>>,
     pub repeat: Repeat<'c>,
     pub format: RequiredFormat,
-    /// The metric that counts it when it was carried out.
+    /// The metric to increment when the command is applied.
     pub counter: Option<Counter>,
 }
 
@@ -134,7 +135,7 @@ pub struct Properties<'c> {
 pub struct AuditEntry<'c> {
     pub action: &'static str,
     pub key: &'c Key,
-    /// Renewals are a hundred times as many as all others, so that the audit log can leave them out.
+    /// Renewals outnumber other commands about 100 to 1, so the audit log can omit them.
     pub is_renewal: bool,
 }
 
@@ -144,31 +145,29 @@ impl<'c> AuditEntry<'c> {
     }
 }
 
-/// Whether a command is sent again when the leader was lost before it answered, so that nobody knows whether the command
-/// was written.
+/// How to retry a command whose outcome is unknown because the leader was lost before it responded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Repeat<'c> {
-    /// It is not; the sender gets an error.
+    /// Do not retry; return an error to the caller.
     Never,
-    /// The same command is: applying it twice has the effect of applying it once, also for everybody else.
+    /// Resend the same command. It is idempotent, even if other writes are interleaved.
     Unchanged,
-    /// [`Command::CancelUnrenewed`] is sent instead, which does nothing if the first one was written.
+    /// Send [`Command::CancelUnrenewed`] instead, which is a no-op if the first attempt was committed.
     AsCancelUnrenewed { key: &'c Key },
 }
 
-/// The storage format that the cluster has to write before a command may be in its log. A program that does not read that
-/// format refuses the log entry.
+/// The storage format that the cluster must have reached before a command may enter the log. A version that
+/// does not support this format rejects the entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RequiredFormat {
     Any,
-    /// The format that the command came with.
+    /// The format that introduced the command.
     AtLeast(StorageFormat),
-    /// The command itself raises the cluster's format. A program that cannot read what comes after it must not accept it
-    /// either.
+    /// The command raises the format. A version that cannot read the entries after it must reject it too.
     RaisesTo(StorageFormat),
 }
 
-/// The metrics of applied commands.
+/// The metrics that count applied commands.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Counter {
     Registrations,
@@ -178,7 +177,6 @@ pub enum Counter {
 }
 
 impl Command {
-    /// The one table of commands: a new command gets its row here.
     pub fn properties(&self) -> Properties<'_> {
         match self {
             Command::Register { key, origin, .. } => Properties {
@@ -191,7 +189,7 @@ impl Command {
             Command::Renew { key, overridden, origin, .. } => Properties {
                 origin: Some(*origin),
                 audit: Some(AuditEntry { action: "renew", key, is_renewal: true }),
-                // A second one could bring back an override that was removed in between.
+                // A retry could restore an override that was removed in the meantime.
                 repeat: if overridden.is_none() { Repeat::Unchanged } else { Repeat::Never },
                 format: RequiredFormat::Any,
                 counter: Some(Counter::Renewals),
@@ -230,7 +228,7 @@ impl Command {
             Command::FinishDrain { key } => Properties {
                 origin: Some(Origin::Client),
                 audit: Some(AuditEntry::change("finish_drain", key)),
-                // A second one could find an override that somebody has set meanwhile.
+                // A retry could apply to an override that was set in the meantime.
                 repeat: Repeat::Never,
                 format: RequiredFormat::AtLeast(StorageFormat::ENDS_DRAINS),
                 counter: None,
@@ -325,7 +323,7 @@ impl Command {
         }
     }
 
-    /// Carries out the command, at the registry's present time.
+    /// Applies the command at the registry's current log time.
     pub fn apply(self, registry: &mut Registry, changes: &mut Vec<Change>) -> Outcome {
         match self {
             Command::Register { key, instance, last_dirty_ms, origin } => {

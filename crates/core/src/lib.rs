@@ -1,12 +1,12 @@
-//! The rules of the registry, and the formats of everything that is read or written. This crate uses no clock, file or task, so the
-//! same log makes the same state on every node.
+//! The registry's state machine and its wire and storage formats. This crate uses no clocks, files or tasks,
+//! so the same log produces the same state on every node.
 //!
-//! - [`registry`] has the rules of the registry.
-//! - [`command`] defines the commands that can change it.
-//! - [`eureka`] converts between Eureka's JSON and XML and our types.
-//! - [`view`] keeps the registry in the form in which clients read it.
-//! - [`encoding`] converts our types to the messages that are stored and sent between nodes.
-//! - [`cluster`] has what all nodes of a cluster share: its id and its storage format.
+//! - [`registry`] holds instances and leases and implements their rules.
+//! - [`command`] defines the commands that mutate the registry.
+//! - [`eureka`] converts to and from Eureka's JSON and XML.
+//! - [`view`] caches the registry as pre-encoded responses.
+//! - [`encoding`] converts to and from the protobuf messages used on disk and between nodes.
+//! - [`cluster`] defines the cluster ID and the storage format.
 
 pub mod cluster;
 pub mod command;

@@ -1,8 +1,8 @@
-//! Locks that outlive a panic.
+//! Mutex locking that ignores poisoning.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-/// Locks a mutex, whether or not somebody panicked with it. What must not be seen half changed ends the process then.
+/// Locks a mutex even if it is poisoned. Code whose invariants a panic could break must exit the process.
 pub fn lock<T: ?Sized>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -1,4 +1,4 @@
-//! Creates a directory for data, and locks it for one process.
+//! Creates a data directory and locks it for exclusive use by one process.
 
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, Read, Write};
@@ -6,12 +6,12 @@ use std::path::{Path, PathBuf};
 
 use thiserror::Error;
 
-/// The file that the lock is on. It has the id of the process that holds it.
+/// The lock file. It contains the PID of the lock holder.
 pub const LOCK_NAME: &str = "LOCK";
-/// An id is shorter. The limit matters for a file of somebody else.
+/// Bounds the read in case the file was written by some other software; a PID is much shorter.
 const MAX_ID_BYTES: u64 = 4096;
 
-/// The reason why a directory cannot be used. Each message says what to do.
+/// Why a data directory cannot be used.
 #[derive(Debug, Error)]
 pub enum DirError {
     #[error("{action} {}: {cause}", path.display())]
@@ -20,23 +20,19 @@ pub enum DirError {
     InUse { dir: PathBuf, pid: Option<u32> },
 }
 
-/// Names the process that uses the directory, if it is known.
+/// Formats the lock holder's PID, if known, for the error message.
 fn holder(pid: &Option<u32>) -> String {
     pid.map(|pid| format!(" by process {pid}")).unwrap_or_default()
 }
 
-/// The lock of a data directory. It is released when this is dropped, and by the system however the process
-/// ends.
+/// An exclusive lock on a data directory. Released on drop, or by the OS if the process exits or crashes.
 #[derive(Debug)]
 pub struct DirLock {
     _file: File,
 }
 
 impl DirLock {
-    /// Locks the directory for this process. A missing directory is created. Its contents do not matter here.
-    ///
-    /// # Errors
-    /// [`DirError`] if another process has the lock, or the file system fails.
+    /// Locks `dir` without blocking, creating it if necessary. Does not inspect the directory's contents.
     pub fn acquire(dir: &Path) -> Result<Self, DirError> {
         create_dir(dir)?;
         let path = dir.join(LOCK_NAME);
@@ -60,22 +56,19 @@ impl DirLock {
     }
 }
 
-/// Reads the id of the process that holds the lock.
+/// Reads the lock holder's PID.
 pub fn read_pid(file: &mut File) -> Option<u32> {
     let mut text = String::new();
     file.take(MAX_ID_BYTES).read_to_string(&mut text).ok()?;
     text.trim().parse().ok()
 }
 
-/// Creates the directory and its missing parents, durably.
-///
-/// # Errors
-/// [`DirError::Io`] if the file system fails.
+/// Creates `dir` and any missing parents, and fsyncs the new directory entries.
 pub fn create_dir(dir: &Path) -> Result<(), DirError> {
     let failed = |cause| DirError::Io { action: "cannot create data directory", path: dir.to_owned(), cause };
     if dir.is_dir() {
-        // A process may have ended between creating the directory and syncing its parent. An error is
-        // ignored: if this process may not open the parent, another user created the directory.
+        // A previous process may have crashed between creating the directory and syncing its parent. Ignore
+        // errors: if we cannot open the parent, another user created the directory.
         drop(sync_dir(parent(dir)));
         return Ok(());
     }
@@ -89,15 +82,12 @@ fn parent(dir: &Path) -> &Path {
     dir.parent().filter(|parent| !names_nothing(parent)).unwrap_or(Path::new("."))
 }
 
-/// Whether the path is empty, as the parent of a relative one may be.
+/// Whether `path` is empty, which the parent of a relative path can be.
 pub fn names_nothing(path: &Path) -> bool {
     path.as_os_str().is_empty()
 }
 
-/// Syncs a directory, so that files created, renamed and removed in it survive a power cut.
-///
-/// # Errors
-/// If the directory cannot be opened or synced.
+/// Fsyncs a directory so that file creations, renames and deletions in it survive power loss.
 pub fn sync_dir(dir: &Path) -> io::Result<()> {
     File::open(dir)?.sync_all()
 }

@@ -1,13 +1,13 @@
-//! Modules that the node and the tools share. None of them depends on the rules of the registry.
+//! Infrastructure shared by the server and the CLI tools. Nothing here depends on registry semantics.
 //!
-//! - [`input`] parses text that people write.
+//! - [`input`] parses human-written input.
 //! - [`tls`] loads certificates and keys.
 //! - [`http_client`] sends requests to other servers.
-//! - [`runtime`] runs blocking work and offers the wall clock; simulations replace both.
-//! - [`dir_lock`] keeps a directory for one process.
-//! - [`metrics`] has the counters, histograms and gauges of `/metrics`.
-//! - [`trace`] records how long the steps of single requests take.
-//! - [`logging`] writes the log.
+//! - [`runtime`] runs blocking work and provides the wall clock; simulations replace both.
+//! - [`dir_lock`] locks a directory for exclusive use by one process.
+//! - [`metrics`] defines the counters, histograms and gauges served at `/metrics`.
+//! - [`trace`] records spans for individual requests.
+//! - [`logging`] sets up log output.
 
 pub mod dir_lock;
 pub mod http_client;

@@ -1,16 +1,17 @@
-//! The subcommands that need no node in their process.
+//! The subcommands that do not run a node in their own process.
 //!
-//! - [`cli`] has a file for each of them, and what all subcommands need to speak to nodes.
+//! - [`cli`] has one module per subcommand, plus the shared client code.
 //! - [`import`] copies the registry of running Eureka servers into a cluster.
-//! - [`bench`] measures a running server or cluster under load.
-//! - [`spring`] loads Spring Boot configuration files, and [`translate`] turns a Eureka server's into a node's.
+//! - [`bench`] load tests a running server or cluster.
+//! - [`spring`] loads Spring Boot configuration files, and [`translate`] converts a Eureka server's
+//!   configuration to a node's.
 
 pub mod bench;
 pub mod cli;
 pub mod import;
 #[cfg(test)]
 #[path = "../../support/src/tls/samples.rs"]
-#[allow(dead_code, reason = "other tests need more of it")]
+#[allow(dead_code, reason = "shared with other test suites")]
 mod samples;
 pub mod spring;
 pub mod translate;

@@ -1,12 +1,12 @@
-//! What differs between two documents of an instance.
+//! Field-level diffs between two instance documents.
 
 use crate::registry::{EncodedInstance, Instance, Port, Registration, redact_value};
 
-/// So many differences are kept of a change.
+/// Maximum number of changed fields recorded per event.
 const MOST_FIELDS: usize = 8;
 const MOST_CHARACTERS: usize = 100;
 
-/// A field of the document or a name in its metadata, with the former and the new value. `None`: there was no such value.
+/// A changed document field or metadata key. A value of `None` means that it was absent.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FieldChange {
     pub name: Box<str>,
@@ -22,13 +22,12 @@ impl FieldChange {
     }
 }
 
-/// The differences between two registrations of an instance. The status is not among them: readers see the one that the
-/// registry decides.
+/// Diffs the documents of two registrations. The declared status is excluded, because readers see the
+/// effective status instead.
 pub fn differences(former: &Registration, new: &Registration) -> Box<[FieldChange]> {
     changed(&former.instance, &new.instance).into()
 }
 
-/// The fields of a document with different values.
 fn changed(former: &EncodedInstance, new: &EncodedInstance) -> Vec<FieldChange> {
     if former == new {
         return Vec::new();

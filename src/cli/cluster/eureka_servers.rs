@@ -1,4 +1,4 @@
-//! The Eureka servers that a cluster replicates to, as a table.
+//! Formats the Eureka peers that a cluster replicates to as a table.
 
 use serde::Deserialize;
 
@@ -6,13 +6,13 @@ use crate::cli::table::{plain, table};
 
 const HEAD: [&str; 5] = ["Eureka server", "state", "queue", "lag", "last error"];
 
-/// One of `eureka_peers` in `/api/cluster`.
+/// An element of `eureka_peers` in the `/api/cluster` response.
 #[derive(Debug, Clone, Deserialize)]
 pub struct EurekaServer {
     url: String,
     /// Whether the reporting node replicates to the server. Only the leader does.
     told_from_here: bool,
-    /// `None` if it is not known.
+    /// `None` until the first request has been sent.
     reachable: Option<bool>,
     queue: usize,
     lag_ms: u64,

@@ -1,4 +1,4 @@
-//! Decides whether a cluster is healthy.
+//! Cluster health evaluation for `cluster wait-healthy`.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use super::look::Look;
 use super::status::ClusterStatus;
 use crate::raft::{NodeId, NodeReport};
 
-/// A member that lacks no more entries than this has caught up. Under load it always lacks some.
+/// A member within this many entries of the leader counts as caught up. Under load there is always some lag.
 const LAG_MAX: u64 = 1_000;
 
 /// Returns the first problem, if any. `committed` is the log index that every member must have applied.
@@ -17,11 +17,11 @@ pub fn unhealthy(look: &Look, committed: u64) -> Option<String> {
     };
     let known = match look.members.get(&leader) {
         Some(Ok(known)) => known,
-        Some(Err(reason)) => return Some(format!("node {leader} leads, and {reason}")),
-        None => return Some(format!("node {leader} leads, but does not answer from here")),
+        Some(Err(reason)) => return Some(format!("node {leader} is the leader but {reason}")),
+        None => return Some(format!("node {leader} is the leader but is unreachable from here")),
     };
     if known.leader_id != Some(leader) {
-        return Some(format!("node {leader} does not lead any more"));
+        return Some(format!("node {leader} is no longer the leader"));
     }
     if let Some(reason) = reported_problem(look, leader) {
         return Some(reason);
@@ -29,17 +29,17 @@ pub fn unhealthy(look: &Look, committed: u64) -> Option<String> {
     let unhealthy = known.members.keys().find_map(|id| match look.members.get(id) {
         Some(Ok(member)) => difference(member, known, committed).map(|reason| format!("node {id}: {reason}")),
         Some(Err(reason)) => Some(format!("node {id} {reason}")),
-        // An older node, which only its leader can judge.
+        // An older node, whose health only the leader can report.
         None if look.status.leads() => None,
-        None => Some(format!("node {id} does not answer from here")),
+        None => Some(format!("node {id} is unreachable from here")),
     });
     unhealthy
         .or_else(|| state_difference(look))
         .or_else(|| look.status.leads().then(|| unhealthy_by_leader(&look.status)).flatten())
 }
 
-/// Describes two members with different states at the same log index. Under load the members are rarely at the same
-/// index, so this also uses the nodes' own comparison of their checkpoints.
+/// Reports two members whose state diverges at the same log index. Under load, members are rarely at the same
+/// index, so this also uses the checkpoint comparisons that the nodes run themselves.
 pub fn state_difference(look: &Look) -> Option<String> {
     let mut hashes = BTreeMap::new();
     let current = look.members.iter().find_map(|(id, member)| {
@@ -61,24 +61,24 @@ pub fn state_difference(look: &Look) -> Option<String> {
     ))
 }
 
-/// A problem that a node reports although there is a leader: a node runs twice, or does not reach the leader.
+/// A problem reported despite there being a leader: a duplicate node, or a node that cannot reach the leader.
 fn reported_problem(look: &Look, leader: NodeId) -> Option<String> {
     if let Some(twice) = look.status.obstacles.iter().find(|reason| reason.code == "runs_twice") {
         return Some(twice.text.clone());
     }
     look.urls.iter().filter_map(|(_, answer)| answer.as_ref().ok()).find_map(|status| {
         let unreached = status.nodes.get(&leader)?.unreached.as_ref().filter(|_| status.members_asked)?;
-        Some(format!("node {} does not reach node {leader}, which leads: {unreached}", status.node_id))
+        Some(format!("node {} cannot reach the leader, node {leader}: {unreached}", status.node_id))
     })
 }
 
-/// Whether some members did not answer themselves, and are only known from the leader, which takes a while to notice
-/// that one has stopped.
+/// Whether some members are known only through the leader, which takes a while to detect that one has
+/// stopped.
 pub fn relies_on_leader(look: &Look) -> bool {
     look.status.nodes.keys().any(|id| !look.members.contains_key(id))
 }
 
-/// How a member's own status differs from that of the leader.
+/// Describes how a member's own status differs from the leader's.
 fn difference(member: &NodeReport, leader: &NodeReport, committed: u64) -> Option<String> {
     if let Some(reason) = &member.not_ready {
         return Some(reason.clone());
@@ -93,19 +93,19 @@ fn difference(member: &NodeReport, leader: &NodeReport, committed: u64) -> Optio
     differs.then(|| "its list of members differs from the leader's".to_owned())
 }
 
-/// A problem of the leader itself, or of a member as the leader sees it.
+/// A problem with the leader itself, or with a member as seen by the leader.
 fn unhealthy_by_leader(status: &ClusterStatus) -> Option<String> {
     if let Some(failing) = status.failing.first() {
         return Some(format!("node {}: {failing}", status.node_id));
     }
     status.nodes.iter().find_map(|(id, node)| match (node.answered_ms_ago, status.lag(node)) {
         _ if node.answers == Some(true) && status.lag(node).is_some_and(|lag| lag <= LAG_MAX) => None,
-        (None, _) => Some(format!("node {id} has not answered yet")),
+        (None, _) => Some(format!("node {id} has not responded yet")),
         (Some(ago), _) if node.answers != Some(true) => {
-            Some(format!("node {id} has not answered for {} s", ago / 1000))
+            Some(format!("node {id} has not responded for {} s", ago / 1000))
         }
         (_, None) => Some(format!("the lag of node {id} is not known yet")),
-        (_, Some(lag)) => Some(format!("node {id} lacks {lag} log entries")),
+        (_, Some(lag)) => Some(format!("node {id} is behind by {lag} log entries")),
     })
 }
 
@@ -134,17 +134,17 @@ mod tests {
         assert_eq!(unhealthy(|_| ()), None);
         let reason = |change| unhealthy(change).unwrap();
         assert_eq!(reason(|it| it["leader_id"] = json!(null)), "no leader is known");
-        assert!(reason(|it| it["leader_id"] = json!(2)).contains("does not answer"));
+        assert!(reason(|it| it["leader_id"] = json!(2)).contains("is unreachable"));
         assert!(reason(|it| it["failing"] = json!(["the state cannot be written"])).contains("the state"));
         assert!(
             reason(|it| {
                 it["nodes"]["2"]["answers"] = json!(false);
                 it["nodes"]["2"]["answered_ms_ago"] = json!(null);
             })
-            .contains("node 2 has not answered yet")
+            .contains("node 2 has not responded yet")
         );
         assert!(reason(|it| it["nodes"]["3"]["answers"] = json!(false)).contains("node 3 has not"));
-        assert!(reason(|it| it["nodes"]["3"]["matched_index"] = json!(20)).contains("lacks 5080"));
+        assert!(reason(|it| it["nodes"]["3"]["matched_index"] = json!(20)).contains("behind by 5080"));
     }
 
     #[test]
@@ -154,7 +154,7 @@ mod tests {
             let mut standing = look.status.standing();
             standing.applied_index = 5000;
             look.members.insert(1, Ok(standing.clone()));
-            assert!(relies_on_leader(&look), "two have not said anything");
+            assert!(relies_on_leader(&look), "two members have not reported");
             look.members.insert(3, Ok(standing.clone()));
             change(&mut standing);
             look.members.insert(2, Ok(standing));
@@ -165,7 +165,7 @@ mod tests {
         assert_eq!(member(|it| it.not_ready = Some("stopping".to_owned())).unwrap(), "node 2: stopping");
         assert!(
             member(|it| it.applied_index = 0).unwrap().contains("applied log entry 0 of 5000"),
-            "it was emptied"
+            "a member with a wiped data directory"
         );
         assert!(member(|it| it.leader_id = Some(3)).unwrap().contains("does not follow the leader"));
         assert!(member(|it| drop(it.members.remove(&3))).unwrap().contains("list of members differs"));
@@ -180,10 +180,10 @@ mod tests {
             it["nodes"]["1"]["unreached"] = json!("refused");
         });
         look.urls = vec![("h:8762".to_owned(), Ok(follower))];
-        assert_eq!(unhealthy(&look, 0).unwrap(), "node 2 does not reach node 1, which leads: refused");
+        assert_eq!(unhealthy(&look, 0).unwrap(), "node 2 cannot reach the leader, node 1: refused");
         look.urls.clear();
-        look.members.insert(3, Err("has not answered node 1: refused".to_owned()));
-        assert_eq!(unhealthy(&look, 0).unwrap(), "node 3 has not answered node 1: refused");
+        look.members.insert(3, Err("has not responded to node 1: refused".to_owned()));
+        assert_eq!(unhealthy(&look, 0).unwrap(), "node 3 has not responded to node 1: refused");
     }
 
     #[test]
@@ -212,7 +212,7 @@ mod tests {
     fn a_leader_that_only_other_nodes_reach_is_asked_by_them() {
         let mut look = Look::of(status(|it| it["leader_id"] = json!(2)));
         look.members.insert(2, Ok(look.status.standing()));
-        assert!(unhealthy(&look, 0).unwrap().contains("node 3 does not answer from here"));
+        assert!(unhealthy(&look, 0).unwrap().contains("node 3 is unreachable from here"));
         look.members.insert(3, Ok(look.status.standing()));
         assert_eq!(unhealthy(&look, 0), None);
     }

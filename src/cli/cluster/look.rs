@@ -1,5 +1,5 @@
-//! Collects the status of a cluster: asks all nodes of `--urls` at the same time, and then each other member, either
-//! directly or through the nodes that reach it.
+//! Collects the status of a cluster. Queries all nodes in `--urls` concurrently, then each remaining member,
+//! either directly or through the nodes that can reach it.
 
 use std::collections::BTreeMap;
 
@@ -12,21 +12,20 @@ use crate::cli::no_quorum::MEMBERS_ASKED;
 use crate::raft::{NodeId, NodeReport};
 
 pub struct Look {
-    /// The status from the leader, or else from the node that knows most.
+    /// The status from the leader, or else from the most up-to-date node.
     pub status: ClusterStatus,
     pub raw: Value,
-    /// The answer of each URL, by HOST:PORT, or why there is none.
+    /// The response or error for each URL, labeled HOST:PORT.
     pub urls: Vec<(String, Result<ClusterStatus, String>)>,
-    /// The status of each member from itself, or why it does not answer. Members that only an older leader reaches are
-    /// missing.
+    /// Each member's own report, or why it is unreachable. Members reachable only from a leader on an older
+    /// version are omitted.
     pub members: BTreeMap<NodeId, Result<NodeReport, String>>,
 }
 
 type Answer = (ClusterStatus, Value);
 
 impl Look {
-    /// # Errors
-    /// If no node answers as a node of this program does.
+    /// Fails if no URL returns a valid cluster status.
     pub async fn at(client: &AdminClient) -> anyhow::Result<Self> {
         let mut urls = Vec::new();
         let mut answers: Vec<Answer> = Vec::new();
@@ -44,17 +43,17 @@ impl Look {
             }
         }
         if answers.is_empty() {
-            return Err(last.context("no URL is given")?);
+            return Err(last.context("no URL specified")?);
         }
         answers.extend(leader_elsewhere(client, &answers).await);
         let mut members = members(answers.iter().map(|(status, _)| status));
         let best = answers
             .into_iter()
             .max_by_key(|(status, _)| (status.leads(), status.leader_id.is_some(), status.term));
-        let (status, raw) = best.context("no URL is given")?;
+        let (status, raw) = best.context("no URL specified")?;
         for (id, node) in &status.nodes {
             if let (false, Some(http_addr)) = (members.contains_key(id), &node.http_addr) {
-                // Its address may not be reachable from here, or belong to another node.
+                // The address may be unreachable from here, or belong to a different node.
                 if let Some((member, _)) =
                     one(client, http_addr).await.filter(|(member, _)| member.node_id == *id)
                 {
@@ -65,7 +64,7 @@ impl Look {
         Ok(Self { status, raw, urls, members })
     }
 
-    /// The answer of a single node that did not ask the others.
+    /// Builds a survey from a single node's status.
     #[cfg(test)]
     pub fn of(status: ClusterStatus) -> Self {
         let members = members([&status].into_iter());
@@ -78,7 +77,7 @@ impl Look {
         (leader.leader_id == self.status.leader_id).then_some(leader.committed_index)
     }
 
-    /// The answer of the leader or of the node that knows most, and what each URL answered.
+    /// The raw form of `status`, with a summary of each URL's response under `urls`.
     pub fn json(&self) -> Value {
         let urls = self.urls.iter().map(|(authority, answer)| match answer {
             Ok(status) => json!({
@@ -98,7 +97,7 @@ impl Look {
     }
 }
 
-/// Asks the leader at its own address if none of the URLs is the leader's.
+/// Queries the leader at its advertised address if it is not among the URLs.
 async fn leader_elsewhere(client: &AdminClient, answers: &[Answer]) -> Option<Answer> {
     if answers.iter().any(|(status, _)| status.leads()) {
         return None;
@@ -117,11 +116,11 @@ async fn one(client: &AdminClient, http_addr: &str) -> Option<Answer> {
 fn read(answer: AdminAnswer) -> anyhow::Result<Answer> {
     let raw = answer.good()?;
     let status = serde_json::from_value(raw.clone())
-        .context("this is not the answer of an rs-registry node; check the URL")?;
+        .context("unexpected response; check that the URL points to an rs-registry node")?;
     Ok((status, raw))
 }
 
-/// The status of each member: its own answer to this program, or else its answer to another node.
+/// Each member's report, preferring a direct response over one relayed by another node.
 fn members<'a>(
     answers: impl Iterator<Item = &'a ClusterStatus> + Clone,
 ) -> BTreeMap<NodeId, Result<NodeReport, String>> {
@@ -131,7 +130,7 @@ fn members<'a>(
         for (id, node) in &status.nodes {
             let answer = match (&node.standing, &node.unreached) {
                 (Some(standing), _) => Ok(standing.clone()),
-                (None, Some(reason)) => Err(format!("has not answered node {}: {reason}", status.node_id)),
+                (None, Some(reason)) => Err(format!("has not responded to node {}: {reason}", status.node_id)),
                 (None, None) => continue,
             };
             let known = members.entry(*id).or_insert_with(|| answer.clone());
@@ -168,9 +167,9 @@ mod tests {
         assert_eq!(
             found[&1].as_ref().map(|standing| standing.last_log_index),
             Ok(9),
-            "it was asked from here"
+            "the direct response takes precedence"
         );
         let found = members([&one].into_iter());
-        assert_eq!(found[&3], Err("has not answered node 1: refused".to_owned()));
+        assert_eq!(found[&3], Err("has not responded to node 1: refused".to_owned()));
     }
 }

@@ -1,4 +1,4 @@
-//! Explains what is wrong with a cluster when there is no leader or a node does not answer.
+//! Diagnostics for a cluster that has no leader or an unresponsive node.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use super::look::Look;
 use crate::cli::table::{plain, table};
 use crate::raft::{NodeId, NodeReport};
 
-/// Returns whole lines, or an empty text if nothing is wrong.
+/// Returns newline-terminated lines, or an empty string if the cluster is healthy.
 pub fn reasons(look: &Look) -> String {
     let has_leader = look.status.leader_id.is_some();
     let mut lines = String::new();
@@ -16,7 +16,7 @@ pub fn reasons(look: &Look) -> String {
     }
     for (authority, answer) in &look.urls {
         if let Err(error) = answer {
-            lines += &format!("{authority} did not answer as expected: {}\n", plain(error));
+            lines += &format!("{authority} did not respond as expected: {}\n", plain(error));
         }
     }
     let mut texts: Vec<&str> = Vec::new();
@@ -53,7 +53,7 @@ fn own_words(members: &BTreeMap<NodeId, Result<NodeReport, String>>) -> String {
                 match (&standing.not_ready, standing.leader_id) {
                     (Some(reason), _) => plain(reason),
                     (None, Some(_)) => "ready".to_owned(),
-                    // An older node does not say why.
+                    // Older nodes report no reason.
                     (None, None) => "not ready".to_owned(),
                 },
             ]
@@ -97,11 +97,11 @@ mod tests {
             ("h:8761".to_owned(), Ok(look.status.clone())),
             ("h:8762".to_owned(), Err("cannot reach h:8762".to_owned())),
         ];
-        look.members.insert(2, Err("has not answered node 1: refused".to_owned()));
+        look.members.insert(2, Err("has not responded to node 1: refused".to_owned()));
         assert_eq!(
             reasons(&look),
             "\n\
-             h:8762 did not answer as expected: cannot reach h:8762\n\
+             h:8762 did not respond as expected: cannot reach h:8762\n\
              \n\
              Why there is no leader:\n\
              - there is no quorum\n\
@@ -110,7 +110,7 @@ mod tests {
              \n  \
                node  leader  term  last entry  reaches  state\n  \
                1     none    3     90          -        no leader known\n  \
-               2     -       -     -           -        has not answered node 1: refused\n"
+               2     -       -     -           -        has not responded to node 1: refused\n"
         );
     }
 }

@@ -1,4 +1,4 @@
-//! The status of the cluster as one node reports it, and how it is shown.
+//! The cluster status reported by one node, and its text format.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -9,7 +9,7 @@ use super::eureka_servers::{self, EurekaServer};
 use crate::cli::table::table;
 use crate::raft::{NodeId, NodeReport};
 
-/// The part of the answer of `/api/cluster` that is used here.
+/// The subset of the `/api/cluster` response that the CLI uses.
 #[derive(Debug, Clone, Deserialize)]
 pub struct ClusterStatus {
     pub node_id: NodeId,
@@ -29,20 +29,20 @@ pub struct ClusterStatus {
     pub applied_index: u64,
     #[serde(default)]
     pub state_hash: Option<String>,
-    /// The nodes whose state differs from this one's, and the log index of the difference.
+    /// Nodes whose state diverges from this node's, with the log index of the divergence.
     #[serde(default)]
     pub state_differs_at: BTreeMap<NodeId, u64>,
-    /// Why the node is not ready, if it is not.
+    /// Why the node is not ready, or `None` if it is.
     #[serde(default)]
     pub not_ready: Option<String>,
     #[serde(default)]
     pub obstacles: Vec<Reason>,
-    /// Whether the node asked the other members for their status before it answered.
+    /// Whether the node queried the other members before responding.
     #[serde(default)]
     pub members_asked: bool,
 }
 
-/// Why there is no leader, or why the node cannot take part.
+/// Why there is no leader, or why the node is not ready.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Reason {
     pub code: String,
@@ -57,7 +57,7 @@ pub struct NodeStatus {
     pub matched_index: Option<u64>,
     pub answers: Option<bool>,
     pub answered_ms_ago: Option<u64>,
-    /// The answer of the member to the node that reports this. Older nodes do not ask.
+    /// The member's own report, relayed by the reporting node. Older nodes do not collect it.
     pub standing: Option<NodeReport>,
     pub reached: Option<bool>,
     pub unreached: Option<String>,
@@ -68,7 +68,7 @@ impl ClusterStatus {
         self.leader_id == Some(self.node_id)
     }
 
-    /// The status of the reporting node itself.
+    /// The reporting node's own status.
     pub fn standing(&self) -> NodeReport {
         NodeReport {
             leader_id: self.leader_id,
@@ -94,7 +94,7 @@ impl ClusterStatus {
         node.matched_index.map(|matched| self.last_log_index.saturating_sub(matched))
     }
 
-    /// The most important figures in one line.
+    /// A one-line summary of the leader, membership and instance count.
     pub fn summary(&self) -> String {
         let leader = match self.leader_id {
             Some(leader) => format!("node {leader} leads in term {}", self.term),

@@ -1,4 +1,4 @@
-//! Errors of settings, which name the setting, its source and what is allowed.
+//! Configuration errors, which name the setting, its source and the allowed values.
 
 use std::path::PathBuf;
 
@@ -11,7 +11,7 @@ use super::setting_names::{flag, help, variable};
 use crate::config::Violation;
 use crate::input::{TomlError, nearest};
 
-/// Why the settings cannot be used. Each message is one line that says what to do.
+/// An invalid configuration. Each message is a single line that includes the fix.
 #[derive(Debug, Error)]
 pub enum ConfigError {
     #[error("cannot read the config file {}: {cause}", path.display())]
@@ -21,12 +21,12 @@ pub enum ConfigError {
     #[error("unknown key {key:?} in the config file {}; {hint}", path.display())]
     UnknownKey { path: PathBuf, key: String, hint: String },
     #[error(
-        "{key} is not set; give --{}, or {}, or {key} in the file of --config ({help})",
+        "{key} is not set; pass --{}, set {}, or add {key} to the --config file ({help})",
         flag(key),
         variable(key)
     )]
     Missing { key: String, help: String },
-    #[error("environment variable {name}: its value is not UTF-8")]
+    #[error("environment variable {name}: value is not valid UTF-8")]
     NotUtf8 { name: String },
     #[error("{origin}: {problem} ({help})")]
     Invalid { origin: String, problem: String, help: String },
@@ -44,7 +44,7 @@ impl ConfigError {
         };
         let problem = match &error.kind {
             Kind::UnknownField(name, known) => {
-                let all = format!("its keys are {}", known.join(", "));
+                let all = format!("valid keys are {}", known.join(", "));
                 format!("[[{key}]] has the unknown key {name:?}; {}", hint(name, known, &all))
             }
             kind => kind.to_string(),
@@ -52,9 +52,8 @@ impl ConfigError {
         Self::Invalid { origin, problem, help: help(&key, settings) }
     }
 
-    /// A key of the file that is no setting.
     pub(super) fn unknown_key(path: PathBuf, key: &str, known: &[&str]) -> Self {
-        let all = "each long option of rs-registry serve --help is a key, with _ in place of -";
+        let all = "keys are the long options in rs-registry serve --help, with _ instead of -";
         Self::UnknownKey { path, key: key.to_owned(), hint: hint(key, known, all) }
     }
 
@@ -71,7 +70,7 @@ impl ConfigError {
     }
 }
 
-/// Asks whether a misspelt key was meant to be the known one that is most like it. If none is, `all` says which there are.
+/// Suggests the known key closest to a misspelled `key`, or returns `fallback` if none is close.
 fn hint(key: &str, known: &[&str], all: &str) -> String {
     nearest(key, known.iter().copied())
         .map_or_else(|| all.to_owned(), |known| format!("did you mean {known}?"))

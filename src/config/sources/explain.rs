@@ -1,4 +1,4 @@
-//! Lists every setting with its value and where that came from, for `config check`.
+//! Lists every setting with its effective value and source, for `config check`.
 
 use std::path::Path;
 
@@ -14,10 +14,10 @@ use super::setting_names::settings;
 use super::value_forms::Form;
 use crate::config::{Config, EurekaPeers, InitialCluster, Webhooks};
 
-/// A URL with a password is refused here, but must not be shown either.
+/// Validation rejects credentials in this URL, but they must still be redacted from the output.
 const COLLECTOR: &str = "otlp_endpoint";
 
-/// A setting with the value that counts.
+/// A setting's effective value and its source.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Explained {
     pub key: String,
@@ -28,10 +28,8 @@ pub struct Explained {
 }
 
 impl Config {
-    /// Lists all settings in the order of the help, also if a node cannot use them.
-    ///
-    /// # Errors
-    /// [`ConfigError`] if the file cannot be read, or has keys that are no settings.
+    /// Lists all settings in `--help` order without validating them. Fails only if the config file is
+    /// unreadable or malformed, or has unknown keys.
     pub fn explain(
         flags: &Flags,
         file: Option<&Path>,
@@ -52,10 +50,10 @@ impl Config {
     }
 }
 
-/// The value as its flag takes it, whichever form it has in the file, and without passwords.
+/// Formats the value in flag syntax, regardless of its source, with credentials removed.
 fn shown(setting: &Arg, value: &Value) -> String {
     match Form::of(setting) {
-        // Not as it was written: it may have a password.
+        // Never echo the raw value: it may contain a password.
         Form::Servers => read::<EurekaPeers>(value).unwrap_or_else(|| "(unreadable)".to_owned()),
         Form::Webhooks => read::<Webhooks>(value).unwrap_or_else(|| "(unreadable)".to_owned()),
         Form::Members => read::<InitialCluster>(value).unwrap_or_else(|| text(value)),
@@ -112,7 +110,7 @@ mod tests {
         let environment = [("RS_REGISTRY_NODE_ID".to_owned(), "2".to_owned())];
         let explained = Config::explain(&flags, Some(file.path()), environment).unwrap();
         let of = |key: &str| {
-            let found = explained.iter().find(|explained| explained.key == key).expect("the setting");
+            let found = explained.iter().find(|explained| explained.key == key).expect("setting exists");
             (found.value.as_deref(), found.origin.clone().unwrap_or_default())
         };
         assert_eq!(of("data_dir"), (Some("/data"), "flag --data-dir".to_owned()));

@@ -1,4 +1,4 @@
-//! The settings that are given on the command line.
+//! Settings passed as command-line flags.
 
 use std::collections::BTreeMap;
 
@@ -9,21 +9,21 @@ use super::setting_names::settings;
 use super::value_forms::Form;
 use crate::config::Config;
 
-/// The settings given on the command line, as text. Add them to a clap command with `#[command(flatten)]`.
+/// Raw values of the flags on the command line. Add to a clap command with `#[command(flatten)]`.
 #[derive(Debug, Clone, Default)]
 pub struct Flags {
     pub(super) given: BTreeMap<String, String>,
 }
 
 impl Flags {
-    /// Flags by the names and texts of their settings.
+    /// Builds flags from `(setting key, raw value)` pairs.
     pub fn from_pairs<'a>(pairs: impl IntoIterator<Item = (&'a str, &'a str)>) -> Self {
         Self { given: pairs.into_iter().map(|(key, text)| (key.to_owned(), text.to_owned())).collect() }
     }
 }
 
-/// Not derived: clap would demand flags that may also be set in the environment or the file, and its defaults would
-/// override both.
+/// Implemented by hand: the derive would require flags that can also come from the environment or the config
+/// file, and its defaults would override both.
 impl Args for Flags {
     fn augment_args(command: Command) -> Command {
         let settings = settings();
@@ -69,7 +69,7 @@ mod tests {
     fn only_flags_of_the_command_line_count_as_given() {
         let matches = Flags::augment_args(Command::new("serve"))
             .try_get_matches_from(["serve", "--node-id", "7", "--log-format=json"])
-            .expect("good flags");
+            .expect("valid flags");
         let flags = Flags::from_arg_matches(&matches).expect("flags");
         let given: Vec<_> = flags.given.into_iter().collect();
         assert_eq!(given, [("log_format".into(), "json".into()), ("node_id".into(), "7".into())]);

@@ -1,4 +1,4 @@
-//! The values that one source has for settings.
+//! A single configuration source as a figment provider.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -14,7 +14,7 @@ use super::value_forms::Form;
 use crate::config::traces::open_telemetry;
 use crate::input::{Layout, TomlFile, unquoted};
 
-/// The values of one source, and how errors name them.
+/// The values from one source, with the metadata that identifies the source in errors.
 pub struct Layer {
     metadata: Metadata,
     values: Dict,
@@ -44,7 +44,7 @@ impl Layer {
         Self::new(defaults, settings, |key| format!("default of {key}"))
     }
 
-    /// The variables of OpenTelemetry, which other programs read too.
+    /// Reads the standard `OTEL_*` environment variables.
     pub fn open_telemetry(variables: &BTreeMap<String, String>, settings: &Command) -> Self {
         let found = open_telemetry(variables);
         let names: BTreeMap<&str, &str> = found.iter().map(|given| (given.key, given.variable)).collect();

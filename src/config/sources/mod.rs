@@ -1,8 +1,7 @@
-//! Where settings come from: flags override environment variables, which override the config file, which overrides the
-//! defaults.
+//! Configuration loading. Precedence, highest first: flags, environment variables, config file, defaults.
 //!
-//! The names of all four follow from the fields of [`Config`]: `node_id` in the file is `--node-id` and
-//! `RS_REGISTRY_NODE_ID`. Every error names the setting, where its value came from, and what is allowed.
+//! All names are derived from the fields of [`Config`]: the key `node_id` corresponds to `--node-id` and
+//! `RS_REGISTRY_NODE_ID`. Every error names the setting, its source and the allowed values.
 
 mod error;
 mod explain;
@@ -32,14 +31,11 @@ pub use self::flags::Flags;
 pub use self::variables::{remarks, variables_of_process};
 
 impl Config {
-    /// Reads and checks the settings: `flags` override `environment`, which overrides `file`, which overrides the
+    /// Loads and validates the configuration. Precedence, highest first: `flags`, `environment`, `file`,
     /// defaults.
     ///
-    /// Variables that are no settings are ignored, since an orchestrator may set some with the same prefix: Kubernetes
-    /// does for a service of this name. A variable that is set but empty counts as not set.
-    ///
-    /// # Errors
-    /// [`ConfigError`] if a source cannot be read, or a value is missing or not allowed.
+    /// Unknown variables are ignored because an orchestrator may set some with the same prefix, as Kubernetes
+    /// does for a service named `rs-registry`. Empty variables count as unset.
     pub fn load(
         flags: &Flags,
         file: Option<&Path>,
@@ -48,7 +44,7 @@ impl Config {
         let settings = settings();
         let sources = layered(flags, file, environment, &settings)?;
         check_forms(&sources, &settings)?;
-        // Lossy: the text of a flag or variable may be a number.
+        // Lossy extraction converts strings from flags and variables to numbers.
         let config: Config =
             sources.extract_lossy().map_err(|error| ConfigError::from_figment(error, &settings))?;
         config.check().map_err(|violation| ConfigError::from_violation(violation, &sources, &settings))?;
@@ -56,10 +52,7 @@ impl Config {
     }
 }
 
-/// Merges the values of all sources, each source over those before it.
-///
-/// # Errors
-/// [`ConfigError`] if the file cannot be read, or has keys that are no settings.
+/// Merges all sources in order of increasing precedence.
 fn layered(
     flags: &Flags,
     file: Option<&Path>,
@@ -75,8 +68,8 @@ fn layered(
     Ok(sources.merge(Layer::environment(&variables, settings)).merge(Layer::flags(flags, settings)))
 }
 
-/// Refuses texts that are not in the form of their setting. Its type would accept some of them, and refuse others
-/// without naming the right form.
+/// Rejects strings that do not match their setting's syntax. Deserialization alone would accept some of them
+/// and reject others without describing the expected syntax.
 fn check_forms(sources: &Figment, settings: &Command) -> Result<(), ConfigError> {
     for setting in settings.get_arguments() {
         let key = setting.get_id().as_str();

@@ -1,4 +1,4 @@
-//! Where values come from, and what errors say of them.
+//! Tests for source precedence and error messages.
 
 use std::io::Write;
 
@@ -23,21 +23,21 @@ fn environment(pairs: &[(&str, &str)]) -> Vec<(String, String)> {
 }
 
 fn file(text: &str) -> tempfile::NamedTempFile {
-    let mut file = tempfile::NamedTempFile::new().expect("a file");
-    file.write_all(text.as_bytes()).expect("to write");
+    let mut file = tempfile::NamedTempFile::new().expect("create temp file");
+    file.write_all(text.as_bytes()).expect("write temp file");
     file
 }
 
 fn error_of(flags: &Flags, file: Option<&Path>, variables: &[(&str, &str)]) -> String {
-    let error = Config::load(flags, file, environment(variables)).expect_err("an error");
+    let error = Config::load(flags, file, environment(variables)).expect_err("invalid config");
     let text = error.to_string();
-    assert_eq!(text.lines().count(), 1, "one line: {text}");
+    assert_eq!(text.lines().count(), 1, "expected a single line: {text}");
     text
 }
 
 #[test]
 fn defaults_stand_where_nothing_is_given() {
-    let config = Config::load(&flags(&[]), None, []).expect("a good config");
+    let config = Config::load(&flags(&[]), None, []).expect("valid config");
     assert_eq!(config.cluster_name, "rs-registry");
     assert_eq!(config.heartbeat_interval_ms, 100);
     assert_eq!(config.snapshot_log_bytes, 64 * 1024 * 1024);
@@ -54,7 +54,7 @@ fn flags_win_over_environment_over_file_over_default() {
         ("RS_REGISTRY_CLUSTER_NAME", "42"),
     ]);
     let config = Config::load(&flags(&[("write_timeout_ms", "101")]), Some(file.path()), variables)
-        .expect("a good config");
+        .expect("valid config");
     assert_eq!(config.write_timeout_ms, 101);
     assert_eq!(config.max_connections, 202);
     assert_eq!(config.lease_tick_ms, 103);
@@ -68,7 +68,7 @@ fn a_file_alone_is_enough_and_a_cluster_may_be_a_table() {
         "node_id = 2\ndata_dir = \"d\"\nhttp_addr = \"[::1]:8761\"\npeer_addr = \"b:1\"\nlog_format = \"json\"\n\
          [initial_cluster]\n1 = \"a:1\"\n2 = \"b:1\"\n",
     );
-    let config = Config::load(&Flags::default(), Some(file.path()), []).expect("a good config");
+    let config = Config::load(&Flags::default(), Some(file.path()), []).expect("valid config");
     assert_eq!(config.initial_cluster.to_string(), "1=a:1,2=b:1");
     assert_eq!(config.log_format, LogFormat::Json);
 }
@@ -77,7 +77,7 @@ fn a_file_alone_is_enough_and_a_cluster_may_be_a_table() {
 fn variables_that_are_no_settings_or_empty_are_left_alone() {
     let variables =
         [("RS_REGISTRY_SERVICE_HOST", "10.0.0.1"), ("RS_REGISTRY_HTTP_ADVERTISE", ""), ("PATH", "/bin")];
-    let config = Config::load(&flags(&[]), None, environment(&variables)).expect("a good config");
+    let config = Config::load(&flags(&[]), None, environment(&variables)).expect("valid config");
     assert_eq!(config.http_advertise, None);
 }
 
@@ -101,7 +101,7 @@ fn ordinary_forms_are_the_same_in_each_source() {
         Config::load(&without, None, variables),
         Config::load(&without, Some(file.path()), []),
     ];
-    for config in read.map(|config| config.expect("a good config")) {
+    for config in read.map(|config| config.expect("valid config")) {
         assert_eq!(config.http_addr, ([127, 0, 0, 1], 8761).into());
         assert_eq!((config.write_timeout_ms, config.max_body_bytes), (5000, 2 << 20));
         assert_eq!((config.log_format, config.insecure), (LogFormat::Json, true));
@@ -116,7 +116,7 @@ fn windows_line_ends_of_a_file_of_variables_are_no_part_of_values() {
         ("RS_REGISTRY_CLUSTER_NAME", "\"shop\"\r"),
     ]);
     let pairs = BASE.into_iter().filter(|(key, _)| *key != "data_dir");
-    let config = Config::load(&Flags::from_pairs(pairs), None, variables).expect("a good config");
+    let config = Config::load(&Flags::from_pairs(pairs), None, variables).expect("valid config");
     assert_eq!(config.data_dir, Path::new("/no/such/data"));
     assert_eq!((config.http_advertise, config.cluster_name.as_str()), (None, "shop"));
 }
@@ -125,7 +125,7 @@ fn windows_line_ends_of_a_file_of_variables_are_no_part_of_values() {
 fn a_setting_below_a_table_is_told_to_move() {
     let file = file("[initial_cluster]\n1 = \"node1:9761\"\nlease_tick_ms = 100\n");
     let text = error_of(&flags(&[]), Some(file.path()), &[]);
-    assert!(text.contains("line 3: lease_tick_ms stands below [initial_cluster]"), "{text}");
+    assert!(text.contains("line 3: lease_tick_ms is a top-level key but appears under [initial_cluster]"), "{text}");
 }
 
 #[test]
@@ -135,7 +135,7 @@ fn lists_may_be_written_as_such() {
         "initial_cluster = [\"1=node1:9761\", \"2=node2:9761\"]\nlog_filter = [\"warn\", \"rs_registry=info\"]\n\
          eureka_peer = [\"http://a\", \"http://b\"]\n",
     );
-    let config = Config::load(&Flags::from_pairs(pairs), Some(file.path()), []).expect("a good config");
+    let config = Config::load(&Flags::from_pairs(pairs), Some(file.path()), []).expect("valid config");
     assert_eq!(config.initial_cluster.to_string(), "1=node1:9761,2=node2:9761");
     assert_eq!(config.log_filter, "warn,rs_registry=info");
     assert_eq!(config.eureka_peer.to_string(), "http://a/eureka,http://b/eureka");
@@ -177,7 +177,7 @@ fn a_violation_names_the_origin_of_the_value() {
     let text = error_of(&flags(&[]), None, &[("RS_REGISTRY_HEARTBEAT_INTERVAL_MS", "300")]);
     assert!(text.starts_with("default of election_timeout_min_ms: 150 is below 450"), "{text}");
     let text = error_of(&flags(&[("node_id", "2")]), None, &[]);
-    assert!(text.starts_with("flag --initial-cluster: 1=node1:9761 lacks this node"), "{text}");
+    assert!(text.starts_with("flag --initial-cluster: 1=node1:9761 does not include this node"), "{text}");
 }
 
 #[test]
@@ -188,7 +188,7 @@ fn a_misspelt_key_in_a_table_is_named() {
             "[[eureka_peer]]\nurl = \"http://u:secret@a\"\nca_files = \"f\"\n",
             "\"ca_files\"; did you mean ca_file?",
         ),
-        ("[[webhook]]\nurl = \"http://u:secret@a\"\ncolour = 1\n", "\"colour\"; its keys are url, events"),
+        ("[[webhook]]\nurl = \"http://u:secret@a\"\ncolour = 1\n", "\"colour\"; valid keys are url, events"),
     ] {
         let text = error_of(&flags(&[]), Some(file(table).path()), &[]);
         assert!(text.contains(meant) && !text.contains("secret@"), "{text}");
@@ -219,7 +219,7 @@ fn an_unknown_key_a_bad_file_and_no_file_are_told_apart() {
 
     let broken = file("node_id = 1\nhttp_addr = [\n");
     let text = error_of(&flags(&[]), Some(broken.path()), &[]);
-    assert!(text.contains(", line 2: this is not TOML: "), "{text}");
+    assert!(text.contains(", line 2: invalid TOML: "), "{text}");
 
     let text = error_of(&flags(&[]), Some(Path::new("/no/such/file.toml")), &[]);
     assert!(text.starts_with("cannot read the config file /no/such/file.toml"), "{text}");

@@ -1,5 +1,5 @@
-//! Reads values as people write them, in a flag, a variable or the config file: `5s`, `1MiB`, `yes`, `JSON`,
-//! `localhost:8761`. The form of a setting follows from its type, and from the unit at the end of its name.
+//! Parses human-friendly values such as `5s`, `1MiB`, `yes`, `JSON` and `localhost:8761` from any source. A
+//! setting's syntax is derived from its type and the unit suffix of its name.
 
 use std::any::TypeId;
 use std::borrow::Cow;
@@ -14,25 +14,25 @@ use crate::config::{EurekaPeers, GIB, InitialCluster, MIB, Webhooks};
 use crate::input::{self, PathParser, SecretParser, unquoted};
 use crate::logging::log_filter;
 
-/// The form in which a setting's value is written.
+/// The syntax that a setting's value must follow.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Form {
     Bool,
-    /// One of a few words.
+    /// One of a fixed set of case-insensitive keywords.
     Word,
-    /// A number, with one of these units if any. Each has its factor to the setting's own unit.
+    /// A number with an optional unit, given as `(suffix, multiplier to the setting's base unit)`.
     Number(&'static [(&'static str, u64)]),
     Path,
-    /// An address to listen at, with the port that is usual there.
+    /// A listen address. Holds the conventional port, which error messages suggest.
     Socket(u16),
     LogFilter,
-    /// Eureka servers, whose URLs may have passwords.
+    /// Eureka peers, whose URLs may contain passwords.
     Servers,
-    /// Webhooks, whose URLs may have secrets.
+    /// Webhooks, whose URLs may contain secrets.
     Webhooks,
-    /// The nodes of a cluster, with their addresses.
+    /// Cluster members and their addresses.
     Members,
-    /// Any other: the setting's type reads it.
+    /// Parsed by the setting's own type.
     Other,
 }
 
@@ -50,7 +50,7 @@ const BYTES: [(&str, u64); 10] = [
     ("gi", GIB),
     ("gb", 1_000_000_000),
 ];
-/// The same words as in clap's `BoolishValueParser`.
+/// Matches clap's `BoolishValueParser`.
 const TRUE: [&str; 6] = ["true", "yes", "on", "1", "y", "t"];
 const FALSE: [&str; 6] = ["false", "no", "off", "0", "n", "f"];
 
@@ -92,10 +92,8 @@ impl Form {
         }
     }
 
-    /// Converts a value to the text that the setting's type reads.
-    ///
-    /// # Errors
-    /// Why it is refused, and the right form.
+    /// Converts a value to the canonical string that the setting's type parses. The error message describes
+    /// the expected syntax.
     pub fn normalize<'t>(&self, written: &'t str) -> Result<Cow<'t, str>, String> {
         let text = unquoted(written);
         match self {
@@ -105,7 +103,7 @@ impl Form {
             Self::Path => {
                 let path = input::expand_path(Path::new(written)).map_err(|error| error.to_string())?;
                 let text = path.into_os_string().into_string();
-                text.map(Cow::Owned).map_err(|path| format!("{} is not UTF-8", path.display()))
+                text.map(Cow::Owned).map_err(|path| format!("{} is not valid UTF-8", path.display()))
             }
             Self::Socket(port) => socket(text, *port).map(|socket| socket.to_string().into()),
             Self::LogFilter => log_filter(text).map(Cow::Owned),
@@ -113,7 +111,7 @@ impl Form {
         }
     }
 
-    /// Does the same to a value of a source. A wrong one is not changed, so that the error can name it.
+    /// Normalizes a figment value. An invalid value is returned unchanged so that the error can quote it.
     pub fn normalize_value(&self, written: Value) -> Value {
         let joined = match (&written, self) {
             (Value::Array(_, parts), Self::LogFilter) => {
@@ -127,7 +125,7 @@ impl Form {
         }
     }
 
-    /// Lets a flag take values in this form, and refuse others.
+    /// Installs a value parser for this syntax on `flag`.
     pub fn parse_flag(self, flag: Arg) -> Arg {
         match self {
             Self::Bool => flag.value_parser(BoolishValueParser::new()),
@@ -146,30 +144,30 @@ fn boolean(text: &str) -> Result<&'static str, String> {
     match (is_in(&TRUE), is_in(&FALSE)) {
         (true, _) => Ok("true"),
         (_, true) => Ok("false"),
-        _ => Err(format!("{text:?} is neither true nor false")),
+        _ => Err(format!("invalid boolean {text:?}: use true or false")),
     }
 }
 
 fn number(text: &str, units: &[(&str, u64)]) -> Result<u64, String> {
     input::parse_quantity(text, units, Some(1)).ok_or_else(|| match units.first() {
-        Some(("ms", _)) => format!("{text:?} is not a time; write 2000, 2000ms or 2s, or use m, h or d"),
-        Some(("s", _)) => format!("{text:?} is not a time in whole seconds; write 5 or 5s, or use m, h or d"),
+        Some(("ms", _)) => format!("invalid duration {text:?}: use 2000, 2000ms or 2s (also m, h, d)"),
+        Some(("s", _)) => format!("invalid duration {text:?}: use whole seconds, 5 or 5s (also m, h, d)"),
         Some(("b", _)) => {
-            format!("{text:?} is not a size; write 1048576 or 1MiB, or use KiB, GiB, kB, MB or GB")
+            format!("invalid size {text:?}: use 1048576 or 1MiB (also KiB, GiB, kB, MB, GB)")
         }
-        _ => format!("{text:?} is not a whole number from 0 on"),
+        _ => format!("{text:?} is not a non-negative integer"),
     })
 }
 
-/// Reads an address. `port` is the one that is usual there.
+/// Parses a listen address. `port` is only used as a suggestion in error messages.
 fn socket(text: &str, port: u16) -> Result<SocketAddr, String> {
     let local = text.get(..LOCALHOST.len()).filter(|host| host.eq_ignore_ascii_case(LOCALHOST));
     let numbers = local.map(|_| format!("127.0.0.1:{}", &text[LOCALHOST.len()..]));
     numbers.as_deref().unwrap_or(text).parse().map_err(|_| match text.trim_matches(['[', ']']).parse() {
-        Ok(ip) => format!("{text:?} lacks the port; write {}", SocketAddr::new(ip, port)),
+        Ok(ip) => format!("{text:?} is missing a port; use {}", SocketAddr::new(ip, port)),
         Err(_) => format!(
-            "{text:?} is not IP:PORT; write 127.0.0.1:{port} to listen for this machine only, 0.0.0.0:{port} for all \
-             addresses of this machine, or one of its addresses"
+            "{text:?} is not IP:PORT; use 127.0.0.1:{port} for loopback only, 0.0.0.0:{port} for all \
+             interfaces, or a specific local address"
         ),
     })
 }
@@ -220,14 +218,14 @@ mod tests {
             ("write_timeout_ms", "0.5ms", "2000ms or 2s"),
             ("write_timeout_ms", "5 parsecs", "2000ms or 2s"),
             ("max_body_bytes", "1M", "1MiB"),
-            ("max_connections", "-1", "not a whole number"),
-            ("max_connections", "99999999999999999999", "not a whole number"),
-            ("insecure", "maybe", "neither true nor false"),
+            ("max_connections", "-1", "not a non-negative integer"),
+            ("max_connections", "99999999999999999999", "not a non-negative integer"),
+            ("insecure", "maybe", "use true or false"),
             ("http_addr", "node1:8761", "0.0.0.0:8761"),
             ("http_addr", "8761", "0.0.0.0:8761"),
             ("dns_addr", "dns.internal", "0.0.0.0:8600"),
-            ("dns_addr", "0.0.0.0", "lacks the port; write 0.0.0.0:8600"),
-            ("peer_listen_addr", "::", "lacks the port; write [::]:9761"),
+            ("dns_addr", "0.0.0.0", "missing a port; use 0.0.0.0:8600"),
+            ("peer_listen_addr", "::", "missing a port; use [::]:9761"),
         ] {
             let problem = plain(key, written).unwrap_err();
             assert!(problem.contains(told) && problem.contains(written), "{problem}");

@@ -1,4 +1,4 @@
-//! Reads the environment variables of this process, and finds those that look like settings and are none.
+//! Reads the process environment and detects variables that look like misspelled settings.
 
 use std::collections::BTreeMap;
 use std::env;
@@ -8,10 +8,8 @@ use super::setting_names::{VARIABLE_PREFIX, settings, variable};
 use crate::config::traces::unused_endpoint;
 use crate::input::{nearest, unquoted};
 
-/// The variables that this process was started with.
-///
-/// # Errors
-/// [`ConfigError`] if a variable for this program is not UTF-8.
+/// Returns the process environment. A non-UTF-8 value is an error for `RS_REGISTRY_*` variables and is
+/// skipped otherwise.
 pub fn variables_of_process() -> Result<Vec<(String, String)>, ConfigError> {
     let mut variables = Vec::new();
     for (name, value) in env::vars_os() {
@@ -26,8 +24,8 @@ pub fn variables_of_process() -> Result<Vec<(String, String)>, ConfigError> {
     Ok(variables)
 }
 
-/// Names the variables that have no effect, and what they were probably meant to be. `others` are variables that this
-/// program reads besides its settings.
+/// Returns a warning for each variable that has no effect, with a suggested spelling. `extra_known` lists
+/// the variables that the binary reads in addition to its settings.
 pub fn remarks(variables: &[(String, String)], others: &[String]) -> Vec<String> {
     let settings = settings();
     let settings = settings.get_arguments().map(|setting| variable(setting.get_id().as_str()));
@@ -51,7 +49,7 @@ pub fn remarks(variables: &[(String, String)], others: &[String]) -> Vec<String>
     unknown.chain(unused).collect()
 }
 
-/// Whether this is a variable that Kubernetes sets in every pod for a service whose name begins like this program's.
+/// Whether this is a service link variable, which Kubernetes injects for services named `rs-registry*`.
 fn is_service_link(name: &str, value: &str) -> bool {
     let parts: Vec<&str> = name.split('_').collect();
     let is_service = parts.windows(2).any(|pair| matches!(pair, ["SERVICE", "HOST" | "PORT"]));

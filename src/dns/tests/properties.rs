@@ -1,4 +1,4 @@
-//! Any question, and any bytes: answers fit, and have only instances that are up.
+//! Property tests: responses respect size limits and list only `UP` instances, and no input causes a panic.
 
 use proptest::collection::vec;
 use proptest::option;
@@ -48,7 +48,7 @@ proptest! {
         bits in option::of(0..=32_u8),
         seed: u64,
     ) {
-        // The last one with an id counts.
+        // The last registration of each ID wins.
         let view = view_of(&samples);
         let is_last = |place: usize, it: &Sample| {
             samples[place + 1..].iter().all(|later| (later.app, later.number) != (it.app, it.number))
@@ -61,7 +61,7 @@ proptest! {
         let transport = Transport::Udp { largest: 1232 };
         let asker = Asker { seed, ..asker("10.1.1.1", transport) };
         let answer = responder(&[("dns_zone_networks", "a=10.77.0.0/16")]).answer(&message, Some(&view), &asker);
-        let answer = answer.expect("an answer");
+        let answer = answer.expect("query should get a response");
 
         let limit = usize::from(takes_bytes.unwrap_or(512).clamp(512, 1232));
         prop_assert!(answer.message.len() <= limit, "{} of {limit}", answer.message.len());
@@ -85,7 +85,7 @@ proptest! {
             };
             prop_assert!(up.iter().any(|it| is_of(&it)) || is_of_none, "{record}");
         }
-        let by_tcp = ask_by_tcp(&message).expect("an answer");
+        let by_tcp = ask_by_tcp(&message).expect("query should get a truncated response");
         prop_assert!(by_tcp.len() <= message.len());
         let has_opt = Message::from_octets(by_tcp).expect("a message").opt().is_some();
         prop_assert_eq!(has_opt, takes_bytes.is_some());

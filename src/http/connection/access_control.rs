@@ -1,5 +1,5 @@
-//! The checks before a request's handler runs: the rate of its address, the number of requests under way, credentials
-//! and role.
+//! Admission checks that run before a handler: per-address rate limit, in-flight limit, authentication and
+//! role.
 
 use std::net::SocketAddr;
 use std::num::NonZeroU32;
@@ -18,17 +18,18 @@ use crate::http::connection::client_stream::Client;
 use crate::http::route_table::EurekaAction;
 use crate::http::routing::{LeadsTo, Target};
 
-/// What people see who cancel the browser's question for a name.
-const WHO_ARE_YOU: &str = "<!doctype html><html lang=\"en\"><title>rs-registry</title><h1>Who are you?</h1>\
-    <p>This registry asks for a name and a password. Load the page again to enter them.</p>\
-    <p>Whoever runs the registry can give you both: its operators keep the users in the file <code>auth_file</code>.</p>";
+/// Shown when the user cancels the browser's login prompt.
+const WHO_ARE_YOU: &str = "<!doctype html><html lang=\"en\"><title>rs-registry</title>\
+ <h1>Authentication required</h1>\
+ <p>This registry requires a username and password. Reload the page to sign in.</p>\
+ <p>Ask the registry operator for credentials. Users are defined in <code>auth_file</code>.</p>";
 
-/// Sent by browsers: whether the page that sends a request is from the site that the request goes to.
+/// Fetch metadata header with which browsers mark a request as same-origin or cross-site.
 const SEC_FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
 
-/// All connections share one.
+/// Shared by all connections.
 pub struct AccessControl {
-    /// `None`: everybody may do everything.
+    /// `None` disables authentication.
     authenticator: Option<Authenticator>,
     rate_limiter: Option<RateLimiter>,
     in_flight: Semaphore,
@@ -42,10 +43,8 @@ impl AccessControl {
         Self { authenticator, rate_limiter, in_flight: Semaphore::new(config.max_requests_in_flight) }
     }
 
-    /// Lets a request through to its handler, which the permit has to outlive. Open requests need none.
-    ///
-    /// # Errors
-    /// The answer to a request that is refused.
+    /// Admits a request, or returns the rejection response. Hold the permit until the handler returns.
+    /// Public routes need no permit.
     pub async fn admit<B>(
         &self,
         target: &Target,
@@ -80,7 +79,7 @@ impl AccessControl {
             let names = target.names(path).ok().filter(|_| target.application(path).is_some());
             let application = names.map(|[application, _]| application.to_uppercase()).unwrap_or_default();
             let forbidden = write_rights.refuse_role(principal, from.ip(), needed, application);
-            // Clients read the body of any answer to a renewal as an instance.
+            // Clients parse the body of any renewal response as an instance.
             let is_renewal = target.leads_to == LeadsTo::Eureka(EurekaAction::Renew);
             return Err(if is_renewal {
                 empty(StatusCode::FORBIDDEN)
@@ -100,11 +99,8 @@ impl AccessControl {
         Ok(Some(permit))
     }
 
-    /// Lets a client open a stream of what it may read. Streams are not counted among the requests in progress. Returns its
-    /// rights; `None` if everybody may read.
-    ///
-    /// # Errors
-    /// [`Refusal`]
+    /// Admits a read-only stream, which does not count toward the in-flight limit. Returns a handle for
+    /// detecting permission changes, or `None` if authentication is disabled.
     pub async fn admit_stream(
         &self,
         headers: &HeaderMap,
@@ -113,14 +109,14 @@ impl AccessControl {
         if let Some(Err(wait)) = self.rate_limiter.as_ref().map(|limiter| limiter.check(from.ip())) {
             return Err(Refusal::TooManyGuesses(wait));
         }
-        // Before the credentials are verified, so that no later change is missed.
+        // Subscribe before verifying credentials so that no later change is missed.
         let rights = self.authenticator.as_ref().map(Authenticator::rights);
-        // Every role may read.
+        // Every role has read access.
         self.authenticate(headers, from).await?;
         Ok(rights)
     }
 
-    /// Lets a request go on that was held after it had been admitted. It waits for others if too many are in progress.
+    /// Reacquires an in-flight permit after a long poll. Waits instead of failing if the limit is reached.
     pub async fn readmit(&self) -> Option<SemaphorePermit<'_>> {
         self.in_flight.acquire().await.ok()
     }
@@ -138,8 +134,8 @@ impl AccessControl {
     }
 }
 
-/// Whether a web page of another site had a browser send this: browsers add the password that they know to such a
-/// request too. Eureka's clients are no browsers, and send neither header.
+/// Detects cross-site browser requests (CSRF): browsers attach cached credentials to them too. Eureka
+/// clients send neither header.
 fn is_of_another_site(headers: &HeaderMap) -> bool {
     if let Some(site) = headers.get(SEC_FETCH_SITE) {
         return !matches!(site.as_bytes(), b"same-origin" | b"none");
@@ -161,7 +157,7 @@ fn refused(refusal: &Refusal, headers: &HeaderMap) -> Answer {
     }
 }
 
-/// `wait` is rounded up to whole seconds, at least one.
+/// Rounds `wait` up to whole seconds, with a minimum of one.
 fn retry_after(status: StatusCode, wait: Duration) -> Answer {
     let seconds = wait.as_secs() + u64::from(wait.subsec_nanos() > 0);
     with(empty(status), header::RETRY_AFTER, HeaderValue::from(seconds.max(1)))

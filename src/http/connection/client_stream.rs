@@ -1,4 +1,5 @@
-//! The stream of a client's connection. Writes look at its socket before they are proposed: see [`ClientConnection`].
+//! A client's TCP stream, shared so that a write can check for a disconnect before it is proposed. See
+//! [`ClientConnection`].
 
 use std::io::{self, IoSlice};
 use std::net::SocketAddr;
@@ -13,13 +14,13 @@ use tokio::net::TcpStream;
 use crate::propose::{ClientConnection, ClientSocket};
 use crate::runtime::lock;
 
-/// The event of a socket whose other side sends no more. It comes even if unread bytes lie before the end.
+/// Poll event for a peer that closed its write side. It fires even if unread data precedes the EOF.
 #[cfg(target_os = "linux")]
 const CLOSED: PollFlags = PollFlags::RDHUP;
 #[cfg(not(target_os = "linux"))]
 const CLOSED: PollFlags = PollFlags::HUP;
 
-/// The address of a client, and its connection.
+/// A client's address and connection.
 #[derive(Debug, Clone)]
 pub struct Client {
     pub from: SocketAddr,
@@ -28,7 +29,7 @@ pub struct Client {
 
 pub struct ClientStream(Arc<Socket>);
 
-/// The lock is free nearly always: a connection has one task, and its writes look only for a moment.
+/// The lock is almost never contended: one task owns the connection, and disconnect checks are brief.
 #[derive(Debug)]
 struct Socket(Mutex<TcpStream>);
 
@@ -49,7 +50,7 @@ impl Socket {
 }
 
 impl ClientSocket for Socket {
-    /// Asks the kernel, which knows it at once. The events that tokio has seen may be old right after this process was frozen.
+    /// Polls the kernel directly, because tokio's readiness state can be stale right after a process pause.
     fn is_closed(&self) -> bool {
         let stream = self.lock();
         let mut asked = [PollFd::new(&*stream, CLOSED)];
@@ -130,6 +131,6 @@ mod tests {
         let connection = server.connection();
         drop(server);
         assert!(connection.has_ended());
-        assert!(!ClientConnection::default().has_ended(), "the node itself is there");
+        assert!(!ClientConnection::default().has_ended(), "internal writes never disconnect");
     }
 }

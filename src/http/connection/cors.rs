@@ -1,4 +1,4 @@
-//! CORS: lets web pages of the sites in `cors_origins` read what a node serves. `access_control` refuses their writes.
+//! CORS for the origins in `cors_origins`. Grants read access only; `access_control` rejects their writes.
 
 use axum::http::{HeaderMap, HeaderValue, Method, Request, StatusCode, header};
 
@@ -9,18 +9,18 @@ const READ_METHODS: HeaderValue = HeaderValue::from_static("GET, HEAD");
 const EXPOSED_HEADERS: HeaderValue = HeaderValue::from_static(
     "ETag, Retry-After, X-Registry-Index, X-Registry-Known-Leader, X-Registry-Last-Contact",
 );
-/// Seconds for which a browser may cache the answer to a preflight request.
+/// How long a browser may cache a preflight response, in seconds.
 const MAX_AGE: HeaderValue = HeaderValue::from_static("3600");
 
 pub struct Cors {
     origins: List<Origin>,
 }
 
-/// The page that may read an answer.
+/// An origin that is allowed to read the response.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Reader {
     origin: HeaderValue,
-    /// Whether the browser may send the password that it remembers.
+    /// Whether the browser may send cached credentials.
     with_credentials: bool,
 }
 
@@ -29,7 +29,7 @@ impl Cors {
         Self { origins }
     }
 
-    /// The page that sent this request, if it may read the answer.
+    /// Returns the request's origin if it is allowed.
     pub fn reader(&self, headers: &HeaderMap) -> Option<Reader> {
         let origin = headers.get(header::ORIGIN).filter(|_| !self.origins.is_empty())?;
         let is_this =
@@ -41,7 +41,7 @@ impl Cors {
         self.origins.contains(&Origin::Any).then_some(any)
     }
 
-    /// Answers a preflight request, which browsers send without a password.
+    /// Responds to a preflight request. Browsers send these without credentials.
     pub fn preflight<B>(&self, request: &Request<B>) -> Option<Answer> {
         let headers = request.headers();
         let is_preflight = request.method() == Method::OPTIONS
@@ -56,7 +56,7 @@ impl Cors {
         Some(self.readable(answer, Some(reader)))
     }
 
-    /// Adds the headers that let this page read the answer.
+    /// Adds the CORS response headers.
     pub fn readable(&self, mut answer: Answer, reader: Option<Reader>) -> Answer {
         let headers = answer.headers_mut();
         if self.origins.iter().any(|origin| *origin != Origin::Any) {
@@ -107,7 +107,7 @@ mod tests {
             let answer = cors.readable(empty(StatusCode::OK), cors.reader(request.headers()));
             let seen = ["access-control-allow-origin", "access-control-allow-credentials", "vary"];
             let seen = seen.map(|name| value(&answer, name));
-            assert_eq!(seen, [allowed, with_credentials, vary], "{from} where {origins:?} may read");
+            assert_eq!(seen, [allowed, with_credentials, vary], "{from} with cors_origins {origins:?}");
         }
     }
 
@@ -118,7 +118,7 @@ mod tests {
             ("access-control-request-method", "GET"),
             ("access-control-request-headers", "authorization,x-eureka-accept"),
         ];
-        let answer = cors(PORTAL).preflight(&request(Method::OPTIONS, &asking)).expect("an answer");
+        let answer = cors(PORTAL).preflight(&request(Method::OPTIONS, &asking)).expect("preflight");
         assert_eq!(value(&answer, "access-control-allow-origin"), Some(PORTAL));
         assert_eq!(value(&answer, "access-control-allow-methods"), Some("GET, HEAD"));
         assert_eq!(value(&answer, "access-control-allow-headers"), Some("authorization,x-eureka-accept"));
@@ -130,7 +130,7 @@ mod tests {
             (PORTAL, Method::OPTIONS, &asking[1..]),
         ] {
             let request = request(method, headers);
-            assert!(cors(origins).preflight(&request).is_none(), "{request:?} where {origins:?} may read");
+            assert!(cors(origins).preflight(&request).is_none(), "{request:?}, cors_origins {origins:?}");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Counts the requests of a connection by route and status, measures how long they take, and traces some of them.
+//! Request instrumentation: counts by route and status, latency, and sampled traces.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -15,7 +15,8 @@ use crate::http::routing::Target;
 use crate::metrics::{Metrics, Route};
 use crate::trace::{Span, in_span};
 
-/// The service of one connection. It looks up where each request leads, counts it, and hands both to `answer`.
+/// Per-connection service that resolves the route, passes it to the handler with the request, and records
+/// metrics.
 pub struct Counted<A> {
     answer: A,
     metrics: Arc<Metrics>,
@@ -46,7 +47,7 @@ where
 }
 
 pin_project! {
-    /// Ready with the answer's head; the body may still be on its way.
+    /// Resolves with the response head; the body may still be streaming.
     pub struct Answering<F> {
         #[pin]
         answer: F,

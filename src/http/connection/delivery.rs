@@ -1,6 +1,6 @@
-//! Notices when a client was sent an answer in full: when its socket has taken the last byte.
+//! Detects when a response has been fully delivered, meaning that the socket accepted its last byte.
 //!
-//! The body says when its last piece was taken from it. After that, the server's buffers are empty at the next flush.
+//! The body signals when hyper takes its last frame. hyper's buffers are then empty at the next flush.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -21,11 +21,11 @@ use crate::http::tag::{INDEX, tagged_index};
 use crate::readers::Reading;
 use crate::runtime::lock;
 
-/// What a client has once the server's buffers are empty.
+/// What the client will have received after the next flush.
 enum Delivery {
-    /// The answer to a read, which has everything up to this log index.
+    /// A read response, complete up to its log index.
     Read(Read),
-    /// The events for a watcher up to this log index.
+    /// A watcher's events up to this log index.
     Events { progress: Progress, index: u64 },
 }
 
@@ -34,17 +34,17 @@ struct Read {
     index: u64,
 }
 
-/// Follows the server's buffers for one connection, which may hold the end of an answer to a read.
+/// The delivery on one connection that is waiting for the next flush.
 #[derive(Clone, Default)]
 pub struct Unflushed(Arc<Mutex<Option<Delivery>>>);
 
-/// The stream of a connection, which knows when the buffers are empty.
+/// Stream wrapper that completes the pending delivery on flush.
 pub struct Flushed<S> {
     stream: S,
     unflushed: Unflushed,
 }
 
-/// The body of an answer. `read` is there until its last piece is taken, `progress` if the client watches.
+/// A response body. `read` is set until the last frame is taken; `progress` is set for watchers.
 pub struct TrackedBody {
     body: Body,
     read: Option<(Read, Unflushed)>,
@@ -56,8 +56,8 @@ impl Unflushed {
         lock(&self.0)
     }
 
-    /// Follows the answer to a read until it is sent, and gives the reader a cookie if it needs one. After reads of everything
-    /// it gets it anew each time, because the next node that it asks has to know what it has.
+    /// Tracks a read response until it is delivered, and sets the reader cookie if needed. Full and delta
+    /// reads always refresh the cookie, because the next node needs to know which version the reader has.
     pub fn track(
         &self,
         mut answer: Answer,
@@ -65,7 +65,7 @@ impl Unflushed {
         reads_all: bool,
         cluster: u32,
     ) -> Response<TrackedBody> {
-        // An answer without an index has nothing of the registry.
+        // A response without an index contains no registry data.
         let read = reading.zip(index(answer.headers())).map(|(reading, index)| Read { reading, index });
         let Some(read) = read else {
             let progress = answer.extensions_mut().remove().map(|progress| (progress, self.clone()));
@@ -75,14 +75,14 @@ impl Unflushed {
         let reader = read.reading.new_cookie().or(known);
         let cookie = reader.map(|reader| ReaderCookie {
             reader,
-            // Without a tag the answer has nothing that could become older.
+            // A response without an ETag has no version that a later read could regress from.
             version: Version { index: tagged_index(answer.headers(), &header::ETAG).unwrap_or(0), cluster },
         });
         if let Some(cookie) = cookie.and_then(ReaderCookie::header) {
             answer.headers_mut().append(header::SET_COOKIE, cookie);
         }
         if answer.status() == StatusCode::NOT_MODIFIED || answer.body().is_end_stream() {
-            // The head is written right after this, and before the next flush.
+            // hyper writes the head right after this, before the next flush.
             *self.lock() = Some(Delivery::Read(read));
             return answer.map(TrackedBody::from);
         }
@@ -118,12 +118,12 @@ impl http_body::Body for TrackedBody {
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
         let polled = Pin::new(&mut self.body).poll_frame(cx);
-        // A body that is made piece by piece learns only after the last one that it was the last.
+        // A streaming body only discovers that it has ended on the poll after its last frame.
         let is_taken = matches!(polled, Poll::Pending | Poll::Ready(None)) || self.body.is_end_stream();
         if let Some((progress, unflushed)) = &self.progress
             && is_taken
         {
-            // The server has taken all events so far.
+            // hyper has taken all events so far.
             let index = progress.pending();
             *unflushed.lock() = Some(Delivery::Events { progress: progress.clone(), index });
         }
@@ -181,7 +181,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Flushed<S> {
         self.stream.is_write_vectored()
     }
 
-    /// The server calls this only when it has written everything that it had.
+    /// hyper calls this only after it has written all buffered data.
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         ready!(Pin::new(&mut self.stream).poll_flush(cx))?;
         self.unflushed.flushed();
@@ -215,7 +215,7 @@ mod tests {
         }
         progress.taken(7);
         assert!(body.frame().await.is_none());
-        assert_eq!(progress.sent_index(), 0, "it may still be in the server's buffers");
+        assert_eq!(progress.sent_index(), 0, "the data may still be buffered");
         unflushed.flushed();
         assert_eq!(progress.sent_index(), 7);
     }

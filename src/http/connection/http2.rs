@@ -1,4 +1,4 @@
-//! Serves clients that speak HTTP/2: gRPC programs and Envoys, which ask for endpoints by [xDS](crate::xds).
+//! Serves HTTP/2 clients: gRPC applications and Envoy proxies that discover endpoints via [xDS](crate::xds).
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
@@ -24,25 +24,25 @@ use crate::http::connection::access_control::AccessControl;
 use crate::http::connection::preface::Begun;
 use crate::xds::{Asker, XdsServer, XdsService, method_for_all};
 
-/// A client that has not sent the whole preface by then is cut off.
+/// Time allowed for the client to send the complete connection preface.
 const PREFACE_TIMEOUT: Duration = Duration::from_secs(5);
-/// The server asks a silent client for a sign of life so often, and waits as long for it.
+/// Both the PING interval for idle connections and the PING timeout.
 const KEEP_ALIVE: Duration = Duration::from_secs(15);
-/// Streams that one connection may have at once. A program in Python, C++, Ruby or PHP has one for each service that it calls,
-/// all on one connection, and waits without a word for those beyond the limit. `max_xds_streams` limits them all.
+/// Concurrent streams per connection. Python, C++, Ruby and PHP clients open one stream per upstream service
+/// on a single connection, and block silently beyond the limit. `max_xds_streams` is the node-wide limit.
 const MAX_STREAMS: u32 = 1000;
-/// Number of refused requests of a connection whose answers give the reason. Further ones have the status alone, which takes
-/// no memory while the client does not read.
+/// Per connection, only this many rejections include a body. Later ones are status-only, so a client that
+/// does not read cannot make the node buffer them.
 const MOST_REASONS: usize = 16;
 const MAX_HEAD_BYTES: u32 = 16 * 1024;
-/// What may wait for one client that does not read.
+/// Send buffer limit for a client that does not read.
 const MAX_SEND_BYTES: usize = 64 * 1024;
-/// How long a client may take to hear that it is sent away.
+/// Time allowed for delivering GOAWAY before the connection is dropped.
 const FAREWELL: Duration = Duration::from_millis(100);
 const REFUSAL: &str =
-    "this port speaks HTTP/2 for xDS alone (gRPC, Envoy): send other requests by HTTP/1.1\n";
+    "this port serves HTTP/2 only for xDS (gRPC, Envoy): use HTTP/1.1 for other requests\n";
 
-/// What every connection of HTTP/2 is served with.
+/// State shared by all HTTP/2 connections.
 pub struct Http2Port {
     http: http2::Builder<TokioExecutor>,
     service: XdsService,
@@ -50,10 +50,10 @@ pub struct Http2Port {
     access_control: Arc<AccessControl>,
 }
 
-/// The state that all requests of a connection use.
+/// State shared by all requests on one connection.
 struct Shared {
     from: SocketAddr,
-    /// Notified if there is no place for a further stream.
+    /// Notified when a stream is rejected because the stream limit is reached.
     full: Notify,
     reasons: Semaphore,
 }
@@ -70,13 +70,13 @@ impl Http2Port {
         Self { http, server: service.server(), service, access_control }
     }
 
-    /// Serves a connection to its end.
+    /// Serves a connection until it closes.
     pub async fn serve<S>(self: &Arc<Self>, mut stream: Begun<S>, from: SocketAddr, write_timeout: Duration)
     where
         S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
         if !matches!(timeout(PREFACE_TIMEOUT, stream.preface()).await, Ok(Ok(()))) {
-            return tracing::debug!("a client did not begin to speak HTTP/2 as it should");
+            return tracing::debug!("invalid or missing HTTP/2 preface");
         }
         let mut stream = TimeoutStream::new(stream);
         stream.set_write_timeout(Some(write_timeout));
@@ -88,11 +88,11 @@ impl Http2Port {
         });
         let connection = self.http.serve_connection(TokioIo::new(Box::pin(stream)), service);
         tokio::pin!(connection);
-        // A client stays with its node as long as the connection is there, also if its stream has ended.
+        // A client does not fail over while its connection is open, even after its stream has ended.
         let ended = loop {
             tokio::select! {
                 ended = connection.as_mut() => break ended,
-                // Other streams of the connection go on.
+                // Existing streams on the connection continue.
                 () = shared.full.notified() => connection.as_mut().graceful_shutdown(),
                 () = self.service.closed() => {
                     connection.as_mut().graceful_shutdown();
@@ -101,7 +101,7 @@ impl Http2Port {
             }
         };
         if let Err(error) = ended {
-            tracing::debug!(%error, "a connection of HTTP/2 ended early");
+            tracing::debug!(%error, "HTTP/2 connection failed");
         }
     }
 
@@ -139,11 +139,11 @@ impl Http2Port {
 fn status(refusal: &Refusal) -> Status {
     match refusal {
         Refusal::Unknown => Status::unauthenticated(
-            "send the credentials of a user or a token with the role read as authorization metadata",
+            "send the credentials of a user or token with the read role in the authorization metadata",
         ),
-        Refusal::Busy => Status::unavailable("too many other credentials are being verified; try again"),
+        Refusal::Busy => Status::unavailable("too many concurrent authentication attempts; retry later"),
         Refusal::TooManyGuesses(wait) => {
-            Status::resource_exhausted(format!("too many requests of this address; try again in {wait:?}"))
+            Status::resource_exhausted(format!("too many requests from this address; retry in {wait:?}"))
         }
     }
 }

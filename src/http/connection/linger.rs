@@ -1,7 +1,7 @@
-//! Closes connections without losing the last answer.
+//! Lingering close, so that the client receives the last response.
 //!
-//! A request with a long body or head is refused before all of it was read. Closing a socket with unread bytes resets the
-//! connection, and the client may never see the answer. So for a moment the rest is read and dropped.
+//! A request with an oversized head or body is rejected before it is fully read. Closing a socket with unread
+//! data sends a TCP reset, which can discard the response. So the remaining input is briefly drained first.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -11,16 +11,16 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Instant, Sleep, sleep_until};
 
-/// A client that sends nothing for so long has sent everything, or waits for the connection to close.
+/// A client that is idle for this long has finished sending, or is waiting for the connection to close.
 const QUIET: Duration = Duration::from_millis(250);
-/// A client that still sends after this is cut off.
+/// Maximum time spent draining input.
 const LIMIT: Duration = Duration::from_secs(2);
 const PIECE_BYTES: usize = 16 * 1024;
 
-/// The stream of a connection. Its shutdown completes when the client has sent everything.
+/// Stream wrapper whose shutdown completes once the client has stopped sending.
 pub struct Lingering<S> {
     stream: S,
-    /// Set once this side is closed.
+    /// Set once the write side is shut down.
     closing: Option<Closing>,
 }
 
@@ -41,7 +41,7 @@ impl Closing {
         Self { quiet: Box::pin(sleep_until(now + QUIET)), limit: now + LIMIT }
     }
 
-    /// Ready when the client has closed its side, sends nothing for [`QUIET`], or has reached the [`LIMIT`].
+    /// Ready on EOF, after [`IDLE_TIMEOUT`] without input, or after [`MAX_LINGER`].
     fn poll_drained(&mut self, stream: &mut (impl AsyncRead + Unpin), cx: &mut Context<'_>) -> Poll<()> {
         let mut piece = [0; PIECE_BYTES];
         while Instant::now() < self.limit {

@@ -1,6 +1,5 @@
-//! Accepts connections, with TLS or without, up to a limit. The size of a request's head and the time until it has
-//! arrived are limited too. The last places are for one request each, so that clients that hold idle connections do not
-//! keep others out.
+//! Accepts plaintext or TLS connections up to a limit, and bounds the size and read time of request heads.
+//! The last connection slots have keep-alive disabled, so that idle connections cannot lock out new clients.
 
 use std::convert::Infallible;
 use std::future::Future;
@@ -42,44 +41,43 @@ use crate::logging::LogThrottle;
 use crate::metrics::{GaugeGuard, Metrics};
 use crate::tls::{ClientTls, FirstBytes, RemoteSide, log_if_certificate_refused};
 
-/// Request line and headers together, in bytes.
+/// Limit for the request line and headers combined.
 const MAX_HEAD_BYTES: usize = 64 * 1024;
-/// A client that reads nothing of its answer for so long is cut off.
+/// A client that does not read its response for this long is disconnected.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
-/// After an error of `accept` (no file descriptors left, mostly), wait before the next.
+/// Backoff after an `accept` error, which usually means that file descriptors are exhausted.
 const ACCEPT_RETRY: Duration = Duration::from_millis(50);
-/// One in so many places is for one request only.
+/// One in N connection slots has keep-alive disabled.
 const BRIEF_SHARE: usize = 8;
-/// How long the head of that request may take.
+/// Header read timeout for single-request connections.
 const BRIEF_HEAD_TIMEOUT: Duration = Duration::from_millis(500);
-/// Shortest time between two log lines about full places, or about connections that cannot be accepted.
+/// Minimum interval between warnings about the connection limit or `accept` errors.
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
-/// A client that has not finished the TLS handshake by then is cut off.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// What every connection is served with.
+/// State shared by all connections.
 struct Port {
     http: http1::Builder,
-    /// For connections that get one request.
+    /// For single-request connections.
     brief_http: http1::Builder,
     http2: Arc<Http2Port>,
     tls: Option<ClientTls>,
     cors: Cors,
     access_control: Arc<AccessControl>,
     base_path: BasePath,
-    /// Where clients find Eureka's API.
+    /// The advertised URL of the Eureka API.
     api_url: String,
     service: HttpService,
     metrics: Arc<Metrics>,
 }
 
-/// What protects the port for clients.
+/// TLS and access control for the client port.
 pub struct Guard {
     pub tls: Option<ClientTls>,
     pub access_control: AccessControl,
 }
 
-/// Serves until `stop`, then finishes the requests that are under way.
+/// Serves until `stop` resolves, then waits for in-flight requests.
 pub async fn serve(
     service: HttpService,
     listener: TcpListener,
@@ -147,7 +145,7 @@ impl Port {
         match tokio::time::timeout(HANDSHAKE_TIMEOUT, other_protocol::begins_with_tls(&stream)).await {
             Ok(true) => {}
             Ok(false) => return other_protocol::refuse(stream, from).await,
-            Err(_) => return tracing::debug!("a client that is to agree on TLS sent nothing"),
+            Err(_) => return tracing::debug!("timed out waiting for TLS client hello"),
         }
         let stream = ClientStream::new(stream);
         let client = Client { from, connection: stream.connection() };
@@ -155,12 +153,12 @@ impl Port {
         match tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake).await {
             Ok(Ok(stream)) => self.any_version(is_brief, stream, client, watcher).await,
             Ok(Err(error)) if log_if_certificate_refused(RemoteSide::Client, &error) => {}
-            Ok(Err(error)) => tracing::debug!(%error, "a client did not agree on TLS"),
-            Err(_) => tracing::debug!("a client did not agree on TLS in time"),
+            Ok(Err(error)) => tracing::debug!(%error, "TLS handshake failed"),
+            Err(_) => tracing::debug!("TLS handshake timed out"),
         }
     }
 
-    /// Serves a client in the version of HTTP that it begins with.
+    /// Serves HTTP/1 or HTTP/2, depending on the client's first bytes.
     async fn any_version<S>(self: &Arc<Self>, is_brief: bool, stream: S, client: Client, watcher: Watcher)
     where
         S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
@@ -168,10 +166,10 @@ impl Port {
         let (stream, http2) = MaybeHttp1::new(stream);
         let from = client.from;
         self.requests(is_brief, stream, client, watcher).await;
-        // A client goes on to its next address if this one does not begin to speak HTTP/2.
+        // If the connection closes before the HTTP/2 handshake, the client tries its next address.
         if let Some(stream) = http2.take().filter(|_| !is_brief && self.service.serves_streams()) {
             let _open = GaugeGuard::new(&self.metrics.http.connections);
-            // Boxed, because every connection has room for this future, and few need it.
+            // Boxed to keep the connection future small; few connections use HTTP/2.
             Box::pin(self.http2.serve(stream, from, WRITE_TIMEOUT)).await;
         }
     }
@@ -180,7 +178,7 @@ impl Port {
     where
         S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
-        // The last places are not for requests that take their time.
+        // Long polls are not allowed in single-request slots.
         let last_sent = (!is_brief).then(LastSent::default);
         let unflushed = Unflushed::default();
         let answer = |target: Target, request| {
@@ -202,11 +200,11 @@ impl Port {
         let http = if is_brief { &self.brief_http } else { &self.http };
         let connection = http.serve_connection(TokioIo::new(Box::pin(stream)), service);
         if let Err(error) = watcher.watch(connection).await {
-            tracing::debug!(%error, "a connection ended early");
+            tracing::debug!(%error, "connection failed");
         }
     }
 
-    /// `last_sent` is what this connection was sent last. Without it the client may not wait.
+    /// `last_sent` is the last version sent on this connection. `None` disables long polling.
     async fn answer(
         &self,
         target: Target,
@@ -227,7 +225,7 @@ impl Port {
                 wrong_url::log_if_wrong(&target, request.uri().path(), from, &self.api_url);
                 reading = reading::begin(self.service.readers(), &target, &request, from.ip());
                 if target.follows() {
-                    // A stream is not in progress, and neither is a long poll.
+                    // Streams and long polls do not count as in flight.
                     drop(permit.take());
                     if let Some(identity) = ReaderIdentity::of(&request, from.ip()) {
                         request.extensions_mut().insert(identity);
@@ -239,7 +237,7 @@ impl Port {
                 let held = match hold {
                     None => Duration::ZERO,
                     Some(hold) => {
-                        // While it is held, a request is not in progress.
+                        // Release the in-flight permit while the long poll waits.
                         drop(permit.take());
                         let held = hold.await;
                         permit = self.access_control.readmit().await;
@@ -263,16 +261,16 @@ impl Port {
     }
 }
 
-/// A client's connection, and its place among those that may be open at once.
+/// A client connection and the permit for its slot.
 struct Accepted {
     stream: TcpStream,
     from: SocketAddr,
-    /// Whether it is for one request.
+    /// Whether keep-alive is disabled.
     is_brief: bool,
     _place: OwnedSemaphorePermit,
 }
 
-/// The listener, and the places for connections that may be open at once.
+/// A listener that limits the number of open connections.
 struct Entrance {
     listener: TcpListener,
     places: Arc<Semaphore>,
@@ -293,10 +291,10 @@ impl Entrance {
         }
     }
 
-    /// Accepts the next client once there is a place for it. Until then clients wait in the system's backlog.
+    /// Waits for a free slot, then accepts a connection. Until then, clients queue in the kernel's backlog.
     async fn accept(&mut self) -> Accepted {
         loop {
-            // The semaphore is never closed; without a place there is nothing to do but wait.
+            // Unreachable: the semaphore is never closed.
             let Ok(place) = self.places.clone().acquire_owned().await else {
                 std::future::pending::<()>().await;
                 continue;
@@ -311,7 +309,7 @@ impl Entrance {
                 }
                 Err(error) => {
                     if let Some(suppressed) = self.failing.due() {
-                        tracing::warn!(%error, untold = suppressed, "cannot accept a connection; trying again");
+                        tracing::warn!(%error, untold = suppressed, "failed to accept connection; retrying");
                     }
                     tokio::time::sleep(ACCEPT_RETRY).await;
                 }
@@ -319,14 +317,14 @@ impl Entrance {
         }
     }
 
-    /// Whether only the last places are left, this one among them.
+    /// Whether the permit just acquired is one of the single-request slots.
     fn is_brief(&mut self) -> bool {
         let is_brief = self.places.available_permits() < self.max_connections / BRIEF_SHARE;
         if is_brief && self.full.due().is_some() {
             tracing::warn!(
                 max_connections = self.max_connections,
-                "most of the connections that may be open at once are taken: further clients are served one request \
-                 each; raise --max-connections and the limit of open files, or add nodes"
+                "connection limit almost reached; disabling keep-alive for new connections. Raise \
+                 --max-connections and the open file limit, or add nodes"
             );
         }
         is_brief

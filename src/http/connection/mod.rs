@@ -1,4 +1,4 @@
-//! Connections of clients, and what happens to every request before and after its handler.
+//! Client connections, and the middleware that runs around every handler.
 
 pub mod access_control;
 mod client_stream;

@@ -1,4 +1,4 @@
-//! Handles clients that speak HTTP to an HTTPS port, and the other way round.
+//! Handles clients that send plain HTTP to an HTTPS port, or vice versa.
 
 use std::net::SocketAddr;
 use std::sync::Mutex;
@@ -13,30 +13,29 @@ use crate::logging::LogThrottle;
 use crate::runtime::lock;
 use crate::tls::is_tls;
 
-/// Shortest time between two log lines about such clients.
+/// Minimum interval between warnings.
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
-/// Longest time to send the answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 const HEAD_BYTES: usize = 4096;
-const REFUSAL: &str = "this port speaks HTTPS: write https:// in the URL\n";
+const REFUSAL: &str = "this port requires HTTPS: use https:// in the URL\n";
 
 static HTTPS: Mutex<LogThrottle> = Mutex::new(LogThrottle::new(LOG_INTERVAL));
 static HTTP: Mutex<LogThrottle> = Mutex::new(LogThrottle::new(LOG_INTERVAL));
 
-/// Logs a client that speaks TLS to a port without it.
+/// Logs a warning if a client starts a TLS handshake on a plaintext port.
 pub fn log_if_tls(first: &[u8], from: SocketAddr) {
     if is_tls(first)
         && let Some(suppressed) = lock(&HTTPS).due()
     {
         tracing::warn!(
             %from, untold = suppressed,
-            "a client speaks HTTPS, and this port HTTP: write http:// in its URL, or give this node tls_cert_file and \
-             tls_key_file"
+            "client sent HTTPS to an HTTP port: use http:// in its URL, or set tls_cert_file and \
+             tls_key_file on this node"
         );
     }
 }
 
-/// Whether a client begins with a TLS handshake. Also true if it sends too little to know: the handshake then fails.
+/// Whether the client starts with a TLS handshake. Also true for too few bytes, leaving the decision to TLS.
 pub async fn begins_with_tls(stream: &TcpStream) -> bool {
     let mut first = [0; 2];
     match stream.peek(&mut first).await {
@@ -45,17 +44,17 @@ pub async fn begins_with_tls(stream: &TcpStream) -> bool {
     }
 }
 
-/// Answers a client in its own protocol, whatever it asks for.
+/// Responds with a plaintext 400, regardless of the request.
 pub async fn refuse(mut stream: TcpStream, from: SocketAddr) {
     if let Some(suppressed) = lock(&HTTP).due() {
-        tracing::warn!(%from, untold = suppressed, "a client speaks HTTP, and this port HTTPS: write https:// in its URL");
+        tracing::warn!(%from, untold = suppressed, "client sent HTTP to an HTTPS port: use https:// in its URL");
     }
     let answer = format!(
         "HTTP/1.1 400 Bad Request\r\ncontent-type: text/plain\r\ncontent-length: {}\r\nconnection: close\r\n\r\n{REFUSAL}",
         REFUSAL.len()
     );
     let answering = async {
-        // `begins_with_tls` has seen two bytes, so this does not wait. The answer is the same for any request.
+        // Does not block, because `starts_with_tls` has already peeked two bytes. The content is ignored.
         let _length = stream.read(&mut [0; HEAD_BYTES]).await?;
         stream.write_all(answer.as_bytes()).await?;
         Lingering::new(stream).shutdown().await
@@ -69,7 +68,7 @@ mod tests {
 
     use super::*;
 
-    /// Both ends of a connection on which the client has sent this.
+    /// Returns both ends of a connection on which the client has sent `sent`.
     async fn connection(sent: &[u8]) -> (TcpStream, TcpStream, SocketAddr) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let mut client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();

@@ -1,5 +1,5 @@
-//! Finds clients that pause between their requests, as Eureka's do for 30 s between renewals. They do not notice when one
-//! takes 0.1 s longer, while a client that sends the next request after each answer does.
+//! Marks requests that follow an idle period, such as the 30 s between Eureka renewals. Those clients
+//! tolerate 100 ms of batching delay; clients that send requests back to back do not.
 
 use crate::http::request::AfterPause;
 use std::cell::Cell;
@@ -8,10 +8,10 @@ use std::time::{Duration, Instant};
 use hyper::Request;
 use hyper::service::Service;
 
-/// As long as a command waits for more commands at most: a client that pauses so long keeps at least half of its rate.
+/// Equal to the maximum batching delay, so a delayed client keeps at least half of its request rate.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// The service of one connection, whose requests it marks.
+/// Per-connection service that marks requests with [`AfterPause`].
 pub struct Paced<S> {
     service: S,
     last: Cell<Option<Instant>>,
@@ -60,7 +60,7 @@ mod tests {
     async fn requests_are_marked_that_come_after_a_pause() {
         let paced = Paced::new(IsMarked);
         let is_marked = || paced.call(Request::new(()));
-        assert!(!is_marked().await.unwrap(), "the first of a connection");
+        assert!(!is_marked().await.unwrap(), "the first request is never marked");
         assert!(!is_marked().await.unwrap());
         paced.last.set(Instant::now().checked_sub(PAUSE));
         assert!(is_marked().await.unwrap());

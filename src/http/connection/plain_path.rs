@@ -1,5 +1,5 @@
-//! Brings each request's path to the form that the route table has: without the base path, without empty segments, and
-//! without a slash at the end. Eureka's paths keep their slashes: they are read as Eureka reads them.
+//! Normalizes request paths for the route table by removing the base path, empty segments and trailing
+//! slashes. Eureka paths keep their slashes, so that they are matched the way Eureka matches them.
 
 use std::borrow::Cow;
 
@@ -10,7 +10,7 @@ use hyper::{Method, Request, Uri};
 use crate::config::BasePath;
 use crate::http::routing::{LeadsTo, Target, is_eureka};
 
-/// The service of one connection, whose requests it changes.
+/// Per-connection service that rewrites request paths.
 pub struct PlainPaths<S> {
     service: S,
     base: BasePath,
@@ -36,11 +36,11 @@ impl<S: Service<Request<B>>, B> Service<Request<B>> for PlainPaths<S> {
     }
 }
 
-/// `None` if the path is plain already.
+/// Returns `None` if the path is already normalized.
 fn plain<'a>(method: &Method, path: &'a str, base: &str) -> Option<Cow<'a, str>> {
     let below = if base.is_empty() { path } else { below(method, path, base) };
     let plain = match below {
-        // The server as a whole (RFC 9110, 9.3.7).
+        // The asterisk form addresses the whole server (RFC 9110, 9.3.7).
         "*" => "/".into(),
         of_eureka if is_eureka(of_eureka) => of_eureka.into(),
         other => without_empty_segments(other),
@@ -48,19 +48,19 @@ fn plain<'a>(method: &Method, path: &'a str, base: &str) -> Option<Cow<'a, str>>
     (plain != path).then_some(plain)
 }
 
-/// The path without the base path, if it has that.
+/// Strips the base path, if present.
 fn below<'a>(method: &Method, path: &'a str, base: &str) -> &'a str {
     let doubled = path.bytes().take_while(|byte| *byte == b'/').count().saturating_sub(1);
     let path = &path[doubled..];
     match path.strip_prefix(base) {
-        // For all others it is redirected to the one with a slash, below which the relative links of a page lead.
+        // Other methods are redirected to the path with a trailing slash, so that relative links resolve.
         Some("") if method == Method::OPTIONS => "/",
         Some(rest) if rest.starts_with('/') && !is_route_of_eureka(method, path) => rest,
         _ => path,
     }
 }
 
-/// With `/eureka` as the base path Eureka's routes are there as well as below it.
+/// With `/eureka` as the base path, Eureka routes are served both with and without that extra prefix.
 fn is_route_of_eureka(method: &Method, path: &str) -> bool {
     is_eureka(path) && Target::new(method, path).leads_to != LeadsTo::Nothing
 }
@@ -91,9 +91,9 @@ mod tests {
 
     #[track_caller]
     fn assert_plain(base: &str, path: &str, wanted: &str) {
-        let uri: Uri = path.parse().expect("a path");
+        let uri: Uri = path.parse().expect("valid path");
         let changed = plain(&Method::GET, uri.path(), base).and_then(|path| with_path(&uri, &path));
-        assert_eq!(changed.unwrap_or(uri), *wanted, "{path} with the base {base:?}");
+        assert_eq!(changed.unwrap_or(uri), *wanted, "{path} with base path {base:?}");
     }
 
     #[test]

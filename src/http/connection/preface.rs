@@ -1,7 +1,7 @@
-//! Finds the clients that speak HTTP/2, by their first bytes.
+//! Detects HTTP/2 clients by the connection preface.
 //!
-//! The server for HTTP/1 reads them, so that its clients cost no read more. If they are those of HTTP/2, that server gets an
-//! error, and the stream is taken back from it.
+//! The HTTP/1 server performs the first read, so HTTP/1 clients pay for no extra syscall. If the bytes match
+//! the preface, that read fails and the stream is handed over to the HTTP/2 server.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -12,20 +12,20 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 
 use crate::runtime::lock;
 
-/// The first bytes of every connection of HTTP/2 (RFC 9113, 3.4). No method of HTTP/1 begins so.
+/// The HTTP/2 connection preface (RFC 9113, 3.4). No HTTP/1 method starts with these bytes.
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
-/// The stream of a connection, until it is clear that it is not for HTTP/1.
+/// Stream wrapper that gives up its inner stream if the first read is an HTTP/2 preface.
 pub struct MaybeHttp1<S> {
     stream: Option<S>,
     is_first: bool,
     http2: Http2<S>,
 }
 
-/// Where the stream is if the client speaks HTTP/2. Boxed, because every connection has room for this, and few need it.
+/// Receives the stream of an HTTP/2 client. Boxed because every connection has this slot and few use it.
 pub struct Http2<S>(Arc<Mutex<Option<Box<Begun<S>>>>>);
 
-/// A stream of which some bytes were read already. It returns these first.
+/// A stream that replays already consumed bytes before reading more.
 pub struct Begun<S> {
     read: Vec<u8>,
     stream: S,
@@ -39,31 +39,28 @@ impl<S> MaybeHttp1<S> {
 }
 
 impl<S> Http2<S> {
-    /// The stream, if the client speaks HTTP/2.
+    /// Returns the stream if the client uses HTTP/2.
     pub fn take(&self) -> Option<Begun<S>> {
         lock(&self.0).take().map(|begun| *begun)
     }
 }
 
 impl<S: AsyncRead + Unpin> Begun<S> {
-    /// Waits for the whole preface, which stays to be read.
-    ///
-    /// # Errors
-    /// If the client leaves or sends something else.
+    /// Waits for the complete preface and validates it without consuming it.
     pub async fn preface(&mut self) -> io::Result<()> {
         let mut rest = [0; PREFACE.len()];
         let rest = &mut rest[self.read.len().min(PREFACE.len())..];
         self.stream.read_exact(rest).await?;
         self.read.extend_from_slice(rest);
         if !self.read.starts_with(PREFACE) {
-            return Err(io::Error::new(io::ErrorKind::InvalidData, "the client does not speak HTTP/2"));
+            return Err(io::Error::new(io::ErrorKind::InvalidData, "invalid HTTP/2 preface"));
         }
         Ok(())
     }
 }
 
 fn taken() -> io::Error {
-    io::Error::other("the client speaks HTTP/2")
+    io::Error::other("connection handed over to the HTTP/2 server")
 }
 
 impl<S: AsyncRead + Unpin> AsyncRead for MaybeHttp1<S> {
@@ -92,7 +89,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for MaybeHttp1<S> {
 }
 
 fn is_http2(read: &[u8]) -> bool {
-    // The first bytes come in one piece, or at least the first three.
+    // Assumes that at least the first three bytes arrive in one read.
     read.len() >= 3 && read.iter().zip(PREFACE).all(|(read, wanted)| read == wanted)
 }
 
@@ -202,7 +199,7 @@ mod tests {
         client.write_all(sent).await.unwrap();
         assert!(stream.read(&mut [0; 100]).await.is_err());
         assert!(stream.write(b"400").await.is_err());
-        let mut begun = http2.take().expect("the stream");
+        let mut begun = http2.take().expect("stream was handed over");
         client.write_all(b"more").await.unwrap();
         let mut read = vec![0; sent.len() + 4];
         begun.read_exact(&mut read).await.unwrap();
@@ -218,7 +215,7 @@ mod tests {
             let (mut stream, http2) = MaybeHttp1::new(server);
             client.write_all(&PREFACE[..4]).await.unwrap();
             stream.read(&mut [0; 100]).await.unwrap_err();
-            let mut begun = http2.take().expect("the stream");
+            let mut begun = http2.take().expect("stream was handed over");
             client.write_all(rest).await.unwrap();
             drop(client);
             assert_eq!(begun.preface().await.is_ok(), is_whole);

@@ -1,5 +1,5 @@
-//! The span of a request, by which slow and failed requests are found. It has neither headers nor the query, which may
-//! hold secrets.
+//! Request spans, for finding slow and failed requests. They omit headers and the query string, which may
+//! contain secrets.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use crate::http::routing::Target;
 use crate::trace::{AttributeValue, Parent, Span, Traces};
 
 const TRACEPARENT: HeaderName = HeaderName::from_static("traceparent");
-/// Longer names are cut off.
+/// Longer application names are truncated.
 const MOST_CHARS: usize = 128;
 
 pub fn begin<B>(traces: &Traces, target: &Target, request: &Request<B>) -> Option<Span> {
@@ -24,7 +24,7 @@ pub fn begin<B>(traces: &Traces, target: &Target, request: &Request<B>) -> Optio
     Some(span)
 }
 
-/// `held` is the part of its time in which the request waited for a change.
+/// `held` is the time that the request spent long polling.
 pub fn end(mut span: Span, status: StatusCode, held: Duration) {
     span.set("http.response.status_code", AttributeValue::Number(status.as_u16().into()));
     if let Some(held_ms) = u64::try_from(held.as_millis()).ok().filter(|held_ms| *held_ms > 0) {
@@ -40,7 +40,7 @@ fn parent(headers: &HeaderMap) -> Parent {
     text.map_or(Parent::None, Parent::parse)
 }
 
-/// Any other is `_OTHER`, OpenTelemetry's name for that.
+/// Maps unknown methods to `_OTHER`, per the OpenTelemetry semantic conventions.
 fn method(method: &Method) -> &'static str {
     const KNOWN: [&str; 6] = ["GET", "HEAD", "PUT", "POST", "DELETE", "OPTIONS"];
     KNOWN.into_iter().find(|known| *known == method.as_str()).unwrap_or("_OTHER")

@@ -1,4 +1,4 @@
-//! Logs clients whose URL does not lead to Eureka's API. They only report that no server answers.
+//! Logs clients with a misconfigured Eureka URL. The clients themselves only report that no server responds.
 
 use std::net::SocketAddr;
 use std::sync::Mutex;
@@ -11,23 +11,23 @@ use crate::http::routing::{LeadsTo, Target};
 use crate::logging::TextThrottle;
 use crate::runtime::lock;
 
-/// Shortest time between two log lines about an address.
+/// Minimum interval between log lines for the same address.
 const LOG_INTERVAL: Duration = Duration::from_secs(600);
-/// Longer paths are cut off in the log.
+/// Longer paths are truncated in the log.
 const MAX_PATH_CHARS: usize = 200;
 
 static LOGGED: Mutex<TextThrottle> = Mutex::new(TextThrottle::new(LOG_INTERVAL));
 
-/// The first path segments of Eureka's API that are followed by names.
+/// Eureka API path segments that are followed by names.
 const COLLECTIONS: [&str; 4] = ["apps", "instances", "vips", "svips"];
 
-/// The URL of Eureka's API at this node, for the settings of clients.
+/// Returns the Eureka URL that clients of this node should be configured with.
 pub fn right_url(config: &Config) -> String {
     let scheme = if config.client_tls().is_some() { "https" } else { "http" };
     format!("{scheme}://{}/eureka/", config.advertised_http_addr())
 }
 
-/// Logs the client if it seeks Eureka's API where it is not.
+/// Logs the request if it looks like a Eureka API call to the wrong path.
 pub fn log_if_wrong(target: &Target, path: &str, from: SocketAddr, right_url: &str) {
     if has_slash_in_name(target, path) {
         log_slash_in_name(path, from);
@@ -39,7 +39,7 @@ pub fn log_if_wrong(target: &Target, path: &str, from: SocketAddr, right_url: &s
         let path: String = path.chars().take(MAX_PATH_CHARS).collect();
         tracing::info!(
             %from, path, untold = suppressed,
-            "a client seeks Eureka's API at a wrong path, and finds no service: the URL in its settings has to be {right_url}"
+            "client requested the Eureka API at the wrong path: set its service URL to {right_url}"
         );
     }
 }
@@ -55,7 +55,7 @@ fn log_slash_in_name(path: &str, from: SocketAddr) {
     }
 }
 
-/// Whether the base URL is correct, and the path matches no route because of what follows it.
+/// Whether the base URL is correct but the rest of the path matches no route.
 fn has_slash_in_name(target: &Target, path: &str) -> bool {
     if target.leads_to != LeadsTo::Nothing {
         return false;
@@ -70,8 +70,8 @@ fn has_slash_in_name(target: &Target, path: &str) -> bool {
         && Target::new(&Method::GET, &format!("/{}/apps", base.join("/"))).reads_all()
 }
 
-/// Whether a path that leads nowhere is one of Eureka's behind a wrong prefix: `/apps/A`, `/eureka/eureka/apps/A`, or
-/// `/eureka/apps/apps/A`, which would be an instance if it could be registered so.
+/// Whether an unmatched path is a Eureka path with the wrong prefix: `/apps/A`, `/eureka/eureka/apps/A`, or
+/// `/eureka/apps/apps/A`. The last one matches the instance route, which does not allow `POST`.
 fn seeks_api(target: &Target, path: &str) -> bool {
     let mut words = path.split('/').filter(|word| !word.is_empty());
     match target.leads_to {

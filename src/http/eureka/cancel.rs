@@ -1,4 +1,4 @@
-//! `DELETE apps/{app}/{id}`: cancel a lease.
+//! `DELETE apps/{app}/{id}`: deregisters an instance.
 
 use axum::http::StatusCode;
 use axum::http::request::Parts;

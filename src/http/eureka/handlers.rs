@@ -1,4 +1,4 @@
-//! From Eureka's routes to their handlers.
+//! Dispatches Eureka routes to their handlers.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -49,7 +49,7 @@ async fn act(
     let Ok([name, id]) = target.names(head.uri.path()) else {
         return Ok(not_utf8());
     };
-    // As in Eureka, a wrong Content-Type is refused before a wrong Accept.
+    // Like Eureka, validate Content-Type before Accept.
     let has_body = matches!(action, EurekaAction::Register | EurekaAction::Replicate);
     if has_body && headers.contains_key(header::CONTENT_TYPE) {
         request_body::format(headers).inspect_err(|error| refusals::log(&requester, &name, "", error))?;
@@ -57,7 +57,7 @@ async fn act(
     let format = request::format(headers)?;
     let path = head.uri.path();
     let (lane, lanes) = (target.options.lane(path), target.options.lanes(path));
-    // From here on, what is written has the name under which it is registered.
+    // Writes use the lane-qualified name that the instance is registered under.
     let written = lane.as_ref().map_or(Cow::Borrowed(&*name), |lane| lane.application(&name).into());
     let instance = InstancePath { app: &written, id: &id };
     let read = async |resource| {
@@ -94,7 +94,7 @@ async fn act(
         EurekaAction::Replicate => {
             replication::replicate(state, &requester, lane.as_ref(), headers, body).await
         }
-        // The flag of an AWS auto scaling group. Eureka's servers outside of AWS answer the same.
+        // Sets the status of an AWS Auto Scaling group. Eureka servers outside AWS also return 400.
         EurekaAction::SetAsg => Ok(empty(StatusCode::BAD_REQUEST)),
     }
 }

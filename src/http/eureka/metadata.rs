@@ -1,4 +1,4 @@
-//! `PUT apps/{app}/{id}/metadata`: merge pairs into an instance's metadata.
+//! `PUT apps/{app}/{id}/metadata`: merges key-value pairs into an instance's metadata.
 
 use std::collections::HashSet;
 
@@ -13,7 +13,7 @@ use crate::http::request::{InstancePath, Parameters};
 use crate::http::state::AppState;
 use crate::registry::{Metadata, Outcome};
 
-/// `of_lane` is the metadata that its lane gives an instance; it stays.
+/// `lane_metadata` is set by the instance's lane and cannot be overwritten.
 pub async fn put(
     state: &AppState,
     requester: &Requester,
@@ -22,7 +22,7 @@ pub async fn put(
     parameters: &Parameters<'_>,
 ) -> Result<Answer, HttpError> {
     let key = instance.key()?;
-    // The first value of a repeated name counts, as in Eureka. `@class` is not a name: in JSON it marks empty metadata.
+    // Like Eureka, use the first value of a repeated key. Skip `@class`, which marks empty metadata in JSON.
     let mut names = HashSet::from(["@class".to_owned()]);
     let first = parameters.pairs().filter(|(name, _)| names.insert(name.clone()));
     let pairs = Metadata::from_pairs(first).merged(of_lane);

@@ -1,4 +1,4 @@
-//! Eureka's API.
+//! The Eureka REST API.
 
 mod cancel;
 pub mod handlers;

@@ -1,4 +1,4 @@
-//! Reads of the registry, answered from this node's view.
+//! Registry reads, served from this node's view.
 
 use crate::http::tag::{INDEX, is_known};
 use std::sync::Arc;
@@ -21,11 +21,9 @@ use crate::view::{Bulk, Lanes, Layers, Page, View};
 const KNOWN_LEADER: HeaderName = HeaderName::from_static("x-registry-known-leader");
 const LAST_CONTACT: HeaderName = HeaderName::from_static("x-registry-last-contact");
 
-/// Waits until this node may answer with the `?consistency=` of the request: `linearizable`, or `local`, the default.
+/// Waits until this node can satisfy the request's `?consistency=`: `local` (the default) or `linearizable`.
 ///
-/// # Errors
-/// [`HttpError::NothingYet`] at a node that never had a state: clients would believe an empty list. [`HttpError::NoQuorum`]
-/// if a linearizable read is not possible now, [`HttpError::BadParameter`] for any other value.
+/// A node that has never had any data rejects local reads, because clients would trust an empty registry.
 pub async fn consistency(state: &AppState, parameters: &Parameters<'_>) -> Result<(), HttpError> {
     const NAME: &str = "consistency";
     match parameters.first(NAME).as_deref() {
@@ -36,10 +34,11 @@ pub async fn consistency(state: &AppState, parameters: &Parameters<'_>) -> Resul
     }
 }
 
-/// What can be read of the registry.
+/// A readable registry resource.
 #[derive(Debug, Clone, Copy)]
 pub enum Resource<'p> {
-    /// One of the pages that clients poll, of all applications or `only` of some, which may be registered under these `names`.
+    /// The full registry or the delta, optionally limited to the applications in `only`. `names` lists the
+    /// names that those applications may be registered under.
     Bulk {
         bulk: Bulk,
         only: Option<&'p [AppName]>,
@@ -67,7 +66,7 @@ pub async fn read(
     headers: &HeaderMap,
     format: WireFormat,
 ) -> Answer {
-    // Read before the view, so that the header is never ahead of the body.
+    // Load the index before the view, so that the header is never ahead of the body.
     let index = state.state_machine.last_applied();
     let view = state.state_machine.view();
     let pages = &state.metrics.pages;
@@ -166,7 +165,7 @@ async fn with_lanes(
     .await
 }
 
-/// A page of one application or instance for a client that reads lanes.
+/// Reads one application, instance or VIP for a client with layered lanes.
 async fn in_lane(
     view: &Arc<View>,
     resource: Resource<'_>,
@@ -210,8 +209,8 @@ async fn application(view: &Arc<View>, app: String, format: WireFormat, reads: &
     }
 }
 
-/// Runs `make` on a blocking thread: the first page after a change may take a while, and this thread serves other
-/// requests and the leader's heartbeats too.
+/// Runs `encode` on a blocking thread. Encoding the first page after a change can be slow, and the async
+/// worker also handles other requests and Raft heartbeats.
 async fn on_blocking_thread<T: Send + 'static>(
     view: &Arc<View>,
     make: impl Fn(&View) -> T + Clone + Send + 'static,
@@ -220,7 +219,7 @@ async fn on_blocking_thread<T: Send + 'static>(
     blocking(move || making(&shared)).await.unwrap_or_else(|_| make(view))
 }
 
-/// Weak: the same tag may stand for later renewal times.
+/// The ETag is weak because renewal timestamps can change without changing it.
 fn entity_tag(
     last_change: u64,
     page: &Page,
@@ -240,7 +239,7 @@ fn tagged(mut answer: Answer, tag: Option<HeaderValue>) -> Answer {
     answer
 }
 
-/// Adds headers that say how fresh this node's answer is.
+/// Adds the headers that report how stale this node's response may be.
 fn describe(state: &AppState, index: u64, headers: &mut HeaderMap) {
     let Freshness { last_contact, knows_leader } = state.consensus.freshness();
     let contact_ms = u64::try_from(last_contact.as_millis()).unwrap_or(u64::MAX);

@@ -1,5 +1,4 @@
-//! Logs refused registrations. A client repeats its mistake with each renewal, so each mistake is logged only once in a
-//! while.
+//! Logs rejected registrations. Clients retry on every renewal, so repeated errors are rate limited.
 
 use std::fmt::Display;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -11,24 +10,24 @@ use tokio::time::Instant;
 use crate::audit::Requester;
 use crate::runtime::lock;
 
-/// Shortest time between two lines with the same reason and application.
+/// Minimum interval between log lines with the same application and reason.
 const PAUSE: Duration = Duration::from_secs(600);
 
-/// Maximum number of lines in that time.
+/// Maximum number of log lines per interval.
 const MAX_LINES: usize = 100;
 
 static LOGGED: Mutex<Recent> = Mutex::new(Recent(Vec::new()));
 
-/// Logs why a registration or a replicated change is refused. `instance` may be empty.
+/// Logs why a registration or replicated change was rejected. `instance` may be empty.
 pub fn log(requester: &Requester, app: &str, instance: &str, reason: &dyn Display) {
     let reason = reason.to_string();
     if lock(&LOGGED).is_due(app, &reason) {
         let from = requester.from.map(tracing::field::display);
-        tracing::info!(from, app, instance, reason, "a registration or replicated change is refused");
+        tracing::info!(from, app, instance, reason, "rejected registration or replicated change");
     }
 }
 
-/// Hashes of the lines logged in the last [`PAUSE`], with their times.
+/// Hashes and timestamps of the lines logged within the last [`LOG_INTERVAL`].
 struct Recent(Vec<(u64, Instant)>);
 
 impl Recent {
@@ -36,7 +35,7 @@ impl Recent {
         self.0.retain(|(_, at)| at.elapsed() < PAUSE);
         let mut hasher = DefaultHasher::new();
         app.hash(&mut hasher);
-        // Numbers, such as times, differ from one repetition to the next.
+        // Ignore digits: values such as timestamps differ between retries.
         reason.bytes().filter(|byte| !byte.is_ascii_digit()).for_each(|byte| hasher.write_u8(byte));
         let line = hasher.finish();
         let is_due = self.0.len() < MAX_LINES && self.0.iter().all(|(known, _)| *known != line);
@@ -54,12 +53,12 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn each_mistake_of_an_application_is_logged_once_in_ten_minutes() {
         let mut recent = Recent(Vec::new());
-        assert!(recent.is_due("A", "time 17 is none"));
-        assert!(!recent.is_due("A", "time 18 is none"));
+        assert!(recent.is_due("A", "invalid timestamp 17"));
+        assert!(!recent.is_due("A", "invalid timestamp 18"));
         assert!(recent.is_due("A", "Missing hostname"));
-        assert!(recent.is_due("B", "time 17 is none"));
+        assert!(recent.is_due("B", "invalid timestamp 17"));
         tokio::time::advance(PAUSE).await;
-        assert!(recent.is_due("A", "time 19 is none"));
+        assert!(recent.is_due("A", "invalid timestamp 19"));
     }
 
     #[tokio::test(start_paused = true)]

@@ -1,4 +1,4 @@
-//! `POST apps/{app}`: register an instance, or register it again.
+//! `POST apps/{app}`: registers or re-registers an instance.
 
 use axum::body::Body;
 use axum::http::{HeaderMap, StatusCode, header};
@@ -16,7 +16,7 @@ use crate::http::request_body;
 use crate::http::state::AppState;
 use crate::registry::{LaneName, MAX_INSTANCE_BYTES, Origin};
 
-/// `app` is the name under which the instance is registered: in a lane not the one that its client gives it.
+/// `app` is the name to register under. In a lane, it differs from the name that the client sent.
 pub async fn register(
     state: &AppState,
     requester: &Requester,
@@ -42,8 +42,9 @@ pub async fn register(
 
 /// The `lastDirtyTimestamp` for a document that has none; `None` makes the registry use log time.
 ///
-/// Eureka peers compare this value with wall clock times, so a log time in the future would make them ignore later
-/// registrations of the instance. The wall clock is safe to use only where a registration wins regardless of its timestamp.
+/// Eureka peers compare this value with wall clock times, so a log time in the future would make them ignore
+/// later registrations of the instance. The wall clock is safe to use only where a registration wins
+/// regardless of its timestamp.
 fn default_last_dirty_ms(state: &AppState, origin: Origin) -> Option<i64> {
     let machine = &state.state_machine;
     let always_wins = origin == Origin::Client && machine.format() >= StorageFormat::TRUSTS_CLIENTS;

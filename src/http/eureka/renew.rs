@@ -1,5 +1,5 @@
-//! `PUT apps/{app}/{id}`: renew a lease. The answer is decided in the log, never by this node's own state, which may be
-//! old: a false 404 makes a client register anew, a false 200 hides a lost lease.
+//! `PUT apps/{app}/{id}`: renews a lease. The outcome always comes from the Raft log, never from possibly
+//! stale local state: a wrong 404 makes the client re-register, and a wrong 200 hides a lost lease.
 
 use axum::http::StatusCode;
 use axum::http::request::Parts;
@@ -30,7 +30,7 @@ pub async fn renew(
         }
         Origin::Client | Origin::Import => None,
     };
-    // Eureka ignores this parameter, so an unknown status is no error.
+    // Eureka ignores this parameter, so an unknown status is not an error.
     let reported = parameters.first("status").and_then(|word| Status::from_exact(&word));
     let command = Command::Renew {
         key: instance.key()?,

@@ -1,5 +1,5 @@
-//! `POST peerreplication/batch`: many changes that another Eureka server replicates, or that are imported from one. They
-//! are proposed together; each has its answer, in order.
+//! `POST peerreplication/batch`: a batch of changes replicated by, or imported from, a Eureka server. The
+//! items are proposed together, and each gets its own response, in order.
 
 use axum::body::Body;
 use axum::http::{HeaderMap, HeaderName, StatusCode};
@@ -17,17 +17,17 @@ use crate::http::state::AppState;
 use crate::metrics::ReplicatedItems;
 use crate::registry::{AppName, InstanceId, Key, LaneName, MAX_INSTANCE_BYTES, Origin, Outcome, Status};
 
-/// Our own header: the batch was not sent by a Eureka server, but imported from what one had.
+/// rs-registry extension: marks a batch as an import instead of peer replication.
 const IMPORT: HeaderName = HeaderName::from_static("x-registry-import");
 
-/// An item of a batch: a command that waits for its outcome, or an answer without one.
+/// A batch item after validation.
 enum Item {
     Proposed(BatchAction, Command),
-    /// With the reason if its sender, an import, shows that to people.
+    /// The reason is set only for imports, which show it to the operator.
     Answered(StatusCode, Option<String>),
 }
 
-/// Why an item is refused, and the status that its sender gets.
+/// Why an item was rejected, and the status code to return for it.
 struct Refused {
     status: StatusCode,
     reason: String,
@@ -65,18 +65,18 @@ pub async fn replicate(
 async fn sent_items(state: &AppState, headers: &HeaderMap, body: Body) -> Result<Vec<BatchItem>, HttpError> {
     let sent = request_body::read(state, headers, body).await?;
     if sent.format != RequestFormat::Json {
-        return Err(request_body::unreadable(headers, sent.format, "a batch is JSON"));
+        return Err(request_body::unreadable(headers, sent.format, "replication batches must be JSON"));
     }
     decode_batch(&sent.bytes).map_err(|error| request_body::unreadable(headers, sent.format, error))
 }
 
-/// Files a change under the names that its instance has in a lane.
+/// Rewrites an item to use its lane-qualified names.
 fn move_to_lane(item: &mut BatchItem, lane: &LaneName) {
     item.app = lane.application(&item.app).into();
     item.instance = item.instance.take().map(|document| document.in_lane(lane));
 }
 
-/// The sender knows the instance by the names that it has there.
+/// Reverts the lane-qualified names, because the sender knows the instance by its original names.
 fn restore_names(outcome: &mut Outcome, lane: &LaneName) {
     if let Outcome::Conflict(Some(stored)) = outcome {
         *stored = lane.as_sent(stored).into();
@@ -93,8 +93,8 @@ impl Item {
 }
 
 impl Refused {
-    /// Refuses an item on which Eureka's servers fail too. They answer 500, after which the sender goes on with the rest
-    /// and does not send this item again.
+    /// Rejects an item that Eureka also fails on. Eureka returns 500, which makes the sender continue with
+    /// the remaining items and not retry this one.
     fn failed(reason: impl ToString) -> Self {
         Self { status: StatusCode::INTERNAL_SERVER_ERROR, reason: reason.to_string() }
     }
@@ -116,7 +116,7 @@ fn checked(state: &AppState, requester: &Requester, mut item: BatchItem, origin:
     };
     match state.permitted(requester, command) {
         Ok(command) => Item::Proposed(action, command),
-        // Eureka's servers know no such member.
+        // Eureka peers do not know the `reason` field.
         Err(forbidden) => {
             let reason = (origin == Origin::Import).then(|| forbidden.to_string());
             Item::Answered(StatusCode::FORBIDDEN, reason)
@@ -124,13 +124,13 @@ fn checked(state: &AppState, requester: &Requester, mut item: BatchItem, origin:
     }
 }
 
-/// A Eureka server gets 200 for a refused registration too: it would ignore the refusal, and send it again and again.
+/// Eureka peers get 200 even for a rejected registration; they would otherwise retry it indefinitely.
 fn registration(app: &str, instance: Option<Document>, origin: Origin) -> Result<Command, Refused> {
     let refused = |refusal, reason| {
         let status = if origin == Origin::Import { refusal } else { StatusCode::OK };
         Refused { status, reason }
     };
-    let document = instance.ok_or_else(|| Refused::failed("it has no instanceInfo"))?;
+    let document = instance.ok_or_else(|| Refused::failed("missing instanceInfo"))?;
     let accepted = document
         .into_registration(app)
         .map_err(|refusal| refused(StatusCode::BAD_REQUEST, refusal.to_string()))?;
@@ -145,7 +145,6 @@ fn registration(app: &str, instance: Option<Document>, origin: Origin) -> Result
     })
 }
 
-/// Makes a command of an item.
 fn command(
     item: &BatchItem,
     instance: Option<Document>,
@@ -154,9 +153,9 @@ fn command(
     if let Some(error) = &item.unreadable {
         return Err(Refused::failed(error));
     }
-    let action = item.action.ok_or_else(|| Refused::failed("it has no action"))?;
+    let action = item.action.ok_or_else(|| Refused::failed("missing action"))?;
     let last_dirty_ms = item.last_dirty_ms;
-    let no_status = || Refused::failed("its status is none");
+    let no_status = || Refused::failed("missing or invalid status");
     let status = item.status.as_ref().map(|word| word.known().ok_or_else(no_status)).transpose();
     let command = match action {
         BatchAction::Register => registration(&item.app, instance, origin)?,

@@ -1,4 +1,4 @@
-//! `PUT` and `DELETE apps/{app}/{id}/status`: set a status override, and remove it.
+//! `PUT` and `DELETE apps/{app}/{id}/status`: set and remove a status override.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,7 +34,8 @@ pub async fn set(
         return drain::one(state, &requester, key, &parameters).await;
     }
     let (origin, last_dirty_ms) = (request::origin(&head.headers), parameters.last_dirty_ms()?);
-    // Eureka's own request has no `until`, and is mostly sent by the process or its hook, not by an operator.
+    // A standard Eureka request has no `until`. It usually comes from the instance or its shutdown hook, not
+    // from an operator.
     let command = match parameters.first("until").as_deref() {
         until @ (None | Some("removed")) => {
             Command::SetStatus { key, status, last_dirty_ms, until_removed: until.is_some(), origin }

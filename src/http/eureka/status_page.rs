@@ -1,4 +1,4 @@
-//! `GET status`: Eureka's own status document, with the fields that have a meaning here.
+//! `GET status`: Eureka's server status document, limited to the fields that apply here.
 
 use axum::http::StatusCode;
 use serde_json::json;

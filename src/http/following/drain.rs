@@ -1,5 +1,5 @@
-//! Drains: `PUT apps/{app}/{id}/status?value=OUT_OF_SERVICE&wait=readers` for one instance, and `POST /api/drains` for many.
-//! Both take instances out of service, and end when no caller uses them any more.
+//! Drain endpoints: `PUT apps/{app}/{id}/status?value=OUT_OF_SERVICE&wait=readers` for one instance, and
+//! `POST /api/drains` for many. Both take instances out of service and complete once no caller uses them.
 
 mod advice;
 mod callers;
@@ -30,12 +30,12 @@ use crate::registry::{Key, Status};
 use crate::runtime::millis;
 use run::{Drain, End, Patience, Progress};
 
-/// Spring Cloud LoadBalancer keeps instances for 35 seconds.
+/// Spring Cloud LoadBalancer caches instances for 35 seconds.
 const USUAL_SETTLE: Duration = Duration::from_secs(40);
 const USUAL_TIMEOUT: Duration = Duration::from_secs(120);
 const LONGEST: Duration = Duration::from_secs(3600);
 const MAX_INSTANCES: usize = 10_000;
-/// An answer names so many callers; it counts the others.
+/// Maximum number of callers or missing instances listed in a response.
 const NAMED: usize = 20;
 
 /// The body of `POST /api/drains`.
@@ -56,10 +56,7 @@ struct Instance {
     id: String,
 }
 
-/// Whether a new status is to be answered only when the callers know it.
-///
-/// # Errors
-/// [`HttpError::BadParameter`] if `wait` has another value than `readers`, or the status is not `OUT_OF_SERVICE`.
+/// Whether a status update requests a drain. `wait=readers` is valid only with `OUT_OF_SERVICE`.
 pub fn is_wanted(parameters: &Parameters<'_>, status: Status) -> Result<bool, HttpError> {
     match parameters.first("wait").as_deref() {
         None => Ok(false),
@@ -68,10 +65,7 @@ pub fn is_wanted(parameters: &Parameters<'_>, status: Status) -> Result<bool, Ht
     }
 }
 
-/// Drains one instance, and answers at the end.
-///
-/// # Errors
-/// [`HttpError`] if a parameter is wrong, or the status is not known to be written.
+/// Drains one instance and responds when the drain ends.
 pub async fn one(
     state: &Arc<AppState>,
     requester: &Requester,
@@ -111,8 +105,8 @@ async fn to_its_end(mut drain: Drain) -> Answer {
     empty(StatusCode::INTERNAL_SERVER_ERROR)
 }
 
-/// `POST /api/drains`: drains many instances at the same time. The answer has a line of JSON whenever something has changed,
-/// and each second; the last one says how it ended.
+/// `POST /api/drains`: drains several instances concurrently. Streams a JSON line on every state change and
+/// once per second; the last line has the outcome.
 pub async fn many(state: &Arc<AppState>, request: Request<Body>) -> Answer {
     let requester = Requester::of(request.extensions());
     // Also accepted in the query, which older versions ignore; they reject an unknown field in the body.

@@ -1,4 +1,4 @@
-//! The state that held requests share: the limit of their number, and the forms in which they wait for the delta.
+//! State shared by long polls: the concurrency limit, and the delta encodings that they are waiting for.
 
 use std::sync::Mutex;
 
@@ -7,14 +7,14 @@ use tokio::sync::Semaphore;
 use crate::eureka::WireFormat;
 use crate::runtime::lock;
 
-/// The places for held requests, and the delta that is encoded once for all of them.
+/// Limits concurrent long polls and lets them share one encoding of the delta.
 pub struct HeldRequests {
     pub places: Semaphore,
-    /// The forms of the delta that they wait for.
+    /// The encodings that waiting requests need.
     awaited: Mutex<Vec<Form>>,
 }
 
-/// A form in which the delta is sent.
+/// The wire format and compression of a delta response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Form {
     pub format: WireFormat,
@@ -26,7 +26,7 @@ impl HeldRequests {
         Self { places: Semaphore::new(most), awaited: Mutex::default() }
     }
 
-    /// Has the delta encoded in this form before the requests are woken.
+    /// Requests that the delta be pre-encoded this way before long polls are woken.
     pub fn prepare(&self, form: Form) {
         let mut awaited = lock(&self.awaited);
         if !awaited.contains(&form) {
@@ -34,7 +34,7 @@ impl HeldRequests {
         }
     }
 
-    /// The forms of which a request has been waiting since the last call.
+    /// Returns and clears the encodings requested since the last call.
     pub fn take_awaited(&self) -> Vec<Form> {
         std::mem::take(&mut *lock(&self.awaited))
     }

@@ -1,7 +1,7 @@
-//! Holds `GET apps/delta` until there is something that the client does not have, if its base URL says `hold-…`.
+//! Long polling for `GET apps/delta`: with `hold-…` in the base URL, the request waits for a change.
 //!
-//! A hold decides only when the answer is sent. The answer is the delta as ever, because a client may have thrown an
-//! earlier one away, and because Java clients fetch everything after any other answer.
+//! A hold only delays the response, which is always the regular delta: the client may have discarded an
+//! earlier one, and Java clients fall back to a full fetch on any other response.
 
 mod client;
 
@@ -28,23 +28,23 @@ use crate::view::Bulk;
 pub use client::LastSent;
 use client::{Awaited, Client};
 
-/// The reason why a hold ended.
+/// Why a long poll ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum End {
     /// There was nothing to wait for.
     AtOnce,
     Change,
     TimeOut,
-    /// The node may hold no requests any more.
+    /// The node stopped serving long polls.
     Released,
-    /// Too many were held already.
+    /// The long poll limit was reached.
     Refused,
 }
 
-/// A request that is to be held.
+/// A long poll for the delta.
 pub struct Hold {
     longest: Duration,
-    /// The names of the applications that the client reads; `None` for all.
+    /// The applications that the client reads; `None` for all.
     names: Option<Vec<AppName>>,
     reads_lanes: bool,
     client: Client,
@@ -52,7 +52,7 @@ pub struct Hold {
 }
 
 impl Hold {
-    /// `None` if the request does not read the delta, or is not to be held.
+    /// Returns `None` unless the request is a delta read with a `hold-` option.
     pub fn new(
         target: &Target,
         path: &str,
@@ -71,18 +71,18 @@ impl Hold {
         Some(Self { longest, names, reads_lanes, client, form })
     }
 
-    /// The longest time from the request to the answer.
+    /// The maximum time from request to response.
     pub fn longest(&self) -> Duration {
         self.longest
     }
 
-    /// Returns once there is something that the client does not have, or when its time is over, of which it has `waited` so
-    /// long already.
+    /// Waits for a change that the client has not seen, or for the timeout, of which `waited` has already
+    /// elapsed.
     pub async fn wait(self, state: &AppState, waited: Duration) {
         let Self { longest, names, reads_lanes, client, form } = self;
         let (held, holds, machine) = (&state.following.held, &state.metrics.holds, &state.state_machine);
         let changes = machine.changes();
-        // Before the first look, so that no change is missed after it.
+        // Subscribe before the first check, so that no change is missed.
         let topics: Vec<Topic> = names.iter().flatten().cloned().map(Topic::App).collect();
         let listener = changes.listen(&topics);
         let reads_baseline = names.is_none() && !reads_lanes;
@@ -97,7 +97,7 @@ impl Hold {
         let end = match client.awaits(newest(), changes.quiet(), longest) {
             Awaited::Nothing => End::AtOnce,
             Awaited::ChangeAfter(index) => {
-                // Other pages are put together for each client, so that there is nothing to prepare.
+                // Filtered pages are built per client, so only the baseline delta is pre-encoded.
                 if reads_baseline {
                     held.prepare(form);
                 }
@@ -118,16 +118,17 @@ impl Hold {
     }
 }
 
-/// A request that is held.
+/// A long poll that is waiting for a change.
 struct Waiting<'h> {
     held: &'h HeldRequests,
     listener: Listener,
-    /// Raised meanwhile.
+    /// Incremented while waiting.
     count: &'h Gauge,
 }
 
 impl Waiting<'_> {
-    /// Waits until `is_there`, but no longer than `longest`, and only until this node has `closed`. `None` if it has.
+    /// Waits until `has_change` is true, `max_wait` elapses or `closed` resolves. Pass `None` for `closed` if
+    /// the node has already stopped serving long polls.
     async fn until(
         &self,
         is_there: impl Fn() -> bool,
@@ -153,7 +154,7 @@ impl Waiting<'_> {
     }
 }
 
-/// Encodes the delta once, before all that wait for it ask for it at the same time.
+/// Encodes the delta once, before all waiting long polls request it concurrently.
 pub async fn encode_awaited_delta(state: Arc<AppState>) {
     let awaited = state.following.held.take_awaited();
     if !awaited.is_empty() {
@@ -161,7 +162,7 @@ pub async fn encode_awaited_delta(state: Arc<AppState>) {
         let encoding = blocking(move || {
             awaited.iter().for_each(|form| drop(view.bulk(Bulk::Delta, form.format, form.gzip)));
         });
-        // If it fails, the first reader encodes it.
+        // On failure, the first reader encodes it instead.
         drop(encoding.await);
     }
 }

@@ -1,4 +1,4 @@
-//! Clients that wait for changes, or are waited for: held reads, watchers and drains.
+//! Change propagation to clients: long polls, watches, reader tracking and drains.
 
 pub mod catch_up;
 pub mod drain;

@@ -1,7 +1,7 @@
-//! The cookie by which a reader is known again, at any node: `rs-registry=<id>.<version>; Path=/`. The version is that of
-//! the answer that the cookie came with.
+//! The cookie that identifies a reader across nodes: `rs-registry=<id>.<version>; Path=/`. The version is
+//! that of the response that set the cookie.
 //!
-//! Netflix's and Spring's clients send it back. It changes nothing in what a client is sent.
+//! Netflix and Spring clients return it. It never affects the content of a response.
 
 use axum::http::{HeaderMap, HeaderValue, header};
 
@@ -13,12 +13,12 @@ const NAME: &str = "rs-registry";
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ReaderCookie {
     pub reader: ReaderId,
-    /// The state that the client was sent, if it has read the answer.
+    /// The version that the client has, assuming that it processed the response.
     pub version: Version,
 }
 
 impl ReaderCookie {
-    /// The cookie that a client sends back. A malformed one counts as none.
+    /// Extracts the cookie from a request. A malformed cookie is ignored.
     pub fn sent(headers: &HeaderMap) -> Option<Self> {
         let cookies = headers.get_all(header::COOKIE).iter().filter_map(|value| value.to_str().ok());
         let pairs = cookies.flat_map(|cookies| cookies.split(';')).filter_map(|pair| pair.split_once('='));

@@ -1,4 +1,4 @@
-//! Recognizes requests that read the registry, and who sends them.
+//! Identifies requests that read the registry, and the clients that send them.
 
 use std::net::IpAddr;
 
@@ -13,13 +13,13 @@ use crate::readers::{Interest, Keeps, Readers, Reading, Requester, is_tool};
 use crate::registry::AppName;
 use crate::view::Lanes;
 
-/// Netflix's client sends the address that it has itself, which shows who is behind a proxy.
+/// The Netflix client sends its own address in this header, which identifies it behind a proxy.
 const IDENTITY: HeaderName = HeaderName::from_static("discoveryidentity-id");
-/// The `User-Agent` of this program's commands begins with this. They look at instances and call none: a script that drains
-/// one after the other would else have to wait for itself.
+/// `User-Agent` prefix of the rs-registry CLI. The CLI never calls instances, so it is not a reader;
+/// otherwise a script that drains instances in sequence would wait for itself.
 const COMMANDS: &str = "rs-registry/";
 
-/// Who sent a request that goes on for long.
+/// The sender of a long-lived request.
 #[derive(Debug, Clone)]
 pub struct ReaderIdentity {
     address: IpAddr,
@@ -27,7 +27,7 @@ pub struct ReaderIdentity {
 }
 
 impl ReaderIdentity {
-    /// `None` for a command of this program.
+    /// Returns `None` for the rs-registry CLI.
     pub fn of<B>(request: &Request<B>, from: IpAddr) -> Option<Self> {
         let headers = request.headers();
         (!is_command(headers)).then(|| Self { address: from, agent: agent(headers).into() })
@@ -48,8 +48,8 @@ fn agent(headers: &HeaderMap) -> &str {
     agent.and_then(|agent| agent.to_str().ok()).unwrap_or_default()
 }
 
-/// Notes that a client reads one application or more. A look at a single instance does not count: it is no copy of the
-/// registry, which a client would use later.
+/// Records that a client is reading one or more applications. Single-instance lookups are not tracked,
+/// because clients do not cache them for routing.
 pub fn begin<B>(readers: &Readers, target: &Target, request: &Request<B>, from: IpAddr) -> Option<Reading> {
     let LeadsTo::Eureka(action) = target.leads_to else {
         return None;
@@ -81,8 +81,8 @@ pub fn begin<B>(readers: &Readers, target: &Target, request: &Request<B>, from: 
     Some(readers.begin(who, interest, keeps(target, action, headers), Instant::now()))
 }
 
-/// What a client reads that sees lanes: an application under each name that it may have there, or else drains in a lane would not
-/// wait for it.
+/// The interest of a client that reads lanes. It covers every lane-qualified name of an application, so that
+/// drains in a lane wait for this client.
 fn interest_in_lanes<'p>(
     target: &Target,
     action: EurekaAction,
@@ -106,10 +106,10 @@ fn interest_in_lanes<'p>(
 fn keeps(target: &Target, action: EurekaAction, headers: &HeaderMap) -> Keeps {
     let user_agent = headers.get(header::USER_AGENT).and_then(|agent| agent.to_str().ok());
     if headers.contains_key(IDENTITY) {
-        // No other program than a client of Eureka sends it.
+        // Only Eureka clients send this header.
         Keeps::List
     } else if user_agent.is_some_and(is_tool) {
-        // A client that has the node hold its read waits for changes, so it has a list.
+        // A tool that long polls is waiting for changes, so it may be caching the registry.
         if target.options.hold.is_some() { Keeps::Unknown } else { Keeps::Nothing }
     } else if action == EurekaAction::Delta || headers.contains_key(header::IF_NONE_MATCH) {
         Keeps::List

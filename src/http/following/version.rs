@@ -1,17 +1,17 @@
-//! The state of the registry that a client was sent. It sends it back in a cookie, so that any node knows what it has read.
+//! The registry version delivered to a client, which returns it in a cookie so that any node can see it.
 
 use std::fmt;
 
-/// A log index of one cluster, written as `17.9f3c21ab`.
+/// A log index qualified by its cluster, formatted as `17.9f3c21ab`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Version {
     pub index: u64,
-    /// Tells the cluster from others that had the same address; 0 if its id is not known.
+    /// Distinguishes clusters that have used the same address; 0 if the cluster ID is unknown.
     pub cluster: u32,
 }
 
 impl Version {
-    /// Whether it is of this cluster, as far as both are known. A cluster gets its id some seconds after it was founded.
+    /// Whether the clusters match or either is unknown. A cluster gets its ID a few seconds after bootstrap.
     pub fn may_be_of(self, cluster: u32) -> bool {
         self.cluster == cluster || self.cluster == 0 || cluster == 0
     }

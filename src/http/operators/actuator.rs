@@ -1,4 +1,4 @@
-//! The paths and documents of Spring Boot's actuator, for probes that expect them.
+//! Spring Boot Actuator endpoints, for probes that expect them.
 
 use axum::http::StatusCode;
 use serde_json::json;
@@ -7,7 +7,7 @@ use crate::http::answer::{Answer, json as json_answer};
 use crate::http::operators::probes;
 use crate::http::state::AppState;
 
-/// `GET /actuator`: links to the paths below it. They have no host: this node does not know what a proxy calls it.
+/// `GET /actuator`: the endpoint index. Links omit the host, because a proxy may expose a different one.
 pub fn index(state: &AppState) -> Answer {
     let base = &*state.config.http_base_path;
     let link = |path: &str, templated| json!({"href": format!("{base}{path}"), "templated": templated});
@@ -20,7 +20,7 @@ pub fn index(state: &AppState) -> Answer {
     json_answer(StatusCode::OK, &json!({"_links": links}))
 }
 
-/// `GET /actuator/health` and `/actuator/health/readiness`: as `/readyz`.
+/// `GET /actuator/health` and `/actuator/health/readiness`: equivalent to `/readyz`.
 pub fn health(state: &AppState) -> Answer {
     match probes::unready(state) {
         None => json_answer(StatusCode::OK, &json!({"status": "UP"})),
@@ -31,7 +31,7 @@ pub fn health(state: &AppState) -> Answer {
     }
 }
 
-/// `GET /actuator/health/liveness`: as `/livez`.
+/// `GET /actuator/health/liveness`: equivalent to `/livez`.
 pub fn liveness(state: &AppState) -> Answer {
     match probes::dead(state) {
         None => json_answer(StatusCode::OK, &json!({"status": "UP"})),

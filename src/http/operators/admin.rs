@@ -1,4 +1,4 @@
-//! The state of the cluster for operators and monitoring, as JSON and as metrics.
+//! Cluster status for operators and monitoring, as JSON and as metrics.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -21,8 +21,8 @@ use crate::runtime::blocking;
 use crate::runtime::millis;
 use crate::storage::DiskPart;
 
-/// `GET /api/cluster`. With `?ask=members` this node first asks the others for their state, which takes 1.5 s if one does
-/// not answer. Without, it shows their latest answers.
+/// `GET /api/cluster`. Shows the last known peer statuses. With `?ask=members`, queries the peers first,
+/// which takes 1.5 s if one is unresponsive.
 pub async fn cluster(state: &AppState, query: Option<&str>) -> Answer {
     let asks = Parameters::new(query).first("ask").as_deref() == Some("members");
     if asks {
@@ -40,7 +40,7 @@ pub fn cluster_state(state: &AppState) -> Value {
     let leads = status.role == Role::Leader;
     let described = state.cluster.peers.descriptions();
     let answers = state.cluster.peers.answers();
-    // Compared now, so that `wait-healthy` sees a difference as soon as the members have reported it.
+    // Compare now, so that `wait-healthy` sees a divergence as soon as the members have reported it.
     let compared = raft::compare_with_peers(consensus, &state.cluster.peers);
     let compared_index = compared.index.max(state.cluster.comparison.borrow().index);
     let nodes: BTreeMap<String, Value> = status
@@ -115,8 +115,7 @@ fn obstacles(state: &AppState) -> Vec<Value> {
     obstacles.map(|obstacle| json!({"code": obstacle.kind.as_str(), "text": obstacle.text})).collect()
 }
 
-/// `GET /metrics`: as OpenMetrics if the client accepts that by name, and else in the older text format, which all others
-/// read.
+/// `GET /metrics`: OpenMetrics if the client explicitly accepts it, otherwise the Prometheus text format.
 pub async fn metrics(state: &AppState, headers: &HeaderMap) -> Answer {
     let accept = request::joined(headers, &header::ACCEPT).unwrap_or_default().to_ascii_lowercase();
     let exposition = if accept.contains("application/openmetrics-text") {
@@ -136,7 +135,7 @@ pub async fn metrics(state: &AppState, headers: &HeaderMap) -> Answer {
     }
 }
 
-/// Reads the gauges, which have their values only when `/metrics` is scraped.
+/// Collects the gauges, which are computed at scrape time.
 fn gauges(state: &AppState, readers: usize) -> Gauges {
     let consensus = &state.consensus;
     let status = consensus.status();

@@ -1,6 +1,6 @@
-//! `GET /api/backup`: everything this node has applied, at one log index, as a file.
+//! `GET /api/backup`: downloads this node's applied state at a single log index.
 //!
-//! The file is encoded while it is sent, so that only a few chunks are in memory beside the shared state.
+//! The file is encoded while it streams, so only a few chunks are held in memory.
 
 use std::io::{self, Write};
 use std::time::Duration;
@@ -24,24 +24,24 @@ use crate::runtime::blocking;
 use crate::storage::low_priority;
 
 const CHUNK_BYTES: usize = 64 * 1024;
-/// Chunks that may wait for a slow reader.
+/// Number of chunks buffered for a slow client.
 const CHUNKS: usize = 4;
-/// A backup that takes longer is cut off: it keeps others from theirs.
+/// Slower backups are aborted, because they block other backups.
 const MAX_DURATION: Duration = Duration::from_secs(600);
-/// How long to wait for a slow reader before its connection is cut off after a failure.
+/// How long to wait for a slow client to accept the error that aborts its download.
 const FAILURE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Sends a backup with everything that was acknowledged before the request, or, with `?consistency=local`, with whatever
-/// this node has.
+/// Streams a backup that includes every write acknowledged before the request. With `?consistency=local`,
+/// streams the local state instead.
 pub async fn backup(state: &AppState, request: Request<Body>) -> Answer {
     let Ok(place) = state.operators.backups.clone().try_acquire_owned() else {
-        return unavailable("another backup of this node is under way; try again, or ask another node");
+        return unavailable("a backup of this node is already in progress; retry later or use another node");
     };
     match Parameters::new(request.uri().query()).first("consistency").as_deref() {
         None | Some("linearizable") => {
             if state.linearizer.wait().await.is_err() {
                 return unavailable(
-                    "no leader with a quorum, or this node is behind it; --consistency local takes what this node has",
+                    "no leader with a quorum, or this node is lagging; use --consistency local to back up its local state",
                 );
             }
         }
@@ -52,7 +52,7 @@ pub async fn backup(state: &AppState, request: Request<Body>) -> Answer {
     let taken_ms = state.wall_clock.epoch_ms();
     let capturing = blocking(move || consensus.capture(&cluster, taken_ms));
     let Ok(Some(captured)) = capturing.await else {
-        return unavailable("this node has nothing yet");
+        return unavailable("this node has no registry data yet");
     };
     state.config.audit.log_backup(&Requester::of(request.extensions()), captured.index());
     stream_of(captured, place)
@@ -76,10 +76,10 @@ fn stream_of(captured: CapturedState, place: OwnedSemaphorePermit) -> Answer {
         let (index, instances) = (captured.index(), captured.instances());
         let written = blocking(move || low_priority(|| captured.write(out))).await.flatten().flatten();
         match written {
-            Ok(()) => tracing::info!(index, instances, "sent a backup"),
+            Ok(()) => tracing::info!(index, instances, "backup sent"),
             Err(error) => {
-                tracing::warn!(%error, index, "a backup was not sent completely");
-                // The error cuts the connection off, so that the client sees an incomplete answer.
+                tracing::warn!(%error, index, "backup transfer failed");
+                // The error aborts the connection, so the client can tell that the backup is incomplete.
                 let _ = timeout(FAILURE_TIMEOUT, sender.send(Err(error))).await;
             }
         }
@@ -90,7 +90,7 @@ fn stream_of(captured: CapturedState, place: OwnedSemaphorePermit) -> Answer {
     with(answer, header::CACHE_CONTROL, HeaderValue::from_static("no-store"))
 }
 
-/// Sends what is written in chunks, and waits while the reader is slow.
+/// A blocking writer that sends chunks to the response body, with backpressure.
 struct ChunkWriter {
     chunk: BytesMut,
     sender: mpsc::Sender<io::Result<Bytes>>,
@@ -104,8 +104,8 @@ impl ChunkWriter {
         let sending = async { timeout_at(self.deadline, self.sender.send(Ok(chunk))).await };
         match self.runtime.block_on(sending) {
             Ok(Ok(())) => Ok(()),
-            Ok(Err(_)) => Err(io::Error::other("the reader has gone away")),
-            Err(_) => Err(io::Error::other("the reader is too slow")),
+            Ok(Err(_)) => Err(io::Error::other("client disconnected")),
+            Err(_) => Err(io::Error::other("client is too slow")),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The dashboard's page and its files. Their headers keep browsers from loading or running anything from elsewhere.
+//! Serves the dashboard's static assets, with headers that block third-party content and scripts.
 
 use std::sync::LazyLock;
 
@@ -11,7 +11,7 @@ use crate::http::tag::is_known;
 use crate::dashboard::{Asset, script_in_page};
 use crate::eureka::accepts_gzip;
 
-/// It also keeps the page's scripts from turning text into markup.
+/// Also enforces Trusted Types, so that scripts cannot inject strings as HTML.
 static CONTENT_SECURITY_POLICY: LazyLock<HeaderValue> = LazyLock::new(|| {
     let policy = format!(
         "default-src 'none'; script-src 'self' '{}'; style-src 'self'; img-src 'self'; connect-src 'self'; \
@@ -19,10 +19,9 @@ static CONTENT_SECURITY_POLICY: LazyLock<HeaderValue> = LazyLock::new(|| {
          require-trusted-types-for 'script'; trusted-types 'none'",
         script_in_page()
     );
-    HeaderValue::from_str(&policy).expect("a policy is plain text")
+    HeaderValue::from_str(&policy).expect("the policy is a valid header value")
 });
 
-/// The page or one of its files.
 pub fn answer(asset: &'static Asset, headers: &HeaderMap) -> Answer {
     let is_packed = accepts_gzip(joined(headers, &header::ACCEPT_ENCODING).as_deref());
     let form = if is_packed { "-gzip" } else { "" };
@@ -49,7 +48,7 @@ pub fn answer(asset: &'static Asset, headers: &HeaderMap) -> Answer {
         .fold(data(answer), |answer, (name, value)| with(answer, name, value))
 }
 
-/// Keeps browsers from taking data for a page.
+/// Stops browsers from sniffing a response as HTML.
 pub fn data(answer: Answer) -> Answer {
     with(answer, header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"))
 }

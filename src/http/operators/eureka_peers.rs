@@ -1,4 +1,4 @@
-//! The state of the Eureka servers that this cluster replicates to.
+//! Status of the Eureka peers that this cluster replicates to.
 
 use serde_json::{Value, json};
 

@@ -1,4 +1,4 @@
-//! From the node's own pages to their handlers.
+//! Dispatches the non-Eureka routes to their handlers.
 
 use std::borrow::Cow;
 use std::convert::identity;

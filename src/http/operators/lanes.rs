@@ -16,7 +16,7 @@ use crate::view::View;
 
 #[derive(Debug, Serialize)]
 struct Answered {
-    /// The log's clock, epoch milliseconds.
+    /// Log time, in epoch milliseconds.
     now_ms: i64,
     lanes: Vec<Lane>,
 }
@@ -24,16 +24,16 @@ struct Answered {
 #[derive(Debug, PartialEq, Eq, Serialize)]
 struct Lane {
     name: String,
-    /// When the first of its present instances registered, epoch milliseconds of the log's clock.
+    /// Registration time of the lane's oldest current instance, in epoch milliseconds of log time.
     since_ms: i64,
     applications: Vec<Application>,
 }
 
 #[derive(Debug, PartialEq, Eq, Serialize)]
 struct Application {
-    /// The name that its client gives it.
+    /// The name that the client sent.
     name: String,
-    /// The name by which everybody can read it.
+    /// The lane-qualified name, which any client can look up.
     registered_as: String,
     instances: usize,
     up: usize,
@@ -50,7 +50,7 @@ pub async fn list(state: &AppState) -> Answer {
     }
 }
 
-/// All lanes in ascending order of their names.
+/// Returns all lanes, sorted by name.
 fn lanes(view: &View) -> Vec<Lane> {
     let mut lanes: BTreeMap<&str, Lane> = BTreeMap::new();
     for app in view.applications() {
@@ -89,7 +89,7 @@ mod tests {
 
     #[test]
     fn a_lane_has_its_applications_and_its_oldest_instance() {
-        let of = |lane: &str, app| LaneName::parse(lane).expect("a lane").metadata(app);
+        let of = |lane: &str, app| LaneName::parse(lane).expect("valid lane name").metadata(app);
         let view = View::default().update(
             &[
                 put("BOWLING-LANE-API", "1", Metadata::default(), 1),

@@ -1,4 +1,4 @@
-//! The state that open dashboards share: the latest event, and the figures for the next ones.
+//! State shared by open dashboards: the latest event and the time series for future events.
 
 use std::sync::{Arc, Mutex};
 
@@ -10,7 +10,7 @@ use crate::runtime::lock;
 
 const MAX_VIEWERS: usize = 100;
 
-/// The latest event, and what the next ones are made from.
+/// Broadcasts dashboard events to a limited number of viewers.
 pub struct Live {
     pub latest: watch::Sender<Latest>,
     pub series: Mutex<Series>,
@@ -21,7 +21,7 @@ pub struct Live {
 pub enum Latest {
     Nothing,
     Event(Bytes),
-    /// The node stops: all streams end.
+    /// The node is shutting down; all streams end.
     End,
 }
 
@@ -36,7 +36,7 @@ impl Default for Live {
 }
 
 impl Live {
-    /// Ends all streams, and refuses new ones.
+    /// Ends all streams and rejects new ones.
     pub fn close(&self) {
         self.places.close();
         self.latest.send_replace(Latest::End);

@@ -1,5 +1,5 @@
-//! Changes of the membership, at any node. A body must have the Content-Type of JSON, which a page of another site cannot
-//! make a browser send without a preflight request.
+//! Membership changes, accepted by any node. Bodies must have a JSON Content-Type, which prevents CSRF:
+//! browsers cannot send it cross-site without a preflight request.
 
 use axum::body::Body;
 use axum::http::{Request, StatusCode};
@@ -38,7 +38,7 @@ struct Successor {
 #[serde(deny_unknown_fields)]
 struct Nothing {}
 
-/// `POST /api/cluster/members`, of `{"node_id": 4, "peer_addr": "host:port"}`.
+/// `POST /api/cluster/members` with body `{"node_id": 4, "peer_addr": "host:port"}`.
 pub async fn add(state: &AppState, request: Request<Body>) -> Answer {
     let requester = Requester::of(request.extensions());
     match request_body::json::<NewMember>(state, request).await {
@@ -50,7 +50,7 @@ pub async fn add(state: &AppState, request: Request<Body>) -> Answer {
     }
 }
 
-/// `POST /api/cluster/members/{id}/promote`, of `{}`.
+/// `POST /api/cluster/members/{id}/promote` with body `{}`.
 pub async fn promote(state: &AppState, id: &str, request: Request<Body>) -> Answer {
     let requester = Requester::of(request.extensions());
     match (id.parse(), request_body::json::<Nothing>(state, request).await) {
@@ -62,7 +62,7 @@ pub async fn promote(state: &AppState, id: &str, request: Request<Body>) -> Answ
     }
 }
 
-/// `POST /api/cluster/members/{id}/address`, of `{"peer_addr": "host:port"}`.
+/// `POST /api/cluster/members/{id}/address` with body `{"peer_addr": "host:port"}`.
 pub async fn set_address(state: &AppState, id: &str, request: Request<Body>) -> Answer {
     let requester = Requester::of(request.extensions());
     match (id.parse(), request_body::json::<NewAddress>(state, request).await) {
@@ -84,7 +84,7 @@ pub async fn remove(state: &AppState, id: &str, request: Request<Body>) -> Answe
     }
 }
 
-/// `POST /api/cluster/transfer-leader`, of `{}` or `{"to": 2}`.
+/// `POST /api/cluster/transfer-leader` with body `{}` or `{"to": 2}`.
 pub async fn transfer_leader(state: &AppState, request: Request<Body>) -> Answer {
     let requester = Requester::of(request.extensions());
     match request_body::json::<Successor>(state, request).await {
@@ -96,7 +96,7 @@ pub async fn transfer_leader(state: &AppState, request: Request<Body>) -> Answer
 async fn change(state: &AppState, requester: &Requester, change: MembershipChange) -> Answer {
     let (consensus, peers) = (state.consensus.clone(), state.cluster.peers.clone());
     let (audit, requester) = (state.config.audit, requester.clone());
-    // A task of its own, so that the audit has a line even if the client does not wait. Its timeouts end it.
+    // Spawned so that the audit line is written even if the client disconnects. Timeouts bound the task.
     let changing = tokio::spawn(async move {
         let changed = if requester.connection.has_ended() {
             Err(MembershipError::Refused(ProposeError::ClientGone.to_string()))
@@ -121,5 +121,5 @@ async fn change(state: &AppState, requester: &Requester, change: MembershipChang
 }
 
 fn invalid_id(id: &str) -> Answer {
-    json_answer(StatusCode::BAD_REQUEST, &json!({"error": format!("{id:?} is not the id of a node")}))
+    json_answer(StatusCode::BAD_REQUEST, &json!({"error": format!("invalid node ID {id:?}")}))
 }

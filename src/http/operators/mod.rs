@@ -1,4 +1,4 @@
-//! The node's own pages, for operators and their programs.
+//! Operator endpoints: health checks, metrics, the dashboard and the admin API.
 
 mod actuator;
 mod admin;

@@ -1,4 +1,4 @@
-//! `GET /api/overrides`: all status overrides, also those that wait for an instance that is away.
+//! `GET /api/overrides`: all status overrides, including those whose instance is not currently registered.
 
 use std::collections::BTreeMap;
 
@@ -17,8 +17,7 @@ use crate::http::state::AppState;
 use crate::registry::{AppName, Registry, Status};
 use crate::runtime::blocking;
 
-/// # Errors
-/// [`HttpError::BadName`] if no application can have the name in `app`.
+/// Lists the overrides, optionally filtered by `?app=`.
 pub async fn list(state: &AppState, query: Option<&str>) -> Result<Answer, HttpError> {
     let app = Parameters::new(query).first("app").map(|app| AppName::parse(&app)).transpose()?;
     let Ok(Ok(_place)) = timeout(MAX_WAIT, state.operators.listings.acquire()).await else {
@@ -35,10 +34,7 @@ pub async fn list(state: &AppState, query: Option<&str>) -> Result<Answer, HttpE
     })
 }
 
-/// `GET /serverinfo/statusoverrides`: the overrides by instance id, as Eureka has them.
-///
-/// # Errors
-/// As [`read::consistency`].
+/// `GET /serverinfo/statusoverrides`: overrides by instance ID, in Eureka's format.
 pub async fn by_instance(state: &AppState, query: Option<&str>) -> Result<Answer, HttpError> {
     read::consistency(state, &Parameters::new(query)).await?;
     let overrides = |registry: &Registry| {

@@ -1,4 +1,4 @@
-//! The health checks `/livez` and `/readyz`.
+//! The `/livez` and `/readyz` health checks.
 
 use axum::http::StatusCode;
 
@@ -10,7 +10,7 @@ use crate::raft::{Obstacle, ObstacleKind};
 use crate::standing::Clients;
 use crate::storage::DiskPart;
 
-/// `/livez` fails only if a restart of the process would help.
+/// `/livez` fails only if restarting the process would help.
 pub fn live(state: &AppState) -> Answer {
     match dead(state) {
         None => text(StatusCode::OK, "text/plain", "ok\n"),
@@ -18,12 +18,12 @@ pub fn live(state: &AppState) -> Answer {
     }
 }
 
-/// The reason why this process has to be restarted, if it has to. Normally it then exits by itself.
+/// Why this process needs a restart, if it does. It normally exits on its own in that case.
 pub fn dead(state: &AppState) -> Option<String> {
     if state.standing.is_stopping() { None } else { state.consensus.needs_restart() }
 }
 
-/// `/readyz` succeeds if this node knows a leader, has caught up and is not stopping. Else the body has the reason.
+/// `/readyz` succeeds if this node knows a leader, has caught up and is not shutting down.
 /// With `exclude=quorum`, it also succeeds without a leader, as long as this node can serve reads.
 pub fn ready(state: &AppState, query: Option<&str>) -> Answer {
     let reason = match excludes_quorum(&Parameters::new(query)) {
@@ -54,7 +54,7 @@ fn excludes_quorum(parameters: &Parameters<'_>) -> Result<bool, String> {
     Ok(is_excluded)
 }
 
-/// Like [`unready`], except that the lack of a leader is not a reason.
+/// Like [`not_ready_reason`], but does not require a leader.
 fn unready_for_reads(state: &AppState) -> Option<String> {
     if state.standing.is_stopping() {
         return unready(state);
@@ -74,25 +74,25 @@ fn unready_for_reads(state: &AppState) -> Option<String> {
     is_removed.then(|| "this node is not a cluster member".to_owned())
 }
 
-/// The reason, and below it the obstacles with what to do about them.
+/// Formats the reason, followed by one line per readiness blocker.
 fn unreadiness(reason: &str, obstacles: &[Obstacle]) -> String {
     let obstacles = obstacles.iter().filter(|obstacle| obstacle.kind != ObstacleKind::Stopping);
     let lines = obstacles.map(|obstacle| format!("- {}\n", obstacle.text));
     std::iter::once(format!("not ready: {reason}\n")).chain(lines).collect()
 }
 
-/// The body for a node that serves, with a line for each part of the disk that fails. Everybody may read it, so other warnings are left out.
+/// The body for a ready node, with one line per disk failure. Other warnings are omitted because the endpoint
+/// is unauthenticated.
 fn readiness(failing: &[String]) -> String {
     let warnings = failing.iter().map(|reason| format!("but {reason}\n"));
     std::iter::once("ready\n".to_owned()).chain(warnings).collect()
 }
 
-/// The parts of this node's disk that cannot be written, with the reason.
+/// Returns the error for each part of this node's storage that cannot be written.
 pub fn failing(state: &AppState) -> Vec<String> {
     DiskPart::ALL.iter().filter_map(|part| state.consensus.disk_failure(*part)).collect()
 }
 
-/// The reason why this node is not ready, if it is not.
 pub fn unready(state: &AppState) -> Option<String> {
     if state.standing.is_stopping() {
         Some("this node is stopping".to_owned())

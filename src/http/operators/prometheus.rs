@@ -1,5 +1,5 @@
-//! `GET /api/prometheus`: all instances as targets for Prometheus' `http_sd_configs`, with the labels that its
-//! `eureka_sd_configs` makes, so that relabelling rules for those go on working.
+//! `GET /api/prometheus`: instances as targets for Prometheus `http_sd_configs`. The labels match those of
+//! `eureka_sd_configs`, so existing relabeling rules keep working.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,7 +24,7 @@ use crate::view::View;
 
 const PREFIX: &str = "__meta_eureka_app_instance_";
 
-/// A group of one target, because each has labels of its own.
+/// One target per group, because each target has its own labels.
 #[derive(Debug, PartialEq, Eq, Serialize)]
 struct Group {
     targets: [String; 1],
@@ -39,7 +39,7 @@ pub async fn answer(state: &Arc<AppState>, query: Option<&str>) -> Answer {
         }
     }
     if !state.standing.now().serves(Clients::Believe) {
-        // Prometheus keeps its targets after an error, and would take over an empty or old list.
+        // Prometheus keeps its targets on an error, but would accept an empty or stale list.
         return HttpError::NotCaughtUp.into();
     }
     let Ok(Ok(_place)) = timeout(MAX_WAIT, state.operators.listings.acquire()).await else {
@@ -68,7 +68,7 @@ fn group(app: &AppName, id: &InstanceId, registration: &Registration) -> Group {
     if endpoint.is_secure {
         labels.insert("__scheme__".to_owned(), "https".to_owned());
     }
-    // As by `eureka_sd_configs`, an instance without an open port is a target all the same.
+    // Like `eureka_sd_configs`, include instances that have no enabled port.
     let port = endpoint.port.map_or(instance.port.number, i32::from);
     let target = address(&instance.host_name, port);
     add_fields(&mut labels, id, registration, &instance);
@@ -111,8 +111,8 @@ fn add_fields(
     labels.extend(fields.map(|(name, value)| (format!("{PREFIX}{name}"), value)));
 }
 
-/// Named as by `eureka_sd_configs`, which reads XML: there `_` is `__`, and `:` is `_.003a`. Characters that no label may
-/// have then become `_`.
+/// Label names match `eureka_sd_configs`, which reads XML, where `_` is escaped as `__` and `:` as `_.003a`.
+/// Characters that are invalid in a label name then become `_`.
 fn add_metadata(labels: &mut BTreeMap<String, String>, prefix: &str, metadata: &Metadata) {
     for (name, value) in metadata.iter() {
         let name = element_name(name).replace(|character: char| !character.is_ascii_alphanumeric(), "_");
@@ -121,7 +121,7 @@ fn add_metadata(labels: &mut BTreeMap<String, String>, prefix: &str, metadata: &
 }
 
 fn address(host: &str, port: i32) -> String {
-    // As Prometheus joins them: an IPv6 address needs brackets.
+    // Like Prometheus, put IPv6 addresses in brackets.
     if let Some(address) = scoped_ipv6(host) {
         format!("[{address}]:{port}")
     } else if host.contains(':') && !host.starts_with('[') {

@@ -1,4 +1,4 @@
-//! `GET /api/readers`: the clients that read the registry, at all nodes.
+//! `GET /api/readers`: the clients that read the registry, across all nodes.
 
 use axum::http::StatusCode;
 use serde_json::{Value, json};
@@ -12,8 +12,8 @@ use crate::raft::{ClusterReaders, NodeId};
 use crate::readers::{Interest, ReaderInfo, ReaderQuery};
 use crate::runtime::millis;
 
-/// With `?behind=INDEX` only those that were not sent this log index yet, and with `?name=NAME` only those that read this
-/// application or VIP by its name.
+/// `?behind=INDEX` selects readers that have not received that log index. `?name=NAME` selects readers that
+/// request that application or VIP by name.
 pub async fn list(state: &AppState, query: Option<&str>) -> Answer {
     let query = match parse(&Parameters::new(query)) {
         Ok(query) => query,
@@ -28,10 +28,10 @@ fn parse(parameters: &Parameters<'_>) -> Result<ReaderQuery, String> {
     for (name, value) in parameters.pairs() {
         match name.as_str() {
             "behind" => {
-                query.behind = Some(value.parse().map_err(|_| "behind has to be a log index".to_owned())?)
+                query.behind = Some(value.parse().map_err(|_| "behind must be a log index".to_owned())?)
             }
             "name" => query.name = value,
-            _ => return Err(format!("there is no parameter {name:?}; there are behind and name")),
+            _ => return Err(format!("unknown parameter {name:?}; expected behind or name")),
         }
     }
     Ok(query)
@@ -93,10 +93,10 @@ mod tests {
         let wanted = ReaderQuery { behind: Some(7), name: "ORDERS".to_owned(), ..ReaderQuery::default() };
         assert_eq!(parse("behind=7&name=ORDERS"), Ok(wanted));
         assert_eq!(parse(""), Ok(ReaderQuery::default()));
-        assert_eq!(parse("behind=x"), Err("behind has to be a log index".to_owned()));
+        assert_eq!(parse("behind=x"), Err("behind must be a log index".to_owned()));
         assert_eq!(
             parse("app=A"),
-            Err("there is no parameter \"app\"; there are behind and name".to_owned())
+            Err("unknown parameter \"app\"; expected behind or name".to_owned())
         );
     }
 }

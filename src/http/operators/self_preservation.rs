@@ -1,4 +1,4 @@
-//! The state of self-preservation: where it is in force, since when, why, and which instances it keeps.
+//! Self-preservation status: the scopes where it is active, since when and why, and the instances it holds.
 
 use serde_json::{Value, json};
 
@@ -7,7 +7,7 @@ use crate::metrics::SelfPreservationScope;
 use crate::registry::{Key, LaneName, Registry, Scope, SelfPreservation};
 use crate::runtime::millis;
 
-/// Instances named for each scope. The number of all is shown too.
+/// Maximum number of instances listed per scope. The total is reported separately.
 const MOST_NAMED: usize = 100;
 
 /// For `/api/cluster`.
@@ -47,7 +47,7 @@ fn scope_json(registry: &Registry, scope: &Scope, in_force: &SelfPreservation, n
         "for_ms": now_ms.saturating_sub(in_force.since_ms).max(0),
         "silent": silence.silent,
         "leases": silence.leases,
-        "reason": format!("{} of {} leases of {scope} fell silent together", silence.silent, silence.leases),
+        "reason": format!("{} of {} leases of {scope} missed heartbeats at the same time", silence.silent, silence.leases),
         "held": held.len(),
         "held_instances": named,
     })
@@ -58,7 +58,7 @@ pub fn in_force(state: &AppState) -> Vec<SelfPreservationScope> {
     let now_ms = state.health.now_ms();
     state.state_machine.with_registry(|registry| {
         let in_force = registry.self_preservation().map(|(scope, in_force)| SelfPreservationScope {
-            // The metric's only label is `application`, so a site appears as the pattern of its applications' names.
+            // The metric's only label is `application`, so a site appears as a wildcard application name.
             application: scope
                 .site()
                 .map(|site| site.application("*"))

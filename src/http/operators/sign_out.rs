@@ -1,5 +1,5 @@
-//! `GET /api/dashboard/sign-out?from=NAME`: has a browser forget the password of this user. It does so only if the password
-//! is refused, and then asks for another one.
+//! `GET /api/dashboard/sign-out?from=NAME`: makes the browser forget this user's password. Browsers discard
+//! Basic credentials only after a 401, and then prompt for new ones.
 
 use axum::http::request::Parts;
 
@@ -8,11 +8,11 @@ use crate::http::answer::ask_who;
 use crate::http::answer::{Answer, redirect};
 use crate::http::request::Parameters;
 
-/// What people see who enter no other name.
+/// Shown when the user cancels the login prompt.
 const SIGNED_OUT: &str = "<!doctype html><html lang=\"en\"><title>rs-registry</title><h1>You are signed out.</h1>\
     <p><a href=\"../../\">Sign in again</a></p>";
 
-/// Refuses the user who wants to leave, and sends anybody else to the dashboard.
+/// Returns 401 for the user who is signing out, and redirects any other user to the dashboard.
 pub fn answer(head: &Parts) -> Answer {
     let from = Parameters::new(head.uri.query()).first("from");
     let principal = Requester::of(&head.extensions).principal;

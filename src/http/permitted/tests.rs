@@ -12,21 +12,21 @@ use crate::http::HttpService;
 use crate::http::route_table::{Access, EUREKA, PAGES, Verb};
 use crate::node::leading_node;
 
-/// What a route does for somebody without the right to write the application.
+/// How a route treats a user without write permission for the application.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Rule {
     Refuses,
-    /// A renewal, and nothing else that the request says.
+    /// Extends the lease and ignores the rest of the request.
     Renews,
     RefusesItems,
-    /// It needs the role admin, which no applications limit.
+    /// Requires the admin role, which is not scoped to applications.
     NeedsAdmin,
     WritesNothing,
     /// Depends on the alert; `tests/cluster/alerts.rs` covers it.
     NeedsAlert,
 }
 
-/// Every route that is not only read.
+/// Every route that requires more than the read role.
 const RULES: [(&str, Rule); 21] = [
     ("POST /eureka/apps/{app}", Rule::Refuses),
     ("PUT /eureka/apps/{app}/{id}", Rule::Renews),
@@ -51,7 +51,7 @@ const RULES: [(&str, Rule); 21] = [
     ("GET /api/backup", Rule::NeedsAdmin),
 ];
 
-/// Applications as people spell them in a URL, and whether the user of these tests may write them.
+/// Application names as spelled in a URL, and whether the test user may write them.
 const NAMES: [(&str, bool); 9] = [
     ("ORDERS", true),
     ("orders-eu", true),
@@ -80,10 +80,10 @@ async fn send(
     let body = if body.is_null() { Body::empty() } else { Body::from(body.to_string()) };
     let request =
         Request::builder().method(method).uri(path).header(header::CONTENT_TYPE, "application/json");
-    let mut request = request.body(body).expect("a request");
+    let mut request = request.body(body).expect("valid request");
     request.extensions_mut().insert(Requester { principal: Some(Arc::new(who)), ..Requester::default() });
     let (head, body) = service.answer(request).await.into_parts();
-    (head.status, body.collect().await.expect("a whole answer").to_bytes())
+    (head.status, body.collect().await.expect("complete body").to_bytes())
 }
 
 fn instance(app: &str, vip: &str, secure_vip: &str) -> Value {
@@ -94,14 +94,14 @@ fn instance(app: &str, vip: &str, secure_vip: &str) -> Value {
     }})
 }
 
-/// A request to a route, about an application as it is spelled in a URL.
+/// Builds a request to `route` for an application name as spelled in a URL.
 fn request(route: &str, spelled: &str) -> (Method, String, Value) {
-    let (method, path) = route.split_once(' ').expect("a method and a path");
+    let (method, path) = route.split_once(' ').expect("route has a method and a path");
     let plain = spelled.split(';').next().unwrap_or_default();
-    let app = percent_encoding::percent_decode_str(plain).decode_utf8().expect("a name").into_owned();
+    let app = percent_encoding::percent_decode_str(plain).decode_utf8().expect("UTF-8").into_owned();
     let (query, body) = match route {
         "POST /eureka/apps/{app}" => ("", instance(&app, "", "")),
-        // Newer than the registration, after which a client is asked for a new one.
+        // A timestamp newer than the registration normally makes the client re-register.
         "PUT /eureka/apps/{app}/{id}" => ("?status=DOWN&lastDirtyTimestamp=1700000000001", Value::Null),
         "PUT /eureka/apps/{app}/{id}/metadata" => ("?version=2", Value::Null),
         "PUT /eureka/apps/{app}/{id}/status" => ("?value=OUT_OF_SERVICE", Value::Null),
@@ -112,7 +112,7 @@ fn request(route: &str, spelled: &str) -> (Method, String, Value) {
         _ => ("", Value::Null),
     };
     let path = path.replace("{app}", spelled).replace("{name}", spelled).replace("{id}", "i-1");
-    (method.parse().expect("a method"), path + query, body)
+    (method.parse().expect("valid method"), path + query, body)
 }
 
 #[test]
@@ -130,21 +130,21 @@ fn each_route_that_writes_has_a_rule() {
     routes.retain(|route, access| !route.starts_with("GET ") || *access == Access::Admin);
     for (route, access) in &routes {
         let rule = RULES.iter().find(|(known, _)| known == route).map(|(_, rule)| *rule);
-        let rule = rule.unwrap_or_else(|| panic!("say in RULES who may use {route}"));
+        let rule = rule.unwrap_or_else(|| panic!("add an entry for {route} to RULES"));
         let needs_admin = matches!(access, Access::Admin | Access::Operations);
         assert_eq!(rule == Rule::NeedsAdmin, needs_admin, "{route}");
     }
-    assert_eq!(RULES.len(), routes.len(), "a rule for a route that is gone");
+    assert_eq!(RULES.len(), routes.len(), "RULES lists a route that no longer exists");
 }
 
 #[tokio::test]
 async fn each_request_that_writes_needs_the_right_for_its_application() {
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::tempdir().expect("create temp dir");
     let node = leading_node(dir.path()).await;
     let service = node.http_service();
     for (spelled, is_allowed) in NAMES {
         for (route, rule) in RULES {
-            // A drain takes a while.
+            // Drains are slow, so run only one.
             if route == "POST /api/drains" && is_allowed && spelled != "ORDERS" {
                 continue;
             }
@@ -160,12 +160,12 @@ async fn each_request_that_writes_needs_the_right_for_its_application() {
                     let told =
                         body.starts_with("user orders-team may not ") && body.contains("ORDERS, ORDERS-*");
                     assert!(told, "{body}");
-                    // So that the next request finds what it is about.
+                    // Repeat as an unrestricted user to set up the state that the next request needs.
                     let (status, _) = ask(unlimited()).await;
                     assert!(status.is_success(), "{route} {spelled}: {status}");
                 }
                 (Rule::Refuses, true) => assert!(status.is_success(), "{route} {spelled}: {status} {body}"),
-                // The client has something new to say, and is asked to register only if that counts.
+                // The newer timestamp triggers re-registration only if the renewal is authorized.
                 (Rule::Renews, true) => assert_eq!(status, StatusCode::NOT_FOUND, "{spelled}"),
                 (Rule::Renews, false) => assert_eq!((status, &*body), (StatusCode::OK, ""), "{spelled}"),
                 _ => assert_eq!(status, StatusCode::BAD_REQUEST, "{route}"),
@@ -176,7 +176,7 @@ async fn each_request_that_writes_needs_the_right_for_its_application() {
 
 #[tokio::test]
 async fn a_registration_needs_the_right_for_each_of_its_names() {
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::tempdir().expect("create temp dir");
     let node = leading_node(dir.path()).await;
     let service = node.http_service();
     for (app, vip, secure_vip, status) in [
@@ -185,7 +185,7 @@ async fn a_registration_needs_the_right_for_each_of_its_names() {
         ("ORDERS", "cart", "", 403),
         ("ORDERS", "orders, cart", "", 403),
         ("ORDERS", "orders", "orders,Cart", 403),
-        // The URL names an application of the team, and the body another one.
+        // The URL names a permitted application, but the body names another.
         ("CART", "orders", "orders", 400),
     ] {
         let request = (Method::POST, "/eureka/apps/ORDERS".to_owned(), instance(app, vip, secure_vip));
@@ -196,7 +196,7 @@ async fn a_registration_needs_the_right_for_each_of_its_names() {
 
 #[tokio::test]
 async fn a_drain_of_several_is_refused_as_a_whole() {
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::tempdir().expect("create temp dir");
     let node = leading_node(dir.path()).await;
     let service = node.http_service();
     let register = |app| request("POST /eureka/apps/{app}", app);
@@ -215,7 +215,7 @@ async fn a_drain_of_several_is_refused_as_a_whole() {
 
 #[tokio::test]
 async fn each_item_of_a_batch_is_refused_by_itself() {
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::tempdir().expect("create temp dir");
     let node = leading_node(dir.path()).await;
     let service = node.http_service();
     let item = |app: &str, action: &str| {
@@ -235,10 +235,10 @@ async fn each_item_of_a_batch_is_refused_by_itself() {
     assert_eq!(status, StatusCode::OK);
     let answer: Value = serde_json::from_slice(&body).expect("JSON");
     let codes = |app: usize| -> Vec<u64> {
-        let items = answer["responseList"].as_array().expect("a list").iter().skip(app).step_by(2);
-        items.map(|item| item["statusCode"].as_u64().expect("a status")).collect()
+        let items = answer["responseList"].as_array().expect("array").iter().skip(app).step_by(2);
+        items.map(|item| item["statusCode"].as_u64().expect("numeric status code")).collect()
     };
     assert_eq!((codes(0), codes(1)), (vec![200; 5], vec![403, 403, 200, 403, 403]));
-    // Eureka's servers refuse an answer with a member that they do not know.
+    // Eureka servers reject responses with unknown fields.
     assert!(!body.windows(8).any(|bytes| bytes == b"\"reason\""), "{answer}");
 }

@@ -6,14 +6,14 @@ use super::*;
 use crate::config::BasePath;
 use crate::registry::AppName;
 
-/// A line for each path: its `Allow` header, and for each method the role, the metrics' label and the handler, or `-` if
-/// the path does not have that method.
+/// One line per path: its `Allow` header, then the role, metrics label and handler for each method, with `-`
+/// for an unsupported method.
 const ROUTES: &str = include_str!("expected_routes.txt");
 
 const METHODS: [Method; 7] =
     [Method::GET, Method::HEAD, Method::OPTIONS, Method::POST, Method::PUT, Method::DELETE, Method::PATCH];
 
-/// The line of a path in `expected_routes.txt`.
+/// Renders the `expected_routes.txt` line for a path.
 fn line(path: &str) -> String {
     let mut groups: Vec<(String, Vec<String>)> = Vec::new();
     let mut allow = String::new();
@@ -45,7 +45,7 @@ fn path_of(line: &str) -> &str {
     line.split(' ').next().unwrap().trim_end_matches(':')
 }
 
-/// A difference is one that clients, permissions or dashboards notice.
+/// Any difference here is visible to clients, permissions or metrics dashboards.
 #[test]
 fn each_request_has_its_role_label_and_handler() {
     for expected in ROUTES.lines() {
@@ -70,7 +70,7 @@ fn each_route_has_its_line() {
     }
 }
 
-/// Below these as a base path, the same pages are found as without it.
+/// Aliases of other servers' endpoints. They are valid base paths, because they resolve to the same handlers.
 const OF_OTHER_SERVERS: [&str; 3] = ["health", "info", "management"];
 
 #[test]
@@ -141,7 +141,7 @@ fn options_may_stand_after_the_prefix() {
 #[test]
 fn the_applications_of_an_option_are_those_of_the_path() {
     let path = "/eureka/v2/only-b+A%2F/hold-1s/apps";
-    let applications = Target::new(&Method::GET, path).options.applications(path).expect("two applications");
+    let applications = Target::new(&Method::GET, path).options.applications(path).expect("only- is set");
     assert_eq!(applications.iter().map(AppName::as_str).collect::<Vec<_>>(), ["A/", "B"]);
 }
 

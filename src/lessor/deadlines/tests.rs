@@ -1,4 +1,4 @@
-//! Deadlines with given times.
+//! Tests of lease deadlines, driven by explicit timestamps.
 
 use super::*;
 use crate::registry::{AppName, InstanceId};
@@ -42,7 +42,7 @@ fn a_shorter_duration_takes_effect_at_once() {
     deadlines.renew(&key("a"), &lease(90_000, 1), Known::Renewed, 0);
     deadlines.renew(&key("a"), &lease(1000, 2), Known::Renewed, 0);
     assert_eq!(due(&mut deadlines, 1000), [(key("a"), 2)]);
-    assert_eq!(due(&mut deadlines, 90_000), [(key("a"), 2)], "still undecided, so once more, not twice");
+    assert_eq!(due(&mut deadlines, 90_000), [(key("a"), 2)], "should be retried exactly once");
 }
 
 #[test]
@@ -123,7 +123,7 @@ fn a_renewal_ends_a_hold() {
     assert_eq!(silent(&deadlines), 0);
     assert_eq!(due(&mut deadlines, 6_000), [(key("a"), 2)]);
     deadlines.release(&Scope::Cluster, |_| false, |_, _| 7_000);
-    assert!(due(&mut deadlines, 6_900).is_empty(), "it was not held any more");
+    assert!(due(&mut deadlines, 6_900).is_empty(), "the renewal should have released the hold");
 }
 
 #[test]
@@ -164,9 +164,9 @@ fn remaining_leases_are_known_wherever_the_first_check_ended() {
         deadlines.renew(&key(&place.to_string()), &lease(1000, 1), Known::Renewed, 0);
     }
     deadlines.renew(&key("later"), &lease(1100, 1), Known::Renewed, 0);
-    // Each lease is checked once when it falls silent.
+    // Each lease is checked once when it becomes overdue.
     assert!((0..1000).step_by(100).all(|now_ms| due(&mut deadlines, now_ms).is_empty()));
-    assert_eq!(due(&mut deadlines, 1100).len(), DUE_AT_ONCE, "just all of the first bucket");
+    assert_eq!(due(&mut deadlines, 1100).len(), DUE_AT_ONCE, "exactly the first bucket");
     assert!(deadlines.is_behind(1100));
     assert_eq!(due(&mut deadlines, 1100), [(key("later"), 1)]);
     assert!(!deadlines.is_behind(1100));

@@ -1,4 +1,4 @@
-//! Self-preservation in simulated time, see [`World`].
+//! Self-preservation tests in simulated time; see [`Simulation`].
 
 mod world;
 
@@ -124,7 +124,7 @@ fn held_leases_end_when_all_are_replaced_and_not_before() {
     assert_eq!(world.in_force(), ["application APP-0"]);
     world.start(&[10]);
     world.pass(DURATION_MS);
-    assert!(world.ended.is_empty(), "half of them may be alive behind a broken network");
+    assert!(world.ended.is_empty(), "the unreplaced half may still be alive behind a partition");
     world.start(&[10]);
     world.pass(SLACK_MS);
     assert_eq!(world.ended.keys().copied().collect::<Vec<_>>(), (0..20).collect::<Vec<_>>());
@@ -142,7 +142,7 @@ fn leases_still_silent_at_the_end_have_a_whole_duration_to_come_back() {
     world.pass(DURATION_MS - INTERVAL_MS);
     assert!(world.ended.is_empty());
     world.pass(INTERVAL_MS + SLACK_MS);
-    assert_eq!(world.ended.keys().collect::<Vec<_>>(), [&0, &1], "they did not come back");
+    assert_eq!(world.ended.keys().collect::<Vec<_>>(), [&0, &1], "unrenewed leases should expire");
 }
 
 #[test]
@@ -166,7 +166,7 @@ fn a_new_leader_continues_until_enough_leases_are_renewed() {
     world.pass(DURATION_MS + INTERVAL_MS);
     world.change_leader();
     world.pass(DURATION_MS + INTERVAL_MS);
-    assert_eq!((world.in_force(), world.begun), (vec!["the cluster".to_owned()], 1), "never ended");
+    assert_eq!((world.in_force(), world.begun), (vec!["the cluster".to_owned()], 1), "stays active");
     world.silent.clear();
     world.pass(INTERVAL_MS + TICK_MS);
     assert!(world.in_force().is_empty(), "{:?}", world.in_force());
@@ -278,7 +278,7 @@ fn a_leader_change_during_a_partial_network_fault_expires_nothing() {
     assert_eq!((world.in_force(), world.ended.len()), (vec!["the cluster".to_owned()], 0));
 }
 
-/// Ranges of clients that fall silent one after the other, each with its length in milliseconds.
+/// A sequence of partitions: the range of disconnected clients and the duration in milliseconds.
 fn cuts() -> impl Strategy<Value = Vec<(Range<usize>, u64)>> {
     let cut = (0..40_usize, 1..40_usize, 1..1_500_000_u64);
     vec(cut.prop_map(|(from, length, ms)| (from..(from + length).min(40), ms)), 1..6)
@@ -287,8 +287,8 @@ fn cuts() -> impl Strategy<Value = Vec<(Range<usize>, u64)>> {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(60))]
 
-    /// Whatever happens, no lease ends before its duration, and those that stay silent end within the longest
-    /// hold. After that, self-preservation is no longer in force.
+    /// No lease expires early, and every lease that stays overdue expires within the maximum hold time, after
+    /// which self-preservation is inactive.
     #[test]
     fn no_lease_is_held_for_longer_than_the_longest_hold(cuts in cuts(), leader_changes in any::<bool>()) {
         let mut world = World::new(settings(), &[3, 5, 7, 10, 15]);
@@ -307,13 +307,13 @@ proptest! {
             prop_assert!(*silent_for_ms <= DURATION_MS + HOLD_MS + SLACK_MS, "{place}: {silent_for_ms}");
         }
         for place in &world.silent {
-            prop_assert!(world.ended.contains_key(place), "{place} stays");
+            prop_assert!(world.ended.contains_key(place), "lease {place} did not expire");
         }
         prop_assert!(world.in_force().is_empty(), "{:?}", world.in_force());
     }
 
-    /// All clients are cut off for less than the longest hold. The registry can have any shape, unless it is too
-    /// small.
+    /// All clients are partitioned for less than the maximum hold time. Holds for any distribution of
+    /// instances across applications, given the minimum registry size.
     #[test]
     fn a_cut_of_all_clients_ends_no_lease(
         sizes in vec(1..8_usize, 2..10),

@@ -1,4 +1,4 @@
-//! Copies a data directory before a recovery changes it, so that the operator can go back.
+//! Backs up a data directory before recovery modifies it, so that the operator can roll back.
 
 use std::fs::{self, File};
 use std::io;
@@ -6,14 +6,11 @@ use std::path::{Path, PathBuf};
 
 use crate::dir_lock::sync_dir;
 
-/// The parts that a node starts from. Everything else is derived from them.
+/// The entries that a node needs in order to start. Everything else is derived from them.
 const NEEDED: [&str; 3] = ["MARKER", "log", "snapshot"];
 
-/// Copies the data into a new directory `name` inside `dir`, durably. An existing copy of that name is
-/// complete and is kept.
-///
-/// # Errors
-/// If the file system fails.
+/// Durably copies the data to the subdirectory `name`. The copy is renamed into position when complete, so
+/// an existing one is reused.
 pub fn keep(dir: &Path, name: &str) -> io::Result<PathBuf> {
     let kept = dir.join(name);
     if kept.exists() {

@@ -1,4 +1,4 @@
-//! Interprets a Eureka server's answer to a batch.
+//! Interprets a Eureka peer's response to a replication batch.
 
 use hyper::StatusCode;
 
@@ -9,21 +9,20 @@ use crate::registry::Key;
 /// The result of sending a batch.
 #[derive(Debug, PartialEq, Eq)]
 pub enum BatchResult {
-    /// The server accepted it and answered each item. There are no responses if the answer cannot be read.
+    /// The peer accepted the batch. Holds one response per item, or none if the body could not be parsed.
     Accepted(Vec<ItemResponse>),
-    /// The batch has to be sent again, for this reason: the server is unreachable, busy, or refuses this cluster's
-    /// credentials.
+    /// The batch must be retried: the peer is unreachable or busy, or it rejected our credentials.
     Retry(String),
-    /// The server cannot read the batch; this is its reason.
+    /// The peer rejected the contents of the batch.
     Refused(String),
 }
 
-/// One item of a batch that was sent.
+/// An item of a batch that has been sent.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SentItem {
     pub key: Key,
     pub action: BatchAction,
-    /// Whether another item of the batch registers the same instance.
+    /// Whether the batch also contains a registration for this instance.
     pub is_registered: bool,
 }
 
@@ -38,52 +37,52 @@ impl BatchResult {
                 Ok(responses) if responses.len() == sent => Self::Accepted(responses),
                 _ => Self::Accepted(Vec::new()),
             },
-            StatusCode::SERVICE_UNAVAILABLE => Self::Retry("it is busy (503)".to_owned()),
+            StatusCode::SERVICE_UNAVAILABLE => Self::Retry("peer is busy (503)".to_owned()),
             StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => Self::Retry(format!(
-                "it does not let this cluster in ({}): see user and password",
+                "authentication failed ({}): check the user and password",
                 answer.status
             )),
             StatusCode::NOT_FOUND | StatusCode::METHOD_NOT_ALLOWED => {
-                Self::Retry(format!("there is no Eureka server at this URL ({})", answer.status))
+                Self::Retry(format!("no Eureka server at this URL ({})", answer.status))
             }
             status if status.is_redirection() => {
-                Self::Retry(format!("it redirects to another URL ({status}): configure that one"))
+                Self::Retry(format!("peer returned a redirect ({status}): configure the target URL instead"))
             }
             StatusCode::BAD_GATEWAY
             | StatusCode::GATEWAY_TIMEOUT
             | StatusCode::REQUEST_TIMEOUT
             | StatusCode::TOO_MANY_REQUESTS => {
-                Self::Retry(format!("it cannot answer now ({})", answer.status))
+                Self::Retry(format!("peer is temporarily unavailable ({})", answer.status))
             }
-            status => Self::Refused(format!("it refuses the batch ({status})")),
+            status => Self::Refused(format!("peer rejected the batch ({status})")),
         }
     }
 }
 
-/// What the response to one item requires.
+/// The follow-up that an item's response requires.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Reaction<'a> {
     Nothing,
-    /// The instance has to be registered: the server does not know it, or only an older version.
+    /// Register the instance: the peer does not have it, or has an older version.
     Register,
-    /// The server has a newer version of the instance, which this cluster adopts.
+    /// Adopt the peer's newer version of the instance.
     Adopt(&'a ItemResponse),
-    /// The item failed and is not sent again, for this reason.
+    /// The item failed and is not retried.
     Refused(String),
 }
 
-/// Decides as Eureka's servers do among each other.
+/// Mirrors how Eureka servers handle each other's replication responses.
 pub fn reaction<'a>(sent: &SentItem, response: &'a ItemResponse) -> Reaction<'a> {
     match (sent.action, response.status_code) {
         (_, 200..=299) | (BatchAction::Cancel, 404) => Reaction::Nothing,
         (_, 404) if sent.is_registered => Reaction::Nothing,
         (_, 404) => Reaction::Register,
         (BatchAction::Heartbeat, _) if response.entity.is_some() => Reaction::Adopt(response),
-        (action, status) => Reaction::Refused(format!("{action:?} of {}: {status}", sent.key)),
+        (action, status) => Reaction::Refused(format!("{action:?} of {} failed: {status}", sent.key)),
     }
 }
 
-/// Joins an error and its causes into one line.
+/// Formats an error and its source chain on one line.
 fn with_causes(error: &HttpClientError) -> String {
     let mut text = error.to_string();
     let mut cause = std::error::Error::source(error);

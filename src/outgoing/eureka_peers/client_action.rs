@@ -1,9 +1,8 @@
-//! The actions of clients on an instance.
+//! The client operations that are replicated to Eureka peers.
 
 use crate::changes::What;
 use crate::registry::{Cause, Origin};
 
-/// An action of a client on an instance.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ClientAction {
     Registered,
@@ -14,8 +13,8 @@ pub enum ClientAction {
 }
 
 impl ClientAction {
-    /// The actions in a change, in the order in which they are sent. There are none if it came from another server, was imported,
-    /// or was decided here.
+    /// Returns the client actions in a change, in send order. Changes that were replicated, imported or
+    /// initiated by this cluster yield none.
     pub fn all_of(what: &What) -> impl Iterator<Item = Self> + use<> {
         let action = match what {
             What::Instance { cause, .. } => match cause {
@@ -29,7 +28,7 @@ impl ClientAction {
             What::SelfPreservation { .. } | What::Alert(_) => None,
         };
         let ends_override = action == Some(Self::Registered) && ends_override(what);
-        // That server still has the override.
+        // The peer still has the override that this registration cleared.
         ends_override.then_some(Self::StatusRemoved).into_iter().chain(action)
     }
 }

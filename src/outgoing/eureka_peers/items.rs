@@ -1,11 +1,12 @@
-//! Makes the items of a batch from the pending actions on an instance and from its present registration.
+//! Builds batch items from an instance's pending actions and its current registration.
 
 use super::outbox::{Entry, StatusAction};
 use crate::eureka::{BatchAction, OutgoingItem};
 use crate::registry::{LeaseOwner, Registration};
 
-/// The items for one instance, in the order in which they apply; `held` is its present registration. There are none if
-/// they have become needless: a lease that expired here expires there too, and the server that renews it now reports it.
+/// Returns the items for one instance, in the order they must be applied. Obsolete actions yield none: a
+/// lease that expired here also expires on the peer, and a lease owned by another server is replicated by
+/// that server.
 pub fn items<'r>(entry: &'r Entry, held: Option<&'r Registration>) -> Vec<OutgoingItem<'r>> {
     let mut items = Vec::new();
     let (app, id) = (entry.key.app.as_str(), entry.key.id.as_str());
@@ -19,7 +20,7 @@ pub fn items<'r>(entry: &'r Entry, held: Option<&'r Registration>) -> Vec<Outgoi
         instance: None,
     };
     let pending = entry.pending;
-    // An instance that was cancelled here and is now renewed at another server has moved there.
+    // An instance that deregistered here and is now owned by a peer has migrated; do not cancel it there.
     let is_elsewhere = held.is_some_and(|held| held.lease.owner == LeaseOwner::Peer);
     if pending.cancelled && !is_elsewhere {
         items.push(cancellation);
@@ -39,7 +40,7 @@ pub fn items<'r>(entry: &'r Entry, held: Option<&'r Registration>) -> Vec<Outgoi
         }
         None => {}
     }
-    // The registration is the last item: its status takes both the client's own status and the override into account.
+    // The registration goes last, because its status reflects both the reported status and the override.
     if pending.registered {
         items.push(OutgoingItem { action: BatchAction::Register, instance: Some(held), ..of_held });
     } else if pending.renewed && held.lease.owner.is_client() {
@@ -99,9 +100,9 @@ mod tests {
         let mut held = plain_registration(&key_of("DEMO", "d-1"));
         held.lease.owner = LeaseOwner::Peer;
         assert_eq!(actions(&[ClientAction::Renewed], Some(&held)), []);
-        // It was cancelled here because it moved there.
+        // It deregistered here because it migrated to the peer.
         assert_eq!(actions(&[ClientAction::Cancelled], Some(&held)), []);
-        // An operator's override here applies there too, and so does new metadata.
+        // Operator overrides and metadata updates are still replicated.
         assert_eq!(
             actions(&[ClientAction::Renewed, ClientAction::StatusSet], Some(&held)),
             [BatchAction::StatusUpdate]

@@ -1,9 +1,9 @@
-//! Outgoing replication: sends the changes that clients make here to Eureka servers, as these do among each other. So this
-//! cluster can be one of their peers while services move from one to the other.
+//! Outbound replication to Eureka servers, using Eureka's peer replication protocol. This lets the cluster
+//! act as one of their peers during a migration.
 //!
-//! The [sender] follows the history of changes, and [looks](renewals) for renewals. A new leader [finds](resume) what a server has
-//! not received in the registry. Changes that another server replicated to this cluster, and imported ones, are not passed on.
-//! Neither are lanes: they belong to the developers of this cluster, or to yet another one.
+//! The [sender] subscribes to the change feed and [scans](renewals) for renewals. A new leader
+//! [reconstructs](resume) a peer's backlog from the registry. Replicated and imported changes are not
+//! forwarded. Neither are lanes, which belong to this cluster's developers or to another site.
 
 mod answer;
 mod client_action;
@@ -27,37 +27,35 @@ use status::{Health, Queue};
 
 pub use status::{PeerCounts, PeerStatus};
 
-/// A configured Eureka server cannot be used. Messages have its URL without credentials.
+/// A Eureka peer is misconfigured. Messages include its URL, without credentials.
 #[derive(Debug, thiserror::Error)]
 pub enum EurekaPeersError {
-    #[error("cannot read the password of the Eureka server {peer} in {}", file.display())]
+    #[error("cannot read password file {} for Eureka peer {peer}", file.display())]
     PasswordFile { peer: Box<str>, file: PathBuf, source: io::Error },
-    #[error("the password of the Eureka server {peer} cannot be used: it {source}")]
+    #[error("Eureka peer {peer} {source}")]
     Password { peer: Box<str>, source: ServerUrlError },
-    #[error("cannot make a client for the Eureka server {peer}")]
+    #[error("cannot create HTTP client for Eureka peer {peer}")]
     Client { peer: Box<str>, source: Box<HttpClientError> },
 }
 
-/// The configured Eureka servers.
+/// The configured replication targets.
 #[derive(Debug, Default)]
 pub struct EurekaPeers(Vec<Arc<EurekaPeer>>);
 
-/// One Eureka server, or another cluster.
+/// A replication target: a Eureka server or another cluster.
 #[derive(Debug)]
 pub struct EurekaPeer {
-    /// Each leads to the same registry. There is one at least.
+    /// Alternative URLs for the same registry. Never empty.
     urls: Vec<ServerUrl>,
-    /// The first URL as text, by which all nodes identify the server.
+    /// The first URL, which identifies the peer on every node.
     name: Box<str>,
     client: HttpClient,
-    /// `None` while another node leads.
+    /// `None` unless this node is the leader.
     queue: Mutex<Option<Queue>>,
     health: Mutex<Health>,
 }
 
 impl EurekaPeers {
-    /// # Errors
-    /// [`EurekaPeersError`] if a file cannot be read or used.
     pub fn new(configured: &[config::EurekaPeer]) -> Result<Self, EurekaPeersError> {
         let peers = configured.iter().map(|peer| EurekaPeer::new(peer).map(Arc::new));
         Ok(Self(peers.collect::<Result<_, _>>()?))

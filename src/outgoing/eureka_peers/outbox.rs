@@ -1,7 +1,7 @@
-//! The changes that one Eureka server has not received yet: one entry for each instance, with what clients did to it.
+//! The replication backlog of one Eureka peer, coalesced to one entry per instance.
 //!
-//! The content of a change is read from the registry when it is sent. So a server that was unreachable for long gets only
-//! the latest state.
+//! Entries record only which actions are pending; the payload is read from the registry at send time. A peer
+//! that recovers from a long outage therefore receives only the latest state.
 
 use std::collections::{HashMap, VecDeque};
 
@@ -11,14 +11,14 @@ use tokio::time::Instant;
 use super::client_action::ClientAction;
 use crate::registry::Key;
 
-/// The last action on a status override.
+/// The most recent action on a status override.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum StatusAction {
     Set,
     Removed,
 }
 
-/// The pending actions on one instance, in the order in which they are sent.
+/// The pending actions for one instance. Fields are in send order.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Pending {
     pub cancelled: bool,
@@ -39,9 +39,8 @@ impl Pending {
         }
     }
 
-    /// Combines these actions with later ones.
     fn and(self, later: Self) -> Self {
-        // A cancellation makes all earlier actions obsolete.
+        // A cancellation supersedes all earlier actions.
         if later.cancelled {
             return later;
         }
@@ -53,7 +52,7 @@ impl Pending {
         }
     }
 
-    /// Whether a server that does not receive this shows its clients something else.
+    /// Whether the actions change what the peer's clients see, as opposed to only renewing the lease.
     fn is_change(self) -> bool {
         self.cancelled || self.status.is_some() || self.registered
     }
@@ -65,9 +64,9 @@ pub struct Entry {
     pub key: Key,
     pub pending: Pending,
     since: Instant,
-    /// The same by the log's clock, in epoch milliseconds, for [`Outbox::progress_ms`].
+    /// `since` in log time (epoch milliseconds), for [`Outbox::progress_ms`].
     since_ms: i64,
-    /// The server may never have received this instance, so that even a renewal counts as a change.
+    /// The peer may never have seen this instance, so even a renewal counts as a change.
     is_first: bool,
 }
 
@@ -80,31 +79,31 @@ impl Entry {
 #[derive(Debug, Default)]
 pub struct Outbox {
     entries: HashMap<Key, Entry, RandomState>,
-    /// The order in which changes are sent, which is that of the log.
+    /// Send queue for changes, in log order.
     changes: VecDeque<Key>,
-    /// The same of renewals. Those that have become changes since are in both.
+    /// Send queue for renewals. A renewal that was later upgraded to a change is in both queues.
     renewals: VecDeque<Key>,
-    /// The time of the last change that was noted.
+    /// Log time of the most recently recorded change.
     last_ms: i64,
 }
 
 impl Outbox {
-    /// Makes an empty outbox for a server that is up to date at this time of the log's clock, in epoch milliseconds.
+    /// Creates an empty outbox for a peer that is up to date as of log time `now_ms`.
     pub fn up_to_date_at(now_ms: i64) -> Self {
         Self { last_ms: now_ms, ..Self::default() }
     }
 
-    /// Notes an action of a client. `at_ms` is the time by the log's clock.
+    /// Records a client action that happened at log time `at_ms`.
     pub fn note(&mut self, key: &Key, action: ClientAction, at_ms: i64) {
         self.add(key, Pending::of(action), at_ms, false);
     }
 
-    /// Notes an instance that the server may never have received.
+    /// Enqueues an instance that the peer may never have seen.
     pub fn introduce(&mut self, key: &Key) {
         self.add(key, Pending::of(ClientAction::Renewed), i64::MIN, true);
     }
 
-    /// Notes that the server needs the registration of an instance.
+    /// Enqueues a full registration of the instance.
     pub fn register(&mut self, key: &Key) {
         self.note(key, ClientAction::Registered, self.last_ms);
     }
@@ -123,7 +122,7 @@ impl Outbox {
                     self.entries.insert(key.clone(), Entry { pending, is_first, ..waiting });
                     return;
                 }
-                // The time of the renewal that was waiting must not make the change look older.
+                // Use the new timestamps: the queued renewal must not make the change appear older.
                 Entry { pending, is_first, ..noted }
             }
         };
@@ -132,7 +131,8 @@ impl Outbox {
         self.entries.insert(key.clone(), entry);
     }
 
-    /// Takes the entries for the next batch, at most `most`. Changes come first, but renewals get up to half of the places.
+    /// Dequeues up to `limit` entries. Changes go first, but up to half of the batch is reserved for
+    /// renewals.
     pub fn take(&mut self, most: usize) -> Vec<Entry> {
         let is_renewal = |key: &Key| self.entries.get(key).is_some_and(|entry| !entry.is_change());
         let renewals = self.renewals.iter().filter(|key| is_renewal(key)).take(most / 2).count();
@@ -152,7 +152,7 @@ impl Outbox {
         taken
     }
 
-    /// Takes back entries that were not delivered, before anything else is noted. They are sent first again.
+    /// Returns undelivered entries to the front of the queue. Must be called before recording anything else.
     pub fn put_back(&mut self, entries: Vec<Entry>) {
         for entry in entries.into_iter().rev() {
             let order = if entry.is_change() { &mut self.changes } else { &mut self.renewals };
@@ -161,34 +161,33 @@ impl Outbox {
         }
     }
 
-    /// Forgets instances with nothing to send since this time of the log's clock, unless `is_there` says that they still exist.
+    /// Drops entries queued before log time `before_ms` whose instances no longer exist.
     pub fn forget(&mut self, before_ms: i64, is_there: impl Fn(&Key) -> bool) {
         self.entries.retain(|key, entry| entry.since_ms >= before_ms || is_there(key));
         self.changes.retain(|key| self.entries.contains_key(key));
         self.renewals.retain(|key| self.entries.contains_key(key));
     }
 
-    /// The time, by the log's clock in epoch milliseconds, up to which the server has received all client actions. `None` if
-    /// it has not yet received every instance once.
+    /// Returns the log time (epoch milliseconds) up to which the peer has received every client action, or
+    /// `None` until the initial sync is complete.
     pub fn progress_ms(&self) -> Option<i64> {
         match self.first_change().map_or(self.last_ms, |entry| entry.since_ms) {
             i64::MIN => None,
-            // Further changes may have the same time as the last one.
+            // Subtract one because further changes may share this timestamp.
             undelivered_ms => Some(undelivered_ms.saturating_sub(1)),
         }
     }
 
-    /// The number of instances with pending actions.
     pub fn len(&self) -> usize {
         self.entries.len()
     }
 
-    /// Since when the oldest change waits.
+    /// When the oldest pending change was enqueued.
     pub fn oldest_change(&self) -> Option<Instant> {
         self.first_change().map(|entry| entry.since)
     }
 
-    /// The first change is also the oldest.
+    /// The queue is in log order, so its first change is the oldest.
     fn first_change(&self) -> Option<&Entry> {
         self.changes.front().and_then(|key| self.entries.get(key))
     }

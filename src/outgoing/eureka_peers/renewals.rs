@@ -1,6 +1,7 @@
 //! Finds renewed leases by scanning the view, because the change feed omits renewals.
 //!
-//! A renewal is identified by its sequence, never by its timestamp: log time need not change between two entries.
+//! A renewal is identified by its sequence number, never by its timestamp: log time may not change between
+//! two entries.
 
 use std::collections::HashMap;
 
@@ -33,8 +34,8 @@ impl Renewals {
         self.reported.insert(key.clone(), renew_seq);
     }
 
-    /// Returns the instances with an unreported renewal. The view must include every renewal up to `sequence`, and may
-    /// include later ones.
+    /// Returns the instances with an unreported renewal. The view must include every renewal up to
+    /// `sequence`, and may include later ones.
     pub fn find(&mut self, view: &View, sequence: u64) -> Vec<Key> {
         let mut found = Vec::new();
         for app in view.applications().filter(|app| app.lane().is_none()) {

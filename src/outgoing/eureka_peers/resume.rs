@@ -1,4 +1,5 @@
-//! Finds the changes that a server lacks when this node begins to lead, or when the history does not reach back far enough.
+//! Reconstructs a peer's backlog after a leader change, or when the change feed no longer reaches back far
+//! enough.
 
 use std::sync::Arc;
 
@@ -7,19 +8,20 @@ use super::outbox::Outbox;
 use crate::registry::{DELTA_RETENTION_MS, Key, LaneApp, Registration, Registry};
 use crate::view::View;
 
-/// The registry at one moment. It is shared and not copied, so that it is locked only shortly.
+/// A point-in-time snapshot of the registry. It shares the view instead of copying it, to keep the lock
+/// short.
 pub struct Resume {
     now_ms: i64,
-    /// The server has everything up to this time of the log's clock; `None` for a new server.
+    /// Log time up to which the peer has received everything. `None` for a new peer.
     received_ms: Option<i64>,
-    /// The instances that clients cancelled since then. Older cancellations do not matter: at a server that missed them, the
-    /// leases have expired.
+    /// Instances that clients deregistered since then. Older deregistrations do not matter: those leases have
+    /// expired on the peer by now.
     cancelled: Vec<(i64, Key)>,
     view: Arc<View>,
 }
 
 impl Resume {
-    /// The view is that of the registry.
+    /// `view` must be consistent with `registry`.
     pub fn after(received_ms: Option<i64>, registry: &Registry, view: Arc<View>) -> Self {
         let now_ms = registry.now_ms();
         let since_ms = received_ms.unwrap_or_else(|| now_ms.saturating_sub(DELTA_RETENTION_MS));
@@ -34,12 +36,13 @@ impl Resume {
         Self { now_ms, received_ms, cancelled: cancelled.collect(), view }
     }
 
-    /// The log's clock at that moment.
+    /// Log time of the snapshot.
     pub fn now_ms(&self) -> i64 {
         self.now_ms
     }
 
-    /// The changes that the server lacks. The exact actions are not known, so all are sent that may have been.
+    /// Builds the backlog. The exact actions are unknown, so it includes every action that could have
+    /// occurred.
     pub fn outbox(self) -> Outbox {
         let mut outbox = Outbox::up_to_date_at(self.now_ms);
         let since_ms = self.received_ms.unwrap_or(self.now_ms.saturating_sub(DELTA_RETENTION_MS));
@@ -65,7 +68,7 @@ impl Resume {
             let actions = match held.map(|held| held.registration().overridden) {
                 None => &[ClientAction::Cancelled][..],
                 Some(Some(_)) => &[ClientAction::StatusSet, ClientAction::Registered],
-                // There may have been an override that was removed meanwhile.
+                // An override may have been removed in the meantime.
                 Some(None) => &[ClientAction::StatusRemoved, ClientAction::Registered],
             };
             actions.iter().for_each(|action| outbox.note(&key, *action, at_ms));

@@ -1,4 +1,4 @@
-//! Sends the changes to one Eureka server, one batch after the other, so that they arrive in their order.
+//! Replicates changes to one Eureka peer. Only one batch is in flight at a time, which preserves ordering.
 
 use std::mem::take;
 use std::sync::Arc;
@@ -28,38 +28,38 @@ use crate::runtime::millis;
 use crate::state_machine::StateMachine;
 
 pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
-/// The same timeout as between Netflix's servers.
+/// Matches the timeout that Netflix Eureka uses between peers.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
 const LONGEST_PAUSE: Duration = Duration::from_secs(5);
 
 const PATH: &str = "/peerreplication/batch/";
-/// Headers by which Eureka's servers recognise each other.
+/// Headers that Eureka servers use to identify themselves to their peers.
 const IDENTITY_NAME: HeaderName = HeaderName::from_static("discoveryidentity-name");
 const IDENTITY_VERSION: HeaderName = HeaderName::from_static("discoveryidentity-version");
 
-/// How often it is looked for renewals. They are sent together, as Eureka's servers do it.
+/// How often to scan for renewals. They are batched, as Eureka does.
 const RENEWALS_INTERVAL: Duration = Duration::from_secs(1);
-/// With more entries, those of instances that are gone for long are forgotten: at the server, their leases have expired.
+/// Above this size, old entries for removed instances are dropped; their leases have expired on the peer.
 const MANY_ENTRIES: usize = 100_000;
 
 struct Sender<'s> {
     peer: &'s EurekaPeer,
     machine: &'s StateMachine,
     proposer: &'s Proposer,
-    /// The outbox has all changes up to here.
+    /// Change feed position up to which the outbox is filled.
     position: Position,
     outbox: Outbox,
     renewals: Renewals,
-    /// The largest number of instances in a batch. It becomes smaller when the server refuses a batch.
+    /// Current limit on instances per batch. Halved when the peer rejects a batch.
     most: usize,
     pause: Duration,
-    /// The place of the URL that is used, and how many have failed since the last batch that the server accepted.
+    /// Index of the URL in use, and the number of failed attempts since the last accepted batch.
     url: usize,
     failed_urls: usize,
 }
 
-/// Says that nothing is sent from here any more, when it is dropped.
+/// Clears the published queue status on drop, to show that this node has stopped replicating.
 struct Sending<'p>(&'p EurekaPeer);
 
 impl Drop for Sending<'_> {
@@ -68,7 +68,7 @@ impl Drop for Sending<'_> {
     }
 }
 
-/// A batch that is ready to be sent, and the entries that it was made of.
+/// An encoded batch and the outbox entries it was built from.
 struct PreparedBatch {
     entries: Vec<Entry>,
     sent: Vec<SentItem>,
@@ -101,7 +101,7 @@ impl Receiver for EurekaPeer {
 }
 
 impl<'s> Sender<'s> {
-    /// Begins with the changes that the server has not received from the former leader, or with all instances.
+    /// Starts from the progress that the previous leader stored, or with a full sync if there is none.
     async fn begin(peer: &'s EurekaPeer, machine: &'s StateMachine, proposer: &'s Proposer) -> Self {
         let (position, resume, view, sequence) = machine.with_registry(|registry| {
             let received_ms = registry.peer_progress().get(&peer.name).copied();
@@ -125,7 +125,7 @@ impl<'s> Sender<'s> {
                 self.find_renewals().await;
                 look_at = Instant::now() + RENEWALS_INTERVAL;
             }
-            // After the renewals: a registration that comes with one makes it needless.
+            // Runs after the renewal scan, so that a registration supersedes the accompanying renewal.
             self.find_changes().await;
             self.publish_queue();
             if self.outbox.len() == 0 {
@@ -160,7 +160,7 @@ impl<'s> Sender<'s> {
     async fn find_changes(&mut self) {
         loop {
             let Ok(part) = self.machine.changes().after(self.position, &[]) else {
-                // There were more changes than are kept.
+                // The change feed has been truncated past our position.
                 *self = Self::begin(self.peer, self.machine, self.proposer).await;
                 return;
             };
@@ -238,7 +238,7 @@ impl<'s> Sender<'s> {
                 self.failed_urls += 1;
                 let is_unreachable = self.failed_urls >= self.peer.urls.len();
                 self.failed(&reason, is_unreachable);
-                // The next URL is tried at once, until all have failed.
+                // Fail over to the next URL immediately; back off only after all of them have failed.
                 if is_unreachable {
                     tokio::time::sleep(self.pause).await;
                     self.pause = (self.pause * 2).min(LONGEST_PAUSE);
@@ -258,7 +258,7 @@ impl<'s> Sender<'s> {
             counts.items += items as u64;
         });
         if health.set_reachable(true) {
-            tracing::info!(peer = %self.peer.name, "the Eureka server receives changes");
+            tracing::info!(peer = %self.peer.name, "Eureka peer is reachable");
         }
     }
 
@@ -269,19 +269,19 @@ impl<'s> Sender<'s> {
         if is_unreachable && health.set_reachable(false) {
             tracing::warn!(
                 peer = %self.peer.name, reason,
-                "changes cannot be sent to the Eureka server; they wait until it accepts them"
+                "replication to Eureka peer failed; queueing changes until it recovers"
             );
         }
     }
 
-    /// A server refuses a whole batch for one item that it cannot read. Halving the batches finds that item.
+    /// A peer rejects a whole batch if it cannot parse one item. Bisect to isolate that item.
     fn refused(&mut self, entries: Vec<Entry>, reason: &str) {
         self.peer.health().note_error(reason.to_owned(), Instant::now());
         match &entries[..] {
             [one] => {
                 tracing::warn!(
                     peer = %self.peer.name, instance = %one.key, reason,
-                    "the Eureka server refuses a change, and misses it"
+                    "Eureka peer rejected a change; dropping it"
                 );
                 self.peer.health().count(|counts| counts.refused += 1);
             }
@@ -292,7 +292,7 @@ impl<'s> Sender<'s> {
         }
     }
 
-    /// Handles the responses to the items. Returns those with a newer version of an instance.
+    /// Handles the per-item responses and returns those that carry a newer version of an instance.
     fn react<'r>(
         &mut self,
         sent: &[SentItem],
@@ -314,7 +314,7 @@ impl<'s> Sender<'s> {
         adopted
     }
 
-    /// Takes newer versions of instances into the registry, as if the server had replicated them to this cluster.
+    /// Applies newer versions of instances as if the peer had replicated them to this cluster.
     async fn adopt(&self, adopted: Vec<(Key, &ItemResponse)>) {
         let commands: Vec<Command> =
             adopted.iter().flat_map(|(key, response)| self.adoption(key, response)).collect();
@@ -325,8 +325,8 @@ impl<'s> Sender<'s> {
         if let Err(error) =
             self.proposer.propose_all(&commands, &Author::default(), &ClientConnection::default()).await
         {
-            // The response to the next renewal has it again.
-            tracing::debug!(%error, "newer instances of a Eureka server are not adopted yet");
+            // The response to the next renewal will carry the instance again.
+            tracing::debug!(%error, "failed to adopt newer instances from Eureka peer");
         }
     }
 

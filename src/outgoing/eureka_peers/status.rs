@@ -1,4 +1,4 @@
-//! The status of a Eureka server, for operators and metrics.
+//! Replication status of a Eureka peer, for operators and metrics.
 
 use std::time::Duration;
 
@@ -13,44 +13,44 @@ pub struct Health {
     counts: PeerCounts,
 }
 
-/// The changes and renewals that the leader has not sent yet.
+/// The leader's backlog of unsent changes and renewals.
 #[derive(Debug, Clone, Copy)]
 pub struct Queue {
-    /// The number of instances with changes or renewals.
+    /// Number of instances with pending changes or renewals.
     pub length: usize,
-    /// Since when the oldest change waits.
+    /// When the oldest pending change was enqueued.
     pub oldest_change: Option<Instant>,
-    /// The server has all changes up to this time of the log's clock, epoch milliseconds.
+    /// Log time (epoch milliseconds) up to which the peer has received all changes.
     pub progress_ms: Option<i64>,
 }
 
-/// The numbers of batches and items since this node was started.
+/// Replication counters since this node started.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct PeerCounts {
-    /// Batches that the server accepted.
+    /// Batches that the peer accepted.
     pub batches: u64,
-    /// Changes and renewals in them.
+    /// Changes and renewals in the accepted batches.
     pub items: u64,
-    /// Items that the server refused or could not read.
+    /// Items that the peer rejected or could not parse.
     pub refused: u64,
-    /// Batches that had to be sent again, for example because the server did not answer.
+    /// Batches that needed a retry, for example after a timeout.
     pub failed: u64,
-    /// Instances that were adopted from the server, because it had a newer version.
+    /// Instances for which the peer's newer version was adopted.
     pub adopted: u64,
 }
 
-/// The status of one Eureka server, as this node sees it.
+/// This node's view of one Eureka peer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PeerStatus {
-    /// Without credentials.
+    /// The peer's URL, without credentials.
     pub url: String,
-    /// Whether this node sends changes to the server, as the leader does.
+    /// Whether this node replicates to the peer. Only the leader does.
     pub is_sent_from_here: bool,
-    /// Whether it answered the last batch; `None` before the first one.
+    /// Whether the peer responded to the last batch. `None` before the first batch.
     pub is_reachable: Option<bool>,
-    /// The number of instances with changes or renewals to send.
+    /// Number of instances with pending changes or renewals.
     pub queue: usize,
-    /// How long the oldest change has been waiting; zero if there is none.
+    /// Age of the oldest pending change, or zero if there is none.
     pub lag: Duration,
     /// The last error, and how long ago it happened.
     pub last_error: Option<(String, Duration)>,
@@ -66,7 +66,7 @@ impl Health {
         self.last_error = Some((error, now));
     }
 
-    /// Returns whether this differs from the last time.
+    /// Returns whether the value changed.
     pub fn set_reachable(&mut self, is_reachable: bool) -> bool {
         self.is_reachable.replace(is_reachable) != Some(is_reachable)
     }

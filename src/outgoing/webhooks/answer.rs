@@ -1,4 +1,4 @@
-//! Reads from the answer of a receiver whether events were accepted, and when to send them again.
+//! Interprets a webhook response: whether the events were accepted and, if not, when to retry.
 
 use std::time::{Duration, SystemTime};
 
@@ -6,12 +6,12 @@ use hyper::{HeaderMap, StatusCode, header};
 
 use crate::http_client::Head;
 
-/// A receiver that wants to be left alone for longer is asked again after this time.
+/// Upper bound on the `Retry-After` delay.
 pub const LONGEST_WAIT: Duration = Duration::from_secs(600);
-/// Letters of an answer that are logged: the first ones name the fault.
+/// Maximum characters of a response body to log. The cause is usually at the start.
 const MAX_REASON_CHARS: usize = 300;
 
-/// Why a request was not accepted.
+/// Why a webhook request failed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Refusal {
     pub kind: RefusalKind,
@@ -20,20 +20,19 @@ pub struct Refusal {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RefusalKind {
-    /// The receiver says when it may be asked again.
+    /// The receiver requested a delay with `Retry-After`.
     Busy(Duration),
-    /// It does not like this body, and never will.
+    /// The receiver rejected the payload; resending it unchanged will not help.
     Body,
     /// The URL is wrong or was deleted, so a retry would not help.
     NotFound,
-    /// It wants no more requests.
+    /// 410 Gone: the receiver has unsubscribed.
     Gone,
-    /// It cannot be reached, or does not work.
+    /// The receiver is unreachable or returned another error.
     Other,
 }
 
-/// # Errors
-/// [`Refusal`] unless the answer is a 2xx.
+/// Succeeds for a 2xx response and classifies any other as a failure.
 pub fn accepted(answer: &Head) -> Result<(), Refusal> {
     let status = answer.status;
     if status.is_success() {
@@ -52,14 +51,14 @@ pub fn accepted(answer: &Head) -> Result<(), Refusal> {
         _ => RefusalKind::Other,
     };
     let reason = if status.is_redirection() {
-        format!("it redirects to another URL ({status}); configure that one")
+        format!("receiver returned a redirect ({status}); configure the target URL instead")
     } else {
-        format!("it answers {status}{}", said(&answer.beginning))
+        format!("receiver returned {status}{}", said(&answer.beginning))
     };
     Err(Refusal { kind, reason })
 }
 
-/// Seconds, or a date.
+/// Parses `Retry-After` as either seconds or an HTTP date.
 fn retry_after(headers: &HeaderMap) -> Option<Duration> {
     let text = headers.get(header::RETRY_AFTER)?.to_str().ok()?.trim();
     let seconds = text.parse::<f64>().ok().and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());
@@ -67,7 +66,7 @@ fn retry_after(headers: &HeaderMap) -> Option<Duration> {
     seconds.or_else(until).map(|wait| wait.min(LONGEST_WAIT))
 }
 
-/// The beginning of a body in one line.
+/// Formats the start of a body as a one-line suffix for an error message.
 fn said(body: &[u8]) -> String {
     let text = String::from_utf8_lossy(body);
     let words: Vec<&str> = text.split(|it: char| it.is_whitespace() || it.is_control()).collect();
@@ -82,9 +81,9 @@ mod tests {
 
     fn refusal(status: u16, retry_after: &str, body: &str) -> Refusal {
         let mut headers = HeaderMap::new();
-        headers.insert(header::RETRY_AFTER, retry_after.parse().expect("a header"));
-        let status = StatusCode::from_u16(status).expect("a status");
-        accepted(&Head { status, headers, beginning: body.into() }).expect_err("a refusal")
+        headers.insert(header::RETRY_AFTER, retry_after.parse().expect("valid header value"));
+        let status = StatusCode::from_u16(status).expect("valid status code");
+        accepted(&Head { status, headers, beginning: body.into() }).expect_err("status should be a failure")
     }
 
     #[test]
@@ -98,7 +97,7 @@ mod tests {
         assert_eq!(refusal(410, "", "").kind, RefusalKind::Gone);
         let refused = refusal(400, "", "{\n  \"error\": \"Unknown name \\\"cluster\\\"\"\n}");
         assert_eq!(refused.kind, RefusalKind::Body);
-        assert_eq!(refused.reason, r#"it answers 400 Bad Request: { "error": "Unknown name \"cluster\"" }"#);
+        assert_eq!(refused.reason, r#"receiver returned 400 Bad Request: { "error": "Unknown name \"cluster\"" }"#);
     }
 
     #[test]

@@ -1,6 +1,6 @@
-//! Sends events until they are accepted, or until it is clear that they will not be.
+//! Retry policy for webhook deliveries.
 //!
-//! Events of several applications that are refused together are sent apart, so that one application holds up no other.
+//! A rejected batch is split by application, so that one application's events cannot block the others.
 
 use std::time::Duration;
 
@@ -11,41 +11,39 @@ use super::message::{Event, fitting};
 
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
 const LONGEST_PAUSE: Duration = Duration::from_secs(30);
-/// Events that are not accepted for so long are given up, so that later ones arrive. A receiver that asks for more time gets
-/// up to [`LONGEST_WAIT`] beside this.
+/// Events that are still undelivered after this time are dropped, so that later ones can proceed.
+/// `Retry-After` extends it by up to [`LONGEST_WAIT`].
 const GIVE_UP_AFTER: Duration = Duration::from_secs(180);
-/// Events are given up after so many tries if the receiver works, but does not take these.
+/// Attempts before dropping events that an otherwise healthy receiver rejects.
 const FEW_TRIES: u32 = 3;
 
-/// What became of events.
+/// The outcome of delivering a list of events.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Delivered {
     All,
-    /// The receiver lacks some.
+    /// Some events were dropped.
     NotAll,
-    /// It responded with 404, and the events were dropped.
+    /// The receiver returned 404, and the events were dropped.
     NotFound,
-    /// It wants no more requests.
+    /// The receiver returned 410 and must not be called again.
     Gone,
 }
 
-/// Sends the requests, and logs and counts how that goes.
+/// Sends webhook requests, and reports their outcomes to logs and metrics.
 pub trait Sender {
-    /// # Errors
-    /// [`Refusal`] if the events were not accepted.
     fn send(&self, events: &[Event]) -> impl Future<Output = Result<(), Refusal>> + Send;
 
-    /// The events were not accepted, for the `tries`th time.
+    /// Called after each failed attempt. `attempts` starts at 1.
     fn refused(&self, refusal: &Refusal, tries: u32);
 
-    /// All were accepted at last.
+    /// Called when delivery succeeds after an earlier failure.
     fn recovered(&self);
 
-    /// These are not sent again.
+    /// Called when events are dropped and will not be retried.
     fn given_up(&self, events: usize, reason: &str);
 }
 
-/// Sends events in their order. In place of those that are given up, their receiver gets one that says so.
+/// Delivers events in order. Dropped events are replaced by a `missed` event.
 pub async fn deliver_all(mut events: Vec<Event>, sender: &impl Sender) -> Delivered {
     let mut delivered = Delivered::All;
     while let Some(last) = events.get(fitting(&events) - 1) {
@@ -54,12 +52,12 @@ pub async fn deliver_all(mut events: Vec<Event>, sender: &impl Sender) -> Delive
         let is_notice = events.iter().all(Event::is_missed);
         match deliver(events, sender).await {
             Delivered::All => events = rest,
-            // A receiver that takes not even this would be asked for ever.
+            // Do not replace a dropped `missed` event with another, or this would loop forever.
             Delivered::NotAll if is_notice => (events, delivered) = (rest, Delivered::NotAll),
             Delivered::NotAll => events = [vec![Event::missed(at_ms)], rest].concat(),
             Delivered::NotFound => {
                 if !rest.is_empty() {
-                    sender.given_up(rest.len(), "the URL was not found");
+                    sender.given_up(rest.len(), "webhook URL not found");
                 }
                 return Delivered::NotFound;
             }
@@ -69,7 +67,7 @@ pub async fn deliver_all(mut events: Vec<Event>, sender: &impl Sender) -> Delive
     delivered
 }
 
-/// Sends the events of one request.
+/// Delivers one batch, with retries.
 async fn deliver(events: Vec<Event>, sender: &impl Sender) -> Delivered {
     let (begin, mut pause, mut tries) = (Instant::now(), FIRST_PAUSE, 0);
     let mut wanted_time = Duration::ZERO;
@@ -106,19 +104,19 @@ async fn deliver(events: Vec<Event>, sender: &impl Sender) -> Delivered {
         if refusal.kind == RefusalKind::Body || (tries >= FEW_TRIES && !is_busy) {
             groups = groups.into_iter().flat_map(by_application).collect();
         }
-        // Receivers that were away are not asked by all clusters at the same moment.
+        // Jitter keeps multiple clusters from retrying a recovering receiver in lockstep.
         sleep(wait.max(pause.mul_f64(rand::random_range(0.75..1.25)))).await;
         wanted_time += wait;
         pause = (pause * 2).min(LONGEST_PAUSE);
     }
 }
 
-/// How it went when each group was sent once.
+/// The result of sending each group once.
 struct Round {
-    /// The groups that were not accepted.
+    /// The groups that still need to be delivered.
     left: Vec<Vec<Event>>,
     accepts_some: bool,
-    /// Why the last of these was not accepted.
+    /// The last failure in this round.
     refusal: Option<Refusal>,
 }
 
@@ -139,7 +137,7 @@ async fn round(groups: Vec<Vec<Event>>, sender: &impl Sender) -> Round {
     Round { accepts_some: left.len() < before, left, refusal: last }
 }
 
-/// The events of each application, in their order.
+/// Groups events by application, preserving their order.
 fn by_application(events: Vec<Event>) -> Vec<Vec<Event>> {
     let mut groups: Vec<Vec<Event>> = Vec::new();
     for event in events {
@@ -157,7 +155,7 @@ mod tests {
 
     use super::*;
 
-    /// A receiver that answers as `judge` says, and what it accepted.
+    /// A fake receiver that responds as `handler` decides and records what it accepted.
     struct Receiver<J> {
         judge: J,
         accepted: Mutex<Vec<String>>,

@@ -1,4 +1,4 @@
-//! Puts events into the body that a receiver takes. Chats refuse members that they do not know, or want the text in another one.
+//! Payload formats. Chat services reject unknown JSON fields or expect the text under a different key.
 
 use serde_json::json;
 
@@ -6,11 +6,11 @@ use super::message::{Event, body, text};
 use crate::config::WebhookFormat;
 use crate::http_client::ServerUrl;
 
-/// Discord takes no longer text, and nobody reads more in a chat.
+/// Stays below Discord's message size limit, which is also plenty for other chat services.
 const MAX_TEXT_CHARS: usize = 1900;
 const DISCORD: [&str; 2] = ["discord.com", "discordapp.com"];
 const GOOGLE_CHAT: &str = "chat.googleapis.com";
-/// Where the workflows of Teams listen.
+/// Domains that host Microsoft Teams workflows.
 const TEAMS: [&str; 3] = ["logic.azure.com", "api.powerplatform.com", "webhook.office.com"];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -49,7 +49,7 @@ impl Format {
         }
     }
 
-    /// The body of a request with these events.
+    /// Renders the request body for these events.
     pub fn body(self, cluster_name: &str, events: &[Event]) -> String {
         let text = || shortened(&text(events));
         match self {
@@ -88,7 +88,7 @@ mod tests {
 
     #[test]
     fn a_receiver_gets_what_it_takes() {
-        let format = |wanted, url: &str| Format::of(wanted, &url.parse().expect("a URL"));
+        let format = |wanted, url: &str| Format::of(wanted, &url.parse().expect("valid URL"));
         for (wanted, url, expected) in [
             (WebhookFormat::Auto, "https://inventory.example", Format::Events),
             (WebhookFormat::Text, "https://chat.example", Format::Text),
@@ -103,7 +103,7 @@ mod tests {
         let events = vec![Event::missed(5); 2];
         let of = |format: Format| serde_json::from_str::<Value>(&format.body("shop", &events)).expect("JSON");
         let text = of(Format::Events)["text"].clone();
-        assert_eq!(of(Format::Text), json!({"text": text}), "Google Chat refuses other members");
+        assert_eq!(of(Format::Text), json!({"text": text}), "Google Chat rejects unknown fields");
         assert_eq!(of(Format::Discord)["content"], text);
         let lines = &of(Format::Teams)["attachments"][0]["content"]["body"];
         assert_eq!(lines.as_array().map(Vec::len), Some(2));

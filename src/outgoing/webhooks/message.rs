@@ -1,4 +1,4 @@
-//! The body of a request: what happened, in words for people and chats, and as data for programs.
+//! Webhook events, each with human-readable text for chat services and structured JSON data.
 
 use serde_json::{Value, json};
 
@@ -9,12 +9,12 @@ use crate::registry::{
     AlertEvent, AlertTransition, Key, Notification, Registration, Scope, SelfPreservation, Severity, Silence,
 };
 
-/// Lines of the text for people. A chat shows no more anyway.
+/// Maximum lines in the text summary. Chat services do not display more.
 const MOST_LINES: usize = 20;
-/// Events in one request, and the bytes after which no other one is added.
+/// Limits per request. A single event may exceed the size limit.
 const MOST_EVENTS: usize = 100;
 const MOST_BYTES: usize = 512 * 1024;
-/// The beginning of the ids of events that say that some are missing.
+/// ID prefix of `missed` events.
 const MISSED: &str = "missed-";
 
 /// Which events a webhook gets, and in how much detail.
@@ -37,17 +37,16 @@ impl From<WebhookEvents> for Subscription {
     }
 }
 
-/// Something that happened.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Event {
     pub id: String,
-    /// The time of the log's clock, epoch milliseconds.
+    /// Log time, in epoch milliseconds.
     pub at_ms: i64,
-    /// `None` if it is about the cluster.
+    /// `None` for cluster-wide events.
     pub application: Option<String>,
-    /// For people.
+    /// Human-readable description.
     pub text: String,
-    /// The object for programs.
+    /// The serialized JSON object.
     pub(super) json: String,
 }
 
@@ -62,7 +61,7 @@ impl Event {
         Self { id: id.to_owned(), at_ms, application, text, json: data.to_string() }
     }
 
-    /// Some changes are not known here, and cannot be sent.
+    /// Creates the event that notifies a receiver that some changes were not delivered.
     pub fn missed(at_ms: i64) -> Self {
         let text = "Some changes could not be sent: read the registry anew".to_owned();
         Self::new("missed", &format!("{MISSED}{at_ms}"), at_ms, text, json!({}))
@@ -72,7 +71,7 @@ impl Event {
         self.id.starts_with(MISSED)
     }
 
-    /// The events for the state of an instance. `before` is what it was, if that is known.
+    /// Returns the events for an instance change. `before` is the previous registration, if known.
     pub fn of_instance(
         id: &str,
         at_ms: i64,
@@ -113,7 +112,7 @@ impl Event {
         events
     }
 
-    /// The events for a change that a webhook wants.
+    /// Returns the events for a change that match the subscription.
     pub fn of(recorded: &Recorded, wanted: Subscription) -> Vec<Self> {
         if matches!(recorded.what, What::Alert(_)) != wanted.is_for_alerts() {
             return Vec::new();
@@ -150,7 +149,7 @@ impl Event {
         );
         let app = notification.application();
         if wanted.events == WebhookEvents::Troubles {
-            // This form can only say that a problem exists or is over.
+            // The `trouble` event can only express firing or resolved.
             let is_over = *transition == AlertTransition::Resolved;
             let is_firing = *transition != AlertTransition::Dropped && *severity > Severity::Info;
             return (is_over || is_firing)
@@ -163,7 +162,7 @@ impl Event {
         Some(Self::new("alert", id, at_ms, text, data))
     }
 
-    /// The event for self-preservation that began, or ended (`None`).
+    /// Creates the event for an activation of self-preservation, or a deactivation if `active` is `None`.
     pub fn self_preservation(
         id: &str,
         at_ms: i64,
@@ -209,7 +208,7 @@ fn capitalized(severity: Severity) -> &'static str {
     }
 }
 
-/// Makes text from registrations safe for a chat: one line, without mentions or Markdown.
+/// Sanitizes client-supplied text for chat services: a single line, without mentions or Markdown.
 fn plain(text: &str) -> String {
     let characters: Vec<char> = text.chars().collect();
     // An underscore inside a word is not markup, and Slack would show its backslash.
@@ -234,7 +233,7 @@ fn plain(text: &str) -> String {
     safe
 }
 
-/// How many of the first events go into one request.
+/// Returns how many leading events fit in one request. Always at least 1.
 pub fn fitting(events: &[Event]) -> usize {
     let mut bytes = 0;
     let fits = |event: &&Event| {
@@ -244,8 +243,8 @@ pub fn fitting(events: &[Event]) -> usize {
     events.iter().take(MOST_EVENTS).take_while(fits).count().max(1)
 }
 
-/// The id of a request, by which its receiver may recognize it. Another request that begins with the same event, as from
-/// the next leader, has another one if it has more events.
+/// Returns the request ID that receivers use for deduplication. It covers the first and last event, so a
+/// longer batch with the same first event, such as one from a new leader, gets a different ID.
 pub fn request_id(events: &[Event]) -> String {
     match events {
         [] => String::new(),
@@ -254,7 +253,7 @@ pub fn request_id(events: &[Event]) -> String {
     }
 }
 
-/// What happened, for people.
+/// Returns the human-readable summary, one line per event.
 pub fn text(events: &[Event]) -> String {
     let mut lines: Vec<&str> = events.iter().take(MOST_LINES).map(|event| event.text.as_str()).collect();
     let more = events.len().saturating_sub(MOST_LINES);
@@ -265,7 +264,7 @@ pub fn text(events: &[Event]) -> String {
     lines.join("\n")
 }
 
-/// The body of a request with these events, for programs.
+/// Renders the request body in the `events` format.
 pub fn body(cluster_name: &str, events: &[Event]) -> String {
     let (text, cluster) = (json!(text(events)), json!(cluster_name));
     let events: Vec<&str> = events.iter().map(|event| event.json.as_str()).collect();
@@ -337,7 +336,7 @@ mod tests {
         let texts: Vec<&str> = events.iter().map(|event| event.text.as_str()).collect();
         assert_eq!(texts, ["‹B›/‹!channel› ＠all has left", "‹B› has no instance left"]);
         let body: Value = serde_json::from_str(&body("shop", &events)).expect("JSON");
-        assert_eq!(body["events"][0]["instance_id"], "<!channel>\n@all", "programs get the name itself");
+        assert_eq!(body["events"][0]["instance_id"], "<!channel>\n@all", "JSON fields are not escaped");
         assert_eq!(plain("[pay](http://x) *a* _b_ my_app"), r"\[pay\](http://x) \*a\* \_b\_ my_app");
     }
 

@@ -1,5 +1,5 @@
-//! Sends the changes of instances to the webhooks that the operator configured, and to nobody else. Its queue is the history of
-//! changes.
+//! Delivers instance changes to the configured webhooks; it contacts no other URL. The change feed serves as
+//! the delivery queue.
 
 mod answer;
 mod delivery;
@@ -28,20 +28,21 @@ use format::Format;
 use message::Subscription;
 use signature::{SecretError, Secrets};
 
-/// The progress moves on all the time. Storing it takes an entry of the log, so the next leader repeats up to this much.
+/// Progress advances continuously and each checkpoint costs a log entry, so it is stored only this often. A
+/// new leader may redeliver up to this much.
 const PROGRESS_STEP: Duration = Duration::from_secs(10);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A configured webhook cannot be used. Messages have only its server.
+/// A webhook is misconfigured. Messages identify it by server only, because the path may be secret.
 #[derive(Debug, thiserror::Error)]
 pub enum WebhooksError {
-    #[error("cannot read the file {} of the webhook {webhook}", file.display())]
+    #[error("cannot read file {} for webhook {webhook}", file.display())]
     File { webhook: String, file: PathBuf, source: io::Error },
-    #[error("the secret of the webhook {webhook} {source}")]
+    #[error("invalid secret for webhook {webhook}: {source}")]
     Secret { webhook: String, source: SecretError },
-    #[error("the token of the webhook {webhook} cannot be used: it {source}")]
+    #[error("webhook {webhook} {source}")]
     Token { webhook: String, source: ServerUrlError },
-    #[error("cannot make a client for the webhook {webhook}")]
+    #[error("cannot create HTTP client for webhook {webhook}")]
     Client { webhook: String, source: Box<HttpClientError> },
 }
 
@@ -50,10 +51,10 @@ pub enum WebhooksError {
 pub struct Webhooks(Vec<Arc<Webhook>>);
 
 pub struct Webhook {
-    /// Unique, and without the path.
+    /// Unique name. Does not include the URL path.
     name: String,
     cluster_name: String,
-    /// The key of its progress in the replicated state.
+    /// The key under which its progress is stored in the replicated state.
     progress_key: Box<str>,
     url: ServerUrl,
     rest_of_url: String,
@@ -63,22 +64,20 @@ pub struct Webhook {
     secrets: Option<Secrets>,
     client: HttpClient,
     counts: WebhookCounts,
-    /// Has the node's warnings.
+    /// Used to publish node warnings.
     metrics: Arc<Metrics>,
-    /// It has all changes up to this time of the log's clock; not above 0 if that is not known.
+    /// Log time up to which all changes have been delivered. Zero or negative if unknown.
     delivered_ms: AtomicI64,
 }
 
 impl Webhooks {
-    /// # Errors
-    /// [`WebhooksError`] if a file cannot be read or used.
     pub fn new(
         configured: &[config::Webhook],
         cluster_name: &str,
         metrics: &Arc<Metrics>,
     ) -> Result<Self, WebhooksError> {
         let webhooks = configured.iter().enumerate().map(|(index, webhook)| {
-            // The path may be secret, so webhooks on one host are told apart by number.
+            // The path may be secret, so webhooks on the same host are distinguished by number.
             let name = match configured[..index].iter().filter(|other| other.name() == webhook.name()).count()
             {
                 0 => webhook.name(),
@@ -116,7 +115,7 @@ impl Webhook {
         let client = HttpClient::new(configured.ca_file.as_deref(), CONNECT_TIMEOUT)
             .and_then(|client| client.prepare(slice::from_ref(&url)).map(|()| client))
             .map_err(|source| WebhooksError::Client { webhook: webhook(), source: Box::new(source) })?;
-        // The URL may have a secret, and the state is shown and copied.
+        // Hash the URL: it may contain a secret, and the replicated state is displayed and backed up.
         let hash = xxh3_64(format!("{}{}", configured.url, configured.rest_of_url).as_bytes());
         Ok(Self {
             progress_key: format!("{WEBHOOK_PROGRESS}{} {hash:016x}", configured.name()).into(),

@@ -1,5 +1,5 @@
-//! Where a new leader goes on. Changes from before its history are found in the registry's recent changes, each instance
-//! with its latest state.
+//! Resumes webhook delivery after a leader change. Changes older than the new leader's change feed are
+//! reconstructed from the registry's delta, with the latest state of each instance.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -16,14 +16,14 @@ use crate::registry::{
 };
 use crate::view::{AppView, View};
 
-/// Where a webhook goes on in the history.
+/// The change feed position at which a webhook resumes.
 pub struct Resume {
     pub position: Position,
-    /// What the registry knows of the changes before that, if the webhook may lack some.
+    /// The registry's record of earlier changes, if the webhook may have missed some.
     recent: Option<Recent>,
 }
 
-/// The recent changes at one moment. They are shared and not copied, so that the registry is locked only shortly.
+/// A snapshot of recent changes. It shares data instead of copying it, to keep the registry lock short.
 struct Recent {
     now_ms: i64,
     delivered_ms: i64,
@@ -37,29 +37,31 @@ struct Recent {
 struct Entry {
     seq: u64,
     change: DeltaEntry,
-    /// The instance as it is now; `None` if it is gone.
+    /// The current registration, or `None` if the instance was removed.
     now: Option<Arc<Registration>>,
 }
 
-/// The changes that the history has.
+/// What the change feed covers after the resume position.
 #[derive(Default)]
 struct Later {
-    /// The instances, with the status that each had before; `None` if it was not there.
+    /// Each changed instance with its status before the first change, or `None` if it was not registered.
     instances: HashMap<AppName, HashMap<InstanceId, Option<Status>>>,
-    /// Where self-preservation began or ended.
+    /// Scopes in which self-preservation was activated or deactivated.
     scopes: BTreeSet<Scope>,
     alert_keys: BTreeSet<Box<str>>,
 }
 
-/// The progress of a new webhook, which gets what happens from now on. In a new cluster that is everything: the last leader
-/// may have had no time to write its progress.
+/// Returns the initial progress of a webhook without a checkpoint, which normally receives only future
+/// changes. In a new cluster it receives everything, because the previous leader may have failed before its
+/// first checkpoint.
 pub fn first_progress(registry: &Registry, changes: &ChangeFeed) -> i64 {
     let has_everything = changes.since() == Position::end_of(0);
     if has_everything { NOTHING_RECEIVED_MS } else { registry.now_ms() - 1 }
 }
 
 impl Resume {
-    /// `delivered_ms` is how far the last leader came by the log's clock. The view and the changes are those of the registry.
+    /// `delivered_ms` is the previous leader's progress in log time. `view` and `changes` must be consistent
+    /// with `registry`.
     pub fn after(delivered_ms: i64, registry: &Registry, view: Arc<View>, changes: &ChangeFeed) -> Self {
         let recent = || {
             let later = registry.delta().entries().filter(|(_, entry)| entry.at_ms > delivered_ms);
@@ -85,7 +87,7 @@ impl Resume {
         }
     }
 
-    /// The events that the webhook may lack from before the position.
+    /// Returns the events before the resume position that the webhook may have missed.
     pub fn missed(self, changes: &ChangeFeed, wanted: Subscription) -> Vec<Event> {
         self.recent
             .map(|recent| recent.events(&later_than(changes, self.position), wanted))
@@ -102,7 +104,7 @@ impl Recent {
         self.entries.retain(|entry| !is_later(entry));
         let outages = self.outages(later);
         let mark = self.cluster.map(|id| format!(".{:08x}", id.mark())).unwrap_or_default();
-        // Names may have characters that no id of a request can have.
+        // Hash the name: it may contain characters that are invalid in a request ID.
         let id_of =
             |since_ms: i64, name: &str| format!("recent-{since_ms}-{:016x}{mark}", xxh3_64(name.as_bytes()));
         if wanted.is_for_alerts() {
@@ -124,7 +126,7 @@ impl Recent {
             let (at_ms, key) = (change.at_ms, &change.key);
             events.extend(Event::of_instance(&id, at_ms, key, None, now.as_deref(), outage, wanted));
         }
-        // The registry does not say where it began and ended again.
+        // Scopes that were activated and deactivated again leave no trace in the registry.
         for (scope, in_force) in
             self.self_preservation.iter().filter(|(scope, _)| !later.scopes.contains(scope))
         {
@@ -138,8 +140,8 @@ impl Recent {
         events
     }
 
-    /// The applications without an instance that was UP at the beginning of the history: the last entry of each that may have
-    /// caused that, and how many instances the application had left.
+    /// Finds the applications that had no `UP` instance at the start of the change feed. For each, maps the
+    /// last delta entry that may have caused the outage to the number of remaining instances.
     fn outages(&self, later: &Later) -> HashMap<u64, usize> {
         let mut last = HashMap::<&AppName, u64>::new();
         for Entry { seq, change, now } in &self.entries {
@@ -179,7 +181,7 @@ fn later_than(changes: &ChangeFeed, mut position: Position) -> Later {
             match &recorded.what {
                 What::Instance { key, before, .. } => {
                     let of_app = later.instances.entry(key.app.clone()).or_default();
-                    // Only the first change says what it was at the beginning.
+                    // Only the first change carries the original status.
                     of_app
                         .entry(key.id.clone())
                         .or_insert_with(|| before.as_ref().map(|before| before.status));
@@ -243,16 +245,16 @@ mod tests {
             old.record(index, &changes, &Authors::default(), &registry);
             new.record(index, &changes, &Authors::default(), &registry);
             if index == 2 {
-                // The node is restarted: it has the state, but not how that came about.
+                // Simulate a restart: the node has the state, but not the changes that produced it.
                 new = ChangeFeed::after_entry(index, &registry);
             }
         }
         let resume = |changes: &ChangeFeed, ms| resume(&registry, changes, ms, WebhookEvents::All);
-        // The old leader's history has everything, and the restarted node's only the last change.
-        assert_eq!(resume(&old, START_MS + 1000), ("1-1".parse().expect("a position"), Vec::new()));
+        // The old leader's feed has every change; the restarted node's has only the last.
+        assert_eq!(resume(&old, START_MS + 1000), ("1-1".parse().expect("valid position"), Vec::new()));
         let (position, missed) = resume(&new, START_MS + 1000);
         assert_eq!((position, texts(&missed)), (Position::end_of(2), vec!["ORDERS/b is UP"]));
-        // A new webhook gets everything in a new cluster, and else nothing from before.
+        // A new webhook receives everything in a new cluster, and otherwise no earlier changes.
         assert_eq!(resume(&old, first_progress(&registry, &old)), (Position::end_of(0), Vec::new()));
         assert_eq!(first_progress(&registry, &new), START_MS + 2999);
         assert_eq!(resume(&new, START_MS + 2000), (Position::end_of(2), Vec::new()));
@@ -283,7 +285,7 @@ mod tests {
             Origin::Client,
             &mut changes,
         );
-        // An application that never had an instance which is UP.
+        // An application that never had an UP instance.
         let new = key_of("NEW", "a");
         let starting = Instance { status: Status::Starting, ..plain_instance(&new) };
         registry.register(new, starting.into(), None, Origin::Client, &mut changes);
@@ -298,10 +300,10 @@ mod tests {
         assert_eq!(
             texts(&events),
             ["GONE has no instance left", "DOWN has no instance left that is UP; one is registered"],
-            "that of HALF is in the history"
+            "the outage of HALF is in the change feed"
         );
         assert!(events.iter().all(|it| it.id.starts_with("recent-") && it.id.ends_with("-outage")));
-        let part = history.after(position, &[]).expect("the history");
+        let part = history.after(position, &[]).expect("position should be in the feed");
         let later: Vec<Event> =
             part.changes.iter().flat_map(|it| Event::of(it, WebhookEvents::Outages.into())).collect();
         assert_eq!(texts(&later), ["HALF has no instance left"]);
@@ -318,7 +320,7 @@ mod tests {
         registry.advance(START_MS + 1000, &mut changes);
         registry.set_self_preservation(cluster, silence, &mut changes);
         registry.advance(START_MS + 1500, &mut changes);
-        // The node was restarted after that.
+        // The node restarts at this point.
         let history = ChangeFeed::after_entry(1, &registry);
         changes.clear();
         registry.advance(START_MS + 2000, &mut changes);
@@ -330,11 +332,11 @@ mod tests {
         assert_eq!(
             texts(&events),
             ["Self-preservation began in the cluster: 3 of 4 leases fell silent together"],
-            "that of ORDERS is in the history"
+            "the activation for ORDERS is in the change feed"
         );
-        let part = history.after(position, &[]).expect("the history");
+        let part = history.after(position, &[]).expect("position should be in the feed");
         assert_eq!(part.changes.len(), 1);
         let (_, events) = resume(START_MS + 1000);
-        assert_eq!(events, [], "the last leader had sent it");
+        assert_eq!(events, [], "already delivered by the previous leader");
     }
 }

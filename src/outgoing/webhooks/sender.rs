@@ -1,4 +1,4 @@
-//! Follows the changes for one webhook, and sends it the events.
+//! Subscribes to the change feed on behalf of one webhook and delivers its events.
 
 use std::future::pending;
 use std::sync::atomic::Ordering;
@@ -24,9 +24,9 @@ use crate::propose::Proposer;
 use crate::runtime::WallClock;
 use crate::state_machine::StateMachine;
 
-/// Standard Webhooks gives receivers at least 15 s.
+/// The Standard Webhooks specification recommends at least 15 s.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(20);
-/// Only the head of an answer counts. After a longer body the connection is closed.
+/// Only the status and headers matter. If the body exceeds this size, the connection is closed.
 const MAX_ANSWER_BYTES: usize = 64 * 1024;
 
 const ID: HeaderName = HeaderName::from_static("webhook-id");
@@ -56,14 +56,14 @@ impl Receiver for Webhook {
             self.follow(machine).await;
             tracing::warn!(
                 webhook = self.name,
-                "the webhook answers 410 Gone, and this node sends it nothing more: take it out of the settings"
+                "the webhook answers 410 Gone, and this node sends it nothing more: remove it from the configuration"
             );
             pending().await
         })
     }
 }
 
-/// Another node sends to the webhook from now on, and knows how that goes.
+/// Clears this node's webhook warning on drop, because the next leader takes over delivery and reporting.
 struct TakesWarningBack<'w>(&'w Webhook);
 
 impl Drop for TakesWarningBack<'_> {
@@ -73,12 +73,12 @@ impl Drop for TakesWarningBack<'_> {
 }
 
 impl Webhook {
-    /// Sets or takes back this node's warning about the webhook.
+    /// Sets or clears this node's warning about the webhook.
     fn warn(&self, warning: Option<String>) {
         self.metrics.warnings.set(WarningKind::Webhook, &self.name, warning);
     }
 
-    /// Sends what happens, until the receiver wants no more.
+    /// Delivers changes until the receiver returns 410 Gone.
     async fn follow(&self, machine: &StateMachine) {
         let changes = machine.changes();
         let listener = changes.listen(&[]);
@@ -93,12 +93,13 @@ impl Webhook {
         let missed = move || Self::wanted(resume.missed(&history, wanted), &applications).collect();
         let mut delivered = deliver_all(off_thread(missed).await, self).await;
         while delivered != Delivered::Gone {
-            // Read before the history, which then has all changes up to this time.
+            // Read the time before the feed, so that the feed includes every change up to it.
             let now_ms = machine.with_registry(|registry| registry.now_ms());
             let part = match changes.after(position, &[]) {
                 Ok(part) => part,
                 Err(Outdated) => {
-                    // Read before the event is sent: its receiver then reads the registry, which has all up to there.
+                    // Take the position before sending. The receiver then refetches the registry, which
+                    // includes everything up to that position.
                     position = changes.since();
                     self.counts.missed.inc();
                     delivered = deliver_all(vec![Event::missed(now_ms)], self).await;
@@ -119,16 +120,16 @@ impl Webhook {
                 delivered = deliver_all(events, self).await;
             }
             position = part.position;
-            // Further changes may have the same time.
+            // Subtract one because further changes may share this timestamp.
             self.delivered_ms.store(last_ms.unwrap_or(now_ms) - 1, Ordering::Relaxed);
             if part.is_last {
-                // It also moves on while nothing happens.
+                // Wake up periodically so that progress also advances while idle.
                 drop(timeout(PROGRESS_STEP, listener.changed()).await);
             }
         }
     }
 
-    /// The events that this webhook wants of a change.
+    /// Keeps the events that match the webhook's application patterns, and those without an application.
     fn wanted(events: Vec<Event>, applications: &[NamePattern]) -> impl Iterator<Item = Event> {
         let is_wanted = |event: &Event| match &event.application {
             Some(application) if !applications.is_empty() => {
@@ -172,7 +173,7 @@ impl Sender for Webhook {
                 webhook = self.name,
                 reason,
                 wait_s,
-                "the webhook does not accept events; they are sent again until it does"
+                "the webhook does not accept events; retrying"
             );
         }
     }

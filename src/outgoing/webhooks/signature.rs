@@ -1,4 +1,4 @@
-//! Signs requests as <https://www.standardwebhooks.com> says, so that receivers can check them with its libraries.
+//! Signs requests according to <https://www.standardwebhooks.com>, so that receivers can use its libraries.
 
 use std::str::FromStr;
 
@@ -6,28 +6,28 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use ring::hmac;
 
-/// Shorter secrets could be guessed.
+/// Shorter secrets could be brute-forced.
 const LEAST_BYTES: usize = 16;
 const MOST_SECRETS: usize = 2;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum SecretError {
-    #[error("is not base64; make one by: echo whsec_$(openssl rand -base64 32)")]
+    #[error("not valid base64; generate one with: echo whsec_$(openssl rand -base64 32)")]
     NotBase64,
-    #[error("has less than {LEAST_BYTES} bytes; make one by: echo whsec_$(openssl rand -base64 32)")]
+    #[error("shorter than {LEAST_BYTES} bytes; generate one with: echo whsec_$(openssl rand -base64 32)")]
     TooShort,
     #[error(
-        "is one of more than {MOST_SECRETS}: the file has the new one, and the old one until all receivers know the new one"
+        "more than {MOST_SECRETS} secrets in the file; keep the new one and, during rotation, the old one"
     )]
     TooMany,
 }
 
-/// The keys for signatures. With two of them, receivers can be given a new secret one after another.
+/// The signing keys. Two keys allow rotating the secret one receiver at a time.
 pub struct Secrets(Vec<Secret>);
 
 struct Secret(hmac::Key);
 
-/// Each secret has a line.
+/// Parses one secret per line.
 impl FromStr for Secrets {
     type Err = SecretError;
 
@@ -43,7 +43,8 @@ impl FromStr for Secrets {
 }
 
 impl Secrets {
-    /// The header `webhook-signature`. A receiver accepts a request if it knows the secret of one signature.
+    /// Returns the `webhook-signature` header value. A receiver accepts the request if any signature
+    /// verifies.
     pub fn sign(&self, id: &str, timestamp: i64, body: &[u8]) -> String {
         let signatures: Vec<String> = self.0.iter().map(|secret| secret.sign(id, timestamp, body)).collect();
         signatures.join(" ")
@@ -77,7 +78,7 @@ impl Secret {
 mod tests {
     use super::*;
 
-    /// The example of the specification's libraries.
+    /// Test vector from the Standard Webhooks reference libraries.
     #[test]
     fn a_signature_is_that_of_the_standard() {
         let secret = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw\n";

@@ -1,4 +1,4 @@
-//! Requests whose clients have gone, at a node that leads a cluster of one.
+//! Tests that writes from disconnected clients are dropped, on a single-node cluster.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -32,12 +32,12 @@ impl ClientSocket for FakeSocket {
     }
 }
 
-/// All instances with their leases.
+/// A debug dump of all registrations and their leases.
 fn stored(machine: &StateMachine) -> String {
     machine.with_registry(|registry| format!("{:?}", registry.registrations().collect::<Vec<_>>()))
 }
 
-/// Every request of a client that writes to the registry.
+/// One request for each kind of client write.
 fn requests() -> Vec<(Method, String, Value)> {
     let instance = json!({
         "instanceId": "i-1", "app": "ORDERS", "hostName": "host", "ipAddr": "10.0.0.1", "status": "UP",
@@ -78,7 +78,7 @@ async fn send(
         request.extensions_mut().insert(AfterPause);
     }
     let (head, body) = service.answer(request).await.into_parts();
-    // The answer to a drain ends with the drain.
+    // A drain streams its response until it completes.
     body.collect().await.unwrap();
     head.status
 }

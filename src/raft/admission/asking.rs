@@ -1,4 +1,4 @@
-//! Asks the other nodes what a node that was just started had confirmed.
+//! Probes the peers at startup to learn which entries this node had acknowledged.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -26,26 +26,25 @@ use crate::raft::types::{
 
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(500);
 const ASK_AGAIN: Duration = Duration::from_millis(50);
-/// The pause for a node that has forgotten what it had confirmed. It may wait for hours.
+/// Retry interval for a node that has lost state, which may wait for hours.
 const ASK_AGAIN_FORGOTTEN: Duration = Duration::from_millis(500);
-/// How long a node that has a log waits for nodes that do not answer, one of which may lead.
+/// How long a node with a log waits for unresponsive peers, one of which may be the leader.
 const LEADER_PATIENCE: Duration = Duration::from_millis(500);
-/// How long a node lets others with a longer log be elected first. They may have stopped since they were asked.
+/// How long a node defers to peers with a longer log. Bounded because they may have stopped since the probe.
 const ELECTION_PATIENCE: Duration = Duration::from_secs(3);
-/// How long the founders of a cluster wait for each other. A node that does not answer may have the data of a cluster.
+/// How long initial members wait for each other. An unresponsive one may hold an existing cluster's data.
 const FOUNDER_PATIENCE: Duration = Duration::from_secs(5);
 
-/// The result of asking for admission.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Start {
-    /// The node has a log, or gets it from the others.
+    /// The node has a log or will receive it from its peers.
     GoesOn,
-    /// Neither this node nor any that it knows has a log, so they may found a cluster.
+    /// Neither this node nor any known peer has a log, so they may bootstrap a cluster.
     MayFound,
 }
 
-/// Finds out whether this node remembers all that it had confirmed, and lets it take part as soon as it safely can. To
-/// be run at each start, after [`Consensus::close_admission`].
+/// Checks whether this node still has everything it acknowledged, and admits it as soon as that is safe.
+/// Call on every start, after [`Consensus::close_admission`].
 pub async fn ask_for_admission(consensus: &Consensus, peers: &Peers, may_found: bool) -> Start {
     let begin = Instant::now();
     let mut has_forgotten = false;
@@ -89,7 +88,7 @@ pub async fn ask_for_admission(consensus: &Consensus, peers: &Peers, may_found: 
             }
             Verdict::NoCluster { silent } if may_found => {
                 if !silent.is_empty() {
-                    tracing::warn!(?silent, "founding a cluster without an answer of these nodes");
+                    tracing::warn!(?silent, "bootstrapping cluster without a response from some nodes");
                 }
                 consensus.open_admission(None, 0);
                 consensus.stand_once_complete().await;
@@ -97,7 +96,7 @@ pub async fn ask_for_admission(consensus: &Consensus, peers: &Peers, may_found: 
             }
             Verdict::Forgotten { missing } => {
                 has_forgotten = true;
-                // The settings may name only the founders of the cluster.
+                // The configuration may list only the initial members.
                 let asked = peers.connections();
                 if missing.iter().any(|id| !asked.contains_key(id)) && peers.add_unknown_members().await {
                     continue;
@@ -111,7 +110,7 @@ pub async fn ask_for_admission(consensus: &Consensus, peers: &Peers, may_found: 
 }
 
 impl Peers {
-    /// Asks all peers at the same time, and returns as soon as the answers suffice to admit the node.
+    /// Probes all peers concurrently, and returns as soon as the responses suffice to admit the node.
     async fn ask_for_verdict(&self, id: NodeId, own: impl Fn() -> Own) -> (Verdict, Option<ClusterId>) {
         let connections = self.connections();
         let mut answers: BTreeMap<NodeId, Answer> =
@@ -171,7 +170,7 @@ fn log_end_from_message(message: peer::DescribeLogResponse) -> Result<LogEnd, De
 }
 
 impl Consensus {
-    /// From now on this node neither votes nor takes log entries, until it is admitted.
+    /// Stops this node from voting and accepting log entries until it is admitted.
     pub fn close_admission(&self) {
         self.raft.runtime_config().elect(false);
         self.admission.set(AdmissionState::Asking);
@@ -182,7 +181,7 @@ impl Consensus {
         self.obstacles().clear(ObstacleKind::Forgotten);
     }
 
-    /// Lets this node stand for election again once its log is long enough.
+    /// Re-enables campaigning once the log has reached the minimum log ID.
     async fn stand_once_complete(&self) {
         const LOOK: Duration = Duration::from_millis(50);
         while let Some(least_log) = self.admission.least_log() {
@@ -196,19 +195,20 @@ impl Consensus {
 
     fn note_forgotten(&self, missing: &[NodeId], in_use: bool) {
         self.admission.set(AdmissionState::Forgotten);
-        let disk = if in_use { "holds less than this node had confirmed" } else { "is empty" };
+        let disk = if in_use { "is missing acknowledged entries" } else { "is empty" };
         let missing: Vec<String> = missing.iter().map(NodeId::to_string).collect();
         self.obstacles().set(
             ObstacleKind::Forgotten,
             format!(
-                "the data directory of this node {disk}; it takes part again by itself as soon as a majority of the voters \
-                 answers without it: start node {}; if their data is lost for good, see `rs-registry recover --help`",
+                "this node's data directory {disk}; it rejoins automatically once a majority of the voters, \
+                 not counting itself, responds: start node {}; if their data is permanently lost, see \
+                 `rs-registry recover --help`",
                 missing.join(", ")
             ),
         );
     }
 
-    /// Shows the operator how to add this node, until it is a member.
+    /// Reports a readiness blocker that explains how to add this node, until it is a member.
     async fn wait_for_membership(&self, membership: &RaftStoredMembership) {
         const LOOK: Duration = Duration::from_secs(1);
         let members = membership.nodes().map(|(id, node)| format!("{id}={node}")).collect::<Vec<_>>();
@@ -216,8 +216,9 @@ impl Consensus {
         self.obstacles().set(
             ObstacleKind::NotTakenIn,
             format!(
-                "there is a cluster already, whose members are {}, and this node is none of them; initial_cluster does not \
-                 change the members: take it in with `rs-registry cluster add-learner`, then `promote`",
+                "a cluster already exists with members {}, and this node is not one of them; \
+                 initial_cluster does not change the membership: add this node with \
+                 `rs-registry cluster add-learner`, then `promote`",
                 members.join(",")
             ),
         );
@@ -227,23 +228,20 @@ impl Consensus {
         self.obstacles().clear(ObstacleKind::NotTakenIn);
     }
 
-    /// The id of the last log entry, and the term of this node's vote.
+    /// Returns the last log ID and the term of this node's vote.
     async fn log_end(&self) -> Result<(Option<RaftLogId>, u64), IncomingError> {
         let end =
             |state: &RaftState<TypeConfig>| (state.log_ids.last().copied(), state.vote_ref().leader_id.term);
         self.raft.with_raft_state(end).await.map_err(stopped)
     }
 
-    /// Answers a node that was just started what this one has of the log, and as leader, what that node had confirmed.
-    ///
-    /// # Errors
-    /// [`IncomingError`] if Raft has stopped.
+    /// Describes this node's log to a starting peer. A leader also reports that peer's match index.
     pub async fn describe_log(
         &self,
         request: peer::DescribeLogRequest,
     ) -> Result<peer::DescribeLogResponse, IncomingError> {
         let (last_log, term) = self.log_end().await?;
-        // A leader that has lost its quorum still remembers what it knew when it had one.
+        // A leader that has lost its quorum still has valid match indexes.
         let leads = self.leader() == Leader::ThisNode;
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();

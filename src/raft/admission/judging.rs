@@ -1,76 +1,74 @@
-//! Decides from the other nodes' answers whether a node that was just started may take part.
+//! Decides from the peers' responses whether a starting node may participate in Raft.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::cluster::ClusterId;
 use crate::raft::types::{NodeId, RaftLogId, RaftStoredMembership, log_id};
 
-/// What a node answers about its log.
+/// A peer's description of its log.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct LogEnd {
     pub last_log: Option<RaftLogId>,
     pub term: u64,
-    /// The node has forgotten what it had confirmed, too, so its log does not count.
+    /// The peer has lost acknowledged state too, so its log does not count.
     pub has_forgotten: bool,
     pub membership: RaftStoredMembership,
-    /// `None` if the node does not know the id of its cluster.
+    /// `None` if the peer does not know its cluster ID.
     pub cluster: Option<ClusterId>,
     /// Set only by a leader.
     pub leads: Option<LeaderKnows>,
 }
 
-/// What a leader knows of the node that asks.
+/// The leader's replication progress for the probing node.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct LeaderKnows {
     pub committed: Option<RaftLogId>,
-    /// Up to where the asking node had confirmed the log.
+    /// The last entry that the probing node had acknowledged.
     pub confirmed: Option<RaftLogId>,
 }
 
 #[derive(Debug, Clone, PartialEq)]
 pub enum Answer {
     Answered(LogEnd),
-    /// The node runs an older program that does not know the question.
+    /// The peer runs an older version without the `DescribeLog` RPC.
     OlderProgram,
-    /// The node belongs to another cluster, or is another one; the text is its reason.
+    /// A different node, or one from another cluster, rejected the probe with this reason.
     Refused(String),
-    /// There was no answer.
     Silent {
-        /// True if the attempt failed at once, for example because nothing listens there; false after a timeout.
+        /// True if the attempt failed immediately (for example, connection refused); false after a timeout.
         failed_at_once: bool,
     },
 }
 
-/// What a node knows of itself.
 #[derive(Debug, Clone, Copy)]
 pub struct Own {
     pub id: NodeId,
     pub last_log: Option<RaftLogId>,
-    /// An earlier verdict was [`Verdict::Forgotten`].
+    /// An earlier decision was [`AdmissionDecision::LostState`].
     pub has_forgotten: bool,
-    /// Whether it has waited long enough for nodes that do not answer.
+    /// Whether the wait for unresponsive peers has timed out.
     pub is_patience_over: bool,
 }
 
 #[derive(Debug, Clone, PartialEq)]
 pub enum Verdict {
-    /// The node takes part, but does not vote for a candidate whose log is shorter than this, nor up to the forgotten
-    /// term.
+    /// The node participates, but votes only for candidates whose log reaches `min_log_id`, and only in
+    /// terms after `lost_vote_term`.
     Admit { least_log: Option<RaftLogId>, forgotten_term: u64 },
-    /// The same, but nobody knows whether all of that log is committed. The limit holds only for the time of an
-    /// election.
+    /// Like `Admit`, but the entries up to `min_log_id` may be uncommitted, so the limit applies only for
+    /// the duration of an election.
     AdmitWithoutLeader { least_log: Option<RaftLogId> },
-    /// There is a cluster in which the node is no voter. An operator may add it.
+    /// A cluster exists and the node is not one of its voters. An operator may add it.
     NoVoter { membership: RaftStoredMembership },
-    /// There is no cluster yet.
+    /// No cluster exists yet.
     NoCluster { silent: Vec<NodeId> },
-    /// Another node may still answer.
+    /// A peer may still respond.
     AskAgain,
-    /// The node has forgotten what it had confirmed. It needs answers of more voters; these are missing.
+    /// The node has lost acknowledged state and needs responses from more of the `missing` voters.
     Forgotten { missing: Vec<NodeId> },
 }
 
-/// Whether a log has more than the first entry, which every founder of a cluster has.
+/// Whether a log has more than the bootstrap entry, which every initial member writes.
 pub fn is_in_use(last_log: Option<RaftLogId>) -> bool {
     last_log > Some(log_id(0, 0))
 }
@@ -89,7 +87,7 @@ pub fn judge(own: &Own, answers: &BTreeMap<NodeId, Answer>) -> Verdict {
             if !own.is_patience_over && answers.values().any(is_late) {
                 return Verdict::AskAgain;
             }
-            // Only a leader remembers what this node had confirmed. The longest log has most of it.
+            // Only a leader tracks what this node acknowledged. The longest log is the best approximation.
             let longest =
                 answered().filter(|(_, end)| !end.has_forgotten).filter_map(|(_, end)| end.last_log).max();
             return Verdict::AdmitWithoutLeader {
@@ -97,7 +95,7 @@ pub fn judge(own: &Own, answers: &BTreeMap<NodeId, Answer>) -> Verdict {
             };
         };
         if knows.confirmed <= own.last_log {
-            // Every later leader has what is committed, so this limit excludes no valid candidate.
+            // Every later leader has all committed entries, so this limit excludes no valid candidate.
             let least_log = knows.committed.filter(|committed| Some(*committed) > own.last_log);
             return Verdict::Admit { least_log, forgotten_term: 0 };
         }
@@ -107,13 +105,13 @@ pub fn judge(own: &Own, answers: &BTreeMap<NodeId, Answer>) -> Verdict {
     let newest = remembering.values().max_by_key(|end| *end.membership.log_id());
     let Some(newest) = newest else {
         if own.has_forgotten {
-            // There was a cluster when it asked before.
+            // An earlier probe found a cluster, so never bootstrap.
             return Verdict::Forgotten { missing: answers.keys().copied().collect() };
         }
         return without_cluster(own, answers);
     };
     let (membership, cluster) = (newest.membership.clone(), remembering_cluster(answers));
-    // A node of another cluster may answer at a member's address.
+    // A node from another cluster may be listening on a member's address.
     let is_other = |end: &LogEnd| cluster.is_some() && end.cluster.is_some() && end.cluster != cluster;
     let remembering: BTreeMap<NodeId, &LogEnd> =
         remembering.into_iter().filter(|(_, end)| !is_other(end)).collect();
@@ -131,7 +129,7 @@ pub fn judge(own: &Own, answers: &BTreeMap<NodeId, Answer>) -> Verdict {
             forgotten_term: remembering.values().map(|end| end.term).max().unwrap_or(0),
         };
     }
-    // An older program takes such a node in without these checks.
+    // Older versions admit such a node without these checks.
     if answers.values().any(|answer| *answer == Answer::OlderProgram) {
         return Verdict::Admit { least_log: None, forgotten_term: 0 };
     }
@@ -139,7 +137,7 @@ pub fn judge(own: &Own, answers: &BTreeMap<NodeId, Answer>) -> Verdict {
     Verdict::Forgotten { missing: missing.collect() }
 }
 
-/// The id of the cluster whose members remember what a node has forgotten.
+/// Returns the cluster ID reported by the intact peer with the latest membership.
 pub fn remembering_cluster(answers: &BTreeMap<NodeId, Answer>) -> Option<ClusterId> {
     let ends = answers.values().filter_map(|answer| match answer {
         Answer::Answered(end) if is_in_use(end.last_log) && !end.has_forgotten => Some((end, end.cluster?)),
@@ -148,7 +146,7 @@ pub fn remembering_cluster(answers: &BTreeMap<NodeId, Answer>) -> Option<Cluster
     ends.max_by_key(|(end, _)| *end.membership.log_id()).map(|(_, cluster)| cluster)
 }
 
-/// The verdict if no node has a log.
+/// The decision when no node has a log.
 fn without_cluster(own: &Own, answers: &BTreeMap<NodeId, Answer>) -> Verdict {
     let is_silent = |answer: &Answer| matches!(answer, Answer::Silent { .. } | Answer::Refused(_));
     let silent: Vec<NodeId> =

@@ -1,16 +1,14 @@
-//! Whether a node that was just started may vote and take log entries.
+//! Decides whether a starting node may vote and accept log entries.
 //!
-//! What Raft promises holds only while every voter remembers what it had confirmed: log entries and votes. A voter
-//! whose disk was lost, emptied or put back from an older copy has forgotten some of it, and would help to elect a
-//! leader that lacks acknowledged writes. So each node asks the others after its start, before it takes part (`asking`,
-//! `judging`):
+//! Raft is safe only if every voter retains its persistent state: acknowledged entries and votes. A voter
+//! whose disk was lost, wiped or restored from an older copy could help elect a leader that lacks
+//! acknowledged writes. Each node therefore probes its peers at startup, before it participates:
 //!
-//! - The leader remembers up to where this node had confirmed the log. A node that has all of it goes on.
-//! - A node that has forgotten waits for a majority of the voters without itself. They have all that was ever
-//!   committed,
-//!   and know of every leader that it may have voted for. It then takes the log from them like a new member, and votes
-//!   only for candidates that have what these had, in later terms.
-//! - Where all are empty, there is no cluster yet, and they may found one.
+//! - The leader tracks this node's match index. A node whose log reaches it is admitted.
+//! - A node that has lost state waits for a majority of the voters, not counting itself. Together they hold
+//!   every committed entry and know every leader it may have voted for. It then catches up like a new member,
+//!   and votes only in later terms and only for candidates at least as up to date as that majority.
+//! - If all logs are empty, no cluster exists yet and the nodes may bootstrap one.
 
 mod asking;
 mod judging;

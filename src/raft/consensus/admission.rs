@@ -1,4 +1,4 @@
-//! Whether this node may vote and take log entries. `raft/admission/` finds that out after each start.
+//! Gates voting and appends on this node's admission, which `raft/admission/` decides on every start.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -9,45 +9,45 @@ use tokio::sync::watch;
 use crate::raft::types::RaftLogId;
 use crate::runtime::lock;
 
-/// How long a request of another node waits while this one still finds out whether it may take part.
+/// How long a peer's request waits for a pending admission decision.
 const PATIENCE: Duration = Duration::from_millis(1000);
 
-/// A handle; clones belong to the same node.
+/// Shared handle to the node's admission state.
 #[derive(Debug, Clone)]
 pub struct Admission(Arc<Shared>);
 
 #[derive(Debug)]
 struct Shared {
     state: watch::Sender<AdmissionState>,
-    /// This node votes only for candidates whose log reaches up to here, until its own log does.
+    /// Until its own log reaches this ID, the node votes only for candidates whose log does.
     least_log: Mutex<Option<RaftLogId>>,
-    /// Up to this term the node may have voted, and does not remember for whom.
+    /// The highest term in which the node may have cast a vote that it has since lost.
     forgotten_term: AtomicU64,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum AdmissionState {
-    /// The node still asks the others what it had confirmed.
+    /// The node is still probing its peers.
     Asking,
-    /// The node has lost log entries or votes that it had confirmed.
+    /// The node has lost acknowledged log entries or votes.
     Forgotten,
     Admitted,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum NotAdmitted {
-    #[error("this node was just started and is still finding out what it had confirmed")]
+    #[error("this node is starting and is still verifying its log against its peers")]
     Asking,
     #[error(
-        "this node has lost what it had confirmed, and takes no part before a majority of the others answers"
+        "this node has lost acknowledged state and is unavailable until a majority of its peers responds"
     )]
     Forgotten,
-    #[error("this node does not remember its vote in term {0}")]
+    #[error("this node has lost the record of its vote in term {0}")]
     ForgottenTerm(u64),
 }
 
 impl Default for Admission {
-    /// A node that has nobody to ask may take part at once.
+    /// A node without peers to probe is admitted immediately.
     fn default() -> Self {
         let (state, _) = watch::channel(AdmissionState::Admitted);
         Self(Arc::new(Shared { state, least_log: Mutex::default(), forgotten_term: AtomicU64::default() }))
@@ -65,7 +65,7 @@ impl Admission {
         self.set(AdmissionState::Admitted);
     }
 
-    /// Up to where this node's log has to reach before it may vote for itself; `None` if there is no such limit.
+    /// The log ID that this node must reach before it may vote for itself, if any.
     pub fn least_log(&self) -> Option<RaftLogId> {
         *self.lock_least_log()
     }
@@ -82,22 +82,19 @@ impl Admission {
         *self.0.state.borrow() == AdmissionState::Forgotten
     }
 
-    /// Whether this node may stand for election: its log has all that it may have confirmed.
+    /// Whether this node may campaign: its log has every entry that it may have acknowledged.
     pub fn may_stand(&self) -> bool {
         *self.0.state.borrow() == AdmissionState::Admitted && self.least_log().is_none()
     }
 
-    /// Returns once this node takes part.
+    /// Waits until this node is admitted.
     pub async fn admitted(&self) {
         let mut state = self.0.state.subscribe();
-        // The sender lives as long as `self`.
+        // Cannot fail: `self` owns the sender.
         drop(state.wait_for(|state| *state == AdmissionState::Admitted).await);
     }
 
-    /// Checks that this node takes part. If it is still asking, the request waits for a moment.
-    ///
-    /// # Errors
-    /// [`NotAdmitted`] if it takes no part.
+    /// Checks that this node is admitted, waiting briefly if the decision is pending.
     pub async fn check(&self) -> Result<(), NotAdmitted> {
         let mut state = self.0.state.subscribe();
         let decided =
@@ -109,21 +106,18 @@ impl Admission {
         }
     }
 
-    /// Checks that a leader of this term may write here. A leader of a forgotten term may have been deposed by this
-    /// node's own vote.
-    ///
-    /// # Errors
-    /// [`NotAdmitted::ForgottenTerm`] if not.
+    /// Checks that a leader of `term` may append here. A leader of a term before `lost_vote_term` may have
+    /// been deposed by this node's own lost vote.
     pub fn check_leader(&self, term: u64) -> Result<(), NotAdmitted> {
         let forgotten = self.0.forgotten_term.load(Ordering::Relaxed);
         if term < forgotten { Err(NotAdmitted::ForgottenTerm(term)) } else { Ok(()) }
     }
 
-    /// Checks whether this node may vote for a candidate whose log ends at `last_log`. Returns up to where that log has
-    /// to reach, if it is too short.
+    /// Checks whether this node may vote for a candidate whose log ends at `last_log`. Returns the required
+    /// log ID if the candidate's log is too short.
     ///
     /// # Errors
-    /// [`NotAdmitted::ForgottenTerm`] if it may have voted in that term already.
+    /// [`NotAdmitted::LostVote`] if this node may already have voted in `term`.
     pub fn check_candidate(
         &self,
         term: u64,

@@ -1,26 +1,25 @@
-//! Changes of the membership are made one after the other by a task of the node. Each is completed, also if the client
-//! that asked for it has gone away.
+//! Serializes membership changes on a single task. Each change runs to completion even if the requesting
+//! client disconnects.
 
 use std::pin::Pin;
 
 use tokio::sync::{Mutex, mpsc, oneshot};
 
-/// How many changes may wait at the same time.
 const MAX_WAITING: usize = 16;
 
 type Change = Pin<Box<dyn Future<Output = ()> + Send>>;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum QueueError {
-    #[error("too many changes wait already; try again when they are done")]
+    #[error("too many pending membership changes; retry when they have completed")]
     Full,
-    #[error("the node stops")]
+    #[error("the node is shutting down")]
     Stopping,
 }
 
 pub struct ChangeQueue {
     sender: mpsc::Sender<Change>,
-    /// Only the task that makes the changes locks it.
+    /// Locked only by the task that executes the changes.
     waiting: Mutex<mpsc::Receiver<Change>>,
 }
 
@@ -32,10 +31,7 @@ impl Default for ChangeQueue {
 }
 
 impl ChangeQueue {
-    /// Queues `change`, and returns its result once it is made. It is made also if this future is dropped.
-    ///
-    /// # Errors
-    /// [`QueueError`] if too many changes wait already, or the node stops before this one is made.
+    /// Enqueues `change` and returns its result. Dropping this future does not cancel the change.
     pub async fn run<T: Send + 'static>(
         &self,
         change: impl Future<Output = T> + Send + 'static,
@@ -46,7 +42,7 @@ impl ChangeQueue {
         answer.await.map_err(|_| QueueError::Stopping)
     }
 
-    /// Waits for the next change, for the caller to make. May be dropped at any time.
+    /// Waits for the next change, which the caller must run. Cancel safe.
     pub async fn next(&self) -> Change {
         match self.waiting.lock().await.recv().await {
             Some(change) => change,
@@ -85,18 +81,18 @@ mod tests {
             made.fetch_add(1, Ordering::Relaxed);
         };
         tokio::spawn(make_changes(queue.clone()));
-        assert!(tokio::time::timeout(STEP / 2, queue.run(change)).await.is_err(), "the client goes away");
-        assert_eq!(steps.load(Ordering::Relaxed), 1, "in the middle of the change");
+        assert!(tokio::time::timeout(STEP / 2, queue.run(change)).await.is_err(), "client disconnects");
+        assert_eq!(steps.load(Ordering::Relaxed), 1, "change should be half done");
         let seen = steps.clone();
         let next = queue.run(async move { seen.load(Ordering::Relaxed) });
-        assert_eq!(next.await, Ok(2), "the next change begins when this one is done");
+        assert_eq!(next.await, Ok(2), "next change must start after this one completes");
     }
 
     #[tokio::test]
     async fn more_changes_than_can_wait_are_refused() {
         let queue = ChangeQueue::default();
         for _ in 0..MAX_WAITING {
-            assert_eq!(queue.run(async {}).now_or_never(), None, "it waits");
+            assert_eq!(queue.run(async {}).now_or_never(), None, "change should be pending");
         }
         let refused = queue.run(async {}).now_or_never();
         assert!(matches!(refused, Some(Err(QueueError::Full))), "{refused:?}");

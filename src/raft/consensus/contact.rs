@@ -1,4 +1,4 @@
-//! When this node last heard from a leader, or a leader from a quorum, and how far that leader had committed.
+//! Tracks the last contact with the leader (as leader, with a quorum) and the leader's commit index.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -7,21 +7,21 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-/// Every request reads it and every append writes it, so there is no lock: it does no harm if time and commit index are
-/// of two appends.
+/// Lock-free because every request reads it and every append writes it. It is harmless if the timestamp and
+/// the commit index come from different appends.
 #[derive(Debug)]
 pub struct Contact {
     start: Instant,
     heard_ms: AtomicU64,
-    /// When this node, as leader, last heard from a quorum; 0 if never.
+    /// Last quorum acknowledgment while this node was leader; 0 if never.
     led_ms: AtomicU64,
     leader_commit: AtomicU64,
     caught_up: AtomicBool,
-    /// Notified when a leader's messages end.
+    /// Notified when a leader's append stream closes.
     broken_off: Notify,
 }
 
-/// Notes the end of a leader's messages when it is dropped.
+/// Signals on drop that a leader's append stream has closed.
 pub struct Listening(pub Arc<Contact>);
 
 impl Drop for Listening {
@@ -46,10 +46,10 @@ impl Default for Contact {
 }
 
 impl Contact {
-    /// Notes a message of a leader that had committed up to `leader_commit`, or 0 if it does not know that yet, while this
-    /// node had applied up to `applied`.
+    /// Records a message from the leader. `leader_commit` is 0 if the leader does not know its commit index
+    /// yet; `applied` is this node's applied index.
     pub fn heard(&self, leader_commit: u64, applied: u64) {
-        // Compared with the previous message: what the leader has committed since may still be on its way.
+        // Compare with the previous message: entries committed since then may still be in flight.
         if self.leader_commit() > 0 && applied >= self.leader_commit() {
             self.caught_up.store(true, Ordering::Relaxed);
         }
@@ -57,19 +57,19 @@ impl Contact {
         self.leader_commit.fetch_max(leader_commit, Ordering::Relaxed);
     }
 
-    /// Returns when the messages of a leader have ended since the last call.
+    /// Resolves once a leader's append stream has closed since the last call.
     pub async fn broken_off(&self) {
         self.broken_off.notified().await;
     }
 
-    /// Notes that this node leads and heard from a quorum `quorum_ago`. To be called regularly while it leads: once it
-    /// no longer does, its silence counts from the last call.
+    /// Records that a quorum acknowledged this leader `quorum_ago`. Call regularly while leading: after the
+    /// node steps down, its last contact is taken from the last call.
     pub fn led(&self, quorum_ago: Duration) {
         let ago_ms = u64::try_from(quorum_ago.as_millis()).unwrap_or(u64::MAX);
         self.led_ms.fetch_max(self.now_ms().saturating_sub(ago_ms), Ordering::Relaxed);
     }
 
-    /// How long ago this node last heard from a leader or a quorum; since its start if never.
+    /// Time since the last contact with a leader or quorum, or since startup if there was none.
     pub fn silence(&self) -> Duration {
         let heard_ms = match self.heard_ms.load(Ordering::Relaxed) {
             NEVER => 0,
@@ -83,12 +83,12 @@ impl Contact {
         u64::try_from(self.start.elapsed().as_millis()).unwrap_or(NEVER - 1)
     }
 
-    /// Whether this node has heard from a leader since its start.
+    /// Whether this node has heard from a leader since startup.
     pub fn has_heard(&self) -> bool {
         self.heard_ms.load(Ordering::Relaxed) != NEVER
     }
 
-    /// Whether this node, at some moment since its start, had applied all that it knew to be committed.
+    /// Whether this node has, at any point since startup, applied every entry it knew to be committed.
     pub fn has_caught_up(&self) -> bool {
         self.caught_up.load(Ordering::Relaxed)
     }
@@ -121,6 +121,6 @@ mod tests {
         let silence = contact.silence();
         assert!(silence >= Duration::from_secs(10) && silence < Duration::from_secs(60), "{silence:?}");
         contact.led(Duration::from_secs(20));
-        assert!(contact.silence() < Duration::from_secs(20), "what is older does not count");
+        assert!(contact.silence() < Duration::from_secs(20), "older acknowledgments must be ignored");
     }
 }

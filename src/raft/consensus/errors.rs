@@ -1,4 +1,4 @@
-//! Why a node cannot start.
+//! Raft startup errors.
 
 use std::io;
 
@@ -6,28 +6,28 @@ use crate::storage::fix_hint;
 
 #[derive(Debug, thiserror::Error)]
 pub enum ConsensusError {
-    #[error("the Raft settings do not fit together: {0}")]
+    #[error("invalid Raft configuration: {0}")]
     Settings(String),
     #[error(
-        "the log does not reach back to the snapshot or the stored state, or is damaged: {0}; what this node had is \
-         on the others: give it an empty data directory and start it again"
+        "the Raft log is corrupt or does not reach back to the snapshot or stored state: {0}; restart this \
+         node with an empty data directory to recover its data from its peers"
     )]
     Storage(String),
-    #[error("Raft cannot start: {0}")]
+    #[error("failed to start Raft: {0}")]
     Start(String),
     #[error(transparent)]
     State(#[from] RestoreError),
 }
 
-/// Why a lost state could not be restored from another node.
+/// Failure to restore lost state from a peer.
 #[derive(Debug, thiserror::Error)]
 pub enum RestoreError {
-    #[error("the log cannot be read or written: {}; {}, then start this node again", .0, fix_hint(.0))]
+    #[error("cannot read or write the Raft log: {}; {}, then restart this node", .0, fix_hint(.0))]
     Log(io::Error),
-    #[error("a snapshot of another node cannot be kept: {}; {}, then start this node again", .0, fix_hint(.0))]
+    #[error("cannot save the snapshot from a peer: {}; {}, then restart this node", .0, fix_hint(.0))]
     Snapshot(io::Error),
     #[error(
-        "this node has no usable state, its log begins only after index {0}, and no other node provided a usable \
+        "this node has no usable state, its log starts after index {0}, and no peer provided a usable \
          snapshot within 30 s; start the other nodes first"
     )]
     NobodyGave(u64),

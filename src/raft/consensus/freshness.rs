@@ -12,27 +12,25 @@ use super::{Consensus, Leader};
 use crate::raft::types::{NodeId, TypeConfig};
 use crate::state_machine::LogPosition;
 
-/// How often [`Consensus::reached`] checks whether Raft has stopped.
+/// How often [`Consensus::wait_applied`] checks whether Raft has stopped.
 const FAILURE_LOOK: Duration = Duration::from_millis(100);
-/// A follower that lacks more entries than this does not count as caught up.
+/// Maximum lag, in entries, at which a follower counts as caught up.
 pub const CAUGHT_UP_ENTRIES: u64 = 1000;
 
-/// How old this node's state may be.
+/// How stale this node's state may be.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Freshness {
-    /// How long ago this node heard from a quorum, as leader, or else from the leader.
+    /// Time since the last contact with the leader or, on the leader, with a quorum.
     pub last_contact: Duration,
-    /// Whether there is a leader that this node is in contact with. The leader itself needs contact with a quorum.
+    /// Whether this node is in contact with a leader. The leader itself must be in contact with a quorum.
     pub knows_leader: bool,
 }
 
 impl Consensus {
-    /// [`Freshness::knows_leader`].
     pub fn knows_leader(&self) -> bool {
         self.freshness().knows_leader
     }
 
-    /// [`Freshness::last_contact`].
     pub fn last_contact(&self) -> Duration {
         self.freshness().last_contact
     }
@@ -59,8 +57,8 @@ impl Consensus {
         }
     }
 
-    /// Whether this node is a member, had applied everything that was committed at some moment since its start, and has
-    /// not fallen far behind since.
+    /// Whether this node is a member, has caught up with the commit index at some point since startup, and
+    /// has not fallen far behind since.
     pub fn caught_up(&self) -> bool {
         let applied = self.machine.last_applied();
         let leads = self.leader() == Leader::ThisNode;
@@ -71,24 +69,24 @@ impl Consensus {
             let applied_term = metrics.last_applied.map(|applied| applied.committed_leader_id().term);
             (member, applied_term == Some(metrics.current_term))
         };
-        // A leader that has applied an entry of its own term has applied all that was committed before it was elected.
+        // A leader that has applied an entry of its own term has applied all entries of earlier terms.
         let leads = leads && applied_in_term;
         member
             && (leads || self.contact.has_caught_up())
             && applied + CAUGHT_UP_ENTRIES >= self.contact.leader_commit()
     }
 
-    /// Whether this node hears from the leader, and has not applied all that the leader has committed.
+    /// Whether this node is in contact with the leader but behind its commit index.
     pub fn lags(&self) -> bool {
         self.knows_leader() && self.machine.last_applied() < self.contact.leader_commit()
     }
 
-    /// Whether this node has a state of the registry to show: it had one at its start, or was caught up once since.
+    /// Whether this node has registry state to serve: it had some at startup or has caught up since.
     pub fn has_state(&self) -> bool {
         self.had_state || self.was_caught_up()
     }
 
-    /// Whether this node was [caught up](Self::caught_up) once since its start. That stays true, also if it falls behind.
+    /// Whether this node has [caught up](Self::caught_up) since startup. Stays true if it falls behind again.
     pub fn was_caught_up(&self) -> bool {
         if !self.was_caught_up.load(Ordering::Relaxed) && self.caught_up() {
             self.remember_caught_up();
@@ -96,16 +94,16 @@ impl Consensus {
         self.was_caught_up.load(Ordering::Relaxed)
     }
 
-    /// Makes [`Consensus::was_caught_up`] true for good. To be called when this node has applied all that was committed at
-    /// some moment since its start, so that it shows that state also if it loses its disk at once.
+    /// Latches [`Consensus::was_caught_up`]. Call as soon as this node has applied a commit index observed
+    /// since startup, so that it serves that state even if its disk fails right afterward.
     pub(super) fn remember_caught_up(&self) {
         if !self.was_caught_up.load(Ordering::Relaxed) {
             self.was_caught_up.store(true, Ordering::Relaxed);
         }
     }
 
-    /// Returns once [`Consensus::was_caught_up`] is true. That is remembered, also if this node loses the cluster or its
-    /// disk before the first read.
+    /// Waits for [`Consensus::was_caught_up`]. This latches the flag even if the node loses the cluster or
+    /// its disk before the first read.
     pub async fn until_caught_up(&self) {
         const LOOK: Duration = Duration::from_millis(100);
         while !self.was_caught_up() {
@@ -113,8 +111,8 @@ impl Consensus {
         }
     }
 
-    /// Waits until this node has applied the log up to `index`, which the leader has committed. False if it has not by
-    /// the deadline, or takes no part in the cluster any more.
+    /// Waits until this node has applied the committed `index`. Returns false if the deadline passes or the
+    /// node fails first.
     pub async fn reached(&self, index: u64, deadline: Instant) -> bool {
         let mut applied = self.machine().applied_index();
         while self.failure().is_none() && Instant::now() < deadline {
@@ -130,10 +128,10 @@ impl Consensus {
         false
     }
 
-    /// As [`Self::reached`], for an entry that the leader says it has committed: Raft learns that from its word.
+    /// Like [`Self::wait_applied`], but also informs Raft that `leader` has committed the entry.
     pub async fn reached_committed(&self, leader: NodeId, position: LogPosition, deadline: Instant) -> bool {
         let learned = async {
-            // An error means that Raft has stopped, or that another node leads. The other future finds out.
+            // An error means that Raft stopped or the leader changed. The other branch handles both.
             drop(self.learn_committed(leader, position).await);
             std::future::pending().await
         };

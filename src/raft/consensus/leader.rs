@@ -1,4 +1,4 @@
-//! Which node leads, and waiting for it to change.
+//! Looks up the current leader and waits for leader changes.
 
 use std::future::Future;
 use std::time::Duration;
@@ -11,8 +11,7 @@ use super::Consensus;
 use crate::raft::types::{NodeId, TypeConfig};
 use crate::storage::DiskPart;
 
-/// How often the leader is looked up again without a change in Raft: nothing else reports that this node's log has
-/// failed.
+/// Fallback poll interval: a failure of this node's log does not trigger a Raft metrics update.
 const LOOK: Duration = Duration::from_secs(1);
 
 /// The leader, as far as this node knows.
@@ -44,13 +43,13 @@ impl Consensus {
         }
     }
 
-    /// Returns once `is_expected` is true of the leader. May be dropped at any time.
+    /// Waits until the leader satisfies `is_expected`. Cancel safe.
     pub async fn until_leader(&self, is_expected: impl Fn(Leader) -> bool) {
         let mut changes = self.raft.server_metrics();
         loop {
             let leader = {
                 let now = changes.borrow_and_update();
-                // The last metrics of Raft are no longer true once it has ended.
+                // The last metrics are stale once Raft has exited.
                 if self.has_raft_ended() {
                     Leader::Unknown
                 } else {
@@ -60,14 +59,14 @@ impl Consensus {
             if is_expected(leader) {
                 return;
             }
-            // Once Raft has stopped nothing changes any more.
+            // A closed channel returns immediately, so sleep to avoid spinning.
             if let Ok(Err(_)) = timeout(LOOK, changes.changed()).await {
                 tokio::time::sleep(LOOK).await;
             }
         }
     }
 
-    /// Runs `work` whenever this node begins to lead, and drops it when the node no longer does. Runs until it is
+    /// Starts `work` whenever this node becomes leader and cancels it when the node steps down. Runs until
     /// dropped.
     pub async fn while_leading<F: Future<Output = ()>>(&self, work: impl Fn() -> F) {
         loop {

@@ -1,7 +1,8 @@
-//! This node's part in the cluster, as the rest of the program uses it: [`Consensus`] writes to the replicated log and
-//! says who leads, how fresh this node's state is, and what keeps it from taking part.
+//! [`Consensus`], the handle through which the rest of the binary uses Raft. It writes to the replicated log
+//! and reports the leader, the freshness of this node's state, and readiness blockers.
 //!
-//! The other rooms of `raft/` add what the leader, a member or a failed node does; nothing here depends on them.
+//! The other `raft/` modules extend it with leadership, membership and recovery; nothing here depends on
+//! them.
 
 mod admission;
 mod change_queue;
@@ -54,15 +55,15 @@ pub use write::{WriteError, Written};
 
 pub(super) type RaftHandle = Raft<TypeConfig, StateMachine>;
 
-/// A node that has not answered so many heartbeats in a row counts as gone. With the default interval that is a second.
+/// Consecutive missed heartbeats after which a node counts as unresponsive (one second by default).
 const SILENT_HEARTBEATS: u32 = 10;
 
-/// A handle; clones are the same node.
+/// Shared handle to the local Raft node.
 #[derive(Clone)]
 pub struct Consensus {
     pub(super) raft: RaftHandle,
     pub(super) contact: Arc<Contact>,
-    /// Changes of the membership, which are made one at a time.
+    /// Serializes membership changes.
     pub(super) changes: Arc<ChangeQueue>,
     pub(super) addresses: AddressBook,
     machine: StateMachine,
@@ -71,28 +72,27 @@ pub struct Consensus {
     pub(super) log_failures: DiskFailures,
     pub(super) panics: Panics,
     pub(super) formats: StorageFormats,
-    /// Why this program cannot read what the other nodes send.
+    /// Set once a peer has sent a storage format that this version cannot read.
     outdated: Arc<OnceLock<FormatError>>,
     diverged: Arc<OnceLock<DivergedHistory>>,
     obstacles: Obstacles,
     pub(super) admission: Admission,
-    /// Whether this node had a state of the registry at its start.
+    /// Whether this node had registry state at startup.
     had_state: bool,
     was_caught_up: Arc<AtomicBool>,
     identity: Identity,
     node_id: NodeId,
-    /// After so long without contact with a leader, this node knows of none.
+    /// After this long without contact, the leader counts as unknown.
     leader_silence: Duration,
     /// See [`Status::silent_after`].
     silent_after: Duration,
 }
 
 impl Consensus {
-    /// Starts Raft on what this node has on disk.
+    /// Starts Raft from the log and state on disk.
     ///
     /// # Errors
-    /// [`ConsensusError`] if the settings contradict each other or the log and the state do not
-    /// belong together.
+    /// [`ConsensusError`] if the configuration is inconsistent or the log does not match the state.
     pub async fn start(
         config: &Config,
         identity: Identity,
@@ -102,7 +102,7 @@ impl Consensus {
     ) -> Result<Self, ConsensusError> {
         let settings = settings::of(config).map_err(|error| ConsensusError::Settings(error.to_string()))?;
         if machine.last_applied() > log.last_index() {
-            // Raft is about to drop the log up to there, and the stored state is not synced.
+            // Raft is about to purge the log up to the applied index, and the stored state is not synced.
             let (header, snapshot) = machine.captured();
             let snapshots = machine.snapshots().clone();
             let writing = blocking(move || snapshots.write(&header, &snapshot).map(drop));
@@ -147,11 +147,8 @@ impl Consensus {
         })
     }
 
-    /// Makes this node one of the initial voters, unless it is in a cluster already. Every node may
-    /// do so with the same voters.
-    ///
-    /// # Errors
-    /// [`ConsensusError::Start`] if Raft stopped.
+    /// Bootstraps the cluster with the initial voters; a no-op if this node is already initialized. It is
+    /// safe for every node to call this with the same voters.
     pub async fn initialize(&self, config: &Config) -> Result<(), ConsensusError> {
         let node = |addr: String| Node { peer_addr: addr };
         let voters: BTreeMap<NodeId, Node> =
@@ -170,17 +167,15 @@ impl Consensus {
         &self.machine
     }
 
-    /// Which cluster this node belongs to.
     pub fn identity(&self) -> &Identity {
         &self.identity
     }
 
-    /// Reasons why this node cannot take part. Each part of the program that finds one adds it here.
+    /// This node's readiness blockers. Any component that detects one registers it here.
     pub fn obstacles(&self) -> &Obstacles {
         &self.obstacles
     }
 
-    /// Where each member is reached.
     pub fn addresses(&self) -> &AddressBook {
         &self.addresses
     }
@@ -189,20 +184,20 @@ impl Consensus {
         self.machine.metrics()
     }
 
-    /// The storage formats that this program reads.
+    /// The storage formats that this version can read.
     pub fn formats(&self) -> StorageFormats {
         self.formats
     }
 
-    /// Stops taking part. Everything acknowledged is on disk already.
+    /// Shuts down Raft. Everything acknowledged is already durable.
     pub async fn shutdown(&self) {
         if let Err(error) = self.raft.shutdown().await {
-            tracing::warn!(%error, "Raft did not stop cleanly");
+            tracing::warn!(%error, "Raft did not shut down cleanly");
         }
     }
 }
 
-/// The log entries that are not applied yet, if the state has no cluster id: one of them may set it.
+/// Returns the unapplied entries if the state has no cluster ID, because one of them may set it.
 async fn unapplied(log: &impl NodeLog, machine: &StateMachine) -> Result<Vec<RaftEntry>, ConsensusError> {
     if machine.cluster_ids().borrow().present().is_some() {
         return Ok(Vec::new());

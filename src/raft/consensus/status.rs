@@ -1,4 +1,4 @@
-//! What this node knows of its cluster at one moment.
+//! A point-in-time view of the cluster from this node.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -32,7 +32,7 @@ impl Role {
     }
 }
 
-/// What this node knows of the cluster. All members are of the same moment.
+/// This node's view of the cluster. All fields are captured at the same instant.
 #[derive(Debug, Clone)]
 pub struct Status {
     pub node_id: NodeId,
@@ -47,17 +47,17 @@ pub struct Status {
     pub voters: BTreeSet<NodeId>,
     pub learners: BTreeSet<NodeId>,
     pub nodes: BTreeMap<NodeId, Node>,
-    /// The last log index known to be on each node's disk. Only a leader knows it.
+    /// Each node's match index. Set only on the leader.
     pub matched: BTreeMap<NodeId, u64>,
-    /// How long ago each node answered; `None` for one that never did. Only a leader knows it.
+    /// Time since each node last responded; `None` if it never did. Set only on the leader.
     pub answered: BTreeMap<NodeId, Option<Duration>>,
-    /// A node that has not answered the leader for so long counts as gone.
+    /// A node that has not responded to the leader for this long counts as unresponsive.
     pub silent_after: Duration,
     pub last_contact: Duration,
 }
 
 impl Status {
-    /// Whether a node answers the leader, or is the leader. Always false at other nodes.
+    /// Whether the node is the leader or has recently responded to it. Always false on a non-leader.
     pub fn answers(&self, id: NodeId) -> bool {
         let ago = self.answered.get(&id).copied().flatten();
         self.role == Role::Leader && (id == self.node_id || ago.is_some_and(|ago| ago < self.silent_after))

@@ -1,4 +1,4 @@
-//! Writing to the log as leader, and the log index that a linearizable read needs.
+//! Leader-only operations: proposing a batch and obtaining a read index.
 
 use openraft::ReadPolicy;
 use openraft::errors::{ClientWriteError, RaftError};
@@ -9,30 +9,30 @@ use crate::raft::types::position;
 use crate::registry::Outcome;
 use crate::state_machine::LogPosition;
 
-/// The result of a batch that is committed.
+/// The result of a committed batch.
 #[derive(Debug)]
 pub struct Written {
     pub log_index: u64,
-    /// The term of its entry; 0 if it is not known.
+    /// The entry's term; 0 if unknown.
     pub term: u64,
     pub outcomes: Vec<Outcome>,
 }
 
 #[derive(Debug, thiserror::Error)]
 pub enum WriteError {
-    #[error("this node does not lead; nothing was written")]
+    #[error("this node is not the leader; nothing was written")]
     NotLeader,
-    #[error("leadership changed meanwhile; whether it was written is not known")]
+    #[error("leadership changed during the write; it may or may not have been committed")]
     Unknown,
     #[error("Raft has stopped on this node: {0}")]
     Stopped(String),
 }
 
 impl Consensus {
-    /// Writes a batch as leader, and returns once it is applied here.
+    /// Proposes a batch as leader and waits until it is applied locally.
     ///
     /// # Errors
-    /// [`WriteError`], which says whether the batch may be tried again.
+    /// The [`WriteError`] variant determines whether a retry is safe.
     pub async fn write(&self, batch: EncodedBatch) -> Result<Written, WriteError> {
         match self.raft.client_write(batch).await {
             Ok(written) => {
@@ -47,8 +47,8 @@ impl Consensus {
         }
     }
 
-    /// As leader, returns the log index that a read which begins now has to see. A quorum first confirms that this node
-    /// still leads (Raft thesis, §6.4, ReadIndex); `None` if it does not.
+    /// Returns the index that a linearizable read starting now must observe, after a quorum has confirmed
+    /// this node's leadership (Raft thesis, §6.4, ReadIndex). `None` if this node is not the leader.
     pub async fn read_index(&self) -> Option<u64> {
         let linearizer = self.raft.get_read_linearizer(ReadPolicy::ReadIndex).await;
         Some(linearizer.ok()?.read_log_id().index())

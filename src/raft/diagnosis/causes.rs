@@ -1,5 +1,5 @@
-//! Finds the reasons why there is no leader or this node cannot take part, from what the node knows of itself and what
-//! its peers answered. Each reason says what to do.
+//! Diagnoses why there is no leader or why this node is not ready, from local state and the peers' reports.
+//! Each readiness blocker includes a remedy.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -10,26 +10,26 @@ use crate::raft::obstacles::{Obstacle, ObstacleKind};
 use crate::raft::peers::{NodeReport, PeerAnswer, Peers};
 use crate::raft::types::NodeId;
 
-/// How long there has to be no leader before the reasons are logged. An election takes less.
+/// Time without a leader before blockers are logged. Longer than a normal election.
 const ELECTION_PATIENCE: Duration = Duration::from_secs(5);
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// What the reasons are found from.
+/// The input to the diagnosis.
 #[derive(Debug, Clone)]
 struct Evidence {
     node_id: NodeId,
-    /// The peer address in this node's settings.
+    /// This node's configured peer address.
     peer_addr: String,
     own: NodeReport,
-    /// The failure that keeps this node out of the cluster until it is restarted, if there is one.
+    /// The failure that keeps this node out of the cluster until it is restarted, if any.
     failure: Option<String>,
-    /// The address of each peer, and what it answered last.
+    /// Each peer's address and latest poll result.
     peers: BTreeMap<NodeId, (String, PeerAnswer)>,
-    /// The peer address that each node which asks this one has in its settings.
+    /// The configured peer address of each node that polls this one.
     asker_addresses: BTreeMap<NodeId, String>,
 }
 
-/// Why this node cannot take part in its cluster, or why there is no leader. Empty if all is well.
+/// Returns the reasons why this node is not ready or there is no leader. Empty if the node is healthy.
 pub fn obstacles(consensus: &Consensus, peers: &Peers) -> Vec<Obstacle> {
     let introduction = peers.introduction();
     let evidence = Evidence {
@@ -41,15 +41,14 @@ pub fn obstacles(consensus: &Consensus, peers: &Peers) -> Vec<Obstacle> {
         asker_addresses: peers.asker_addresses(),
     };
     let mut all = consensus.obstacles().list();
-    // If an operator added this node now, those with lower ids could not join any more.
+    // Do not suggest a manual add: it would prevent nodes with lower IDs from joining.
     let joins_by_itself = all.iter().any(|noted| noted.kind == ObstacleKind::CannotJoin);
     let is_unwanted = |found: &Obstacle| joins_by_itself && found.kind == ObstacleKind::NotTakenIn;
     all.extend(diagnose(&evidence).into_iter().filter(|found| !is_unwanted(found)));
     all
 }
 
-/// Logs each reason once. It is logged again only if it was gone, or if there was a leader, in between. Runs until it
-/// is dropped.
+/// Logs each blocker once, and again only if it cleared while there was a leader. Runs until dropped.
 pub async fn keep_obstacles_logged(consensus: Consensus, peers: Arc<Peers>) {
     let mut logged = BTreeSet::new();
     loop {
@@ -61,7 +60,7 @@ pub async fn keep_obstacles_logged(consensus: Consensus, peers: Arc<Peers>) {
                 continue;
             }
         }
-        // The obstacles that other parts of the program set are logged when they are set.
+        // Blockers registered by other components are logged when they are set.
         let noted = consensus.obstacles().list();
         let found = obstacles(&consensus, &peers).into_iter().filter(|obstacle| !noted.contains(obstacle));
         let found: Vec<Obstacle> = found.collect();
@@ -80,7 +79,7 @@ pub async fn keep_obstacles_logged(consensus: Consensus, peers: Arc<Peers>) {
 fn diagnose(evidence: &Evidence) -> Vec<Obstacle> {
     let mut found: Vec<Obstacle> = evidence.duplicate_ids().collect();
     if let Some(reason) = &evidence.failure {
-        let text = format!("node {} takes no part in the cluster: {reason}", evidence.node_id);
+        let text = format!("node {} is not participating in the cluster: {reason}", evidence.node_id);
         found.push(Obstacle { kind: ObstacleKind::Stopped, text });
         return found;
     }
@@ -106,20 +105,20 @@ fn diagnose(evidence: &Evidence) -> Vec<Obstacle> {
 }
 
 impl Evidence {
-    /// The reports of this node and of all peers that sent one.
+    /// The reports of this node and of every peer that sent one.
     fn reports(&self) -> impl Iterator<Item = (NodeId, &NodeReport)> {
         let peers = self.peers.iter().filter_map(|(id, (_, answer))| Some((*id, answer.report()?)));
         [(self.node_id, &self.own)].into_iter().chain(peers)
     }
 
-    /// The report with the newest membership, and the node that sent it.
+    /// The report with the latest membership, and its sender.
     fn newest(&self) -> (NodeId, &NodeReport) {
         let with_members = self.reports().filter(|(_, report)| !report.members.is_empty());
         let newest = with_members.max_by_key(|(id, report)| (report.membership_index, *id == self.node_id));
         newest.unwrap_or((self.node_id, &self.own))
     }
 
-    /// The voters of the newest membership. If there is none yet, the nodes in the settings.
+    /// The voters of the latest membership, or the configured nodes before bootstrap.
     fn voters(&self) -> BTreeSet<NodeId> {
         let (_, newest) = self.newest();
         if newest.voters.is_empty() {
@@ -147,13 +146,13 @@ impl Evidence {
         ids.into_iter().map(|id| Obstacle {
             kind: ObstacleKind::RunsTwice,
             text: format!(
-                "node {id} runs twice: two processes use its id, and each undoes what the other promised. Stop the one \
-                 that was started last, and give it an empty data directory and an id of its own"
+                "duplicate node ID {id}: two processes use it and overwrite each other's votes and \
+                 acknowledgments. Stop the newer one, and give it an empty data directory and a unique ID"
             ),
         })
     }
 
-    /// Why this node is no member of the cluster that its peers form.
+    /// Set if this node is not a member of its peers' cluster.
     fn outside(&self) -> Option<Obstacle> {
         let (reporter, newest) = self.newest();
         let id = self.node_id;
@@ -165,8 +164,8 @@ impl Evidence {
             (
                 ObstacleKind::NotTakenIn,
                 format!(
-                    "node {id} is no member of the cluster yet, which has {members}. Take it in: rs-registry cluster \
-                     add-learner {id}={} --urls URL, with the URL of a member",
+                    "node {id} is not yet a member of the cluster ({members}). Add it: rs-registry cluster \
+                     add-learner {id}={} --urls URL, using the URL of a member",
                     self.peer_addr
                 ),
             )
@@ -174,9 +173,9 @@ impl Evidence {
             (
                 ObstacleKind::Removed,
                 format!(
-                    "node {id} was removed from the cluster: node {reporter} knows {members} as its members. Stop node \
-                     {id}; to have the machine back in, start it with --join, an empty data directory and an id that \
-                     was never used"
+                    "node {id} was removed from the cluster: node {reporter} lists {members} as members. \
+                     Stop node {id}; to add the machine again, start it with --join, an empty data directory \
+                     and a new ID"
                 ),
             )
         };
@@ -189,10 +188,10 @@ impl Evidence {
             return None;
         }
         let missing: Vec<NodeId> = voters.iter().copied().filter(|id| !reached.contains(id)).collect();
-        let furthest = self.furthest().map(|furthest| format!(". Of those that answer, {furthest}"));
+        let furthest = self.furthest().map(|furthest| format!(". Of the reachable nodes, {furthest}"));
         let text = format!(
-            "there is no quorum: node {} reaches {} of {} voters, counting itself, and needs {}. Bring back {}; \
-             if most are lost for good, rs-registry recover goes on with what is left{}",
+            "no quorum: node {} reaches {} of {} voters, including itself, and needs {}. Bring back {}; \
+             if a majority is permanently lost, use rs-registry recover{}",
             self.node_id,
             reached.len(),
             voters.len(),
@@ -203,12 +202,12 @@ impl Evidence {
         Some(Obstacle { kind: ObstacleKind::NoQuorum, text })
     }
 
-    /// The voter with the longest log, if not all are equally long.
+    /// Names the voter with the longest log, unless all logs are equally long.
     fn furthest(&self) -> Option<String> {
         let voters = self.voters();
         let reports: Vec<_> = self.reports().filter(|(id, _)| voters.contains(id)).collect();
         let (id, furthest) = reports.iter().max_by_key(|(id, report)| (report.last_log_index, *id))?;
-        let has_most = format!("node {id} has most of the log, up to entry {}", furthest.last_log_index);
+        let has_most = format!("node {id} has the longest log (index {})", furthest.last_log_index);
         let is_ahead = reports.iter().any(|(_, report)| report.last_log_index < furthest.last_log_index);
         is_ahead.then_some(has_most)
     }
@@ -221,16 +220,16 @@ impl Evidence {
             PeerAnswer::Silent(reason) => Some(Obstacle {
                 kind: ObstacleKind::Silent,
                 text: format!(
-                    "node {id} does not answer node {} at {addr} ({reason}). Start it, or see why node {} cannot \
-                     connect there",
+                    "node {id} is unreachable from node {} at {addr} ({reason}). Start it, or check \
+                     connectivity from node {}",
                     self.node_id, self.node_id
                 ),
             }),
             PeerAnswer::Refused(reason) => Some(Obstacle {
                 kind: ObstacleKind::WrongNode,
                 text: format!(
-                    "another node answers at {addr}, where node {} looks for node {id}: {reason}. Correct where that \
-                     address leads",
+                    "a different node responds at {addr}, where node {} expects node {id}: {reason}. Check \
+                     what that address resolves to",
                     self.node_id
                 ),
             }),
@@ -238,19 +237,19 @@ impl Evidence {
         unreached.collect()
     }
 
-    /// Set if this node hears from the leader, but cannot forward writes to it.
+    /// Set if this node hears from the leader but cannot forward writes to it.
     fn unreached_leader(&self, leader: NodeId) -> Option<Obstacle> {
         let (addr, answer) = self.peers.get(&leader)?;
         let reason = answer.failure()?;
         let text = format!(
-            "node {id} does not reach node {leader}, which leads, at {addr} ({reason}), and takes no writes for that \
-             reason. See that node {id} can connect there",
+            "node {id} cannot reach the leader, node {leader}, at {addr} ({reason}), so it cannot accept \
+             writes. Check connectivity from node {id}",
             id = self.node_id
         );
         Some(Obstacle { kind: ObstacleKind::CutOff, text })
     }
 
-    /// Nodes whose address is not the one that the other members know.
+    /// Finds nodes whose address differs from the one in the membership.
     fn other_addresses(&self) -> Vec<Obstacle> {
         let (_, newest) = self.newest();
         let own = (self.node_id, self.peer_addr.clone());
@@ -262,8 +261,8 @@ impl Evidence {
             Some(Obstacle {
                 kind: ObstacleKind::OtherAddress,
                 text: format!(
-                    "node {id} is at {addr} by its own settings, and the members look for it at {member}. Have them \
-                     look there, by rs-registry cluster set-address {id}={addr}, or set its peer_addr back"
+                    "node {id} is configured with {addr}, but the membership has {member}. Run rs-registry \
+                     cluster set-address {id}={addr}, or revert its peer_addr"
                 ),
             })
         });
@@ -275,22 +274,23 @@ impl Evidence {
             members.map(|(reporter, id, addr, other)| Obstacle {
                 kind: ObstacleKind::OtherAddress,
                 text: format!(
-                    "node {reporter} looks for node {id} at {addr}, and others at {other}: it has missed a change. Let \
-                     both addresses lead to node {id} until there is a leader"
+                    "node {reporter} has node {id} at {addr}, but other nodes have {other}: it missed a \
+                     membership change. Route both addresses to node {id} until a leader is elected"
                 ),
             })
         });
         moved.chain(disagreeing).collect()
     }
 
-    /// Set if peers have a leader that this node does not hear from.
+    /// Set if the peers have a leader that this node does not hear from.
     fn one_way(&self) -> Option<Obstacle> {
         let (_, leader) = self
             .reports()
             .filter_map(|(id, report)| Some((id, report.leader_id?)))
             .find(|(_, leader)| *leader != self.node_id)?;
         let text = format!(
-            "node {leader} leads, and node {} hears nothing from it. See that node {leader} can connect to {}",
+            "node {leader} is the leader, but node {} receives no heartbeats from it. Check that node \
+             {leader} can connect to {}",
             self.node_id, self.peer_addr
         );
         Some(Obstacle { kind: ObstacleKind::Unheard, text })
@@ -305,7 +305,7 @@ impl Evidence {
             missing.map(move |other| Obstacle {
                 kind: ObstacleKind::CutOff,
                 text: format!(
-                    "node {id} does not reach node {other}. See that it can connect to {}",
+                    "node {id} cannot reach node {other}. Check that it can connect to {}",
                     report.members.get(other).map_or("its peer address", String::as_str)
                 ),
             })
@@ -316,7 +316,7 @@ impl Evidence {
     fn election(&self) -> Obstacle {
         let furthest = self.furthest().map(|furthest| format!("; {furthest}"));
         let text = format!(
-            "{} of {} voters answer, and none leads yet: an election is under way{}",
+            "{} of {} voters are reachable, but there is no leader yet: election in progress{}",
             self.reached_voters().len(),
             self.voters().len(),
             furthest.unwrap_or_default()

@@ -1,7 +1,7 @@
-//! Finds out why there is no leader, or why this node cannot take part, and says what to do about it.
+//! Explains why there is no leader or why this node is not ready, and how to fix it.
 //!
-//! The input is what this node knows of itself and what its peers last answered. `causes` makes the reasons of it, and
-//! `readiness` says whether this node serves.
+//! `causes` derives readiness blockers from local state and the peers' latest reports. `readiness` decides
+//! whether this node is ready to serve.
 
 mod causes;
 mod readiness;

@@ -1,4 +1,4 @@
-//! Whether this node is ready, and what it reports of itself to people and to other nodes.
+//! This node's readiness, and the status report that it gives to operators and peers.
 
 use openraft::async_runtime::watch::WatchReceiver;
 
@@ -9,7 +9,6 @@ use crate::raft::peers::{NodeReport, Peers};
 use crate::storage::DiskPart;
 
 impl Consensus {
-    /// What this node reports of itself.
     pub fn report(&self, peers: &Peers) -> NodeReport {
         let status = self.status();
         let metrics = self.raft.metrics();
@@ -36,7 +35,7 @@ impl Consensus {
         }
     }
 
-    /// What is wrong with this node although it serves: disks that fail, and what its other parts say.
+    /// Problems that do not stop this node from serving: disk failures and warnings from other components.
     pub fn warnings(&self) -> Vec<Warning> {
         let disks = DiskPart::ALL.iter().filter_map(|part| {
             Some(Warning {
@@ -48,18 +47,17 @@ impl Consensus {
         disks.chain(self.machine().metrics().warnings.all()).collect()
     }
 
-    /// Why this node does not serve, or still has to recover what it lost, if so. Until then no other member should be
-    /// stopped.
+    /// The reason this node is not ready or is still recovering lost state, if any. No other member should be
+    /// stopped while this is set.
     pub fn why_not_recovered(&self) -> Option<String> {
         self.why_not_ready().or_else(|| self.obstacles().get(ObstacleKind::Forgotten))
     }
 
-    /// Why this node does not serve, if so.
     pub fn why_not_ready(&self) -> Option<String> {
         self.local_fault().or_else(|| self.missing_leader()).or_else(|| self.catch_up_pending())
     }
 
-    /// Like [`Self::why_not_ready`], except that a node without a leader counts as ready.
+    /// Like [`Self::not_ready_reason`], except that a node without a leader counts as ready.
     pub fn why_not_ready_ignoring_quorum(&self) -> Option<String> {
         self.local_fault().or_else(|| self.catch_up_pending().filter(|_| self.knows_leader()))
     }
@@ -83,7 +81,7 @@ impl Consensus {
 
     fn catch_up_pending(&self) -> Option<String> {
         (!self.caught_up()).then(|| {
-            // Without room for the leader's snapshot, catching up never ends.
+            // Catching up never finishes without disk space for the leader's snapshot.
             let snapshot = self.disk_failure(DiskPart::Snapshot).map(|reason| format!("; {reason}"));
             format!("still catching up with the leader{}", snapshot.unwrap_or_default())
         })

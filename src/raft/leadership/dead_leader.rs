@@ -1,7 +1,8 @@
-//! Replaces a leader whose process has ended.
+//! Fast failover when the leader's process has exited.
 //!
-//! Followers wait for the election timeout before they replace a silent leader, as it may only be slow. But if its messages
-//! break off and nobody listens at its address any more, its process has ended, and does not lead again when it comes back.
+//! Followers normally wait for the election timeout, because an unresponsive leader may only be slow. If its
+//! append stream closes and its address refuses connections, the process has exited, and it will not resume
+//! leadership after a restart.
 
 use std::time::Duration;
 
@@ -13,7 +14,7 @@ use crate::raft::peers::Peers;
 use crate::raft::transport::PeerConnection;
 use crate::raft::types::{NodeId, RaftVote};
 
-/// The sockets of a process that ends are closed one after the other, so its address is tried more than once.
+/// An exiting process closes its sockets one by one, so its address is probed more than once.
 const TRIES: u32 = 5;
 const BETWEEN_TRIES: Duration = Duration::from_millis(10);
 
@@ -28,8 +29,8 @@ async fn has_ended(connection: &PeerConnection) -> bool {
 }
 
 impl Consensus {
-    /// Stands for election once the leader's process has ended. The followers do so one after the other, `turn` apart, so
-    /// that the votes are not split. Runs until it is dropped.
+    /// Campaigns once the leader's process has exited. Followers campaign `stagger` apart to avoid a split
+    /// vote. Runs until dropped.
     pub async fn replace_dead_leader(&self, peers: &Peers, turn: Duration) {
         loop {
             self.contact.broken_off().await;
@@ -44,8 +45,8 @@ impl Consensus {
             }
             tokio::time::sleep(turn * place).await;
             if self.current_vote() == vote {
-                tracing::info!(leader, "nobody listens at the leader's address any more, so it is replaced");
-                // In the name of the leader, so that the others vote although they heard from it just now.
+                tracing::info!(leader, "leader refuses connections; starting election");
+                // Act on the leader's behalf, so that peers vote even though they heard from it recently.
                 let request = TransferLeaderRequest::new(vote, self.node_id(), None);
                 drop(self.raft.handle_transfer_leader(request).await);
             }
@@ -56,7 +57,7 @@ impl Consensus {
         self.raft.metrics().borrow_watched().vote
     }
 
-    /// This node's place among the voters, without that one. `None` if it is no voter.
+    /// This node's position among the voters other than `leader`; `None` if it is not a voter.
     fn place_after(&self, leader: NodeId) -> Option<u32> {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();

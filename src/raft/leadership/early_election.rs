@@ -1,8 +1,8 @@
-//! The first election after a start.
+//! Speeds up the first election after startup.
 //!
-//! A follower whose leader is silent waits for the election timeout before it stands for election. A node that was just
-//! started has heard from nobody, so it asks the others sooner whether they would vote for it (Raft thesis, §9.6,
-//! PreVote). They refuse if they hear from a leader.
+//! A follower normally waits for the election timeout before it campaigns. A node that has just started has
+//! no leader to wait for, so it sends PreVote requests sooner (Raft thesis, §9.6). Peers that are in contact
+//! with a leader reject them.
 
 use std::time::Duration;
 
@@ -16,8 +16,8 @@ use crate::raft::consensus::Consensus;
 use crate::raft::runtime::Runtime;
 
 impl Consensus {
-    /// Stands for election a few times within the first election timeout, whose least length is `shortest`. After that
-    /// Raft does so itself. The pauses are random, so that not all nodes stand at the same time.
+    /// Campaigns a few times within the minimum election timeout, after which Raft takes over. The delays
+    /// are randomized to avoid split votes.
     pub async fn stand_early(&self, shortest: Duration) {
         self.admission.admitted().await;
         let (start, term) = (Instant::now(), self.status().term);
@@ -33,7 +33,7 @@ impl Consensus {
         }
     }
 
-    /// Whether this node is a voter that may stand, and has seen neither an election since `term` nor a leader.
+    /// Whether this node is a voter that may campaign and has seen no leader and no election since `term`.
     fn is_idle_voter(&self, term: u64) -> bool {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();

@@ -1,4 +1,4 @@
-//! The leader's heartbeats. One is left out if the followers have just answered other messages.
+//! Leader heartbeats, skipped when all followers have recently acknowledged other messages.
 
 use std::time::Duration;
 
@@ -9,8 +9,8 @@ use tokio::time::{Instant, MissedTickBehavior};
 use crate::raft::consensus::Consensus;
 
 impl Consensus {
-    /// Sends a heartbeat each `interval` while this node leads, unless all followers have just answered another
-    /// message. Runs until it is dropped.
+    /// Sends a heartbeat every `interval` while this node is leader, unless all followers have recently
+    /// acknowledged another message. Runs until dropped.
     pub async fn keep_heartbeat(&self, interval: Duration) {
         self.while_leading(|| self.send_heartbeats(interval)).await;
     }
@@ -26,13 +26,13 @@ impl Consensus {
             }
             last_beat = Some(now);
             if self.raft.trigger().heartbeat().await.is_err() {
-                // Raft has stopped, so that this node will not lead for long.
+                // Raft has stopped, so `while_leading` will cancel this future shortly.
                 return std::future::pending().await;
             }
         }
     }
 
-    /// Whether each follower has recently answered a message other than the last heartbeat.
+    /// Whether every follower has recently acknowledged a message other than the last heartbeat.
     fn all_answered_other_than(&self, last_beat: Option<Instant>, interval: Duration) -> bool {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
@@ -47,8 +47,8 @@ impl Consensus {
     }
 }
 
-/// Whether an answered message of this age makes the next heartbeat superfluous. The last heartbeat itself does not; it
-/// may have left a little after it was due.
+/// Whether an acknowledged message of this age makes the next heartbeat redundant. The last heartbeat itself
+/// does not count, even if it was sent slightly late.
 fn replaces_heartbeat(age: Duration, last_beat_age: Option<Duration>, interval: Duration) -> bool {
     let is_later = last_beat_age.is_none_or(|beat_age| age + interval / 5 < beat_age);
     is_later && age < interval + interval / 2
@@ -66,14 +66,14 @@ mod tests {
             super::replaces_heartbeat(ms(age_ms), beat_age_ms.map(ms), INTERVAL)
         };
         assert!(replaces_heartbeat(1, None));
-        assert!(replaces_heartbeat(74, None), "what comes every interval is enough, whenever it is looked");
+        assert!(replaces_heartbeat(74, None), "one message per interval must suffice at any phase");
         assert!(!replaces_heartbeat(75, None));
 
-        // Only the heartbeat of the last look has been answered, which left at once or somewhat later.
+        // Only the previous tick's heartbeat was acknowledged; it was sent on time or slightly late.
         assert!(!replaces_heartbeat(50, Some(50)));
         assert!(!replaces_heartbeat(41, Some(50)));
         assert!(replaces_heartbeat(39, Some(50)));
-        // Nothing since the heartbeat before the last look.
+        // No traffic since the heartbeat two ticks ago.
         assert!(!replaces_heartbeat(100, Some(100)));
         assert!(replaces_heartbeat(60, Some(100)));
     }

@@ -1,5 +1,5 @@
-//! What a node does to lead or to stop leading: heartbeats, the first election, transfers of leadership, and
-//! withdrawing from the cluster after a failure.
+//! Gaining, holding and giving up leadership: heartbeats, early elections, leadership transfer, and
+//! withdrawal from the cluster after a failure.
 
 mod dead_leader;
 mod early_election;

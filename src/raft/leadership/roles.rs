@@ -13,7 +13,7 @@ struct RoleInTerm {
     term: u64,
 }
 
-/// Calls `on_change` after every change, with whether this node leads now. Runs until Raft stops.
+/// Calls `on_change` with whether this node is leader after every role change. Runs until Raft stops.
 pub async fn follow_roles(consensus: Consensus, mut on_change: impl FnMut(bool)) {
     let mut metrics = consensus.raft.server_metrics();
     let mut before: Option<RoleInTerm> = None;
@@ -48,14 +48,14 @@ fn log_change(consensus: &Consensus, before: Option<RoleInTerm>, now: RoleInTerm
             format!("node {leader} was elected")
         }
         (ServerState::Candidate, _) => {
-            format!("heard nothing from a leader for {} ms", consensus.contact.silence().as_millis())
+            format!("no contact with a leader for {} ms", consensus.contact.silence().as_millis())
         }
         (ServerState::Shutdown, _) => "stopped".to_owned(),
         _ if before.is_some_and(|before| before.state == ServerState::Leader) => {
-            "gave up leadership: another node stands for election, or no quorum answers".to_owned()
+            "stepped down: another node is campaigning, or the quorum was lost".to_owned()
         }
         _ if before.is_none() => "started".to_owned(),
-        _ => "an election is under way".to_owned(),
+        _ => "election in progress".to_owned(),
     };
     tracing::info!(
         role = Role::from(now.state).as_str(),

@@ -6,7 +6,7 @@ use crate::raft::consensus::{Consensus, Leader};
 use crate::raft::types::NodeId;
 
 impl Consensus {
-    /// Transfers leadership to the follower with the longest log, before this node stops. Gives up after `patience`.
+    /// Transfers leadership to the most up-to-date follower before shutdown. Gives up after `timeout`.
     pub async fn transfer_leadership(&self, patience: Duration) {
         if self.leader() != Leader::ThisNode || !self.knows_leader() {
             return;
@@ -17,18 +17,18 @@ impl Consensus {
         let Some((successor, _)) = others.max_by_key(|(_, index)| *index) else {
             return;
         };
-        tracing::info!(successor, "transferring leadership before the stop");
+        tracing::info!(successor, "transferring leadership before shutdown");
         // Any new leader will do for a shutdown.
         if let Err(reason) = self.transfer_to(successor, patience).await {
             tracing::warn!(successor, "{reason}");
         }
     }
 
-    /// Asks `successor` to campaign, and returns the node that becomes leader. That may be a different one: this node stops
-    /// sending heartbeats, so any voter can win if the successor does not.
+    /// Asks `successor` to campaign, and returns the node that becomes leader. That may be a different one:
+    /// this node stops sending heartbeats, so any voter can win if the successor does not.
     ///
     /// # Errors
-    /// If no other node leads within `timeout`.
+    /// If no other node becomes leader within `timeout`.
     pub(in crate::raft) async fn transfer_to(
         &self,
         successor: NodeId,

@@ -1,4 +1,4 @@
-//! A node whose log or Raft has failed withdraws from the cluster, and goes on serving reads.
+//! Withdraws a node from the cluster when its log or Raft has failed. The node keeps serving reads.
 
 use std::time::Duration;
 
@@ -6,16 +6,16 @@ use openraft::async_runtime::watch::WatchReceiver;
 
 use crate::raft::consensus::Consensus;
 
-/// How often it is checked for failures that nothing reports at once.
+/// Poll interval for failures that have no notification.
 const LOOK: Duration = Duration::from_secs(1);
 
 impl Consensus {
-    /// Returns the reason once [`Consensus::needs_restart`] has one.
+    /// Waits until [`Consensus::needs_restart`] reports a reason, and returns it.
     pub async fn until_restart_is_needed(&self) -> String {
         let mut changes = self.raft.server_metrics();
         loop {
             if self.needs_restart().is_some() {
-                // Raft also stops when its log fails, a moment before that failure is noted here.
+                // A log failure also stops Raft, shortly before the failure is recorded here.
                 if !self.panics.any() {
                     tokio::time::sleep(LOOK).await;
                 }
@@ -31,7 +31,7 @@ impl Consensus {
         }
     }
 
-    /// Waits for a failure that keeps this node out of the cluster, and stops Raft then.
+    /// Waits for a failure that keeps this node out of the cluster, then shuts down Raft.
     pub async fn withdraw(&self) {
         let mut log_failures = self.log_failures.watch();
         let mut roles = self.raft.server_metrics();
@@ -45,10 +45,10 @@ impl Consensus {
                 () = tokio::time::sleep(LOOK) => {}
             }
         };
-        // Reads go on, as they may still help. Writes fail without Raft.
+        // Stale reads are still useful. Writes fail without Raft.
         tracing::error!(
             failure,
-            "this node takes no part in the cluster, and serves reads only, until it is restarted"
+            "node withdrew from the cluster; serving reads only until restarted"
         );
         self.shutdown().await;
     }

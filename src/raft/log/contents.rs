@@ -1,5 +1,5 @@
-//! What is in the log: its state, and where each entry is. The last entries are in memory too, for followers that are not far
-//! behind.
+//! The in-memory index of the log: its state and the location of each entry. Recent entries are also cached,
+//! for followers that are not far behind.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -9,10 +9,9 @@ use openraft::{EntryPayload, LogIdOptionExt};
 use super::record::{LogState, Record, StoredVote};
 use crate::raft::types::{RaftEntry, RaftLogId};
 
-/// Bytes of entries that are kept in memory.
 const RECENT_BYTES: usize = 512 << 10;
 
-/// Where an entry's record is, by bytes of the log.
+/// The location of an entry's record, as a byte offset into the whole log.
 #[derive(Debug, Clone, Copy)]
 pub struct Place {
     pub at: u64,
@@ -28,9 +27,9 @@ impl Place {
 #[derive(Debug, Default)]
 pub struct Contents {
     state: LogState,
-    /// The places of all entries that are not purged. The last one is that of the state's last entry.
+    /// Locations of all unpurged entries. The last one belongs to `state.last`.
     places: VecDeque<Place>,
-    /// The last entries.
+    /// Cache of the most recent entries.
     recent: VecDeque<RaftEntry>,
     recent_bytes: usize,
 }
@@ -40,32 +39,29 @@ impl Contents {
         &self.state
     }
 
-    /// The indexes of the entries.
+    /// The index range of the unpurged entries.
     pub fn indexes(&self) -> Range<u64> {
         let end = self.state.last.next_index();
         end - self.places.len() as u64..end
     }
 
-    /// The place of an entry that is there.
+    /// Panics unless `index` is within [`Self::indexes`].
     pub fn place(&self, index: u64) -> Place {
         self.places[(index - self.indexes().start) as usize]
     }
 
-    /// The entry, if it is in memory.
     pub fn recent(&self, index: u64) -> Option<&RaftEntry> {
         let first = self.state.last.next_index() - self.recent.len() as u64;
         self.recent.get(index.checked_sub(first)? as usize)
     }
 
-    /// The first byte of the log that has an entry which is not purged.
+    /// The log offset of the first unpurged entry.
     pub fn begin(&self) -> Option<u64> {
         self.places.front().map(|place| place.at)
     }
 
-    /// Whether a record may follow those that were there. A log with one that may not could not be opened again.
-    ///
-    /// # Errors
-    /// Why not.
+    /// Checks that `record` may follow the existing records. An invalid sequence would make the log
+    /// impossible to reopen.
     pub fn check(&self, record: &Record) -> Result<(), String> {
         let LogState { vote, last, committed, .. } = &self.state;
         let is_right = match record {
@@ -84,10 +80,7 @@ impl Contents {
         }
     }
 
-    /// Takes in a record that begins at this byte of the log and is so long.
-    ///
-    /// # Errors
-    /// See [`Self::check`].
+    /// Validates and applies a record of length `bytes` at log offset `offset`.
     pub fn take(&mut self, record: &Record, at: u64, bytes: u32) -> Result<(), String> {
         self.check(record)?;
         match record {
@@ -104,7 +97,7 @@ impl Contents {
         Ok(())
     }
 
-    /// Keeps the entry that was taken in last in memory. Those that are `written` up to this byte of the log may go for it.
+    /// Caches the entry that was applied last. Only entries that end before log offset `written` are evicted.
     pub fn remember(&mut self, entry: RaftEntry, written: u64) {
         self.recent_bytes += size(&entry);
         self.recent.push_back(entry);
@@ -144,12 +137,12 @@ impl Contents {
     }
 }
 
-/// A committed vote is greater than the others of its term.
+/// A committed vote ranks above the other votes of its term.
 fn rank(StoredVote { vote, .. }: &StoredVote) -> (u64, bool, u64) {
     (vote.leader_id.term, vote.committed, vote.leader_id.voted_for)
 }
 
-/// Approximate bytes of an entry in memory.
+/// Approximate in-memory size of an entry, in bytes.
 pub fn size(entry: &RaftEntry) -> usize {
     let batch = match &entry.payload {
         EntryPayload::Normal(batch) => batch.bytes().len(),

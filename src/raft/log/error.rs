@@ -1,4 +1,4 @@
-//! Why the log cannot be used.
+//! Raft log errors.
 
 use std::io;
 use std::path::PathBuf;
@@ -6,21 +6,22 @@ use std::path::PathBuf;
 use crate::cluster::FormatError;
 use crate::storage::fix_hint;
 
-/// Why a log cannot be used. Each message says what to do.
+/// A failure that makes the log unusable. Each message includes a remedy.
 #[derive(Debug, thiserror::Error)]
 pub enum LogError {
     #[error(
-        "the Raft log is damaged: the record at byte {offset} of {} was on disk and cannot be read any more ({reason}); what \
-         this node had is on the others: give it an empty data_dir and start it again",
+        "the Raft log is corrupt: the record at byte {offset} of {} was synced but is unreadable ({reason}); \
+         restart this node with an empty data_dir to recover its data from its peers",
         file.display()
     )]
     Damaged { file: PathBuf, offset: u64, reason: String },
     #[error(
-        "cannot {action} the Raft log's {}: {cause}; {}, then start this node again", path.display(), fix_hint(cause)
+        "cannot {action} Raft log path {}: {cause}; {}, then restart this node",
+        path.display(), fix_hint(cause)
     )]
     Io { action: &'static str, path: PathBuf, cause: io::Error },
     #[error(
-        "the Raft log in {} cannot be opened: {cause}; {}, then start this node again", dir.display(), fix_hint(cause)
+        "cannot open the Raft log in {}: {cause}; {}, then restart this node", dir.display(), fix_hint(cause)
     )]
     Open { dir: PathBuf, cause: io::Error },
     #[error("the Raft log in {}: {cause}", dir.display())]

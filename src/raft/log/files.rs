@@ -1,4 +1,4 @@
-//! The files of the log. Each is named after the byte of the log that it begins with.
+//! The log's segment files. Each is named after the log offset at which it starts.
 
 use std::fs::{self, File, OpenOptions};
 use std::io;
@@ -8,17 +8,13 @@ use std::sync::{Arc, Mutex};
 use super::LogError;
 use crate::runtime::lock;
 
-/// A file of the log.
 pub struct LogFile {
     pub path: PathBuf,
-    /// The byte of the log that the file begins with.
+    /// The log offset of the file's first byte.
     pub begin: u64,
 }
 
-/// The files in the order of the log.
-///
-/// # Errors
-/// [`LogError::Io`] if the directory cannot be read.
+/// Lists the segment files in log order.
 pub fn log_files(dir: &Path) -> Result<Vec<LogFile>, LogError> {
     let mut files = Vec::new();
     for entry in fs::read_dir(dir).map_err(|cause| failed("list", dir, cause))? {
@@ -35,7 +31,7 @@ pub fn failed(action: &'static str, path: &Path, cause: io::Error) -> LogError {
     LogError::Io { action, path: path.to_owned(), cause }
 }
 
-/// Twenty digits in groups of three, so that names have the order of the log: `r-00_000_000_000_001_200_000.wal`.
+/// Twenty digits in groups of three, so that names sort in log order: `r-00_000_000_000_001_200_000.wal`.
 pub fn file_name(begin: u64) -> String {
     let digits = format!("{begin:020}");
     let (first, rest) = digits.split_at(2);
@@ -48,18 +44,16 @@ fn begin_of(name: &str) -> Option<u64> {
     (file_name(begin) == name).then_some(begin)
 }
 
-/// A file, behind the byte of the log that it begins with.
+/// A segment's start offset and file handle.
 type OpenFile = (u64, Arc<File>);
 
-/// The open files, in the order of the log. Clones share them.
+/// Shared handles to the segment files, in log order.
 ///
-/// They stay open, so that entries can be read while no other file can be opened.
+/// They stay open so that entries remain readable when the process runs out of file descriptors.
 #[derive(Debug, Clone, Default)]
 pub struct OpenFiles(Arc<Mutex<Vec<OpenFile>>>);
 
 impl OpenFiles {
-    /// # Errors
-    /// If a file cannot be opened.
     pub fn open(files: &[LogFile]) -> Result<Self, LogError> {
         let open = |file: &LogFile| {
             let opened = OpenOptions::new().read(true).write(true).open(&file.path);
@@ -78,19 +72,19 @@ impl OpenFiles {
         lock(&self.0).last().cloned()
     }
 
-    /// The first byte of the log that there is.
+    /// The log offset of the first segment.
     pub fn begin(&self) -> Option<u64> {
         lock(&self.0).first().map(|(begin, _)| *begin)
     }
 
-    /// Takes out the files that end before this byte of the log, and returns where they begin.
+    /// Removes the segments that end at or before `offset`, and returns their start offsets.
     pub fn take_before(&self, at: u64) -> Vec<u64> {
         let mut files = lock(&self.0);
         let gone = files.iter().skip(1).take_while(|(next, _)| *next <= at).count();
         files.drain(..gone).map(|(begin, _)| begin).collect()
     }
 
-    /// The file with this byte of the log, and where the file begins.
+    /// Returns the segment that contains log offset `offset`.
     pub fn with(&self, at: u64) -> Option<OpenFile> {
         lock(&self.0).iter().rev().find(|(begin, _)| *begin <= at).cloned()
     }

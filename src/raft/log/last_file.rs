@@ -1,27 +1,27 @@
-//! The file that the log is written to.
+//! The active segment, to which records are appended.
 
 use std::fs::File;
 use std::io::{self, ErrorKind, Seek, SeekFrom, Write};
 use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 
-/// Written behind the last record each time that the records reach the end of what was written before.
+/// Preallocation, written whenever the records reach the end of the zero-filled region.
 ///
-/// A sync of a file that has not become longer, and whose blocks have all been written before, is a sync of the data alone:
-/// without this, the file system's journal is written and waited for too, each time.
+/// If a file has not grown and all its blocks have been written before, `fdatasync` flushes only data.
+/// Otherwise every sync would also wait for the file system's journal.
 const ZEROS: &[u8] = &[0; 256 << 10];
 
 pub struct LastFile {
-    /// Its cursor stays at the end of the records: nobody else writes, and who reads says where.
+    /// The cursor stays at the end of the records: this is the only writer, and readers use `pread`.
     file: Arc<File>,
-    /// Where the next record goes.
+    /// File offset of the next record.
     records_end: u64,
-    /// Up to where there are records or zeros.
+    /// End of the preallocated region.
     zeros_end: u64,
 }
 
 impl LastFile {
-    /// Goes on behind the records, which have so many bytes. Nothing else is in the file.
+    /// Resumes appending at `records_end`, which must be the file's length.
     pub fn going_on(file: Arc<File>, records_end: u64) -> io::Result<Self> {
         (&*file).seek(SeekFrom::Start(records_end))?;
         Ok(Self { file, records_end, zeros_end: records_end })
@@ -34,7 +34,7 @@ impl LastFile {
             self.zeros_end = self.records_end;
             match self.file.write_all_at(ZEROS, self.records_end) {
                 Ok(()) => self.zeros_end += ZEROS.len() as u64,
-                // Records may still fit where zeros do not.
+                // Records may still fit even if the preallocation does not.
                 Err(error) if [ErrorKind::StorageFull, ErrorKind::QuotaExceeded].contains(&error.kind()) => {}
                 Err(error) => return Err(error),
             }
@@ -46,7 +46,7 @@ impl LastFile {
         self.file.sync_data()
     }
 
-    /// Leaves nothing in the file but its records, which are synced.
+    /// Truncates the preallocated zeros. The records must already be synced.
     pub fn close(&mut self) -> io::Result<()> {
         if self.file.metadata()?.len() > self.records_end {
             self.file.set_len(self.records_end)?;

@@ -1,7 +1,8 @@
 //! The Raft log on disk.
 //!
-//! `store` is what Raft writes to and reads from. `contents` knows what is in the log, `record` the form of its records.
-//! `writer` writes them to the `last_file`, and says when they are on disk. `torn_end` mends the end of the log after a crash.
+//! `store` implements openraft's storage traits, `contents` indexes the log, and `record` defines the record
+//! format. `writer` appends records to the `active_segment` and reports when they are durable. `torn_tail`
+//! repairs the end of the log after a crash.
 
 mod contents;
 mod error;

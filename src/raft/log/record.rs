@@ -1,7 +1,8 @@
-//! The form of the log's records: a kind, its content, and a checksum of both. Integers begin with their most significant byte.
+//! The log record format: a kind, a payload, and a checksum of both. Integers are big-endian.
 //!
-//! Votes and entries are protobuf messages, each behind its length and a checksum of that: a damaged length could reach beyond the
-//! end of the file, where the record would look like one that a crash left half-written, and be cut off with all after it.
+//! Votes and entries are protobuf messages prefixed with their length and a checksum of that length. A
+//! corrupt length could otherwise point past the end of the file, so that the record would look like a torn
+//! write and be truncated along with everything after it.
 
 use std::io::{self, Read};
 
@@ -12,11 +13,11 @@ use crate::raft::types::{
     RaftEntry, RaftLogId, RaftVote, entry_to_message, log_id, vote_from_message, vote_to_message,
 };
 
-/// The checksum at the end of each record. Its upper half is zero.
+/// Size of the trailing checksum. Its upper half is zero.
 const CHECKSUM_BYTES: usize = 8;
-/// Longest record that is read: more than any append holds, and little enough memory for a damaged length.
+/// Larger than any append, but small enough to bound memory use if a length is corrupt.
 const MAX_RECORD_BYTES: usize = 64 << 20;
-/// The form of [`LogState`], for later ones.
+/// Encoding version of [`StoredLogState`].
 const STATE_VERSION: u8 = 1;
 
 const VOTE: u32 = 0;
@@ -31,24 +32,25 @@ pub enum Record {
     Vote(StoredVote),
     Append(RaftLogId, message::Entry),
     Commit(RaftLogId),
-    /// Nothing is left if it is `None`.
+    /// `None` truncates the whole log.
     TruncateAfter(Option<RaftLogId>),
     PurgeUpto(RaftLogId),
-    /// What all records before it come to, but for the entries. Each file begins with one, so that those before it can go.
+    /// A checkpoint of everything but the entries. Each segment starts with one, so earlier ones can be
+    /// deleted.
     State(LogState),
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct StoredVote {
     pub vote: RaftVote,
-    /// Up to which byte the log was on disk when this was written.
+    /// The log offset that was durable when this record was written.
     pub synced_bytes: u64,
 }
 
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct LogState {
     pub vote: Option<StoredVote>,
-    /// The last entry, also if it is purged.
+    /// The last entry, even if it has been purged.
     pub last: Option<RaftLogId>,
     pub committed: Option<RaftLogId>,
     pub purged: Option<RaftLogId>,
@@ -86,7 +88,7 @@ impl Record {
                 for log_id in [last, committed, purged] {
                     put_option(log_id.as_ref(), put_log_id, out);
                 }
-                // A field that nobody uses.
+                // Unused field.
                 out.push(0);
             }
         }
@@ -94,10 +96,10 @@ impl Record {
         out.extend_from_slice(&checksum.to_be_bytes());
     }
 
-    /// Reads the first record of `bytes`, and moves on behind it.
+    /// Decodes the first record and advances `bytes` past it.
     ///
     /// # Errors
-    /// `UnexpectedEof` if the bytes end before the record, `InvalidData` if it is damaged.
+    /// `UnexpectedEof` if the record is incomplete, `InvalidData` if it is corrupt.
     pub fn decode(bytes: &mut &[u8]) -> io::Result<Self> {
         let begin = *bytes;
         let record = match take_number(bytes)? {
@@ -107,11 +109,11 @@ impl Record {
             TRUNCATE_AFTER => Self::TruncateAfter(take_option(bytes, take_log_id)?),
             PURGE_UPTO => Self::PurgeUpto(take_log_id(bytes)?),
             STATE => Self::State(take_state(bytes)?),
-            kind => return Err(invalid(format!("there is no record of kind {kind}"))),
+            kind => return Err(invalid(format!("unknown record kind {kind}"))),
         };
         let content = &begin[..begin.len() - bytes.len()];
         if u64::from_be_bytes(take(bytes)?) != u64::from(crc32fast::hash(content)) {
-            return Err(invalid("its checksum differs"));
+            return Err(invalid("checksum mismatch"));
         }
         Ok(record)
     }
@@ -120,7 +122,7 @@ impl Record {
         Self::Append(entry.log_id, message::Entry { log_id: None, synced_bytes, ..entry_to_message(entry) })
     }
 
-    /// Up to which byte of the log everything was on disk when this was written, as far as it says.
+    /// The log offset that was durable when this record was written; 0 if the record does not carry it.
     pub fn synced_bytes(&self) -> u64 {
         match self {
             Self::Append(_, entry) => entry.synced_bytes,
@@ -186,14 +188,14 @@ fn take_option<T>(
     match take(bytes)? {
         [0] => Ok(None),
         [1] => take_value(bytes).map(Some),
-        [other] => Err(invalid(format!("{other} stands where 0 or 1 belongs"))),
+        [other] => Err(invalid(format!("invalid option tag {other}: expected 0 or 1"))),
     }
 }
 
 fn take_state(bytes: &mut &[u8]) -> io::Result<LogState> {
     let [version] = take(bytes)?;
     if version != STATE_VERSION {
-        return Err(invalid(format!("it has version {version}")));
+        return Err(invalid(format!("unsupported state version {version}")));
     }
     let state = LogState {
         vote: take_option(bytes, take_vote)?,
@@ -208,11 +210,11 @@ fn take_state(bytes: &mut &[u8]) -> io::Result<LogState> {
 fn take_message<M: Message + Default>(bytes: &mut &[u8]) -> io::Result<M> {
     let (length, checksum) = (take_number(bytes)?, take_number(bytes)?);
     if crc32fast::hash(&length.to_be_bytes()) != checksum {
-        return Err(malformed(bytes, "the length of a record is damaged"));
+        return Err(malformed(bytes, "corrupt record length"));
     }
     let length = length as usize;
     if length > MAX_RECORD_BYTES {
-        return Err(invalid(format!("a record of {length} bytes: more than was ever written")));
+        return Err(invalid(format!("record of {length} bytes exceeds the maximum size")));
     }
     if length > bytes.len() {
         *bytes = &[];
@@ -223,7 +225,7 @@ fn take_message<M: Message + Default>(bytes: &mut &[u8]) -> io::Result<M> {
     M::decode(message).map_err(|error| malformed(bytes, error))
 }
 
-/// The error of a malformed message. If the record ends before its checksum, it was not completely written, whatever it contains.
+/// The error for a malformed message. A record that ends before its checksum is torn, whatever it contains.
 fn malformed(bytes: &mut &[u8], error: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> io::Error {
     take::<CHECKSUM_BYTES>(bytes).err().unwrap_or_else(|| invalid(error))
 }
@@ -236,7 +238,7 @@ fn invalid(error: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> io::Er
 mod tests {
     use super::*;
 
-    /// Records that the first released program wrote, and one of each other kind.
+    /// Records written by the first release, plus one of each remaining kind.
     const WRITTEN: [&str; 9] = [
         "000000000000000426291b0508011001000000008c2910f0",
         "00000000000000082f9f572e080110011801206c000000006aacea47",
@@ -277,7 +279,7 @@ mod tests {
         let state = Record::State(LogState { vote: Some(vote), last, committed, purged });
         state.encode(&mut written);
         assert_eq!(Record::decode(&mut &written[..]).unwrap(), state);
-        // The version, and the first of the ids behind the vote.
+        // Check the version and the first log ID after the vote.
         assert_eq!(written[4], 1);
         assert!(written.windows(17).any(|part| part[0] == 1 && part[8] == 5 && part[16] == 6));
     }

@@ -1,4 +1,4 @@
-//! The log as Raft uses it. A write is confirmed only after `fdatasync`.
+//! The openraft log storage. A write is acknowledged only after `fdatasync`.
 
 use std::fmt::Debug;
 use std::fs::{self, File};
@@ -25,26 +25,26 @@ use crate::runtime::lock;
 use crate::storage::{DiskFailures, DiskPart};
 use crate::trace::{self, Traces};
 
-/// The size from which on the next file is begun, unless a test needs many files.
+/// Segment size at which the log rotates. Tests that need many segments use a smaller value.
 pub const LOG_FILE_BYTES: usize = 1 << 20;
-/// Maximum size of the entries in one append; a larger entry is sent alone. Appends are pipelined, so this does not limit
-/// throughput. It is small (0.5 s at 1 Mbit/s) because openraft finds the end of a follower's log by binary search, and
-/// every probe is a full append that the follower may discard.
+/// Maximum size of the entries in one append; a larger entry is sent alone. Appends are pipelined, so this
+/// does not limit throughput. It is small (0.5 s at 1 Mbit/s) because openraft finds the end of a follower's
+/// log by binary search, and every probe is a full append that the follower may discard.
 const APPEND_BYTES: usize = 64 << 10;
 
-/// A log that also answers the node's own questions, beside Raft's. Clones are the same log.
+/// Raft log storage plus the queries that the node itself needs. Clones share the same log.
 pub trait NodeLog: RaftLogStorage<TypeConfig> + Clone {
-    /// The index of the last entry. If all entries were purged, the index of the last of those.
+    /// The index of the last entry, even if it has been purged.
     fn last_index(&self) -> u64;
-    /// The size of all its files.
+    /// Total size of the segment files.
     fn disk_bytes(&self) -> u64;
-    /// Failures to write it.
+    /// Write failures of this log.
     fn failures(&self) -> DiskFailures {
         DiskFailures::default()
     }
 }
 
-/// A handle; clones are the same log.
+/// Shared handle to the on-disk log.
 #[derive(Clone)]
 pub struct LogStore {
     shared: Arc<Shared>,
@@ -59,29 +59,29 @@ struct Shared {
     failures: DiskFailures,
 }
 
-/// The log with all records, also those that are not written yet.
+/// The logical log, including records that are not written yet.
 struct Log {
     contents: Contents,
     end: u64,
-    /// The byte that the last file begins with, or may begin with; `None` before the first one.
+    /// Log offset at which the active segment starts or is due to start; `None` before the first segment.
     file_begin: Option<u64>,
-    /// A file with so many bytes is followed by the next.
+    /// Segment size at which the log rotates.
     file_bytes: u64,
 }
 
-/// An entry in memory, or where it is.
+/// A cached entry, or its location on disk.
 enum Found {
     Recent(RaftEntry),
     InFile { file: Arc<File>, at: u64, bytes: u32 },
 }
 
 impl LogStore {
-    /// Opens the log, and cuts off what a crash left half-written at its end. All that the log holds then is on disk. The next
-    /// file is begun once the last one has `file_bytes`, and a file is removed once everything in it is purged.
+    /// Opens the log and truncates any torn tail; everything that remains is durable. Segments rotate at
+    /// `file_bytes` and are deleted once fully purged.
     ///
     /// # Errors
-    /// [`LogError`] if its files cannot be used, a record that was synced is damaged, or its last entry has none of
-    /// these `formats`.
+    /// [`LogError`] on an I/O error, if a synced record is corrupt, or if the last entry's format is not in
+    /// `formats`.
     pub fn open(
         dir: &Path,
         file_bytes: usize,
@@ -115,7 +115,7 @@ impl LogStore {
         Ok(())
     }
 
-    /// Whether this node ever voted, or learned of a vote.
+    /// Whether this node has ever cast or seen a vote.
     pub fn has_vote(&self) -> bool {
         self.log().contents.state().vote.is_some()
     }
@@ -124,7 +124,7 @@ impl LogStore {
         lock(&self.shared.log)
     }
 
-    /// Adds records, unless a write has failed before. They are written with the next sync.
+    /// Buffers records for the next sync. Fails if any earlier write has failed.
     fn add(&self, add: impl FnOnce(&mut Log, &mut Waiting) -> io::Result<()>) -> io::Result<()> {
         let failures = &self.shared.failures;
         if let Some(reason) = failures.reason(DiskPart::Log) {
@@ -135,7 +135,7 @@ impl LogStore {
         added.inspect_err(|error| failures.report(DiskPart::Log, &self.shared.dir, error))
     }
 
-    /// Adds a record, and waits until it is on disk.
+    /// Appends a record and waits until it is durable.
     async fn write(&self, record: &Record) -> io::Result<()> {
         self.add(|log, waiting| log.add(record, waiting))?;
         self.synced().await
@@ -144,10 +144,10 @@ impl LogStore {
     async fn synced(&self) -> io::Result<()> {
         let (answer, done) = oneshot::channel();
         self.shared.writer.sync(Answer::Task(answer), Vec::new());
-        done.await.map_err(|_| io::Error::other("the log's writer has stopped"))?
+        done.await.map_err(|_| io::Error::other("the log writer has stopped"))?
     }
 
-    /// The trace span of writing an entry that this node proposes, if that is traced.
+    /// Starts the span for writing an entry that this node proposed, if the entry is traced.
     fn span(&self, entry: &RaftEntry) -> Option<trace::Span> {
         let EntryPayload::Normal(batch) = &entry.payload else {
             return None;
@@ -157,7 +157,7 @@ impl LogStore {
         Some(span)
     }
 
-    /// The entries from one index to before another, as many as have `max_bytes`, but at least one.
+    /// Reads the entries in `from..to`, up to `max_bytes` but at least one.
     fn entries(&self, from: u64, to: u64, max_bytes: usize) -> io::Result<Vec<RaftEntry>> {
         let entry = |found| match found {
             Found::Recent(entry) => Ok(entry),
@@ -179,7 +179,7 @@ impl LogStore {
             if total > max_bytes && !found.is_empty() {
                 break;
             }
-            // The file is there as long as the log is locked, and can be read as long as it is held.
+            // The lock keeps the segment from being purged; after that, the handle keeps it readable.
             let in_file = || self.shared.writer.files.with(place.at);
             found.extend(match recent {
                 Some(entry) => Some(Found::Recent(entry.clone())),
@@ -194,7 +194,6 @@ impl LogStore {
     }
 }
 
-/// Reads an entry of a file.
 fn read(file: &File, at: u64, bytes: u32) -> io::Result<message::Entry> {
     let mut record = vec![0; bytes as usize];
     file.read_exact_at(&mut record, at)?;
@@ -202,12 +201,12 @@ fn read(file: &File, at: u64, bytes: u32) -> io::Result<message::Entry> {
         Record::Append(log_id, entry) => {
             Ok(message::Entry { log_id: Some(log_id_to_message(&log_id)), synced_bytes: 0, ..entry })
         }
-        _ => Err(io::Error::other("the log has another record where an entry belongs")),
+        _ => Err(io::Error::other("unexpected record kind in the log: expected an entry")),
     }
 }
 
 impl Log {
-    /// Reads all files. The end of the last one is mended already.
+    /// Replays all segments. The torn tail must already have been truncated.
     fn read(dir: &Path, files: &[LogFile], file_bytes: u64) -> Result<Self, LogError> {
         let file_begin = files.last().map(|file| file.begin);
         let end = files.first().map_or(0, |file| file.begin);
@@ -227,14 +226,14 @@ impl Log {
             }
             log.end = file.begin + bytes.len() as u64;
             if let Some(next) = next.filter(|next| next.begin != log.end) {
-                let reason = format!("the next file begins {} bytes after this one", next.begin - file.begin);
+                let reason = format!("the next file starts {} bytes after this one", next.begin - file.begin);
                 return Err(file.damaged(bytes.len(), &io::Error::other(reason)));
             }
         }
         Ok(log)
     }
 
-    /// Adds a record to those that wait, in a new file if the last one is full.
+    /// Buffers a record, rotating to a new segment if the active one is full.
     fn add(&mut self, record: &Record, waiting: &mut Waiting) -> io::Result<()> {
         self.contents.check(record).map_err(io::Error::other)?;
         if self.file_begin.is_none_or(|begin| self.end - begin >= self.file_bytes) {
@@ -315,8 +314,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         self.write(&Record::Vote(StoredVote { vote: *vote, synced_bytes })).await
     }
 
-    /// Is neither synced nor written before the next append: with an older commit index a restart only applies more
-    /// entries again.
+    /// Not written or synced until the next append: with a stale commit index, a restart merely reapplies
+    /// more entries.
     async fn save_committed(&mut self, committed: Option<RaftLogId>) -> Result<(), io::Error> {
         let Some(committed) = committed else {
             return Ok(());

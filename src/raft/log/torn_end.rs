@@ -1,10 +1,10 @@
-//! Mends the end of the log after a crash. Any part of what was not synced may be there, with gaps, as a disk writes
-//! its sectors in any order.
+//! Repairs a torn tail after a crash. Disks write sectors in any order, so any subset of the unsynced data
+//! may be present, with gaps.
 //!
-//! None of that was ever acknowledged, so it is cut off from the first gap on. A record that was synced and cannot be
-//! read is damage, and must be reported. Two things distinguish them: each record says up to where the log was synced
-//! when it was written, and a sector that was not written contains zeros. The log's writer also leaves zeros behind the
-//! last record, unless it was stopped in good order.
+//! Unsynced data was never acknowledged, so it is truncated from the first gap. A synced record that cannot
+//! be read is corruption and must be reported. Two facts distinguish the cases: records carry the offset that
+//! was synced when they were written, and an unwritten sector contains zeros. The writer also leaves
+//! preallocated zeros after the last record, unless it shut down cleanly.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, ErrorKind};
@@ -15,27 +15,26 @@ use super::files::{LogFile, failed, log_files};
 use super::record::Record;
 use crate::dir_lock::sync_dir;
 
-/// The disk writes a sector completely or not at all.
+/// Sector writes are atomic.
 const SECTOR_BYTES: usize = 512;
-/// Each record begins with its kind, a small number of four bytes.
+/// Each record starts with its kind, a small four-byte integer.
 const KIND_BYTES: usize = 4;
-/// Each record ends with its checksum, which is not zero but by chance.
+/// Each record ends with a checksum, which is almost never zero.
 const CHECKSUM_BYTES: usize = 4;
 
-/// The first record of a file that cannot be read.
+/// The first unreadable record of a segment.
 struct Damage {
-    /// Where in the file the record begins.
+    /// File offset of the record.
     at: usize,
-    /// Up to where it was read.
+    /// File offset at which decoding stopped.
     read_to: usize,
     reason: io::Error,
 }
 
-/// Cuts the log off before the first record that a crash left incomplete, and makes sure that what is left
-/// is on disk. Returns where it ends.
+/// Truncates the log at the first torn record, syncs the remainder, and returns the log's end offset.
 ///
 /// # Errors
-/// [`LogError::Damaged`] if the last file has a damaged record that was synced; nothing is changed then.
+/// [`LogError::Damaged`] if a synced record in the last segment is corrupt. The log is left unchanged.
 pub fn cut_off(dir: &Path) -> Result<u64, LogError> {
     let mut files = log_files(dir)?;
     let mut end = 0;
@@ -45,13 +44,13 @@ pub fn cut_off(dir: &Path) -> Result<u64, LogError> {
         if kept > 0 {
             break;
         }
-        // The file before this one was synced before anything was written here. This one is empty, so that may not be
-        // so.
+        // A segment is synced before the next one is written to. This one is empty, so the previous segment
+        // may have a torn tail too.
         fs::remove_file(&last.path).map_err(|cause| failed("remove", &last.path, cause))?;
         files.pop();
     }
     for file in &files {
-        // A process may have ended between writing and syncing. This one will act on what it reads.
+        // The previous process may have exited between write and sync, and this one acts on what it reads.
         let synced = File::open(&file.path).and_then(|file| file.sync_data());
         synced.map_err(|cause| failed("sync", &file.path, cause))?;
     }
@@ -60,11 +59,11 @@ pub fn cut_off(dir: &Path) -> Result<u64, LogError> {
 }
 
 impl LogFile {
-    /// Cuts off what a crash left incomplete, and returns the remaining length.
+    /// Truncates a torn tail and returns the remaining length.
     fn cut_off(&self) -> Result<u64, LogError> {
         let bytes = fs::read(&self.path).map_err(|cause| failed("read", &self.path, cause))?;
         let written_end = bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
-        // The last record may end with zeros, but not with a checksum of them.
+        // The last record may end in zeros, but its checksum is not all zeros.
         let records_end = bytes.len().min(written_end + CHECKSUM_BYTES - 1);
         let records = &bytes[..records_end];
         let kept = match first_unreadable(records) {
@@ -75,7 +74,7 @@ impl LogFile {
                     file = %self.path.display(),
                     offset = damage.at,
                     bytes = written_end - damage.at,
-                    "the end of the log was not completely written before a crash; it is cut off"
+                    "truncating torn write at the end of the log"
                 );
                 damage.at
             }
@@ -86,19 +85,19 @@ impl LogFile {
                 file.set_len(kept as u64)?;
                 file.sync_all()
             });
-            cut.map_err(|cause| failed("cut off the end of", &self.path, cause))?;
+            cut.map_err(|cause| failed("truncate", &self.path, cause))?;
         }
         Ok(kept as u64)
     }
 
-    /// Whether a crash, rather than damage, can explain these bytes.
+    /// Whether a torn write, rather than corruption, can explain these bytes.
     fn is_torn(&self, bytes: &[u8], damage: &Damage) -> bool {
         let unfinished = damage.reason.kind() == ErrorKind::UnexpectedEof;
         (unfinished || has_unwritten_sector(bytes, damage.at))
             && !was_synced_beyond(&bytes[damage.at..], self.begin + damage.at as u64)
     }
 
-    /// The record that begins at this byte of the file was there, and cannot be read.
+    /// The error for a synced but unreadable record at file offset `offset`.
     pub fn damaged(&self, at: usize, reason: &io::Error) -> LogError {
         LogError::Damaged { file: self.path.clone(), offset: at as u64, reason: reason.to_string() }
     }
@@ -124,16 +123,16 @@ pub fn is_whole(bytes: &[u8]) -> bool {
     first_unreadable(bytes).is_none()
 }
 
-/// Whether there is a sector of zeros from `at` on. A sector that was written has another byte at least in the kind of
-/// a record, unless it holds less than that.
+/// Whether an all-zero sector follows `offset`. A written sector has a nonzero byte at least in a record's
+/// kind, unless it holds fewer bytes than that.
 fn has_unwritten_sector(bytes: &[u8], at: usize) -> bool {
     let first_end = bytes.len().min((at / SECTOR_BYTES + 1) * SECTOR_BYTES);
     let (first, others) = (&bytes[at..first_end], bytes[first_end..].chunks(SECTOR_BYTES));
     (first.len() >= KIND_BYTES && is_zeros(first)) || others.into_iter().any(is_zeros)
 }
 
-/// Whether a record after the first of these says that the log was synced to beyond `offset`, which is
-/// where they begin.
+/// Whether any later record in `bytes`, which start at log offset `offset`, shows that the log was synced
+/// past that offset.
 fn was_synced_beyond(bytes: &[u8], offset: u64) -> bool {
     (1..bytes.len().saturating_sub(KIND_BYTES)).any(|at| {
         bytes[at..].starts_with(&[0; KIND_BYTES - 1])

@@ -1,8 +1,8 @@
-//! Writes the log, on a thread of its own: all that waits together, and then one sync for it.
+//! The log writer thread. It group-commits: all pending records are written together and synced once.
 //!
-//! After a failed write or sync nobody knows what is on disk, and a second sync may succeed although the system has given up on
-//! what it was to write. So nothing is written any more, and what was not synced is cut off: a later start, on the same system,
-//! would still read it, and take it for kept.
+//! After a failed write or sync the on-disk state is unknown, and a second sync may succeed even though the
+//! kernel has dropped the dirty pages. The writer therefore stops and truncates the unsynced data: a restart
+//! would otherwise read it from the page cache and treat it as durable.
 
 use std::fs::{File, OpenOptions};
 use std::io;
@@ -25,24 +25,23 @@ use crate::runtime::lock;
 use crate::storage::{DiskFailures, DiskPart, OutOfFiles};
 use crate::trace::Span;
 
-/// With so many bytes of records that wait for the disk, further ones wait before they are added.
+/// Appends block while this many bytes are waiting to be written.
 const MOST_WAITING_BYTES: usize = 32 << 20;
-/// The memory that is kept for the next records.
+/// Buffer capacity retained between writes.
 const KEPT_BYTES: usize = 64 << 10;
 
-/// What waits to be written.
 #[derive(Default)]
 pub struct Waiting {
-    /// Records, which follow what was written.
+    /// Encoded records that follow the written ones.
     pub bytes: Vec<u8>,
-    /// Where in `bytes` a file may begin, and which byte of the log that is. The record there is a state.
+    /// Rotation points as (position in `bytes`, log offset). Each points at a state record.
     pub begins: Vec<(usize, u64)>,
-    /// Everything before this byte of the log is purged.
+    /// Everything before this log offset is purged.
     pub purged_before: u64,
     waiters: Vec<Waiter>,
 }
 
-/// Somebody who waits until everything that was added before is on disk.
+/// A caller waiting for all previously added records to become durable.
 struct Waiter {
     since: Instant,
     answer: Answer,
@@ -63,13 +62,13 @@ impl Waiter {
         drop(self.spans);
         match self.answer {
             Answer::Raft(flushed) => flushed.io_completed(result),
-            // A task that has gone away needs no answer.
+            // The receiver may have been dropped.
             Answer::Task(task) => drop(task.send(result)),
         }
     }
 }
 
-/// A handle of the thread, which ends with it. All that waits is written before that.
+/// Handle to the writer thread. Dropping it flushes the pending records and joins the thread.
 pub struct Writer {
     queue: Arc<Queue>,
     pub files: OpenFiles,
@@ -81,11 +80,11 @@ pub struct Writer {
 struct Queue {
     waiting: Mutex<(Waiting, bool)>,
     changed: Condvar,
-    /// Notified when the thread has taken what waited.
+    /// Notified when the thread has taken the pending records.
     taken: Notify,
 }
 
-/// Up to which byte the log was written, and up to which it is on disk.
+/// The log offsets up to which data is written and synced.
 #[derive(Default)]
 struct Progress {
     written: AtomicU64,
@@ -93,10 +92,7 @@ struct Progress {
 }
 
 impl Writer {
-    /// Goes on with these files, of which everything up to `end` is on disk.
-    ///
-    /// # Errors
-    /// [`LogError::Io`] if the directory cannot be opened.
+    /// Starts the writer thread on `files`, which must be durable up to log offset `end`.
     pub fn start(
         dir: &Path,
         files: OpenFiles,
@@ -123,10 +119,10 @@ impl Writer {
         Ok(Self { queue, files, progress, thread: Some(thread) })
     }
 
-    /// Returns once there is room for more: the disk may stall while the leader goes on sending.
+    /// Applies backpressure: the disk may stall while the leader keeps sending.
     pub async fn has_room(&self) {
         loop {
-            // Before the look, so that nothing is missed after it.
+            // Register before checking, so that no wakeup is lost.
             let taken = self.queue.taken.notified();
             if self.add(|waiting| waiting.bytes.len()) < MOST_WAITING_BYTES {
                 return;
@@ -135,23 +131,23 @@ impl Writer {
         }
     }
 
-    /// Adds to what waits. It is written with the next [`Self::sync`].
+    /// Adds to the pending records, which the next [`Self::sync`] writes.
     pub fn add<T>(&self, add: impl FnOnce(&mut Waiting) -> T) -> T {
         add(&mut lock(&self.queue.waiting).0)
     }
 
-    /// Has everything written and synced that was added.
+    /// Requests that all added records be written and synced.
     pub fn sync(&self, answer: Answer, spans: Vec<Span>) {
         lock(&self.queue.waiting).0.waiters.push(Waiter { since: Instant::now(), answer, spans });
         self.queue.changed.notify_one();
     }
 
-    /// Up to which byte the log can be read from its files.
+    /// The log offset up to which records can be read from the segment files.
     pub fn written(&self) -> u64 {
         self.progress.written.load(Ordering::Acquire)
     }
 
-    /// Up to which byte the log is on disk.
+    /// The log offset up to which records are durable.
     pub fn synced(&self) -> u64 {
         self.progress.synced.load(Ordering::Acquire)
     }
@@ -162,14 +158,14 @@ impl Drop for Writer {
         lock(&self.queue.waiting).1 = true;
         self.queue.changed.notify_one();
         if let Some(thread) = self.thread.take() {
-            // It has answered for a panic of its own.
+            // The thread has already reported any panic to its waiters.
             drop(thread.join());
         }
     }
 }
 
 impl Queue {
-    /// Waits for something to write, and takes it. `true` if there will be nothing more.
+    /// Blocks until there is work, and takes it. The flag is true once the queue is closed.
     fn next(&self, emptied: Waiting) -> (Waiting, bool) {
         let is_idle = |(waiting, is_closed): &mut (Waiting, bool)| waiting.waiters.is_empty() && !*is_closed;
         let waiting = self.changed.wait_while(lock(&self.waiting), is_idle);
@@ -178,10 +174,9 @@ impl Queue {
     }
 }
 
-/// What the thread works with.
 struct Disk {
     dir: PathBuf,
-    /// Kept open: without a free file descriptor it could not be synced.
+    /// Held open so that the directory can be synced when the process is out of file descriptors.
     open_dir: File,
     files: OpenFiles,
     last: Option<LastFile>,
@@ -200,7 +195,7 @@ impl Disk {
             if is_closed {
                 return;
             }
-            // Its memory is used again, unless much came at once.
+            // Reuse the buffer, but shrink it after a burst.
             waiting.bytes.clear();
             waiting.bytes.shrink_to(KEPT_BYTES);
             waiting.begins.clear();
@@ -216,7 +211,7 @@ impl Disk {
                 .for_each(|waiter| waiter.answer(Err(io::Error::other(reason.clone()))));
         }
         let written = catch_unwind(AssertUnwindSafe(|| self.write(waiting)))
-            .unwrap_or_else(|_| Err(io::Error::other("the log's writer has panicked")));
+            .unwrap_or_else(|_| Err(io::Error::other("the log writer panicked")));
         if let Err(error) = written {
             self.fail(&error);
             for waiter in waiters {
@@ -258,14 +253,14 @@ impl Disk {
         Ok(())
     }
 
-    /// Begins the next file, unless there is no file descriptor for it: then the last one goes on.
+    /// Starts a new segment. If no file descriptor is available, the current segment keeps growing.
     fn begin_file(&mut self, at: u64) -> io::Result<()> {
         let path = self.dir.join(file_name(at));
         let file = match OpenOptions::new().read(true).write(true).create_new(true).open(path) {
             Err(error) if self.last.is_some() && OutOfFiles::from_error(&error).is_some() => return Ok(()),
             opened => Arc::new(opened?),
         };
-        // Only the end of the last file may be incomplete.
+        // Only the last segment may have a torn tail.
         if let Some(last) = &mut self.last {
             last.sync()?;
             last.close()?;
@@ -276,7 +271,7 @@ impl Disk {
         Ok(())
     }
 
-    /// Removes the files in which everything is purged.
+    /// Deletes fully purged segments.
     fn remove_before(&self, purged_before: u64) -> io::Result<()> {
         let gone = self.files.take_before(purged_before);
         for begin in &gone {
@@ -287,21 +282,21 @@ impl Disk {
 
     fn fail(&self, error: &io::Error) {
         if let Err(error) = cut_off_from(&self.dir, self.progress.synced.load(Ordering::Acquire)) {
-            tracing::error!(%error, "what was not synced stays at the end of the log, and may not be on disk");
+            tracing::error!(%error, "failed to truncate unsynced log records; they may not be durable");
         }
         self.failures.report(DiskPart::Log, &self.dir, error);
     }
 }
 
 fn cut_off_from(dir: &Path, end: u64) -> Result<(), LogError> {
-    // The newest first: a gap in between would be damage.
+    // Newest first: a gap between segments would look like corruption.
     for file in log_files(dir)?.iter().rev() {
         let kept = end.saturating_sub(file.begin);
         let cut = OpenOptions::new()
             .write(true)
             .open(&file.path)
             .and_then(|open| if open.metadata()?.len() > kept { open.set_len(kept) } else { Ok(()) });
-        cut.map_err(|cause| files::failed("cut off the end of", &file.path, cause))?;
+        cut.map_err(|cause| files::failed("truncate", &file.path, cause))?;
     }
     Ok(())
 }

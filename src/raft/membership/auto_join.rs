@@ -1,4 +1,4 @@
-//! Adds a new node to the cluster as a learner by itself, without `cluster add-learner`.
+//! Joins a new node to the cluster as a learner automatically, without `cluster add-learner`.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -9,14 +9,13 @@ use crate::raft::obstacles::ObstacleKind;
 use crate::raft::peers::{NodeReport, Peers};
 use crate::raft::types::NodeId;
 
-/// The pause before the cluster is asked again.
 const ASK_AGAIN: Duration = Duration::from_millis(500);
-/// How long the leader may take to answer. It makes the changes that were asked for earlier first.
+/// Generous because the leader processes earlier membership changes first.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Asks the leader to add this node, until it is a member. `initial` are the nodes in `initial_cluster`. To be run at
-/// each start, once the node is admitted. It returns at once if the node has been in a cluster before: it may have been
-/// removed on purpose.
+/// Requests that the leader add this node, retrying until it is a member. `initial` lists the nodes in
+/// `initial_cluster`. Call on every start, after admission. Returns immediately if the node has been a member
+/// before, because it may have been removed deliberately.
 pub async fn auto_join(
     consensus: &Consensus,
     peers: &Peers,
@@ -34,7 +33,7 @@ pub async fn auto_join(
         let refusal = match leader_to_ask(peers.newest_report().as_ref(), &before) {
             Ok(Some(leader)) => match peers.change_membership(leader, &change, ANSWER_TIMEOUT).await {
                 Err(MembershipError::Refused(reason)) => Some(reason),
-                // Without a leader, or in doubt, it asks again.
+                // Retry if there is no leader or the outcome is unknown.
                 Ok(_) | Err(_) => None,
             },
             Ok(None) => None,
@@ -43,7 +42,7 @@ pub async fn auto_join(
         if let Some(reason) = refusal {
             consensus.obstacles().set(
                 ObstacleKind::CannotJoin,
-                format!("node {node_id} cannot join the cluster by itself yet: {reason}"),
+                format!("node {node_id} cannot auto-join the cluster yet: {reason}"),
             );
         }
         tokio::time::sleep(ASK_AGAIN).await;
@@ -51,10 +50,7 @@ pub async fn auto_join(
     consensus.obstacles().clear(ObstacleKind::CannotJoin);
 }
 
-/// The leader, if there is one. Nodes have to join in the order of their ids, so those `before` this one go first.
-///
-/// # Errors
-/// The reason if another node has to join first.
+/// Returns the leader, if any. Nodes must join in ID order, so this fails until all `lower_ids` are members.
 fn leader_to_ask(newest: Option<&NodeReport>, before: &BTreeSet<NodeId>) -> Result<Option<NodeId>, String> {
     let Some(newest) = newest else {
         return Ok(None);
@@ -62,8 +58,8 @@ fn leader_to_ask(newest: Option<&NodeReport>, before: &BTreeSet<NodeId>) -> Resu
     match before.iter().find(|id| !newest.members.contains_key(id)) {
         None => Ok(newest.leader_id),
         Some(id) => Err(format!(
-            "node {id}, which initial_cluster has too, is no member yet, and nodes join in the order of their ids; start \
-             node {id}, or leave it out of initial_cluster"
+            "node {id}, also listed in initial_cluster, is not a member yet, and nodes join in ID order; \
+             start node {id}, or remove it from initial_cluster"
         )),
     }
 }
@@ -81,7 +77,7 @@ mod tests {
             NodeReport { leader_id: Some(2), members: BTreeMap::from(members), ..NodeReport::default() };
         assert_eq!(leader_to_ask(Some(&newest), &BTreeSet::from([1, 2, 3])), Ok(Some(2)));
         let reason =
-            leader_to_ask(Some(&newest), &BTreeSet::from([1, 2, 3, 4])).expect_err("node 4 goes first");
+            leader_to_ask(Some(&newest), &BTreeSet::from([1, 2, 3, 4])).expect_err("node 4 must join first");
         assert!(reason.starts_with("node 4,"), "{reason}");
         assert_eq!(leader_to_ask(None, &BTreeSet::from([1])), Ok(None));
     }

@@ -1,5 +1,4 @@
-//! Makes the changes of the membership that an operator asks for. Only the leader does so; any other node sends them to
-//! it.
+//! Executes operator-requested membership changes on the leader. Other nodes forward them to it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,28 +15,27 @@ use crate::raft::consensus::{Consensus, Leader};
 use crate::raft::peers::Peers;
 use crate::raft::types::{Node, NodeId, TypeConfig};
 
-/// How long a change may take to be committed.
+/// How long a change may take to commit.
 pub(super) const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long a transfer of leadership may take.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a change waits for a leader, and how often it checks for one.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(2);
 const LEADER_CHECK: Duration = Duration::from_millis(50);
-/// How long a new node may take to answer, and how often it is asked.
+/// How long a new node may take to respond, and how often it is probed.
 const START_TIMEOUT: Duration = Duration::from_secs(3);
 const ASK_AGAIN: Duration = Duration::from_millis(250);
 
 impl Consensus {
-    /// Has the leader make a change, and returns a sentence that says what was done.
+    /// Executes a change on the leader, forwarding it if necessary, and returns a summary for the operator.
     ///
     /// # Errors
-    /// [`MembershipError`], which says whether anything was changed.
+    /// The [`MembershipError`] variant indicates whether the change may have taken effect.
     pub async fn change_membership(
         &self,
         peers: &Arc<Peers>,
         change: &MembershipChange,
     ) -> Result<String, MembershipError> {
-        // Without one after this time, the leader is gone or has no quorum.
+        // After this wait, the leader is unreachable or has no quorum.
         if !self.wait_for_leader().await {
             return Err(MembershipError::NoLeader);
         }
@@ -56,10 +54,7 @@ impl Consensus {
         }
     }
 
-    /// Makes a change if this node leads. The change is completed also if this future is dropped.
-    ///
-    /// # Errors
-    /// [`MembershipError`], which says whether anything was changed.
+    /// Like [`Self::change_membership`], but never forwards. Dropping this future does not cancel the change.
     pub async fn change_membership_as_leader(
         &self,
         peers: &Arc<Peers>,
@@ -69,11 +64,11 @@ impl Consensus {
         let changing = self.changes.run(async move { consensus.make_change(&peers, &change).await });
         match tokio::time::timeout(CHANGE_TIMEOUT * 2, changing).await {
             Ok(changed) => changed?,
-            Err(_) => Err(MembershipError::Unknown("changes before it take too long".to_owned())),
+            Err(_) => Err(MembershipError::Unknown("timed out behind earlier changes".to_owned())),
         }
     }
 
-    /// Waits for a leader with a quorum, as an election may be under way. False if there is none in time.
+    /// Waits for a leader with a quorum, since an election may be in progress. Returns false on timeout.
     async fn wait_for_leader(&self) -> bool {
         let deadline = Instant::now() + LEADER_TIMEOUT;
         while !self.knows_leader() && Instant::now() < deadline {
@@ -101,7 +96,7 @@ impl Consensus {
                 self.check_node_answers(peers, node_id, &peer_addr, "start it with --join first").await?;
                 let node = Node { peer_addr: peer_addr.clone() };
                 committed(self.raft.add_learner(node_id, node, false)).await?;
-                format!("node {node_id} at {peer_addr} is a learner now, and catches up")
+                format!("node {node_id} at {peer_addr} was added as a learner and is catching up")
             }
             Step::SetAddress(node_id, peer_addr) => {
                 self.check_node_answers(peers, node_id, &peer_addr, "start it with this --peer-addr first")
@@ -109,12 +104,12 @@ impl Consensus {
                 let node = Node { peer_addr: peer_addr.clone() };
                 let changes = ChangeMembers::SetNodes(BTreeMap::from([(node_id, node)]));
                 committed(self.raft.change_membership(changes, false)).await?;
-                format!("node {node_id} is reached at {peer_addr} now")
+                format!("the peer address of node {node_id} is now {peer_addr}")
             }
             Step::AddVoter(node_id) => {
                 let changes = ChangeMembers::AddVoterIds(BTreeSet::from([node_id]));
                 self.commit_in_steps(changes).await?;
-                format!("node {node_id} is a voter now")
+                format!("node {node_id} is now a voter")
             }
             Step::RemoveVoter(node_id) => {
                 self.remove(node_id, ChangeMembers::RemoveVoters(BTreeSet::from([node_id]))).await?
@@ -123,7 +118,7 @@ impl Consensus {
                 self.remove(node_id, ChangeMembers::RemoveNodes(BTreeSet::from([node_id]))).await?
             }
         };
-        tracing::info!(?change, "the membership was changed: {done}");
+        tracing::info!(?change, "membership changed: {done}");
         Ok(done)
     }
 
@@ -133,7 +128,7 @@ impl Consensus {
         changes: ChangeMembers<NodeId, Node>,
     ) -> Result<String, MembershipError> {
         self.commit_in_steps(changes).await?;
-        Ok(format!("node {node_id} is no member any more; stop it, and never use its id again"))
+        Ok(format!("node {node_id} was removed; stop it and never reuse its ID"))
     }
 
     /// Commits a change that may need two log entries (joint consensus).
@@ -147,8 +142,8 @@ impl Consensus {
         }
     }
 
-    /// Checks that a request which needs no change was judged by the current leader and against a final membership. The
-    /// local membership includes uncommitted entries, such as that of an earlier attempt which timed out.
+    /// Checks that a no-op request was evaluated by the current leader against a final membership. The local
+    /// membership includes uncommitted entries, such as that of an earlier attempt that timed out.
     async fn verify_no_op(&self, change: &MembershipChange) -> Result<(), MembershipError> {
         let confirmed = tokio::time::timeout(LEADER_TIMEOUT, self.read_index()).await;
         confirmed.ok().flatten().ok_or(MembershipError::NoLeader)?;
@@ -175,8 +170,7 @@ impl Consensus {
             && metrics.membership_config.membership().get_joint_config().len() == 1
     }
 
-    /// Checks that the node answers at its address, before a change that needs it there. It may have been started a
-    /// moment ago.
+    /// Checks that the node is reachable at `peer_addr`. Retries briefly, because it may have just started.
     async fn check_node_answers(
         &self,
         peers: &Peers,
@@ -195,15 +189,15 @@ impl Consensus {
                 Err(_) if Instant::now() < deadline => tokio::time::sleep(ASK_AGAIN).await,
                 Err(error) => {
                     return Err(MembershipError::Refused(format!(
-                        "node {node_id} of this cluster does not answer at {peer_addr} ({error}); {remedy}"
+                        "node {node_id} of this cluster is unreachable at {peer_addr} ({error}); {remedy}"
                     )));
                 }
             }
         }
     }
 
-    /// Checks the result of a transfer on the node that forwarded it: a leader that runs an older version reports success
-    /// no matter which node wins.
+    /// Checks the result of a transfer on the node that forwarded it: a leader that runs an older version
+    /// reports success no matter which node wins.
     async fn verify_forwarded_transfer(
         &self,
         previous: NodeId,
@@ -220,14 +214,14 @@ impl Consensus {
 fn transfer_result(requested: Option<NodeId>, elected: NodeId) -> Result<String, MembershipError> {
     match requested {
         Some(requested) if requested != elected => Err(MembershipError::Refused(format!(
-            "leadership transfer to node {requested} failed: node {elected} won the election. Check node {requested} \
-             with `rs-registry cluster status`, then try again"
+            "leadership transfer to node {requested} failed: node {elected} won the election. Check node \
+             {requested} with `rs-registry cluster status`, then try again"
         ))),
-        _ => Ok(format!("node {elected} leads now")),
+        _ => Ok(format!("node {elected} is now the leader")),
     }
 }
 
-/// Waits until a change is committed.
+/// Waits for a change to commit.
 pub async fn committed<T, F>(changing: F) -> Result<(), MembershipError>
 where
     F: Future<Output = Result<T, ChangeError>>,
@@ -239,12 +233,12 @@ where
         Ok(Err(RaftError::APIError(ClientWriteError::ForwardToLeader(_)))) => Err(NoLeader),
         Ok(Err(RaftError::APIError(ClientWriteError::ChangeMembershipError(error)))) => Err(match error {
             ChangeMembershipError::InProgress(_) => {
-                Refused("another change is under way; try again when it is done".to_owned())
+                Refused("another membership change is in progress; retry when it completes".to_owned())
             }
             error => Refused(error.to_string()),
         }),
         Ok(Err(error)) => Err(Unknown(error.to_string())),
-        Err(_) => Err(Unknown("not committed in time".to_owned())),
+        Err(_) => Err(Unknown("timed out waiting for the commit".to_owned())),
     }
 }
 
@@ -256,8 +250,8 @@ mod tests {
 
     #[test]
     fn a_transfer_reports_the_node_that_won() {
-        assert_eq!(transfer_result(Some(3), 3).as_deref(), Ok("node 3 leads now"));
-        assert_eq!(transfer_result(None, 2).as_deref(), Ok("node 2 leads now"));
+        assert_eq!(transfer_result(Some(3), 3).as_deref(), Ok("node 3 is now the leader"));
+        assert_eq!(transfer_result(None, 2).as_deref(), Ok("node 2 is now the leader"));
         let error = transfer_result(Some(3), 2).unwrap_err().to_string();
         assert!(
             error.starts_with("leadership transfer to node 3 failed: node 2 won the election"),

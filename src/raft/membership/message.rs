@@ -1,4 +1,4 @@
-//! A change of the membership as an operator asks for it, and its result. Any node sends it on to the leader.
+//! Membership change requests and results, and their forwarding to the leader.
 
 use std::time::Duration;
 
@@ -13,28 +13,28 @@ use crate::raft::types::NodeId;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum MembershipChange {
-    /// Adds a node that was started with `--join`. It gets the log and serves reads, but does not vote.
+    /// Adds a node started with `--join`. It replicates the log and serves reads, but does not vote.
     AddLearner { node_id: NodeId, peer_addr: String },
-    /// Makes a learner that has caught up a voter.
+    /// Promotes a caught-up learner to voter.
     Promote { node_id: NodeId },
-    /// Removes a voter or learner for good.
+    /// Permanently removes a voter or learner.
     Remove { node_id: NodeId },
-    /// Sets the address at which the others reach a member. It has to answer there already.
+    /// Changes a member's peer address. The member must already be reachable there.
     SetAddress { node_id: NodeId, peer_addr: String },
     TransferLeader {
-        /// `None` for the follower with the longest log.
+        /// `None` selects the most up-to-date follower.
         to: Option<NodeId>,
     },
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum MembershipError {
-    /// The requested change did not happen. After a failed transfer, a node other than the requested one leads.
+    /// The change did not happen. After a failed transfer, a node other than the requested one is leader.
     #[error("{0}")]
     Refused(String),
     #[error("no leader with a quorum; nothing was changed, try again")]
     NoLeader,
-    #[error("it may have been changed or not ({0}); look at the cluster's status")]
+    #[error("the change may or may not have been applied ({0}); check the cluster status")]
     Unknown(String),
 }
 
@@ -48,10 +48,10 @@ impl From<QueueError> for MembershipError {
 }
 
 impl Peers {
-    /// Sends a change to the leader, which makes it.
+    /// Forwards a change to the leader.
     ///
     /// # Errors
-    /// [`MembershipError`], which says whether anything was changed.
+    /// The [`MembershipError`] variant indicates whether the change may have taken effect.
     pub async fn change_membership(
         &self,
         leader: NodeId,
@@ -67,7 +67,7 @@ impl Peers {
                 connection.reset();
                 Err(MembershipError::Unknown(status.message().to_owned()))
             }
-            Err(_) => Err(MembershipError::Unknown("the leader does not answer in time".to_owned())),
+            Err(_) => Err(MembershipError::Unknown("timed out waiting for the leader".to_owned())),
         }
     }
 }
@@ -92,7 +92,7 @@ impl From<&MembershipChange> for peer::MembershipChange {
 }
 
 impl MembershipChange {
-    /// `None` for a change that this version does not know.
+    /// Returns `None` for a change that this version does not support.
     pub fn from_message(message: peer::MembershipChange) -> Option<Self> {
         Some(match message.change? {
             Change::AddLearner(peer::membership_change::Member { node_id, peer_addr }) => {
@@ -129,7 +129,7 @@ impl From<peer::MembershipResponse> for Result<String, MembershipError> {
             Some(Answer::Refused(reason)) => Err(MembershipError::Refused(reason)),
             Some(Answer::NoLeader(_)) => Err(MembershipError::NoLeader),
             Some(Answer::Unknown(reason)) => Err(MembershipError::Unknown(reason)),
-            None => Err(MembershipError::Unknown("the leader's answer cannot be read".to_owned())),
+            None => Err(MembershipError::Unknown("cannot decode the leader's response".to_owned())),
         }
     }
 }

@@ -1,8 +1,7 @@
-//! Changes of the cluster's members: by an operator, by a new node that joins by itself, or by one that replaces a lost
-//! node.
+//! Membership changes: operator requests, auto-join, and replacement of a lost node.
 //!
-//! `message` is a change as it is asked for, `rules` decides whether the leader makes it, and `change` makes it.
-//! `unfinished` finishes what a former leader began.
+//! `message` defines the requests, `rules` validates them, and `change` executes them. `pending` completes
+//! changes that a previous leader started.
 
 mod auto_join;
 mod change;

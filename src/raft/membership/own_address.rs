@@ -1,5 +1,5 @@
-//! Corrects the address of this node in the membership after it was started with a new one. The others cannot reach it
-//! then, but it reaches them.
+//! Updates this node's address in the membership after it restarts with a new one. Its peers cannot reach it
+//! in that state, but it can reach them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,12 +10,11 @@ use crate::raft::consensus::Consensus;
 use crate::raft::peers::Peers;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// The pause after an attempt that failed.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
 
 impl Consensus {
-    /// Asks the leader to set the address that this node was started with, unless this node also answers at the address
-    /// in the membership. Runs until it is dropped.
+    /// Requests that the leader record this node's configured address, unless the node is also reachable at
+    /// the address in the membership. Runs until dropped.
     pub async fn keep_own_address(&self, peers: &Arc<Peers>, own: &str) {
         let mut seen = None;
         let mut last_reason = String::new();
@@ -33,7 +32,7 @@ impl Consensus {
                 tracing::info!(
                     known,
                     own,
-                    "the cluster reaches this node at another address than its peer_addr"
+                    "node is reachable at a membership address that differs from its peer_addr"
                 );
                 seen = Some(known);
                 continue;
@@ -44,8 +43,9 @@ impl Consensus {
                     let reason = error.to_string();
                     if reason != last_reason {
                         tracing::warn!(
-                            "the cluster knows this node at {known}, where it does not answer, and not at its peer_addr \
-                             {own} yet: {reason}; if this lasts: rs-registry cluster set-address {}={own}",
+                            "this node is unreachable at its membership address {known}, and the update to \
+                             its peer_addr {own} failed: {reason}; if this persists, run rs-registry \
+                             cluster set-address {}={own}",
                             self.node_id()
                         );
                         last_reason = reason;
@@ -56,7 +56,7 @@ impl Consensus {
         }
     }
 
-    /// Asks the leader. If this node does not know the leader, which cannot reach it, it asks all peers.
+    /// Sends the change to the leader. Tries every peer if the leader is unknown because it cannot reach us.
     async fn ask_for_address(&self, peers: &Arc<Peers>, own: &str) -> Result<String, MembershipError> {
         let change = MembershipChange::SetAddress { node_id: self.node_id(), peer_addr: own.to_owned() };
         if self.knows_leader() {

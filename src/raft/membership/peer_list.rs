@@ -1,4 +1,4 @@
-//! Keeps the list of peers: by the membership once this node is a member, and before that by what other nodes report.
+//! Maintains the peer list: from the membership once this node is a member, and from peer reports before.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use crate::raft::consensus::Consensus;
 use crate::raft::peers::{NodeReport, Peers};
 use crate::raft::types::NodeId;
 
-/// Updates the peers whenever the membership changes. Runs until it is dropped, or Raft stops.
+/// Updates the peers on every membership change. Runs until dropped or until Raft stops.
 pub async fn keep_peers_current(consensus: Consensus, peers: Arc<Peers>) {
     let mut changes = consensus.raft.server_metrics();
     loop {
@@ -34,7 +34,7 @@ impl Consensus {
 }
 
 impl Peers {
-    /// Asks all peers for the members, and adds those that are no peers yet. False if there are none.
+    /// Polls all peers and adds any members that are not peers yet. Returns whether any were added.
     pub(in crate::raft) async fn add_unknown_members(&self) -> bool {
         self.ask_all().await;
         let connections = self.connections();
@@ -50,7 +50,7 @@ impl Peers {
         found_any
     }
 
-    /// The report with the newest membership; `None` if no peer that answers knows the members.
+    /// The report with the latest membership; `None` if no reachable peer knows the members.
     pub fn newest_report(&self) -> Option<NodeReport> {
         let answers = self.answers();
         let reports = answers.values().filter_map(|(_, answer)| answer.report());

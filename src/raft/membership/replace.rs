@@ -1,5 +1,5 @@
-//! Replaces a lost node by a new one. The new node asks the leader, which adds it as a learner, and once that has
-//! caught up, makes it a voter and removes the lost node in one joint change (Raft thesis, §4.3).
+//! Replaces a lost node with a new one. The leader adds the new node as a learner and, once it has caught up,
+//! promotes it and removes the lost node in one joint consensus change (Raft thesis, §4.3).
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -17,10 +17,9 @@ use crate::raft::rpc::peer;
 use crate::raft::rpc::peer::join_response::Result as Answer;
 use crate::raft::types::{Node, NodeId};
 
-/// The pause before the nodes are asked again.
 const ASK_AGAIN: Duration = Duration::from_millis(500);
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
-/// Only a node that has not answered the leader for so long may be replaced.
+/// A node may be replaced only after it has not responded to the leader for this long.
 const LOST_AFTER: Duration = Duration::from_secs(3);
 
 /// The leader's next step for the new node.
@@ -33,8 +32,8 @@ enum Step {
     Refuse(String),
 }
 
-/// Asks the nodes in turn to let this one replace the node `replaces`, until it is a voter. To be run at each start: it
-/// returns at once if that is done.
+/// Sends join requests to each peer in turn until this node has replaced voter `replaces`. Call on every
+/// start; returns immediately if the replacement is complete.
 pub async fn replace_lost_node(consensus: &Consensus, peers: &Peers, peer_addr: &str, replaces: NodeId) {
     let formats = consensus.formats();
     let request = peer::JoinRequest {
@@ -44,16 +43,16 @@ pub async fn replace_lost_node(consensus: &Consensus, peers: &Peers, peer_addr: 
         oldest_format: formats.oldest().to_stored(),
         newest_format: formats.newest().to_stored(),
     };
-    let mut last_reason = "no leader has answered yet".to_owned();
+    let mut last_reason = "no response from a leader yet".to_owned();
     loop {
         if has_joined(&consensus.status(), consensus.node_id(), replaces) {
             consensus.obstacles().clear(ObstacleKind::CannotJoin);
             return;
         }
-        // Without this, people would be told to add the node themselves.
+        // Suppresses the diagnosis that advises operators to add the node manually.
         consensus.obstacles().set_unlogged(
             ObstacleKind::CannotJoin,
-            format!("node {} has not taken the place of node {replaces} yet: {last_reason}", request.node_id),
+            format!("node {} has not replaced node {replaces} yet: {last_reason}", request.node_id),
         );
         for (id, connection) in peers.connections() {
             let asking = async {
@@ -64,11 +63,11 @@ pub async fn replace_lost_node(consensus: &Consensus, peers: &Peers, peer_addr: 
             match answer.ok().flatten() {
                 Some(Answer::Joined(_)) => {
                     consensus.obstacles().clear(ObstacleKind::CannotJoin);
-                    return tracing::info!(replaces, "this node is a voter now");
+                    return tracing::info!(replaces, "this node is now a voter");
                 }
-                // It goes on asking: an operator may remove the reason.
+                // Keep retrying: an operator may fix the cause.
                 Some(Answer::Refused(reason)) if reason != last_reason => {
-                    tracing::error!(leader = id, replaces, "the cluster does not take this node: {reason}");
+                    tracing::error!(leader = id, replaces, "join request rejected: {reason}");
                     last_reason = reason;
                 }
                 Some(Answer::NotYet(reason)) if reason != last_reason => {
@@ -84,7 +83,7 @@ pub async fn replace_lost_node(consensus: &Consensus, peers: &Peers, peer_addr: 
 }
 
 impl Consensus {
-    /// As leader, takes the next step for a node that wants to replace a lost one.
+    /// Handles a join request on the leader by advancing the replacement one step.
     pub async fn help_replace(&self, request: peer::JoinRequest) -> peer::JoinResponse {
         let answer = match self.leader() {
             Leader::ThisNode if self.knows_leader() => {
@@ -106,16 +105,16 @@ impl Consensus {
         let changed = match next_step(&self.status(), node_id, &peer_addr, replaces) {
             Step::Joined => return Answer::Joined(true),
             Step::Refuse(reason) => {
-                tracing::debug!(node_id, replaces, "a node that wants to join is refused: {reason}");
+                tracing::debug!(node_id, replaces, "rejected join request: {reason}");
                 return Answer::Refused(reason);
             }
             Step::Wait(reason) => return Answer::NotYet(reason),
             Step::AddLearner => {
-                tracing::info!(node_id, replaces, peer_addr, "a new node catches up as a learner");
+                tracing::info!(node_id, replaces, peer_addr, "adding replacement node as a learner");
                 committed(self.raft.add_learner(node_id, Node { peer_addr }, false)).await
             }
             Step::ChangeVoters => {
-                tracing::info!(node_id, replaces, "the new node takes the place of the lost one");
+                tracing::info!(node_id, replaces, "promoting replacement node and removing lost node");
                 let changes = ChangeMembers::Batch(vec![
                     ChangeMembers::AddVoterIds(BTreeSet::from([node_id])),
                     ChangeMembers::RemoveVoters(BTreeSet::from([replaces])),
@@ -124,25 +123,25 @@ impl Consensus {
             }
         };
         match changed {
-            Ok(()) => Answer::NotYet("the membership was changed".to_owned()),
-            // Another change is under way, or leadership is lost. The node will ask again.
+            Ok(()) => Answer::NotYet("membership changed".to_owned()),
+            // Another change is in progress, or leadership was lost. The node will retry.
             Err(error) => Answer::NotYet(error.to_string()),
         }
     }
 }
 
-/// While both are voters the joint change is not complete; the leader that began it may have failed.
+/// While both nodes are voters the joint change is incomplete; the leader that started it may have failed.
 fn has_joined(status: &Status, node_id: NodeId, replaces: NodeId) -> bool {
     status.voters.contains(&node_id) && !status.voters.contains(&replaces)
 }
 
 fn next_step(status: &Status, node_id: NodeId, peer_addr: &str, replaces: NodeId) -> Step {
     if status.role != Role::Leader {
-        return Step::Wait("the leader changes".to_owned());
+        return Step::Wait("leader change in progress".to_owned());
     }
     match status.nodes.get(&node_id) {
         Some(node) if node.peer_addr != peer_addr => {
-            return Step::Refuse(format!("node {node_id} is a member already, at {}", node.peer_addr));
+            return Step::Refuse(format!("node {node_id} is already a member at {}", node.peer_addr));
         }
         Some(_) if has_joined(status, node_id, replaces) => return Step::Joined,
         Some(_) if status.voters.contains(&node_id) => return Step::ChangeVoters,
@@ -151,17 +150,18 @@ fn next_step(status: &Status, node_id: NodeId, peer_addr: &str, replaces: NodeId
             let highest = status.nodes.keys().max().copied().unwrap_or(0);
             if node_id <= highest {
                 return Step::Refuse(format!(
-                    "node {node_id} may have been a member before, and ids are never used again; take one above {highest}"
+                    "node ID {node_id} may have been used before and cannot be reused; choose one above \
+                     {highest}"
                 ));
             }
         }
     }
     if !status.voters.contains(&replaces) {
-        return Step::Refuse(format!("node {replaces}, which it is to replace, is no voter"));
+        return Step::Refuse(format!("cannot replace node {replaces}: it is not a voter"));
     }
     let answered = status.answered.get(&replaces).copied().flatten();
     if status.leader_id == Some(replaces) || answered.is_some_and(|ago| ago < LOST_AFTER) {
-        return Step::Refuse(format!("node {replaces} is not lost, it answers; stop it for good first"));
+        return Step::Refuse(format!("node {replaces} is still responding; stop it permanently first"));
     }
     if !status.nodes.contains_key(&node_id) {
         return Step::AddLearner;
@@ -170,7 +170,7 @@ fn next_step(status: &Status, node_id: NodeId, peer_addr: &str, replaces: NodeId
     if matched + CAUGHT_UP_ENTRIES >= status.last_log_index {
         Step::ChangeVoters
     } else {
-        Step::Wait("it catches up".to_owned())
+        Step::Wait("catching up with the leader".to_owned())
     }
 }
 
@@ -182,7 +182,7 @@ mod tests {
 
     const ADDR: &str = "d:1";
 
-    /// Node 1 leads, node 2 answers, node 3 is lost, the last index is 5,000.
+    /// Node 1 is leader, node 2 is responsive, node 3 is lost, and the last index is 5,000.
     fn status() -> Status {
         let node = |addr: &str| Node { peer_addr: addr.to_owned() };
         Status {
@@ -238,15 +238,15 @@ mod tests {
         let mut joint = with_learner(5000);
         joint.voters.insert(4);
         assert_eq!(next_step(&joint, 4, ADDR, 3), Step::ChangeVoters);
-        // Its end does not depend on who answers by now.
+        // The change completes even if the lost node has come back.
         joint.answered.insert(3, Some(Duration::ZERO));
         assert_eq!(next_step(&joint, 4, ADDR, 3), Step::ChangeVoters);
     }
 
     #[test]
     fn who_answers_is_not_replaced() {
-        assert!(refusal(&status(), 4, 2).contains("not lost"));
-        assert!(refusal(&status(), 4, 1).contains("not lost"));
+        assert!(refusal(&status(), 4, 2).contains("still responding"));
+        assert!(refusal(&status(), 4, 1).contains("still responding"));
         let mut never = status();
         never.answered.insert(3, None);
         assert_eq!(next_step(&never, 4, ADDR, 3), Step::AddLearner);
@@ -257,7 +257,7 @@ mod tests {
         let mut gap = status();
         gap.nodes.insert(7, Node::default());
         assert!(refusal(&gap, 4, 3).contains("above 7"));
-        assert!(refusal(&status(), 3, 2).contains("is a member already"));
-        assert!(refusal(&status(), 4, 9).contains("no voter"));
+        assert!(refusal(&status(), 3, 2).contains("is already a member"));
+        assert!(refusal(&status(), 4, 9).contains("not a voter"));
     }
 }

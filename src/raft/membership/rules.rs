@@ -1,5 +1,4 @@
-//! Decides whether the leader makes a change of the membership. It refuses a change that would cost the cluster its
-//! quorum.
+//! Validates membership changes on the leader, rejecting any that would cost the cluster its quorum.
 
 use std::collections::BTreeSet;
 
@@ -7,10 +6,10 @@ use super::message::MembershipChange;
 use crate::raft::consensus::{CAUGHT_UP_ENTRIES, Status};
 use crate::raft::types::NodeId;
 
-/// What the leader has to do for a change.
+/// The action that implements a membership change.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Step {
-    /// The membership is already as asked for; the text says so.
+    /// The membership is already as requested. Holds the message for the operator.
     Nothing(String),
     AddLearner(NodeId, String),
     AddVoter(NodeId),
@@ -20,10 +19,7 @@ pub enum Step {
     TransferTo(NodeId),
 }
 
-/// Decides what the leader has to do for a change.
-///
-/// # Errors
-/// The reason if the change is refused.
+/// Returns the action for a change, or the reason for rejecting it.
 pub fn step(status: &Status, change: &MembershipChange) -> Result<Step, String> {
     match change {
         MembershipChange::AddLearner { node_id, peer_addr } => add_learner(status, *node_id, peer_addr),
@@ -37,15 +33,15 @@ pub fn step(status: &Status, change: &MembershipChange) -> Result<Step, String> 
 fn add_learner(status: &Status, node_id: NodeId, peer_addr: &str) -> Result<Step, String> {
     if let Some(node) = status.nodes.get(&node_id) {
         if node.peer_addr == peer_addr {
-            return Ok(Step::Nothing(format!("node {node_id} is a member already")));
+            return Ok(Step::Nothing(format!("node {node_id} is already a member")));
         }
-        return Err(format!("node {node_id} is a member already, at {}", node.peer_addr));
+        return Err(format!("node {node_id} is already a member at {}", node.peer_addr));
     }
     check_address_is_free(status, peer_addr)?;
     let highest = status.nodes.keys().max().copied().unwrap_or(0);
     if node_id <= highest {
         return Err(format!(
-            "node {node_id} may have been a member before, and ids are never used again; take one above {highest}"
+            "node ID {node_id} may have been used before and cannot be reused; choose one above {highest}"
         ));
     }
     Ok(Step::AddLearner(node_id, peer_addr.to_owned()))
@@ -53,17 +49,17 @@ fn add_learner(status: &Status, node_id: NodeId, peer_addr: &str) -> Result<Step
 
 fn promote(status: &Status, node_id: NodeId) -> Result<Step, String> {
     if status.voters.contains(&node_id) {
-        return Ok(Step::Nothing(format!("node {node_id} is a voter already")));
+        return Ok(Step::Nothing(format!("node {node_id} is already a voter")));
     }
     if !status.nodes.contains_key(&node_id) {
-        return Err(format!("node {node_id} is no member; add it as a learner first"));
+        return Err(format!("node {node_id} is not a member; add it as a learner first"));
     }
     if !status.answers(node_id) {
-        return Err(format!("node {node_id} does not answer; a voter that is not there is worse than none"));
+        return Err(format!("node {node_id} is not responding; promoting it would reduce fault tolerance"));
     }
     let lag = status.last_log_index.saturating_sub(status.matched.get(&node_id).copied().unwrap_or(0));
     if lag > CAUGHT_UP_ENTRIES {
-        return Err(format!("node {node_id} still lacks {lag} log entries; wait until it has caught up"));
+        return Err(format!("node {node_id} is {lag} log entries behind; wait until it has caught up"));
     }
     let mut voters = status.voters.clone();
     voters.insert(node_id);
@@ -75,7 +71,7 @@ fn remove(status: &Status, node_id: NodeId) -> Result<Step, String> {
     if !status.nodes.contains_key(&node_id) {
         let members: Vec<String> = status.nodes.keys().map(NodeId::to_string).collect();
         return Ok(Step::Nothing(format!(
-            "node {node_id} is no member; the members are node {}",
+            "node {node_id} is not a member; current members: {}",
             members.join(", ")
         )));
     }
@@ -85,20 +81,20 @@ fn remove(status: &Status, node_id: NodeId) -> Result<Step, String> {
     let mut voters = status.voters.clone();
     voters.remove(&node_id);
     if voters.is_empty() {
-        return Err(format!("node {node_id} is the only voter; without it there is no cluster"));
+        return Err(format!("cannot remove node {node_id}: it is the only voter"));
     }
     check_quorum(status, &voters)?;
     if node_id == status.node_id {
-        return Err(format!("node {node_id} leads; have another one lead first (transfer-leader)"));
+        return Err(format!("node {node_id} is the leader; run transfer-leader first"));
     }
     Ok(Step::RemoveVoter(node_id))
 }
 
 fn set_address(status: &Status, node_id: NodeId, peer_addr: &str) -> Result<Step, String> {
     match status.nodes.get(&node_id) {
-        None => return Err(format!("node {node_id} is no member; add it as a learner first")),
+        None => return Err(format!("node {node_id} is not a member; add it as a learner first")),
         Some(node) if node.peer_addr == peer_addr => {
-            return Ok(Step::Nothing(format!("node {node_id} is reached at {peer_addr} already")));
+            return Ok(Step::Nothing(format!("node {node_id} already has peer address {peer_addr}")));
         }
         Some(_) => {}
     }
@@ -108,7 +104,7 @@ fn set_address(status: &Status, node_id: NodeId, peer_addr: &str) -> Result<Step
 
 fn check_address_is_free(status: &Status, peer_addr: &str) -> Result<(), String> {
     match status.nodes.iter().find(|(_, node)| node.peer_addr == peer_addr) {
-        Some((other, _)) => Err(format!("node {other} is a member at {peer_addr}")),
+        Some((other, _)) => Err(format!("address {peer_addr} is already used by node {other}")),
         None => Ok(()),
     }
 }
@@ -119,21 +115,21 @@ fn transfer(status: &Status, to: Option<NodeId>) -> Result<Step, String> {
         status.answers(node_id) && matched + CAUGHT_UP_ENTRIES >= status.last_log_index
     };
     match to {
-        Some(to) if to == status.node_id => Ok(Step::Nothing(format!("node {to} leads already"))),
-        Some(to) if !status.voters.contains(&to) => Err(format!("node {to} is no voter")),
-        Some(to) if !can_lead(to) => Err(format!("node {to} does not answer or has not caught up")),
+        Some(to) if to == status.node_id => Ok(Step::Nothing(format!("node {to} is already the leader"))),
+        Some(to) if !status.voters.contains(&to) => Err(format!("node {to} is not a voter")),
+        Some(to) if !can_lead(to) => Err(format!("node {to} is not responding or has not caught up")),
         Some(to) => Ok(Step::TransferTo(to)),
         None => {
             let others = status.voters.iter().copied().filter(|id| *id != status.node_id && can_lead(*id));
             let furthest = others.max_by_key(|id| status.matched.get(id).copied());
             furthest
                 .map(Step::TransferTo)
-                .ok_or_else(|| "no other voter answers and has caught up".to_owned())
+                .ok_or_else(|| "no other voter is responding and caught up".to_owned())
         }
     }
 }
 
-/// Checks that a quorum of these voters answers now.
+/// Checks that a quorum of `voters` is currently responsive.
 fn check_quorum(status: &Status, voters: &BTreeSet<NodeId>) -> Result<(), String> {
     let silent: Vec<String> =
         voters.iter().filter(|id| !status.answers(**id)).map(NodeId::to_string).collect();
@@ -142,7 +138,8 @@ fn check_quorum(status: &Status, voters: &BTreeSet<NodeId>) -> Result<(), String
         return Ok(());
     }
     Err(format!(
-        "it would leave {answering} of {} voters answering, and a quorum is {quorum}; bring back or replace node {} first",
+        "the change would leave {answering} of {} voters responding, but a quorum is {quorum}; bring back or \
+         replace node {} first",
         voters.len(),
         silent.join(", ")
     ))

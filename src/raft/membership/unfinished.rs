@@ -1,5 +1,5 @@
-//! Finishes changes of the membership. A change of the voters needs two log entries; between them both the old and the
-//! new voters count. If the leader fails after the first, the next leader writes the second.
+//! Completes pending membership changes. A voter change takes two log entries, with joint consensus between
+//! them. If the leader fails after the first, the next leader writes the second.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -12,21 +12,21 @@ use super::change::committed;
 use crate::raft::consensus::Consensus;
 use crate::raft::types::{Node, NodeId, RaftMembership};
 
-/// How often it is checked for unfinished changes, and the pause after a failure.
+/// Poll interval for pending changes; also the retry delay.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A change of the voters that is under way.
+/// A joint consensus change in progress.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct VoterChange {
     pub from: BTreeSet<NodeId>,
     pub to: BTreeSet<NodeId>,
 }
 
-/// What is still to be written to the membership.
+/// Updates that have yet to be written to the membership.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Unfinished {
     change: Option<VoterChange>,
-    /// New addresses that an operator gave while there was no leader.
+    /// Address overrides that an operator set while there was no leader.
     moved: BTreeMap<NodeId, String>,
 }
 
@@ -40,13 +40,13 @@ impl VoterChange {
 }
 
 impl Consensus {
-    /// The change of the voters that is under way, if there is one.
+    /// The voter change in progress, if any.
     pub fn voter_change(&self) -> Option<VoterChange> {
         VoterChange::of(self.raft.metrics().borrow_watched().membership_config.membership())
     }
 
-    /// Makes the changes of the membership that are asked for, one at a time, and finishes those of a former leader.
-    /// Runs until it is dropped.
+    /// Executes queued membership changes one at a time, and completes those of a previous leader. Runs until
+    /// dropped.
     pub async fn keep_changing_members(&self) {
         loop {
             tokio::select! {
@@ -57,7 +57,7 @@ impl Consensus {
         }
     }
 
-    /// Returns once this node leads and finds something unfinished. To be called only while no change is being made.
+    /// Waits until this node is leader and an update is pending. Call only while no change is executing.
     async fn find_unfinished(&self) -> Unfinished {
         let mut changes = self.raft.server_metrics();
         loop {
@@ -75,7 +75,7 @@ impl Consensus {
             if leads && unfinished != Unfinished::default() {
                 return unfinished;
             }
-            // Raft does not notify of new addresses, so there is a timeout.
+            // Address overrides do not trigger a metrics update, so also poll.
             if let Ok(Err(_)) = timeout(CHECK_INTERVAL, changes.changed()).await {
                 // Raft has stopped.
                 return std::future::pending().await;
@@ -85,12 +85,12 @@ impl Consensus {
 
     async fn finish(&self, unfinished: Unfinished) {
         let moved = unfinished.moved.iter().map(|(id, addr)| (*id, Node { peer_addr: addr.clone() }));
-        // Any membership entry finishes a change of the voters, even if it changes no node.
+        // Any membership entry leaves joint consensus, even one that changes no node.
         let changes = ChangeMembers::SetNodes(moved.collect());
         match committed(self.raft.change_membership(changes, false)).await {
-            Ok(()) => tracing::info!(undone = ?unfinished, "finished a change of the membership"),
+            Ok(()) => tracing::info!(undone = ?unfinished, "completed pending membership change"),
             Err(error) => {
-                tracing::debug!(%error, undone = ?unfinished, "cannot finish a change of the membership yet");
+                tracing::debug!(%error, undone = ?unfinished, "pending membership change failed; retrying");
                 tokio::time::sleep(CHECK_INTERVAL).await;
             }
         }

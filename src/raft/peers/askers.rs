@@ -1,4 +1,4 @@
-//! Which nodes ask this one for its description. By that it notices that two processes use the same node id.
+//! Tracks the callers of the `Describe` RPC, to detect two processes that use the same node ID.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
@@ -10,21 +10,21 @@ use super::{Peers, lock};
 use crate::raft::rpc::peer::DescribeRequest;
 use crate::raft::types::NodeId;
 
-/// Peers ask every few seconds: one that has not asked for so long has no running process.
+/// Peers poll every few seconds, so one that has not called for this long is not running.
 const ASKS_WITHIN: Duration = Duration::from_secs(15);
 
 #[derive(Debug, Default)]
 pub struct Askers(Mutex<BTreeMap<NodeId, Asker>>);
 
-/// The process, or the processes, that ask as one node.
+/// The process or processes that call with one node ID.
 #[derive(Debug)]
 struct Asker {
-    /// The random number of the process that asked last.
+    /// The random incarnation number of the latest caller.
     run: u64,
     former_run: Option<u64>,
     peer_addr: String,
     at: Instant,
-    /// When two processes were last seen to use this id.
+    /// When two processes were last seen using this ID.
     duplicate_at: Option<Instant>,
 }
 
@@ -40,7 +40,7 @@ impl Askers {
             duplicate_at: None,
         });
         asker.at = now;
-        // A restarted node never asks under its former number again.
+        // A restarted node never reuses its previous incarnation number.
         if node_id == own_id || asker.former_run == Some(run) {
             asker.duplicate_at = Some(now);
         }
@@ -50,7 +50,7 @@ impl Askers {
         }
     }
 
-    /// The ids that two processes use.
+    /// The node IDs in use by two processes.
     fn duplicate_ids(&self, now: Instant) -> BTreeSet<NodeId> {
         let is_recent = |at: Instant| now.duration_since(at) < ASKS_WITHIN;
         let askers = lock(&self.0);
@@ -58,7 +58,7 @@ impl Askers {
         duplicates.map(|(id, _)| *id).collect()
     }
 
-    /// The peer address that each asking node has in its own settings.
+    /// Each recent caller's configured peer address.
     fn addresses(&self, now: Instant) -> BTreeMap<NodeId, String> {
         let askers = lock(&self.0);
         let recent = askers.iter().filter(|(_, asker)| now.duration_since(asker.at) < ASKS_WITHIN);
@@ -67,22 +67,22 @@ impl Askers {
 }
 
 impl Peers {
-    /// Notes that another node asks this one for its description.
+    /// Records the caller of a `Describe` RPC.
     pub fn note_asker(&self, request: &DescribeRequest) {
         let own_id = self.introduction().node_id;
         let is_known = |id| self.connections().contains_key(&id) || own_id == id;
-        // Older programs send no id.
+        // Older versions send no ID.
         if request.node_id != 0 && is_known(request.node_id) {
             self.askers.note(request, own_id, Instant::now());
         }
     }
 
-    /// The node ids that two processes use, as far as this node has noticed.
+    /// The node IDs that this node has seen two processes use.
     pub(in crate::raft) fn duplicate_ids(&self) -> BTreeSet<NodeId> {
         self.askers.duplicate_ids(Instant::now())
     }
 
-    /// The peer address that each node which asks this one has in its own settings.
+    /// Each recent caller's configured peer address.
     pub(in crate::raft) fn asker_addresses(&self) -> BTreeMap<NodeId, String> {
         self.askers.addresses(Instant::now())
     }
@@ -103,13 +103,13 @@ mod tests {
         ask(&askers, 2, 10, now);
         ask(&askers, 2, 11, now);
         ask(&askers, 2, 11, now);
-        assert!(askers.duplicate_ids(now).is_empty(), "a restart is no second process");
+        assert!(askers.duplicate_ids(now).is_empty(), "a restart is not a duplicate");
         assert_eq!(askers.addresses(now), BTreeMap::from([(2, "h11:1".to_owned())]));
         ask(&askers, 2, 10, now);
         assert_eq!(askers.duplicate_ids(now), BTreeSet::from([2]));
-        assert!(askers.duplicate_ids(now + ASKS_WITHIN).is_empty(), "until one of them is silent");
+        assert!(askers.duplicate_ids(now + ASKS_WITHIN).is_empty(), "duplicates must expire");
         assert!(askers.addresses(now + ASKS_WITHIN).is_empty());
         ask(&askers, 1, 12, now);
-        assert_eq!(askers.duplicate_ids(now), BTreeSet::from([1, 2]), "only this node has id 1");
+        assert_eq!(askers.duplicate_ids(now), BTreeSet::from([1, 2]), "ID 1 belongs to this node");
     }
 }

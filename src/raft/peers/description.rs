@@ -1,4 +1,4 @@
-//! Asks a node who it is: its addresses, its version, and how it does.
+//! Client for the `Describe` RPC, which returns a node's addresses, version and status.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,38 +15,35 @@ use crate::state_machine::{CHECKPOINT_FORM, Checkpoint, StateHashes};
 
 pub const DESCRIBE_TIMEOUT: Duration = Duration::from_millis(1000);
 
-/// What a peer last said of itself.
+/// A peer's latest `Describe` response.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PeerDescription {
     pub http_addr: String,
     pub version: String,
-    /// The storage formats that its program reads.
+    /// The storage formats that the peer can read.
     pub formats: StorageFormats,
-    /// Empty if its hashes are of another form than this node's.
+    /// Empty if the peer uses a different hash scheme.
     pub state_hashes: StateHashes,
-    /// `None` from an older program, which sends no report.
+    /// `None` for older versions, which send no report.
     pub report: Option<NodeReport>,
-    /// The longest time between two reads of a client of its; `None` from an older program.
+    /// The longest poll interval among the peer's readers; `None` for older versions.
     pub longest_interval: Option<Duration>,
 }
 
 impl Peers {
-    /// What the peers last said of themselves.
+    /// The latest description of each peer.
     pub fn descriptions(&self) -> BTreeMap<NodeId, PeerDescription> {
         lock(&self.descriptions).clone()
     }
 
-    /// Asks the node at an address for its description. It need not be a peer yet.
-    ///
-    /// # Errors
-    /// The reason if node `id` of this cluster does not answer there.
+    /// Fetches the description of node `id` at `addr`, which need not be a peer yet.
     pub async fn describe_at(&self, id: NodeId, addr: &str) -> Result<PeerDescription, String> {
         let connection = PeerConnection::new(&self.identity, id, addr, self.connector.clone())
             .map_err(|error| error.to_string())?;
         describe(id, &connection, self.introduction()).await.map_err(|status| status.message().to_owned())
     }
 
-    /// Asks these nodes for the newest storage format that each reads; `None` for one that does not answer.
+    /// Queries the newest storage format that each node can read; `None` for an unreachable node.
     pub async fn newest_formats_of(
         &self,
         ids: impl IntoIterator<Item = NodeId>,
@@ -68,11 +65,10 @@ pub async fn describe(
     let mut client = connection.client().await.map_err(|error| Status::unavailable(error.to_string()))?;
     let mut request = Request::new(introduction);
     request.set_timeout(DESCRIBE_TIMEOUT);
-    // The node may have moved, and another one answers at its former address: the next connection looks the name up
-    // again.
+    // The node may have moved and another may hold its old address, so reset to resolve the name again.
     let answer = client.describe(request).await.inspect_err(|_| connection.reset())?.into_inner();
     if answer.node_id != id {
-        return Err(Status::failed_precondition(format!("node {} answers", answer.node_id)));
+        return Err(Status::failed_precondition(format!("response came from node {}", answer.node_id)));
     }
     let state_hashes = state_hashes(&answer);
     Ok(PeerDescription {

@@ -1,4 +1,4 @@
-//! What only the leader can do is forwarded to it: writing a batch, and finding the log index for a linearizable read.
+//! Forwards leader-only operations: proposing a batch and obtaining a read index.
 
 use std::time::Duration;
 
@@ -14,20 +14,20 @@ use crate::raft::types::NodeId;
 
 #[derive(Debug, thiserror::Error)]
 pub enum ForwardError {
-    #[error("node {0} does not lead, cannot be reached, or got it late; nothing was proposed")]
+    #[error("node {0} is not the leader, is unreachable, or received the batch late; nothing was proposed")]
     NotProposed(NodeId),
-    #[error("too much is waiting at node {0}; nothing was proposed")]
+    #[error("node {0} is overloaded; nothing was proposed")]
     Overloaded(NodeId),
-    #[error("node {node} may have proposed it, or not: {reason}")]
+    #[error("node {node} may or may not have proposed the batch: {reason}")]
     Unknown { node: NodeId, reason: String },
 }
 
 impl Peers {
-    /// Sends a batch to the leader, which proposes it, and waits for the result. The batch's clients were there at
-    /// `looked_at`: the leader does not propose it if that is too long ago when it arrives.
+    /// Forwards a batch to the leader and waits for the result. `checked_at` is when the batch's clients were
+    /// last known to be connected; the leader drops the batch if that is too long ago on arrival.
     ///
     /// # Errors
-    /// [`ForwardError`], which says whether the batch may be tried again.
+    /// The [`ForwardError`] variant determines whether a retry is safe.
     pub async fn forward(
         &self,
         leader: NodeId,
@@ -46,10 +46,10 @@ impl Peers {
         let answer = opened.and_then(|stream| stream.send(forwarded, looked_at)).map_err(not_proposed)?;
         let response = match tokio::time::timeout_at(deadline, answer).await {
             Ok(Ok(response)) => response,
-            Ok(Err(_)) => return Err(unknown("the connection is lost")),
+            Ok(Err(_)) => return Err(unknown("connection lost")),
             Err(_) => {
                 self.reconnect(leader);
-                return Err(unknown("no answer in time"));
+                return Err(unknown("request timed out"));
             }
         };
         match response.result {
@@ -59,16 +59,16 @@ impl Peers {
                 Ok(Written { log_index: decided.log_index, term: decided.term, outcomes })
             }
             Some(Answer::NotLeader(_)) => {
-                // If the batch was late because the nodes' clocks have drifted apart, a new call sets them anew.
+                // If clock drift made the batch look late, a new stream resynchronizes the clocks.
                 lock(&self.forward_streams).remove(&leader);
                 Err(ForwardError::NotProposed(leader))
             }
             Some(Answer::Overloaded(_)) => Err(ForwardError::Overloaded(leader)),
-            Some(Answer::Unknown(_)) | None => Err(unknown("leadership changed meanwhile")),
+            Some(Answer::Unknown(_)) | None => Err(unknown("leadership changed during the write")),
         }
     }
 
-    /// The open stream of batches to this node, or a new one.
+    /// Returns the open forwarding stream to `leader`, or opens one.
     async fn forward_stream(&self, leader: NodeId) -> Result<ForwardStream, NotSent> {
         let open = lock(&self.forward_streams).get(&leader).filter(|stream| !stream.has_ended()).cloned();
         if let Some(open) = open {
@@ -79,7 +79,7 @@ impl Peers {
         Ok(opened)
     }
 
-    /// Has the next request use a new connection. Requests on the old one may still be answered.
+    /// Makes the next request use a new connection. Requests in flight on the old one may still complete.
     fn reconnect(&self, leader: NodeId) {
         lock(&self.forward_streams).remove(&leader);
         if let Some(connection) = self.connection(leader) {
@@ -87,8 +87,7 @@ impl Peers {
         }
     }
 
-    /// Asks the leader for the log index that a read which begins now has to see. `None` if the leader does not know it
-    /// or cannot be asked.
+    /// Requests a read index from the leader. `None` if it is unreachable or cannot confirm its leadership.
     pub async fn read_index(&self, leader: NodeId, timeout: Duration) -> Option<u64> {
         let connection = self.connection(leader)?;
         let mut client = connection.client().await.ok()?;

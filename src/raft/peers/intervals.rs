@@ -1,10 +1,10 @@
-//! How long the readers of each peer pause at most. A node that was just restarted does not know that itself.
+//! Tracks the longest reader poll interval of each peer, which the peer itself loses when it restarts.
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// The longest interval that a peer has reported lately.
+/// The longest poll interval that a peer has recently reported.
 #[derive(Debug, Clone, Copy)]
 pub struct LongestInterval {
     interval: Duration,
@@ -16,8 +16,9 @@ impl LongestInterval {
         Self { interval, reported_at: now }
     }
 
-    /// The peer reports another one. A shorter one counts only when all readers have read again since the last report of the
-    /// longer one: the peer may have been restarted, and forgotten them.
+    /// Applies a new report. A shorter interval takes effect only once all readers have had time to poll
+    /// again since the longer one was last reported, because the peer may have restarted and lost track of
+    /// them.
     pub fn then(self, interval: Duration, now: Instant) -> Self {
         let is_over = now.duration_since(self.reported_at) > 2 * self.interval;
         if interval >= self.interval || is_over { Self::new(interval, now) } else { self }

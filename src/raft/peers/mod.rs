@@ -1,5 +1,4 @@
-//! The other nodes of the cluster: a connection to each for what this node asks beside Raft's own messages, and what
-//! each last answered.
+//! The other nodes of the cluster: one connection each for non-Raft RPCs, and their latest poll results.
 
 mod askers;
 mod description;
@@ -35,15 +34,15 @@ pub struct Peers {
     forward_streams: Mutex<BTreeMap<NodeId, ForwardStream>>,
     descriptions: Mutex<BTreeMap<NodeId, PeerDescription>>,
     longest_intervals: Mutex<BTreeMap<NodeId, LongestInterval>>,
-    /// What this node says of itself when it asks a peer.
+    /// Identifies this node in `Describe` requests.
     introduction: Mutex<DescribeRequest>,
     answers: Mutex<BTreeMap<NodeId, PeerAnswer>>,
     askers: Askers,
 }
 
 impl Peers {
-    /// `addresses` are the peer addresses of the other nodes. A node whose address or cluster name cannot be sent in a
-    /// request is left out: it cannot be reached.
+    /// `addresses` are the other nodes' peer addresses. A node is skipped if its address or the cluster name
+    /// cannot be encoded in a request, because it could never be reached.
     pub fn new(
         identity: &Identity,
         addresses: impl IntoIterator<Item = (NodeId, String)>,
@@ -64,7 +63,7 @@ impl Peers {
         peers
     }
 
-    /// Replaces the peers by these. A connection is kept if the peer's address is the same.
+    /// Replaces the peer set, reusing connections whose address is unchanged.
     pub fn set(&self, addresses: impl IntoIterator<Item = (NodeId, String)>) {
         let mut connections = lock(&self.connections);
         let mut former = std::mem::take(&mut *connections);

@@ -1,4 +1,4 @@
-//! Asks all peers at the same time how they do, and keeps what each last answered.
+//! Polls all peers concurrently for their status, and caches the latest results.
 
 use std::collections::BTreeMap;
 use std::error::Error;
@@ -15,17 +15,17 @@ use crate::raft::rpc::peer::DescribeRequest;
 use crate::raft::transport::{CONNECT_TIMEOUT, PeerConnection, root_cause};
 use crate::raft::types::NodeId;
 
-/// The time between two questions to the peers.
+/// Poll interval while all peers are ready.
 const USUAL_PAUSE: Duration = Duration::from_secs(5);
 const SHORT_PAUSE: Duration = Duration::from_secs(1);
 
-/// The result of asking a peer.
+/// The result of polling a peer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum PeerAnswer {
     Reported(Box<NodeReport>),
-    /// The peer answers, but its older program sends no report.
+    /// The peer responded, but runs an older version that sends no report.
     OlderProgram,
-    /// Another node answers at its address, or one of another cluster.
+    /// A different node, or one from another cluster, responded at the peer's address.
     Refused(String),
     Silent(String),
 }
@@ -35,7 +35,7 @@ impl PeerAnswer {
         matches!(self, PeerAnswer::Reported(_) | PeerAnswer::OlderProgram)
     }
 
-    /// Why the peer was not reached, if it was not.
+    /// The reason the peer is unreachable, if it is.
     pub fn failure(&self) -> Option<&str> {
         match self {
             PeerAnswer::Reported(_) | PeerAnswer::OlderProgram => None,
@@ -50,7 +50,7 @@ impl PeerAnswer {
         }
     }
 
-    /// When the peer is to be asked again: soon if it is silent or not ready, because it is shown as a trouble until then.
+    /// Unreachable or unready peers are polled sooner, because they are reported as unhealthy until then.
     fn good_for(&self) -> Duration {
         let serves = self.is_reached() && self.report().is_none_or(|report| report.not_ready.is_none());
         if serves { USUAL_PAUSE } else { SHORT_PAUSE }
@@ -76,7 +76,7 @@ impl PeerAnswer {
 }
 
 impl Peers {
-    /// Sets what this node says of itself to the peers that it asks.
+    /// Sets how this node identifies itself in `Describe` requests.
     pub fn introduce(&self, node_id: NodeId, peer_addr: &str) {
         let introduction = DescribeRequest { node_id, peer_addr: peer_addr.to_owned(), run: rand::random() };
         *lock(&self.introduction) = introduction;
@@ -86,7 +86,7 @@ impl Peers {
         lock(&self.introduction).clone()
     }
 
-    /// Asks all peers at the same time, and returns once each has answered or counts as silent.
+    /// Polls all peers concurrently, and waits until each has responded or timed out.
     pub async fn ask_all(&self) {
         self.ask(self.connections()).await;
     }
@@ -102,7 +102,7 @@ impl Peers {
         let asking = peers.into_iter().map(|(id, connection)| {
             let request = introduction.clone();
             async move {
-                let late = |_| Err(Status::deadline_exceeded("no answer in time"));
+                let late = |_| Err(Status::deadline_exceeded("request timed out"));
                 let asked = tokio::time::timeout(PATIENCE, describe(id, &connection, request)).await;
                 (id, connection, asked.unwrap_or_else(late))
             }
@@ -121,7 +121,7 @@ impl Peers {
                 }
                 lock(&self.descriptions).insert(id, description);
             }
-            // The peer's name may have another address by now.
+            // The peer's name may resolve to a different address by now.
             Err(_) => connection.reset(),
         }
     }
@@ -132,7 +132,7 @@ impl Peers {
         lock(&self.longest_intervals).entry(id).and_modify(|it| *it = it.then(interval, now)).or_insert(new);
     }
 
-    /// The address of each peer, and what it answered last. Peers that were never asked are left out.
+    /// Each peer's address and latest poll result. Omits peers that have never been polled.
     pub fn answers(&self) -> BTreeMap<NodeId, (String, PeerAnswer)> {
         let answers = lock(&self.answers);
         let answer = |(id, connection): (NodeId, PeerConnection)| {
@@ -158,8 +158,8 @@ mod tests {
             (PeerAnswer::Reported(Box::default()), USUAL_PAUSE),
             (PeerAnswer::OlderProgram, USUAL_PAUSE),
             (PeerAnswer::Reported(Box::new(starting)), SHORT_PAUSE),
-            (PeerAnswer::Silent("no answer in time".to_owned()), SHORT_PAUSE),
-            (PeerAnswer::Refused("node 4 answers".to_owned()), SHORT_PAUSE),
+            (PeerAnswer::Silent("request timed out".to_owned()), SHORT_PAUSE),
+            (PeerAnswer::Refused("response came from node 4".to_owned()), SHORT_PAUSE),
         ] {
             assert_eq!(answer.good_for(), pause, "{answer:?}");
         }

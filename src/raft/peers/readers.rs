@@ -1,4 +1,5 @@
-//! Asks all nodes for the clients that read from them: a deployment waits until each of those was sent a change.
+//! Queries all nodes for their readers, so that a deployment can wait until every reader has received a
+//! change.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,33 +19,33 @@ use crate::registry::{AppName, InstanceId, Key};
 use crate::runtime::blocking;
 use crate::runtime::millis;
 
-/// A node goes through all of its readers, and sometimes through all instances.
+/// The peer scans all of its readers, and sometimes all instances.
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(1500);
-/// How often the readers of a node read if the node never said: the default of Eureka's clients.
+/// Assumed for a node that has never reported an interval. Matches the Eureka client default.
 pub const USUAL_INTERVAL: Duration = Duration::from_secs(30);
-/// The time in which a client finds out that its node is gone, and asks the next one.
+/// Time for a client to detect that its node is down and fail over to the next one.
 pub const FAILOVER_TIME: Duration = Duration::from_secs(5);
 
-/// The readers of all nodes together, this one too.
+/// The readers of all nodes, including this one.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ClusterReaders {
-    /// Living readers that were not sent the log index yet, with the node that each reads from. There are at most
-    /// [`Readers::MOST_LISTED`] of each node.
+    /// Active readers that have not received the log index yet, each with its node. At most
+    /// [`Readers::MOST_LISTED`] per node.
     pub behind: Vec<(NodeId, ReaderInfo)>,
-    /// The number of all those readers.
+    /// The number of such readers before truncation.
     pub total: usize,
-    /// Nodes that did not say who reads from them, with the longest interval of their readers when they last answered:
-    /// after that time their readers have gone to other nodes. `None` if it is not known.
+    /// Nodes that did not report their readers, each with its last known maximum poll interval, if any. After
+    /// that interval their readers have failed over to other nodes.
     pub unanswered: Vec<(NodeId, Option<Duration>)>,
-    /// Those of the `unanswered` that run, with an older program that does not know its readers. Their readers do not go
-    /// elsewhere.
+    /// The `unresponsive` nodes that are up but run a version without reader tracking. Their readers do not
+    /// fail over.
     pub older: BTreeSet<NodeId>,
-    /// Nodes that answered, but were just restarted: they do not know the readers that have not read since. In this time all
-    /// of those read again.
+    /// Recently restarted nodes, which do not know the readers that have not polled since, each with the time
+    /// remaining until all of those readers have polled again.
     pub restarted: Vec<(NodeId, Duration)>,
 }
 
-/// The answer of one node.
+/// One node's response.
 struct Found {
     selected: Selected,
     listed_for: Option<Duration>,
@@ -62,7 +63,7 @@ impl ClusterReaders {
 }
 
 impl Peers {
-    /// Asks all nodes at the same time for their living readers. `readers` are this node's.
+    /// Queries all nodes concurrently for their active readers. `readers` are the local ones.
     pub async fn readers(&self, readers: &Arc<Readers>, query: ReaderQuery) -> ClusterReaders {
         let request = ReadersRequest {
             behind: query.behind,
@@ -73,7 +74,7 @@ impl Peers {
         let asking = self.connections().into_iter().map(|(id, connection)| {
             let request = request.clone();
             async move {
-                let late = |_| Err(Status::deadline_exceeded("no answer in time"));
+                let late = |_| Err(Status::deadline_exceeded("request timed out"));
                 let asked =
                     timeout(CONNECT_TIMEOUT + ANSWER_TIMEOUT, ask_for_readers(&connection, request)).await;
                 (id, asked.unwrap_or_else(late))
@@ -107,8 +108,8 @@ impl Peers {
         found
     }
 
-    /// As [`Self::readers`], without those that have read from another node meanwhile: behind a load balancer, a client may
-    /// read from a different one each time.
+    /// Like [`Self::readers`], but omits readers that have since received the index from another node: behind
+    /// a load balancer, a client may hit a different node on every poll.
     pub async fn readers_behind(&self, readers: &Arc<Readers>, query: ReaderQuery) -> ClusterReaders {
         let index = query.behind.unwrap_or(u64::MAX);
         let mut found = self.readers(readers, query).await;
@@ -123,7 +124,7 @@ impl Peers {
         found
     }
 
-    /// Those of the readers that any node has sent `index` or newer.
+    /// Returns the `ids` to which any node has sent `index` or later.
     async fn were_sent(&self, readers: &Readers, ids: Vec<u64>, index: u64) -> BTreeSet<u64> {
         let request =
             ReadersRequest { behind: Some(index), were_sent: ids.clone(), ..ReadersRequest::default() };
@@ -159,7 +160,7 @@ async fn ask_for_readers(connection: &PeerConnection, request: ReadersRequest) -
     })
 }
 
-/// Answers another node that asks for the readers of this one.
+/// Handles a peer's `Readers` RPC.
 pub fn answer_for_readers(known: &Readers, request: ReadersRequest) -> ReadersResponse {
     let now = Instant::now();
     let ReadersRequest { behind, name, applications, mut were_sent } = request;
@@ -198,7 +199,7 @@ fn to_message(info: ReaderInfo, now: Instant) -> Reader {
     }
 }
 
-/// `None` if the other node's program writes what this one cannot read.
+/// Returns `None` if the peer sent a value that this version cannot parse.
 fn from_message(message: Reader, now: Instant) -> Option<ReaderInfo> {
     let key = |instance: reader::Instance| {
         Some(Key::new(AppName::parse(&instance.app).ok()?, InstanceId::parse(&instance.id).ok()?))

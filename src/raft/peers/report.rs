@@ -1,4 +1,4 @@
-//! What a node reports of itself and its cluster when a person or another node asks.
+//! The status report that a node gives to operators and peers.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +11,7 @@ use crate::raft::types::NodeId;
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct NodeReport {
-    /// The leader that the node is in contact with. A leader names itself while a quorum answers it.
+    /// The leader that the node is in contact with. A leader reports itself while it has a quorum.
     pub leader_id: Option<NodeId>,
     pub term: u64,
     pub last_log_index: u64,
@@ -19,19 +19,19 @@ pub struct NodeReport {
     pub applied_index: u64,
     /// The hash of the state at `applied_index`. Older versions do not report it.
     pub state_hash: Option<String>,
-    /// Why the node does not serve, or has not recovered yet what it lost.
+    /// The reason the node is not ready or is still recovering lost state.
     pub not_ready: Option<String>,
-    /// The log index of the membership that the node knows.
+    /// The log index of the node's latest membership.
     pub membership_index: u64,
-    /// The members and their peer addresses; empty before a cluster is formed or joined.
+    /// The members and their peer addresses; empty until the node has bootstrapped or joined a cluster.
     pub members: BTreeMap<NodeId, String>,
     pub voters: BTreeSet<NodeId>,
-    /// The peers that answered the node when it last asked them.
+    /// The peers that responded to the node's last poll.
     pub reached: BTreeSet<NodeId>,
-    /// The node ids that two processes use, as far as the node has noticed.
+    /// The node IDs that the node has seen two processes use.
     #[serde(rename = "twice")]
     pub duplicate_ids: BTreeSet<NodeId>,
-    /// What is wrong with the node although it serves.
+    /// Problems that do not stop the node from serving.
     pub warnings: Vec<String>,
     /// The kind and subject of each warning. Older versions do not report them.
     #[serde(skip)]
@@ -124,7 +124,7 @@ mod tests {
             voters: BTreeSet::from([1, 3]),
             reached: BTreeSet::from([3]),
             duplicate_ids: BTreeSet::from([1]),
-            warnings: vec!["a disk fails".to_owned()],
+            warnings: vec!["disk failure".to_owned()],
             warning_sources: vec![(WarningKind::Disk, "log".to_owned())],
         };
         assert_eq!(NodeReport::from(peer::Standing::from(report.clone())), report);

@@ -1,4 +1,4 @@
-//! Captures the state of this node for a backup, while the node goes on.
+//! Captures this node's state for an online backup.
 
 use std::io::{self, Write};
 
@@ -7,7 +7,7 @@ use crate::raft::consensus::Consensus;
 use crate::registry::Snapshot;
 use crate::storage::write_backup;
 
-/// The state at one log index. It shares its memory with the state machine.
+/// The state at one log index. Shares memory with the state machine.
 pub struct CapturedState {
     head: BackupHead,
     header: StateHeader,
@@ -15,8 +15,8 @@ pub struct CapturedState {
 }
 
 impl Consensus {
-    /// Captures what this node has applied by now. Applying waits meanwhile, so this does as little as possible. `None`
-    /// before the first entry.
+    /// Captures the applied state; `None` before the first entry. This blocks the apply loop, so it does as
+    /// little work as possible.
     pub fn capture(&self, cluster: &str, taken_ms: i64) -> Option<CapturedState> {
         let (header, snapshot) = self.machine().captured();
         header.applied?;
@@ -25,7 +25,7 @@ impl Consensus {
             program_version: env!("CARGO_PKG_VERSION").to_owned(),
             taken_ms,
             node_id: self.node_id(),
-            // Read after the state, so that no term in the state is later.
+            // Read after the state, so that it is at least the term of any applied entry.
             term: self.status().term,
         };
         Some(CapturedState { head, header, snapshot })
@@ -41,8 +41,6 @@ impl CapturedState {
         self.header.registrations
     }
 
-    /// # Errors
-    /// If `out` cannot be written.
     pub fn write(&self, out: impl Write) -> io::Result<()> {
         write_backup(out, &self.head, &self.header, &self.snapshot)
     }

@@ -1,8 +1,9 @@
-//! Compares the state hashes of replicas. The same log must produce the same state everywhere, so a difference means
-//! corruption or incompatible versions. These are pure functions; `comparer` acts on their results.
+//! Compares the state hashes of replicas. The same log must produce the same state everywhere, so a
+//! difference means corruption or incompatible versions. These are pure functions; `comparer` acts on their
+//! results.
 //!
-//! Only a *witness* counts toward a majority: a voter that derived its state itself, or whose copy of another node's
-//! snapshot has been confirmed. Otherwise one corrupt node and its copy could outvote the healthy one.
+//! Only a *witness* counts toward a majority: a voter that derived its state itself, or whose copy of another
+//! node's snapshot has been confirmed. Otherwise one corrupt node and its copy could outvote the healthy one.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,10 +11,10 @@ use crate::raft::incoming::UntrustedSnapshot;
 use crate::raft::types::NodeId;
 use crate::state_machine::{Checkpoint, StateHashes};
 
-/// Nodes whose state differs, each with the first log index at which it is known to.
+/// Nodes whose state differs, each with the first log index known to differ.
 pub type Differences = BTreeMap<NodeId, u64>;
 
-/// What one node knows about every replica, including itself.
+/// One node's view of every replica, including itself.
 pub struct Replicas {
     pub hashes: BTreeMap<NodeId, StateHashes>,
     pub voters: BTreeSet<NodeId>,
@@ -35,10 +36,10 @@ pub struct Comparison {
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "state diverged from the other replicas: at log index {index} its hash is {own:016x} here and {others:016x} on {}. \
-     This node has corrupt memory or storage, or runs an incompatible version. It exits so that no client reads the \
-     corrupt state, and rebuilds the state on the next start. If this recurs, start it with an empty data directory \
-     or replace the machine",
+    "state diverged from the other replicas: at log index {index} its hash is {own:016x} here and \
+     {others:016x} on {}. This node has corrupt memory or storage, or runs an incompatible version. It exits \
+     so that no client reads the corrupt state, and rebuilds the state on the next start. If this recurs, \
+     start it with an empty data directory or replace the machine",
     nodes(majority)
 )]
 pub struct Deviation {
@@ -59,12 +60,12 @@ impl Replicas {
         self.voters.iter().filter_map(move |id| Some((*id, self.hashes.get(id)?.at(index)?)))
     }
 
-    /// The hash that a majority of the voters witness at the position of `own`, and those voters.
+    /// The hash that a majority of the voters witness at the position of `local`, and those voters.
     fn majority(&self, own: Checkpoint) -> Option<(u64, BTreeSet<NodeId>)> {
         let mut witnesses: BTreeMap<u64, BTreeSet<NodeId>> = BTreeMap::new();
         for (id, checkpoint) in self.at(own.index) {
-            // A different term means a different log. Rebuilding the state cannot repair that, and the node detects it
-            // from the leader's appends.
+            // A different term means a different log. Rebuilding the state cannot repair that, and the node
+            // detects it from the leader's appends.
             if self.hashes[&id].is_independent_at(own.index) && !checkpoint.has_other_term_than(own) {
                 witnesses.entry(checkpoint.hash).or_default().insert(id);
             }
@@ -72,15 +73,16 @@ impl Replicas {
         witnesses.into_iter().find(|(_, ids)| ids.len() > self.voters.len() / 2)
     }
 
-    /// Unanimity confirms even copies: no voter is left with a different state that could be the correct one. Without
-    /// this rule, a cluster that grew from one node would never have a majority of witnesses.
+    /// Unanimity confirms even copies: no voter is left with a different state that could be the correct one.
+    /// Without this rule, a cluster that grew from one node would never have a majority of witnesses.
     fn is_unanimous(&self, own: Checkpoint) -> bool {
         self.at(own.index).filter(|(_, other)| other.hash == own.hash).count() == self.voters.len()
     }
 }
 
-/// Compares the state of node `this` with the voters'. `disputes` are those from the previous comparison: they remain
-/// until later hashes agree or a majority confirms this node, even if the checkpoints no longer overlap.
+/// Compares the state of node `this` with the voters'. `disputes` are those from the previous comparison:
+/// they remain until later hashes agree or a majority confirms this node, even if the checkpoints no longer
+/// overlap.
 pub fn compare(this: NodeId, replicas: &Replicas, disputes: &Differences) -> Comparison {
     let mut comparison = Comparison { differing: disputes.clone(), ..Comparison::default() };
     comparison.differing.retain(|id, _| replicas.voters.contains(id));
@@ -124,7 +126,8 @@ pub fn check_source(
     let is_witness = |id| replicas.hashes.get(&id).is_some_and(|hashes| hashes.independent_from.is_some());
     let disputes = compare(this, replicas, disputes).disputes;
     let is_unsettled = disputes.values().any(|since| of_sender.confirmed_at < Some(*since));
-    // This node may hold the only correct state, and a sender that is a copy may be a copy of the disputed one.
+    // This node may hold the only correct state, and a sender that is a copy may be a copy of the disputed
+    // one.
     if is_witness(this) && is_unsettled && (disputes.contains_key(&sender) || !is_witness(sender)) {
         return Err(UntrustedSnapshot::Disputed);
     }

@@ -1,5 +1,5 @@
-//! Protects and repairs a node's data: backups, starting from a backup or from another node's snapshot, making a single
-//! surviving node a cluster of its own, and finding a node whose state is damaged.
+//! Data protection and repair: backups, restoring from a backup or a peer's snapshot, forcing a new
+//! single-node cluster after quorum loss, and detecting corrupt state.
 
 mod backup;
 mod comparer;

@@ -1,5 +1,5 @@
-//! Restores a lost state from another node's snapshot, if the log no longer reaches back far enough. What a snapshot
-//! covers is committed, so it fits the log of any node.
+//! Restores lost state from a peer's snapshot when the local log no longer reaches back far enough. A
+//! snapshot covers only committed entries, so it is consistent with any node's log.
 
 use std::io;
 use std::time::Duration;
@@ -21,11 +21,12 @@ use crate::raft::types::{RaftLogId, log_id_at, log_id_to_message, position, stor
 use crate::state_machine::{LoadedSnapshot, StateMachine};
 use crate::storage::{SnapshotDir, SnapshotFile};
 
-/// How long this node waits for a peer to start sending a usable snapshot. The transfer itself may take longer.
+/// How long this node waits for a peer to start sending a usable snapshot. The transfer itself may take
+/// longer.
 const OFFER_TIMEOUT: Duration = Duration::from_secs(30);
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Makes the state and the log fit together before Raft starts, with another node's snapshot if the state ends before
+/// Reconciles the state with the log before Raft starts, fetching a peer's snapshot if the state ends before
 /// the log begins. A single node has no peer to fetch from; Raft then fails to start on the gap.
 pub async fn restore(
     log: &mut impl NodeLog,
@@ -36,13 +37,14 @@ pub async fn restore(
     let committed = log.read_committed().await.map_err(RestoreError::Log)?.max(purged);
     let begin = purged.index().unwrap_or(0);
     if machine.last_applied() < begin && !peers.connections().is_empty() {
-        tracing::warn!(log_begins_after = begin, "the state is lost; asking the other nodes for a snapshot");
+        tracing::warn!(log_begins_after = begin, "local state is lost; fetching a snapshot from peers");
         let snapshot = peers.fetch_snapshot(begin, committed, machine.snapshots()).await;
         let snapshot = snapshot.ok_or(RestoreError::NobodyGave(begin))?;
         machine.mark_copied(&snapshot).await.map_err(RestoreError::Snapshot)?;
         machine.install(snapshot).await.map_err(RestoreError::Snapshot)?;
     }
-    // This runs on every start, because the previous one may have crashed right after installing the snapshot.
+    // This runs on every start, because the previous one may have crashed right after installing the
+    // snapshot.
     let Some(applied) = machine.applied_with_membership().0.map(log_id_at) else { return Ok(()) };
     remove_conflicting_entries(log, applied).await.map_err(RestoreError::Log)
 }
@@ -68,8 +70,9 @@ pub async fn last_entry_ms(log: &mut impl NodeLog, machine: &StateMachine) -> Re
 
 /// Truncates the log if it provably conflicts with the state, which ends at the committed entry `applied`.
 ///
-/// Any entry may have been acknowledged, so absence from the log is no conflict: `applied` may be purged, or ahead of
-/// the log. After a real conflict, the entries up to `applied` are in the state, and later ones cannot be committed.
+/// Any entry may have been acknowledged, so absence from the log is no conflict: `applied` may be purged, or
+/// ahead of the log. After a real conflict, the entries up to `applied` are in the state, and later ones
+/// cannot be committed.
 async fn remove_conflicting_entries(log: &mut impl NodeLog, applied: RaftLogId) -> io::Result<()> {
     let state = log.get_log_state().await?;
     let index = applied.index.min(state.last_log_id.index().unwrap_or(0));
@@ -82,8 +85,8 @@ async fn remove_conflicting_entries(log: &mut impl NodeLog, applied: RaftLogId) 
 }
 
 impl Consensus {
-    /// The newest snapshot, for a peer that needs one covering `least_index`. If there is no such snapshot or it is
-    /// corrupt, this starts building one and the peer has to retry.
+    /// Streams the latest snapshot to a peer that needs one covering `min_index`. If there is none or it is
+    /// corrupt, this starts building one and the peer must retry.
     pub async fn offer_snapshot(
         &self,
         least_index: u64,
@@ -108,8 +111,8 @@ impl Consensus {
 }
 
 impl Peers {
-    /// Fetches a snapshot that covers `least_index` and agrees with this node's last `committed` entry, from the first
-    /// peer that has one.
+    /// Fetches a snapshot that covers `min_index` and agrees with this node's last `committed` entry, from
+    /// the first peer that has one.
     async fn fetch_snapshot(
         &self,
         least_index: u64,
@@ -134,7 +137,7 @@ impl Peers {
                     Err(error @ IncomingError::CorruptSnapshot(_)) => {
                         tracing::warn!(peer, %error, "rejected a corrupt snapshot from a peer");
                     }
-                    Err(error) => tracing::info!(peer, reason = %error, "no snapshot from this node yet"),
+                    Err(error) => tracing::info!(peer, reason = %error, "peer has not provided a snapshot yet"),
                 }
             }
             tokio::time::sleep(RETRY_INTERVAL).await;

@@ -1,5 +1,5 @@
-//! Writes the data directory for a node of a new cluster that is restored from a backup: a snapshot with the new
-//! members, and a log that begins after it.
+//! Seeds a data directory from a backup for one node of a new cluster: a snapshot with the new membership,
+//! and an empty log that starts after it.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -25,20 +25,19 @@ use crate::registry::Snapshot;
 use crate::state_machine::checkpoints::Checkpoints;
 use crate::storage::{Backup, SnapshotDir, SnapshotError};
 
-/// How far the new log begins after the old one, at least. That is further than the old cluster can have gone after the
-/// backup. Otherwise a client could have a page with the same index, and therefore the same `ETag`, but of another
-/// state.
+/// Minimum index bump over the backup, larger than the old cluster can have advanced since. Otherwise a
+/// client could hold a response with the same index, and therefore the same `ETag`, for a different state.
 const INDEX_GAP: u64 = 1_000_000_000_000;
 
 #[derive(Debug, thiserror::Error)]
 pub enum SeedError {
     #[error("the backup is corrupt")]
     Corrupt(#[from] crate::registry::LoadError),
-    #[error("it is of a cluster that had nothing yet; start a new cluster without it")]
+    #[error("the backup is of an empty cluster; start a new cluster without it")]
     Empty,
-    #[error("its log index {0} is near the end of what there is; start a new cluster without it")]
+    #[error("the backup's log index {0} is too close to the maximum; start a new cluster without it")]
     NoIndexLeft(u64),
-    #[error("the initial cluster is none: {0}")]
+    #[error("invalid initial cluster: {0}")]
     Members(String),
     #[error(transparent)]
     Log(#[from] LogError),
@@ -48,7 +47,7 @@ pub enum SeedError {
     Snapshot(#[from] SnapshotError),
 }
 
-/// The log index and term with which the new cluster begins, and its id.
+/// The new cluster's initial log index and term, and its ID.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Seeded {
     pub index: u64,
@@ -56,11 +55,8 @@ pub struct Seeded {
     pub cluster_id: ClusterId,
 }
 
-/// Writes the snapshot and the log of one of the `members` to a data directory, durably. Every member gets the same
-/// from the same backup.
-///
-/// # Errors
-/// [`SeedError`].
+/// Durably writes the snapshot and log for one of the `members`. The same backup yields the same state on
+/// every member.
 pub async fn seed(
     dir: &Path,
     node_id: NodeId,
@@ -76,13 +72,13 @@ pub async fn seed(
     Ok(Seeded { index: begin.index, term: begin.committed_leader_id().term, cluster_id })
 }
 
-/// The backup's state for a new cluster with these members, and the id of the last log entry that it covers.
+/// Rebases the backup's state onto a new cluster of `members`. Also returns the last log ID that it covers.
 fn renewed(
     members: &BTreeMap<NodeId, String>,
     backup: &Backup,
 ) -> Result<(StateHeader, Snapshot, RaftLogId), SeedError> {
     let applied = backup.header.applied.as_ref().map(log_id_from_message).ok_or(SeedError::Empty)?;
-    // The nodes compare their states from there on, so that a node restored from another backup is found at once.
+    // Start at a checkpoint, so that a node restored from a different backup is detected immediately.
     let index = applied.index.checked_add(INDEX_GAP).and_then(Checkpoints::due_from);
     let index = index.ok_or(SeedError::NoIndexLeft(applied.index))?;
     let term = applied.committed_leader_id().term.max(backup.head.term);
@@ -110,15 +106,15 @@ fn renewed(
     Ok((header, snapshot, begin))
 }
 
-/// The id of the new cluster. Every member has to compute the same one, and no other cluster may have it: if one member
-/// is restored while the others go on, they must not accept it.
+/// Derives the new cluster ID. Every member must compute the same one, and it must be unique: if one member
+/// is restored while the others keep running, they must reject it.
 fn new_id(members: &BTreeMap<NodeId, String>, backup: &Backup) -> ClusterId {
     let members = members.iter().map(|(id, addr)| format!("{id}={addr}")).collect::<Vec<_>>();
     ClusterId::new(xxh3_128(format!("{} {}", backup.sha256, members.join(",")).as_bytes()))
 }
 
-/// Writes a log without entries. In it this node has voted for itself, as every member does, so that nobody can win
-/// that term and the first leader has a later one.
+/// Writes an empty log in which this node has voted for itself. Every member does the same, so no node can
+/// win that term and the first leader has a later one.
 async fn write_log(dir: &Path, node_id: NodeId, begin: RaftLogId) -> Result<(), SeedError> {
     let mut log = LogStore::open(dir, LOG_FILE_BYTES, StorageFormats::THIS, &Metrics::default())?;
     let leader_id = LeaderId { term: begin.committed_leader_id().term + 1, voted_for: node_id };

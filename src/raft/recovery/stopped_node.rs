@@ -1,5 +1,5 @@
-//! Reads the log and the state of a node that is stopped, and makes it the only member of its cluster if the others are
-//! lost for good.
+//! Offline access to a stopped node's log and state. Can force a new single-node cluster when the other
+//! members are permanently lost.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -17,17 +17,17 @@ use crate::raft::types::{Node, NodeId, RaftEntry, RaftLogId, RaftMembership, Typ
 use crate::runtime::blocking;
 use crate::state_machine::StateMachine;
 
-/// How many terms the log skips. That is more than the lost nodes can have used for elections of their own. Otherwise
-/// an entry of theirs could have the same term and index as a different one of this node.
+/// Term bump, larger than the lost nodes can have consumed in their own elections. Otherwise one of their
+/// entries could share a term and index with a different entry of this node.
 const TERM_GAP: u64 = 1_000_000;
 
-/// The log and the state of a node that is stopped.
+/// The log and state of a stopped node.
 pub struct StoppedData {
     log: LogStore,
     machine: StateMachine,
 }
 
-/// The end of a stopped node's log, and the members as far as it knows them.
+/// A stopped node's last log position and latest membership.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OnDisk {
     pub term: u64,
@@ -42,8 +42,6 @@ impl StoppedData {
         Self { log, machine }
     }
 
-    /// # Errors
-    /// If the disk cannot be read.
     pub async fn on_disk(&mut self) -> io::Result<OnDisk> {
         let (applied, _) = RaftStateMachine::applied_state(&mut self.machine).await?;
         let last = self.last_in_log().await?.max(applied);
@@ -58,11 +56,8 @@ impl StoppedData {
         })
     }
 
-    /// Appends an entry that makes this node the only member. When it is started it elects itself, and that commits all
-    /// that is in its log.
-    ///
-    /// # Errors
-    /// If the disk cannot be read or written. It may be called again then.
+    /// Appends a membership entry that makes this node the only member. On the next start it elects itself,
+    /// which commits its whole log. Safe to retry after an I/O error.
     pub async fn make_only_member(&mut self, node_id: NodeId, peer_addr: &str) -> io::Result<()> {
         self.fill_gap().await?;
         let last = self.last_in_log().await?;
@@ -71,8 +66,8 @@ impl StoppedData {
         let nodes = BTreeMap::from([(node_id, Node { peer_addr: peer_addr.to_owned() })]);
         let membership =
             RaftMembership::new(vec![BTreeSet::from([node_id])], nodes).map_err(io::Error::other)?;
-        // The vote is written first, since no entry of a log may have a later term than its vote. The vote is for the
-        // term after that of the entry; the node stands for election in a later one.
+        // Write the vote first, because no entry may have a later term than the vote. The vote is for the
+        // term after the entry's, and the node campaigns in a later one still.
         let leader_id = LeaderId { term: term + 1, voted_for: node_id };
         self.log.save_vote(&Vote { leader_id, committed: false }).await?;
         let entry = RaftEntry {
@@ -82,11 +77,11 @@ impl StoppedData {
         let entries = [entry].into_iter().chain(self.new_id(term, last).await?);
         let (flushed, done) = TypeConfig::oneshot();
         self.log.append(entries.collect::<Vec<_>>(), IOFlushed::signal(flushed)).await?;
-        done.await.map_err(|_| io::Error::other("the log's writer has stopped"))?
+        done.await.map_err(|_| io::Error::other("the log writer has stopped"))?
     }
 
-    /// An entry that gives the cluster a new id, if it has one. Lost nodes that come back are then refused as another
-    /// cluster's.
+    /// Builds an entry that replaces the cluster ID, if there is one. Lost nodes that return are then
+    /// rejected as members of another cluster.
     async fn new_id(&mut self, term: u64, last: Option<RaftLogId>) -> io::Result<Option<RaftEntry>> {
         let mut former = self.machine.cluster_ids().borrow().present();
         if former.is_none() {
@@ -101,11 +96,8 @@ impl StoppedData {
         }))
     }
 
-    /// If the state is ahead of the log, writes it to a snapshot and makes the log continue after it, as each start
-    /// does. Log and snapshot are then all that a node needs.
-    ///
-    /// # Errors
-    /// If the disk cannot be read or written.
+    /// If the state is ahead of the log, writes it to a snapshot and purges the log up to it, as a normal
+    /// start does. The log and snapshot then suffice to start the node.
     pub async fn fill_gap(&mut self) -> io::Result<()> {
         let (applied, _) = RaftStateMachine::applied_state(&mut self.machine).await?;
         if applied <= self.last_in_log().await? {

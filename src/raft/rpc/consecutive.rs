@@ -1,7 +1,7 @@
-//! Checks that the entries of an append leave no gap in the log.
+//! Checks that the entries of an append are consecutive.
 //!
-//! A gap would be an error of the follower's log, after which that node takes no part in the cluster any more. So an
-//! append that has one is neither sent nor given to Raft.
+//! A gap would be a fatal error in the follower's log and take that node out of the cluster, so such an
+//! append is neither sent nor passed to Raft.
 
 use openraft::LogIdOptionExt;
 use openraft::raft::AppendEntriesRequest;
@@ -9,8 +9,7 @@ use openraft::raft::AppendEntriesRequest;
 use crate::encoding::DecodeError;
 use crate::raft::types::{RaftLogId, TypeConfig};
 
-/// # Errors
-/// [`DecodeError::Gap`], which names the first two entries that do not follow each other.
+/// The error names the first two entries that are not consecutive.
 pub fn check_consecutive(request: &AppendEntriesRequest<TypeConfig>) -> Result<(), DecodeError> {
     let mut before = request.prev_log_id;
     for entry in &request.entries {

@@ -1,4 +1,4 @@
-//! Raft's requests and answers as protobuf messages, and back.
+//! Conversions between Raft RPC types and protobuf messages.
 
 mod consecutive;
 
@@ -18,7 +18,7 @@ use crate::encoding::message;
 
 pub use consecutive::check_consecutive;
 
-/// Largest message that a node accepts from another: an append holds at least one whole entry.
+/// Maximum size of a peer message. Must fit the largest entry, because an append holds at least one.
 pub const MAX_MESSAGE_BYTES: usize = 32 << 20;
 
 /// The generated messages of `peer.proto`.
@@ -45,8 +45,7 @@ pub fn append_to_message(request: &AppendEntriesRequest<TypeConfig>) -> peer::Ap
     }
 }
 
-/// # Errors
-/// [`DecodeError`] if the message is malformed, or its entries leave a gap in the log.
+/// Also rejects an append whose entries are not consecutive.
 pub fn append_from_message(
     request: peer::AppendRequest,
     formats: StorageFormats,

@@ -1,4 +1,4 @@
-//! Checkpoints depend only on the log: a node that runs on, restarts or installs a snapshot has the same ones.
+//! Checkpoints depend only on the log, whether a node keeps running, restarts or installs a snapshot.
 
 use super::*;
 use crate::arbitrary::{Act, START_MS, key_of, plain_instance};
@@ -83,7 +83,7 @@ async fn all_ways_to_an_index_give_the_same_checkpoints() {
     }
 }
 
-/// Checkpoints of a state that was replaced say nothing about the new one.
+/// Checkpoints of the replaced state do not apply to the new one.
 #[tokio::test]
 async fn an_installed_snapshot_replaces_the_checkpoints() {
     let entries = many_entries();
@@ -150,5 +150,5 @@ async fn every_part_of_the_state_counts() {
             "{command:?}"
         );
     }
-    assert_ne!(with(&|registry| registry.advance(header.now_ms + 1, &mut Vec::new())), expected, "the clock");
+    assert_ne!(with(&|registry| registry.advance(header.now_ms + 1, &mut Vec::new())), expected, "log time");
 }

@@ -1,4 +1,4 @@
-//! The leader's answer to a batch commits its entry at the follower that forwarded the batch.
+//! The leader's response to a forwarded batch commits its entry on the forwarding follower.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -20,7 +20,7 @@ use crate::state_machine::LogPosition;
 async fn an_entry_is_applied_once_the_leader_says_that_it_is_committed() {
     let dir = tempfile::tempdir().unwrap();
     let config = Config::of_one_node(dir.path());
-    // The other voter is node 2, which leads in term 1.
+    // The other voter, node 2, is the leader of term 1.
     let voters = BTreeSet::from([1, 2]);
     let nodes = voters.iter().map(|id| (*id, Node { peer_addr: "127.0.0.1:1".to_owned() }));
     let members = RaftMembership::new(vec![voters.clone()], nodes.collect::<BTreeMap<_, _>>()).unwrap();
@@ -41,7 +41,7 @@ async fn an_entry_is_applied_once_the_leader_says_that_it_is_committed() {
         let deadline = Instant::now() + patience;
         consensus.reached_committed(2, LogPosition { term, index: 1 }, deadline).await
     };
-    // An older leader does not name the term.
+    // Older leaders omit the term.
     assert!(!reached(0, Duration::from_millis(50)).await);
     assert_eq!(machine.last_applied(), 0);
     assert!(reached(1, Duration::from_secs(20)).await);

@@ -1,4 +1,4 @@
-//! A change of the voters that the last leader did not finish.
+//! A joint consensus change that the previous leader did not complete.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -34,7 +34,7 @@ async fn the_next_leader_finishes_it() {
         ("initial_cluster", "1=127.0.0.1:9761"),
     ];
     let config = Config::load(&Flags::from_pairs(flags), None, []).unwrap();
-    // The change is from one node to the same node, so that it needs no other votes.
+    // Both configurations contain only this node, so no other votes are needed.
     let alone = BTreeSet::from([1]);
     let nodes = BTreeMap::from([(1, Node { peer_addr: config.peer_addr.to_string() })]);
     let half_made = RaftMembership::new(vec![alone.clone(), alone.clone()], nodes).unwrap();
@@ -49,7 +49,8 @@ async fn the_next_leader_finishes_it() {
     let consensus = Consensus::start(&config, identity, log, machine, connector).await.unwrap();
     until(&consensus, |change| change == Some(VoterChange { from: alone.clone(), to: alone.clone() })).await;
 
-    // The runtime has one thread, so the request is queued before the spawned task can complete the joint configuration.
+    // The runtime has one thread, so the request is queued before the spawned task can complete the joint
+    // configuration.
     let promote = MembershipChange::Promote { node_id: 1 };
     let changing = consensus.clone();
     let changing = tokio::spawn(async move { changing.keep_changing_members().await });
@@ -58,7 +59,7 @@ async fn the_next_leader_finishes_it() {
 
     until(&consensus, |change| change.is_none()).await;
     let result = consensus.change_membership_as_leader(&peers, &promote).await;
-    assert_eq!(result.as_deref(), Ok("node 1 is a voter already"));
+    assert_eq!(result.as_deref(), Ok("node 1 is already a voter"));
     changing.abort();
     consensus.shutdown().await;
 }

@@ -1,4 +1,4 @@
-//! The state machine keeps the log clock in step with applied entries, snapshots and restarts.
+//! The state machine keeps log time consistent across applied entries, snapshots and restarts.
 
 use super::*;
 use crate::arbitrary::START_MS;

@@ -1,4 +1,4 @@
-//! Tests of the log and the state machine as Raft uses them, on real disks.
+//! Tests of the log and the state machine through openraft's interfaces, on real disks.
 
 mod checkpoints;
 mod committed;
@@ -36,7 +36,7 @@ impl Observer for Unobserved {
     fn replaced(&self, _: &Registry) {}
 }
 
-/// Opens the store. Sled's own threads may keep a store locked for a moment after it was dropped.
+/// Opens the store, retrying because sled's threads may hold its lock briefly after it is dropped.
 fn store(dir: &Path) -> StateStore {
     const ATTEMPTS: usize = 10_000;
     let pause = std::time::Duration::from_millis(1);
@@ -61,7 +61,7 @@ fn log(dir: &Path) -> LogStore {
     LogStore::open(&dir.join("log"), LOG_FILE_BYTES, StorageFormats::THIS, &Metrics::default()).unwrap()
 }
 
-/// Encodes the entries for the log, from index 1 on.
+/// Encodes the entries as Raft entries, starting at index 1.
 fn raft_entries(entries: &[Entry]) -> Vec<RaftEntry> {
     let mut registry = Registry::default();
     let raft_entry = |(index, entry): (u64, &Entry)| {
@@ -87,7 +87,7 @@ async fn append(log: &mut LogStore, entries: &[RaftEntry]) {
     done.await.unwrap().unwrap();
 }
 
-/// Applies the entries of the log up to this index that the machine lacks, as Raft does at its start.
+/// Applies the unapplied log entries up to index `to`, as Raft does at startup.
 async fn replay(log: &mut LogStore, machine: &mut StateMachine, to: usize) {
     let from = machine.last_applied() + 1;
     let entries = log.try_get_log_entries(from..=to as u64).await.unwrap();
@@ -98,7 +98,7 @@ async fn write_snapshot(machine: &mut StateMachine) {
     machine.get_snapshot_builder().await.build_snapshot().await.unwrap();
 }
 
-/// The content of a machine in memory.
+/// A state machine's in-memory state, for comparison.
 #[derive(Debug, PartialEq)]
 struct Known {
     applied_index: u64,
@@ -119,7 +119,7 @@ fn known(machine: &StateMachine) -> Known {
     }
 }
 
-/// The content of a new machine that applied these entries one after the other.
+/// The state of a fresh state machine after applying `entries`.
 async fn expected(entries: &[RaftEntry]) -> Known {
     let dir = tempfile::tempdir().unwrap();
     let mut machine = machine(dir.path());

@@ -1,4 +1,4 @@
-//! Transfers snapshots from one machine to another.
+//! Snapshot transfer between state machines.
 
 use std::io::{Read, Seek, Write};
 
@@ -9,7 +9,7 @@ use crate::arbitrary::entries;
 use crate::raft::snapshot::{RaftSnapshot, SnapshotData};
 use crate::storage::SnapshotFile;
 
-/// Sends a snapshot's bytes to another machine.
+/// Copies a snapshot into another state machine's incoming file.
 fn received(sent: &SnapshotData, machine: &StateMachine) -> SnapshotFile {
     let SnapshotData::Local(sent) = sent else { panic!("not a local snapshot") };
     let mut bytes = Vec::new();
@@ -111,7 +111,7 @@ fn a_state_that_changed_in_memory_does_not_replace_the_snapshot() {
     });
 }
 
-/// A few entries, always the same.
+/// A small, deterministic set of entries.
 fn arbitrary_entries() -> Vec<Entry> {
     use proptest::strategy::ValueTree;
     use proptest::test_runner::TestRunner;

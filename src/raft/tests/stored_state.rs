@@ -1,5 +1,5 @@
-//! A start loads exactly the stored registry, or detects damage and rebuilds the registry from the snapshot and the
-//! log.
+//! Startup either loads exactly the stored registry, or detects corruption and rebuilds it from the snapshot
+//! and the log.
 
 use proptest::prelude::*;
 
@@ -54,7 +54,7 @@ proptest! {
         });
     }
 
-    /// The machine stops at any moment. The log has everything that was not stored.
+    /// Simulates a crash at any point. The log holds everything that was not stored.
     #[test]
     fn a_machine_that_stopped_anywhere_is_whole_again_with_the_log(
         entries in entries(16),
@@ -86,7 +86,7 @@ proptest! {
     }
 }
 
-/// Entries that register, renew, change and cancel. Each has an effect.
+/// Entries that register, renew, override and deregister. Each one changes the state.
 fn some_entries() -> Vec<RaftEntry> {
     use crate::arbitrary::{Act, START_MS, key_of, plain_instance};
     use crate::command::Command;
@@ -130,7 +130,7 @@ fn some_entries() -> Vec<RaftEntry> {
     raft_entries(&entries)
 }
 
-/// A directory with the log of all entries, a snapshot of the first `in_snapshot` of them if any,
+/// Creates a data directory with a log of all entries, a snapshot of the first `in_snapshot` (if nonzero),
 /// and a stored state of the first `stored`.
 async fn written(entries: &[RaftEntry], in_snapshot: usize, stored: usize) -> tempfile::TempDir {
     let dir = tempfile::tempdir().unwrap();
@@ -160,7 +160,7 @@ async fn the_newer_of_the_snapshot_and_the_stored_state_is_taken_up() {
         assert_eq!(known(&machine), expected(&entries[..taken]).await, "{in_snapshot}, {stored}");
         replay(&mut log(dir.path()), &mut machine, entries.len()).await;
         assert_eq!(known(&machine), expected(&entries).await);
-        // A state that was loaded from the snapshot is stored as a whole.
+        // A state loaded from the snapshot is stored in full.
         machine.store().unwrap();
         drop(machine);
         if in_snapshot > 0 {
@@ -215,7 +215,7 @@ async fn stored_records(entries: &[RaftEntry]) -> crate::storage::StoredState {
     store(dir.path()).load().unwrap().unwrap()
 }
 
-/// An update that changes nothing.
+/// A no-op update.
 fn update(stored: &crate::storage::StoredState) -> StateUpdate {
     StateUpdate { header: stored.0.clone(), ..StateUpdate::default() }
 }

@@ -1,4 +1,4 @@
-//! Openraft's own tests for implementations of the log and the state machine.
+//! Runs openraft's conformance suite against the log and the state machine.
 
 use openraft::StorageError;
 use openraft::testing::log::{StoreBuilder, Suite};

@@ -1,5 +1,5 @@
-//! The peer address of each member. Raft keeps the connection that it made for a member also when the membership gives
-//! that member another address, so each connection looks here before it is made again.
+//! The peer address of each member. openraft keeps a member's network client even when its address changes,
+//! so each client checks here before it connects.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
@@ -8,27 +8,27 @@ use serde::{Deserialize, Serialize};
 
 use crate::raft::types::NodeId;
 
-/// A handle; clones share the addresses.
+/// Shared handle to the members' addresses.
 #[derive(Debug, Clone, Default)]
 pub struct AddressBook(Arc<RwLock<Known>>);
 
 #[derive(Debug, Default)]
 struct Known {
-    /// As in the newest membership.
+    /// Addresses from the latest membership.
     members: BTreeMap<NodeId, String>,
     changes: BTreeMap<NodeId, AddressChange>,
 }
 
 impl Known {
-    /// Drops the changes that the membership has by now.
+    /// Drops overrides that no longer apply to the membership.
     fn drop_written(&mut self) {
         let Self { members, changes } = self;
         changes.retain(|id, change| change.applies_to(members.get(id).map(String::as_str)));
     }
 }
 
-/// A new address of a node that an operator gave while there was no leader to write it to the membership. It counts for
-/// as long as the membership has the old one.
+/// An address override that an operator set while there was no leader to write it to the membership. It
+/// applies as long as the membership has the old address.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AddressChange {
     pub from: String,
@@ -42,7 +42,7 @@ impl AddressChange {
 }
 
 impl AddressBook {
-    /// Sets the addresses that the membership does not have yet.
+    /// Sets the overrides that are not in the membership yet.
     pub fn set_changes(&self, changes: BTreeMap<NodeId, AddressChange>) {
         let mut known = self.write();
         known.changes = changes;
@@ -51,7 +51,7 @@ impl AddressBook {
         }
     }
 
-    /// Sets the members as in the newest membership, and returns the address at which each is reached.
+    /// Updates from the latest membership, and returns each member's effective address.
     pub fn set_members(&self, members: BTreeMap<NodeId, String>) -> BTreeMap<NodeId, String> {
         let mut known = self.write();
         known.members = members;
@@ -62,13 +62,13 @@ impl AddressBook {
             .collect()
     }
 
-    /// The address at which a node is reached, if it is known.
+    /// The effective address of a node, if known.
     pub fn get(&self, id: NodeId) -> Option<String> {
         let known = self.read();
         known.changes.get(&id).map(|change| &change.to).or(known.members.get(&id)).cloned()
     }
 
-    /// The new addresses that this membership does not have yet.
+    /// The overrides that have yet to be written to this membership.
     pub fn unwritten<'a>(
         &self,
         members: impl Iterator<Item = (NodeId, &'a str)>,
@@ -81,7 +81,7 @@ impl AddressBook {
         unwritten.collect()
     }
 
-    /// Whether the newest membership has all new addresses.
+    /// Whether all overrides have been written to the membership.
     pub fn is_written(&self) -> bool {
         self.read().changes.is_empty()
     }
@@ -111,10 +111,10 @@ mod tests {
         let change = AddressChange { from: "b:1".to_owned(), to: "b:2".to_owned() };
         addresses.set_changes(BTreeMap::from([(2, change)]));
         assert_eq!(addresses.get(2).as_deref(), Some("b:2"));
-        assert_eq!(addresses.set_members(members(["a:2", "b:1"])), members(["a:2", "b:2"]), "another change");
+        assert_eq!(addresses.set_members(members(["a:2", "b:1"])), members(["a:2", "b:2"]), "other change");
         let unwritten = |addr| addresses.unwritten([(1, "a:2"), (2, addr)].into_iter());
         assert_eq!(unwritten("b:1"), BTreeMap::from([(2, "b:2".to_owned())]));
-        assert_eq!(unwritten("b:3"), BTreeMap::new(), "it has moved on");
+        assert_eq!(unwritten("b:3"), BTreeMap::new(), "override is superseded");
         assert!(!addresses.is_written());
 
         addresses.set_members(members(["a:2", "b:2"]));
@@ -122,7 +122,7 @@ mod tests {
         assert_eq!(
             addresses.set_members(members(["a:2", "b:1"])),
             members(["a:2", "b:1"]),
-            "it is over for good"
+            "a written override must not apply again"
         );
     }
 }

@@ -1,5 +1,5 @@
-//! Sends appends to a follower on one long call: the next append does not wait for the last answer, and none has the
-//! cost of a call of its own.
+//! Pipelines appends to a follower over one streaming RPC, which avoids waiting for each response and the
+//! overhead of one call per append.
 
 use std::collections::VecDeque;
 use std::future::ready;
@@ -27,7 +27,7 @@ use crate::raft::rpc::peer;
 use crate::raft::types::{RaftLogId, TypeConfig};
 use crate::runtime::lock;
 
-/// How often it is checked whether an answer is overdue.
+/// How often to check for an overdue response.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 pub enum StreamKind {
@@ -37,11 +37,11 @@ pub enum StreamKind {
     Heartbeat(Histogram),
 }
 
-/// The appends that were sent and not answered yet, oldest first: answers come in the order of the requests.
+/// Appends awaiting a response, oldest first. Responses arrive in request order.
 #[derive(Default)]
 struct Sent {
     queue: Mutex<VecDeque<SentAppend>>,
-    /// Why no more requests are sent: Raft made one that no follower accepts.
+    /// Set when Raft produces an invalid request, after which nothing more is sent.
     refused: OnceLock<String>,
 }
 
@@ -54,7 +54,7 @@ struct SentAppend {
 }
 
 impl Sent {
-    /// The message for a request; `None` if it must not be sent.
+    /// Encodes a request and records it as in flight; `None` if it must not be sent.
     fn message(&self, request: &AppendEntriesRequest<TypeConfig>) -> Option<peer::AppendRequest> {
         if let Err(error) = rpc::check_consecutive(request) {
             drop(self.refused.set(error.to_string()));
@@ -67,8 +67,8 @@ impl Sent {
         Some(message)
     }
 
-    /// Accounts for bytes that the peer has received, and returns whether the oldest append was still in transit. If not,
-    /// the peer has it and owes a response, so receiving later appends is not progress.
+    /// Accounts for bytes that the peer has received, and returns whether the oldest append was still in
+    /// transit. If not, the peer has it and owes a response, so receiving later appends is not progress.
     fn record_received(&self, bytes: u64) -> bool {
         self.queue().front_mut().is_some_and(|oldest| {
             let in_transit = oldest.unreported_bytes > 0;
@@ -89,19 +89,15 @@ impl Sent {
         lock(&self.queue)
     }
 
-    /// Why no more requests are sent, if that is because of an error.
     fn refused(&self) -> Option<RpcError> {
         self.refused.get().map(|reason| broken(reason))
     }
 }
 
-/// Sends appends as they come, and returns a stream of their results in the same order. It ends with the first error,
-/// or when an append is outstanding and the peer has made no progress for `timeout`.
+/// Sends appends as they arrive, and returns their results in order. The stream ends at the first error, or
+/// when an append is outstanding and the peer has made no progress for `timeout`.
 ///
-/// `requests` are dropped together with the returned stream, and when it ends.
-///
-/// # Errors
-/// If the peer cannot be reached.
+/// `requests` is dropped when the returned stream ends or is dropped.
 pub async fn append_stream<S>(
     connection: &PeerConnection,
     requests: S,
@@ -126,7 +122,7 @@ where
         }
         Err(_) => {
             connection.reset();
-            return Err(NetworkError::from_string("no answer in time").into());
+            return Err(NetworkError::from_string("request timed out").into());
         }
     };
     let open = Some(Answers {
@@ -175,10 +171,10 @@ impl Answers {
             let answer = match tokio::time::timeout(CHECK_INTERVAL, self.next_message()).await {
                 Ok(Ok(Some(answer))) => answer,
                 Ok(Ok(None)) if self.sent.queue().is_empty() => return self.sent.refused().map(Err),
-                Ok(Ok(None)) => return Some(Err(broken("the peer ended the stream of appends"))),
+                Ok(Ok(None)) => return Some(Err(broken("the peer closed the append stream"))),
                 Ok(Err(status)) => return Some(Err(Unreachable::new(&status).into())),
                 Err(_) if self.is_stalled() => {
-                    return Some(Err(broken("no answer in time")));
+                    return Some(Err(broken("request timed out")));
                 }
                 Err(_) if self.sent.queue().is_empty() && self.sent.refused().is_some() => {
                     return self.sent.refused().map(Err);
@@ -186,16 +182,16 @@ impl Answers {
                 Err(_) => continue,
             };
             let Some(SentAppend { at, prev, last, .. }) = self.sent.queue().pop_front() else {
-                return Some(Err(broken("an answer to nothing that was sent")));
+                return Some(Err(broken("received a response with no append in flight")));
             };
             self.last_progress = Instant::now();
             if let StreamKind::Heartbeat(seconds) = &self.kind {
                 seconds.observe(at.elapsed());
             }
             return Some(match rpc::appended_from_message(answer) {
-                // There is nothing before the first entry that could be another's.
+                // A conflict is impossible when there is no previous entry.
                 Ok(AppendEntriesResponse::Conflict) if prev.is_none() => {
-                    Err(broken("the peer does not take the log from its beginning"))
+                    Err(broken("the peer rejected an append at the start of the log"))
                 }
                 Ok(response) => Ok(response.into_stream_result(prev, last)),
                 Err(error) => Err(malformed(error)),
@@ -253,7 +249,7 @@ mod tests {
     use crate::raft::transport::Connector;
     use crate::raft::types::{RaftEntry, log_id};
 
-    /// A request with so many entries after index `prev`.
+    /// A request with `entries` entries after index `prev`.
     fn request(prev: u64, entries: u64, commit: u64) -> AppendEntriesRequest<TypeConfig> {
         let entry = |index| RaftEntry { log_id: log_id(1, index), payload: EntryPayload::Blank };
         AppendEntriesRequest {
@@ -264,7 +260,7 @@ mod tests {
         }
     }
 
-    /// A peer that takes every call, reads nothing of it, and never answers.
+    /// A peer that accepts every call but never reads or responds.
     #[derive(Debug, Clone)]
     struct Stalled;
 
@@ -328,7 +324,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_stream_ends_if_it_blocks_a_forced_purge() {
-        for (forced_purge, reason) in [(7, "in time"), (8, "too far behind")] {
+        for (forced_purge, reason) in [(7, "timed out"), (8, "too far behind")] {
             let retention = LogRetention::default();
             retention.set_forced_purge(Some(forced_purge));
             let requests = stream::iter([request(7, 1, 7)]).chain(stream::pending());
@@ -351,7 +347,7 @@ mod tests {
         assert!(!sent.record_received(1000), "the peer has the append and is not responding");
     }
 
-    /// Raft reads from the same source for its next call, which the connection must not do for this one.
+    /// Raft's next call reads from the same source, so the abandoned call must stop reading it.
     #[tokio::test(start_paused = true)]
     async fn requests_are_gone_as_soon_as_no_answer_has_come_in_time() {
         const PATIENCE: Duration = Duration::from_secs(2);

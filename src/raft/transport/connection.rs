@@ -1,4 +1,4 @@
-//! A connection to another node. There is one for each purpose, so that a snapshot never delays a heartbeat.
+//! A connection to a peer. Each purpose gets its own, so that a snapshot never delays a heartbeat.
 
 use std::error::Error;
 use std::io;
@@ -24,7 +24,7 @@ const KEEP_ALIVE: Duration = Duration::from_secs(5);
 
 pub type Client = PeerClient<InterceptedService<Channel, Headers>>;
 
-/// Adds the headers that say for which cluster and which node a request is.
+/// Adds the headers that identify the target cluster and node.
 #[derive(Debug, Clone)]
 pub struct Headers {
     name: MetadataValue<Ascii>,
@@ -52,7 +52,7 @@ pub struct ConnectError {
     reason: String,
 }
 
-/// A connection to one node, made when it is first needed. Clones share it.
+/// A lazily established connection to one node. Clones share it.
 #[derive(Debug, Clone)]
 pub struct PeerConnection {
     addr: Arc<str>,
@@ -63,8 +63,7 @@ pub struct PeerConnection {
 }
 
 impl PeerConnection {
-    /// # Errors
-    /// [`ConnectError`] if the cluster's name cannot be sent.
+    /// Fails if the cluster name is not a valid header value.
     pub fn new(
         identity: &Identity,
         to: NodeId,
@@ -87,10 +86,7 @@ impl PeerConnection {
         &self.addr
     }
 
-    /// A client on the open connection, or on a new one.
-    ///
-    /// # Errors
-    /// [`ConnectError`] if no connection can be made; nothing was sent then.
+    /// Returns a client, connecting first if necessary. On error, nothing has been sent.
     pub async fn client(&self) -> Result<Client, ConnectError> {
         let open = self.lock().clone();
         let channel = match open {
@@ -106,12 +102,12 @@ impl PeerConnection {
             .max_encoding_message_size(MAX_MESSAGE_BYTES))
     }
 
-    /// Has the next request use a new connection, after this one failed.
+    /// Discards the connection after a failure, so that the next request reconnects.
     pub fn reset(&self) {
         *self.lock() = None;
     }
 
-    /// Whether the machine at the address answers that nobody listens there.
+    /// Whether a connection attempt fails with "connection refused".
     pub async fn is_refused(&self) -> bool {
         let Ok(endpoint) = self.endpoint() else { return false };
         let connected = self.connector.connect(endpoint).await;
@@ -121,7 +117,7 @@ impl PeerConnection {
             if kind == Some(io::ErrorKind::ConnectionRefused) {
                 return true;
             }
-            // It may be wrapped in another one.
+            // The I/O error may be nested.
             cause = error.source();
         }
         false

@@ -1,4 +1,4 @@
-//! How connections to other nodes are made: by TCP, with or without TLS, or over the simulated network of a test.
+//! Establishes peer connections: over TCP, with or without TLS, or over a simulated network in tests.
 
 use std::fmt::Debug;
 use std::time::Duration;
@@ -8,21 +8,18 @@ use tonic::transport::{Channel, Endpoint, Error};
 
 use super::resolver::Resolver;
 
-/// Includes looking up the name and the TLS handshake.
+/// Includes DNS resolution and the TLS handshake.
 pub const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Makes the connections of one node.
+/// Opens a node's outgoing peer connections.
 #[tonic::async_trait]
 pub trait Connector: Debug + Send + Sync + 'static {
-    /// Connects to an endpoint, within the timeout that this has.
-    ///
-    /// # Errors
-    /// The reason if there is no connection; nothing was sent then.
+    /// Connects within the endpoint's connect timeout. On error, nothing has been sent.
     async fn connect(&self, endpoint: Endpoint) -> Result<Channel, Error>;
 }
 
 impl Resolver {
-    /// Connects by TCP to the address that a name has at that moment.
+    /// A TCP connector that uses this resolver for every connection.
     pub fn connector(&self) -> HttpConnector<Self> {
         let mut connector = HttpConnector::new_with_resolver(self.clone());
         connector.enforce_http(false);

@@ -1,5 +1,5 @@
-//! Sends batches to the leader on one long call. Each has a number that its answer repeats, since answers come in any
-//! order.
+//! Forwards batches to the leader over one streaming RPC. Responses arrive in any order, so each echoes its
+//! request's ID.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -18,18 +18,17 @@ use crate::raft::rpc::peer;
 use crate::runtime::lock;
 use crate::trace::TraceContext;
 
-/// More batches than a node ever has under way.
+/// Exceeds the number of batches that a node ever has in flight.
 const MAX_UNSENT: usize = 64;
 
 /// A batch for the leader to propose.
 #[derive(Debug)]
 pub struct Forwarded {
     pub commands: EncodedCommands,
-    /// The storage format of the commands.
     pub format: StorageFormat,
-    /// Whether the leader may wait a little for more commands to write with them.
+    /// Whether the leader may delay the commands briefly to batch them with others.
     pub deferrable: bool,
-    /// The trace span that they belong to.
+    /// The parent trace span.
     pub span: Option<TraceContext>,
 }
 
@@ -37,7 +36,7 @@ pub struct Forwarded {
 #[derive(Debug)]
 pub struct NotSent;
 
-/// An open call. Clones share it. It ends once all are dropped and every batch is answered.
+/// An open stream, shared by clones. It closes once all clones are dropped and every batch has a response.
 #[derive(Debug, Clone)]
 pub struct ForwardStream {
     requests: mpsc::Sender<peer::ForwardRequest>,
@@ -48,15 +47,14 @@ pub struct ForwardStream {
 #[derive(Debug)]
 struct Unanswered {
     next_id: AtomicU64,
-    /// `None` once the call has ended: no more answers come.
+    /// `None` once the stream has closed.
     waiting: Mutex<Option<Waiting>>,
 }
 
 type Waiting = HashMap<u64, oneshot::Sender<peer::ForwardResponse>>;
 
 impl ForwardStream {
-    /// # Errors
-    /// [`NotSent`] if the peer cannot be reached or accepts no batches.
+    /// Fails if the peer is unreachable or rejects the stream.
     pub async fn open(connection: &PeerConnection) -> Result<Self, NotSent> {
         let (requests, mut sent) = mpsc::channel(MAX_UNSENT);
         let outgoing = stream::poll_fn(move |context| sent.poll_recv(context));
@@ -75,10 +73,8 @@ impl ForwardStream {
         self.unanswered.waiting().is_none()
     }
 
-    /// Sends a batch, whose clients were there at `looked_at`. The answer never comes if the call ends before.
-    ///
-    /// # Errors
-    /// [`NotSent`] if it has ended already.
+    /// Sends a batch whose clients were last known to be connected at `checked_at`. The receiver fails if the
+    /// stream closes before the response arrives.
     pub fn send(
         &self,
         forwarded: Forwarded,
@@ -115,11 +111,11 @@ impl Unanswered {
     }
 }
 
-/// Passes each answer to the task that waits for it, until the call ends.
+/// Routes each response to its waiting task until the stream closes.
 async fn hand_out(mut answers: Streaming<peer::ForwardResponse>, unanswered: Arc<Unanswered>) {
     while let Ok(Some(answer)) = answers.message().await {
         if let Some(waiting) = unanswered.take(answer.id) {
-            // A task that no longer waits needs no answer.
+            // The receiver may have been dropped.
             drop(waiting.send(answer));
         }
     }

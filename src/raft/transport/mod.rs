@@ -1,11 +1,12 @@
-//! Connections to the other nodes, and the messages that this node sends on them.
+//! Peer connections and outgoing messages.
 //!
-//! `outgoing` is openraft's network: it sends appends, votes and snapshots. `append_stream` leaves out appends that are
-//! `superseded` by the next one. `forward_stream` takes batches to the leader, which finds by `transit` those that were long on
-//! their way. Both use a `connection`, which a `connector` makes to where the `address_book` has the node; the `resolver` looks up
-//! the name in that address.
+//! `outgoing` implements openraft's network: appends, votes and snapshots. `append_stream` pipelines appends,
+//! dropping `superseded` ones. `forward_stream` carries batches to the leader, where `transit` detects late
+//! ones. Both use a `connection`, which a `connector` opens to the address in the `address_book`; the
+//! `resolver` resolves its host name.
 //!
-//! Transfers time out on lack of `progress`, not on total time. `retention` keeps the log that a slow follower still needs.
+//! Transfers time out on lack of `progress`, not on total time. `retention` keeps the log that a slow
+//! follower still needs.
 
 mod address_book;
 mod append_stream;

@@ -1,4 +1,4 @@
-//! The network as openraft uses it: sends appends, votes, snapshots and leadership transfers to other nodes.
+//! The openraft network implementation: sends appends, votes, snapshots and leadership transfers to peers.
 
 use std::fs::File;
 use std::future::Future;
@@ -43,17 +43,17 @@ use crate::storage::SnapshotFile;
 type AppendStream<'s> =
     BoxFuture<'s, Result<BoxStream<'s, Result<StreamAppendResult<TypeConfig>, RpcError>>, RpcError>>;
 
-/// The pause before an unreachable peer is tried again. It is short, so that the peer is back soon.
+/// Backoff for an unreachable peer. Short, so that a recovered peer rejoins quickly.
 const RETRY_AFTER: Duration = Duration::from_millis(100);
-/// A peer answers an append when it is on its disk, which may be slow for a moment. Sending the append again before
-/// would make that worse.
+/// A peer responds only once the append is on its disk, which may be briefly slow. Resending sooner would add
+/// to its load.
 const APPEND_TIMEOUT: Duration = Duration::from_secs(2);
 const SNAPSHOT_CHUNK_BYTES: usize = 1 << 20;
-/// Maximum time without progress, which must cover the installation of the largest snapshot. HTTP/2 keep-alive detects a
-/// dead or frozen peer much sooner.
+/// Maximum time without progress, which must cover the installation of the largest snapshot. HTTP/2
+/// keep-alive detects a dead or frozen peer much sooner.
 const SNAPSHOT_STALL_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// Makes the connections of one node of one cluster.
+/// Creates this node's network clients.
 #[derive(Debug, Clone)]
 pub struct NetworkFactory {
     pub identity: Identity,
@@ -81,12 +81,12 @@ impl NetworkFactory {
     }
 }
 
-/// Sends to one peer, for one purpose.
+/// A client for one peer and one purpose.
 pub struct Network {
     factory: NetworkFactory,
     target: NodeId,
     connection: Result<PeerConnection, ConnectError>,
-    /// Set for heartbeats only. They show whether the peer is reachable, while other appends also wait for its disk.
+    /// Set only for heartbeats, which measure reachability; other appends also wait for the peer's disk.
     reachability: Option<Arc<Reachability>>,
     round_trip_seconds: Histogram,
     /// Raft retries a snapshot indefinitely, so a repeated reason is logged once.
@@ -105,8 +105,8 @@ impl Reachability {
             return;
         }
         match error {
-            Some(error) => tracing::warn!(peer = self.target, %error, "a peer cannot be reached"),
-            None => tracing::info!(peer = self.target, "the peer is reached again"),
+            Some(error) => tracing::warn!(peer = self.target, %error, "peer is unreachable"),
+            None => tracing::info!(peer = self.target, "peer is reachable again"),
         }
     }
 }
@@ -127,7 +127,7 @@ impl Network {
         }
     }
 
-    /// The connection to the current address of the peer.
+    /// Returns the connection, replacing it if the peer's address has changed.
     fn connection(&mut self) -> Result<&PeerConnection, Unreachable<TypeConfig>> {
         let current = self.factory.addresses.get(self.target);
         if let (Ok(connection), Some(addr)) = (&self.connection, current)
@@ -149,7 +149,7 @@ impl Network {
     {
         let connection = self.connection()?;
         let mut request = Request::new(message);
-        // The peer gives up later, so that only this node decides when an answer is too late.
+        // Give the peer a longer deadline, so that only this node decides when the call has timed out.
         request.set_timeout(timeout * 2);
         let calling = async {
             let client =
@@ -158,7 +158,7 @@ impl Network {
         };
         let Ok(result) = tokio::time::timeout(timeout, calling).await else {
             connection.reset();
-            return Err(NetworkError::from_string("no answer in time").into());
+            return Err(NetworkError::from_string("request timed out").into());
         };
         if result.is_err() {
             connection.reset();
@@ -227,7 +227,8 @@ impl RaftNetworkV2<TypeConfig> for Network {
                     append_stream(connection, requests, APPEND_TIMEOUT, StreamKind::Replication(retention))
                         .await;
                 if opened.is_err() {
-                    // Raft itself waits only when its next request is read, which needs a connection.
+                    // Raft applies its own backoff only when its next request is read, which needs a
+                    // connection.
                     tokio::time::sleep(RETRY_AFTER).await;
                 }
                 return opened;
@@ -312,7 +313,7 @@ impl RaftNetworkV2<TypeConfig> for Network {
     }
 }
 
-/// A snapshot as a stream of chunks. If the file cannot be read the stream ends early, and the receiver notices by the
+/// Streams a snapshot in chunks. A read error ends the stream early, which the receiver detects by the
 /// checksum.
 pub async fn snapshot_chunks(
     head: peer::SnapshotHead,
@@ -327,7 +328,7 @@ pub async fn snapshot_chunks(
             Ok(chunk) if chunk.is_empty() => None,
             Ok(chunk) => Some((peer::SnapshotChunk { part: Some(Part::Data(chunk)) }, file)),
             Err(error) => {
-                tracing::error!(%error, "a snapshot cannot be read to be sent");
+                tracing::error!(%error, "failed to read snapshot for transfer");
                 None
             }
         }
@@ -336,7 +337,7 @@ pub async fn snapshot_chunks(
     Ok(futures_util::StreamExt::chain(stream::iter([head]), data))
 }
 
-/// The next chunk; empty at the end.
+/// Reads the next chunk; empty at end of file.
 fn read_chunk(file: &File) -> io::Result<Bytes> {
     let mut chunk = Vec::with_capacity(SNAPSHOT_CHUNK_BYTES);
     file.take(SNAPSHOT_CHUNK_BYTES as u64).read_to_end(&mut chunk)?;
@@ -352,7 +353,7 @@ mod tests {
 
     use super::*;
 
-    /// Nobody listens there.
+    /// Refuses every connection.
     #[derive(Debug)]
     struct Refused;
 
@@ -382,6 +383,6 @@ mod tests {
         };
         assert!(took(factory.new_client(2, &node).await).await >= RETRY_AFTER * TRIES);
         let heartbeats = factory.new_heartbeat_client(2, &node).await;
-        assert_eq!(took(heartbeats).await, Duration::ZERO, "heartbeats have an interval of their own");
+        assert_eq!(took(heartbeats).await, Duration::ZERO, "heartbeats must not back off");
     }
 }

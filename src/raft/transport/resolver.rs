@@ -1,6 +1,6 @@
-//! Looks up the names of peers for each connection, since their addresses may change at any time.
+//! Resolves peer host names on every connection, because their addresses may change at any time.
 //!
-//! A connection does not wait for that if the name had addresses before: it uses those at once, since name servers are
+//! If a name has cached addresses, the connection uses them without waiting for the lookup, because DNS is
 //! often slower than an election. If the peer has moved, the next connection uses its new address.
 
 use std::collections::HashMap;
@@ -21,14 +21,14 @@ use tower::Service;
 use crate::runtime::blocking;
 use crate::runtime::lock;
 
-/// How long a connection waits for the addresses of a name that never had any.
+/// How long a connection waits for a name that has no cached addresses.
 const PATIENCE: Duration = Duration::from_secs(5);
 
 type LookUp = dyn Fn(&str) -> io::Result<Vec<SocketAddr>> + Send + Sync;
 type Pending = watch::Receiver<Option<Result<Vec<SocketAddr>, String>>>;
 
-/// Looks up each name at most once at a time: a look-up cannot be cancelled, and blocks a thread while the name servers
-/// are silent. Clones share it.
+/// Runs at most one lookup per name at a time: a lookup cannot be canceled, and blocks a thread while DNS is
+/// unresponsive. Clones share the cache.
 #[derive(Clone)]
 pub struct Resolver {
     look_up: Arc<LookUp>,
@@ -37,14 +37,14 @@ pub struct Resolver {
 
 #[derive(Default)]
 struct Known {
-    /// The addresses that were found last.
+    /// The result of the last successful lookup.
     last: Vec<SocketAddr>,
-    /// The look-up that is under way.
+    /// The lookup in flight.
     pending: Option<Pending>,
 }
 
 impl Resolver {
-    /// Looks names up as this machine is set up to.
+    /// Uses the system resolver.
     pub fn system() -> Self {
         Self::new(|name| (name, 0).to_socket_addrs().map(Iterator::collect))
     }
@@ -53,22 +53,22 @@ impl Resolver {
         Self { look_up: Arc::new(look_up), known: Arc::default() }
     }
 
-    /// The addresses that the name had last; if there are none, the result of looking it up. It is looked up in any
-    /// case, for the next connection.
+    /// Returns the cached addresses, or waits for a lookup if there are none. Always refreshes the cache for
+    /// the next connection.
     async fn addresses(&self, name: &str) -> io::Result<Vec<SocketAddr>> {
         let (pending, last) = self.begin(name);
-        // Name servers are slow or fail more often than addresses change. A wrong address does no harm: another
-        // node refuses the request.
+        // DNS is slow or fails more often than addresses change. A stale address is harmless: any other node
+        // rejects the request.
         if !last.is_empty() {
             return Ok(last);
         }
         match timeout(PATIENCE, looked_up(pending)).await {
             Ok(found) => found,
-            Err(_) => Err(io::Error::other(format!("{name} is not looked up in time"))),
+            Err(_) => Err(io::Error::other(format!("DNS lookup of {name} timed out"))),
         }
     }
 
-    /// The look-up of a name that is under way, or a new one, and the addresses that were found last.
+    /// Joins or starts a lookup of `name`, and also returns its cached addresses.
     fn begin(&self, name: &str) -> (Pending, Vec<SocketAddr>) {
         let mut known = self.known();
         let known = known.entry(name.to_owned()).or_default();
@@ -109,7 +109,7 @@ async fn looked_up(mut pending: Pending) -> io::Result<Vec<SocketAddr>> {
     match &*found {
         Some(Ok(addresses)) => Ok(addresses.clone()),
         Some(Err(reason)) => Err(io::Error::other(reason.clone())),
-        None => Err(io::Error::other("nothing was found")),
+        None => Err(io::Error::other("DNS lookup returned no result")),
     }
 }
 
@@ -167,14 +167,14 @@ mod tests {
         let mut client = client.unwrap();
         *now.lock().unwrap() = addresses("127.0.0.2");
         drop((accepted, before));
-        // The same client: its channel finds the connection closed, and makes another.
+        // Reuse the client: its channel detects the closed connection and reconnects.
         let calling = async {
             while client.describe(DescribeRequest::default()).await.is_err() {
                 tokio::task::yield_now().await;
             }
         };
         tokio::select! {
-            () = calling => unreachable!("nobody answers"),
+            () = calling => unreachable!("the listener never responds"),
             accepted = timeout(Duration::from_secs(60), after.accept()) => drop(accepted.unwrap().unwrap()),
         }
     }
@@ -196,7 +196,7 @@ mod tests {
         assert_eq!(asked.load(Ordering::SeqCst), 1);
 
         for _ in 0..2 {
-            let at_once = resolver.addresses("peer").now_or_never().expect("it waits for a name server");
+            let at_once = resolver.addresses("peer").now_or_never().expect("must not wait for DNS");
             assert_eq!(at_once.unwrap(), addresses("10.0.0.1"));
         }
         let (pending, _) = resolver.begin("peer");

@@ -1,8 +1,8 @@
-//! A stream that can be taken back from its reader.
+//! A stream that can be revoked from its reader.
 //!
-//! The HTTP/2 connection goes on reading the requests of a call whose caller has given up: until the peer takes them,
-//! or the connection is found to be dead. Raft's requests must not be read then, for the next call reads the same
-//! source.
+//! An HTTP/2 connection keeps polling the request stream of an abandoned call until the peer consumes it or
+//! the connection is found dead. It must not consume Raft's requests, because the next call reads from the
+//! same source.
 
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -11,15 +11,15 @@ use std::task::{Context, Poll, Waker};
 use futures_util::stream::BoxStream;
 use futures_util::{Stream, StreamExt};
 
-/// Reads a stream until it ends or is taken back; the reader sees no difference.
+/// Yields items until the stream ends or is revoked; the reader cannot distinguish the two.
 pub struct Revocable<T>(Arc<Mutex<Source<T>>>);
 
-/// Takes the stream back when this is dropped. The stream itself is dropped then, too.
+/// Revokes and drops the stream when dropped.
 pub struct RevokeOnDrop<T>(Arc<Mutex<Source<T>>>);
 
 struct Source<T> {
     stream: Option<BoxStream<'static, T>>,
-    /// The reader, if it waits for the next item. It is woken when the stream is taken back.
+    /// The waker of a pending reader, woken on revocation.
     reader: Option<Waker>,
 }
 
@@ -85,7 +85,7 @@ mod tests {
         let reader = tokio::spawn(async move { (read.next().await, read.next().await) });
         tokio::task::yield_now().await;
         drop(kept);
-        assert!(dropped.await.is_err(), "the source is gone though its reader is not");
+        assert!(dropped.await.is_err(), "the source must be dropped while the reader is alive");
         assert_eq!(timeout(Duration::from_secs(60), reader).await.unwrap().unwrap(), (None, None));
     }
 

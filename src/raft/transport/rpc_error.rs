@@ -1,4 +1,4 @@
-//! Errors of calls to another node, as openraft takes them.
+//! Constructors for openraft RPC errors.
 
 use openraft::errors::{NetworkError, RPCError};
 

@@ -1,6 +1,6 @@
-//! Leaves out needless appends to a follower. An append without entries only has the committed log index, and the next append has
-//! that too. If only renewals were committed since the last append, the empty one waits a little for the next: readers see no
-//! difference, and a follower that answers the renewing clients has the index from the leader's answer.
+//! Drops redundant appends. An empty append carries only the commit index, which the next append carries too.
+//! If it would commit only renewals, it waits briefly for the next append: readers see no difference, and a
+//! follower that forwarded the renewals learns the index from the leader's response.
 
 use std::time::Duration;
 
@@ -11,10 +11,10 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::raft::types::{RaftEntry, TypeConfig};
 
-/// The longest wait of an append without entries. Under load the next entries come before that.
+/// Maximum delay of an empty append. Under load, the next entries arrive sooner.
 const RENEWALS_WAIT: Duration = Duration::from_millis(20);
 
-/// Leaves out requests without entries if the next one comes behind them.
+/// Drops an empty append if another append follows it.
 pub fn without_superseded<S>(
     requests: S,
 ) -> impl Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + 'static
@@ -38,18 +38,18 @@ where
     })
 }
 
-/// The follower's knowledge of the log, by the appends of this call.
+/// What the follower has been sent on this stream.
 #[derive(Default)]
 struct Known {
-    /// The committed log index that was sent.
+    /// The highest commit index sent.
     committed: u64,
-    /// The last entry that may be more than renewals. Until the first request that may be any.
+    /// Index of the last entry that may contain more than renewals. `None`, meaning any, before the first
+    /// request.
     last_other: Option<u64>,
 }
 
 impl Known {
-    /// Whether the committed index in an append is news, but all entries up to there that the follower did not know to be
-    /// committed are renewals.
+    /// Whether the append advances the commit index, and only over renewals.
     fn lacks_only_renewals(&self, request: &AppendEntriesRequest<TypeConfig>) -> bool {
         commit(request) > self.committed && self.last_other.is_some_and(|last| last <= self.committed)
     }
@@ -132,9 +132,9 @@ mod tests {
         }
         let mut next = async || entries_and_commit(&sent.next().await.unwrap());
         assert_eq!(next().await, (1, 1));
-        assert_eq!(next().await, (1, 2), "what has no entries is superseded");
-        assert_eq!(next().await, (1, 2), "what has entries is not");
-        assert_eq!(next().await, (0, 4), "nothing has come behind it");
+        assert_eq!(next().await, (1, 2), "empty appends are superseded");
+        assert_eq!(next().await, (1, 2), "appends with entries are not superseded");
+        assert_eq!(next().await, (0, 4), "the last append is not superseded");
         sender.send(none(4, 5)).unwrap();
         drop(sender);
         assert_eq!(next().await, (0, 5));
@@ -152,13 +152,13 @@ mod tests {
             (entries_and_commit(&sent), start.elapsed())
         };
         assert_eq!(next(renewal(1, 0)).await, ((1, 0), Duration::ZERO));
-        assert_eq!(next(none(2, 2)).await, ((0, 2), Duration::ZERO), "nobody knows what entry 1 is");
+        assert_eq!(next(none(2, 2)).await, ((0, 2), Duration::ZERO), "entry 1 may not be a renewal");
         assert_eq!(next(renewal(2, 2)).await, ((1, 2), Duration::ZERO));
         assert_eq!(next(none(3, 3)).await, ((0, 3), RENEWALS_WAIT));
-        assert_eq!(next(none(3, 3)).await, ((0, 3), Duration::ZERO), "it tells nothing new");
+        assert_eq!(next(none(3, 3)).await, ((0, 3), Duration::ZERO), "the commit index is unchanged");
         assert_eq!(next(blank(3, 3)).await, ((1, 3), Duration::ZERO));
         assert_eq!(next(renewal(4, 3)).await, ((1, 3), Duration::ZERO));
-        assert_eq!(next(none(5, 5)).await, ((0, 5), Duration::ZERO), "entry 4 is more than a renewal");
+        assert_eq!(next(none(5, 5)).await, ((0, 5), Duration::ZERO), "entry 4 is not a renewal");
         sender.send(renewal(5, 5)).unwrap();
         sender.send(none(6, 6)).unwrap();
         let later = async {

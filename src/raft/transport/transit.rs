@@ -1,17 +1,17 @@
-//! Finds batches that were long on their way to the leader.
+//! Detects forwarded batches that were delayed in transit.
 //!
-//! A node may be frozen, or cut off, while a batch lies in a socket. Until it goes on, clients that wait for the batch may
-//! have given up and said something else at another node. So the leader does not propose a late batch, and the follower looks
-//! again who is still there.
+//! A node may be frozen or partitioned while a batch sits in a socket buffer. By the time it resumes, the
+//! batch's clients may have timed out and sent newer writes to another node. The leader therefore drops a
+//! late batch, and the follower rechecks which clients are still connected.
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// Clients wait longer for an answer. A batch that is late for another reason is sent again, which does no harm.
+/// Shorter than client timeouts. A false positive is harmless: the batch is sent again.
 const LONGEST_MS: i64 = 500;
 
-/// The time since a call was opened, which both of its ends count for themselves: the clocks of two nodes differ.
+/// Time since a stream was opened. Each end measures it separately, because the nodes' clocks differ.
 #[derive(Debug, Clone, Copy)]
 pub struct CallClock(Instant);
 
@@ -20,7 +20,7 @@ impl CallClock {
         Self(Instant::now())
     }
 
-    /// This moment in milliseconds; negative if it was before the call.
+    /// Milliseconds from the stream's start to `moment`; negative if `moment` is earlier.
     pub fn at(self, moment: Instant) -> i64 {
         let millis = |time: Duration| i64::try_from(time.as_millis()).unwrap_or(i64::MAX);
         match moment.checked_duration_since(self.0) {
@@ -30,11 +30,12 @@ impl CallClock {
     }
 }
 
-/// The batches that the leader receives by one call.
+/// Measures the transit delay of the batches that the leader receives on one stream.
 #[derive(Debug)]
 pub struct Arrivals {
     clock: CallClock,
-    /// How far this clock was ahead of the follower's at least: that is the difference of the clocks, with the shortest way.
+    /// The smallest observed lead of this clock over the follower's: the clock offset plus the minimum
+    /// latency.
     least_ahead_ms: i64,
 }
 
@@ -43,9 +44,10 @@ impl Arrivals {
         Self { clock, least_ahead_ms: 0 }
     }
 
-    /// Whether a batch is late that arrives now, and whose clients were there at `looked_at_ms` by the follower's clock.
+    /// Whether a batch arriving now is late. `checked_at_ms` is when, by the follower's clock, its clients
+    /// were last known to be connected.
     ///
-    /// If the clocks drift apart this is true too early, and the follower opens a new call.
+    /// Clock drift can cause a false positive, after which the follower opens a new stream.
     pub fn is_late(&mut self, looked_at_ms: i64) -> bool {
         let ahead_ms = self.clock.at(Instant::now()).saturating_sub(looked_at_ms);
         self.least_ahead_ms = self.least_ahead_ms.min(ahead_ms);

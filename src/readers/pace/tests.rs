@@ -18,7 +18,7 @@ fn pace(fetches: &[(f64, u64)], known_by: KnownBy) -> Pace {
     pace
 }
 
-/// Processes that fetch every so many seconds from these times on, in order.
+/// Simulates processes given as `(interval, first fetch)` in seconds. Returns sorted `(time, process)`.
 fn fetches(every: &[(f64, f64)], until: f64) -> Vec<(f64, usize)> {
     let of_process = |(process, (interval, first)): (usize, &(f64, f64))| {
         let (interval, first) = (*interval, *first);
@@ -30,7 +30,7 @@ fn fetches(every: &[(f64, f64)], until: f64) -> Vec<(f64, usize)> {
     fetches
 }
 
-/// How long after a change all these processes are known to have it. They begin within the first interval.
+/// Seconds from a change until the history shows that every process has it. All start in the first interval.
 fn delay(every: &[(f64, f64)], change: f64) -> f64 {
     let mut pace = Pace::default();
     for (time, _) in fetches(every, change + 100.0) {
@@ -55,7 +55,7 @@ fn a_single_fetch_has_no_interval() {
     let mut once = Pace::default();
     once.add(Fetch::new(at(7.0), at(7.0), true, 5), UNKNOWN, true);
     once.add(fetch(7.1, 6), UNKNOWN, true);
-    assert_eq!((once.len(), once.interval(UNKNOWN)), (1, None), "the delta, and then everything");
+    assert_eq!((once.len(), once.interval(UNKNOWN)), (1, None), "delta plus full fetch counts once");
     assert_eq!(once.index(UNKNOWN), 5);
 }
 
@@ -63,9 +63,9 @@ fn a_single_fetch_has_no_interval() {
 fn one_process_has_a_change_with_its_next_fetch() {
     for (interval, first) in [(2.0, 0.3), (30.0, 4.0)] {
         let known = delay(&[(interval, first)], 5.0 * interval);
-        assert!(known <= interval, "{known} s for one that fetches every {interval} s");
+        assert!(known <= interval, "{known} s for one process fetching every {interval} s");
     }
-    // It was late once.
+    // One fetch is late.
     let fetches = [(0.0, 1), (2.0, 1), (4.0, 1), (6.0, 1), (8.9, 1), (10.9, 1), (12.9, 1), (14.9, 2)];
     assert_eq!(pace(&fetches, UNKNOWN).index(UNKNOWN), 2);
 }
@@ -77,7 +77,7 @@ fn processes_that_take_turns_are_counted() {
         for shares in shares {
             let processes: Vec<_> = shares.iter().map(|share| (every, share * every)).collect();
             let known = delay(&processes, 8.05 * every);
-            // The last of them reads so long after the change.
+            // Delay from the change to the last process's fetch.
             let last = (0.05 + shares.iter().fold(0.0, |last, share| f64::max(last, share - 0.1))) * every;
             assert!(known + 0.02 >= last && known <= every, "{known} s for {processes:?}");
         }
@@ -96,13 +96,13 @@ fn a_crowd_has_a_change_after_the_usual_interval() {
         let processes: Vec<_> =
             (0..size).map(|process| (every, f64::from(process * process % 31) / 31.0 * every)).collect();
         let known = delay(&processes, 200.0);
-        assert!((29.0..36.0).contains(&known), "{known} s for {size} that fetch every {every} s");
+        assert!((29.0..36.0).contains(&known), "{known} s for {size} processes fetching every {every} s");
     }
 }
 
 #[test]
 fn instances_that_do_not_fetch_are_not_waited_for() {
-    // One process fetches every 30 s, and ten instances have its address.
+    // One process fetches every 30 s, and ten instances share its address.
     let fetches: Vec<(f64, u64)> = (0..6_u32).map(|fetch| (30.0 * f64::from(fetch), fetch.into())).collect();
     let of = |instances| pace(&fetches, KnownBy::Address(instances));
     assert_eq!(of(10).index(KnownBy::Address(10)), 3);
@@ -136,7 +136,7 @@ fn who_fetches_steadily_is_known_by_the_second_or_third_time() {
         assert!(!pace(&times(count - 1), UNKNOWN).is_steady(), "{interval} s");
         assert!(pace(&times(count), UNKNOWN).is_steady(), "{interval} s");
     }
-    // People look at odd times, or once and again much later.
+    // Manual requests are irregular or far apart.
     for looks in [&[0.0, 5.0, 12.0][..], &[0.0, 75.0], &[0.0, 0.4, 0.8], &[0.0, 3.0, 9.5, 31.0, 42.0]] {
         let looks: Vec<_> = looks.iter().map(|time| (*time, 1)).collect();
         assert!(!pace(&looks, UNKNOWN).is_steady(), "{looks:?}");
@@ -157,8 +157,8 @@ fn the_clock_may_turn_over() {
 }
 
 proptest! {
-    /// Processes that are instances at one address read equally often. They have every change that the pace says they all
-    /// have.
+    /// For instances that share an address and a poll interval, the estimated index never exceeds the index
+    /// that any one of them has.
     #[test]
     fn no_process_is_forgotten(
         interval in 1.0..60.0_f64,

@@ -1,4 +1,4 @@
-//! Tests that a backup is read back completely or refused.
+//! Tests that a backup is either read back intact or rejected.
 
 use std::io::Write;
 
@@ -71,7 +71,7 @@ proptest! {
     }
 }
 
-/// The backup is small, so that every byte can be tried.
+/// Uses a small backup so that every byte can be tested.
 #[test]
 fn a_backup_with_any_byte_changed_is_refused() {
     let whole = small();
@@ -105,7 +105,7 @@ fn each_kind_of_bad_file_has_its_own_error() {
     assert!(matches!(read(&newer), Err(BackupError::NewerFormat(2))));
 }
 
-/// `sha256sum` computes the same checksum.
+/// The reported checksum must match the output of `sha256sum`.
 #[test]
 fn the_checksum_is_that_of_the_file() {
     let whole = small();

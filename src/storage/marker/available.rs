@@ -1,4 +1,4 @@
-//! Checks whether a node could claim a data directory, without changing it.
+//! Checks whether a node could claim a data directory, without modifying it.
 
 use std::fs::{OpenOptions, TryLockError};
 use std::path::Path;
@@ -7,15 +7,14 @@ use super::{Marker, MarkerError, refuse_foreign};
 use crate::cluster::StorageFormats;
 use crate::dir_lock::{DirError, LOCK_NAME, names_nothing, read_pid};
 
-/// # Errors
-/// The [`MarkerError`] with which [`claim`](super::claim) would fail.
+/// A dry run of [`claim`](super::claim) that returns the same errors.
 pub fn check_available(dir: &Path, expected: &Marker, formats: StorageFormats) -> Result<(), MarkerError> {
     if dir.exists() {
         match Marker::read(dir, formats)? {
             Some(found) => drop(found.check(dir, expected)?),
             None => refuse_foreign(dir, &[])?,
         }
-        // Without the file nobody has the lock; one that cannot be opened is found below.
+        // A missing lock file means that the lock is free. The write test below catches permission problems.
         let lock = OpenOptions::new().read(true).write(true).open(dir.join(LOCK_NAME));
         if let Ok(mut file) = lock
             && matches!(file.try_lock(), Err(TryLockError::WouldBlock))
@@ -26,9 +25,9 @@ pub fn check_available(dir: &Path, expected: &Marker, formats: StorageFormats) -
     let parent =
         dir.ancestors().find(|dir| names_nothing(dir) || dir.exists()).filter(|dir| !names_nothing(dir));
     let parent = parent.unwrap_or(Path::new("."));
-    // This file has no name, and is gone once it is closed.
+    // The temporary file is anonymous and disappears when closed.
     tempfile::tempfile_in(parent).map(drop).map_err(|cause| MarkerError::Io {
-        action: "cannot write into",
+        action: "cannot write to",
         path: parent.to_owned(),
         cause,
     })

@@ -7,7 +7,7 @@ use super::MARKER_NAME;
 use crate::cluster::FormatError;
 use crate::dir_lock::DirError;
 
-/// The reason why a data directory cannot be used. Each message says what to do.
+/// An unusable data directory.
 #[derive(Debug, Error)]
 pub enum MarkerError {
     #[error("{action} {}: {cause}", path.display())]
@@ -15,26 +15,26 @@ pub enum MarkerError {
     #[error(transparent)]
     Dir(#[from] DirError),
     #[error(
-        "data directory {} is not empty and has no {MARKER_NAME}, so it is not ours; use an empty data_dir",
+        "data directory {} is not empty and has no {MARKER_NAME} file; use an empty data_dir",
         dir.display()
     )]
     Foreign { dir: PathBuf },
-    #[error("{} is no data directory of a node; it has no {MARKER_NAME}", dir.display())]
+    #[error("{} is not a data directory: it has no {MARKER_NAME} file", dir.display())]
     Unmarked { dir: PathBuf },
-    #[error("{} cannot be read: {problem}; restore it, or start again with an empty data_dir", path.display())]
+    #[error("{} is corrupt: {problem}; restore it, or restart with an empty data_dir", path.display())]
     Damaged { path: PathBuf, problem: String },
     #[error(
-        "data directory {} belongs to node {found} and this is node {expected}; set node_id to {found} or use another data_dir",
+        "data directory {} belongs to node {found}, not node {expected}; set node_id to {found} or use another data_dir",
         dir.display()
     )]
     OtherNode { dir: PathBuf, found: u64, expected: u64 },
     #[error(
-        "data directory {} is that of node {node_id} of the cluster {cluster_id:?} already; use an empty data_dir",
+        "data directory {} already belongs to node {node_id} of cluster {cluster_id:?}; use an empty data_dir",
         dir.display()
     )]
     Taken { dir: PathBuf, node_id: u64, cluster_id: String },
     #[error(
-        "data directory {} belongs to the cluster {found:?} and this is {expected:?}; set cluster_name to {found:?} or use another data_dir",
+        "data directory {} belongs to cluster {found:?}, not {expected:?}; set cluster_name to {found:?} or use another data_dir",
         dir.display()
     )]
     OtherCluster { dir: PathBuf, found: String, expected: String },

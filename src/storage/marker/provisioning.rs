@@ -1,7 +1,7 @@
-//! Fills a data directory before a node starts with it for the first time.
+//! Populates a data directory before a node's first start.
 //!
-//! The marker is written last, and no node starts with the directory before. The file `FILLING` marks an
-//! unfinished attempt, so that the next one starts over.
+//! The marker is written last, so no node can start from a partially populated directory. The `FILLING` file
+//! flags an unfinished attempt, which the next attempt discards.
 
 use std::fs::{self, File};
 use std::io;
@@ -12,28 +12,26 @@ use crate::cluster::StorageFormats;
 use crate::dir_lock::{DirLock, create_dir, sync_dir};
 
 const FILLING_NAME: &str = "FILLING";
-/// The subdirectories that are filled.
+/// The subdirectories that provisioning populates.
 const FILLED: [&str; 2] = ["log", "snapshot"];
 
-/// A locked directory that is being filled and belongs to no node yet.
+/// A locked directory that is being populated and does not belong to a node yet.
 pub struct Provisioning<'a> {
     dir: &'a Path,
     _lock: DirLock,
 }
 
-/// Locks a directory that is empty or was left by an interrupted attempt. A missing one is created.
-///
-/// # Errors
-/// [`MarkerError`] if the directory is in use or cannot be written. A directory that is refused is not changed.
+/// Locks a directory that is empty or left over from an interrupted attempt, creating it if necessary. A
+/// rejected directory is left unmodified.
 pub fn provision(dir: &Path) -> Result<Provisioning<'_>, MarkerError> {
     create_dir(dir)?;
     refuse_used(dir)?;
     let lock = DirLock::acquire(dir)?;
-    // Again, for another process may have filled the directory before it was locked.
+    // Check again: another process may have populated the directory before we took the lock.
     refuse_used(dir)?;
     let provisioning = Provisioning { dir, _lock: lock };
     provisioning.begin().map_err(|cause| MarkerError::Io {
-        action: "cannot write into",
+        action: "cannot write to",
         path: dir.into(),
         cause,
     })?;
@@ -41,8 +39,7 @@ pub fn provision(dir: &Path) -> Result<Provisioning<'_>, MarkerError> {
 }
 
 impl Provisioning<'_> {
-    /// Removes the files of an earlier attempt. `FILLING` is written first, in case this attempt is
-    /// interrupted too.
+    /// Removes the files of an earlier attempt. Writes `FILLING` first in case this one is interrupted too.
     fn begin(&self) -> io::Result<()> {
         File::create(self.dir.join(FILLING_NAME))?.sync_all()?;
         sync_dir(self.dir)?;
@@ -55,12 +52,9 @@ impl Provisioning<'_> {
         sync_dir(self.dir)
     }
 
-    /// Writes the marker durably, so that the node can start. Sync the contents before.
-    ///
-    /// # Errors
-    /// [`MarkerError`] if the marker cannot be written.
+    /// Durably writes the marker, which allows the node to start. The caller must sync the contents first.
     pub fn finish(self, marker: &Marker) -> Result<(), MarkerError> {
-        let failed = |cause| MarkerError::Io { action: "cannot finish", path: self.dir.into(), cause };
+        let failed = |cause| MarkerError::Io { action: "cannot finalize", path: self.dir.into(), cause };
         sync_dir(self.dir).map_err(failed)?;
         marker.write(self.dir)?;
         fs::remove_file(self.dir.join(FILLING_NAME)).and_then(|()| sync_dir(self.dir)).map_err(failed)
@@ -85,7 +79,7 @@ mod tests {
     use crate::storage::marker::claim;
 
     fn dir() -> tempfile::TempDir {
-        tempfile::tempdir().expect("a directory")
+        tempfile::tempdir().expect("create temp dir")
     }
 
     #[test]
@@ -93,7 +87,7 @@ mod tests {
         let dir = dir();
         let ours = Marker::new("new", 3);
         let provisioning = provision(dir.path()).expect("empty");
-        fs::create_dir(dir.path().join("log")).expect("a directory");
+        fs::create_dir(dir.path().join("log")).expect("create dir");
         assert!(matches!(provision(dir.path()), Err(MarkerError::Dir(DirError::InUse { .. }))));
         provisioning.finish(&ours).expect("marked");
         assert!(!dir.path().join(FILLING_NAME).exists());
@@ -103,20 +97,20 @@ mod tests {
         assert!(dir.path().join("log").exists());
     }
 
-    /// Wherever an attempt ends, no node takes what it left, and the next one begins with nothing of it.
+    /// Wherever an attempt is interrupted, no node accepts its leftovers and the next attempt starts clean.
     #[test]
     fn what_was_interrupted_is_no_nodes_and_is_begun_anew() {
         for left in [&[][..], &["log"], &["log", "snapshot"]] {
             let dir = dir();
             drop(provision(dir.path()).expect("empty"));
             for name in left {
-                fs::create_dir(dir.path().join(name)).expect("a directory");
-                fs::write(dir.path().join(name).join("half"), name).expect("to write");
+                fs::create_dir(dir.path().join(name)).expect("create dir");
+                fs::write(dir.path().join(name).join("half"), name).expect("write file");
             }
             let ours = Marker::new("new", 3);
             let error = claim(dir.path(), &ours, StorageFormats::THIS).expect_err("unfinished");
             assert!(matches!(error, MarkerError::Foreign { .. }), "{error}");
-            let provisioning = provision(dir.path()).expect("begun anew");
+            let provisioning = provision(dir.path()).expect("restart provisioning");
             assert!(left.iter().all(|name| !dir.path().join(name).exists()), "{left:?}");
             provisioning.finish(&ours).expect("marked");
             claim(dir.path(), &ours, StorageFormats::THIS).expect("ours");
@@ -127,11 +121,11 @@ mod tests {
     fn what_is_not_ours_is_left_as_it_is() {
         for left in ["log", FILLING_NAME] {
             let dir = dir();
-            fs::create_dir(dir.path().join(left)).expect("a directory");
-            fs::write(dir.path().join("thesis.tex"), "").expect("to write");
+            fs::create_dir(dir.path().join(left)).expect("create dir");
+            fs::write(dir.path().join("thesis.tex"), "").expect("write file");
             let error = provision(dir.path()).err().expect("foreign");
             assert!(matches!(error, MarkerError::Foreign { .. }), "{error}");
-            assert_eq!(fs::read_dir(dir.path()).expect("to list").count(), 2);
+            assert_eq!(fs::read_dir(dir.path()).expect("read dir").count(), 2);
         }
     }
 }

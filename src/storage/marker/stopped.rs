@@ -1,19 +1,17 @@
-//! Claims the data directory of a stopped node, whichever node it is.
+//! Claims the data directory of any stopped node, for offline tools.
 
 use std::path::Path;
 
 use super::{DirLock, Marker, MarkerError};
 use crate::cluster::StorageFormats;
 
-/// Locks the directory for this process, and returns its marker. Keep the lock while you use the directory.
-///
-/// # Errors
-/// [`MarkerError`] if a node runs with the directory, or it belongs to no node. It is not changed then.
+/// Locks the directory and returns its marker. Hold the lock while using the directory. Fails without
+/// modifying anything if the node is running or there is no marker.
 pub fn claim_stopped(dir: &Path, formats: StorageFormats) -> Result<(Marker, DirLock), MarkerError> {
     let none = || MarkerError::Unmarked { dir: dir.to_owned() };
     Marker::read(dir, formats)?.ok_or_else(none)?;
     let lock = DirLock::acquire(dir)?;
-    // Again, for the node may have run and stopped before the directory was locked.
+    // Read again: the node may have run and stopped before we took the lock.
     Ok((Marker::read(dir, formats)?.ok_or_else(none)?, lock))
 }
 
@@ -25,9 +23,9 @@ mod tests {
 
     #[test]
     fn only_the_directory_of_a_node_that_is_stopped_is_held() {
-        let parent = tempfile::tempdir().expect("a directory");
+        let parent = tempfile::tempdir().expect("create temp dir");
         let dir = parent.path().join("node");
-        let error = claim_stopped(&dir, StorageFormats::THIS).expect_err("no node's");
+        let error = claim_stopped(&dir, StorageFormats::THIS).expect_err("no marker");
         assert!(matches!(error, MarkerError::Unmarked { .. }), "{error}");
         assert!(!dir.exists());
 

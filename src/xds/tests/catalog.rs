@@ -12,7 +12,7 @@ fn a_name_that_turns_from_an_application_into_a_vip_address_has_other_endpoints(
         let found = ClusterLoadAssignment::decode(found.value).unwrap().endpoints;
         found.into_iter().flat_map(|locality| locality.lb_endpoints).count()
     };
-    // Both last changed at the same log index, as all applications have after a snapshot.
+    // Both last changed at the same log index, as all applications do after a snapshot is installed.
     let application = Sample { app: "A-VIP", ..Sample::new("1", "10.0.0.1") };
     let others = [Sample::new("1", "10.0.0.2"), Sample::new("2", "10.0.0.3")];
     let view = view(&[std::slice::from_ref(&application), &others].concat());
@@ -42,7 +42,8 @@ fn clients_in_zones_without_instances_share_their_endpoints() {
     assert_ne!(endpoints("a").as_ptr(), shared);
 }
 
-/// Without an answer it waits for 15 s; but gRPC for Java goes on calling the last instances of a cluster that has none.
+/// A gRPC client blocks for 15 s without a response, but grpc-java keeps calling the last instances of an
+/// emptied cluster.
 #[test]
 fn a_grpc_program_has_a_cluster_for_an_unknown_name_unless_it_knew_instances() {
     let (catalog, view) = (Catalog::default(), view(&[Sample::new("1", "10.0.0.1")]));
@@ -53,7 +54,7 @@ fn a_grpc_program_has_a_cluster_for_an_unknown_name_unless_it_knew_instances() {
             source.resource(&resource_type, name, had_instances).is_some()
         };
         assert_eq!([has("nobody", true, false), has("nobody", true, true)], [true, false]);
-        assert!(!has("nobody", false, false), "an Envoy has a 503 for it");
+        assert!(!has("nobody", false, false), "Envoy should get no cluster and return 503");
         assert!(has("a:8080", true, true) && has("a-vip:8080", true, true));
     }
 }
@@ -69,11 +70,11 @@ fn a_program_that_came_before_the_instances_counts_as_one_that_had_them() {
     };
     let (early, present) = (cluster(&View::default()), cluster(&view(&[sample])));
     assert_eq!(early.value, present.value);
-    assert_ne!(early.version, present.version, "it would not be sent");
+    assert_ne!(early.version, present.version, "the version must change to trigger a resend");
     assert!(!early.is_registered && present.is_registered);
 }
 
-/// Its clusters are looked at again only when it changes.
+/// An application's clusters are reevaluated only when that application changes.
 #[test]
 fn the_port_for_grpc_of_an_application_is_that_of_no_other() {
     let other = Sample { app: "A:GRPC", ..Sample::new("1", "10.0.0.2") };

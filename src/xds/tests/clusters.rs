@@ -19,7 +19,7 @@ fn load_is_balanced_in_turn_unless_an_instance_says_otherwise() {
     for (samples, policy) in [(&plain[..], LbPolicy::RoundRobin), (&least, LbPolicy::LeastRequest)] {
         assert_eq!(cluster(samples, false).lb_policy(), policy);
         let of_grpc = cluster(samples, true);
-        assert_eq!(of_grpc.lb_policy(), LbPolicy::RoundRobin, "some gRPC programs know no other one");
+        assert_eq!(of_grpc.lb_policy(), LbPolicy::RoundRobin, "some gRPC clients support no other");
         assert_eq!(of_grpc.load_balancing_policy.is_some(), policy == LbPolicy::LeastRequest);
     }
     assert_eq!(cluster(&unknown, false), cluster(&plain, false));
@@ -65,7 +65,7 @@ fn an_envoy_speaks_what_the_instances_do() {
     let both = plain.clone().with("gRPC_port", "9090");
     assert_eq!([is_http2(&both, "A"), is_http2(&both, "A:grpc")], [Some(false), Some(true)]);
     assert_eq!([is_http2(&plain, "A"), is_http2(&plain, "A:grpc")], [Some(false), None]);
-    assert_eq!(is_http2(&plain.clone().with("gRPC_port", "80"), "A"), Some(true), "it has no other port");
+    assert_eq!(is_http2(&plain.clone().with("gRPC_port", "80"), "A"), Some(true), "gRPC-only instance");
 
     let is_left_out = |sample: &Sample| of(sample, "A").is_some_and(|it| it.outlier_detection.is_some());
     assert!(is_left_out(&plain) && !is_left_out(&plain.clone().with("outlier_detection", "Off")));
@@ -74,18 +74,18 @@ fn an_envoy_speaks_what_the_instances_do() {
     let of_grpc = cluster(&[both.with("version", "2")], true);
     assert!(
         of_grpc.lb_subset_config.is_none() && of_grpc.outlier_detection.is_none(),
-        "it refuses some of these"
+        "gRPC clients reject some Envoy-only options"
     );
 }
 
-/// It cannot ask for endpoints by the main stream, which leads to another server.
+/// Such an Envoy cannot fetch endpoints over ADS, which goes to another control plane.
 #[test]
 fn an_envoy_that_asks_for_clusters_alone_is_told_where_endpoints_are() {
     let apart = Client { is_apart: true, ..client("", false) };
     let encoded = resource(&view(&[Sample::new("1", "10.0.0.1")]), &apart, &ResourceType::Clusters, "A");
     let cluster = Cluster::decode(encoded.expect("a cluster").as_slice()).unwrap();
     let source = cluster.eds_cluster_config.and_then(|config| config.eds_config).expect("a source");
-    let services = source.api_config_source.expect("a stream of its own").grpc_services;
+    let services = source.api_config_source.expect("should use a dedicated EDS stream").grpc_services;
     let names = services.into_iter().filter_map(|it| it.envoy_grpc).map(|it| it.cluster_name);
     assert_eq!((names.collect::<Vec<_>>(), source.ads), (vec!["registry".to_owned()], None));
 }

@@ -5,7 +5,7 @@ use super::*;
 
 static TYPES: [ResourceType; 2] = [ResourceType::Clusters, ResourceType::Endpoints];
 
-/// What happens to a stream.
+/// A step in the simulation of a stream.
 #[derive(Debug, Clone)]
 enum Event {
     Change(Change),
@@ -13,7 +13,7 @@ enum Event {
     Unsubscribe(usize, Vec<&'static str>),
     RequestArrives,
     ResponseArrives,
-    /// The stream breaks, and the client goes on with another node.
+    /// The stream breaks and the client reconnects to another node.
     Reconnects,
 }
 
@@ -35,7 +35,7 @@ type Versions = BTreeMap<String, (String, Vec<u8>)>;
 struct Peer {
     names: BTreeMap<ResourceType, BTreeSet<String>>,
     has: BTreeMap<ResourceType, Versions>,
-    /// New clusters, which it does not call before their endpoints have come once more. It does not ask for those.
+    /// Clusters that stay unused until their endpoints are resent. The client does not request them again.
     warming: BTreeSet<String>,
     requests: VecDeque<DeltaDiscoveryRequest>,
 }
@@ -71,7 +71,7 @@ impl Peer {
         self.requests.push_back(DeltaDiscoveryRequest { type_url, ..request });
     }
 
-    /// The first request of a new stream says what the client has.
+    /// Starts a new stream, whose first requests report the versions that the client has.
     fn begin(&mut self) {
         self.requests.clear();
         for (resource_type, names) in self.names.clone() {
@@ -113,7 +113,7 @@ impl Run {
         };
         while let Some(response) = self.state.next(&source) {
             self.responses.push_back(response);
-            assert!(self.responses.len() <= TYPES.len(), "more than one response of a type is under way");
+            assert!(self.responses.len() <= TYPES.len(), "multiple responses of one type in flight");
         }
     }
 
@@ -152,7 +152,7 @@ impl Run {
             }
             Event::Reconnects => {
                 self.peer.names.retain(|_, names| !names.is_empty());
-                // A cluster that became what it was before its last form has endpoints already, as far as a node can know.
+                // If a cluster reverted to an earlier version, the new node cannot tell that it is warming.
                 self.peer.warming.clear();
                 (self.state, self.catalog) = (Delta::default(), Catalog::default());
                 self.responses.clear();
@@ -170,7 +170,7 @@ impl Run {
             self.step(Event::RequestArrives);
             self.step(Event::ResponseArrives);
         }
-        panic!("requests and responses without end");
+        panic!("stream did not converge");
     }
 }
 
@@ -180,7 +180,7 @@ fn a_client_of_everything_learns_what_comes_and_goes() {
     let mut run = Run::new(View::default());
     run.peer.ask(&ResourceType::Clusters, DeltaDiscoveryRequest::default());
     run.step(Event::RequestArrives);
-    assert_eq!(run.responses.len(), 1, "an empty registry answers too");
+    assert_eq!(run.responses.len(), 1, "an empty registry should respond too");
     run.settle();
     run.step(Event::Change(sample.put()));
     assert_eq!(run.responses[0].resources.len(), 1);
@@ -189,10 +189,10 @@ fn a_client_of_everything_learns_what_comes_and_goes() {
     assert_eq!(run.responses[0].removed_resources, ["A"]);
     run.settle();
     run.step(Event::Change(sample.put()));
-    assert_eq!(run.responses[0].resources.len(), 1, "it is back");
+    assert_eq!(run.responses[0].resources.len(), 1, "the cluster should be sent again");
 }
 
-/// Whether the endpoints are asked for before or after the cluster was sent.
+/// Covers endpoint subscriptions made both before and after the cluster is sent.
 #[test]
 fn endpoints_are_repeated_for_a_cluster_that_has_changed() {
     let sample = Sample::new("1", "10.0.0.1");
@@ -223,13 +223,13 @@ fn endpoints_follow_a_cluster_that_has_changed_although_the_node_was_lost_betwee
     run.settle();
     run.step(Event::Change(sample.with("lb", "least_request").put()));
     run.step(Event::ResponseArrives);
-    assert!(run.peer.warming.contains("A"), "it has the cluster");
+    assert!(run.peer.warming.contains("A"), "the cluster should be warming");
 
     (run.state, run.catalog) = (Delta::default(), Catalog::default());
     run.responses.clear();
     run.peer.begin();
     run.settle();
-    assert!(run.peer.warming.is_empty(), "it has no endpoints for that");
+    assert!(run.peer.warming.is_empty(), "endpoints were not resent after reconnecting");
 }
 
 #[test]

@@ -8,7 +8,7 @@ use super::*;
 use crate::metrics::XdsMetrics;
 
 fn assignment(view: &View, client: &Client, name: &str) -> ClusterLoadAssignment {
-    let encoded = resource(view, client, &ResourceType::Endpoints, name).expect("endpoints of any name");
+    let encoded = resource(view, client, &ResourceType::Endpoints, name).expect("every name has endpoints");
     ClusterLoadAssignment::decode(encoded.as_slice()).unwrap()
 }
 
@@ -19,10 +19,10 @@ fn address(endpoint: &LbEndpoint) -> String {
 }
 
 fn zone(locality: &LocalityLbEndpoints) -> &str {
-    &locality.locality.as_ref().expect("gRPC refuses endpoints without a locality").zone
+    &locality.locality.as_ref().expect("gRPC rejects endpoints without a locality").zone
 }
 
-/// The addresses with their zones and priorities.
+/// Formats each endpoint as `address port zone priority`.
 fn found(samples: &[Sample], client: &Client) -> Vec<String> {
     let localities = assignment(&view(samples), client, "a").endpoints;
     let of = |locality: &LocalityLbEndpoints| {
@@ -109,7 +109,7 @@ fn instances_are_found_by_application_and_then_by_vip_address() {
         ("C", None),
     ] {
         let assignment = assignment(&view, &client("", true), name);
-        assert_eq!(assignment.cluster_name, name, "as it was asked for");
+        assert_eq!(assignment.cluster_name, name, "should echo the requested name");
         let found = assignment.endpoints.iter().flat_map(|it| &it.lb_endpoints).map(address);
         assert_eq!(found.collect::<Vec<_>>(), wanted.into_iter().collect::<Vec<_>>(), "{name}");
     }
@@ -138,12 +138,12 @@ fn what_is_left_out_is_counted() {
     for _ in 0..2 {
         source.resource(&ResourceType::Endpoints, "A", true).expect("endpoints");
         let counts = [&metrics.without_address, &metrics.without_port, &metrics.replaced].map(|it| it.get());
-        assert_eq!(counts, [1, 1, 1], "once, because the second answer is the same");
+        assert_eq!(counts, [1, 1, 1], "a cache hit should not be counted again");
     }
 }
 
 proptest! {
-    /// What one client refuses of these takes all other endpoints away from it.
+    /// A client that rejects one endpoint loses all endpoints of the cluster.
     #[test]
     fn every_client_accepts_the_endpoints(
         samples in prop::collection::vec(sample(), 0..12),
@@ -156,7 +156,7 @@ proptest! {
             let mut places = BTreeSet::new();
             let mut addresses = BTreeSet::new();
             for locality in &localities {
-                prop_assert!(places.insert(zone(locality)), "a zone occurs twice");
+                prop_assert!(places.insert(zone(locality)), "duplicate zone");
                 prop_assert!(locality.priority <= 1);
                 let healthy = locality.lb_endpoints.iter().filter(|it| it.health_status() == HealthStatus::Healthy);
                 let weight = locality.load_balancing_weight.as_ref().map(|weight| weight.value as usize);
@@ -167,7 +167,7 @@ proptest! {
                     let (ip, port) = address.split_once(' ').unwrap();
                     let ip: std::net::IpAddr = ip.parse().unwrap();
                     prop_assert!(!ip.is_unspecified() && port != "0");
-                    prop_assert!(addresses.insert(address.clone()), "{} occurs twice", address);
+                    prop_assert!(addresses.insert(address.clone()), "duplicate address {}", address);
                     prop_assert!(endpoint.load_balancing_weight.as_ref().is_none_or(|weight| weight.value > 0));
                 }
             }
@@ -175,7 +175,7 @@ proptest! {
             let weights = weights.map(|it| it.load_balancing_weight.as_ref().map_or(1, |weight| u64::from(weight.value)));
             prop_assert!(weights.sum::<u64>() <= u64::from(u32::MAX));
             let has_priority = |priority| localities.iter().any(|it| it.priority == priority);
-            prop_assert!(localities.is_empty() || has_priority(0), "a gap");
+            prop_assert!(localities.is_empty() || has_priority(0), "priorities must start at 0");
             if !zone_of_client.is_empty() && localities.iter().any(|it| zone(it) == zone_of_client) {
                 prop_assert!(localities.iter().all(|it| (it.priority == 0) == (zone(it) == zone_of_client)));
             }

@@ -20,10 +20,10 @@ use crate::registry::{AppName, Cause, Change, Lease, Metadata, Origin, Port, Reg
 use crate::view::View;
 use resource_type::ResourceType;
 
-/// Applications, and a name that no instance has.
+/// Three applications, a VIP address and an unregistered name.
 const NAMES: [&str; 5] = ["A", "B", "C", "a-vip", "nobody"];
 
-/// An instance with the values that endpoints depend on.
+/// A test instance with the fields that affect endpoints.
 #[derive(Debug, Clone)]
 struct Sample {
     app: &'static str,
@@ -102,12 +102,11 @@ fn sample() -> impl Strategy<Value = Sample> {
     )
 }
 
-/// A change of the registry.
 fn change() -> impl Strategy<Value = Change> {
     (sample(), 0..3).prop_map(|(sample, kind)| if kind == 0 { sample.removed() } else { sample.put() })
 }
 
-/// The view and the recent changes of a registry, as a stream gets them.
+/// A registry's view and recent changes, as a stream sees them.
 struct Registered {
     view: View,
     changed: Vec<(u64, AppName)>,
@@ -121,21 +120,21 @@ impl Registered {
         self.view = self.view.update(std::slice::from_ref(change), index);
     }
 
-    /// Some log indexes are too old.
+    /// Returns `None` for every fourth index, to simulate a truncated change feed.
     fn changed_since(&self, index: u64) -> Option<BTreeSet<AppName>> {
         let later = self.changed.iter().filter(|(at, _)| *at > index);
         (!index.is_multiple_of(4)).then(|| later.map(|(_, app)| app.clone()).collect())
     }
 }
 
-/// The present resources of a name, as a client keeps them.
+/// Returns the encoded resource that an up-to-date client should have.
 fn resource(view: &View, client: &Client, resource_type: &ResourceType, name: &str) -> Option<Vec<u8>> {
     let catalog = Catalog::default();
     let source = Source { catalog: &catalog, view, client, changed_since: &|_| None };
     source.resource(resource_type, name, true).map(|resource| resource.value.to_vec())
 }
 
-/// The clusters of a client that wants everything.
+/// Returns the clusters that a wildcard client should have.
 fn clusters(view: &View, client: &Client) -> BTreeMap<String, Vec<u8>> {
     let source = Source { catalog: &Catalog::default(), view, client, changed_since: &|_| None };
     let cluster = |name: &str| resource(view, client, &ResourceType::Clusters, name).expect("a cluster");

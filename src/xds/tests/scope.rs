@@ -3,7 +3,7 @@ use super::*;
 use crate::changes::Topic;
 use crate::readers::Interest;
 
-/// The scope of a stream that asks for the endpoints of these names, without any for those of all.
+/// Returns the scope of an EDS subscription to `names`. An empty list is a wildcard subscription.
 fn scope(view: &View, names: &[&str]) -> Scope {
     let mut state = StateOfTheWorld::default();
     let resource_names = names.iter().map(|name| (*name).to_owned()).collect();
@@ -58,7 +58,7 @@ fn only_changes_of_what_it_names_concern_a_stream() {
     }
 }
 
-/// Otherwise a client that still has the instances would count as one that knows of their end.
+/// Otherwise a client that still has the removed instances would count as up to date.
 #[test]
 fn a_name_that_stands_for_others_has_changed() {
     let (one, other) = (Sample::new("1", "10.0.0.1"), Sample { app: "B", ..Sample::new("1", "10.0.0.2") });
@@ -67,7 +67,7 @@ fn a_name_that_stands_for_others_has_changed() {
     let later = after.update(&[other.put()], 7);
     for name in ["a", "a-vip"] {
         let former = scope(&before, &[name]);
-        assert_eq!(former.last_change(&after), u64::MAX, "{name}: the stream has yet to look");
+        assert_eq!(former.last_change(&after), u64::MAX, "{name}: the change is not yet processed");
         let present = scope(&after, &[name]).after(&former);
         assert_eq!(present.last_change(&after), 5, "{name}");
         let same = scope(&later, &[name]).after(&present);

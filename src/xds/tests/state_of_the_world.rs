@@ -8,13 +8,13 @@ use super::*;
 
 static TYPES: [ResourceType; 2] = [ResourceType::Clusters, ResourceType::Endpoints];
 
-/// What happens to a stream.
+/// A step in the simulation of a stream.
 #[derive(Debug, Clone)]
 enum Event {
     Change(Change),
-    /// The client wants other names of one type.
+    /// The client replaces its subscription for one type.
     Names(usize, Vec<&'static str>),
-    /// The next request or response arrives.
+    /// Delivers the next queued request or response.
     RequestArrives,
     ResponseArrives,
 }
@@ -29,7 +29,7 @@ fn event() -> impl Strategy<Value = Event> {
     ]
 }
 
-/// A stream with its client, and everything between them.
+/// A stream, its client and the messages in flight between them.
 struct Run {
     registered: Registered,
     client: Client,
@@ -37,7 +37,7 @@ struct Run {
     state: StateOfTheWorld,
     responses: VecDeque<DiscoveryResponse>,
     peer: Peer,
-    /// How often the client wanted nothing of a type any more. Each time, a response may be under way that does not count.
+    /// How often the client fully unsubscribed from a type. Each time may leave an extra response in flight.
     drops: usize,
 }
 
@@ -59,14 +59,14 @@ impl Run {
         while let Some(response) = self.state.next(&source) {
             self.responses.push_back(response);
             let most = TYPES.len() + self.drops;
-            assert!(self.responses.len() <= most, "more than one response of a type is under way");
+            assert!(self.responses.len() <= most, "multiple responses of one type in flight");
         }
     }
 
     fn step(&mut self, event: Event) {
         match event {
             Event::Change(change) => self.registered.change(&change),
-            // No names would mean all to a node that knows none.
+            // An initial empty list would be a wildcard subscription.
             Event::Names(of, names) if names.is_empty() && !self.peer.names.contains_key(&TYPES[of]) => {}
             Event::Names(of, names) => {
                 self.drops += usize::from(names.is_empty());
@@ -97,7 +97,7 @@ impl Run {
         self.send();
     }
 
-    /// Lets everything arrive.
+    /// Delivers messages until none are in flight.
     fn settle(&mut self) {
         for _ in 0..1000 {
             if self.peer.requests.is_empty() && self.responses.is_empty() {
@@ -106,7 +106,7 @@ impl Run {
             self.step(Event::RequestArrives);
             self.step(Event::ResponseArrives);
         }
-        panic!("requests and responses without end");
+        panic!("stream did not converge");
     }
 }
 
@@ -127,12 +127,12 @@ fn everything_is_answered_at_once_also_by_an_empty_registry() {
             let mut run = Run::new(View::default());
             run.state.take(request(&resource_type, names, "")).unwrap();
             run.send();
-            let answer = run.responses.pop_front().expect("an answer");
+            let answer = run.responses.pop_front().expect("first request should get a response");
             let has_endpoints = resource_type == ResourceType::Endpoints && !names.is_empty();
             assert_eq!(answer.resources.len(), usize::from(has_endpoints), "{resource_type:?}");
             run.state.take(request(&resource_type, names, &answer.nonce)).unwrap();
             run.send();
-            assert!(run.responses.is_empty(), "an ACK is answered");
+            assert!(run.responses.is_empty(), "an ACK should not trigger a response");
         }
     }
 }
@@ -145,7 +145,7 @@ fn a_client_without_names_gets_every_application_but_no_listener() {
         run.send();
         assert_eq!(run.responses.pop_front().map(|answer| answer.resources.len()), Some(count));
     }
-    // Once a name was given, no names mean nothing.
+    // After an explicit name, an empty list unsubscribes instead of acting as a wildcard.
     run.state.take(request(&ResourceType::Clusters, &["A"], "1")).unwrap();
     run.state.take(request(&ResourceType::Clusters, &[], "1")).unwrap();
     run.step(Event::Change(Sample { app: "B", ..Sample::new("1", "10.0.0.2") }.put()));
@@ -164,14 +164,14 @@ fn a_refused_response_is_not_sent_again() {
         run.state.take(refused.clone()).unwrap().map(|refusal| refusal.reason),
         Some("why".to_owned())
     );
-    assert_eq!(run.state.take(refused).unwrap(), None, "it counts once");
+    assert_eq!(run.state.take(refused).unwrap(), None, "a duplicate NACK should be ignored");
     run.send();
     assert_eq!(run.responses.len(), 1);
     let refused = |run: &Run| {
         let refused = run.state.subscriptions().refused();
         refused.map(|(index, names)| (index, names.into_iter().collect::<Vec<_>>().join(" ")))
     };
-    assert_eq!(refused(&run), Some((0, "A".to_owned())), "the client does not have it");
+    assert_eq!(refused(&run), Some((0, "A".to_owned())), "A should be recorded as rejected");
     run.step(Event::Change(Sample::new("2", "10.0.0.2").put()));
     assert_eq!(run.responses.len(), 2);
     run.state.take(request(&ResourceType::Endpoints, &["A"], "2")).unwrap();
@@ -200,7 +200,7 @@ fn endpoints_are_repeated_for_clusters_that_have_changed() {
         names
     };
     let again = names_after(one.clone().with("lb", "least_request").put());
-    assert!(!again.is_empty() && again.iter().all(|name| name == "A"), "they are the same: {again:?}");
+    assert!(!again.is_empty() && again.iter().all(|name| name == "A"), "should resend only A: {again:?}");
     assert_eq!(names_after(other.removed()), ["B"]);
     assert_eq!(names_after(Sample::new("2", "10.0.0.3").put()), ["A"]);
 }
@@ -216,7 +216,8 @@ fn what_a_client_has_accepted_counts_although_there_are_newer_changes() {
     assert_eq!((run.responses.len(), run.state.subscriptions().delivered()), (2, Some(1)));
 }
 
-/// A service loses its last instance. The client drops the endpoints because their cluster is gone, while the node sends it both.
+/// A service loses its last instance. The client unsubscribes from the endpoints when the cluster is removed,
+/// while the endpoints response is already in flight.
 #[test]
 fn a_client_that_wants_no_endpoints_any_more_is_not_waited_for() {
     for unwanted in [Unwanted::Answers, Unwanted::Notes, Unwanted::Ignores, Unwanted::Forgets] {
@@ -292,8 +293,8 @@ proptest! {
         prop_assert_eq!(has, clusters(&run.registered.view, &run.client));
     }
 
-    /// Whatever happens at once, the client ends with everything as it is, and gets endpoints again after each answer of
-    /// clusters. What it refuses takes nothing else away.
+    /// Under any interleaving, the client converges to the registry state and every updated cluster finishes
+    /// warming. Rejecting one resource does not affect the others.
     #[test]
     fn a_client_ends_with_what_is_registered(
         events in prop::collection::vec(event(), 1..60),

@@ -43,7 +43,7 @@ async fn a_client_that_asks_for_nothing_loses_its_place() {
     let answer = service.server().call(request).await.unwrap();
     assert!(!service.has_place());
     let end = answer.into_body().collect().await.unwrap();
-    let status = end.trailers().and_then(Status::from_header_map).expect("a status");
+    let status = end.trailers().and_then(Status::from_header_map).expect("trailers should carry a status");
     assert_eq!(status.code(), Code::DeadlineExceeded);
     assert!(service.has_place());
 }

@@ -1,4 +1,4 @@
-//! A client of the state-of-the-world protocol, as the tests of streams need it.
+//! A simulated state-of-the-world xDS client for stream tests.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -7,27 +7,27 @@ use prost::Message;
 use super::message::{Cluster, ClusterLoadAssignment, DiscoveryRequest, DiscoveryResponse, RpcStatus};
 use super::resource_type::ResourceType;
 
-/// How a client treats a response of a type of which it wants nothing any more.
+/// How a client handles a response for a type that it has fully unsubscribed from.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Unwanted {
     #[default]
     Answers,
-    /// It only remembers the number. So do newer versions of gRPC for Java.
+    /// Stores the nonce without acknowledging it, like recent grpc-java versions.
     Notes,
-    /// It ignores the response. So do older ones.
+    /// Ignores the response, like older grpc-java versions.
     Ignores,
-    /// It also forgets the number of the response before.
+    /// Ignores the response and also discards the previous nonce.
     Forgets,
 }
 
-/// A client as strict as the strictest one: it refuses every answer with endpoints of `C`.
+/// Models the strictest real clients: it NACKs any response that contains endpoints for `C`.
 #[derive(Default)]
 pub struct Peer {
     pub unwanted: Unwanted,
     pub names: BTreeMap<ResourceType, Vec<String>>,
     pub nonces: BTreeMap<ResourceType, String>,
     pub has: BTreeMap<ResourceType, BTreeMap<String, Vec<u8>>>,
-    /// New clusters, which it does not call before their endpoints have come once more.
+    /// New or updated clusters, which stay unused until their endpoints are resent.
     pub warming: BTreeSet<String>,
     pub requests: VecDeque<DiscoveryRequest>,
 }
@@ -64,7 +64,7 @@ impl Peer {
         found.retain(|name, _| names.is_none_or(|names| names.contains(name)));
         if is_refused {
             self.warming.remove("C");
-            return self.ask(&resource_type, Some("not C"));
+            return self.ask(&resource_type, Some("C is invalid"));
         }
         let has = self.has.entry(resource_type.clone()).or_default();
         if resource_type == ResourceType::Clusters {
@@ -73,7 +73,7 @@ impl Peer {
             self.warming.retain(|name| found.contains_key(name));
             *has = found;
             self.ask(&resource_type, None);
-            // As Envoy does, which ignores clusters that it has already.
+            // Like Envoy, request endpoints again only for new or changed clusters.
             let names = self.names.get(&ResourceType::Endpoints).into_iter().flatten();
             let waits: Vec<String> = names.filter(|name| new.contains(name)).cloned().collect();
             if !waits.is_empty() {

@@ -1,11 +1,11 @@
-//! Storage formats: each is a number for the form of the log, of the stored state and of the messages between nodes.
+//! Storage formats: version numbers for the log, the persisted state and peer messages.
 //!
-//! A program reads a range of formats. A cluster writes one format at a time, which is a part of the replicated state. It
-//! begins with the first; when every member reads a newer one, the leader raises the format by a command in the log. Until
-//! then any node may go back to its former program.
+//! A binary supports a range of formats, but a cluster writes only one, which is part of the replicated
+//! state. It starts at the first format, and the leader raises it with a log command once every member
+//! supports a newer one. Until then, any node can be rolled back.
 //!
-//! A change needs a new format if an older program would misunderstand it or could not read it. A new field that older
-//! programs may ignore does not.
+//! A change needs a new format if an older version would misinterpret it or fail to decode it. Adding a field
+//! that older versions can safely ignore does not.
 
 use std::fmt;
 
@@ -14,29 +14,29 @@ pub struct StorageFormat(u32);
 
 impl StorageFormat {
     pub const FIRST: Self = Self(1);
-    /// From this format on, a cluster has an id.
+    /// Clusters have an ID.
     pub const WITH_CLUSTER_ID: Self = Self(2);
-    /// From this format on, a client decides about its own instance: its registration replaces the stored document whatever
-    /// their timestamps are, and when an override ends, the instance has the status that the client reported.
+    /// A client's registration replaces the stored document regardless of timestamps, and removing an
+    /// override restores the status that the client reported.
     pub const TRUSTS_CLIENTS: Self = Self(2);
-    /// From this format on, the override of a drain that is over ends with the client's next registration.
+    /// The override of a finished drain is cleared by the client's next registration.
     pub const ENDS_DRAINS: Self = Self(3);
-    /// From this format on, commands have the name of whoever sent them, and overrides know who set them.
+    /// Commands and overrides record their author.
     pub const NAMES_AUTHORS: Self = Self(4);
-    /// From this format on, the last word on an instance counts: the client's last registration, unless somebody overrode it,
-    /// and an operator's override until it is removed. An address belongs to the newest instance that has it.
+    /// The client's latest registration determines the status unless it is overridden, and operator overrides
+    /// persist until removed. Also introduces address takeover: the newest instance at an address owns it.
     pub const LAST_WORD: Self = Self(5);
-    /// From this format on, the registry knows which instances are gone without a cancellation, and which troubles last.
+    /// The registry tracks instances that expired without deregistering, and active alerts.
     pub const REMEMBERS_LOSSES: Self = Self(6);
     /// Instances may share an address: the takeover rule of formats 5 and 6 no longer applies.
     pub const SHARED_ADDRESSES: Self = Self(7);
-    /// Sites fail independently: each has its own self-preservation scope, and a replicated request cannot remove an operator
-    /// override.
+    /// Sites fail independently: each has its own self-preservation scope, and a replicated request cannot
+    /// remove an operator override.
     pub const INDEPENDENT_SITES: Self = Self(7);
-    /// Application histories and alert records replace the turnovers and troubles of format 6, and overrides can expire.
+    /// Application histories and alert records replace format 6's churn and alerts, and overrides can expire.
     pub const ALERTS: Self = Self(7);
 
-    /// Reads a format from a stored or received message, where 0 stands for the first format.
+    /// Decodes a stored or received format number. The first format is encoded as 0.
     pub fn from_stored(number: u32) -> Self {
         Self(number).max(Self::FIRST)
     }
@@ -62,24 +62,24 @@ impl fmt::Display for StorageFormat {
     }
 }
 
-/// The formats that a program reads, each of which it can also write.
+/// The inclusive range of formats that a binary can read and write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct StorageFormats {
     oldest: StorageFormat,
     newest: StorageFormat,
 }
 
-/// A file or message has a format that this program does not read.
+/// A file or message uses a storage format that this version does not support.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum FormatError {
     #[error(
-        "{what} is of format {found}, and this program reads none newer than {newest}: start the newer program that the \
-         cluster runs"
+        "{what} uses storage format {found}, but the newest that this version supports is {newest}: \
+         upgrade to the version that the cluster runs"
     )]
     Newer { what: &'static str, found: StorageFormat, newest: StorageFormat },
     #[error(
-        "{what} is of format {found}, and this program reads none older than {oldest}: upgrade by way of a version that \
-         reads both"
+        "{what} uses storage format {found}, but the oldest that this version supports is {oldest}: \
+         first upgrade to a version that supports both"
     )]
     Older { what: &'static str, found: StorageFormat, oldest: StorageFormat },
 }
@@ -91,10 +91,10 @@ impl Default for StorageFormats {
 }
 
 impl StorageFormats {
-    /// The formats that this program reads.
+    /// The formats that this binary supports.
     pub const THIS: Self = Self { oldest: StorageFormat::FIRST, newest: StorageFormat(7) };
 
-    /// These formats and the next one, as a future program will read them. For tests of upgrades.
+    /// Extends the range by one format to simulate a future version in upgrade tests.
     #[must_use]
     pub fn and_the_next(self) -> Self {
         Self { newest: StorageFormat(self.newest.0 + 1), ..self }
@@ -112,8 +112,7 @@ impl StorageFormats {
         self.newest
     }
 
-    /// # Errors
-    /// [`FormatError`] if a program of these formats does not read `what`, which is of the format `found`.
+    /// Checks that `found` is in the range. `what` names the file or message for the error.
     pub fn check(self, what: &'static str, found: StorageFormat) -> Result<(), FormatError> {
         if found > self.newest {
             return Err(FormatError::Newer { what, found, newest: self.newest });
@@ -137,11 +136,11 @@ mod tests {
         assert_eq!(all.check("it", three), Ok(()));
         let newer =
             StorageFormats::from_stored(1, 2).check("the snapshot", three).expect_err("newer").to_string();
-        assert!(newer.starts_with("the snapshot is of format 3"), "{newer}");
-        assert!(newer.contains("start the newer program"), "{newer}");
+        assert!(newer.starts_with("the snapshot uses storage format 3"), "{newer}");
+        assert!(newer.contains("upgrade to the version that the cluster runs"), "{newer}");
         let older =
             StorageFormats::from_stored(2, 3).check("the snapshot", StorageFormat::FIRST).expect_err("older");
-        assert!(older.to_string().contains("by way of a version that reads both"), "{older}");
+        assert!(older.to_string().contains("first upgrade to a version that supports both"), "{older}");
     }
 
     #[test]

@@ -1,7 +1,7 @@
-//! The cluster id: a random number that no two clusters share, even if they have the same name.
+//! The cluster ID: a random number that distinguishes clusters, even those with the same name.
 //!
-//! A cluster gets a new id when it is founded, restored from a backup or recovered by force. The id is a part of the
-//! replicated state. Nodes send it with each request to each other, and refuse requests from another cluster.
+//! A cluster gets a new ID when it is bootstrapped, restored from a backup or force-recovered. The ID is part
+//! of the replicated state. Nodes attach it to every peer request and reject requests from other clusters.
 
 use std::fmt;
 use std::num::NonZeroU128;
@@ -17,7 +17,7 @@ const HEX_DIGITS: usize = 2 * BYTES;
 pub struct ClusterId(NonZeroU128);
 
 impl ClusterId {
-    /// Makes an id of `number`. 0 is not a valid id and becomes 1.
+    /// 0 is not a valid ID and is mapped to 1.
     pub fn new(number: u128) -> Self {
         Self(NonZeroU128::new(number).unwrap_or(NonZeroU128::MIN))
     }
@@ -26,13 +26,13 @@ impl ClusterId {
         self.0.get().to_be_bytes()
     }
 
-    /// The first 8 digits of the id. Clients send them back with a log index, because another cluster has another state there.
-    /// 0 stands for no id.
+    /// The first 8 hex digits of the ID, where 0 means no ID. Clients echo it with a log index, because an
+    /// index is only meaningful within one cluster.
     pub fn mark(self) -> u32 {
         (self.0.get() >> (u128::BITS - u32::BITS)) as u32
     }
 
-    /// `None` if these are not the bytes of an id.
+    /// Returns `None` unless `bytes` holds exactly 16 bytes, not all zero.
     pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
         NonZeroU128::new(u128::from_be_bytes(bytes.try_into().ok()?)).map(Self)
     }
@@ -44,11 +44,10 @@ impl fmt::Display for ClusterId {
     }
 }
 
-/// So many former ids are remembered.
 const MAX_FORMER: usize = 15;
 
-/// All ids that a cluster has had, the present one last. A recovery by force gives it a new id. A member that joins later
-/// applies the log from its beginning, and has the former ids meanwhile.
+/// The ID history of a cluster, newest last. Forced recovery appends an ID. A member that joins later replays
+/// the log from the start, so it holds the previous IDs while it catches up.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ClusterIds(Vec<ClusterId>);
 
@@ -65,7 +64,7 @@ impl ClusterIds {
         self.0.iter().copied()
     }
 
-    /// Makes `id` the present id.
+    /// Makes `id` the current ID, dropping the oldest one if the history is full.
     pub fn go_on_as(&mut self, id: ClusterId) {
         if self.0.len() > MAX_FORMER {
             self.0.remove(0);
@@ -95,7 +94,7 @@ impl TryFrom<String> for ClusterId {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("a cluster id has {HEX_DIGITS} hexadecimal digits, not all of them 0")]
+#[error("invalid cluster ID: expected {HEX_DIGITS} hexadecimal digits, not all zero")]
 pub struct ParseClusterIdError;
 
 impl FromStr for ClusterId {

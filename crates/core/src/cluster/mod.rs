@@ -1,4 +1,4 @@
-//! The cluster id and the storage format, which all nodes of a cluster have in common.
+//! Cluster-wide identity and versioning: the cluster ID and the storage format.
 
 mod format;
 mod id;

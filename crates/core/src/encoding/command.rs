@@ -1,7 +1,7 @@
-//! The encoding of commands and batches.
+//! Protobuf encoding of commands and batches.
 //!
-//! A command is encoded once, by the node that received it, and decoded once by each node that applies it. In
-//! between, batches are joined as bytes.
+//! A command is encoded once, by the node that received the request, and decoded once by each node that
+//! applies it. In between, batches are concatenated as raw bytes.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use prost::Message;
@@ -18,16 +18,16 @@ use crate::registry::instance_message::{
 };
 use crate::registry::{AppName, Author, EncodedInstance, FoundTrouble, Key, Origin};
 
-/// The bytes of a `Batch` that does not have its time yet: the leader adds it.
+/// An encoded `Batch` without its timestamp, which the leader adds.
 #[derive(Debug, Default)]
 pub struct EncodedCommands {
     pub(super) bytes: BytesMut,
     count: u32,
-    /// The batch needs this storage format or a newer one.
+    /// The minimum storage format that the commands require.
     least_format: Option<StorageFormat>,
-    /// One of the commands makes the cluster write a newer format.
+    /// Whether any command raises the storage format.
     raises_format: bool,
-    /// One of the commands is more than a renewal.
+    /// Whether any command is not a plain renewal.
     has_others: bool,
 }
 
@@ -36,8 +36,8 @@ impl EncodedCommands {
         Self::encoded(command, command.into())
     }
 
-    /// Encodes a command with its author, if a cluster that writes `format` can read that. Renewals have none, because they
-    /// are many and nobody asks, except for those with which a Eureka server sends an override.
+    /// Encodes a command with its author if `format` supports authors. Renewals are too frequent to be worth
+    /// attributing, unless they carry an override from a Eureka peer.
     pub fn signed(command: &Command, author: &Author, format: StorageFormat) -> Self {
         if is_renewal(command) || author.is_unknown() || format < StorageFormat::NAMES_AUTHORS {
             return Self::one(command);
@@ -59,23 +59,21 @@ impl EncodedCommands {
         }
     }
 
-    /// Takes `count` commands that another node encoded, and checks them: a log entry that nodes cannot decode
-    /// would stop all of them.
+    /// Validates `count` commands that another node encoded. An undecodable log entry would halt every node.
     ///
-    /// # Errors
-    /// [`DecodeError`] if these are not `count` valid commands, or if this program does not read their format.
+    /// Fails if the commands are invalid, miscounted, already timestamped or in an unsupported format.
     pub fn forwarded(
         bytes: &Bytes,
         count: u32,
         format: StorageFormat,
         formats: StorageFormats,
     ) -> Result<Self, DecodeError> {
-        formats.check("what a node forwards", format)?;
+        formats.check("the forwarded batch", format)?;
         let (stamped_ms, signed) = EncodedBatch::new(bytes.clone(), format).decode_signed()?;
         let is_signed = signed.iter().any(|(_, author)| !author.is_unknown());
         let commands: Vec<Command> = signed.into_iter().map(|(command, _)| command).collect();
         if stamped_ms != 0 || commands.len() != count as usize {
-            return Err(DecodeError::Missing("some of the commands it announces, or has a time already"));
+            return Err(DecodeError::Missing("some of its declared commands, or already has a timestamp"));
         }
         let least_format = commands.iter().filter_map(least_format).max();
         let least_format = least_format.max(is_signed.then_some(StorageFormat::NAMES_AUTHORS));
@@ -92,8 +90,8 @@ impl EncodedCommands {
         self.has_others |= other.has_others;
     }
 
-    /// The format that the cluster has to write before these commands may be proposed, so that every member can read them.
-    /// `None` if any format will do, or if they raise the format themselves.
+    /// The format that the cluster must have reached before these commands are proposed, so that every member
+    /// can decode them. `None` if any format works or the commands raise it themselves.
     pub fn needed_format(&self) -> Option<StorageFormat> {
         self.least_format.filter(|_| !self.raises_format)
     }
@@ -114,7 +112,7 @@ impl EncodedCommands {
         self.bytes.freeze()
     }
 
-    /// Adds the time, which completes the batch for the log of a cluster that writes `format`.
+    /// Adds the timestamp, producing a log entry payload for a cluster at `format`.
     pub fn stamped(mut self, now_ms: i64, format: StorageFormat) -> EncodedBatch {
         let time = message::Batch { commands: Vec::new(), stamped_ms: now_ms };
         self.bytes.put(time.encode_to_vec().as_slice());
@@ -139,14 +137,14 @@ fn raises_format(command: &Command) -> bool {
     matches!(command.properties().format, RequiredFormat::RaisesTo(_))
 }
 
-/// The content of a log entry: the bytes of a `Batch`, and their storage format.
+/// The payload of a log entry: an encoded `Batch` and its storage format.
 #[derive(Clone, PartialEq, Eq)]
 pub struct EncodedBatch {
     bytes: Bytes,
     format: StorageFormat,
-    /// The span in which the leader proposes the batch; it is neither stored nor sent.
+    /// The span in which the leader proposes the batch. Neither persisted nor replicated.
     span: Option<TraceContext>,
-    /// Neither stored nor sent either.
+    /// Neither persisted nor replicated.
     only_renews: bool,
 }
 
@@ -155,12 +153,13 @@ impl EncodedBatch {
         Self { bytes, format, span: None, only_renews: false }
     }
 
-    /// Whether it is known to have nothing but renewals. Only the node that proposes it knows, and only until its next start.
+    /// Whether the batch is known to hold only renewals. Only the proposing node knows, and only until it
+    /// restarts.
     pub fn only_renews(&self) -> bool {
         self.only_renews
     }
 
-    /// Makes the batch a part of a span.
+    /// Attaches the trace context of the proposing span.
     #[must_use]
     pub fn traced(self, span: Option<TraceContext>) -> Self {
         Self { span, ..self }
@@ -178,20 +177,14 @@ impl EncodedBatch {
         self.format
     }
 
-    /// Decodes the leader's time and the commands.
-    ///
-    /// # Errors
-    /// [`DecodeError`] if these are not the bytes of a batch.
+    /// Decodes the leader's timestamp and the commands.
     pub fn decode(&self) -> Result<(i64, Vec<Command>), DecodeError> {
         let message = message::Batch::decode(self.bytes.clone())?;
         let commands = message.commands.into_iter().map(Command::try_from);
         Ok((message.stamped_ms, commands.collect::<Result<_, _>>()?))
     }
 
-    /// As [`Self::decode`], with the author of each command.
-    ///
-    /// # Errors
-    /// [`DecodeError`] if these are not the bytes of a batch.
+    /// Like [`Self::decode`], but also returns each command's author.
     pub fn decode_signed(&self) -> Result<(i64, Vec<(Command, Author)>), DecodeError> {
         let message = message::Batch::decode(self.bytes.clone())?;
         let signed = message.commands.into_iter().map(|mut command| {
@@ -343,24 +336,21 @@ pub fn encode_cluster_ids(ids: &ClusterIds) -> Vec<Bytes> {
     ids.iter().map(|id| encode_cluster_id(Some(id))).collect()
 }
 
-/// # Errors
-/// [`DecodeError`] if one of them is not a valid id.
 pub fn decode_cluster_ids(messages: &[Bytes]) -> Result<ClusterIds, DecodeError> {
     messages.iter().filter_map(|bytes| decode_cluster_id(bytes).transpose()).collect()
 }
 
-/// No bytes stand for no id.
+/// Encodes `None` as empty bytes.
 fn encode_cluster_id(id: Option<ClusterId>) -> Bytes {
     id.map_or_else(Bytes::new, |id| Bytes::copy_from_slice(&id.to_bytes()))
 }
 
-/// # Errors
-/// [`DecodeError`] if these bytes are neither empty nor an id.
+/// Decodes empty bytes as `None`.
 fn decode_cluster_id(bytes: &[u8]) -> Result<Option<ClusterId>, DecodeError> {
     if bytes.is_empty() {
         return Ok(None);
     }
-    ClusterId::from_bytes(bytes).map(Some).ok_or(DecodeError::Missing("a cluster id of 16 bytes"))
+    ClusterId::from_bytes(bytes).map(Some).ok_or(DecodeError::Missing("a 16-byte cluster ID"))
 }
 
 fn origin_to_message(origin: Origin) -> i32 {
@@ -464,7 +454,7 @@ impl TryFrom<message::Command> for Command {
             }
             Message::RaiseFormat(raise) => Command::RaiseFormat { to: StorageFormat::from_stored(raise.to) },
             Message::SetClusterId(set) => Command::SetClusterId {
-                id: decode_cluster_id(&set.id)?.ok_or(DecodeError::Missing("a cluster id"))?,
+                id: decode_cluster_id(&set.id)?.ok_or(DecodeError::Missing("a cluster ID"))?,
                 replaces: decode_cluster_id(&set.replaces)?,
             },
         })

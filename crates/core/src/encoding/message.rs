@@ -1,3 +1,3 @@
-//! The messages generated from `registry.proto`, for everything that is stored.
+//! Protobuf messages for all persisted data, generated from `registry.proto`.
 
 include!(concat!(env!("OUT_DIR"), "/rs_registry.registry.v1.rs"));

@@ -1,7 +1,7 @@
-//! Conversions between the registry's types and the protobuf messages that are stored and sent between nodes.
+//! Conversions between registry types and the protobuf messages used on disk and between nodes.
 //!
-//! The messages are generated from `proto/`. Decoding checks names, statuses and all other values, so that
-//! damaged bytes cause a [`DecodeError`] and never get into the registry.
+//! The messages are generated from `proto/`. Decoding validates names, statuses and all other values, so
+//! corrupt input yields a [`DecodeError`] instead of reaching the registry.
 
 mod command;
 pub mod message;

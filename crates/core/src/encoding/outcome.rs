@@ -1,4 +1,4 @@
-//! The encoding of outcomes, which the leader sends to the node that forwarded the commands.
+//! Protobuf encoding of command outcomes, which the leader returns to the forwarding node.
 
 use std::sync::Arc;
 
@@ -7,8 +7,7 @@ use super::message;
 use super::state::{registration_from_message, registration_to_message};
 use crate::registry::Outcome;
 
-/// Encodes an outcome. A conflict has only the registration, because the receiving node knows the
-/// key.
+/// Encodes an outcome. A conflict omits the key, which the receiver already knows.
 pub fn encode_outcome(outcome: &Outcome) -> message::Outcome {
     use message::outcome::Kind;
     let mut message = message::Outcome::default();
@@ -30,8 +29,6 @@ pub fn encode_outcome(outcome: &Outcome) -> message::Outcome {
     message
 }
 
-/// # Errors
-/// [`DecodeError`] if the message is not a valid outcome.
 pub fn decode_outcome(message: message::Outcome) -> Result<Outcome, DecodeError> {
     use message::outcome::Kind;
     let value = message.kind;

@@ -1,4 +1,4 @@
-//! The encoding of [`PeerProgress`], both in a command and in the stored state.
+//! Protobuf encoding of [`PeerProgress`], shared by commands and the persisted state.
 
 use super::message;
 use crate::registry::PeerProgress;

@@ -1,4 +1,4 @@
-//! The encoding of self-preservation, both in a command and in the stored state.
+//! Protobuf encoding of self-preservation, shared by commands and the persisted state.
 
 use super::DecodeError;
 use super::message;
@@ -13,13 +13,11 @@ pub fn encode_self_preservation((scope, in_force): (&Scope, &SelfPreservation)) 
     }
 }
 
-/// # Errors
-/// [`DecodeError`] if a message is incomplete or has a bad name.
 pub fn decode_self_preservation(
     messages: &[message::SelfPreservation],
 ) -> Result<Vec<(Scope, SelfPreservation)>, DecodeError> {
     let one = |message: &message::SelfPreservation| {
-        let silence = message.silence.map(silence).ok_or(DecodeError::Missing("a silence"))?;
+        let silence = message.silence.map(silence).ok_or(DecodeError::Missing("overdue lease statistics"))?;
         Ok((
             scope(message.app.as_deref(), message.site.as_deref())?,
             SelfPreservation { since_ms: message.since_ms, silence },

@@ -1,4 +1,4 @@
-//! The encoding of the registry's records: registrations with their documents and leases, and delta entries.
+//! Protobuf encoding of registry records: registrations, leases, delta entries and operator overrides.
 
 use std::sync::Arc;
 
@@ -17,10 +17,7 @@ pub fn encode_lease(key: &Key, registration: &Registration) -> message::Registra
     message::Registration { lease: Some(lease_to_message(registration)), ..encode_removal(key) }
 }
 
-/// Puts a registration together from a lease and a document.
-///
-/// # Errors
-/// [`DecodeError`] if the lease has an invalid value.
+/// Rebuilds a registration from its lease and document.
 pub fn decode_lease(lease: message::Lease, instance: EncodedInstance) -> Result<Registration, DecodeError> {
     let action = match message::Action::try_from(lease.action) {
         Ok(message::Action::Added) => Action::Added,
@@ -54,21 +51,19 @@ pub fn decode_lease(lease: message::Lease, instance: EncodedInstance) -> Result<
     })
 }
 
-/// Encodes that an instance was removed.
+/// Encodes a tombstone for a removed instance.
 pub fn encode_removal(key: &Key) -> message::Registration {
     let (app, id) = (key.app.to_string(), key.id.to_string());
     message::Registration { app, id, ..message::Registration::default() }
 }
 
-/// Decodes keys in their stored order. Neighbours are mostly of the same application, and then share its name in memory.
+/// Decodes keys in storage order. Consecutive keys of one application share a single name allocation.
 #[derive(Debug, Default)]
 pub struct StoredKeys {
     app: Option<AppName>,
 }
 
 impl StoredKeys {
-    /// # Errors
-    /// [`DecodeError::Name`] if one of the names is invalid.
     pub fn key(&mut self, app: &str, id: &str) -> Result<Key, DecodeError> {
         let app = match &self.app {
             Some(before) if before.as_str() == app => before.clone(),
@@ -82,10 +77,7 @@ pub fn encode_registration(key: &Key, registration: &Registration) -> message::R
     registration_to_message(key.app.as_str(), key.id.as_str(), registration)
 }
 
-/// Decodes a stored registration. Its document is not checked here: the hash of the whole state protects it.
-///
-/// # Errors
-/// [`DecodeError`] if the message is incomplete or has an invalid value.
+/// Decodes a stored registration. The document is not validated here, because the state hash covers it.
 pub fn decode_registration(message: message::Registration) -> Result<(Key, Registration), DecodeError> {
     let key = key(&message.app, &message.id)?;
     Ok((key, stored_registration(message)?))
@@ -101,8 +93,6 @@ pub fn encode_delta_entry(seq: u64, entry: &DeltaEntry) -> message::DeltaEntry {
     }
 }
 
-/// # Errors
-/// [`DecodeError`] if the message is incomplete or has an invalid value.
 pub fn decode_delta_entry(message: message::DeltaEntry) -> Result<(u64, DeltaEntry), DecodeError> {
     let key = key(&message.app, &message.id)?;
     let deleted = message.deleted.map(stored_registration).transpose()?.map(Arc::new);
@@ -160,7 +150,7 @@ fn lease_to_message(registration: &Registration) -> message::Lease {
     }
 }
 
-/// Encodes an operator's override, or that it was removed (`None`).
+/// Encodes an operator override, or a tombstone for `None`.
 pub fn encode_kept_override(key: &Key, kept: Option<&KeptOverride>) -> message::KeptOverride {
     message::KeptOverride {
         app: key.app.to_string(),
@@ -170,8 +160,6 @@ pub fn encode_kept_override(key: &Key, kept: Option<&KeptOverride>) -> message::
     }
 }
 
-/// # Errors
-/// [`DecodeError`] if the message has an invalid value.
 pub fn decode_kept_override(
     message: message::KeptOverride,
 ) -> Result<(Key, Option<KeptOverride>), DecodeError> {
@@ -186,7 +174,7 @@ fn override_origin(origin: message::OverrideOrigin) -> Result<OverrideOrigin, De
         Ok(message::OverrideEnd::Removed) => OverrideEnd::Removal,
         Ok(message::OverrideEnd::Registration) => OverrideEnd::Registration,
         Err(_) => {
-            return Err(DecodeError::UnknownConstant { what: "end of an override", value: origin.ends_with });
+            return Err(DecodeError::UnknownConstant { what: "override lifetime", value: origin.ends_with });
         }
     };
     let author = Author { who: origin.who.into(), reason: origin.reason.into() };

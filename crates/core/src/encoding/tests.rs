@@ -1,4 +1,4 @@
-//! What is encoded is decoded as it was; what is damaged is an error.
+//! Round-trip and corrupt-input tests for the protobuf encoding.
 
 use std::sync::Arc;
 
@@ -52,7 +52,7 @@ fn forwarded(bytes: &Bytes, count: u32) -> Result<EncodedCommands, DecodeError> 
     EncodedCommands::forwarded(bytes, count, StorageFormat::FIRST, StorageFormats::THIS)
 }
 
-/// Decodes and, if that went well, applies: what comes through must be fit for the registry.
+/// Decodes a batch and applies it: anything that the decoder accepts must be safe to apply.
 fn take(bytes: &[u8]) -> Result<(i64, Vec<Command>), DecodeError> {
     let (stamped_ms, commands) =
         EncodedBatch::new(Bytes::copy_from_slice(bytes), StorageFormat::FIRST).decode()?;
@@ -94,7 +94,7 @@ proptest! {
         prop_assert_eq!(joined.stamped(START_MS, StorageFormat::FIRST).decode().unwrap(), (START_MS, commands));
     }
 
-    /// A peer sets no clock, and what it forwards is what it announces.
+    /// A forwarding node must not set the timestamp, and its command count must match.
     #[test]
     fn forwarded_commands_are_taken_as_announced_or_not_at_all(
         commands in vec(any_command(), 0..3),
@@ -129,7 +129,7 @@ proptest! {
             let at = at.index(bytes.len());
             bytes[at] ^= flipped;
         }
-        // Bytes that still make a batch are as good as any other; what matters is to get here.
+        // Corrupt bytes may still form a valid batch. The test only checks that nothing panics.
         drop(take(&bytes));
     }
 
@@ -211,7 +211,7 @@ fn invalid_values_are_refused() {
     assert!(decode_outcome(message::Outcome::default()).is_err());
 }
 
-/// A node that cannot read the commands after the raise must not accept the raise itself.
+/// A node that cannot decode the entries after a format upgrade must reject the upgrade entry too.
 #[test]
 fn a_batch_that_raises_the_format_is_of_that_format() {
     let next = StorageFormats::THIS.and_the_next().newest();
@@ -228,7 +228,7 @@ fn a_batch_that_raises_the_format_is_of_that_format() {
     );
 }
 
-/// Programs that read only older formats must never see the new fields.
+/// Versions that support only older formats must never see the author fields.
 #[test]
 fn only_a_cluster_that_can_read_it_writes_who_sent_a_command() {
     let key = key_of("APP", "a");
@@ -256,11 +256,11 @@ fn only_a_cluster_that_can_read_it_writes_who_sent_a_command() {
     assert_eq!(
         signed.decode_signed().unwrap(),
         (1, vec![(overriding, author)]),
-        "a Eureka server's override"
+        "a renewal that carries a peer's override keeps its author"
     );
 }
 
-/// Otherwise a leader would write commands that some members cannot read.
+/// Otherwise the leader could append commands that some members cannot decode.
 #[test]
 fn a_command_that_came_with_a_format_needs_it_unless_it_is_raised_with_it() {
     let cancel = Command::Cancel { key: key_of("APP", "a"), origin: Origin::Client };

@@ -1,4 +1,4 @@
-//! The encoding of lost instances and of known troubles in the stored state.
+//! Protobuf encoding of the format 6 instance churn and alert records.
 
 use super::DecodeError;
 use super::message;
@@ -19,8 +19,6 @@ pub fn encode_turnover(app: &AppName, turnover: &Turnover) -> message::Turnover 
     }
 }
 
-/// # Errors
-/// [`DecodeError`] if one of the names is invalid.
 pub fn decode_turnover(message: message::Turnover) -> Result<(AppName, Turnover), DecodeError> {
     let gone = message.gone.into_iter().map(|gone| {
         let message::Gone { id, zone, silent_since_ms, ended_ms } = gone;

@@ -1,5 +1,5 @@
-//! Decodes a body's bytes into text. Windows writes UTF-16 and code pages, and an XML declaration may name any
-//! encoding.
+//! Character encoding detection and decoding for request bodies. Windows clients send UTF-16 and legacy code
+//! pages, and an XML declaration can specify any encoding.
 
 use std::borrow::Cow;
 
@@ -8,11 +8,11 @@ use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE};
 use super::error::DecodeError;
 use super::format::RequestFormat;
 
-/// Longest XML declaration that is searched for an encoding.
+/// Maximum number of bytes of an XML declaration to scan for an encoding.
 const MAX_DECLARATION_BYTES: usize = 200;
 
-/// Decodes a body and drops its byte order mark. The encoding is that of the mark, else the `charset` of the
-/// `Content-Type`, else that of the XML declaration (the order of RFC 7303), else UTF-8.
+/// Decodes a body and strips its byte order mark (BOM). Encoding precedence follows RFC 7303: the BOM, the
+/// `Content-Type` charset, the XML declaration, then UTF-8.
 pub(super) fn decode<'b>(
     format: RequestFormat,
     charset: Option<&str>,
@@ -31,7 +31,7 @@ pub(super) fn decode<'b>(
     text.ok_or(DecodeError::OtherEncoding(encoding.name()))
 }
 
-/// The text of a body that must be UTF-8, without its byte order mark.
+/// Decodes a body that must be UTF-8, stripping any BOM.
 pub(super) fn utf8(body: &[u8], limit: usize) -> Result<&str, DecodeError> {
     check_length(body, limit)?;
     from_utf8(body)
@@ -53,7 +53,7 @@ fn from_utf8(body: &[u8]) -> Result<&str, DecodeError> {
 }
 
 fn unmarked(format: RequestFormat, charset: Option<&str>, body: &[u8]) -> &'static Encoding {
-    // JSON and XML begin with an ASCII character.
+    // JSON and XML start with an ASCII character, so a NUL in the first two bytes implies UTF-16.
     match body {
         [0, second, ..] if *second != 0 => return UTF_16BE,
         [first, 0, ..] if *first != 0 => return UTF_16LE,
@@ -62,11 +62,11 @@ fn unmarked(format: RequestFormat, charset: Option<&str>, body: &[u8]) -> &'stat
     let declared = || if format == RequestFormat::Xml { declared(body) } else { None };
     let named =
         charset.or_else(declared).and_then(|name| Encoding::for_label_no_replacement(name.as_bytes()));
-    // .NET declares UTF-16 in XML that it writes into a string, whatever encoding the string is then sent in.
+    // .NET declares UTF-16 when it serializes XML to a string, regardless of the encoding on the wire.
     named.filter(|encoding| *encoding != UTF_16LE && *encoding != UTF_16BE).unwrap_or(UTF_8)
 }
 
-/// The encoding that an XML declaration names.
+/// Extracts the encoding label from the XML declaration.
 fn declared(body: &[u8]) -> Option<&str> {
     let declaration = body.strip_prefix(b"<?xml")?;
     let end = declaration.iter().take(MAX_DECLARATION_BYTES).position(|byte| *byte == b'>')?;

@@ -1,25 +1,19 @@
-//! Decodes one instance from a request's body, in JSON or XML.
+//! Decodes an instance from a JSON or XML request body.
 
 use super::document::Document;
 use super::error::{DecodeError, MAX_DOCUMENT_BYTES};
 use super::format::RequestFormat;
 use super::{body_text, json, xml};
 
-/// Reads one instance.
+/// Decodes a single instance.
 ///
-/// JSON is wrapped in `{"instance":…}`, which may be missing if the instance names a port. As in Eureka, anything may
-/// follow it. XML has the root `instance` and nothing after it.
-///
-/// # Errors
-/// [`DecodeError`] if the body does not contain an instance.
+/// JSON is wrapped in `{"instance":…}`; the wrapper is optional if the instance specifies a port. As in
+/// Eureka, trailing data is ignored. XML must have an `instance` root element and no trailing content.
 pub fn decode_document(format: RequestFormat, body: &[u8]) -> Result<Document, DecodeError> {
     decode_document_in(format, None, body)
 }
 
-/// [`decode_document`] for a body whose `Content-Type` may name its encoding.
-///
-/// # Errors
-/// [`DecodeError`] if the body does not contain an instance.
+/// Like [`decode_document`], but honors the `charset` parameter of the `Content-Type` header.
 pub fn decode_document_in(
     format: RequestFormat,
     charset: Option<&str>,
@@ -33,7 +27,7 @@ pub fn decode_document_in(
     document.map_err(|error| no_such_document(format, &text).unwrap_or(error))
 }
 
-/// A clearer error for a text that is empty, or in the other format.
+/// Returns a more helpful error if the body is empty or its format does not match the `Content-Type`.
 fn no_such_document(format: RequestFormat, text: &str) -> Option<DecodeError> {
     match (format, text.trim_start().chars().next()) {
         (_, None) => Some(DecodeError::Empty),

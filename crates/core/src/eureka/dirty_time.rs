@@ -1,22 +1,18 @@
-//! `lastDirtyTimestamp`: the version of an instance's document, and a time that clients turn into a date.
+//! Validates `lastDirtyTimestamp`, which versions an instance's document and which clients parse as a date.
 
 use std::ops::RangeInclusive;
 
 use crate::registry::LATEST_DIRTY_MS;
 
-/// The years 1 to 9999 in epoch milliseconds, which every client's date type can hold. Steeltoe discards the whole
-/// registry if one instance has a time outside of them.
+/// Years 1 to 9999 in epoch milliseconds, the range that every client's date type can represent. Steeltoe
+/// discards the entire registry if a single instance has a timestamp outside it.
 pub(super) const RANGE_MS: RangeInclusive<i64> = -62_135_596_800_000..=LATEST_DIRTY_MS;
 
-/// A `lastDirtyTimestamp` outside the years 1 to 9999.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("lastDirtyTimestamp {0} is not in the years 1 to 9999; give epoch milliseconds")]
+#[error("lastDirtyTimestamp {0} is outside the years 1 to 9999; use epoch milliseconds")]
 pub struct DirtyTimeOutOfRange(pub i64);
 
-/// Returns the time itself if every client can read it.
-///
-/// # Errors
-/// [`DirtyTimeOutOfRange`] if it is outside the years 1 to 9999.
+/// Returns `ms` unchanged if every client can parse it as a date.
 pub fn check_dirty_time(ms: i64) -> Result<i64, DirtyTimeOutOfRange> {
     if RANGE_MS.contains(&ms) { Ok(ms) } else { Err(DirtyTimeOutOfRange(ms)) }
 }

@@ -1,26 +1,26 @@
-//! An instance as its client sent it. A member that was left out stays distinct from one with the default value.
+//! An instance as sent by a client, before defaults are applied, so omitted fields can still be detected.
 
 use crate::registry::{DataCenter, LaneName, Metadata, Port, Status};
 
-/// A decoded instance, not yet checked. `None` stands for a member that the body left out or gave as null.
+/// A decoded but unvalidated instance. `None` means that the field was absent or null.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Document {
     pub instance_id: Option<Box<str>>,
     pub host_name: Option<Box<str>>,
-    /// In upper or lower case, as the client wrote it. A body without this member is not an instance.
+    /// Not case-normalized. This is the only field that the decoder requires.
     pub app: Box<str>,
     pub ip_addr: Option<Box<str>>,
     pub sid: Option<Box<str>>,
-    /// An unknown word counts as `Unknown`.
+    /// An unrecognized status decodes as `Unknown`.
     pub status: Option<Status>,
     pub overridden_status: Option<Status>,
     pub port: Option<Port>,
     pub secure_port: Option<Port>,
     pub country_id: Option<i32>,
     pub data_center: Option<DeclaredDataCenter>,
-    /// Seconds, of any size and sign.
+    /// Not range-checked; may be zero or negative.
     pub renewal_interval_secs: Option<i64>,
-    /// Seconds, of any size and sign.
+    /// Not range-checked; may be zero or negative.
     pub duration_secs: Option<i64>,
     pub metadata: Metadata,
     pub app_group_name: Option<Box<str>>,
@@ -31,11 +31,11 @@ pub struct Document {
     pub vip_address: Option<Box<str>>,
     pub secure_vip_address: Option<Box<str>>,
     pub asg_name: Option<Box<str>>,
-    /// Epoch milliseconds of the client's clock.
+    /// Epoch milliseconds on the client's clock.
     pub last_dirty_ms: Option<i64>,
 }
 
-/// The `dataCenterInfo` of a document, which may lack a name.
+/// A document's `dataCenterInfo`, whose name may be missing.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum DeclaredDataCenter {
     Unnamed,
@@ -43,7 +43,7 @@ pub enum DeclaredDataCenter {
 }
 
 impl Document {
-    /// The field for the text member of this name, which is the same in JSON and XML; `None` for any other member.
+    /// Looks up a string field by its wire name (the same in JSON and XML). Returns `None` for other fields.
     pub(super) fn text_slot(&mut self, name: &str) -> Option<&mut Option<Box<str>>> {
         Some(match name {
             "instanceId" => &mut self.instance_id,
@@ -62,7 +62,7 @@ impl Document {
         })
     }
 
-    /// The same instance under the names that it has in a lane.
+    /// Qualifies the application name and VIP addresses with `lane` and adds the lane's metadata.
     #[must_use]
     pub fn in_lane(self, lane: &LaneName) -> Self {
         if self.app.is_empty() {
@@ -78,7 +78,8 @@ impl Document {
         }
     }
 
-    /// The id under which the instance is registered: its own, else Amazon's, else its host name.
+    /// The ID to register under: the first non-empty of `instanceId`, the AWS `instance-id` and the host
+    /// name.
     pub fn effective_id(&self) -> Option<&str> {
         let amazon_id = match &self.data_center {
             Some(DeclaredDataCenter::Named(DataCenter::Amazon(metadata))) => metadata.get("instance-id"),
@@ -91,7 +92,7 @@ impl Document {
     }
 }
 
-/// Parses a client's status word in upper or lower case; `Unknown` if it is not a status.
+/// Parses a status case-insensitively, falling back to `Unknown`.
 pub(super) fn status(word: &str) -> Status {
     let exact = Status::from_exact(word);
     exact.or_else(|| Status::from_exact(&word.trim().to_uppercase())).unwrap_or(Status::Unknown)

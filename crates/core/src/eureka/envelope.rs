@@ -1,4 +1,4 @@
-//! Writes whole answers: instances within applications within `applications`.
+//! Encodes response bodies: the `applications` and `application` envelopes around instances.
 
 use crate::registry::{AppName, Registration};
 
@@ -7,11 +7,11 @@ use super::json::encode::{compact_instance, instance, scalar};
 use super::xml::encode as xml_encode;
 use super::xml::writer::XmlWriter;
 
-/// Levels of indentation within `<applications>`.
+/// Indentation depth inside `<applications>`.
 const APPLICATION_LEVEL: usize = 1;
 const INSTANCE_LEVEL: usize = APPLICATION_LEVEL + 1;
 
-/// Appends one instance as an element of an application.
+/// Appends an instance as a child of an application.
 pub fn instance_fragment(format: WireFormat, registration: &Registration, out: &mut Vec<u8>) {
     match format {
         WireFormat::Json => instance(registration, out),
@@ -23,7 +23,7 @@ pub fn instance_fragment(format: WireFormat, registration: &Registration, out: &
     }
 }
 
-/// Appends one application, to stand between [`applications_header`] and [`applications_trailer`].
+/// Appends an application; belongs between [`applications_header`] and [`applications_trailer`].
 pub fn application_fragment<'r>(
     format: WireFormat,
     name: &AppName,
@@ -38,8 +38,8 @@ pub fn application_fragment<'r>(
     }
 }
 
-/// The beginning of a page, before the first application. `version` is `versions__delta` and `hash` is
-/// `apps__hashcode`; the compact formats have both in the trailer.
+/// Encodes the part of a page before the first application. `version` is `versions__delta` and `hash` is
+/// `apps__hashcode`; the compact formats put both in the trailer instead.
 pub fn applications_header(format: WireFormat, version: &str, hash: &str) -> Vec<u8> {
     let mut out = Vec::with_capacity(128);
     match format {
@@ -59,7 +59,6 @@ pub fn applications_header(format: WireFormat, version: &str, hash: &str) -> Vec
     out
 }
 
-/// The bytes between two applications.
 pub const fn applications_separator(format: WireFormat) -> &'static [u8] {
     match format {
         WireFormat::Json | WireFormat::CompactJson => b",",
@@ -67,7 +66,7 @@ pub const fn applications_separator(format: WireFormat) -> &'static [u8] {
     }
 }
 
-/// The end of a page, after the last application; see [`applications_header`].
+/// Encodes the part of a page after the last application; see [`applications_header`].
 pub fn applications_trailer(format: WireFormat, version: &str, hash: &str) -> Vec<u8> {
     let mut out = Vec::with_capacity(128);
     match format {
@@ -86,7 +85,7 @@ pub fn applications_trailer(format: WireFormat, version: &str, hash: &str) -> Ve
     out
 }
 
-/// The body of an answer with one application.
+/// Encodes the response body for a single application.
 pub fn application_document<'r>(
     format: WireFormat,
     name: &AppName,
@@ -107,7 +106,7 @@ pub fn application_document<'r>(
     out
 }
 
-/// The body of an answer with one instance. The compact formats have the same as the full ones.
+/// Encodes the response body for a single instance. The compact formats fall back to the full encoding.
 pub fn instance_document(format: WireFormat, registration: &Registration) -> Vec<u8> {
     let mut out = Vec::with_capacity(2048);
     match format {
@@ -180,7 +179,7 @@ fn xml_version_and_hash(version: &str, hash: &str, xml: &mut XmlWriter<'_>) {
     xml.text("apps__hashcode", hash);
 }
 
-/// A whole document has no line end after it, as in Eureka.
+/// Eureka does not end a document with a newline.
 fn drop_line_end(out: &mut Vec<u8>) {
     if out.last() == Some(&b'\n') {
         out.pop();

@@ -1,29 +1,29 @@
-//! Why a body cannot be decoded, and the limits of bodies.
+//! Decoding errors and body size limits.
 
 use super::dirty_time::DirtyTimeOutOfRange;
 
-/// Longest body of one instance that is read, in bytes. The setting for the length of bodies may not exceed it.
+/// Maximum size of a single-instance body. Also the upper bound for the configurable body size limit.
 pub const MAX_DOCUMENT_BYTES: usize = 8 * 1024 * 1024;
 
-/// Deepest nesting of objects, arrays or elements that is read.
+/// Maximum nesting depth of JSON objects and arrays, or XML elements.
 pub const MAX_DEPTH: usize = 32;
 
-/// Why a body cannot be decoded. A request with such a body gets a 400 with [`super::cannot_parse_body`].
+/// A body failed to decode. For requests, this results in a 400 built by [`super::cannot_parse_body`].
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
-    #[error("the body is {bytes} bytes long; at most {limit} are read")]
+    #[error("body is {bytes} bytes long; the limit is {limit}")]
     TooLong { bytes: usize, limit: usize },
-    #[error("the body is nested more than {MAX_DEPTH} levels deep; no instance needs that")]
+    #[error("body is nested more than {MAX_DEPTH} levels deep")]
     TooDeep,
     #[error("the body is empty; send an instance")]
     Empty,
-    #[error("the body looks like {found} and is labelled {label}; correct its Content-Type")]
+    #[error("body looks like {found} but is labeled as {label}; correct the Content-Type")]
     Mislabelled { found: &'static str, label: &'static str },
     #[error(
-        "line {line} of the body is not UTF-8; save it as UTF-8, or name its encoding in Content-Type, as in charset=windows-1252"
+        "line {line} of the body is not UTF-8; send UTF-8, or set the encoding in Content-Type, e.g. charset=windows-1252"
     )]
     NotUtf8 { line: usize },
-    #[error("the body is not valid {0}, which it is labelled as; save it as UTF-8")]
+    #[error("body is not valid {0}, its declared encoding; send UTF-8")]
     OtherEncoding(&'static str),
     #[error("the body is not well-formed JSON: {0}")]
     Json(String),
@@ -31,29 +31,29 @@ pub enum DecodeError {
     Xml(String),
     #[error("the body has a document type declaration; remove it")]
     DocumentType,
-    #[error("the body refers to an entity that XML does not predefine; write the text itself")]
+    #[error("body references a custom XML entity; use the literal text instead")]
     Entity,
     #[error("the root is not an instance; send {expected}")]
     Root { expected: &'static str },
-    #[error("member {member:?} is not {expected}")]
+    #[error("field {member:?} is not {expected}")]
     WrongType { member: Box<str>, expected: &'static str },
     #[error(
-        "the instance has neither {{\"instance\":…}} around it nor a port; the client's JSON mapper is not set up for Eureka"
+        "instance has neither an {{\"instance\":…}} wrapper nor a port; configure the client's JSON mapper for Eureka"
     )]
     UnwrappedWithoutPort,
     #[error("{0}")]
     DirtyTime(#[from] DirtyTimeOutOfRange),
     #[error("dataCenterInfo {0}")]
     DataCenter(&'static str),
-    #[error("the instance has no app; name its application")]
+    #[error("instance has no app field; set it to the application name")]
     MissingApp,
-    #[error("the batch is not one: {0}")]
+    #[error("invalid replication batch: {0}")]
     Batch(&'static str),
-    #[error("the answer is no registry: {0}")]
+    #[error("response is not a Eureka registry: {0}")]
     Applications(&'static str),
-    #[error("the answer lists more than {limit} instances; no more are read")]
+    #[error("response exceeds the limit of {limit} instances")]
     TooManyInstances { limit: usize },
-    #[error("the list has more than {limit} members; send them in several batches")]
+    #[error("list has more than {limit} items; split it into several batches")]
     TooMany { limit: usize },
 }
 

@@ -1,9 +1,9 @@
-//! The answer to a request whose body cannot be read.
+//! The error response for a request body that fails to parse.
 
 use super::format::RequestFormat;
 use super::{json, xml};
 
-/// The body of the 400: the message of a Eureka server, and the reason.
+/// Encodes the body of the 400 response: Eureka's own message plus a `reason` field.
 pub fn cannot_parse_body(format: RequestFormat, reason: &str) -> Vec<u8> {
     let mut out = Vec::with_capacity(128 + reason.len());
     match format {

@@ -1,11 +1,11 @@
-//! The formats of bodies.
+//! Request and response body formats.
 
-/// The format of an answer's body.
+/// The format of a response body.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum WireFormat {
     Json,
     Xml,
-    /// Only the fields that a caller needs to reach an instance, like [`WireFormat::CompactXml`].
+    /// Only the fields needed to connect to an instance, like [`WireFormat::CompactXml`].
     CompactJson,
     CompactXml,
 }
@@ -23,7 +23,7 @@ impl WireFormat {
         }
     }
 
-    /// The `Content-Type`. It has no charset, as the Java client refuses most of them.
+    /// The `Content-Type` value. It omits the charset because the Java client rejects most charsets.
     pub const fn media_type(self) -> &'static str {
         match self {
             WireFormat::Json | WireFormat::CompactJson => "application/json",
@@ -31,7 +31,7 @@ impl WireFormat {
         }
     }
 
-    /// The same syntax with every field, for answers that have no compact format.
+    /// The non-compact variant of this format, for responses that have no compact form.
     pub const fn full(self) -> WireFormat {
         match self {
             WireFormat::Json | WireFormat::CompactJson => WireFormat::Json,
@@ -39,7 +39,7 @@ impl WireFormat {
         }
     }
 
-    /// The same syntax with the fewest fields.
+    /// The compact variant of this format.
     pub const fn compact(self) -> WireFormat {
         match self {
             WireFormat::Json | WireFormat::CompactJson => WireFormat::CompactJson,
@@ -48,7 +48,7 @@ impl WireFormat {
     }
 }
 
-/// The format of a request's body.
+/// The format of a request body.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum RequestFormat {
     Json,

@@ -1,5 +1,5 @@
-//! Turns a client's document into an instance to register: applies the checks of a Eureka server, in its order and with
-//! its texts, and its defaults.
+//! Validates a client's document and applies defaults. The checks, their order, their error messages and the
+//! defaults match the Eureka server.
 
 use crate::registry::{
     AppName, DEFAULT_COUNTRY_ID, DEFAULT_DURATION_SECS, DEFAULT_PORT, DEFAULT_RENEWAL_INTERVAL_SECS,
@@ -10,29 +10,30 @@ use super::dirty_time::{DirtyTimeOutOfRange, check_dirty_time};
 use super::document::{DeclaredDataCenter, Document};
 use super::xml::names::{MetadataNameTooLong, check_metadata_names};
 
-/// Longest lease duration, in seconds (24.8 days). Eureka servers count a lease's milliseconds in 32 bits and could not
-/// take over a longer one. Longer durations are shortened to this.
+/// Maximum lease duration (24.8 days); longer durations are clamped. Eureka stores the duration as 32-bit
+/// milliseconds, so a longer lease could not be replicated to it.
 pub const MAX_DURATION_SECS: u32 = (i32::MAX / 1000) as u32;
 
-/// Longest renewal interval, in seconds: the largest that Eureka's documents can hold. The server only stores it.
+/// Maximum renewal interval: the largest value that Eureka can represent. The server stores but never uses
+/// it.
 pub const MAX_RENEWAL_INTERVAL_SECS: u32 = i32::MAX as u32;
 
-/// Most names in a VIP address. Each takes an index entry of about a kilobyte.
+/// Maximum number of names in a VIP address. Each name costs about 1 KB of index.
 pub const MAX_VIP_NAMES: usize = 100;
 
-/// The key of the instance's id in Amazon's metadata.
+/// The instance ID's key in the AWS data center metadata.
 const AMAZON_INSTANCE_ID: &str = "instance-id";
 
-/// An instance that passed every check.
+/// An instance that passed validation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Accepted {
     pub key: Key,
     pub instance: Instance,
-    /// Epoch milliseconds of the client's clock; `None` if the document has none.
+    /// Epoch milliseconds on the client's clock, if the client sent a value.
     pub last_dirty_ms: Option<i64>,
 }
 
-/// Why an instance is not registered. The text is the body of the 400.
+/// Why a registration is rejected. The message is the body of the 400 response.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
     #[error("Missing instanceId")]
@@ -59,17 +60,14 @@ pub enum Refusal {
     TooManyVips { member: &'static str, count: usize },
 }
 
-/// The stored size of an instance, in bytes. The caller refuses one over [`super::MAX_INSTANCE_BYTES`].
+/// The instance's stored size in bytes. Callers reject instances over [`super::MAX_INSTANCE_BYTES`].
 pub fn stored_size(instance: &Instance) -> usize {
     instance.stored_bytes()
 }
 
 impl Document {
-    /// Checks this document and fills in defaults for missing members.
-    /// `path_app` is the application in the request's path.
-    ///
-    /// # Errors
-    /// The [`Refusal`] of the first check that fails.
+    /// Validates the document, stopping at the first failed check, and fills in defaults for missing fields.
+    /// `path_app` is the application name from the request path.
     pub fn into_registration(self, path_app: &str) -> Result<Accepted, Refusal> {
         let id: Box<str> = self.effective_id().ok_or(Refusal::MissingInstanceId)?.into();
         let host_name = non_empty(self.host_name).ok_or(Refusal::MissingHostName)?;
@@ -119,7 +117,7 @@ impl Document {
     }
 }
 
-/// Treats an empty text as missing, as Eureka does. A text of spaces counts.
+/// Treats an empty string as missing, as Eureka does. A whitespace-only string is not empty.
 fn non_empty(text: Option<Box<str>>) -> Option<Box<str>> {
     text.filter(|text| !text.is_empty())
 }
@@ -128,7 +126,7 @@ fn checked_app(declared: &str, path_app: &str) -> Result<AppName, Refusal> {
     if declared.is_empty() {
         return Err(Refusal::MissingAppName);
     }
-    // Parsed before the comparison, whose error repeats the name: parsing limits its length.
+    // Parse first: that bounds the length of the name, which the mismatch error echoes.
     let app = AppName::parse(declared)?;
     let expected = path_app.to_uppercase();
     if expected != app.as_str() {
@@ -180,7 +178,7 @@ mod tests {
     fn refusal(spoil: impl FnOnce(&mut Document)) -> String {
         let mut document = complete();
         spoil(&mut document);
-        document.into_registration("BAD").expect_err("the document breaks a rule").to_string()
+        document.into_registration("BAD").expect_err("document should be invalid").to_string()
     }
 
     #[test]
@@ -273,7 +271,7 @@ mod tests {
     fn metadata_names_that_xml_cannot_carry_are_refused() {
         let long = || Metadata::from_pairs([("x".repeat(1001), "")]);
         let text =
-            "a metadata name takes 1001 characters as the name of an XML element; at most 1000 are accepted";
+            "metadata key is 1001 characters long when encoded as an XML element name; the limit is 1000";
         assert_eq!(refusal(|d| d.metadata = long()), text);
         let amazon = DeclaredDataCenter::Named(DataCenter::Amazon(long()));
         assert_eq!(refusal(|d| d.data_center = Some(amazon)), text);

@@ -1,22 +1,22 @@
-//! Eureka's wire formats: decodes bytes into types and encodes types into bytes, with all of Eureka's quirks.
-//! Every function is pure: no I/O, no clock, no task runtime, no web framework.
+//! Codecs for Eureka's wire formats, including their quirks. All functions are pure: this module uses no I/O,
+//! clock, async runtime or web framework.
 //!
-//! * Request headers: [`response_format`] chooses the format of the answer, [`request_format`] recognizes that of the
-//!   request's body.
-//! * Request bodies: [`decode_document`] reads one instance as its client sent it (a [`Document`]).
-//!   [`Document::into_registration`] checks it in the order and with the texts of a Eureka server.
-//!   [`decode_batch`] reads the changes that another server replicates.
-//! * Answers: a page of applications is an [`applications_header`], [`application_fragment`]s with an
-//!   [`applications_separator`] between them, and an [`applications_trailer`]. [`application_document`],
-//!   [`instance_document`] and [`encode_batch_response`] write a whole body.
-//! * Requests to other servers: [`OutgoingBatch`] collects changes to replicate; [`decode_batch_response`] and
-//!   [`decode_applications`] read the answers. [`decode_dump`] reads one that was saved to a file.
+//! * Content negotiation: [`response_format`] selects the response format, and [`request_format`] identifies
+//!   the format of the request body.
+//! * Request bodies: [`decode_document`] decodes an instance into a [`Document`], which
+//!   [`Document::into_registration`] validates with Eureka's rules and error messages.
+//!   [`decode_batch`] decodes a replication batch from another server.
+//! * Responses: a page of applications consists of an [`applications_header`], [`application_fragment`]s
+//!   joined by [`applications_separator`], and an [`applications_trailer`]. [`application_document`],
+//!   [`instance_document`] and [`encode_batch_response`] each encode a complete body.
+//! * Outgoing requests: [`OutgoingBatch`] accumulates changes to replicate; [`decode_batch_response`] and
+//!   [`decode_applications`] decode the responses. [`decode_dump`] decodes a response saved to a file.
 //!
-//! `json/` and `xml/` have the two syntaxes, and `peers/` the bodies that only servers exchange. The files here are
-//! common to all three.
+//! `json/` and `xml/` implement the two syntaxes, and `replication/` the server-to-server payloads. The
+//! top-level files are shared by all three.
 //!
-//! Every body is untrusted: its length and depth are limited, work is linear in its length, nothing recurses on its
-//! content, and document types and custom entities are refused.
+//! All input is untrusted: size and depth are bounded, decoding takes linear time and never recurses, and
+//! DTDs and custom entities are rejected.
 
 mod body_text;
 mod decode;

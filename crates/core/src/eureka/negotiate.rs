@@ -1,27 +1,23 @@
-//! Chooses formats by a request's headers. The caller passes header values unparsed, and joins several headers of one
-//! name with commas.
+//! HTTP content negotiation. Callers pass raw header values, joining repeated headers with commas.
 
 use super::format::{RequestFormat, WireFormat};
 
-/// The client accepts neither JSON nor XML. The answer is a 406, and a write is not done.
+/// The client accepts neither JSON nor XML. The server responds with 406 and does not apply a write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("accept application/json or application/xml")]
 pub struct NotAcceptable;
 
-/// The request's body is neither JSON nor XML. The answer is a 415.
+/// The request body is neither JSON nor XML. The server responds with 415.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "this Content-Type is not taken; send JSON as application/json, or an instance in XML as application/xml"
+    "unsupported Content-Type; send JSON as application/json, or an XML instance as application/xml"
 )]
 pub struct UnsupportedMediaType;
 
-/// The format of the answer, from the values of `Accept` and `X-Eureka-Accept`.
+/// Selects the response format from the `Accept` and `X-Eureka-Accept` headers.
 ///
-/// As in Eureka, the answer is refused if no media range accepts JSON or XML. It is then JSON if the header contains
-/// `json`, else XML. Clients that send no `Accept` rely on getting XML.
-///
-/// # Errors
-/// [`NotAcceptable`] if no media range includes `application/json` or `application/xml`.
+/// As in Eureka, the request is rejected if no media range matches JSON or XML. Otherwise the format is JSON
+/// if `Accept` contains `json`, and XML if not. Clients that omit `Accept` rely on getting XML.
 pub fn response_format(
     accept: Option<&str>,
     eureka_accept: Option<&str>,
@@ -31,15 +27,12 @@ pub fn response_format(
         return Err(NotAcceptable);
     }
     let full = if contains_word(accept, "json") { WireFormat::Json } else { WireFormat::Xml };
-    // The Java client sends `[compact]` by mistake, which a Eureka server answers in full.
+    // The Java client mistakenly sends `[compact]`, for which Eureka returns the full format.
     let compact = eureka_accept.is_some_and(|value| value.eq_ignore_ascii_case("compact"));
     Ok(if compact { full.compact() } else { full })
 }
 
-/// The format of a request's body, from the value of `Content-Type`.
-///
-/// # Errors
-/// [`UnsupportedMediaType`] if it is absent or names neither JSON nor XML.
+/// Determines the request body format from `Content-Type`. A missing header is an error.
 pub fn request_format(content_type: Option<&str>) -> Result<RequestFormat, UnsupportedMediaType> {
     let (kind, subtype) = content_type.and_then(media_type).ok_or(UnsupportedMediaType)?;
     if subtype.eq_ignore_ascii_case("json") {
@@ -53,19 +46,19 @@ pub fn request_format(content_type: Option<&str>) -> Result<RequestFormat, Unsup
     Err(UnsupportedMediaType)
 }
 
-/// The body's encoding, from the value of `Content-Type`.
+/// Extracts the `charset` parameter from a `Content-Type` value.
 pub fn charset(content_type: &str) -> Option<&str> {
     let parameters = content_type.split(';').skip(1).filter_map(|parameter| parameter.split_once('='));
     let mut charsets = parameters.filter(|(name, _)| name.trim().eq_ignore_ascii_case("charset"));
     charsets.next().map(|(_, value)| value.trim().trim_matches(['"', '\'']))
 }
 
-/// Whether `Accept-Encoding` contains `gzip`. As in Eureka, its weight does not count.
+/// Whether `Accept-Encoding` contains `gzip`. As in Eureka, the q-value is ignored.
 pub fn accepts_gzip(accept_encoding: Option<&str>) -> bool {
     accept_encoding.is_some_and(|value| contains_word(value, "gzip"))
 }
 
-/// Whether a header's value contains a word, ignoring case: media types and encodings are case-insensitive.
+/// Case-insensitive substring search, since media types and content codings are case-insensitive.
 fn contains_word(value: &str, word: &str) -> bool {
     let mut words = value.as_bytes().windows(word.len());
     value.contains(word) || words.any(|other| other.eq_ignore_ascii_case(word.as_bytes()))

@@ -1,12 +1,12 @@
-//! `apps__hashcode`: the number of instances with each status. Clients compute it over their copy of the registry and
-//! fetch the whole registry again when the two differ.
+//! `apps__hashcode`: the instance count per status. Clients compute it over their cached registry and do a
+//! full fetch when it differs from the server's.
 
 use std::fmt;
 use std::str::FromStr;
 
 use crate::registry::Status;
 
-/// How many instances have each status, kept up to date one instance at a time.
+/// Instance counts by status, maintained incrementally.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct StatusCounts([u64; Status::ALL.len()]);
 
@@ -24,7 +24,7 @@ impl StatusCounts {
         self.0.iter_mut().zip(others.0).for_each(|(count, others)| *count = count.saturating_sub(others));
     }
 
-    /// Reverts one [`StatusCounts::add`]. A count of 0 stays 0.
+    /// Reverts one [`StatusCounts::add`], saturating at 0.
     pub fn remove(&mut self, status: Status) {
         let count = &mut self.0[status as usize];
         *count = count.saturating_sub(1);
@@ -38,15 +38,14 @@ impl StatusCounts {
         self.0.iter().sum()
     }
 
-    /// `NAME_count_` of each status that occurs, in ascending order of the names.
+    /// Concatenates `NAME_count_` for each status with a nonzero count, in alphabetical order.
     pub fn hashcode(&self) -> String {
         self.to_string()
     }
 }
 
-/// A text that is not an `apps__hashcode`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("is not an apps__hashcode, such as DOWN_2_UP_14_")]
+#[error("is not a valid apps__hashcode (e.g. DOWN_2_UP_14_)")]
 pub struct InvalidHashcode;
 
 impl FromStr for StatusCounts {

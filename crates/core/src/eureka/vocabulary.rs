@@ -1,11 +1,11 @@
-//! Eureka's words that JSON and XML have in common.
+//! Wire-format constants shared by the JSON and XML codecs.
 
 use crate::registry::{Action, DataCenter};
 
-/// The key under which Java's JSON names a map's class. It is never a key of the metadata themselves.
+/// The key that holds a map's Java class in JSON. It is never treated as a metadata key.
 pub(super) const CLASS_KEY: &str = "@class";
 
-/// The keys of Amazon's metadata that compact forms keep.
+/// The AWS metadata keys included in the compact formats.
 pub(super) const COMPACT_AMAZON_KEYS: [&str; 5] =
     ["instance-id", "public-ipv4", "public-hostname", "local-ipv4", "availability-zone"];
 

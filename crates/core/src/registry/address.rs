@@ -10,20 +10,20 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use super::encoded_instance::EncodedInstance;
 use crate::encoding::message;
 
-/// Reads an address as people and clients write it.
+/// Parses an IP address leniently: ignores whitespace and brackets, and unwraps IPv4-mapped addresses.
 pub fn parse_address(text: &str) -> Option<IpAddr> {
     let plain = text.trim().trim_start_matches('[').trim_end_matches(']');
     plain.parse::<IpAddr>().ok().map(|address| address.to_canonical())
 }
 
-/// The address of an instance: its `ipAddr`, or its `hostName` where a client writes the address there.
+/// An instance's address: `ipAddr`, falling back to `hostName` if that is an IP literal.
 pub(super) fn ip_address(ip_addr: &str, host_name: &str) -> Option<IpAddr> {
     let specified = |text: &str| parse_address(text).filter(|address| !address.is_unspecified());
     specified(ip_addr).or_else(|| specified(host_name))
 }
 
 impl EncodedInstance {
-    /// The addresses and ports at which no other instance can listen. There are none on loopback, which every machine has.
+    /// The socket addresses that identify this instance. Excludes loopback, which is not unique across hosts.
     pub(super) fn places(&self) -> impl Iterator<Item = SocketAddr> + use<> {
         let found = message::InstanceAddresses::decode(self.bytes()).unwrap_or_default();
         let ip = ip_address(&found.ip_addr, &found.host_name);
@@ -38,14 +38,14 @@ impl EncodedInstance {
     }
 }
 
-/// More instances than this at one address share it, behind a proxy for example: none of them takes it from another.
+/// Above this many instances, an address counts as shared (such as a proxy's) and is exempt from takeover.
 const MOST_RIVALS: usize = 8;
 
-/// Finds instances by their addresses. It holds hashes only: an address in full for each instance would take as much memory
-/// as the rest of its entry.
+/// Indexes instances by socket address. Stores only hashes, because full addresses would double the memory of
+/// each entry.
 #[derive(Debug, Clone, Default)]
 pub(super) struct AddressIndex {
-    /// Never iterated: its order differs between nodes.
+    /// Never iterate over this: the order differs between nodes.
     by_hash: HashMap<u64, Slots>,
     is_retired: bool,
 }
@@ -57,7 +57,7 @@ enum Slots {
 }
 
 impl AddressIndex {
-    /// Frees the index and ignores later updates. The format is never lowered, so it will not be needed again.
+    /// Frees the index and ignores later updates. The format is never lowered, so it is not needed again.
     pub fn retire(&mut self) {
         *self = Self { by_hash: HashMap::default(), is_retired: true };
     }
@@ -104,7 +104,7 @@ impl AddressIndex {
         }
     }
 
-    /// The slots of instances that may have this address, in any order; none if they are many.
+    /// The slots of instances that may use this address, in arbitrary order. Empty if the address is shared.
     pub fn rivals(&self, place: SocketAddr) -> Vec<usize> {
         match self.by_hash.get(&hash(place)) {
             None => Vec::new(),
@@ -115,7 +115,7 @@ impl AddressIndex {
     }
 }
 
-/// The same at every node, so that all find the same number of instances.
+/// Must be deterministic, so that hash collisions and thus bucket sizes are the same on every node.
 fn hash(place: SocketAddr) -> u64 {
     match place.ip() {
         IpAddr::V4(ip) => xxh3_64_with_seed(&ip.octets(), place.port().into()),
@@ -141,7 +141,7 @@ mod tests {
             ("0.0.0.0", "a.example", None),
             ("a.example", "a.example", None),
         ] {
-            let expected = address.map(|text| text.parse().expect("an address"));
+            let expected = address.map(|text| text.parse().expect("valid IP address"));
             assert_eq!(ip_address(ip_addr, host_name), expected, "{ip_addr} {host_name}");
         }
     }

@@ -1,5 +1,5 @@
-//! Renewals and the end of leases. All commands follow eureka-core's `AbstractInstanceRegistry` and `InstanceResource`,
-//! except for the differences that docs/differences.md lists.
+//! Lease renewal, cancellation and expiry. Commands follow eureka-core's `AbstractInstanceRegistry` and
+//! `InstanceResource`, except as listed in docs/differences.md.
 
 use super::author::{Author, OverrideEnd};
 use super::changing::Update;
@@ -10,8 +10,8 @@ use super::{Cause, Change, Outcome, Registry};
 use crate::cluster::StorageFormat;
 
 impl Registry {
-    /// Moves the log's clock, which never goes backwards, and drops outdated entries of the delta. To be called before
-    /// the commands that are stamped with that time.
+    /// Advances log time, which is monotonic, and trims expired delta entries. Call this before applying the
+    /// commands stamped with `stamped_ms`.
     pub fn advance(&mut self, stamped_ms: i64, changes: &mut Vec<Change>) {
         let previous_ms = self.now_ms;
         self.now_ms = previous_ms.max(stamped_ms);
@@ -19,7 +19,7 @@ impl Registry {
         self.sweep_histories(previous_ms, changes);
     }
 
-    /// Notes the author of the commands that follow: overrides that they set are theirs.
+    /// Sets the author to record on overrides set by subsequent commands.
     pub fn act_for(&mut self, author: Author) {
         self.author = author;
     }
@@ -34,7 +34,7 @@ impl Registry {
         changes: &mut Vec<Change>,
     ) -> Outcome {
         let has_last_word = self.has_last_word();
-        // It is no word of the client: some repeat an override there.
+        // Status precedence ignores the reported status: some clients echo the override in heartbeats.
         let reported = reported.filter(|_| self.trusts_clients() && !has_last_word);
         let new_origin = overridden.and_then(|_| self.override_origin(OverrideEnd::Process));
         let Some(found) = self.find(key) else {
@@ -94,22 +94,22 @@ impl Registry {
             return Outcome::Conflict(None);
         }
         if origin == Origin::Replication && self.is_moved(key) {
-            // The cancellation is outdated, and other Eureka servers may have applied it: as a new registration by the
-            // client, this change is sent to them.
+            // The cancellation is stale, but other Eureka servers may have applied it. Emit a client
+            // registration so that the instance is replicated to them again.
             let update = Update { cause: Cause::Registered(Origin::Client), owner: None, visible: false };
             self.update(key, update, changes, |_| {});
             return Outcome::Done;
         }
         let was_there = self.remove(key, Cause::Cancelled(origin), changes);
         if !was_there {
-            // It meant to leave, and its lease was only the first to end.
+            // The lease expired just before the deregistration arrived; treat it as a clean exit.
             self.forget_gone(key, changes);
             return Outcome::NotFound;
         }
         Outcome::Done
     }
 
-    /// Cancels a lease if `renew_seq` is still its sequence, and returns `NotFound` otherwise.
+    /// Cancels a lease if its sequence is still `renew_seq`. Returns `NotFound` otherwise.
     pub fn cancel_unrenewed(&mut self, key: &Key, renew_seq: u64, changes: &mut Vec<Change>) -> Outcome {
         if self.is_unrenewed(key, renew_seq) {
             self.cancel(key, Origin::Client, changes)
@@ -118,7 +118,7 @@ impl Registry {
         }
     }
 
-    /// Ends each of these leases, unless it was renewed after its expiry was decided: then its sequence is another.
+    /// Evicts the given leases, except those whose sequence shows a renewal since the leader proposed this.
     pub fn expire(&mut self, leases: &[(Key, u64)], changes: &mut Vec<Change>) -> Outcome {
         let mut expired = 0;
         for (key, renew_seq) in leases {
@@ -129,9 +129,9 @@ impl Registry {
         Outcome::Expired(expired)
     }
 
-    /// Makes the cluster write a newer format from here on. It never goes back to an older one.
+    /// Raises the storage format. It is never lowered.
     ///
-    /// This may migrate records without reporting a [`Change`], so the caller has to store the whole state afterward.
+    /// This may migrate records without emitting a [`Change`], so the caller must persist the full state.
     pub fn raise_format(&mut self, to: StorageFormat) -> Outcome {
         if self.format < StorageFormat::ALERTS && to >= StorageFormat::ALERTS {
             self.migrate_to_alerts();
@@ -143,7 +143,7 @@ impl Registry {
         Outcome::Done
     }
 
-    /// The first format had other rules. Logs that were written in it are still applied by those.
+    /// Whether a client's registration wins regardless of timestamps. Format 1 logs replay without this rule.
     pub(super) fn trusts_clients(&self) -> bool {
         self.format >= StorageFormat::TRUSTS_CLIENTS
     }
@@ -163,7 +163,8 @@ impl Registry {
 }
 
 impl Registration {
-    /// Whether the sender may not change it: an import changes only what an import registered.
+    /// Whether `origin` is barred from modifying this registration: imports may only modify imported
+    /// instances.
     pub(super) fn is_protected_from(&self, origin: Origin) -> bool {
         origin == Origin::Import && self.lease.owner != LeaseOwner::Import
     }

@@ -1,4 +1,4 @@
-//! Random log entries for property tests. Keys are few and times close together, so that commands affect each other.
+//! Proptest strategies for log entries. Few keys and close timestamps make the commands interact.
 
 use proptest::collection::{btree_map, vec};
 use proptest::option;
@@ -14,13 +14,13 @@ use crate::registry::{
     Origin, Outcome, PeerProgress, Port, Registration, Registry, Scope, Silence, Status,
 };
 
-/// The leader's clock before the first entry, epoch milliseconds.
+/// Log time before the first entry, in epoch milliseconds.
 pub const START_MS: i64 = 1_700_000_000_000;
 
 pub const APPS: [&str; 3] = ["BILLING", "CART", "LEDGER"];
 pub const IDS: [&str; 3] = ["a", "b", "c"];
 
-/// More than half of an instance's limit: one such value fits, two do not.
+/// Over half the instance size limit, so one such value fits but two do not.
 const LARGE_VALUE_BYTES: usize = 40 * 1024;
 
 #[derive(Debug, Clone)]
@@ -29,7 +29,7 @@ pub struct Entry {
     pub acts: Vec<Act>,
 }
 
-/// A command. The sequences of leases are filled in when it is applied, because they are not known earlier.
+/// A command whose lease sequences are resolved when it is applied, since they are not known in advance.
 #[derive(Debug, Clone)]
 pub enum Act {
     Command(Command),
@@ -37,7 +37,7 @@ pub enum Act {
     CancelUnrenewed(Key, Seen),
 }
 
-/// Which sequence of a lease an expiry was decided for.
+/// Which lease sequence a conditional command refers to.
 #[derive(Debug, Clone, Copy)]
 pub enum Seen {
     Current,
@@ -77,7 +77,7 @@ impl Entry {
         (outcomes, changes)
     }
 
-    /// Encodes the entry for the log, with the sequences of the registry before it is applied.
+    /// Encodes the entry, resolving sequences against `registry` as it is before the entry is applied.
     pub fn encode(&self, registry: &Registry) -> EncodedBatch {
         let mut encoded = EncodedCommands::default();
         for act in &self.acts {
@@ -109,7 +109,7 @@ pub fn plain_registration(key: &Key) -> Registration {
     }
 }
 
-/// An instance with ordinary values.
+/// An instance with typical field values.
 pub fn plain_instance(key: &Key) -> Instance {
     Instance {
         instance_id: Some(key.id.as_str().into()),
@@ -137,7 +137,7 @@ pub fn plain_instance(key: &Key) -> Instance {
     }
 }
 
-/// Up to `longest` entries, from a clock that stands still, jumps and goes backwards.
+/// Generates up to `max_len` entries with a clock that stalls, jumps and runs backward.
 pub fn entries(longest: usize) -> impl Strategy<Value = Vec<Entry>> {
     vec((step_ms(), vec(act(), 1..4)), 1..=longest).prop_map(|steps| {
         let mut stamped_ms = START_MS;
@@ -234,7 +234,7 @@ fn silence() -> impl Strategy<Value = Silence> {
     (0..3_u32, 3..5_u32).prop_map(|(silent, leases)| Silence { silent, leases })
 }
 
-/// Clients' versions of their documents, on both sides of the log's clock.
+/// `lastDirtyTimestamp` values before and after log time.
 fn dirty_ms() -> impl Strategy<Value = Option<i64>> {
     option::of(select(vec![0, START_MS - 1, START_MS, START_MS + 1, START_MS + 400_000, i64::MAX / 2]))
 }

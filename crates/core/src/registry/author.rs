@@ -1,10 +1,10 @@
-//! Who sent a command, and why.
+//! Attribution of commands and overrides: who sent them, and why.
 
-/// The longest reason that is kept, in bytes.
+/// Maximum stored length of a reason.
 pub const MAX_REASON_BYTES: usize = 300;
 
-/// The user or token that sent a command, and the reason that somebody gave for it. It never has an address. Empty texts
-/// stand for nothing known.
+/// The user or token that sent a command, and the reason given. Never holds a network address. An empty
+/// string means unknown.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
 pub struct Author {
     pub who: Box<str>,
@@ -17,26 +17,26 @@ impl Author {
     }
 }
 
-/// When the override of an instance was set, by whom, and for how long.
+/// An override's start time, author and lifetime.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct OverrideOrigin {
-    /// Epoch milliseconds of the log's clock.
+    /// Log time in epoch milliseconds.
     pub since_ms: i64,
     pub author: Author,
     pub ends_with: OverrideEnd,
-    /// When the leader removes an operator override that was set for a limited time.
+    /// When the leader removes an operator override that has a TTL.
     pub expires_ms: Option<i64>,
 }
 
-/// The event that ends an override, if nobody removes it before.
+/// What clears an override, other than explicit removal.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum OverrideEnd {
-    /// The end of the process: its lease ends or is cancelled, or its client registers after a drain. Eureka's requests set
-    /// such overrides, which are mostly sent by the process itself or by its hook.
+    /// Cleared when the process exits: its lease expires or is canceled, or its client registers after a
+    /// drain. Eureka's status endpoint sets these, usually called by the process itself or its shutdown hook.
     #[default]
     Process,
-    /// Nothing: an operator set it, and it stays also while the instance is away.
+    /// An operator override. It persists even while the instance is not registered.
     Removal,
-    /// The client's next registration, because the override was a part of its last one.
+    /// Declared in the client's registration, and cleared by its next one.
     Registration,
 }

@@ -1,4 +1,4 @@
-//! The changes that a command made, for the parts that follow the registry: views, leases, stored state, history.
+//! The change events that commands emit for views, the lessor, storage and the event history.
 
 use std::sync::Arc;
 
@@ -13,14 +13,14 @@ use super::status::Origin;
 /// The operation that changed an instance, and its origin.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Cause {
-    /// New metadata register an instance again.
+    /// Includes metadata updates, which re-register the instance.
     Registered(Origin),
     Renewed(Origin),
     StatusSet(Origin),
     StatusRemoved(Origin),
-    /// Readers see no difference until the client registers again.
+    /// Not visible to readers until the client registers again.
     DrainFinished,
-    /// Formats 5 and 6 set [`Registration::lost_address`]. This is not a renewal, and nothing visible changes.
+    /// Formats 5 and 6 set [`Registration::lost_address`]. Not a renewal, and not visible to readers.
     AddressLost,
     Cancelled(Origin),
     Expired,
@@ -28,28 +28,29 @@ pub enum Cause {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Change {
-    /// The instance is now as `registration` says; `former` is the one that it replaces, if it is not new.
+    /// The instance was added or updated. `previous` is `None` if it is new.
     Put { key: Key, registration: Arc<Registration>, former: Option<Arc<Registration>>, cause: Cause },
-    /// The instance is gone; `former` is how it was until then.
+    /// The instance was removed. `previous` is its last registration.
     Removed { key: Key, former: Arc<Registration>, cause: Cause },
-    /// The lease was renewed; nothing that readers see has changed but its time.
+    /// The lease was renewed. Only its timestamp changed for readers.
     Renewed { key: Key, lease: Lease, cause: Cause },
-    /// Follows the renewal by a client heartbeat that carried an older `lastDirtyTimestamp` than the stored registration, which
-    /// suggests a second process with the same instance id. It is a diagnostic and changes no state.
+    /// Emitted after a renewal whose `lastDirtyTimestamp` is older than the stored registration's, which
+    /// suggests a second process with the same instance ID. Diagnostic only: it changes no state.
     StaleHeartbeat { key: Key, previous_seq: u64, renew_seq: u64 },
-    /// The delta gained an entry. Sequences only ascend. A key has at most one entry: an earlier one is dropped first.
+    /// An entry was added to the delta. Sequences are increasing, and any earlier entry for the key is
+    /// dropped first.
     DeltaAdded { seq: u64, key: Key, registration: Arc<Registration> },
-    /// The delta lost an entry: a newer one of the same key replaced it, or it is older than the delta reaches.
+    /// An entry left the delta because it was superseded or aged out.
     DeltaDropped { seq: u64, key: Key },
-    /// An operator's override was set, or removed (`None`). The instance may be away.
+    /// An operator override was set or removed (`None`). The instance may not be registered.
     OverrideKept { key: Key, kept: Option<KeptOverride> },
-    /// An application lost an instance, or has a new one, or one that was lost is forgotten.
+    /// An application's format 6 churn record changed: an instance was lost, added or forgotten.
     TurnedOver { app: AppName },
     /// A record of the alert state was written or removed.
     HealthRecord(HealthKey),
-    /// An alert transition. `None` is a format 6 update that no one is notified of; it still takes a position in the change
-    /// history, as it does on older nodes.
+    /// An alert transition. `None` is a format 6 update without a notification; it still occupies a position
+    /// in the change history, as it does on older nodes.
     Alert(Option<Arc<AlertEvent>>),
-    /// Self-preservation began or ended in a scope, or its figures changed. No instance has changed.
+    /// Self-preservation was activated, updated or deactivated in a scope. No instance changed.
     SelfPreservation { scope: Scope, in_force: Option<SelfPreservation> },
 }

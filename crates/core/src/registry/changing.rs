@@ -1,5 +1,5 @@
-//! The steps that every command is made of: an instance is put, updated or removed. Each step keeps the state hash, the delta
-//! and the applications' histories up to date, and adds to `changes` what followers of the registry need.
+//! The primitives behind every command: put, update and remove an instance. Each maintains the state hash,
+//! the delta and the application histories, and appends its events to `changes`.
 
 use std::sync::Arc;
 
@@ -10,17 +10,17 @@ use super::name::Key;
 use super::state_hash::{StateHash, delta_entry_hash};
 use super::{Cause, Change, Registry};
 
-/// What a command changes of a lease beside renewing it.
+/// The parameters of an in-place update. Every update also renews the lease.
 #[derive(Clone, Copy)]
 pub(super) struct Update {
     pub cause: Cause,
-    /// The new owner; `None` keeps the present one.
+    /// The new lease owner; `None` keeps the current one.
     pub owner: Option<LeaseOwner>,
-    /// Whether readers can see a difference.
+    /// Whether the update is visible to readers.
     pub visible: bool,
 }
 
-/// An instance that is about to be updated, and the parts of the registry that change with it.
+/// A mutable borrow of an instance and of the registry state that an update to it touches.
 pub(super) struct Found<'r> {
     entry: &'r mut Entry,
     hash: &'r mut StateHash,
@@ -28,12 +28,12 @@ pub(super) struct Found<'r> {
     now_ms: i64,
 }
 
-/// An instance after an update.
+/// The result of [`InstanceHandle::update`], to be passed to [`Registry::publish`].
 pub(super) struct Updated {
     pub registration: Arc<Registration>,
-    /// The registration before the update, if readers or callers can see a difference.
+    /// The registration before the update; `None` if the update was only a renewal.
     former: Option<Arc<Registration>>,
-    /// Whether documents show the difference.
+    /// Whether the update is visible in instance documents.
     is_in_delta: bool,
 }
 
@@ -42,7 +42,7 @@ impl Found<'_> {
         &self.entry.registration
     }
 
-    /// Renews the lease and applies `change`. Followers learn of it only by [`Registry::publish`].
+    /// Renews the lease and applies `change`. No event is emitted until [`Registry::publish`].
     pub(super) fn update(
         self,
         Update { owner, visible, .. }: Update,
@@ -51,7 +51,7 @@ impl Found<'_> {
         let Found { entry, hash, sequence, now_ms } = self;
         *sequence += 1;
         hash.remove(entry.hash());
-        // Whoever has lost its address may get it back by this update.
+        // This update may clear `lost_address`, which must be emitted as a `Put`.
         let former = (visible || entry.registration.lost_address).then(|| entry.registration.clone());
         let registration = Arc::make_mut(&mut entry.registration);
         registration.lease.renewed_ms = now_ms;
@@ -87,7 +87,7 @@ impl Registry {
         self.add_to_delta(key, registration, None, changes);
     }
 
-    /// Renews a lease and applies `change`, if the instance is there.
+    /// Renews the lease and applies `change`. Does nothing if the instance is not registered.
     pub(super) fn update(
         &mut self,
         key: &Key,
@@ -101,14 +101,14 @@ impl Registry {
         }
     }
 
-    /// Looks an instance up for [`Found::update`]: once, for a command that first has to read it.
+    /// Borrows an instance for [`InstanceHandle::update`], so a read-modify-write needs only one lookup.
     pub(super) fn find(&mut self, key: &Key) -> Option<Found<'_>> {
         let Registry { instances, hash, sequence, now_ms, .. } = self;
         let entry = instances.get_mut(key)?;
         Some(Found { entry, hash, sequence, now_ms: *now_ms })
     }
 
-    /// Adds an update to `changes`, and to the delta if readers can see a difference.
+    /// Appends an update to `changes`, and to the delta if it is visible to readers.
     pub(super) fn publish(
         &mut self,
         key: &Key,
@@ -127,7 +127,7 @@ impl Registry {
         }
     }
 
-    /// Notes that the address of an instance went to another one. That is no renewal, and documents do not show it.
+    /// Flags an instance whose address was taken over. This does not renew the lease or change its document.
     pub(super) fn lose_address(&mut self, key: &Key, changes: &mut Vec<Change>) {
         let Registry { instances, hash, .. } = self;
         let Some(entry) = instances.get_mut(key) else {
@@ -165,7 +165,7 @@ impl Registry {
         true
     }
 
-    /// Adds a change to the delta. `deleted` is the last hash of an instance that was removed.
+    /// Adds a change to the delta. For a removal, `deleted` is the hash of the instance's final registration.
     fn add_to_delta(
         &mut self,
         key: Key,

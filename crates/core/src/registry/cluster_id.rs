@@ -1,10 +1,10 @@
-//! The ids of the cluster that this registry belongs to.
+//! The cluster ID as part of the replicated state.
 
 use super::{Outcome, Registry};
 use crate::cluster::{ClusterId, ClusterIds};
 
 impl Registry {
-    /// `None` until every member reads the format that has an id.
+    /// `None` until every member supports [`StorageFormat::CLUSTER_IDS`](crate::cluster::StorageFormat).
     pub fn cluster_id(&self) -> Option<ClusterId> {
         self.cluster_ids.present()
     }
@@ -13,8 +13,8 @@ impl Registry {
         &self.cluster_ids
     }
 
-    /// Gives the cluster this id if its present one is `replaces`. If two leaders propose a first id, only one
-    /// succeeds.
+    /// Sets the ID if the current one is `replaces`, so that only one wins if two leaders propose an initial
+    /// ID.
     pub fn set_cluster_id(&mut self, id: ClusterId, replaces: Option<ClusterId>) -> Outcome {
         if self.cluster_id() == replaces {
             self.cluster_ids.go_on_as(id);

@@ -1,6 +1,6 @@
-//! The recent changes, which a client fetches instead of the whole registry.
+//! The delta: recent changes that clients fetch instead of the full registry.
 //!
-//! The delta is replicated, so that a client gets the same one from every node, also after a restart.
+//! It is part of the replicated state, so every node serves the same delta, even after a restart.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -10,39 +10,37 @@ use foldhash::HashMap;
 use super::lease::Registration;
 use super::name::Key;
 
-/// How long a change stays in the delta, milliseconds of the log's clock
-/// (`retentionTimeInMSInDeltaQueue` of Eureka's server).
+/// How long a change stays in the delta, in log time (Eureka's `retentionTimeInMSInDeltaQueue`).
 pub const DELTA_RETENTION_MS: i64 = 180_000;
 
-/// Most changes kept. A client that needs more than these sees its hash differ and fetches the
-/// whole registry, which is then the smaller answer.
+/// Maximum number of delta entries. A client that misses more sees a hash mismatch and fetches the full
+/// registry, which by then is the smaller response.
 pub const DELTA_MAX_ENTRIES: usize = 20_000;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DeltaEntry {
     pub at_ms: i64,
     pub key: Key,
-    /// The last registration of an instance that is gone. `None` while it is in the registry: the delta then shows it
-    /// as it is there.
+    /// The final registration of a removed instance. `None` for a registered instance, whose current
+    /// registration is served instead.
     pub deleted: Option<Arc<Registration>>,
 }
 
-/// The latest change of each instance, in the order of the changes.
+/// The latest change to each instance, oldest first.
 #[derive(Debug, Clone, Default)]
 pub struct Delta {
     entries: BTreeMap<u64, Hashed>,
-    /// Never iterated: its order differs between nodes.
+    /// Never iterate over this: the order differs between nodes.
     sequences: HashMap<Key, u64>,
 }
 
-/// An entry with its part of the state hash, which is subtracted when the entry is dropped.
+/// An entry and its contribution to the state hash, which is subtracted when the entry is dropped.
 #[derive(Debug, Clone)]
 struct Hashed {
     entry: DeltaEntry,
     hash: u64,
 }
 
-/// An entry that was dropped from the delta.
 #[derive(Debug)]
 pub(super) struct Dropped {
     pub(super) seq: u64,
@@ -55,13 +53,13 @@ impl Delta {
         self.entries.iter().map(|(seq, hashed)| (*seq, &hashed.entry))
     }
 
-    /// The entries with these sequences, as far as they are still in the delta.
+    /// The entries with the given sequences, skipping those no longer in the delta.
     pub fn select(&self, sequences: &BTreeSet<u64>) -> Vec<(u64, DeltaEntry)> {
         let entry = |seq: &u64| self.entries.get(seq).map(|hashed| (*seq, hashed.entry.clone()));
         sequences.iter().filter_map(entry).collect()
     }
 
-    /// Adds an entry with its part of the state hash, and returns the one that it replaces.
+    /// Adds an entry with its state hash contribution, and returns the entry that it supersedes.
     pub(super) fn add(&mut self, seq: u64, entry: DeltaEntry, hash: u64) -> Option<Dropped> {
         let former = self.sequences.insert(entry.key.clone(), seq);
         let replaced = former.and_then(|seq| self.entries.remove(&seq).map(|hashed| hashed.dropped(seq)));
@@ -69,7 +67,7 @@ impl Delta {
         replaced
     }
 
-    /// Removes the oldest entry if it is older than `horizon_ms` or there are too many.
+    /// Removes the oldest entry if it predates `horizon_ms` or the delta is over capacity.
     pub(super) fn pop_outdated(&mut self, horizon_ms: i64) -> Option<Dropped> {
         let too_many = self.entries.len() > DELTA_MAX_ENTRIES;
         let oldest = self.entries.first_entry()?;

@@ -1,6 +1,6 @@
-//! An instance's document in its encoded form: the same bytes are in the log, in memory, on disk and on the way to
-//! other nodes. They take a third of the memory of the decoded document, and one allocation instead of twenty. They
-//! are decoded only when a page is made.
+//! An instance document in protobuf form. The same bytes are used in the log, in memory, on disk and between
+//! nodes. They take a third of the memory of the decoded document and one allocation instead of twenty, and
+//! are fully decoded only to render a page.
 
 use std::cmp::Ordering;
 use std::fmt;
@@ -15,10 +15,10 @@ use super::raw_fields::raw_fields;
 use super::status::Status;
 use crate::encoding::message;
 
-/// The number of `metadata` in the message `Instance`.
+/// The protobuf field number of `Instance.metadata`.
 const METADATA_FIELD: u32 = 15;
 
-/// The checked bytes of a document. Two documents are equal if their bytes are. Clones share them.
+/// The validated bytes of an instance document. Equality is bytewise, and clones share the allocation.
 #[derive(Clone, PartialEq, Eq)]
 pub struct EncodedInstance(Arc<[u8]>);
 
@@ -26,51 +26,47 @@ pub struct EncodedInstance(Arc<[u8]>);
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct DeclaredStatus {
     pub status: Status,
-    /// The override that the document asks for; `Unknown` for none.
+    /// The override declared in the document; `Unknown` for none.
     pub overridden_status: Status,
     pub renewal_interval_secs: u32,
     pub duration_secs: u32,
 }
 
-/// The VIP addresses of an instance.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Vips {
     pub vip_address: Option<String>,
     pub secure_vip_address: Option<String>,
 }
 
-/// The fields of an instance that lists show.
+/// The instance fields shown in listings.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Summary {
     pub host_name: String,
     pub ip_addr: String,
-    /// `None` if the port is disabled, as for the secure one.
+    /// `None` if disabled. The same applies to `secure_port`.
     pub port: Option<i32>,
     pub secure_port: Option<i32>,
     pub vip_address: Option<String>,
     pub secure_vip_address: Option<String>,
-    /// `zone` of the metadata, which Spring Cloud sets, or else the Amazon availability zone.
+    /// The `zone` metadata that Spring Cloud sets, falling back to the AWS availability zone.
     pub zone: Option<String>,
     pub metadata: Vec<(String, String)>,
 }
 
 impl Summary {
-    /// A value of the metadata without spaces around it, if anything is left.
+    /// The trimmed metadata value, or `None` if it is missing or blank.
     pub fn value(&self, name: &str) -> Option<&str> {
         value(&self.metadata, name)
     }
 
-    /// The version of the program, as its metadata names it.
+    /// The application version from the `version` metadata.
     pub fn version(&self) -> Option<&str> {
         self.value("version")
     }
 }
 
 impl EncodedInstance {
-    /// Checks bytes that come from outside.
-    ///
-    /// # Errors
-    /// [`DecodeError`] if they are not a document.
+    /// Validates untrusted bytes.
     pub fn checked(bytes: &[u8]) -> Result<Self, DecodeError> {
         if bytes.is_empty() {
             return Err(DecodeError::Missing("an instance"));
@@ -79,8 +75,8 @@ impl EncodedInstance {
         Ok(Self(bytes.into()))
     }
 
-    /// Wraps stored bytes, which were [checked](Self::checked) before. They must not be decoded until the registry's
-    /// hash shows that they are unchanged ([`super::Registry::from_snapshot`]).
+    /// Wraps stored bytes that were [validated](Self::from_untrusted) earlier. Do not decode them until
+    /// [`super::Registry::from_snapshot`] has verified the state hash.
     pub fn stored(bytes: &[u8]) -> Self {
         Self(bytes.into())
     }
@@ -89,24 +85,22 @@ impl EncodedInstance {
         &self.0
     }
 
-    /// The document.
-    ///
     /// # Panics
-    /// Only if [`Self::stored`] wrapped changed bytes and the hash was not compared.
+    /// If [`Self::from_stored`] wrapped corrupt bytes and the state hash was not verified.
     pub fn decode(&self) -> Instance {
         let decoded = message::Instance::decode(self.bytes()).map_err(DecodeError::from);
-        decoded.and_then(Instance::try_from).expect("these bytes were checked when they came in")
+        decoded.and_then(Instance::try_from).expect("instance bytes were validated on input")
     }
 
-    /// The document with other metadata. All other bytes stay the same, also fields that only a newer program knows,
-    /// because nodes of both programs have to store the same. A pair whose place and value did not change keeps its
-    /// bytes too.
+    /// Returns a copy with the metadata replaced. All other bytes are preserved, including unknown fields,
+    /// because nodes of different versions must store identical documents. So are the bytes of any pair whose
+    /// position and value are unchanged.
     ///
     /// # Panics
-    /// As [`Self::decode`].
+    /// Like [`Self::decode`].
     #[must_use]
     pub fn with_metadata(&self, metadata: &Metadata) -> Self {
-        let fields = raw_fields(self.bytes()).expect("these bytes were checked when they came in");
+        let fields = raw_fields(self.bytes()).expect("instance bytes were validated on input");
         let numbered = |order: Ordering| {
             let fields = fields.iter().filter(move |field| field.number.cmp(&METADATA_FIELD) == order);
             fields.map(|field| field.bytes)
@@ -146,7 +140,7 @@ impl EncodedInstance {
         Vips { vip_address, secure_vip_address }
     }
 
-    /// Decodes only the fields that lists show.
+    /// Decodes only the fields shown in listings.
     pub fn summary(&self) -> Summary {
         let summary = message::InstanceSummary::decode(self.bytes()).unwrap_or_default();
         let enabled = |port: Option<message::Port>| port.filter(|port| port.enabled).map(|port| port.number);

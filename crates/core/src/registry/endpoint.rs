@@ -1,33 +1,33 @@
-//! Where an instance can be called, and how often: the one answer for DNS, gRPC programs, Envoys, Prometheus and findings
-//! about instances.
+//! Derives an instance's address, ports and weight. DNS, xDS, Prometheus service discovery and instance
+//! warnings all use this one definition.
 
 use std::net::{IpAddr, Ipv6Addr};
 
 use super::address::ip_address;
 use super::encoded_instance::Summary;
 
-/// The port for gRPC beside that for HTTP, as grpc-spring writes it.
+/// The metadata keys under which grpc-spring publishes the gRPC port.
 const GRPC_PORTS: [&str; 2] = ["gRPC_port", "gRPC.port"];
 
 #[derive(Debug, Clone, PartialEq)]
 pub struct Endpoint {
     pub host: Host,
-    /// The port, or the secure port if only that one is enabled; `None` if neither is.
+    /// The plain port, falling back to the secure port; `None` if neither is enabled.
     pub port: Option<u16>,
-    /// Whether this is the secure port.
+    /// Whether `port` is the secure port.
     pub is_secure: bool,
     pub secure_port: Option<u16>,
     pub grpc_port: Option<u16>,
     pub region: Option<Box<str>>,
     pub zone: Option<Box<str>>,
-    /// Its share of the calls, in proportion to the others'. With 0 it gets none.
+    /// Relative load-balancing weight. An endpoint with weight 0 receives no traffic.
     pub weight: f64,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Host {
     Address(IpAddr),
-    /// A name, where the instance declares no address.
+    /// A host name, used if the instance declares no IP address.
     Name(Box<str>),
 }
 
@@ -54,8 +54,8 @@ impl Summary {
     }
 }
 
-/// Parses an IPv6 address with a zone, as Java formats it: `2001:db8::7%eth0`. The zone is dropped, because it names an
-/// interface of the instance's own host. Returns `None` if there is no zone.
+/// Parses an IPv6 address with a zone, as Java formats it: `2001:db8::7%eth0`. The zone is dropped, because
+/// it names an interface of the instance's own host. Returns `None` if there is no zone.
 pub fn scoped_ipv6(text: &str) -> Option<Ipv6Addr> {
     let (address, _zone) = text.trim().trim_start_matches('[').split_once('%')?;
     address.parse().ok()
@@ -65,7 +65,7 @@ fn port(number: i32) -> Option<u16> {
     u16::try_from(number).ok().filter(|port| *port > 0)
 }
 
-/// `None` if it is no weight.
+/// Parses a weight, which must be finite and non-negative.
 fn weight(text: &str) -> Option<f64> {
     text.parse::<f64>().ok().filter(|weight| weight.is_finite() && *weight >= 0.0)
 }
@@ -127,7 +127,7 @@ mod tests {
             })
         };
         assert_eq!(in_zone(" b ").zone.as_deref(), Some("b"));
-        assert_eq!(in_zone(" ").zone.as_deref(), Some("eu-1a"), "the own word counts if there is one");
+        assert_eq!(in_zone(" ").zone.as_deref(), Some("eu-1a"), "a blank zone falls back to the AWS zone");
     }
 
     #[test]
@@ -136,13 +136,13 @@ mod tests {
             endpoint(|instance| (instance.ip_addr, instance.host_name) = (ip_addr.into(), host_name.into()))
                 .host
         };
-        assert_eq!(host("[fd00::1]", "a.example"), Host::Address("fd00::1".parse().expect("an address")));
+        assert_eq!(host("[fd00::1]", "a.example"), Host::Address("fd00::1".parse().expect("valid IP address")));
         assert_eq!(host("a", " a.example "), Host::Name("a.example".into()));
     }
 
     #[test]
     fn ipv6_zones_are_dropped() {
-        let address = |text: &str| Host::Address(text.parse().expect("an address"));
+        let address = |text: &str| Host::Address(text.parse().expect("valid IP address"));
         for (ip_addr, host_name, expected) in [
             ("2001:db8::7%eth0", "a.example", address("2001:db8::7")),
             ("2001:db8:0:0:0:0:0:7%2", "2001:db8:0:0:0:0:0:7%2", address("2001:db8::7")),

@@ -1,27 +1,27 @@
-//! An instance's document, as its client wrote it. It is never changed in place: a new document replaces the old one.
+//! The instance document that a client registers. It is immutable: an update replaces the whole document.
 
 use std::collections::HashMap;
 
 use super::name::AppName;
 use super::status::Status;
 
-/// Eureka's defaults for what a document leaves out (`InstanceInfo`, `LeaseInfo` of eureka-client).
+/// Eureka's defaults for omitted fields (`InstanceInfo` and `LeaseInfo` in eureka-client).
 pub const DEFAULT_PORT: Port = Port { number: 7001, enabled: true };
 pub const DEFAULT_SECURE_PORT: Port = Port { number: 7002, enabled: false };
 pub const DEFAULT_COUNTRY_ID: i32 = 1;
 pub const DEFAULT_RENEWAL_INTERVAL_SECS: u32 = 30;
 pub const DEFAULT_DURATION_SECS: u32 = 90;
 
-/// Largest document kept, in bytes of its text ([`Instance::stored_bytes`]).
+/// Maximum document size, as measured by [`Instance::stored_bytes`].
 pub const MAX_INSTANCE_BYTES: usize = 64 * 1024;
 
-/// The end of the year 9999, epoch milliseconds. Some clients cannot read a later `lastDirtyTimestamp`.
+/// The end of the year 9999 in epoch milliseconds. Some clients cannot parse a later `lastDirtyTimestamp`.
 pub const LATEST_DIRTY_MS: i64 = 253_402_300_799_999;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Instance {
-    /// As the client wrote it, `""` included. The id it is kept under may be another
-    /// ([`super::Key::id`]): hostName or the Amazon instance-id stands in for an absent one.
+    /// Verbatim from the client, even if empty. The registry key ([`super::Key::id`]) may differ: it falls
+    /// back to `hostName` or the AWS instance ID.
     pub instance_id: Option<Box<str>>,
     pub host_name: Box<str>,
     pub app: AppName,
@@ -29,7 +29,7 @@ pub struct Instance {
     /// Never `na` or `unknown`, which clients send for an absent value.
     pub sid: Option<Box<str>>,
     pub status: Status,
-    /// The override that the document asks for; `Unknown` for none.
+    /// The override declared in the document; `Unknown` for none.
     pub overridden_status: Status,
     pub port: Port,
     pub secure_port: Port,
@@ -49,10 +49,11 @@ pub struct Instance {
 }
 
 impl Instance {
-    /// The size of the document for the limit on metadata: its text, and a little for each name-value pair.
+    /// The size that counts toward [`MAX_INSTANCE_BYTES`]: all strings plus a small overhead per metadata
+    /// pair.
     ///
-    /// All nodes have to compute the same size. So a field that is added to documents later is not counted, because
-    /// nodes of an older program do not know it; its length is limited where it is accepted.
+    /// Every node must compute the same value, so never count newly added fields, which older versions do not
+    /// know. Limit their length on input instead.
     pub fn stored_bytes(&self) -> usize {
         let texts = [
             &self.instance_id,
@@ -89,15 +90,15 @@ pub enum DataCenter {
     Amazon(Metadata),
 }
 
-/// Up to so many pairs a linear search is faster than an index.
+/// Up to this many pairs, a linear search is faster than a hash index.
 const SEARCHED_PAIRS: usize = 16;
 
-/// Name-value pairs in the client's order. Each name occurs once.
+/// Name-value pairs with unique names, in the client's order.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Metadata(Vec<(Box<str>, Box<str>)>);
 
 impl Metadata {
-    /// Collects pairs. If a name occurs twice, the last value is kept at the place of the first.
+    /// Collects pairs. A duplicate name keeps its first position and its last value.
     pub fn from_pairs<K, V>(pairs: impl IntoIterator<Item = (K, V)>) -> Self
     where
         K: Into<Box<str>>,
@@ -125,7 +126,7 @@ impl Metadata {
         Self(kept)
     }
 
-    /// Merges other pairs into these. If both have a name, the other value is kept.
+    /// Returns the union of both. Values from `other` win.
     pub fn merged(&self, other: &Metadata) -> Self {
         Self::from_pairs(self.iter().chain(other.iter()))
     }
@@ -152,7 +153,7 @@ impl Metadata {
     }
 }
 
-/// The parts of a VIP address: split on commas, neither trimmed nor folded, as Eureka does.
+/// Splits a VIP address on commas. Like Eureka, does not trim or case-fold the names.
 pub fn vip_names(address: &str) -> impl Iterator<Item = &str> {
     address.split(',')
 }

@@ -1,4 +1,4 @@
-//! Converts instances' documents to protobuf messages and back.
+//! Converts instance documents to and from protobuf messages.
 
 use super::decode_error::DecodeError;
 use super::instance::{DataCenter, Instance, Metadata, Port};
@@ -95,7 +95,7 @@ impl From<&Instance> for message::Instance {
     }
 }
 
-/// The fields of a message that have to be valid in a document.
+/// The fields of an `Instance` message that require validation.
 pub(super) struct Checked {
     app: AppName,
     status: Status,

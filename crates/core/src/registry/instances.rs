@@ -1,5 +1,5 @@
-//! The instances, in the order of their keys and with a hash index. Renewals use the index: comparing names all the way
-//! down a tree took longer than the rest of a renewal.
+//! The instance map: ordered by key, with a hash index for lookups. Renewals use the index, because the
+//! string comparisons of a tree lookup would dominate their cost.
 
 use std::collections::btree_map::{self, BTreeMap};
 use std::hash::BuildHasher;
@@ -16,7 +16,7 @@ use super::lease::Registration;
 use super::name::{AppName, InstanceId, Key};
 use super::state_hash::{document_hash, registration_hash};
 
-/// An instance with the hash of its document, which is only computed when the document changes.
+/// A registration with its cached document hash, which is recomputed only when the document changes.
 #[derive(Debug, Clone)]
 pub(super) struct Entry {
     pub registration: Arc<Registration>,
@@ -28,7 +28,7 @@ impl Entry {
         Self { document_hash: document_hash(key, &registration.instance), registration }
     }
 
-    /// The part of the state hash that this instance adds.
+    /// This instance's contribution to the state hash.
     pub fn hash(&self) -> u64 {
         registration_hash(self.document_hash, &self.registration)
     }
@@ -37,10 +37,9 @@ impl Entry {
 #[derive(Debug, Clone, Default)]
 pub(super) struct Instances {
     applications: BTreeMap<AppName, BTreeMap<InstanceId, Slot>>,
-    /// The slot of an instance depends on the order of insertions and may differ between nodes, so it never leaves this
-    /// file.
+    /// Slot numbers depend on insertion order and can differ between nodes, so they must not be exposed.
     slots: Slab<(Key, Entry)>,
-    /// Never iterated: its order differs between nodes.
+    /// Never iterate over this: the order differs between nodes.
     by_key: HashTable<Slot>,
     hasher: RandomState,
     by_address: AddressIndex,
@@ -70,8 +69,8 @@ impl Instances {
         self.slots.get_mut(slot).map(|(_, entry)| entry)
     }
 
-    /// Puts an instance. Returns the one that it replaces, and the key as it is stored: callers keep that one, so that
-    /// the names are in memory once.
+    /// Inserts or replaces an instance. Returns the interned key, which callers should use to avoid duplicate
+    /// name allocations, and the replaced entry.
     pub fn put(&mut self, key: Key, entry: Entry) -> (Key, Option<Entry>) {
         if let Some(slot) = self.slot(&key)
             && let Some((known, former)) = self.slots.get_mut(slot)
@@ -110,7 +109,7 @@ impl Instances {
         self.by_address.retire();
     }
 
-    /// The instances that have this address, in any order; none if they are many.
+    /// The instances at this address, in arbitrary order. Empty if the address counts as shared.
     pub fn rivals(&self, place: SocketAddr) -> Vec<&(Key, Entry)> {
         let candidates = self.by_address.rivals(place).into_iter().filter_map(|slot| self.slots.get(slot));
         let is_there =
@@ -118,8 +117,8 @@ impl Instances {
         candidates.filter(is_there).collect()
     }
 
-    /// Fills the empty map with instances in ascending order. Each tree is built at once, which costs less than single
-    /// insertions and leaves no half-empty nodes.
+    /// Bulk-loads an empty map from instances sorted by key. Building each tree in one pass is cheaper than
+    /// individual inserts and leaves no half-empty nodes.
     pub fn put_all(&mut self, instances: Vec<(Key, Entry)>) {
         self.slots.reserve(instances.len());
         self.by_address.reserve(instances.len());
@@ -138,19 +137,19 @@ impl Instances {
         }
     }
 
-    /// All instances by application, in the order of the names.
+    /// All instances, grouped by application and sorted by name.
     pub fn applications(
         &self,
     ) -> impl Iterator<Item = (&AppName, impl Iterator<Item = (&InstanceId, &Entry)>)> {
         self.applications.iter().map(|(app, instances)| (app, self.entries(instances.iter())))
     }
 
-    /// The instances of one application in the order of their ids.
+    /// The instances of one application, sorted by ID.
     pub fn of(&self, app: &AppName) -> impl Iterator<Item = (&InstanceId, &Entry)> {
         self.entries(self.applications.get(app).into_iter().flatten())
     }
 
-    /// The instances after a key in the same order. The key need not exist.
+    /// The instances that sort after `key`, which need not exist.
     pub fn after(
         &self,
         key: &Key,
@@ -191,7 +190,7 @@ impl Instances {
     }
 }
 
-/// The hash of the key in a slot that is in use.
+/// Hashes the key in an occupied slot.
 fn hash(slots: &Slab<(Key, Entry)>, hasher: &RandomState, slot: Slot) -> u64 {
     slots.get(slot).map_or(0, |(key, _)| hasher.hash_one(key))
 }
@@ -205,7 +204,7 @@ mod tests {
 
     const NAMES: [&str; 5] = ["A", "AB", "B", "Z", "\u{416}"];
 
-    /// Puts an instance, or takes it away.
+    /// Generates an insert (`true`) or a removal (`false`).
     fn step() -> impl Strategy<Value = (Key, bool)> {
         (key(), proptest::bool::weighted(0.6))
     }

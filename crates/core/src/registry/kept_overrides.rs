@@ -1,4 +1,5 @@
-//! Operators' overrides. They are kept beside the instances, so that they outlive restarts, cancellations and ended leases.
+//! Operator overrides. They are stored separately from instances, so they survive instance restarts,
+//! deregistration and lease expiry.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,15 +11,15 @@ use super::status::Status;
 use super::{Change, Registry};
 use crate::cluster::StorageFormat;
 
-/// More overrides are refused until some are removed.
+/// New overrides are rejected at this limit.
 pub const MAX_KEPT_OVERRIDES: usize = 10_000;
-/// The slots beyond this many are reserved for owners that hold few overrides, so that one team cannot use up the limit for all.
+/// Capacity above this is reserved for owners with few overrides, so that one team cannot exhaust the limit.
 pub const MAX_SHARED_OVERRIDES: usize = 8000;
 pub const MAX_RESERVED_PER_OWNER: usize = 200;
 
 pub(super) type KeptOverrides = BTreeMap<Key, KeptOverride>;
 
-/// An override that stays until somebody removes it.
+/// A status override that persists until it is removed or its TTL elapses.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KeptOverride {
     pub status: Status,
@@ -39,21 +40,21 @@ impl Registry {
             .collect()
     }
 
-    /// The operators' overrides in the order of their keys, also those that wait for an instance that is away.
+    /// All operator overrides, sorted by key, including those for unregistered instances.
     pub fn kept_overrides(&self) -> impl ExactSizeIterator<Item = (&Key, &KeptOverride)> {
         self.kept_overrides.iter()
     }
 
-    /// The operators' overrides of instances that are away.
+    /// The operator overrides whose instance is not currently registered.
     pub fn waiting_overrides(&self) -> Vec<(Key, KeptOverride)> {
         let waiting = self.kept_overrides().filter(|(key, _)| self.get(key).is_none());
         waiting.map(|(key, kept)| (key.clone(), kept.clone())).collect()
     }
 
-    /// Whether there is room for an override of this instance.
+    /// Whether the quotas allow an override for this instance.
     pub(super) fn can_keep_override(&self, key: &Key) -> bool {
         let count = self.kept_overrides.len();
-        // The owner is the user, or the application if there is no authentication.
+        // The owner is the user, or the application if authentication is disabled.
         let who = &self.author.who;
         let is_own = |(other, kept): &(&Key, &KeptOverride)| {
             if who.is_empty() { other.app == key.app } else { kept.origin.author.who == *who }
@@ -66,7 +67,7 @@ impl Registry {
         self.kept_overrides.contains_key(key) || (count < MAX_KEPT_OVERRIDES && is_fair())
     }
 
-    /// Sets the operator's override of an instance, or removes it. Returns whether there was one.
+    /// Sets or removes (`None`) an operator override. Returns whether one existed before.
     pub(super) fn keep_override(
         &mut self,
         key: &Key,

@@ -1,4 +1,4 @@
-//! The predecessor of alert records, kept only to replay format 6.
+//! The predecessor of alert records, retained only to replay format 6.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,26 +8,26 @@ use super::state_hash::known_trouble_hash;
 use super::{Change, Outcome, Registry};
 use crate::cluster::StorageFormat;
 
-/// More troubles are not remembered.
+/// New alerts are dropped at this limit.
 pub const MAX_KNOWN_TROUBLES: usize = 200;
-/// The longest key, text or name, in bytes.
+/// Maximum length of an alert key, summary or user name.
 pub const MAX_TROUBLE_BYTES: usize = 600;
 
 pub(super) type KnownTroubles = BTreeMap<Box<str>, KnownTrouble>;
 
-/// A trouble that lasts.
+/// An active format 6 alert.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KnownTrouble {
-    /// When it began, in epoch milliseconds.
+    /// Start time in epoch milliseconds.
     pub since_ms: i64,
-    /// The trouble in words, as it was when it began. Empty until the leader has found it.
+    /// The summary from when the alert started. Empty if it was acknowledged before the leader recorded it.
     pub text: Box<str>,
-    /// The application that it is about, if it is about one.
+    /// The affected application, if any.
     pub app: Option<Box<str>>,
     pub on_it: Option<OnIt>,
 }
 
-/// A trouble as the leader finds it.
+/// An alert as detected by the leader.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FoundTrouble {
     pub since_ms: i64,
@@ -35,7 +35,7 @@ pub struct FoundTrouble {
     pub app: Option<Box<str>>,
 }
 
-/// Somebody who looks after a trouble.
+/// Who acknowledged an alert, and when.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OnIt {
     pub who: Box<str>,
@@ -43,12 +43,12 @@ pub struct OnIt {
 }
 
 impl Registry {
-    /// The troubles by their keys.
+    /// The active alerts, sorted by key.
     pub fn known_troubles(&self) -> impl ExactSizeIterator<Item = (&str, &KnownTrouble)> {
         self.known_troubles.iter().map(|(key, known)| (&**key, known))
     }
 
-    /// Notes that a trouble began, with its text, or that it is over (`None`).
+    /// Starts an alert, or resolves it (`None`).
     pub fn note_trouble(
         &mut self,
         key: &str,
@@ -59,7 +59,7 @@ impl Registry {
         let (transition, reported, known) = match (found, former) {
             (None, None) => return Outcome::NotFound,
             (None, Some(former)) => (AlertTransition::Resolved, former, None),
-            // It lasts since it was first noted.
+            // Already active: keep the original start time and summary.
             (Some(_), Some(former)) if !former.text.is_empty() => return Outcome::Done,
             (Some(FoundTrouble { since_ms, text, app }), former) => {
                 let known =
@@ -76,10 +76,10 @@ impl Registry {
         Outcome::Done
     }
 
-    /// Notes who looks after a trouble; `None` if nobody does any more.
+    /// Acknowledges an alert, or clears the acknowledgment (`None`).
     pub fn take_trouble(&mut self, key: &str, who: Option<Box<str>>, changes: &mut Vec<Change>) -> Outcome {
         let since_ms = self.now_ms;
-        // The leader may find it a moment later.
+        // The acknowledgment can arrive before the leader records the alert.
         let new = KnownTrouble { since_ms, text: Box::default(), app: None, on_it: None };
         let former = self.known_troubles.get(key).cloned().unwrap_or(new);
         let on_it = who.map(|who| OnIt { who, since_ms });
@@ -92,7 +92,7 @@ impl Registry {
         Outcome::Done
     }
 
-    /// Sets what is known of a trouble, or forgets it. Returns false if there is no room for it.
+    /// Stores or removes (`None`) an alert. Returns false if the alert limit is reached.
     pub(super) fn put_known_trouble(&mut self, key: &str, known: Option<KnownTrouble>) -> bool {
         let former = self.known_troubles.remove(key);
         if former.is_none() && self.known_troubles.len() >= MAX_KNOWN_TROUBLES {

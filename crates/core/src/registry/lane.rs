@@ -1,5 +1,5 @@
-//! Lanes: what `ORDERS` registers in the lane `pr-512` is filed as `ORDERS-LANE-PR-512`. Only this file knows these names, and
-//! decides whether an instance is a lane's, of which lane, and of which application.
+//! Lane naming: `ORDERS` in lane `pr-512` is stored as `ORDERS-LANE-PR-512`. This module alone builds and
+//! parses these qualified names and decides which lane and application an instance belongs to.
 
 use std::fmt;
 
@@ -12,41 +12,40 @@ use super::name::AppName;
 
 const MAX_LANE_BYTES: usize = 32;
 
-/// Stands between the application's name and that of the lane; in upper case in the names of applications.
+/// Separates the application name from the lane name. Application names use the uppercase form.
 const BETWEEN: &str = "-lane-";
 const BETWEEN_UPPER: &str = "-LANE-";
 
-/// The metadata of an instance that was registered in a lane.
+/// Metadata keys set on instances that register in a lane.
 const LANE: &str = "lane";
 const LANE_OF: &str = "lane-of";
 
-/// The name of a lane, in lower case.
+/// A validated, lowercase lane name.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LaneName(ArcStr);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "the name of a lane has 1 to {MAX_LANE_BYTES} of a-z, 0-9 and -, with no - at its ends, \
-     and does not begin with lane- or have -lane- inside"
+    "invalid lane name: use 1 to {MAX_LANE_BYTES} of a-z, 0-9 and -; it must not start or end with \
+     a hyphen, start with 'lane-' or contain '-lane-'"
 )]
 pub struct LaneNameError;
 
-/// An application's place in a lane.
+/// An application within a lane.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LaneApp {
     pub lane: LaneName,
-    /// Its name without the lane's.
+    /// The application name without the lane suffix.
     pub app: AppName,
 }
 
 impl LaneName {
-    /// # Errors
-    /// [`LaneNameError`] if no lane can have this name. Upper case counts as lower case.
+    /// Lowercases and validates a lane name.
     pub fn parse(text: &str) -> Result<Self, LaneNameError> {
         let name = text.to_ascii_lowercase();
         let is_plain = name.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-');
         let has_ends = !name.starts_with('-') && !name.ends_with('-');
-        // Otherwise a long name could be split in two ways.
+        // Otherwise a qualified name could be split in two ways.
         let is_clear = !name.starts_with("lane-") && !name.contains(BETWEEN);
         let is_good = (1..=MAX_LANE_BYTES).contains(&name.len()) && is_plain && has_ends && is_clear;
         if is_good { Ok(Self(name.into())) } else { Err(LaneNameError) }
@@ -56,12 +55,12 @@ impl LaneName {
         &self.0
     }
 
-    /// The long name under which the lane's instances of an application are registered.
+    /// The qualified name under which `app` is registered in this lane.
     pub fn application(&self, app: &str) -> String {
         format!("{app}{BETWEEN}{self}").to_uppercase()
     }
 
-    /// A VIP address as it is registered in the lane: each of its names gets the ending.
+    /// Appends the lane suffix to each name in a VIP address.
     pub fn vip_address(&self, address: &str) -> String {
         let long =
             |name: &str| if name.is_empty() { String::new() } else { format!("{name}{BETWEEN}{self}") };
@@ -74,12 +73,12 @@ impl LaneName {
         vip_names(address).map(short).collect::<Vec<_>>().join(",").into()
     }
 
-    /// The metadata by which the lane's instances of an application are recognized.
+    /// The metadata that marks an instance of `app` as belonging to this lane.
     pub fn metadata(&self, app: &str) -> Metadata {
         Metadata::from_pairs([(LANE, self.as_str()), (LANE_OF, &app.to_lowercase())])
     }
 
-    /// An instance of this lane with the names that its client gave it.
+    /// Strips the lane suffix from the application name and VIP addresses.
     #[must_use]
     pub fn restored(&self, registration: &Registration) -> Registration {
         let mut instance = registration.instance.decode();
@@ -92,7 +91,7 @@ impl LaneName {
         Registration { instance: instance.into(), ..registration.clone() }
     }
 
-    /// The same as its client sent it, for another cluster that compares it with its own document.
+    /// Also strips the lane metadata, so that a peer cluster can compare the document with its own copy.
     #[must_use]
     pub fn as_sent(&self, registration: &Registration) -> Registration {
         let restored = self.restored(registration);
@@ -110,19 +109,19 @@ impl fmt::Display for LaneName {
 }
 
 impl LaneApp {
-    /// The lane and the application that a long name stands for, if it is one by its form.
+    /// Splits a qualified name into lane and application. Checks only the syntax.
     pub fn named(app: &AppName) -> Option<Self> {
         let (app, lane) = app.as_str().rsplit_once(BETWEEN_UPPER)?;
         Some(Self { lane: LaneName::parse(lane).ok()?, app: AppName::parse(app).ok()? })
     }
 
-    /// The lane in which an instance was registered. Its metadata must say the same as its name: somebody may have called an
-    /// application so without knowing of lanes.
+    /// The lane in which an instance registered. The metadata must agree with the name, because an ordinary
+    /// application can have a name that merely looks qualified.
     pub fn of(app: &AppName, instance: &EncodedInstance) -> Option<Self> {
         Self::named(app).filter(|named| named.has(instance))
     }
 
-    /// Whether an instance with this long name was registered in the lane.
+    /// Whether the instance's metadata marks it as a member of this lane and application.
     pub fn has(&self, instance: &EncodedInstance) -> bool {
         let summary = instance.summary();
         let app = summary.value(LANE_OF).map(str::to_lowercase);

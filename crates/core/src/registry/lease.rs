@@ -1,4 +1,4 @@
-//! The registry's own record of an instance: its lease, its status, and when it changed.
+//! The server-side record of an instance: its lease, status and timestamps.
 
 use std::sync::Arc;
 
@@ -6,7 +6,7 @@ use super::author::{OverrideEnd, OverrideOrigin};
 use super::encoded_instance::EncodedInstance;
 use super::status::{Origin, Status};
 
-/// What a client has to do with an instance that it finds in a delta.
+/// Eureka's `actionType`: how a client applies a delta entry to its cache.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Action {
     Added,
@@ -14,19 +14,19 @@ pub enum Action {
     Deleted,
 }
 
-/// Who registered or renewed the lease last.
+/// The source of the lease's latest registration or renewal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub enum LeaseOwner {
     #[default]
     Client,
-    /// A client that moved here from another Eureka server, and has not renewed since: if that server now replicates
-    /// the end of the lease, it is outdated.
+    /// A client that migrated here from another Eureka server and has not renewed yet. A cancellation
+    /// replicated from that server is stale.
     MovedClient,
     /// Another Eureka server, on behalf of its client.
     Peer,
     Import,
-    /// The lease expired. Only instances in the delta that are gone have this owner; the owner of a cancelled lease is
-    /// whoever cancelled it.
+    /// The lease expired. Appears only on removed instances in the delta. A canceled lease is owned by the
+    /// origin of the cancellation instead.
     Nobody,
 }
 
@@ -47,19 +47,19 @@ impl From<Origin> for LeaseOwner {
     }
 }
 
-/// A lease. All times are epoch milliseconds of the log's clock. They are for display: deadlines are kept by the
-/// lessor, on its own clock.
+/// Timestamps are log time in epoch milliseconds and are only for display. The lessor tracks the actual
+/// deadlines on its own clock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Lease {
     pub duration_ms: u64,
     pub registered_ms: i64,
     pub renewed_ms: i64,
-    /// When it was cancelled or expired; 0 while it lives.
+    /// When the lease was canceled or expired; 0 while it is active.
     pub evicted_ms: i64,
-    /// When the instance was first UP; 0 if it never was. Outlives re-registration.
+    /// When the instance first became `UP`, or 0 if never. Preserved across re-registration.
     pub service_up_ms: i64,
-    /// Changes with every registration and renewal, and is unique in the registry. An expiry names the sequence for
-    /// which it was decided, and has no effect on a lease that was renewed since.
+    /// Unique across the registry, and changes on every registration and renewal. An expiry command carries
+    /// the sequence that the leader saw, so it cannot evict a lease that has since been renewed.
     pub renew_seq: u64,
     pub owner: LeaseOwner,
 }
@@ -70,24 +70,24 @@ pub struct Registration {
     pub instance: EncodedInstance,
     /// The status that readers see, after the override rules.
     pub status: Status,
-    /// The override in force. `Some(Unknown)` is an override too.
+    /// The active override. `Some(Unknown)` also counts as one.
     pub overridden: Option<Status>,
-    /// Since when it is in force, and who set it; `None` without an override, and for those that were set before
-    /// [`StorageFormat::NAMES_AUTHORS`](crate::cluster::StorageFormat::NAMES_AUTHORS).
+    /// Who set the override, and when. `None` if there is no override or it predates
+    /// [`StorageFormat::COMMAND_AUTHORS`](crate::cluster::StorageFormat::COMMAND_AUTHORS).
     pub override_origin: Option<Arc<OverrideOrigin>>,
-    /// The status in the client's last renewal, in the formats before
-    /// [`StorageFormat::LAST_WORD`](crate::cluster::StorageFormat::LAST_WORD).
+    /// The status in the client's latest heartbeat. Only used in formats before
+    /// [`StorageFormat::STATUS_PRECEDENCE`](crate::cluster::StorageFormat::STATUS_PRECEDENCE).
     pub reported: Option<Status>,
-    /// Whether the override is that of a drain which is over: the client's next registration ends it, since that may be
-    /// by the next process with this id.
+    /// Whether the override belongs to a finished drain. The client's next registration clears it, since that
+    /// may come from a new process with the same ID.
     pub drained: bool,
-    /// The version of the document, by which Eureka servers order what they replicate: epoch milliseconds of the client's
-    /// clock, or a later time where it replaced a document with a later one.
+    /// The document version that Eureka servers use to order replicated writes: epoch milliseconds on the
+    /// client's clock, bumped if the document replaced one with a later timestamp.
     pub last_dirty_ms: i64,
-    /// The client's own version of the document where `last_dirty_ms` is another.
+    /// The client's original timestamp if `last_dirty_ms` was bumped.
     pub client_dirty_ms: Option<i64>,
-    /// Set by the address takeover rule of formats 5 and 6 until the next renewal. It is part of their state hash, so it has to be
-    /// maintained, but nothing may act on it.
+    /// Set by the address takeover rule of formats 5 and 6 until the next renewal. It is part of their state
+    /// hash, so it must be maintained, but nothing may act on it.
     pub lost_address: bool,
     pub last_updated_ms: i64,
     pub action: Action,
@@ -95,7 +95,7 @@ pub struct Registration {
 }
 
 impl Registration {
-    /// Whether readers and the client see no difference to another registration except its times.
+    /// Whether readers and the client would see the two as identical except for server-side timestamps.
     pub fn differs_only_in_times(&self, other: &Registration) -> bool {
         self.instance == other.instance
             && self.last_dirty_ms == other.last_dirty_ms
@@ -104,8 +104,8 @@ impl Registration {
             && (self.status, self.overridden) == (other.status, other.overridden)
     }
 
-    /// The status that the client registered with. `None` if its document came from another server with an override, for
-    /// then its status is that of the override.
+    /// The status that the client registered with. `None` if the document was replicated with an override,
+    /// which replaces the client's status.
     pub fn own_status(&self) -> Option<Status> {
         let declared = self.instance.declared();
         let is_own = declared.overridden_status == Status::Unknown
@@ -113,25 +113,26 @@ impl Registration {
         is_own.then_some(declared.status)
     }
 
-    /// Whether an override is in force that ends with this event.
+    /// Whether an override with this lifetime is active.
     pub fn override_ends_with(&self, end: OverrideEnd) -> bool {
         self.override_origin.as_ref().is_some_and(|origin| origin.ends_with == end)
     }
 
-    /// Whether an operator keeps it from being called: then neither the client nor its process changes the status.
+    /// Whether an operator override keeps the instance out of rotation, regardless of what the client or its
+    /// hooks report.
     ///
-    /// An operator's `UP` only replaces what the client says of itself. It must not bring calls to a process that says, or
-    /// whose hook says, that it cannot take them.
+    /// An operator's `UP` does not pin the status: it must not send traffic to a process that reports, itself
+    /// or through a hook, that it cannot serve.
     pub fn is_held(&self) -> bool {
         self.overridden != Some(Status::Up) && self.override_ends_with(OverrideEnd::Removal)
     }
 
-    /// The version that the client gave its document.
+    /// The `lastDirtyTimestamp` that the client sent.
     pub fn client_dirty_ms(&self) -> i64 {
         self.client_dirty_ms.unwrap_or(self.last_dirty_ms)
     }
 
-    /// The override as documents show it: `UNKNOWN` for none.
+    /// The override as serialized in documents: `UNKNOWN` for none.
     pub fn overridden_status(&self) -> Status {
         self.overridden.unwrap_or(Status::Unknown)
     }

@@ -1,4 +1,4 @@
-//! Exports the whole registry for snapshots and the stored state, and loads it again.
+//! Exports the registry for snapshots and the persisted state, and restores it.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use super::{
 use crate::cluster::StorageFormat;
 use crate::cluster::{ClusterId, ClusterIds};
 
-/// The content of a registry, in the order of its keys.
+/// The full contents of a registry, sorted by key.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Snapshot {
     pub now_ms: i64,
@@ -37,12 +37,12 @@ pub enum LoadError {
         "state hash mismatch (computed {found:016x}, expected {stored:016x}): some records are corrupt, missing or stale"
     )]
     HashMismatch { stored: u64, found: u64 },
-    #[error("the recent change {seq} names {key}, which is not in the registry")]
+    #[error("delta entry {seq} refers to {key}, which is not registered")]
     DanglingDelta { seq: u64, key: Key },
 }
 
 impl Snapshot {
-    /// Turns it into the state of another cluster, migrated to `format`.
+    /// Reassigns the snapshot to the cluster `id` and migrates it to `format`.
     pub fn belong_to(self, id: ClusterId, format: StorageFormat) -> Result<Self, LoadError> {
         let mut registry = Registry::from_snapshot(self)?;
         registry.raise_format(format);
@@ -52,8 +52,8 @@ impl Snapshot {
 
     /// Rehashes the records and compares the result with `state_hash`, without building the indexes.
     ///
-    /// A live registry updates its hash incrementally from cached document hashes, so only this check notices a
-    /// document that changed in memory.
+    /// A live registry updates its hash incrementally from cached document hashes, so only this check detects
+    /// a document that was corrupted in memory.
     pub fn verify_hash(&self) -> Result<(), LoadError> {
         let mut registry = Registry::without_instances(self);
         for (key, registration) in &self.registrations {
@@ -94,10 +94,7 @@ impl Registry {
         }
     }
 
-    /// Loads a registry, and checks by its hash that it is the one that was exported.
-    ///
-    /// # Errors
-    /// [`LoadError`] if records are missing, superfluous or changed.
+    /// Restores a registry and verifies its state hash, which detects missing, extra and corrupt records.
     pub fn from_snapshot(snapshot: Snapshot) -> Result<Self, LoadError> {
         let mut registry = Registry::without_instances(&snapshot);
         registry.put_all(snapshot.registrations);
@@ -147,7 +144,7 @@ impl Registry {
         if found == stored { Ok(()) } else { Err(LoadError::HashMismatch { stored, found }) }
     }
 
-    /// Fills a registry that has no instances.
+    /// Bulk-loads registrations into a registry that has none.
     fn put_all(&mut self, registrations: Vec<(Key, Arc<Registration>)>) {
         let entry = registrations.into_iter().map(|(key, registration)| {
             let entry = Entry::new(&key, registration);

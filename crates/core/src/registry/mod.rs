@@ -1,6 +1,6 @@
-//! The registry: instances, leases, recent changes, and the rules by which commands change them. It is pure: without
-//! I/O and with no clock but the log's, so that the same commands give the same state on every node and at every
-//! replay.
+//! The registry state machine: instances, leases, the delta, and the rules that commands follow. It is
+//! deterministic, with no I/O and no clock other than log time, so the same commands produce the same state
+//! on every node and in every replay.
 
 mod address;
 mod alert_record;
@@ -82,29 +82,29 @@ pub use state_hash::StateHash;
 pub use status::{Origin, Status, effective_status};
 pub use turnover::{Gone, Turnover, replaced_after_ms};
 
-/// Every instance, its lease, the recent changes, and which leases are kept beyond their duration.
+/// The replicated state: instances, leases, the delta, overrides, alerts and self-preservation.
 #[derive(Debug, Clone, Default)]
 pub struct Registry {
     instances: Instances,
     delta: Delta,
     kept_overrides: KeptOverrides,
     health: HealthState,
-    /// This and the next two are used only in format 6.
+    /// This field and the next two are used only in format 6.
     turnovers: BTreeMap<AppName, Turnover>,
-    /// The lost instances of all applications.
+    /// Total number of lost instances across all applications.
     gone_count: usize,
     known_troubles: KnownTroubles,
     self_preservation: BTreeMap<Scope, SelfPreservation>,
-    /// How far the replication to each Eureka server has come.
+    /// The replication checkpoint of each Eureka peer.
     peer_progress: PeerProgress,
-    /// The storage format that the cluster writes.
+    /// The cluster's active storage format.
     format: StorageFormat,
     cluster_ids: ClusterIds,
-    /// The author of the command that is being carried out. It is no part of the state.
+    /// The author of the command being applied. Not part of the replicated state.
     author: Author,
-    /// The log's clock, epoch milliseconds. Never goes backwards.
+    /// Log time in epoch milliseconds. Monotonic.
     now_ms: i64,
-    /// The source of everything that must be unique and ascending: lease and delta sequences.
+    /// The counter that issues unique, increasing lease and delta sequences.
     sequence: u64,
     hash: StateHash,
 }
@@ -114,21 +114,21 @@ impl Registry {
         self.instances.get(key).map(|entry| &entry.registration)
     }
 
-    /// All instances in the order of their applications' names and their ids.
+    /// All instances, sorted by application name and instance ID.
     pub fn registrations(&self) -> impl Iterator<Item = (Key, &Arc<Registration>)> {
         self.applications().flat_map(|(app, instances)| {
             instances.map(move |(id, registration)| (Key::new(app.clone(), id.clone()), registration))
         })
     }
 
-    /// The instances after a key in the same order. The key need not exist.
+    /// The instances that sort after `key`, which need not exist.
     pub fn registrations_after(&self, key: &Key) -> impl Iterator<Item = (Key, &Arc<Registration>)> {
         self.instances.after(key).flat_map(|(app, instances)| {
             instances.map(move |(id, entry)| (Key::new(app.clone(), id.clone()), &entry.registration))
         })
     }
 
-    /// All instances by application.
+    /// All instances, grouped by application.
     pub fn applications(
         &self,
     ) -> impl Iterator<Item = (&AppName, impl Iterator<Item = (&InstanceId, &Arc<Registration>)>)> {
@@ -136,7 +136,7 @@ impl Registry {
         applications.map(|(app, instances)| (app, instances.map(|(id, entry)| (id, &entry.registration))))
     }
 
-    /// The instances of one application in the order of their ids.
+    /// The instances of one application, sorted by ID.
     pub fn instances_of(&self, app: &AppName) -> impl Iterator<Item = (&InstanceId, &Arc<Registration>)> {
         self.instances.of(app).map(|(id, entry)| (id, &entry.registration))
     }
@@ -149,17 +149,17 @@ impl Registry {
         self.instances.len()
     }
 
-    /// The log's clock, epoch milliseconds.
+    /// Log time in epoch milliseconds.
     pub fn now_ms(&self) -> i64 {
         self.now_ms
     }
 
-    /// The last sequence that was used.
+    /// The most recently issued sequence number.
     pub fn sequence(&self) -> u64 {
         self.sequence
     }
 
-    /// The storage format that the cluster writes.
+    /// The cluster's active storage format.
     pub fn format(&self) -> StorageFormat {
         self.format
     }

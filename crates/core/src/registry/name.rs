@@ -1,11 +1,11 @@
-//! Names, which are checked once when they come in.
+//! Application names, instance IDs and keys, validated once on input.
 
 use std::borrow::{Borrow, Cow};
 use std::fmt;
 
 use arcstr::ArcStr;
 
-/// Longest name accepted, in bytes of UTF-8.
+/// Maximum name length in UTF-8 bytes.
 pub const MAX_NAME_BYTES: usize = 1024;
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -18,11 +18,8 @@ pub enum NameError {
     Nul { what: &'static str },
 }
 
-/// Checks the rules for all names: not empty, at most [`MAX_NAME_BYTES`] long, and without NUL, which separates names
-/// in stored keys.
-///
-/// # Errors
-/// [`NameError`], with the rule that the name breaks.
+/// Validates a name: it must be non-empty, at most [`MAX_NAME_BYTES`] long, and free of NUL, which is the
+/// separator in storage keys.
 pub fn check_name(what: &'static str, text: &str) -> Result<(), NameError> {
     if text.is_empty() {
         return Err(NameError::Empty { what });
@@ -36,17 +33,14 @@ pub fn check_name(what: &'static str, text: &str) -> Result<(), NameError> {
     Ok(())
 }
 
-/// An application's name: upper case, as the registry keeps and compares it.
+/// An application name, normalized to uppercase.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct AppName(ArcStr);
 
 impl AppName {
-    /// Upper-cases and checks a name.
-    ///
-    /// # Errors
-    /// [`NameError`] if it is empty, too long, or holds a NUL.
+    /// Uppercases and validates a name.
     pub fn parse(text: &str) -> Result<Self, NameError> {
-        // Most names were parsed before and are upper case already.
+        // Fast path: most names are already uppercase.
         let is_upper = text.bytes().all(|byte| byte.is_ascii() && !byte.is_ascii_lowercase());
         let upper = if is_upper { Cow::Borrowed(text) } else { Cow::Owned(text.to_uppercase()) };
         check_name("application name", &upper)?;
@@ -58,13 +52,11 @@ impl AppName {
     }
 }
 
-/// An instance's id within its application: case-sensitive, used verbatim.
+/// An instance ID, unique within its application. Case-sensitive and never normalized.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct InstanceId(ArcStr);
 
 impl InstanceId {
-    /// # Errors
-    /// [`NameError`] if it is empty, too long, or holds a NUL.
     pub fn parse(text: &str) -> Result<Self, NameError> {
         check_name("instance id", text)?;
         Ok(Self(text.into()))
@@ -97,7 +89,7 @@ macro_rules! text_like {
 text_like!(AppName);
 text_like!(InstanceId);
 
-/// The key of an instance and its lease: the application, and the id in it.
+/// Identifies an instance and its lease.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Key {
     pub app: AppName,

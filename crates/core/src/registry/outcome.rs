@@ -4,26 +4,27 @@ use std::sync::Arc;
 
 use super::lease::Registration;
 
-/// The most bytes of instances in the outcomes of one log entry. A batch can name a large instance many times.
+/// Limit on the total size of conflict documents per log entry. One batch can hit a large instance
+/// repeatedly.
 pub const MAX_CONFLICT_BYTES: usize = 4 << 20;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Outcome {
     Done,
-    /// There is no such lease, or its client has to register again.
+    /// The lease does not exist, or the client must register again.
     NotFound,
-    /// The registry has a newer document than the replicating server: this one, or `None` if the answer had no room
-    /// for it.
+    /// The write conflicts with the stored registration, which is usually newer than the replicating
+    /// server's. Carries the stored one unless it was omitted, for example to bound the response size.
     Conflict(Option<Arc<Registration>>),
-    /// The instance would have grown beyond [`super::MAX_INSTANCE_BYTES`].
+    /// The instance would exceed [`super::MAX_INSTANCE_BYTES`].
     TooLarge,
-    /// There are [`super::MAX_KEPT_OVERRIDES`] already.
+    /// The operator override limit ([`super::MAX_OPERATOR_OVERRIDES`]) is reached.
     TooManyOverrides,
-    /// The number of leases that ended.
+    /// The number of leases evicted.
     Expired(u32),
 }
 
-/// Leaves out the documents of conflicts beyond [`MAX_CONFLICT_BYTES`]. Clients can fetch those one by one.
+/// Omits conflict documents beyond [`MAX_CONFLICT_BYTES`]. Clients can fetch those individually.
 pub fn bound_conflicts(outcomes: &mut [Outcome]) {
     let mut carried_bytes = 0;
     for outcome in outcomes {

@@ -1,15 +1,15 @@
-//! Overrides of an instance's status: who sets them, and what ends them.
+//! Status overrides: their sources, lifetimes and precedence.
 //!
-//! | who | sends | the override lasts until |
+//! | source | set by | lasts until |
 //! | --- | --- | --- |
-//! | an operator | a status that is to stay | somebody removes it |
-//! | the process or its hook | a status, by Eureka's request | the process ends |
+//! | an operator | a persistent status request | it is removed |
+//! | the process or its hook | Eureka's status endpoint | the process exits |
 //! | the client | an override in its document | its next registration |
 //!
-//! An operator's override comes first, except that an `UP` replaces only what the client says of itself. Without an override,
-//! readers see the status of the client's last registration.
+//! An operator override takes precedence, except that an operator's `UP` does not block other overrides.
+//! Without an override, readers see the status from the client's latest registration.
 //!
-//! Clusters that write a format before [`StorageFormat::LAST_WORD`] have Eureka's rules.
+//! Formats before [`StorageFormat::STATUS_PRECEDENCE`] use Eureka's rules instead.
 
 use std::sync::Arc;
 
@@ -23,12 +23,12 @@ use super::{Cause, Change, Outcome, Registry};
 use crate::cluster::StorageFormat;
 
 impl Registry {
-    /// Whether the last word on an instance counts, and not Eureka's rules.
+    /// Whether the precedence rules above apply instead of Eureka's.
     pub(super) fn has_last_word(&self) -> bool {
         self.format >= StorageFormat::LAST_WORD
     }
 
-    /// The origin of an override that the present command sets.
+    /// The origin to record for an override set by the current command. `None` if the format has no authors.
     pub(super) fn override_origin(&self, ends_with: OverrideEnd) -> Option<Arc<OverrideOrigin>> {
         let is_kept = self.format >= StorageFormat::NAMES_AUTHORS;
         let ends_with = if self.has_last_word() { ends_with } else { OverrideEnd::default() };
@@ -41,7 +41,7 @@ impl Registry {
         is_kept.then(|| Arc::new(origin()))
     }
 
-    /// Overrides the status of an instance. With `until_removed` it is an operator who does.
+    /// Overrides the status of an instance. `until_removed` makes it an operator override.
     pub fn set_status(
         &mut self,
         key: &Key,
@@ -76,7 +76,7 @@ impl Registry {
         )
     }
 
-    /// Does nothing unless the override has expired: an operator may have replaced it after the leader's check.
+    /// A no-op unless the override has expired: an operator may have replaced it since the leader's check.
     pub fn expire_override(&mut self, key: &Key, changes: &mut Vec<Change>) -> Outcome {
         if !self.kept_overrides.get(key).is_some_and(|kept| kept.is_expired(self.now_ms)) {
             return Outcome::NotFound;
@@ -118,13 +118,14 @@ impl Registry {
             return Outcome::Conflict(None);
         }
         let differs = existing.status != status;
-        // The client may say `UP` next, and a process that is about to stop must not get calls then.
+        // Record the override even if the status matches: the client may report `UP` next, and a process that
+        // is shutting down must not receive traffic.
         let is_new_word = self.has_last_word()
             && status != Status::Up
             && (existing.overridden != Some(status)
                 || existing.override_ends_with(OverrideEnd::Registration));
         let is_set = is_operator || (differs || is_new_word) && !existing.is_held();
-        // Else only its author and its end are new, which documents do not show.
+        // Otherwise only the author and lifetime change, and documents include neither.
         let is_visible = is_set && (differs || existing.overridden != Some(status));
         let now_ms = self.now_ms;
         let cause = Cause::StatusSet(origin);
@@ -149,9 +150,10 @@ impl Registry {
         Outcome::Done
     }
 
-    /// Removes the override of an instance. `status` applies only if the client never reported a status of its own.
+    /// Removes an instance's override. `status` applies only if the client's own status is not known.
     ///
-    /// A peer also replicates this when a drained instance restarts, so a replicated request leaves an operator override alone.
+    /// Peers also replicate this when a drained instance restarts, so a replicated request does not remove an
+    /// operator override.
     pub fn remove_status(
         &mut self,
         key: &Key,
@@ -178,7 +180,7 @@ impl Registry {
         } else {
             status
         };
-        // An instance may have a status that is neither its own nor an override, from a format with other rules.
+        // An older format's rules can leave a status that is neither the client's nor an override.
         let is_astray = self.has_last_word() && shown.is_some_and(|shown| shown != existing.status);
         let is_spared = spares_operator && existing.override_ends_with(OverrideEnd::Removal);
         let is_changed = (existing.overridden.is_some() || is_astray) && !is_spared;
@@ -199,8 +201,9 @@ impl Registry {
         Outcome::Done
     }
 
-    /// Has the client's next registration end the status `OUT_OF_SERVICE`. Returns `NotFound` if the instance does not have
-    /// it any more, and `Conflict` if an operator keeps the next process from being called.
+    /// Marks a drain as finished, so that the client's next registration clears `OUT_OF_SERVICE`. Returns
+    /// `NotFound` if the instance is no longer out of service, and `Conflict` if an operator override would
+    /// keep the next process out of rotation.
     pub fn finish_drain(&mut self, key: &Key, changes: &mut Vec<Change>) -> Outcome {
         let out_of_service = Status::OutOfService;
         let is_out = |existing: &Arc<Registration>| {
@@ -219,7 +222,7 @@ impl Registry {
 }
 
 impl Registration {
-    /// Whether an import may change the status: nobody else registered the instance, and no operator overrode it.
+    /// Whether an import may change the status: the import owns the lease and there is no operator override.
     fn is_imports_alone(&self) -> bool {
         !self.is_protected_from(Origin::Import) && !self.override_ends_with(OverrideEnd::Removal)
     }

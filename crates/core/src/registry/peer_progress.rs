@@ -1,18 +1,18 @@
-//! How far the replication to other Eureka servers has come. It is part of the replicated state, so that a new leader
-//! continues where the last one stopped.
+//! Checkpoints for replication to Eureka peers. They are part of the replicated state, so a new leader
+//! resumes where the previous one stopped.
 
 use std::collections::BTreeMap;
 
 use super::{Outcome, Registry};
 
-/// Most Eureka servers that a cluster replicates to.
+/// Maximum number of Eureka servers that a cluster replicates to.
 pub const MAX_EUREKA_PEERS: usize = 16;
 
-/// The names of webhooks in the progress begin with this.
+/// Key prefix of webhook checkpoints in [`PeerProgress`].
 pub const WEBHOOK_PROGRESS: &str = "webhook ";
 
-/// By the URL of each Eureka server (without credentials): the time, in epoch milliseconds of the log's clock, up to
-/// which it has received all changes by clients. Webhooks are among them, by names of their own.
+/// Maps each Eureka server's URL (without credentials) to the log time, in epoch milliseconds, up to which it
+/// has received all client changes. Also holds webhook checkpoints, under prefixed keys.
 pub type PeerProgress = BTreeMap<Box<str>, i64>;
 
 impl Registry {
@@ -20,7 +20,7 @@ impl Registry {
         &self.peer_progress
     }
 
-    /// Replaces all progress. Servers that are not named are forgotten.
+    /// Replaces all checkpoints, dropping those of peers that are not listed.
     pub fn set_peer_progress(&mut self, progress: PeerProgress) -> Outcome {
         self.peer_progress = progress;
         while self.peer_progress.len() > MAX_EUREKA_PEERS {

@@ -1,18 +1,15 @@
-//! The fields of an encoded message as bytes, whether this program knows them or not.
+//! Splits a protobuf message into raw fields, including those unknown to this version.
 
-// Hidden in prost's documentation, but public for the code that it generates.
+// These are `#[doc(hidden)]` in prost, but public because its generated code uses them.
 use prost::encoding::{DecodeContext, decode_key, skip_field};
 
 pub struct RawField<'m> {
     pub number: u32,
-    /// The field with its key: the bytes of all fields together are the message.
+    /// The encoded field including its tag, so concatenating all fields reproduces the message.
     pub bytes: &'m [u8],
 }
 
-/// Splits a message into its fields, in their order.
-///
-/// # Errors
-/// [`prost::DecodeError`] if these are not the bytes of a message.
+/// Splits a message into its fields, in wire order.
 pub fn raw_fields(mut message: &[u8]) -> Result<Vec<RawField<'_>>, prost::DecodeError> {
     let mut fields = Vec::new();
     while !message.is_empty() {

@@ -1,4 +1,4 @@
-//! Registrations, and new metadata, which register an instance again.
+//! Instance registration, and metadata updates, which re-register the instance.
 
 use std::sync::Arc;
 
@@ -12,19 +12,19 @@ use super::status::{Origin, Status, effective_status};
 use super::{Cause, Change, Outcome, Registry};
 use crate::cluster::StorageFormat;
 
-/// A document that is to be registered. The values beside it may differ from those in the document.
+/// A document to register. The other fields take precedence over the values in the document.
 struct NewRegistration {
     instance: EncodedInstance,
     status: Status,
     overridden_status: Status,
     reported: Option<Status>,
-    /// Whether it is the client's word on its instance, and not a copy of the present registration.
+    /// Whether the client sent this document, as opposed to a peer, an import or an internal re-registration.
     is_clients_word: bool,
     last_dirty_ms: i64,
     client_dirty_ms: Option<i64>,
     lost_address: bool,
     duration_secs: u32,
-    /// `None`: the sender owns the lease.
+    /// `None` derives the owner from the request's origin.
     owner: Option<LeaseOwner>,
 }
 
@@ -51,15 +51,15 @@ impl Registry {
             && origin == Origin::Client
             && self.trusts_clients()
         {
-            // A renewal is compared with what the client said, so that it finds out when an older registration of its own
-            // has overtaken the newer one.
+            // Compare renewals against the client's own timestamp, so that the client re-registers if an
+            // older registration was reordered after a newer one.
             client_dirty_ms = self.has_last_word().then_some(last_dirty_ms);
             last_dirty_ms = after(existing.last_dirty_ms);
             newer = None;
         }
         let new = match newer {
             Some(existing) => {
-                // An outdated registration from a peer only renews.
+                // A stale registration from a peer only renews the lease.
                 let owner = (origin != Origin::Client).then_some(existing.lease.owner);
                 NewRegistration { duration_secs, owner, ..registered_again(existing) }
             }
@@ -100,7 +100,7 @@ impl Registry {
         let existing = self.get(&key).cloned();
         let drained = existing.as_ref().is_some_and(|existing| existing.drained);
         let ends_drain = drained && new.is_clients_word;
-        // The override that the drain set must not apply to the next process with this id.
+        // The drain's override must not carry over to the next process with this ID.
         let shown = existing.as_ref().filter(|_| !ends_drain);
         let in_force = self.override_of(&key, &new, shown.map(Arc::as_ref));
         let (overridden, override_origin) = in_force.map_or((None, None), |(status, by)| (Some(status), by));
@@ -112,7 +112,7 @@ impl Registry {
         });
         let now_ms = self.now_ms;
         let renew_seq = self.next_sequence();
-        // Its bytes are in memory once, also while the history has the registration that this one replaces.
+        // Reuse the allocation of an unchanged document, since the history retains the previous registration.
         let instance = match &existing {
             Some(existing) if existing.instance == new.instance => existing.instance.clone(),
             _ => new.instance,
@@ -145,7 +145,7 @@ impl Registry {
         };
         registration.stamp_service_up(now_ms);
         let cause = Cause::Registered(origin);
-        // Several Eureka servers may replicate the same registration, each more than once: readers see it once.
+        // Several Eureka servers may replicate the same registration repeatedly. Do not expose duplicates.
         if origin != Origin::Client
             && existing.as_ref().is_some_and(|existing| existing.differs_only_in_times(&registration))
         {
@@ -159,7 +159,8 @@ impl Registry {
         self.put(key, Arc::new(registration), cause, changes);
     }
 
-    /// The override of a new registration; `existing` is the one that it replaces, unless its override ends with that.
+    /// Resolves the override for a new registration. `existing` is the one being replaced, or `None` if its
+    /// drain has just ended.
     fn override_of(
         &self,
         key: &Key,
@@ -181,7 +182,7 @@ impl Registry {
         present.or_else(kept).or_else(asked)
     }
 
-    /// The takeover rule, kept only to replay formats 5 and 6: flags the previous holder of a new registration's address.
+    /// Address takeover, retained only to replay formats 5 and 6: flags the previous holder of the address.
     fn take_address(
         &mut self,
         key: &Key,
@@ -198,7 +199,7 @@ impl Registry {
         for place in new.instance.places() {
             let rivals = self.instances.rivals(place).into_iter();
             let mut rivals = rivals.filter(|(other, entry)| other != key && !entry.registration.lost_address);
-            // If two have it and go on renewing, they share it, behind a proxy for example.
+            // If two instances are still renewing at this address, it is shared, for example by a proxy.
             let (Some((other, entry)), None) = (rivals.next(), rivals.next()) else {
                 continue;
             };
@@ -211,13 +212,13 @@ impl Registry {
     }
 }
 
-/// The timestamp for a document that replaces one with a later timestamp than its own. Eureka servers keep the document
-/// with the latest timestamp, so that they accept this one too.
+/// The timestamp for a document that replaces a newer one. Eureka servers keep the document with the latest
+/// timestamp, so it must be later than the one it replaces.
 fn after(last_dirty_ms: i64) -> i64 {
     if last_dirty_ms < LATEST_DIRTY_MS { last_dirty_ms + 1 } else { last_dirty_ms }
 }
 
-/// An existing instance to be registered again, with the status that readers see now.
+/// Builds a re-registration of an existing instance with its currently visible status.
 fn registered_again(existing: &Registration) -> NewRegistration {
     NewRegistration {
         instance: existing.instance.clone(),
@@ -234,9 +235,10 @@ fn registered_again(existing: &Registration) -> NewRegistration {
 }
 
 impl Registration {
-    /// Whether both belong to one process, which may register with several names at the same port.
+    /// Whether both come from one process, which may register under several names on the same port.
     fn is_same_process(&self, new: &Registration, now_ms: i64) -> bool {
-        /// A process registers its names one after the other; another process takes longer to start.
+        /// One process registers its names back to back, whereas a replacement takes longer than this to
+        /// start.
         const TOGETHER_MS: i64 = 10_000;
         now_ms.saturating_sub(self.lease.registered_ms) < TOGETHER_MS
             && self.instance.host_name() == new.instance.host_name()

@@ -1,15 +1,15 @@
-//! Self-preservation: leases that are kept beyond their duration, because so many fell silent together
-//! that the fault is likelier to be the network's than theirs.
+//! Self-preservation: when many instances miss heartbeats at the same time, a network fault is the likelier
+//! cause, so their leases are held instead of expired.
 //!
-//! This file has only the replicated record of what is in force, which every node can show. The leader's lessor
-//! decides when it begins and ends, because only the leader knows the deadlines.
+//! This module holds only the replicated record, which any node can report. The leader's lessor decides when
+//! to activate and deactivate it, because only the leader tracks deadlines.
 
 use std::fmt;
 
 use super::state_hash::self_preservation_hash;
 use super::{AppName, Change, Key, LaneApp, LaneName, Outcome, Registration, Registry};
 
-/// The leases that self-preservation keeps.
+/// The set of leases that self-preservation applies to.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Scope {
     /// All leases except those in lanes and those of other sites.
@@ -20,8 +20,8 @@ pub enum Scope {
 }
 
 impl Scope {
-    /// The cluster or site that a lease counts toward. `None` for a lease that its own client renews in a lane: developers'
-    /// laptops go offline together every evening.
+    /// The cluster or site that a lease counts toward. `None` for a lease that a local client renews in a
+    /// lane, because developer laptops all go offline every evening.
     pub fn enclosing(app: &AppName, registration: &Registration) -> Option<Self> {
         match LaneApp::of(app, &registration.instance) {
             None => Some(Scope::Cluster),
@@ -59,30 +59,30 @@ impl fmt::Display for Scope {
     }
 }
 
-/// The number of silent leases in a scope: those that expired or are about to.
+/// How many of a scope's leases are overdue, meaning past or close to their deadline.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Silence {
     pub silent: u32,
     pub leases: u32,
 }
 
-/// Self-preservation in force in a scope.
+/// The record of active self-preservation in a scope.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SelfPreservation {
-    /// Epoch milliseconds of the log's clock.
+    /// Log time in epoch milliseconds.
     pub since_ms: i64,
-    /// The figures that the leader last recorded.
+    /// The counts that the leader last recorded.
     pub silence: Silence,
 }
 
 impl Registry {
-    /// The self-preservation in force, in the order of the scopes.
+    /// The scopes in which self-preservation is active, in sorted order.
     pub fn self_preservation(&self) -> impl Iterator<Item = (&Scope, &SelfPreservation)> {
         self.self_preservation.iter()
     }
 
-    /// The leases of a scope whose duration is over at `now_ms`, epoch milliseconds. This is an estimate for display:
-    /// the leader counts from its own clock and from the beginning of its term.
+    /// The leases in a scope that are past their duration at `now_ms` (epoch milliseconds). Only an estimate
+    /// for display: the leader uses its own clock and restarts all leases at the start of its term.
     pub fn overdue(&self, scope: &Scope, now_ms: i64) -> impl Iterator<Item = Key> {
         let of_scope = |app: &AppName| scope.application().is_none_or(|of| of == app);
         let applications = self.instances.applications().filter(move |(app, _)| of_scope(app));
@@ -90,7 +90,7 @@ impl Registry {
             let overdue = instances.filter(move |(_, entry)| {
                 let registration = &entry.registration;
                 let is_past = |ms: u64| registration.lease.renewed_ms.saturating_add_unsigned(ms) < now_ms;
-                // The first test spares most leases the decoding that the others need.
+                // The cheap check comes first, so most leases skip the decoding that the other two need.
                 is_past(registration.lease.duration_ms)
                     && is_past(registration.lease_terms().effective_ms())
                     && scope.contains(app, registration)
@@ -99,7 +99,7 @@ impl Registry {
         })
     }
 
-    /// Begins self-preservation in a scope, updates its figures, or ends it (`None`).
+    /// Activates self-preservation in a scope, updates its statistics, or deactivates it (`None`).
     pub fn set_self_preservation(
         &mut self,
         scope: Scope,

@@ -1,8 +1,8 @@
-//! A hash of the whole registry that costs what a change costs.
+//! An incrementally maintained hash of the whole registry.
 //!
-//! The sum of a hash for each part (an instance, a delta entry, the clock): a change takes the old
-//! part's hash away and adds the new one's. Equal states have equal hashes, whatever order they
-//! were reached in; stored beside the state, it finds damage and stale records when that is loaded.
+//! It is the wrapping sum of one hash per component (an instance, a delta entry, the clock), so an update
+//! subtracts the old component's hash and adds the new one. Equal states hash equally regardless of how they
+//! were reached. The hash is persisted with the state to detect corrupt or stale records on load.
 
 use prost::Message;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
@@ -39,7 +39,7 @@ impl StateHash {
     }
 }
 
-/// The hash of an instance under its key, by way of its document's ([`document_hash`]).
+/// Hashes a registration. `document` is its [`document_hash`], which covers the key.
 pub(super) fn registration_hash(document: u64, registration: &Registration) -> u64 {
     let lease = &registration.lease;
     let action = match registration.action {
@@ -73,7 +73,7 @@ pub(super) fn registration_hash(document: u64, registration: &Registration) -> u
             lease.renew_seq,
         ],
     );
-    // States of older formats have neither of these, and keep their hash.
+    // Older formats have neither field, and their hashes must not change.
     let hash = registration.client_dirty_ms.map_or(hash, |ms| words_hash(hash, [ms.cast_unsigned()]));
     registration.override_origin.as_ref().map_or(hash, |origin| override_origin_hash(hash, origin))
 }
@@ -81,7 +81,7 @@ pub(super) fn registration_hash(document: u64, registration: &Registration) -> u
 fn override_origin_hash(seed: u64, origin: &OverrideOrigin) -> u64 {
     let OverrideOrigin { since_ms, author, ends_with, expires_ms } = origin;
     let texts = [&author.who, &author.reason].map(|text| xxh3_64(text.as_bytes()));
-    // Nothing for the only end that overrides of older formats have.
+    // Adds 0 for the default lifetime, the only one in older formats, so their hashes do not change.
     let hash =
         words_hash(seed, [since_ms.cast_unsigned(), texts[0], texts[1]]).wrapping_add(*ends_with as u64);
     expires_ms.map_or(hash, |ms| words_hash(hash, [ms.cast_unsigned()]))
@@ -99,15 +99,15 @@ pub(super) fn kept_override_hash(key: &Key, KeptOverride { status, origin }: &Ke
     override_origin_hash(words_hash(key_hash(key), [*status as u64 + 1]), origin)
 }
 
-/// The hash of an entry of the delta; `deleted` is that of the instance it has the last of
-/// ([`registration_hash`]), 0 if that is still in the registry.
+/// Hashes a delta entry. `deleted` is the [`registration_hash`] of a removed instance, or 0 if the instance
+/// is still registered.
 pub(super) fn delta_entry_hash(seq: u64, entry: &DeltaEntry, deleted: u64) -> u64 {
     words_hash(key_hash(&entry.key), [seq, entry.at_ms as u64, deleted])
 }
 
 pub(super) fn self_preservation_hash(scope: &Scope, in_force: &SelfPreservation) -> u64 {
     let SelfPreservation { since_ms, silence } = in_force;
-    // No application has the empty name.
+    // Application names are never empty, so this cannot collide.
     let app = scope.application().map_or("", |app| app.as_str());
     let words = [since_ms.cast_unsigned(), silence.silent.into(), silence.leases.into()];
     let site = scope.site().map_or(0, |site| xxh3_64_with_seed(site.as_str().as_bytes(), 5));
@@ -120,7 +120,7 @@ pub(super) fn gone_hash(id: &InstanceId, Gone { zone, silent_since_ms, ended_ms 
     words_hash(xxh3_64(id.as_str().as_bytes()), words)
 }
 
-/// `gone` is the sum of the hashes of its lost instances, `came` how many new ones each second had.
+/// `lost` is the sum of the lost instances' hashes; `arrivals` yields the number of new instances per second.
 pub(super) fn turnover_hash(app: &AppName, gone: u64, came: impl Iterator<Item = (i64, u32)>) -> u64 {
     let hash = words_hash(xxh3_64_with_seed(app.as_str().as_bytes(), 3), [gone]);
     came.fold(hash, |hash, (second, instances)| words_hash(hash, [second.cast_unsigned(), instances.into()]))
@@ -142,7 +142,7 @@ pub(super) fn clock_hash(now_ms: i64, sequence: u64) -> u64 {
     words_hash(0, [now_ms as u64, sequence])
 }
 
-/// Nothing for the first format: states were hashed before there was another.
+/// 0 for the first format, whose state hashes predate format numbers.
 pub(super) fn format_hash(format: StorageFormat) -> u64 {
     match format {
         StorageFormat::FIRST => 0,
@@ -156,7 +156,7 @@ pub(super) fn peer_progress_hash(progress: &PeerProgress) -> u64 {
     parts.fold(0, u64::wrapping_add)
 }
 
-/// Nothing without an id, as it was before there were ids.
+/// 0 without an ID, to match state hashes that predate cluster IDs.
 pub(super) fn cluster_ids_hash(ids: &ClusterIds) -> u64 {
     let bytes: Vec<u8> = ids.iter().flat_map(ClusterId::to_bytes).collect();
     if bytes.is_empty() { 0 } else { xxh3_64_with_seed(&bytes, 2) }
@@ -171,7 +171,7 @@ fn words_hash<const N: usize>(seed: u64, words: [u64; N]) -> u64 {
     xxh3_64_with_seed(bytes.as_flattened(), seed)
 }
 
-/// The hash of an instance's document and the key it is kept under.
+/// Hashes an instance's document together with its key.
 pub(super) fn document_hash(key: &Key, instance: &EncodedInstance) -> u64 {
     xxh3_64_with_seed(instance.bytes(), key_hash(key))
 }

@@ -1,9 +1,9 @@
-//! An instance's status, and the rules that choose between the client's status and an operator's override
-//! (eureka-core's `InstanceStatusOverrideRule` chain).
+//! Instance statuses, and the rules that choose between the client's status and an override (eureka-core's
+//! `InstanceStatusOverrideRule` chain).
 
 use std::fmt;
 
-/// The five statuses of Eureka's protocol, in ascending order of their names.
+/// The five statuses in Eureka's protocol, in alphabetical order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Status {
     Down,
@@ -17,7 +17,7 @@ impl Status {
     pub const ALL: [Status; 5] =
         [Status::Down, Status::OutOfService, Status::Starting, Status::Unknown, Status::Up];
 
-    /// The spelling in documents and requests.
+    /// The wire representation.
     pub const fn as_str(self) -> &'static str {
         match self {
             Status::Down => "DOWN",
@@ -28,7 +28,7 @@ impl Status {
         }
     }
 
-    /// The status with exactly this spelling.
+    /// Parses the wire representation, case-sensitively.
     pub fn from_exact(text: &str) -> Option<Self> {
         Status::ALL.into_iter().find(|status| status.as_str() == text)
     }
@@ -44,16 +44,16 @@ impl fmt::Display for Status {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Origin {
     Client,
-    /// Another Eureka server, which replicates a request of its client.
+    /// Another Eureka server replicating a request from one of its clients.
     Replication,
-    /// An import from another registry. It does not change what clients or Eureka servers registered.
+    /// An import from another registry. It never modifies instances registered by clients or Eureka peers.
     Import,
 }
 
-/// The status that readers see. The first rule that matches decides.
+/// Computes the status that readers see. The first matching rule wins.
 ///
-/// `declared` is the status in the instance's document, `overridden` the override in force, and `existing` the status
-/// of the lease that was there before, if any.
+/// `declared` is the status in the instance's document, `overridden` is the active override, and `existing`
+/// is the status of the previous lease, if any.
 pub fn effective_status(
     declared: Status,
     overridden: Option<Status>,

@@ -1,7 +1,7 @@
-//! Kept only to replay format 6; `app_history` replaces it.
+//! Instance churn tracking, retained only to replay format 6. `app_history` supersedes it.
 //!
-//! The instances that applications lost: their leases ended without a cancellation, and nobody took their place. Each is remembered until
-//! it is back, a new instance replaces it, or somebody says that it is gone for good.
+//! An instance is lost if its lease expired without a deregistration and no new instance replaced it. It
+//! stays on record until it returns, is replaced, or is cleared by an operator.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -14,42 +14,43 @@ use super::status::Status;
 use super::{Cause, Change, Outcome, Registry};
 use crate::cluster::StorageFormat;
 
-/// More lost instances are not remembered, in all applications together.
+/// Maximum number of lost instances tracked across all applications.
 pub const MAX_GONE: usize = 10_000;
-/// A replacement may have started so long before the last sign of life of the instance that it replaces: many deployments stop the old
-/// instances only when the new ones are ready.
+/// How long before an instance's last heartbeat its replacement may have started. Rolling deployments stop
+/// old instances only after the new ones are ready.
 const OVERLAP_MS: i64 = 90_000;
-/// Instances that start within this time start together, and none of them replaces another.
+/// Instances that start within this window of each other do not count as replacing one another.
 const TOGETHER_MS: i64 = 30_000;
-/// Silent leases end within this time, however long self-preservation keeps them. Older instances replace nobody.
+/// How long a new instance can count as a replacement. Overdue leases expire within this time, even under
+/// self-preservation.
 const NEW_FOR_SECS: i64 = 3600;
 const MOST_MOMENTS: usize = 60;
-/// Among so many lost instances one of the same zone is looked for, which a new instance replaces.
+/// Maximum number of lost instances to scan for one in the new instance's zone.
 const MOST_COMPARED: usize = 100;
 
-/// An instance that is gone without a cancellation.
+/// An instance whose lease expired without a deregistration.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Gone {
     pub zone: Option<Box<str>>,
-    /// Its last sign of life, in epoch milliseconds of the log's clock.
+    /// Log time in epoch milliseconds.
     pub silent_since_ms: i64,
-    /// The end of its lease.
     pub ended_ms: i64,
 }
 
-/// The lost instances of an application, and its new ones.
+/// An application's lost instances and recent arrivals.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Turnover {
     gone: BTreeMap<InstanceId, Gone>,
-    /// The sum of the hashes of `gone`.
+    /// The sum of the hashes of the entries in `lost`.
     gone_hash: u64,
-    /// How many instances came in each second that have not replaced anybody.
+    /// New instances that have not yet replaced another, counted by the second of their arrival.
     came: BTreeMap<i64, u32>,
 }
 
-/// The time after which the replacement of an instance has started: it was first `UP` at `up_ms`, and last heard of at `heard_ms`.
+/// The time after which a new instance counts as the replacement of one that was first `UP` at `up_ms` and
+/// last renewed at `last_heartbeat_ms`.
 pub fn replaced_after_ms(up_ms: i64, heard_ms: i64) -> i64 {
-    // Instances that were started minutes ago were started together, not to replace each other.
+    // Instances that started only minutes ago belong to one rollout and do not replace each other.
     let is_settled = heard_ms.saturating_sub(up_ms) >= 2 * OVERLAP_MS;
     let overlap_ms = if is_settled { OVERLAP_MS } else { 0 };
     heard_ms.saturating_sub(overlap_ms).max(up_ms.saturating_add(TOGETHER_MS))
@@ -60,30 +61,30 @@ fn seconds(ms: i64) -> i64 {
 }
 
 impl Turnover {
-    /// Puts it together from its records.
+    /// Rebuilds the churn record from its stored parts.
     pub fn of(gone: impl IntoIterator<Item = (InstanceId, Gone)>, came: BTreeMap<i64, u32>) -> Self {
         let mut turnover = Self { came, ..Self::default() };
         gone.into_iter().for_each(|(id, gone)| turnover.lose(id, gone));
         turnover
     }
 
-    /// The lost instances in the order of their ids.
+    /// The lost instances, sorted by ID.
     pub fn gone(&self) -> impl ExactSizeIterator<Item = (&InstanceId, &Gone)> {
         self.gone.iter()
     }
 
-    /// How many new instances came in each second, in the order of time.
+    /// `(second, count)` pairs of new instances, oldest first.
     pub fn came(&self) -> impl Iterator<Item = (i64, u32)> {
         self.came.iter().map(|(second, instances)| (*second, *instances))
     }
 
-    /// How many instances have started after this time, and may replace others.
+    /// The number of potential replacements that started after `ms`.
     pub fn came_after(&self, ms: i64) -> u32 {
         let later = self.came.range((Bound::Excluded(seconds(ms)), Bound::Unbounded));
         later.map(|(_, instances)| *instances).sum()
     }
 
-    /// Nothing for an empty one, which is not kept.
+    /// 0 for an empty record, since those are not stored.
     pub(super) fn hash(&self, app: &AppName) -> u64 {
         if self.is_empty() { 0 } else { turnover_hash(app, self.gone_hash, self.came()) }
     }
@@ -103,7 +104,7 @@ impl Turnover {
         true
     }
 
-    /// The lost instance whose place a new one takes: one of the same zone if there is any.
+    /// Picks the lost instance that a new one replaces, preferring one in the same zone.
     fn replaced_by(&self, zone: Option<&str>) -> Option<InstanceId> {
         let same = self.gone.iter().take(MOST_COMPARED).find(|(_, gone)| gone.zone.as_deref() == zone);
         same.or_else(|| self.gone.first_key_value()).map(|(id, _)| id.clone())
@@ -118,7 +119,7 @@ impl Turnover {
         }
     }
 
-    /// Takes one of the instances that came in these seconds, the last one first.
+    /// Consumes the latest arrival in this range of seconds. Returns false if there is none.
     fn take_new(&mut self, seconds: (Bound<i64>, Bound<i64>)) -> bool {
         let Some((second, instances)) = self.came.range_mut(seconds).next_back() else { return false };
         *instances -= 1;
@@ -129,9 +130,9 @@ impl Turnover {
         true
     }
 
-    /// An instance has left. Returns whether a new one has taken its place.
+    /// Consumes an arrival as the replacement of a departed instance. Returns whether there was one.
     fn is_replaced(&mut self, former: &Registration, heard_ms: i64) -> bool {
-        // It replaces nobody any more.
+        // The departed instance can no longer count as a replacement itself.
         let own = Bound::Included(seconds(former.lease.registered_ms));
         self.take_new((own, own));
         let after = replaced_after_ms(former.lease.service_up_ms, heard_ms);
@@ -140,18 +141,18 @@ impl Turnover {
 }
 
 impl Registry {
-    /// The applications that lost instances or have new ones, in the order of their names.
+    /// The applications with lost instances or recent arrivals, sorted by name.
     pub fn turnovers(&self) -> impl ExactSizeIterator<Item = (&AppName, &Turnover)> {
         self.turnovers.iter()
     }
 
-    /// An application with its turnover, which is empty if nothing is known.
+    /// An application and its churn record, which is empty if it has none.
     pub fn turnover(&self, app: AppName) -> (AppName, Turnover) {
         let turnover = self.turnovers.get(&app).cloned().unwrap_or_default();
         (app, turnover)
     }
 
-    /// Forgets an instance that is gone for good.
+    /// Drops the record of a lost instance that is not expected to return.
     pub fn forget_gone(&mut self, key: &Key, changes: &mut Vec<Change>) -> Outcome {
         let is_gone =
             self.turnovers.get(&key.app).is_some_and(|turnover| turnover.gone.contains_key(&key.id));
@@ -164,13 +165,14 @@ impl Registry {
         Outcome::Done
     }
 
-    /// Whether somebody may miss the instance. Laptops come and go, so those in lanes are not missed.
+    /// Whether churn is tracked for this instance. Lane instances, typically laptops, are ephemeral and
+    /// exempt.
     fn is_followed(&self, key: &Key, registration: &Registration) -> bool {
         self.format == StorageFormat::REMEMBERS_LOSSES
             && LaneApp::of(&key.app, &registration.instance).is_none()
     }
 
-    /// Notes that an instance is registered that was not there.
+    /// Records the registration of a new instance.
     pub(super) fn note_arrival(&mut self, key: &Key, new: &Registration, changes: &mut Vec<Change>) {
         if !self.is_followed(key, new) {
             return;
@@ -186,7 +188,7 @@ impl Registry {
         });
     }
 
-    /// Notes that an instance is not registered any more.
+    /// Records the removal of an instance.
     pub(super) fn note_departure(
         &mut self,
         key: &Key,
@@ -197,7 +199,7 @@ impl Registry {
         if !self.is_followed(key, former) {
             return;
         }
-        // Nobody misses an instance that never worked, or was taken out of service.
+        // An instance that was never `UP` or was out of service does not count as lost.
         let is_missed = cause == Cause::Expired
             && former.lease.service_up_ms > 0
             && former.status != Status::OutOfService
@@ -213,7 +215,7 @@ impl Registry {
     }
 
     fn turn_over(&mut self, app: &AppName, changes: &mut Vec<Change>, change: impl FnOnce(&mut Turnover)) {
-        // Taken out and not copied: thousands of instances may be lost one after the other.
+        // Move the record out instead of cloning it: thousands of instances can expire in a row.
         let mut turnover = self.turnovers.remove(app).unwrap_or_default();
         self.gone_count -= turnover.gone.len();
         self.hash.remove(turnover.hash(app));
@@ -222,7 +224,7 @@ impl Registry {
         changes.push(Change::TurnedOver { app: app.clone() });
     }
 
-    /// Adds what is known of an application that has no entry.
+    /// Inserts a churn record. The application must not already have one.
     pub(super) fn put_turnover(&mut self, app: AppName, turnover: Turnover) {
         self.gone_count += turnover.gone.len();
         self.hash.add(turnover.hash(&app));

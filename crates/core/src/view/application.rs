@@ -1,4 +1,4 @@
-//! One application: its instances, and its encoded forms as long as none of them changes.
+//! The view of one application: its instances, and their encodings, cached until an instance changes.
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -14,10 +14,10 @@ use super::per_format::PerFormat;
 use crate::eureka::{StatusCounts, WireFormat, application_document, application_fragment};
 use crate::registry::{AppName, InstanceId, Key, LaneApp, Registration};
 
-/// An instance with its names.
+/// An instance with its application name and ID.
 pub type Named<'v> = (&'v AppName, &'v InstanceId, &'v InstanceView);
 
-/// An application as readers see it. It has at least one instance.
+/// An application as readers see it. Always has at least one instance.
 #[derive(Debug)]
 pub struct AppView {
     name: AppName,
@@ -50,7 +50,7 @@ impl AppView {
         self.instances.len()
     }
 
-    /// The log index of the last visible change of an instance. After a restart or a snapshot it may be too new.
+    /// The log index of the last visible change. May be too high after a restart or snapshot install.
     pub fn changed_at(&self) -> u64 {
         self.changed_at
     }
@@ -59,17 +59,16 @@ impl AppView {
         self.changed_at = index;
     }
 
-    /// The number of instances with each status.
     pub(super) fn statuses(&self) -> &StatusCounts {
         &self.statuses
     }
 
-    /// The lane that the application belongs to, if all its instances were registered there.
+    /// The application's lane, if all of its instances registered through that lane.
     pub fn lane(&self) -> Option<&LaneApp> {
         self.lane_members.lane()
     }
 
-    /// The number of instances with each status that only readers of lanes see.
+    /// The status counts that are visible only to lane readers.
     pub(super) fn lane_statuses(&self) -> StatusCounts {
         if self.lane().is_some() { self.statuses } else { StatusCounts::default() }
     }
@@ -78,23 +77,23 @@ impl AppView {
         self.instances.iter().filter_map(|(id, instance)| instance.callable(&self.name, id))
     }
 
-    /// Whether an instance that can be called has a port for gRPC.
+    /// Whether any routable instance has a gRPC port.
     pub fn has_grpc_port(&self) -> bool {
         self.callable().any(|callable| callable.endpoint().grpc_port.is_some())
     }
 
-    /// The instances in ascending order of their ids.
+    /// The instances, sorted by ID.
     pub fn instances(&self) -> impl Iterator<Item = (&InstanceId, &InstanceView)> {
         self.instances.iter().map(|(id, instance)| (id, &**instance))
     }
 
-    /// The instances after this id, with the application's name.
+    /// The instances whose IDs sort after `id`.
     pub(super) fn after<'a>(&'a self, id: &InstanceId) -> impl Iterator<Item = Named<'a>> + use<'a> {
         let after = (Bound::Excluded(id.clone()), Bound::Unbounded);
         self.instances.range(after).map(|(id, instance)| (&self.name, id, &**instance))
     }
 
-    /// The instances whose keys are after this one, or all, with the application's name.
+    /// The instances whose keys sort after `key`, or all of them for `None`.
     pub fn named_after(&self, key: Option<&Key>) -> Box<dyn Iterator<Item = Named<'_>> + '_> {
         match key {
             Some(key) if key.app > self.name => Box::new(std::iter::empty()),
@@ -103,7 +102,6 @@ impl AppView {
         }
     }
 
-    /// All instances, with the application's name.
     pub fn named_instances(&self) -> impl Iterator<Item = Named<'_>> {
         self.instances().map(|(id, instance)| (&self.name, id, instance))
     }
@@ -112,7 +110,7 @@ impl AppView {
         self.instances.get(id).map(|instance| &**instance)
     }
 
-    /// Puts an instance; returns the one it replaces.
+    /// Inserts an instance and returns the one it replaces.
     pub(super) fn put(&mut self, id: InstanceId, instance: Arc<InstanceView>) -> Option<Arc<InstanceView>> {
         self.statuses.add(instance.registration().status);
         self.lane_members.add(instance.registration());
@@ -134,7 +132,7 @@ impl AppView {
         }
     }
 
-    /// The application's own document, never compressed. Renewal times are those at the time of encoding.
+    /// The single-application response, uncompressed. Renewal times are as of the first encoding.
     pub(super) fn page(&self, format: WireFormat) -> Page {
         let make = || {
             let current = self.current();
@@ -151,15 +149,15 @@ impl AppView {
         self.current_of(|_| true)
     }
 
-    /// The instances that `is_wanted` selects, with their present renewal times.
+    /// The registrations that match `predicate`, with their current renewal times.
     pub(super) fn current_of(&self, is_wanted: impl Fn(&Registration) -> bool) -> Vec<Registration> {
         let wanted = self.instances.values().filter(|instance| is_wanted(instance.registration()));
         wanted.map(|instance| instance.current()).collect()
     }
 }
 
-/// Copies the instances without the encoded forms. Changes are made to copies, because the former view still holds the
-/// original, so that this is what drops outdated forms.
+/// Clones the instances but not the cached encodings. Updates are copy-on-write because the previous view
+/// still holds the original, so this is what invalidates the cache.
 impl Clone for AppView {
     fn clone(&self) -> Self {
         Self {

@@ -1,4 +1,4 @@
-//! The recent changes, as clients read them.
+//! The view of the delta, grouped by application for encoding.
 
 use std::sync::Arc;
 
@@ -9,29 +9,28 @@ use super::lane_members::LaneMembers;
 use crate::eureka::{WireFormat, application_fragment};
 use crate::registry::{Action, AppName, InstanceId, Key, Registration};
 
-/// The delta's entries by application, so that a change among many entries encodes only those of
-/// its own application anew.
+/// Delta entries grouped by application, so that a change re-encodes only its own application's entries.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Delta {
     groups: OrdMap<AppName, Arc<DeltaGroup>>,
     entries: usize,
-    /// The log index of the last entry that was added.
+    /// The log index of the most recently added entry.
     newest: u64,
 }
 
-/// The entries of one application. It has at least one.
+/// The delta entries of one application. Never empty.
 #[derive(Debug)]
 pub(super) struct DeltaGroup {
     app: AppName,
     entries: OrdMap<u64, (InstanceId, Arc<Registration>)>,
-    /// The log index of the last entry that was added.
+    /// The log index of the most recently added entry.
     newest: u64,
     lane_members: LaneMembers,
     fragments: Fragments,
 }
 
 impl Delta {
-    /// Adds a change that was made at a log index.
+    /// Adds an entry for a change made at log index `index`.
     pub(super) fn add(&mut self, seq: u64, key: &Key, registration: &Arc<Registration>, index: u64) {
         let group = self
             .groups
@@ -58,14 +57,14 @@ impl Delta {
         }
     }
 
-    /// The groups by the age of their first entry, oldest first.
+    /// The groups, ordered by their oldest entry.
     pub(super) fn groups(&self) -> Vec<&DeltaGroup> {
         let mut groups: Vec<&DeltaGroup> = self.groups.values().map(|group| &**group).collect();
         groups.sort_unstable_by_key(|group| group.first());
         groups
     }
 
-    /// The groups of these applications, as far as they have changes.
+    /// The groups of `apps`, skipping applications without entries.
     pub(super) fn groups_of(&self, apps: &[AppName]) -> impl Iterator<Item = &DeltaGroup> {
         apps.iter().filter_map(|app| self.groups.get(app)).map(Arc::as_ref)
     }
@@ -78,7 +77,7 @@ impl Delta {
         self.groups.contains_key(app)
     }
 
-    /// The log index of the last entry that was added; 0 if there never was one.
+    /// The log index of the most recently added entry, or 0 if none was ever added.
     pub(super) fn newest(&self) -> u64 {
         self.newest
     }
@@ -102,23 +101,23 @@ impl DeltaGroup {
         &self.lane_members
     }
 
-    /// The last change of each instance, in the order of the changes.
+    /// The latest change to each instance, oldest first.
     pub(super) fn entries(&self) -> impl Iterator<Item = (&InstanceId, &Registration)> {
         self.entries.values().map(|(id, registration)| (id, &**registration))
     }
 
-    /// The sequence of its first entry, by which groups are ordered.
+    /// The sequence of the oldest entry, which determines the order of groups.
     pub(super) fn first(&self) -> Option<u64> {
         self.entries.get_min().map(|(seq, _)| *seq)
     }
 
-    /// The log index of its last entry.
+    /// The log index of the most recently added entry.
     pub(super) fn newest(&self) -> u64 {
         self.newest
     }
 }
 
-/// Copies the entries without the encoded forms: a copy is made to be changed.
+/// Clones the entries but not the cached encodings, since a clone is only made to be modified.
 impl Clone for DeltaGroup {
     fn clone(&self) -> Self {
         Self {
@@ -141,8 +140,8 @@ impl Fragmented for DeltaGroup {
     }
 }
 
-/// Appends the changes of an application. Removed instances come last. If Netflix's client does not know the application, it
-/// adds it with all instances that are listed here, and forgets only those whose removal it reads after that.
+/// Encodes an application's changes with deletions last. When Netflix's client sees an unknown application,
+/// it adds all listed instances, and removes only those whose deletion it processes afterward.
 pub(super) fn encode_changes<'r, I>(
     format: WireFormat,
     app: &AppName,

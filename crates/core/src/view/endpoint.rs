@@ -1,4 +1,4 @@
-//! The instances that can be called, found by the names that DNS clients ask for.
+//! Resolves DNS names to the endpoints of routable instances.
 
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
@@ -6,17 +6,17 @@ use super::View;
 use super::application::AppView;
 use crate::registry::{AppName, Endpoint, InstanceId, Registration, Status, vip_names};
 
-/// An instance that can be called.
+/// An instance that can receive traffic: it is `UP` and has a positive weight.
 #[derive(Debug)]
 pub(super) struct Callable {
-    /// A hash of the application's name and the instance's id: the same at every node.
+    /// A hash of the application name and instance ID. Identical on every node.
     pub id_hash: u64,
     endpoint: Endpoint,
     vip_address: Option<String>,
 }
 
 impl Callable {
-    /// `None` if the instance gets no calls.
+    /// Returns `None` if the instance must not receive traffic.
     pub fn of(app: &AppName, id: &InstanceId, registration: &Registration) -> Option<Self> {
         if registration.status != Status::Up {
             return None;
@@ -40,8 +40,8 @@ impl Callable {
 }
 
 impl View {
-    /// Where the instances can be called of the applications with this name or, if there is none, with this VIP. Both are
-    /// compared in their [folded](super::folded) form, in which `name` has to be. `None` if nothing has this name.
+    /// The endpoints of the applications called `name`, falling back to the instances with that VIP. `name`
+    /// must be [normalized](super::normalized). Returns `None` if there is no such application or VIP.
     pub fn endpoints(&self, name: &str) -> Option<Vec<&Endpoint>> {
         self.callable(name).map(|found| found.into_iter().map(|callable| &callable.endpoint).collect())
     }
@@ -58,13 +58,14 @@ impl View {
             apps.flat_map(AppView::callable).filter(move |callable| callable.has_vip(vip))
         };
         let mut found: Vec<&Callable> = vips.iter().flat_map(|vip| of_vip(vip)).collect();
-        // An instance may have one VIP in two spellings.
+        // An instance can list several spellings of the same VIP.
         found.sort_by_key(|callable| callable.id_hash);
         found.dedup_by_key(|callable| callable.id_hash);
         (!vips.is_empty()).then_some(found)
     }
 
-    /// Whether the name of an application or a VIP ends with a dot and `name`, which is in its [folded](super::folded) form.
+    /// Whether any application or VIP name is a subdomain of `name`, which must be
+    /// [normalized](super::normalized).
     pub fn has_names_below(&self, name: &str) -> bool {
         self.app_names.has_below(name) || self.vips.has_below(name)
     }

@@ -1,5 +1,5 @@
-//! Pages of many applications: header, applications, trailer. In a plain page each application is a chunk of its own.
-//! Compressed applications are small, and are joined to larger chunks.
+//! Assembles multi-application pages from a header, fragments and a trailer. In a plain page each application
+//! is its own chunk. Compressed fragments are small, so they are coalesced into larger chunks.
 
 use bytes::Bytes;
 
@@ -9,7 +9,7 @@ use super::page::Page;
 use super::pieces::{Chunk, Piece, Pieces};
 use crate::eureka::{WireFormat, applications_header, applications_trailer};
 
-/// The values in header and trailer.
+/// The values that go into the header and trailer.
 pub(super) struct Envelope<'a> {
     pub(super) format: WireFormat,
     /// `versions__delta`.
@@ -19,7 +19,7 @@ pub(super) struct Envelope<'a> {
 }
 
 impl Envelope<'_> {
-    /// A page that shares no pieces with a former one.
+    /// Builds a page without reusing pieces of a previous one.
     pub(super) fn page<'a, F>(&self, applications: impl Iterator<Item = &'a F>, gzip: bool) -> Page
     where
         F: Fragmented + 'a,
@@ -40,8 +40,8 @@ impl Envelope<'_> {
         Page::new(self.format, false, chunks)
     }
 
-    /// One gzip member, which shares the unchanged pieces of the former one. Header and trailer are stored and not
-    /// deflated: they are a few hundred bytes that change with every view.
+    /// Builds a single gzip member, reusing unchanged pieces of the previous page. The header and trailer use
+    /// stored blocks, because they are only a few hundred bytes and change with every view.
     pub(super) fn gzip<'a, F>(
         &self,
         applications: impl Iterator<Item = &'a F>,

@@ -1,8 +1,8 @@
-//! One application's part of an envelope, encoded when first read and then kept.
+//! Fragments: one application's part of an envelope, encoded on first read and then cached.
 //!
-//! A fragment is kept with the separator before it, since all but the first of an envelope need
-//! one; the first is a slice that leaves it out. It is shared by every view that shows the application
-//! unchanged, and its bytes by every envelope in which it is a chunk of its own.
+//! A fragment is cached with its leading separator, which every position but the first needs. The first
+//! position uses a slice that skips it. All views in which the application is unchanged share the fragment,
+//! and envelopes that use it as a whole chunk share its bytes.
 
 use bytes::Bytes;
 
@@ -10,7 +10,7 @@ use super::gzip::{self, Checksum, Deflater};
 use super::per_format::PerFormat;
 use crate::eureka::{WireFormat, applications_separator};
 
-/// Instances of one application that are shown together.
+/// A group of one application's instances that is encoded as a single fragment.
 pub(super) trait Fragmented {
     fn fragments(&self) -> &Fragments;
 
@@ -18,8 +18,8 @@ pub(super) trait Fragmented {
     fn encode(&self, format: WireFormat, out: &mut Vec<u8>);
 }
 
-/// The encoded forms of a fragment. Making the compressed form does not keep the plain text, which is ten times the
-/// size: most clients accept gzip.
+/// The cached encodings of a fragment. Compressing does not also cache the plain text, which is ten times
+/// larger and rarely needed, since most clients accept gzip.
 #[derive(Debug, Default)]
 pub(super) struct Fragments {
     plain: PerFormat<Bytes>,
@@ -34,13 +34,13 @@ impl Fragments {
 
 #[derive(Debug)]
 struct Deflated {
-    /// The separator as a stored block if there is one, then the application, deflated.
+    /// The separator, if any, as a stored block, followed by the deflated application.
     bytes: Bytes,
     alone: Checksum,
     with_separator: Checksum,
 }
 
-/// Makes the fragments of one envelope, with buffers that are allocated once for all of them.
+/// Encodes the fragments of one envelope, reusing its buffers between them.
 #[derive(Default)]
 pub(super) struct FragmentPress {
     text: Vec<u8>,
@@ -49,7 +49,7 @@ pub(super) struct FragmentPress {
 }
 
 impl FragmentPress {
-    /// The application as plain text, after a separator unless it is the `first`.
+    /// The uncompressed fragment, with a leading separator unless it is `first`.
     pub(super) fn plain(&mut self, application: &impl Fragmented, format: WireFormat, first: bool) -> Bytes {
         let separator = applications_separator(format);
         let fragment = application.fragments().plain.get_or_make(format, || {
@@ -61,7 +61,7 @@ impl FragmentPress {
         fragment.slice(if first { separator.len() } else { 0 }..)
     }
 
-    /// The same, deflated, with the checksum of the text it holds.
+    /// Like [`Self::plain`], but deflated, with the checksum of the uncompressed text.
     pub(super) fn deflated(
         &mut self,
         application: &impl Fragmented,

@@ -1,30 +1,28 @@
-//! The parts that a gzip member can be put together from (RFC 1951, RFC 1952): deflated pieces that
-//! may stand anywhere in a stream, and the member's frame around them.
+//! Building blocks for assembling a gzip member (RFC 1951, RFC 1952): independently deflated segments that
+//! can be concatenated in any order, and the member's header and trailer.
 
 use flate2::{Compress, Compression, FlushCompress};
 use zlib_rs::crc32::{crc32_combine_gen, crc32_combine_op};
 
-/// Magic number, method deflate, no flags, no time (so that the same content gives the same bytes), no extra flags,
-/// unknown system.
+/// Magic number, deflate method, no flags, no mtime (for reproducible output), no extra flags, unknown OS.
 pub(super) const MEMBER_HEADER: [u8; 10] = [0x1f, 0x8b, 8, 0, 0, 0, 0, 0, 0, 255];
 
-/// The size of a stored block beyond its content, if it starts on a byte boundary.
+/// The header size of a stored block that starts on a byte boundary.
 pub(super) const STORED_OVERHEAD_BYTES: usize = 5;
 
 const STORED_MAX_BYTES: usize = u16::MAX as usize;
 
-/// zlib's scale, 1 to 9. Measured on the page of 100,000 instances in 1,000 applications: 6 saves
-/// less than 1 % of the bytes for a quarter more time, 9 saves 3 % for twice the time; 1 costs every
-/// reader 60 % more.
+/// zlib compression level. Measured with 100,000 instances in 1,000 applications: level 6 saves under 1% of
+/// the bytes for 25% more time, level 9 saves 3% for twice the time, and level 1 makes responses 60% larger.
 const LEVEL: u32 = 5;
 
-/// The CRC-32 and the length of a text: enough to compute the checksum of joined texts.
+/// The CRC-32 and length of a byte string, which suffice to compute the checksum of a concatenation.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Checksum {
     crc: u32,
     len_bytes: u64,
-    /// The operator that appending a text of this length applies to a CRC. It is kept because it takes longer to
-    /// compute than to apply, and a fragment is joined in every page.
+    /// The `crc32_combine_gen` operator for this length. Cached because it costs more to compute than to
+    /// apply, and it is applied for every page that includes the fragment.
     shift: u32,
 }
 
@@ -34,18 +32,18 @@ impl Checksum {
         Self { crc: crc32fast::hash(text), len_bytes, shift: crc32_combine_gen(len_bytes) }
     }
 
-    /// The checksum of this text followed by the other.
+    /// The checksum of this text followed by `other`.
     pub(super) fn then(self, other: Checksum) -> Self {
         Self {
             crc: crc32_combine_op(self.crc, other.crc, other.shift),
             len_bytes: self.len_bytes + other.len_bytes,
-            // `crc32_combine_op` multiplies the first argument and adds the second: with 0 it is the product of both
+            // `crc32_combine_op(a, b, op)` computes `a * op + b`, so `b = 0` yields the product of both
             // shifts.
             shift: crc32_combine_op(self.shift, 0, other.shift),
         }
     }
 
-    /// The eight bytes that end a gzip member: the CRC, and the length modulo 2^32.
+    /// The gzip member trailer: the CRC and the length modulo 2^32.
     pub(super) fn member_trailer(self) -> [u8; 8] {
         let [a, b, c, d] = self.crc.to_le_bytes();
         let [e, f, g, h] = (self.len_bytes as u32).to_le_bytes();
@@ -53,8 +51,8 @@ impl Checksum {
     }
 }
 
-/// Appends `text` as stored blocks, which do not refer to earlier text and need no compressor.
-/// The stream has to be on a byte boundary. `last` ends the stream.
+/// Appends `text` as stored blocks, which need no compressor and have no back-references. The stream must be
+/// on a byte boundary. `last` terminates the stream.
 pub(super) fn store(text: &[u8], last: bool, out: &mut Vec<u8>) {
     let mut rest = text;
     loop {
@@ -71,8 +69,7 @@ pub(super) fn store(text: &[u8], last: bool, out: &mut Vec<u8>) {
     }
 }
 
-/// A compressor, kept while there is something to compress: setting one up costs as much as a small
-/// application.
+/// A reusable compressor. Creating one costs as much as compressing a small application.
 pub(super) struct Deflater(Compress);
 
 impl Deflater {
@@ -80,21 +77,21 @@ impl Deflater {
         Self(Compress::new(Compression::new(LEVEL), false))
     }
 
-    /// Appends `text` deflated. It refers to nothing before it and ends on a byte boundary by a
-    /// sync flush, so that such pieces can stand in any order; the stream goes on.
+    /// Appends deflated `text` without terminating the stream. The output has no references to earlier data
+    /// and is byte-aligned by a sync flush, so segments can be concatenated in any order.
     pub(super) fn deflate(&mut self, text: &[u8], out: &mut Vec<u8>) {
-        // A reset takes as long as a new compressor.
+        // Skip the reset if unused: it costs as much as creating a compressor.
         if self.0.total_out() > 0 {
             self.0.reset();
         }
         let mut rest = text;
         loop {
-            // Nearly all text fits; the loop is for text that does not.
+            // Almost always enough; the loop handles poorly compressible input.
             out.reserve(rest.len() / 4 + 1024);
             let before = self.0.total_in();
             self.0
                 .compress_vec(rest, out, FlushCompress::Sync)
-                .expect("deflate fails only when its stream is set up wrongly");
+                .expect("deflate should not fail on a correctly initialized stream");
             let taken = (self.0.total_in() - before) as usize;
             rest = &rest[taken..];
             if rest.is_empty() && out.len() < out.capacity() {

@@ -1,4 +1,4 @@
-//! One instance, with its renewal time, which changes while the rest stays.
+//! The view of one instance: an immutable registration plus an atomically updated renewal time.
 
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -9,19 +9,19 @@ use super::per_format::PerFormat;
 use crate::eureka::{WireFormat, instance_document};
 use crate::registry::{AppName, Cause, InstanceId, Lease, Registration};
 
-/// An instance as readers see it. Shared by all views since its last visible change, and so is its
-/// renewal time: a renewal is one store, seen at once through each of them.
+/// An instance as readers see it. All views since its last visible change share it, so a renewal is an atomic
+/// store that is immediately visible in each of them.
 #[derive(Debug)]
 pub struct InstanceView {
     registration: Arc<Registration>,
-    /// Guards no other data, so that relaxed ordering is enough.
+    /// Does not synchronize other data, so relaxed ordering is sufficient.
     renewed_ms: AtomicI64,
     renew_seq: AtomicU64,
-    /// Drains end without a visible change too.
+    /// Atomic because finishing a drain is not a visible change either.
     is_drained: AtomicBool,
-    /// Boxed, because few instances are read by themselves.
+    /// Boxed, because few instances are fetched individually.
     documents: OnceLock<Box<PerFormat<RenewedText>>>,
-    /// Decoded when somebody first asks for it in DNS; `None` inside if the instance gets no calls.
+    /// Decoded lazily on the first DNS query. The inner value is `None` if the instance is not routable.
     callable: OnceLock<Option<Box<Callable>>>,
 }
 
@@ -40,13 +40,13 @@ impl InstanceView {
         }
     }
 
-    /// The registration at its last visible change. Its renewal time may be outdated, and whether it was drained: see
-    /// [`Self::renewed_ms`] and [`Self::is_drained`].
+    /// The registration as of the last visible change. Its renewal time and drain flag may be stale; use
+    /// [`Self::renewed_ms`] and [`Self::is_drained`] instead.
     pub fn registration(&self) -> &Registration {
         &self.registration
     }
 
-    /// The time of the last renewal, epoch milliseconds of the log's clock.
+    /// Log time of the last renewal, in epoch milliseconds.
     pub fn renewed_ms(&self) -> i64 {
         self.renewed_ms.load(Ordering::Relaxed)
     }
@@ -56,34 +56,34 @@ impl InstanceView {
         self.renew_seq.load(Ordering::Relaxed)
     }
 
-    /// The instance as DNS has it, if it gets calls. It is registered under this name and id.
+    /// The routing data, if the instance is routable. `app` and `id` must be this instance's own key.
     pub(super) fn callable(&self, app: &AppName, id: &InstanceId) -> Option<&Callable> {
         self.callable.get_or_init(|| Callable::of(app, id, &self.registration).map(Box::new)).as_deref()
     }
 
-    /// Whether its override is that of a drain which is over, so that the next registration ends it.
+    /// Whether its override belongs to a finished drain, and so is cleared by the next registration.
     pub fn is_drained(&self) -> bool {
         self.is_drained.load(Ordering::Relaxed)
     }
 
-    /// Applies a change that readers of documents do not see.
+    /// Applies a change that does not require a new view.
     pub(super) fn renew(&self, lease: &Lease, cause: Cause) {
         self.renewed_ms.store(lease.renewed_ms, Ordering::Relaxed);
         self.renew_seq.store(lease.renew_seq, Ordering::Relaxed);
         match cause {
             Cause::DrainFinished => self.is_drained.store(true, Ordering::Relaxed),
-            // Somebody set the same status again, and means it to stay.
+            // The status was set again explicitly, so it must outlive the drain.
             Cause::StatusSet(_) => self.is_drained.store(false, Ordering::Relaxed),
             _ => {}
         }
     }
 
-    /// The registration with its present renewal time.
+    /// The registration with its current renewal time.
     pub(super) fn current(&self) -> Registration {
         renewed_at(&self.registration, self.renewed_ms())
     }
 
-    /// The instance's own document, with its present renewal time.
+    /// The single-instance response, with the current renewal time.
     pub(super) fn page(&self, format: WireFormat) -> Page {
         let text = self.documents.get_or_init(Box::default).get_or_make(format, || {
             RenewedText::of(|renewed_ms| {
@@ -100,17 +100,17 @@ fn renewed_at(registration: &Registration, renewed_ms: i64) -> Registration {
     renewed
 }
 
-/// An encoded document without the renewal time, and the places where that belongs.
+/// An encoded document with the renewal time cut out, so that it can be filled in per request.
 #[derive(Debug)]
 struct RenewedText {
     text: Box<[u8]>,
-    /// Offsets in `text`, ascending. Empty for a format that does not show the renewal time.
+    /// Ascending insertion offsets in `text`. Empty if the format omits the renewal time.
     holes: Box<[usize]>,
 }
 
 impl RenewedText {
-    /// Encodes twice, with times that have the same length and differ in every digit. The time is where the two texts
-    /// differ, so that no text of a client can be mistaken for it.
+    /// Encodes twice, with equal-length timestamps that differ in every digit, and diffs the results. Unlike
+    /// a marker search, this cannot be fooled by client-supplied text.
     fn of(encode: impl Fn(i64) -> Vec<u8>) -> Self {
         let ones = encode(1_111_111_111_111);
         let twos = encode(2_222_222_222_222);

@@ -1,5 +1,5 @@
-//! The delta for readers of lanes. A lane that gets or loses its last instance that is `UP` changes what its readers see of other
-//! instances, so the entries of the delta alone are not enough.
+//! The delta for lane readers. When a lane gains its first or loses its last `UP` instance, the visibility of
+//! other instances changes too, so the delta entries alone are not enough.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,13 +10,13 @@ use super::lanes::{Layer, Layers, Shown, instances, seen};
 use crate::registry::{Action, AppName, InstanceId, Registration};
 
 impl View {
-    /// The changes of an application that a reader needs; `None` without any.
+    /// The changes to send to a lane reader for one application, or `None` if there are none.
     ///
     /// | change | what is sent |
     /// | --- | --- |
-    /// | under any name but the last | the present state: all that are shown, and all others as deleted |
-    /// | only under the last name, while another one has somebody up | nothing |
-    /// | only under the last name otherwise | the changes of the instances that no other name has |
+    /// | in any layer but the last | the current state: all visible instances, and the rest as deleted |
+    /// | only in the last layer, while another has an `UP` instance | nothing |
+    /// | only in the last layer otherwise | the changes to instances whose ID is in no other layer |
     pub(super) fn shown_changes<'v>(
         &'v self,
         app: &'v AppName,
@@ -40,7 +40,7 @@ impl View {
         (!below.is_empty()).then(|| Shown::joined(app, below.into_iter()))
     }
 
-    /// The applications with changes that may concern such a reader, in the order of their first changes.
+    /// The changed applications that are relevant to these layers, ordered by their oldest change.
     pub(super) fn changed_apps(&self, layers: &Layers) -> Vec<AppName> {
         let (mut apps, mut known) = (Vec::new(), BTreeSet::new());
         for group in self.delta.groups() {
@@ -57,7 +57,7 @@ impl View {
     }
 }
 
-/// All instances that are shown, and all others of these layers as deleted, each id once.
+/// All visible instances as modified, plus all other instances in these layers as deleted. IDs are unique.
 fn present_state(layers: &[Layer<'_>]) -> Vec<Registration> {
     let shown = instances(seen(layers));
     let mut gone: BTreeMap<&InstanceId, Registration> = BTreeMap::new();

@@ -1,14 +1,14 @@
-//! Whether an application belongs to a lane.
+//! Tracks whether an application belongs to a lane.
 
 use super::View;
 use super::delta::DeltaGroup;
 use crate::registry::{AppName, LaneApp, Registration};
 
-/// Counts the instances of one application that no lane has registered. It belongs to a lane only if there are none: nobody's
-/// instance may vanish because of its name.
+/// Counts an application's instances that did not register through a lane. The application belongs to a lane
+/// only if there are none, so that an ordinary instance is never hidden just because of its name.
 #[derive(Debug, Clone)]
 pub(super) struct LaneMembers {
-    /// By the application's name alone.
+    /// Parsed from the application name alone.
     named: Option<LaneApp>,
     others: usize,
 }
@@ -36,7 +36,7 @@ impl LaneMembers {
 }
 
 impl View {
-    /// The lane that an application belongs to, and its name there. `None` if it belongs to none, or is not known.
+    /// The application's lane and unqualified name. `None` if it is unknown or not in a lane.
     pub fn lane_of(&self, app: &AppName) -> Option<&LaneApp> {
         match self.apps.get(app) {
             Some(app) => app.lane(),
@@ -45,7 +45,7 @@ impl View {
     }
 
     pub(super) fn is_of_lane(&self, group: &DeltaGroup) -> bool {
-        // Most names cannot be a lane's, and need no search.
+        // Fast path: most names are not lane-qualified, which avoids the lookup.
         group.lane_members().named.is_some() && self.lane_of(group.app()).is_some()
     }
 }

@@ -1,4 +1,4 @@
-//! The pages for readers of lanes. All that is the same for other readers is shared with their pages.
+//! Pages for lane readers. Fragments that are the same for all readers are shared with the regular pages.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, OnceLock};
@@ -12,16 +12,16 @@ use crate::eureka::{StatusCounts, WireFormat, application_document, instance_doc
 use crate::lock;
 use crate::registry::{AppName, LaneApp, Registration, Vips, vip_names};
 
-/// At most this many pages of a view are kept. Others are put together for each reader.
+/// Maximum number of lane pages cached per view. Further pages are assembled per request.
 const MOST_PAGES: usize = 32;
 
-/// The pages that were made so far. A view begins without any.
+/// A per-view cache of lane pages, initially empty.
 #[derive(Debug, Default)]
 pub(super) struct LanePages(Mutex<Vec<Place>>);
 
 type Place = (Lanes, Form, Arc<OnceLock<Page>>);
 
-/// The properties by which the pages for the same lanes differ.
+/// The part of the cache key that distinguishes pages for the same lanes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Form {
     bulk: Bulk,
@@ -34,7 +34,7 @@ impl LanePages {
         find(&lock(&self.0), lanes, form)
     }
 
-    /// The place of a page, unless all places are taken.
+    /// Gets or creates the cache slot for a page. Returns `None` if the cache is full.
     fn place(&self, lanes: &Lanes, form: Form) -> Option<Arc<OnceLock<Page>>> {
         let mut pages = lock(&self.0);
         if let Some(page) = find(&pages, lanes, form) {
@@ -55,7 +55,7 @@ fn find(pages: &[Place], lanes: &Lanes, form: Form) -> Option<Arc<OnceLock<Page>
 }
 
 impl View {
-    /// [`View::bulk`] for a reader of lanes. Calls meanwhile wait for the page.
+    /// [`View::bulk`] for a lane reader. Concurrent calls wait for the first one to build a cached page.
     pub fn bulk_with(&self, lanes: &Lanes, bulk: Bulk, format: WireFormat, gzip: bool) -> Page {
         let make = || self.make_with(lanes, None, bulk, format, gzip);
         match self.lane_pages.place(lanes, Form { bulk, format, gzip }) {
@@ -64,7 +64,7 @@ impl View {
         }
     }
 
-    /// The same page if it was made before. Never encodes anything.
+    /// Returns the page only if it is cached. Never encodes.
     pub fn bulk_with_if_made(
         &self,
         lanes: &Lanes,
@@ -75,7 +75,7 @@ impl View {
         self.lane_pages.get(lanes, Form { bulk, format, gzip })?.get().cloned()
     }
 
-    /// [`View::selected`] for a reader of lanes. The applications go by their own names.
+    /// [`View::selected`] for a lane reader. `apps` are unqualified names.
     pub fn selected_with(
         &self,
         lanes: &Lanes,
@@ -114,7 +114,7 @@ impl View {
             if !gzip {
                 return envelope.plain(apps.iter());
             }
-            // Most of it is the same as in the page of everybody.
+            // Most pieces are identical to those of the regular page.
             let pieces = self.pieces.get(format).or(self.former_pieces.get(format));
             return envelope.gzip(apps.iter(), pieces.map_or(&[][..], |pieces| pieces)).0;
         }
@@ -135,7 +135,7 @@ impl View {
         }
     }
 
-    /// All applications that a reader sees, in ascending order of their own names.
+    /// All applications visible through `layers`, sorted by unqualified name.
     fn shown_apps<'v>(&'v self, layers: &'v Layers) -> Vec<Shown<'v, AppView>> {
         let of_lanes = self.applications().filter_map(AppView::lane).filter(|of| layers.has(&of.lane));
         let in_lanes: BTreeSet<&AppName> = of_lanes.map(|of| &of.app).collect();
@@ -147,13 +147,13 @@ impl View {
         apps.into_iter().map(|(_, shown)| shown).collect()
     }
 
-    /// [`View::app`] for a reader of lanes.
+    /// [`View::app`] for a lane reader.
     pub fn app_with(&self, layers: &Layers, app: &AppName, format: WireFormat) -> Option<Page> {
         let registrations = self.shown(app, layers)?.into_registrations();
         Some(Page::whole(format, application_document(format, app, registrations.iter())))
     }
 
-    /// [`View::instance`] for a reader of lanes.
+    /// [`View::instance`] for a lane reader.
     pub fn instance_with(
         &self,
         layers: &Layers,
@@ -166,7 +166,7 @@ impl View {
         Some(Page::whole(format, instance_document(format, &found)))
     }
 
-    /// [`View::instance_by_id`] for a reader of lanes.
+    /// [`View::instance_by_id`] for a lane reader.
     pub fn instance_by_id_with(&self, layers: &Layers, id: &str, format: WireFormat) -> Option<Page> {
         let apps = self.applications().filter(|app| app.instance(id).is_some());
         let own_names = apps.filter_map(|app| match app.lane() {
@@ -176,12 +176,12 @@ impl View {
         { own_names }.find_map(|app| self.instance_with(layers, app, id, format))
     }
 
-    /// [`View::vip`] for a reader of lanes.
+    /// [`View::vip`] for a lane reader.
     pub fn vip_with(&self, layers: &Layers, name: &str, format: WireFormat) -> Page {
         self.any_vip_with(layers, &self.vips, name, format, |vips| vips.vip_address)
     }
 
-    /// [`View::svip`] for a reader of lanes.
+    /// [`View::svip`] for a lane reader.
     pub fn svip_with(&self, layers: &Layers, name: &str, format: WireFormat) -> Page {
         self.any_vip_with(layers, &self.secure_vips, name, format, |vips| vips.secure_vip_address)
     }
@@ -218,7 +218,8 @@ impl View {
     }
 }
 
-/// Whether `only-…` selects an application for a reader who sees lanes under their long names: by its own name, also in lanes.
+/// Whether an `only-…` filter selects an application for a [`LaneSelection::All`] reader. A lane application
+/// also matches by its unqualified name.
 fn is_listed(name: &AppName, lane: Option<&LaneApp>, only: &[AppName]) -> bool {
     only.contains(name) || lane.is_some_and(|of| only.contains(&of.app))
 }

@@ -1,4 +1,5 @@
-//! Which instances a reader of lanes sees: of each application those under the first of its names with somebody up.
+//! Lane resolution: for each application, a lane reader sees the layers up to the first with an `UP`
+//! instance.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -10,20 +11,20 @@ use super::fragment::{Fragmented, Fragments};
 use crate::eureka::{StatusCounts, WireFormat, application_fragment};
 use crate::registry::{AppName, LaneName, Registration, Status};
 
-/// The lanes that a client reads.
+/// How a client reads lanes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Lanes {
-    /// All of them, as applications with their long names.
+    /// All lanes, as separate applications under their qualified names.
     Listed,
-    /// Some, in place of the applications that they belong to.
+    /// Selected lanes, overlaid on their base applications.
     Layered(Layers),
 }
 
-/// The names under which a reader looks for an application, in this order. `None` is its own name.
+/// The lanes to search for an application, in priority order. `None` is the base application.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Layers(Vec<Option<LaneName>>);
 
-/// An application under one of these names, with its recent changes.
+/// One layer of an application: its instances and delta entries in that lane.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Layer<'v> {
     pub(super) lane: Option<&'v LaneName>,
@@ -31,14 +32,14 @@ pub(super) struct Layer<'v> {
     pub(super) changes: Option<&'v DeltaGroup>,
 }
 
-/// An application as one reader sees it: `F` if that is how all see it, or else put together.
+/// An application as one reader sees it: the `F` shared by all readers, or a merge of several layers.
 #[derive(Debug)]
 pub(super) enum Shown<'v, F> {
     Shared(&'v F),
     Joined(Box<Joined>),
 }
 
-/// Instances that are registered under several names, or another than the one that is shown.
+/// Instances merged from several layers, or renamed from a single lane.
 #[derive(Debug)]
 pub(super) struct Joined {
     app: AppName,
@@ -47,7 +48,7 @@ pub(super) struct Joined {
 }
 
 impl Layers {
-    /// `lane` comes before the application's own name, `others` after it.
+    /// `lane` takes priority over the base application, and `fallbacks` come after it.
     pub fn new(lane: Option<LaneName>, others: impl IntoIterator<Item = LaneName>) -> Self {
         let mut layers = Vec::from_iter(lane.map(Some));
         layers.push(None);
@@ -63,7 +64,7 @@ impl Layers {
         self.0.iter().flatten().any(|of| of == lane)
     }
 
-    /// The names under which an application may be registered, with their lanes.
+    /// The application's name in each layer.
     pub(super) fn names<'l>(
         &'l self,
         app: &'l AppName,
@@ -74,7 +75,7 @@ impl Layers {
         })
     }
 
-    /// The VIP addresses under which the instances of one may be registered, with their lanes.
+    /// The VIP's name in each layer.
     pub(super) fn vips<'l>(
         &'l self,
         name: &'l str,
@@ -85,7 +86,7 @@ impl Layers {
         })
     }
 
-    /// All names on which the pages of these applications depend, in ascending order.
+    /// All application names that the pages of `apps` depend on, sorted.
     pub fn names_of(&self, apps: &[AppName]) -> Vec<AppName> {
         let names = apps.iter().flat_map(|app| self.names(app).map(|(_, name)| name));
         let mut names: Vec<AppName> = names.collect();
@@ -95,7 +96,7 @@ impl Layers {
     }
 }
 
-/// As in the URLs of clients, with a hyphen between the options.
+/// Formats as in client URLs, with options separated by hyphens.
 impl fmt::Display for Lanes {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self::Layered(Layers(layers)) = self else { return f.write_str("with-lanes") };
@@ -108,10 +109,10 @@ impl fmt::Display for Lanes {
 }
 
 impl View {
-    /// What there is of an application under each of its names; names with nothing are left out.
+    /// The non-empty layers of an application, in priority order.
     pub(super) fn layers<'v>(&'v self, app: &'v AppName, layers: &'v Layers) -> Vec<Layer<'v>> {
         let layer = |(lane, name): (Option<&'v LaneName>, AppName)| {
-            // Somebody else's application may be called like one of the lane.
+            // An ordinary application can have a name that merely looks lane-qualified.
             let is_there = lane.is_none() || self.lane_of(&name).is_some();
             let (app, changes) = (self.application(&name), self.delta.group(&name));
             (is_there && (app.is_some() || changes.is_some())).then_some(Layer { lane, app, changes })
@@ -119,7 +120,7 @@ impl View {
         layers.names(app).filter_map(layer).collect()
     }
 
-    /// The instances of an application that a reader sees; `None` if there are none.
+    /// Resolves an application through `layers`. Returns `None` if no instance is visible.
     pub(super) fn shown<'v>(&'v self, app: &'v AppName, layers: &'v Layers) -> Option<Shown<'v, AppView>> {
         let layers = self.layers(app, layers);
         let seen = seen(&layers);
@@ -131,13 +132,13 @@ impl View {
     }
 }
 
-/// The layers up to the first with an instance that is `UP`; all if there is none.
+/// The layers up to and including the first with an `UP` instance, or all of them if none has one.
 pub(super) fn seen<'l, 'v>(layers: &'l [Layer<'v>]) -> &'l [Layer<'v>] {
     let first = layers.iter().position(Layer::is_up);
     first.and_then(|first| layers.get(..=first)).unwrap_or(layers)
 }
 
-/// The instances of these layers under the names that their clients gave them. Of two with one id the first counts.
+/// Merges the layers' instances, with unqualified names. For duplicate IDs, the first layer wins.
 pub(super) fn instances<'v>(layers: &[Layer<'v>]) -> BTreeMap<&'v str, Registration> {
     let mut found = BTreeMap::new();
     for layer in layers {
@@ -177,7 +178,7 @@ impl Shown<'_, AppView> {
         }
     }
 
-    /// The instances with their present renewal times.
+    /// The registrations with their current renewal times.
     pub(super) fn into_registrations(self) -> Vec<Registration> {
         match self {
             Self::Shared(app) => app.current_of(|_| true),

@@ -1,21 +1,20 @@
-//! The log index at which each application last changed, for clients that read only some applications.
+//! The log index of each application's last change, for clients that read only some applications.
 
 use imbl::OrdMap;
 
 use crate::registry::AppName;
 
-/// An application changes when one of its instances does, and when one of its entries is added to the delta or dropped from
-/// it.
+/// An application changes when one of its instances changes or its delta entries are added or dropped.
 #[derive(Debug, Clone, Default)]
 pub(super) struct LastChanges {
     by_app: OrdMap<AppName, u64>,
-    /// The last change of any application that has neither instances nor entries in the delta any more. It stands for all
-    /// that are not listed, so that names that come and go take no memory.
+    /// The last change to any application that no longer has instances or delta entries. Used for all
+    /// unlisted names, so that short-lived applications do not leak memory.
     forgotten: u64,
 }
 
 impl LastChanges {
-    /// For a registry whose changes are not known one by one: any of them may have been at `index`.
+    /// For a loaded registry without change history: assumes that every application changed at `index`.
     pub(super) fn up_to(index: u64) -> Self {
         Self { by_app: OrdMap::new(), forgotten: index }
     }
@@ -26,13 +25,13 @@ impl LastChanges {
         }
     }
 
-    /// Notes the last change of an application of which nothing is left.
+    /// Records the final change of an application that has no instances or delta entries left.
     pub(super) fn forget(&mut self, app: &AppName, index: u64) {
         self.by_app.remove(app);
         self.forgotten = index;
     }
 
-    /// The last change of any of these applications.
+    /// The most recent change to any of `apps`.
     pub(super) fn of(&self, apps: &[AppName]) -> u64 {
         let last = |app| self.by_app.get(app).copied().unwrap_or(self.forgotten);
         apps.iter().map(last).max().unwrap_or_default()

@@ -1,4 +1,4 @@
-//! Finds the instances that a client means by a name alone: those of an application, else those with a VIP address.
+//! Resolves a service name to instances: by application name first, then by VIP address.
 
 use std::sync::Arc;
 
@@ -6,17 +6,17 @@ use super::application::AppView;
 use super::{View, folded};
 use crate::registry::{Registration, vip_names};
 
-/// The instances that go by one name. There is at least one.
+/// The non-empty set of instances that a service name resolves to.
 #[derive(Debug, Clone)]
 pub struct Members<'v> {
-    /// In ascending order of their names.
+    /// Sorted by name.
     applications: Vec<&'v AppView>,
-    /// Only instances with this VIP address. `None` for all.
+    /// Restricts the set to instances with this VIP address.
     vip: Option<&'v str>,
 }
 
 impl View {
-    /// The instances of the application with this name, else those with this VIP address, whatever the case.
+    /// Resolves `name` as an application, falling back to a VIP address. Case-insensitive.
     pub fn members(&self, name: &str) -> Option<Members<'_>> {
         if let Some(application) = self.application_in_any_case(name) {
             return Some(Members { applications: vec![application], vip: None });
@@ -29,30 +29,30 @@ impl View {
         Some(Members { applications: applications.collect(), vip: Some(vip) })
     }
 
-    /// Names of applications are in upper case.
+    /// Application names are stored in uppercase.
     fn application_in_any_case(&self, name: &str) -> Option<&AppView> {
         self.application(name).or_else(|| self.application(name.to_uppercase().as_str()))
     }
 }
 
 impl<'v> Members<'v> {
-    /// The VIP address that the name stands for, if it is not an application's.
+    /// The VIP address that the name resolved to, or `None` if it is an application name.
     pub fn vip(&self) -> Option<&'v str> {
         self.vip
     }
 
-    /// The applications with these instances, in ascending order of their names.
+    /// The applications that contain the instances, sorted by name.
     pub fn applications(&self) -> impl Iterator<Item = &'v AppView> {
         self.applications.iter().copied()
     }
 
-    /// Changes whenever one of the instances does.
+    /// A version hash that changes whenever one of the instances does.
     pub fn stamp(&self) -> u64 {
         let mix = |stamp: u64, index| stamp.wrapping_mul(0x0100_0000_01b3).wrapping_add(index);
         self.applications.iter().map(|application| application.changed_at()).fold(0, mix)
     }
 
-    /// The instances, by application and id.
+    /// The registrations, sorted by application and ID.
     pub fn registrations(&self) -> impl Iterator<Item = &'v Registration> {
         let vip = self.vip;
         let has_vip = move |registration: &&Registration| {

@@ -1,24 +1,24 @@
-//! What readers see: the registry encoded, compressed and shared.
+//! The read path: the registry as pre-encoded, compressed responses shared by all readers.
 //!
-//! A [`View`] is one state of the registry, immutable but for renewal times. Its user keeps the
-//! current one behind an `ArcSwap` and replaces it by [`View::update`] after each log entry with
-//! [visible](View::is_visible) changes. Maps are persistent, so the next view shares with the former
-//! all that did not change: an update costs what the change costs, whatever the registry's size.
+//! A [`View`] is a snapshot of the registry that is immutable except for renewal times. The owner holds the
+//! current one in an `ArcSwap` and replaces it with [`View::update`] after each log entry that has
+//! [visible](View::is_visible) changes. The maps are persistent data structures, so consecutive views share
+//! everything that is unchanged, and an update's cost depends on the change rather than the registry's size.
 //!
-//! Nothing is encoded before it is read, and nothing is encoded twice. An application's fragment is
-//! kept until one of its instances changes; a bulk page is the list of the fragments between a
-//! header and a trailer, so after a change it costs one application encoded and one list. The gzip
-//! form is joined likewise, from fragments compressed apart, into a single gzip member.
+//! Encoding is lazy and cached. An application's fragment stays valid until one of its instances changes. A
+//! bulk [`Page`] is a list of fragments between a header and a trailer, so a change costs one re-encoded
+//! application and one new list. The gzip variant likewise joins separately compressed fragments into a
+//! single gzip member.
 //!
-//! Everything that one view says belongs together: delta, `apps__hashcode` and `versions__delta`
-//! are of the same log index as the instances, so that a client's reconciliation never mismatches.
+//! A view is internally consistent: its delta, `apps__hashcode`, `versions__delta` and instances all reflect
+//! the same log index, so a client's reconciliation never sees a mismatch.
 //!
-//! Only the renewal time changes within a view: a renewal of the newest view shows in all views that it was derived
-//! from. A single instance is shown with its present renewal time. Pages of several instances show the times at which
-//! they were encoded, as Eureka's do, because a renewal must not cost an encoding.
+//! A renewal applied to the newest view is also visible in the views it was derived from. Single-instance
+//! responses show the current renewal time. As in Eureka, multi-instance pages show the times as of their
+//! encoding, because a renewal must not trigger a re-encode.
 //!
-//! Not here: what documents look like ([`crate::eureka`]), what changes ([`crate::registry`]), and
-//! which request gets which page.
+//! Document formats are in [`crate::eureka`], and the state machine is in [`crate::registry`]. Request
+//! routing is outside this crate.
 
 mod application;
 mod delta;
@@ -69,25 +69,24 @@ use pieces::Piece;
 use renewable::Renewable;
 use vip::VipIndex;
 
-/// The `versions__delta` of a full fetch, always this in Eureka.
+/// The `versions__delta` of a full fetch, which is a constant in Eureka.
 const FULL_VERSION: &str = "1";
 
 /// The two pages that clients poll.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Bulk {
-    /// Every instance but those of lanes, whatever its status; applications and instances in ascending order of their
-    /// names. `versions__delta` is `1`.
+    /// All instances outside lanes, regardless of status, sorted by application name and instance ID.
+    /// `versions__delta` is `1`.
     Full,
-    /// The delta's entries in the order of change, but those of removed instances last within their application;
-    /// applications by their first change.
-    /// `apps__hashcode` is that of the whole registry. `versions__delta` is the index of the last
-    /// visible change plus one: it moves whenever the delta does, and is never a full fetch's `1`
-    /// once there is anything to see.
+    /// The delta entries. Applications are ordered by their oldest change, and instances in order of change
+    /// with deletions last. `apps__hashcode` covers the whole registry. `versions__delta` is the log index of
+    /// the last visible change plus one, so it changes with the delta and, after the first change, never
+    /// equals a full fetch's `1`.
     Delta,
 }
 
-/// One state of the registry as readers see it. [`View::default`] is the empty one; [`View::of`]
-/// makes that of a registry loaded from storage.
+/// A snapshot of the registry as readers see it. [`View::default`] is empty, and [`View::from_registry`]
+/// builds one from a loaded registry.
 #[derive(Debug, Default)]
 pub struct View {
     index: u64,
@@ -97,23 +96,22 @@ pub struct View {
     secure_vips: VipIndex,
     delta: Delta,
     last_changes: LastChanges,
-    /// The log index of the last entry of the delta that was not of a lane.
+    /// The log index of the latest delta entry outside any lane.
     newest_outside_lanes: u64,
     statuses: StatusCounts,
-    /// The part of `statuses` that is of lanes.
+    /// The share of `statuses` that belongs to lanes.
     lane_statuses: StatusCounts,
     instances: usize,
     renewable: Renewable,
     pages: BulkPages,
-    /// The same pages for readers of lanes.
     lane_pages: LanePages,
-    /// The pieces of the full gzip page, once it is made.
+    /// The pieces of the full gzip page, once it has been built.
     pieces: PerFormat<Arc<[Piece]>>,
-    /// The pieces of the last view that had such a page.
+    /// The pieces from the most recent view that built such a page, for reuse.
     former_pieces: PerFormat<Arc<[Piece]>>,
 }
 
-/// The pages of each [`Bulk`], plain and gzip.
+/// The cached pages for each [`FetchKind`], plain and gzip.
 #[derive(Debug, Default)]
 struct BulkPages([[PerFormat<Page>; 2]; 2]);
 
@@ -129,20 +127,20 @@ impl BulkPages {
 }
 
 impl View {
-    /// The log index of the last visible change; 0 if there was none. Two views of one index differ only in renewal
-    /// times.
+    /// The log index of the last visible change, or 0 if there was none. Views with the same index differ
+    /// only in renewal times.
     pub fn index(&self) -> u64 {
         self.index
     }
 
-    /// A bulk page, plain or as one gzip member. The first call after a change makes it, and encodes what no view has
-    /// encoded yet. That takes about a millisecond, but a second for the first page of a large registry: call it from a
-    /// blocking thread. Calls meanwhile wait for the page.
+    /// A full or delta page, plain or as a single gzip member. The first call after a change builds it and
+    /// encodes any uncached fragments, while concurrent calls wait. That usually takes about a millisecond,
+    /// but a second for the first page of a large registry, so call this from a blocking thread.
     pub fn bulk(&self, bulk: Bulk, format: WireFormat, gzip: bool) -> Page {
         self.pages.of(bulk, gzip).get_or_make(format, || self.make_bulk(bulk, format, gzip)).clone()
     }
 
-    /// The same page if it was made before. Never encodes anything.
+    /// Returns the page only if it is cached. Never encodes.
     pub fn bulk_if_made(&self, bulk: Bulk, format: WireFormat, gzip: bool) -> Option<Page> {
         self.pages.of(bulk, gzip).get(format).cloned()
     }
@@ -171,44 +169,43 @@ impl View {
         }
     }
 
-    /// An application's document, never compressed; `None` if it has no instance. `app` is in upper
-    /// case, as all names of applications are.
+    /// The uncompressed response for one application, or `None` if it has no instances. `app` must be
+    /// uppercase.
     pub fn app(&self, app: &(impl Borrow<str> + ?Sized), format: WireFormat) -> Option<Page> {
         self.application(app).map(|app| app.page(format))
     }
 
-    /// The same document if it was made before. Never encodes anything.
+    /// Returns the application's page only if it is cached. Never encodes.
     pub fn app_if_made(&self, app: &(impl Borrow<str> + ?Sized), format: WireFormat) -> Option<Page> {
         self.application(app)?.page_if_made(format)
     }
 
-    /// An instance's document with its current renewal time, never compressed.
+    /// The uncompressed response for one instance, with its current renewal time.
     pub fn instance(&self, app: &(impl Borrow<str> + ?Sized), id: &str, format: WireFormat) -> Option<Page> {
         self.application(app)?.instance(id).map(|instance| instance.page(format))
     }
 
-    /// The document of the instance with this id in the first application that has one, in ascending order of their
-    /// names, but for lanes. It searches all applications, as Eureka does: clients hardly use it, and an index of the ids would
-    /// take memory for each instance.
+    /// Looks up an instance by ID alone, taking the first match by application name and skipping lanes. Like
+    /// Eureka, this scans all applications: clients rarely use it, and an ID index would cost memory per
+    /// instance.
     pub fn instance_by_id(&self, id: &str, format: WireFormat) -> Option<Page> {
         let apps = self.applications().filter(|app| app.lane().is_none());
         { apps }.find_map(|app| app.instance(id)).map(|instance| instance.page(format))
     }
 
-    /// The instances whose VIP address names `name`, never compressed: an applications envelope with
-    /// the `apps__hashcode` of these alone, and `-1` for a version, as Eureka has it. With no such
-    /// instance it is an empty envelope.
+    /// An uncompressed, possibly empty envelope of the instances whose VIP address includes `name`. As in
+    /// Eureka, `apps__hashcode` covers only these instances and the version is `-1`.
     pub fn vip(&self, name: &str, format: WireFormat) -> Page {
         self.vips.page(name, format, &self.apps, |of| of.instance.vips().vip_address)
     }
 
-    /// The same for secure VIP addresses.
+    /// Like [`View::vip`], for secure VIP addresses.
     pub fn svip(&self, name: &str, format: WireFormat) -> Page {
         self.secure_vips.page(name, format, &self.apps, |of| of.instance.vips().secure_vip_address)
     }
 
-    /// The applications that have instances with this VIP address, secure or not, whatever the case. Some may have only one
-    /// that is spelled alike.
+    /// The applications that have instances with this plain or secure VIP. Matches by normalized name, so it
+    /// can include applications that use a different spelling.
     pub fn applications_with_vip(&self, name: &str) -> impl Iterator<Item = &AppName> {
         let name = folded(name);
         [&self.vips, &self.secure_vips].into_iter().flat_map(move |index| {
@@ -217,12 +214,12 @@ impl View {
         })
     }
 
-    /// All applications in ascending order of their names.
+    /// All applications, sorted by name.
     pub fn applications(&self) -> impl Iterator<Item = &AppView> {
         self.apps.values().map(|app| &**app)
     }
 
-    /// The instances after a key in the order of the keys. The key need not exist; without one it begins with the first.
+    /// The instances that sort after `key`, which need not exist. `None` starts from the beginning.
     pub fn instances_after<'v>(&'v self, key: Option<&Key>) -> impl Iterator<Item = Named<'v>> + use<'v> {
         let after = key.map_or(Bound::Unbounded, |key| Bound::Excluded(key.app.clone()));
         let same = key.and_then(|key| Some(self.apps.get(&key.app)?.after(&key.id)));
@@ -242,12 +239,10 @@ impl View {
         self.instances
     }
 
-    /// The number of instances with each status.
     pub fn statuses(&self) -> &StatusCounts {
         &self.statuses
     }
 
-    /// The number of entries in the delta.
     pub fn delta_count(&self) -> usize {
         self.delta.entry_count()
     }

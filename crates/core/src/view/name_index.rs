@@ -1,5 +1,5 @@
-//! Finds applications and VIPs by names as people write them: case does not matter, `_` and `-` are the same, and blanks
-//! around a name do not count.
+//! Lenient lookup of application and VIP names: ignores case and surrounding whitespace, and treats `_` as
+//! `-`.
 
 use std::borrow::Borrow;
 use std::ops::Bound;
@@ -7,16 +7,16 @@ use std::sync::Arc;
 
 use imbl::OrdMap;
 
-/// Names by their [folded](folded) form with the parts between dots reversed, so that all names below another one follow
-/// it. Names that are folded alike are in ascending order. Views share what did not change.
+/// Maps [normalized] names to their sorted original spellings. Keys have their dot-separated labels reversed,
+/// so that subdomains sort directly after their parent. Views share unchanged entries.
 #[derive(Debug, Clone)]
 pub(super) struct NameIndex<N>(OrdMap<Arc<str>, Arc<[N]>>);
 
 impl<N: Clone + Ord + Borrow<str>> NameIndex<N> {
-    /// Adds a name that is not there yet.
+    /// Adds a name, which must not already be present.
     pub(super) fn insert(&mut self, name: &N) {
         let folded = folded(name.borrow());
-        // Clients send empty VIPs.
+        // Some clients register an empty VIP.
         if folded.is_empty() {
             return;
         }
@@ -42,12 +42,12 @@ impl<N: Clone + Ord + Borrow<str>> NameIndex<N> {
         }
     }
 
-    /// The names whose folded form is `name`.
+    /// The names that normalize to `name`.
     pub(super) fn find(&self, name: &str) -> &[N] {
         self.0.get(&*reversed(name)).map_or(&[], |names| &**names)
     }
 
-    /// Whether a name ends with a dot and `name`.
+    /// Whether any indexed name is a subdomain of `name`.
     pub(super) fn has_below(&self, name: &str) -> bool {
         let prefix = format!("{}.", reversed(name));
         let mut following = self.0.range::<_, str>((Bound::Included(&*prefix), Bound::Unbounded));
@@ -61,7 +61,7 @@ impl<N> Default for NameIndex<N> {
     }
 }
 
-/// The form in which two names are equal that people take for the same.
+/// Normalizes a name for lookup: trims it, lowercases it and replaces `_` with `-`.
 pub fn folded(name: &str) -> String {
     name.trim().to_lowercase().replace('_', "-")
 }

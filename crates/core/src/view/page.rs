@@ -1,4 +1,4 @@
-//! A finished response body, shared by all its readers.
+//! Encoded response bodies that are shared by all readers.
 
 use std::sync::Arc;
 
@@ -6,8 +6,8 @@ use bytes::{Bytes, BytesMut};
 
 use crate::eureka::WireFormat;
 
-/// A response body: chunks to be sent one after the other, and how to label them. A clone shares
-/// the chunks, and pages share the chunks that they have in common.
+/// An encoded response body: a list of chunks with their content type and encoding. Chunks are reference
+/// counted and shared between clones and between pages.
 #[derive(Debug, Clone)]
 pub struct Page {
     chunks: Arc<[Bytes]>,
@@ -22,9 +22,9 @@ impl Page {
         Self { chunks: chunks.into(), len_bytes, media_type: format.media_type(), gzip }
     }
 
-    /// A plain page of one chunk.
+    /// An uncompressed page with a single chunk.
     pub(super) fn whole(format: WireFormat, body: Vec<u8>) -> Self {
-        // Unused capacity would stay allocated for as long as the page.
+        // Drop spare capacity, which would otherwise stay allocated for the page's lifetime.
         Self::new(format, false, vec![Bytes::from(body.into_boxed_slice())])
     }
 
@@ -32,7 +32,7 @@ impl Page {
         &self.chunks
     }
 
-    /// Length of the body as sent, in bytes: the `Content-Length`.
+    /// The `Content-Length`.
     pub fn len(&self) -> usize {
         self.len_bytes
     }
@@ -52,7 +52,7 @@ impl Page {
         self.gzip
     }
 
-    /// The body in one piece. Copies only if it has more than one chunk.
+    /// The body as one contiguous buffer. Copies only if there are multiple chunks.
     pub fn into_bytes(self) -> Bytes {
         if let [only] = &*self.chunks {
             return only.clone();
@@ -72,8 +72,7 @@ impl IntoIterator for Page {
     }
 }
 
-/// The chunks of a [`Page`] in the order they are sent; owns its share of them, so it can outlive
-/// the view.
+/// An owning iterator over the chunks of a [`Page`]. It can outlive the view.
 #[derive(Debug)]
 pub struct Chunks {
     chunks: Arc<[Bytes]>,

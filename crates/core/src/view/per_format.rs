@@ -1,4 +1,4 @@
-//! One lazily made value per wire format.
+//! One lazily initialized value per wire format.
 
 use std::sync::OnceLock;
 
@@ -8,12 +8,12 @@ use crate::eureka::WireFormat;
 pub(super) struct PerFormat<T>([OnceLock<T>; 4]);
 
 impl<T> PerFormat<T> {
-    /// The value for `format`. The first call makes it; calls meanwhile wait, so that nothing is made twice.
+    /// Gets or initializes the value for `format`. Concurrent calls block, so `init` runs only once.
     pub(super) fn get_or_make(&self, format: WireFormat, make: impl FnOnce() -> T) -> &T {
         self.0[place(format)].get_or_init(make)
     }
 
-    /// These values, and those of `other` where there is none.
+    /// Clones the initialized values, falling back to those of `other`.
     pub(super) fn or(&self, other: &Self) -> Self
     where
         T: Clone,

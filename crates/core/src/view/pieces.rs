@@ -1,5 +1,5 @@
-//! Joins small chunks to larger pieces: a connection sends few chunks at a time, and each has a cost of its own. A
-//! piece of the former page is used again if its chunks are still next to each other.
+//! Coalesces small chunks into larger pieces, because a connection writes only a few chunks at a time and
+//! each has a fixed overhead. A piece of the previous page is reused if its chunks are still adjacent.
 
 use std::collections::HashMap;
 
@@ -7,29 +7,28 @@ use bytes::{Bytes, BytesMut};
 
 use super::gzip::Checksum;
 
-/// The largest piece, in bytes. A chunk that is larger than a quarter of this is not copied but stays shared.
+/// Maximum size of a coalesced piece. Chunks larger than a quarter of this are shared instead of copied.
 const PIECE_BYTES: usize = 64 * 1024;
 
-/// Deflated text, and the checksum of the text in it.
+/// Deflated bytes and the checksum of their uncompressed text.
 #[derive(Debug, Clone)]
 pub(super) struct Chunk {
     pub(super) bytes: Bytes,
     pub(super) checksum: Checksum,
 }
 
-/// Joined chunks.
+/// One or more adjacent chunks in a single buffer.
 #[derive(Debug, Clone)]
 pub(super) struct Piece {
     whole: Chunk,
-    /// The chunks that were joined. They are kept so that their addresses, by which they are recognized, are not used
-    /// again.
+    /// The source chunks. They are identified by address, so they are retained to prevent address reuse.
     parts: Vec<Bytes>,
 }
 
-/// Joins the pieces of one page.
+/// Builds the pieces of one page.
 pub(super) struct Pieces<'f> {
     piece_bytes: usize,
-    /// Pieces of the former page by the address of their first part.
+    /// The previous page's pieces, keyed by the address of their first part.
     former: HashMap<*const u8, &'f Piece>,
     finished: Vec<Piece>,
     open: Open,
@@ -43,13 +42,13 @@ struct Open {
 }
 
 impl<'f> Pieces<'f> {
-    /// A joiner that uses pieces of the former page again where it can.
+    /// Creates a builder that reuses pieces of the previous page where possible.
     pub(super) fn after(former: &'f [Piece]) -> Self {
         Self::of_size(PIECE_BYTES, former)
     }
 
     fn of_size(piece_bytes: usize, former: &'f [Piece]) -> Self {
-        // Small pieces are joined anew, or there would be more and more of them.
+        // Small pieces are rebuilt instead of reused, or the page would fragment over time.
         let worth = former.iter().filter(|piece| piece.whole.bytes.len() > piece_bytes / 2);
         let by_place = |piece: &'f Piece| Some((piece.parts.first()?.as_ptr(), piece));
         Self {
@@ -77,7 +76,7 @@ impl<'f> Pieces<'f> {
         }
     }
 
-    /// The former piece whose parts are exactly the next of these chunks.
+    /// A previous piece whose parts are exactly a prefix of `chunks`.
     fn former_piece(&self, chunks: &[Chunk]) -> Option<&'f Piece> {
         let piece = *self.former.get(&chunks.first()?.bytes.as_ptr())?;
         let parts = chunks.get(..piece.parts.len())?;
@@ -102,7 +101,7 @@ impl<'f> Pieces<'f> {
         self.open.push(chunk);
     }
 
-    /// The checksum of everything that was pushed so far.
+    /// The combined checksum of everything pushed so far.
     pub(super) fn checksum(&self) -> Option<Checksum> {
         let finished = self.finished.iter().map(|piece| piece.whole.checksum);
         finished.chain(self.open.checksum).reduce(Checksum::then)
@@ -116,7 +115,7 @@ impl<'f> Pieces<'f> {
     fn finish_open(&mut self) {
         let Open { bytes, checksum, parts } = std::mem::take(&mut self.open);
         if let Some(checksum) = checksum {
-            // Unused capacity would stay allocated for as long as the page.
+            // Copy a mostly empty buffer, or its spare capacity would stay allocated for the page's lifetime.
             let is_full = bytes.len() > self.piece_bytes / 2;
             let bytes = if is_full { bytes.freeze() } else { Bytes::copy_from_slice(&bytes) };
             self.finished.push(Piece { whole: Chunk { bytes, checksum }, parts });
@@ -218,7 +217,7 @@ mod tests {
     }
 
     proptest! {
-        /// Whatever became of the chunks since, page after page.
+        /// Must hold across any sequence of chunk edits between pages.
         #[test]
         fn pieces_are_what_their_chunks_are(rounds in vec(vec(change(), 0..4), 1..12)) {
             let mut chunks: Vec<Chunk> = (0..40_u8).map(|number| chunk(vec![number; 30])).collect();

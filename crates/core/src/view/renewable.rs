@@ -1,4 +1,4 @@
-//! A hash index of the instances for renewals. A lookup in the ordered maps costs more than twice as much.
+//! A hash index of instances for applying renewals. A lookup in the ordered maps costs over twice as much.
 
 use std::sync::{Arc, Mutex, MutexGuard};
 
@@ -8,15 +8,15 @@ use super::instance::InstanceView;
 use crate::lock;
 use crate::registry::{Change, Key};
 
-/// The instances of the newest view. All views that were derived from each other share it, as they share renewal times.
+/// The instances of the newest view. Shared by all views in a lineage, just like renewal times.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Renewable(Arc<Mutex<Instances>>);
 
-/// Never iterated.
+/// Only used for lookups, so its order does not matter.
 type Instances = HashMap<Key, Arc<InstanceView>>;
 
 impl Renewable {
-    /// Reserves room for that many instances: growing step by step costs as much again.
+    /// Preallocates, because growing incrementally would double the cost of a bulk load.
     pub fn with_room(instances: usize) -> Self {
         let mut map = Instances::default();
         map.reserve(instances);
@@ -31,7 +31,7 @@ impl Renewable {
         self.instances().remove(key);
     }
 
-    /// Applies the renewals among these changes. Instances that are not there are ignored.
+    /// Applies the renewals in `changes`, ignoring unknown instances.
     pub fn renewed<'c>(&self, changes: impl IntoIterator<Item = &'c Change>) {
         let instances = self.instances();
         for change in changes {

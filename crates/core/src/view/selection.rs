@@ -1,7 +1,7 @@
-//! The pages that clients poll, for clients that read only some applications.
+//! Full and delta pages for clients that read only some applications.
 //!
-//! They are put together for each reader from fragments that all readers share. `apps__hashcode` is that of the selected
-//! applications alone, because the client compares it with its own copy of these.
+//! They are assembled per request from shared fragments. `apps__hashcode` covers only the selected
+//! applications, because the client compares it with its own partial copy.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use crate::eureka::{StatusCounts, WireFormat};
 use crate::registry::AppName;
 
 impl View {
-    /// [`View::bulk`] of these applications, which are in ascending order. Those that are not registered are left out.
+    /// [`View::bulk`] restricted to `apps`, which must be sorted. Unregistered applications are skipped.
     pub fn selected(&self, of: &[AppName], bulk: Bulk, format: WireFormat, gzip: bool) -> Page {
         let mut statuses = StatusCounts::default();
         self.selected_apps(of).for_each(|app| statuses.add_all(app.statuses()));
@@ -33,7 +33,7 @@ impl View {
         }
     }
 
-    /// The same page if all of its fragments were made before. Never encodes an instance.
+    /// Returns the page only if all of its fragments are cached. Never encodes an instance.
     pub fn selected_if_made(
         &self,
         of: &[AppName],
@@ -50,14 +50,14 @@ impl View {
         is_made.then(|| self.selected(of, bulk, format, gzip))
     }
 
-    /// The log index at which the pages of these applications last changed; with `None` it is [`View::index`]. Unlike
-    /// [`View::newest_change`] it also moves when an entry of theirs is dropped from the delta.
+    /// The log index at which the pages of `apps` last changed, or [`View::index`] for `None`. Unlike
+    /// [`View::latest_delta_index`], it also advances when one of their delta entries is dropped.
     pub fn last_change(&self, of: Option<&[AppName]>) -> u64 {
         of.map_or(self.index, |of| self.last_changes.of(of))
     }
 
-    /// The log index of the last change that readers of the delta find in it; 0 if it was empty all the time. Unlike
-    /// [`View::index`] it does not move when an entry is dropped. With `of` it is that of these applications alone.
+    /// The log index of the latest entry added to the delta, optionally restricted to `apps`, or 0 if there
+    /// is none. Unlike [`View::index`], it does not advance when an entry is dropped.
     pub fn newest_change(&self, of: Option<&[AppName]>) -> u64 {
         match of {
             None => self.delta.newest(),
@@ -65,7 +65,7 @@ impl View {
         }
     }
 
-    /// [`View::newest_change`] for readers of everything but lanes.
+    /// [`View::latest_delta_index`] for readers that do not see lanes.
     pub fn newest_change_outside_lanes(&self) -> u64 {
         self.newest_outside_lanes
     }

@@ -1,4 +1,4 @@
-//! Derives the next view from the present one. The cost depends on the changes and not on the size of the registry.
+//! Derives the next view from the current one, at a cost proportional to the changes, not the registry size.
 
 use std::sync::Arc;
 
@@ -12,8 +12,8 @@ use super::vip::VipCounts;
 use crate::registry::{AppName, Change, Key, Registration, Registry};
 
 impl View {
-    /// The view of a whole registry whose last visible change was at `index`. The result is the same as after all the
-    /// changes that led to it, but is built application by application, without lookups.
+    /// Builds the view of a registry whose last visible change was at `index`. Equivalent to replaying all of
+    /// its changes, but proceeds application by application without lookups.
     pub fn of(registry: &Registry, index: u64) -> View {
         let renewable = Renewable::with_room(registry.instance_count());
         let mut view = View { index, renewable, last_changes: LastChanges::up_to(index), ..View::default() };
@@ -40,7 +40,8 @@ impl View {
         }
         for (seq, entry) in registry.delta().entries() {
             if let Some(registration) = entry.deleted.as_ref().or_else(|| registry.get(&entry.key)) {
-                // The delta has no log indexes. This one is too new for most, which costs readers one answer.
+                // Delta entries have no log index. Overestimating it costs each reader at most one extra
+                // response.
                 view.delta.add(seq, &entry.key, registration, index);
                 view.last_changes.note(&entry.key.app, index);
                 view.newest_outside_lanes = index;
@@ -49,14 +50,14 @@ impl View {
         view
     }
 
-    /// Whether readers can see a difference after these changes, so that [`View::update`] has to follow. Renewals and
-    /// self-preservation alone need no new view.
+    /// Whether any change is visible to readers and so requires [`View::update`]. Renewals and
+    /// self-preservation changes do not.
     pub fn is_visible(changes: &[Change]) -> bool {
         changes.iter().any(|change| shown(change).is_some())
     }
 
-    /// The view after the changes of the log entry at `index`: all of them in one call, in the order in which they were
-    /// made, renewals included.
+    /// Returns the view after the log entry at `index`. Pass all of the entry's changes in one call and in
+    /// order, including renewals.
     #[must_use]
     pub fn update(&self, changes: &[Change], index: u64) -> View {
         let mut next = self.successor(index);
@@ -96,13 +97,13 @@ impl View {
         }
     }
 
-    /// Applies the renewals among changes that are not [visible](View::is_visible). Every view that shares the instance
-    /// shows them at once. Other changes are ignored.
+    /// Applies the renewals of an entry without [visible](View::is_visible) changes, ignoring everything
+    /// else. They take effect immediately in every view that shares the instance.
     pub fn renewed(&self, changes: &[Change]) {
         self.renewable.renewed(changes);
     }
 
-    /// A copy of the content without the pages.
+    /// Clones the contents with empty page caches.
     fn successor(&self, index: u64) -> View {
         View {
             index,
@@ -152,7 +153,8 @@ impl View {
         }
     }
 
-    /// Updates counts and pages for an instance whose document, and so its place in the indexes, did not change.
+    /// Updates counts and invalidates pages for an instance whose document, and thus index entries, are
+    /// unchanged.
     fn show_anew(&mut self, former: &Registration, registration: &Registration) {
         let vips = registration.instance.vips();
         self.vips.drop_pages(vips.vip_address.as_deref());
@@ -161,7 +163,7 @@ impl View {
         self.statuses.remove(former.status);
     }
 
-    /// Adds an instance to counts and indexes.
+    /// Adds an instance to the status counts and VIP indexes.
     fn enter(&mut self, app: &AppName, registration: &Registration) {
         let vips = registration.instance.vips();
         self.vips.insert(vips.vip_address.as_deref(), app);
@@ -186,7 +188,7 @@ impl View {
         self.forget(&key.app, former.registration());
     }
 
-    /// Removes an instance from counts and indexes.
+    /// Removes an instance from the status counts and VIP indexes.
     fn forget(&mut self, app: &AppName, former: &Registration) {
         self.statuses.remove(former.status);
         let vips = former.instance.vips();
@@ -195,7 +197,7 @@ impl View {
     }
 }
 
-/// The instance that readers see changed.
+/// The key of the affected instance, if the change is visible to readers.
 fn shown(change: &Change) -> Option<&Key> {
     match change {
         Change::Put { key, .. }

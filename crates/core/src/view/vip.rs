@@ -1,4 +1,4 @@
-//! An index from VIPs to the applications whose instances have them, with the page of each VIP.
+//! Indexes applications by VIP name and caches the page of each VIP.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,22 +15,22 @@ use crate::eureka::{
 };
 use crate::registry::{AppName, Registration, vip_names};
 
-/// The `versions__delta` of every VIP page, as in Eureka: they have no version.
+/// The `versions__delta` of VIP pages, which are unversioned in Eureka.
 const NO_VERSION: &str = "-1";
 
-/// Applications by VIP. Names are compared as they are, with case and blanks, and may be empty. The index does not list
-/// the instances of an application: they are selected by their documents when a page is made.
+/// Maps VIP names to applications. Names are matched exactly, including case and whitespace, and may be
+/// empty. Individual instances are not indexed; they are filtered by document when a page is built.
 #[derive(Debug, Clone, Default)]
 pub(super) struct VipIndex(OrdMap<Arc<str>, Arc<VipEntry>>, NameIndex<Arc<str>>);
 
-/// How many instances of one VIP each application has. Never empty in the index.
+/// The number of instances with this VIP per application. Empty entries are removed from the index.
 #[derive(Debug, Default)]
 struct VipEntry {
     apps: OrdMap<AppName, usize>,
     pages: PerFormat<Page>,
 }
 
-/// How many instances of one application have each address: nearly always all the same.
+/// The number of an application's instances per VIP address. Usually they all have the same one.
 #[derive(Debug, Default)]
 pub(super) struct VipCounts(BTreeMap<String, usize>);
 
@@ -43,12 +43,12 @@ impl VipCounts {
 }
 
 impl VipIndex {
-    /// Enters an instance of an application under each name in `address`.
+    /// Counts one instance of `app` under each name in `address`.
     pub(super) fn insert(&mut self, address: Option<&str>, app: &AppName) {
         self.insert_many(address, app, 1);
     }
 
-    /// Enters all instances of an application.
+    /// Counts all instances of `app` in bulk.
     pub(super) fn insert_all(&mut self, counts: &VipCounts, app: &AppName) {
         for (address, instances) in &counts.0 {
             self.insert_many(Some(address), app, *instances);
@@ -69,7 +69,7 @@ impl VipIndex {
         }
     }
 
-    /// Takes an instance of an application out from under each name in `address`.
+    /// Removes one instance of `app` from each name in `address`.
     pub(super) fn remove(&mut self, address: Option<&str>, app: &AppName) {
         for name in names(address) {
             let Some(entry) = self.0.get_mut(name) else { continue };
@@ -82,7 +82,7 @@ impl VipIndex {
         }
     }
 
-    /// Drops the pages of each name in `address`, because readers see one of the instances differently now.
+    /// Invalidates the cached pages of each name in `address`.
     pub(super) fn drop_pages(&mut self, address: Option<&str>) {
         for name in names(address) {
             if let Some(entry) = self.0.get_mut(name) {
@@ -91,22 +91,23 @@ impl VipIndex {
         }
     }
 
-    /// The names that are `name` in their [folded](super::folded) form.
+    /// The VIP names whose [normalized](super::normalized) form is `name`.
     pub(super) fn find(&self, name: &str) -> &[Arc<str>] {
         self.1.find(name)
     }
 
-    /// Whether a name ends with a dot and `name`, both folded.
+    /// Whether any VIP name is a subdomain of `name`, comparing normalized forms.
     pub(super) fn has_below(&self, name: &str) -> bool {
         self.1.has_below(name)
     }
 
-    /// The applications that have instances with this name.
+    /// The applications that have instances with this VIP.
     pub(super) fn apps(&self, name: &str) -> impl Iterator<Item = &AppName> {
         self.0.get(name).into_iter().flat_map(|entry| entry.apps.keys())
     }
 
-    /// The instances of `apps` that have this name in their address, by application. `address_of` reads the address.
+    /// The instances with this VIP, grouped by application. `address_of` extracts the plain or secure
+    /// address.
     pub(super) fn members<'v>(
         &self,
         name: &str,
@@ -121,7 +122,7 @@ impl VipIndex {
         apps.map(|app| (app.name(), app.current_of(has_name))).collect()
     }
 
-    /// The page of the [members](Self::members), kept until one of them changes.
+    /// The page of the [members](Self::members), cached until one of them changes.
     pub(super) fn page(
         &self,
         name: &str,
@@ -137,7 +138,7 @@ impl VipIndex {
     }
 }
 
-/// The names in an address, without repetitions.
+/// The distinct names in a VIP address.
 fn names(address: Option<&str>) -> impl Iterator<Item = &str> {
     address.into_iter().flat_map(|address| {
         let is_first =
@@ -162,7 +163,7 @@ impl VipEntry {
     }
 }
 
-/// A page in one chunk: VIP pages have too little in common to share chunks.
+/// Encodes a single-chunk page. VIP pages overlap too little to benefit from shared chunks.
 pub(super) fn encode(format: WireFormat, members: &[(&AppName, Vec<Registration>)]) -> Page {
     let statuses = members.iter().flat_map(|(_, registrations)| registrations).map(|member| member.status);
     let hash = statuses.collect::<StatusCounts>().hashcode();
@@ -177,7 +178,7 @@ pub(super) fn encode(format: WireFormat, members: &[(&AppName, Vec<Registration>
     Page::whole(format, body)
 }
 
-/// Copies the applications without the pages: a copy is made to be changed.
+/// Clones the counts but not the cached pages, since a clone is only made to be modified.
 impl Clone for VipEntry {
     fn clone(&self) -> Self {
         Self { apps: self.apps.clone(), pages: PerFormat::default() }

@@ -1,4 +1,4 @@
-//! The errors of the HTTP client.
+//! HTTP client errors.
 
 use std::io;
 use std::path::PathBuf;
@@ -6,42 +6,41 @@ use std::time::Duration;
 
 use hyper_util::client::legacy;
 
-/// The reason why there is no answer. Messages name a server by host and port, without credentials.
+/// Why a request produced no response. Messages identify the server by host and port, never with credentials.
 #[derive(Debug, thiserror::Error)]
 pub enum HttpClientError {
-    /// No request was sent.
-    #[error("cannot reach {authority}; is it running, and is this its URL?")]
+    /// The request was not sent.
+    #[error("cannot reach {authority}; check that it is running and that the URL is correct")]
     Connect { authority: String, source: legacy::Error },
-    /// No request was sent: the server does not speak TLS.
-    #[error("{authority} speaks HTTP, not HTTPS; write http:// in its URL")]
+    /// The request was not sent: the server does not speak TLS.
+    #[error("{authority} speaks HTTP, not HTTPS; use http:// in its URL")]
     NotHttps { authority: String },
-    /// No request was sent.
+    /// The request was not sent.
     #[error(
-        "the certificate of {authority} is not accepted; use a host name that it names, and give the file of its authority"
+        "the certificate of {authority} failed TLS verification; use a host name that it covers, and provide the CA certificate"
     )]
     Certificate { authority: String, source: legacy::Error },
-    /// No request was sent. `problem` also says what to do.
+    /// The request was not sent. `problem` includes the suggested fix.
     #[error("the certificate of {authority} {problem}")]
     OutdatedCertificate { authority: String, problem: String, source: legacy::Error },
-    #[error("{authority} does not answer with HTTP; if it speaks HTTPS, write https:// in its URL")]
+    #[error("{authority} did not send an HTTP response; if it speaks HTTPS, use https:// in its URL")]
     NotHttp { authority: String, source: legacy::Error },
-    #[error("{authority} does not answer within {} s", patience.as_secs_f32())]
+    #[error("{authority} did not respond within {} s", patience.as_secs_f32())]
     Timeout { authority: String, patience: Duration },
-    #[error("the answer of {authority} has more than {max_bytes} bytes")]
+    #[error("response from {authority} exceeds {max_bytes} bytes")]
     TooLarge { authority: String, max_bytes: usize },
-    /// The connection ended before the answer was complete.
-    #[error("{authority} closed the connection before its answer was complete; try again")]
+    #[error("{authority} closed the connection before the response was complete; try again")]
     Broken { authority: String, source: Box<dyn std::error::Error + Send + Sync> },
-    #[error("{authority} sent an answer marked as gzip that is not; does a proxy in between change answers?")]
+    #[error("{authority} sent an invalid gzip response; check whether a proxy is modifying responses")]
     Gzip { authority: String, source: io::Error },
-    #[error("the request to {authority} cannot be written")]
+    #[error("cannot build the request to {authority}")]
     Request { authority: String, source: hyper::http::Error },
-    #[error("cannot read {}, which should have the certificates of authorities", file.display())]
+    #[error("cannot read CA file {}", file.display())]
     CaFile { file: PathBuf, source: io::Error },
-    #[error("the file of the authorities cannot be used")]
+    #[error("invalid CA file")]
     Authorities(#[source] anyhow::Error),
-    #[error("the system has no trusted certificates; give the file of the server's authority")]
+    #[error("no trusted root certificates found on this system; provide the server's CA certificate")]
     NoRoots(#[source] io::Error),
-    #[error("TLS cannot be set up")]
+    #[error("TLS setup failed")]
     Tls(#[from] rustls::Error),
 }

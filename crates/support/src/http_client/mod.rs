@@ -1,5 +1,5 @@
-//! An HTTP and HTTPS client with persistent connections. Each request has a time-out and a limit for the size
-//! of the answer. The client knows nothing about the contents.
+//! A general-purpose HTTP and HTTPS client with connection pooling, per-request timeouts and response size
+//! limits.
 
 mod error;
 mod server_url;
@@ -27,24 +27,23 @@ pub use self::server_url::{ServerUrl, ServerUrlError};
 use crate::input::gunzip;
 use crate::tls;
 
-/// How long [`HttpClient::status`] reads on after the head of an answer.
+/// How long [`HttpClient::status`] keeps draining the body after the response headers arrive.
 const REST_TIMEOUT: Duration = Duration::from_secs(1);
-/// How much it keeps of the body.
+/// How much of the body [`HttpClient::status`] retains.
 const BEGINNING_BYTES: usize = 1024;
 const GZIP: HeaderValue = HeaderValue::from_static("gzip");
 
-/// Sends requests. Clones share its connections.
+/// An HTTP client. Clones share the connection pool.
 #[derive(Debug, Clone)]
 pub struct HttpClient {
     plain: HyperClient,
-    /// Created for the first HTTPS URL, because loading the system's certificates takes a while.
+    /// Initialized on the first HTTPS request, because loading the system's root certificates is slow.
     secured: Arc<OnceLock<HyperClient>>,
     connect_timeout: Duration,
 }
 
 type HyperClient = Client<HttpsConnector<HttpConnector>, Full<Bytes>>;
 
-/// A request to a server.
 #[derive(Debug, Clone)]
 pub struct Request<'u> {
     method: Method,
@@ -54,26 +53,27 @@ pub struct Request<'u> {
     body: Bytes,
 }
 
-/// The answer of a server, of any status.
+/// A fully buffered response with any status code.
 #[derive(Debug, Clone)]
 pub struct Answer {
     pub status: StatusCode,
     pub headers: HeaderMap,
-    /// The body, unpacked if it was gzipped.
+    /// The body, decompressed if it was gzipped.
     pub body: Bytes,
 }
 
-/// The status and headers of an answer, and the beginning of its body.
+/// A response's status and headers, plus the first bytes of its body.
 #[derive(Debug, Clone)]
 pub struct Head {
     pub status: StatusCode,
     pub headers: HeaderMap,
-    /// The beginning of the body, as it came.
+    /// The first bytes of the body, not decompressed.
     pub beginning: Vec<u8>,
 }
 
 impl<'u> Request<'u> {
-    /// A request for a path below that of the URL. The path begins with a slash, and may have a query.
+    /// Creates a request for `path`, relative to `url`. The path must start with a slash and may have a
+    /// query.
     pub fn new(method: Method, url: &'u ServerUrl, path: impl Into<String>) -> Self {
         let mut headers = HeaderMap::new();
         if let Some(authorization) = url.authorization() {
@@ -88,7 +88,7 @@ impl<'u> Request<'u> {
         self
     }
 
-    /// Adds a header whose value is not known in advance.
+    /// Adds a header whose value is computed at runtime.
     #[must_use]
     pub fn with_header(mut self, name: HeaderName, value: HeaderValue) -> Self {
         self.headers.insert(name, value);
@@ -101,7 +101,6 @@ impl<'u> Request<'u> {
         self.header(header::CONTENT_TYPE, content_type)
     }
 
-    /// Accepts a gzipped answer.
     #[must_use]
     pub fn accept_gzip(mut self) -> Self {
         self.headers.insert(header::ACCEPT_ENCODING, GZIP);
@@ -110,10 +109,7 @@ impl<'u> Request<'u> {
 }
 
 impl HttpClient {
-    /// Creates a client. It trusts the authorities in `ca_file`, or else those that the system trusts.
-    ///
-    /// # Errors
-    /// If the file cannot be read or used.
+    /// Creates a client that trusts the CAs in `ca_file`, or the system's root certificates if it is `None`.
     pub fn new(ca_file: Option<&Path>, connect_timeout: Duration) -> Result<Self, HttpClientError> {
         let plain = hyper_client(trust::no_authorities()?, connect_timeout);
         let secured = match ca_file {
@@ -123,30 +119,21 @@ impl HttpClient {
         Ok(Self { plain, secured: Arc::new(secured), connect_timeout })
     }
 
-    /// Creates a client that accepts any certificate, for servers on this machine: their certificates are for the names that
-    /// others use.
-    ///
-    /// # Errors
-    /// If TLS cannot be set up.
+    /// Creates a client that skips certificate verification. Meant for servers on this host, whose
+    /// certificates only cover their external names.
     pub fn without_verification(connect_timeout: Duration) -> Result<Self, HttpClientError> {
         let client = hyper_client(trust::any_certificate()?, connect_timeout);
         Ok(Self { plain: client.clone(), secured: Arc::new(OnceLock::from(client)), connect_timeout })
     }
 
-    /// Loads the system's certificates now if one of these URLs needs them, instead of with the first
-    /// request.
-    ///
-    /// # Errors
-    /// If the system trusts no authority.
+    /// Eagerly loads the system's root certificates if any of `urls` needs them, so that the cost and any
+    /// error do not fall on the first request.
     pub fn prepare(&self, urls: &[ServerUrl]) -> Result<(), HttpClientError> {
         urls.iter().try_for_each(|url| self.hyper_client(url).map(drop))
     }
 
-    /// Sends a request and reads the whole answer within `patience`. The body may have `max_bytes`, both as
-    /// sent and unpacked.
-    ///
-    /// # Errors
-    /// [`HttpClientError`] if there is no complete answer. An error status is not an error.
+    /// Sends a request and reads the full response within `time_limit`. `max_bytes` limits the body both
+    /// before and after decompression. An HTTP error status is returned as `Ok`.
     pub async fn send(
         &self,
         request: Request<'_>,
@@ -159,11 +146,9 @@ impl HttpClient {
         timeout(patience, exchange).await.map_err(late)?
     }
 
-    /// Sends a request, and returns the status of its answer with its headers, whatever its body is. The body is read up to
-    /// `max_bytes`, so that the connection can be used again.
-    ///
-    /// # Errors
-    /// [`HttpClientError`] if no head of an answer arrives within `patience`. An error status is not an error.
+    /// Sends a request and returns the response status and headers, which must arrive within `time_limit`. Up
+    /// to `max_bytes` of the body are drained so that the connection can be reused. An HTTP error status is
+    /// returned as `Ok`.
     pub async fn status(
         &self,
         request: Request<'_>,
@@ -184,16 +169,13 @@ impl HttpClient {
                 beginning.extend(data.iter().take(BEGINNING_BYTES - beginning.len()));
             }
         };
-        // A body that is too long, too slow or broken says nothing about the status.
+        // An oversized, slow or truncated body does not invalidate the status.
         drop(timeout(REST_TIMEOUT, reading).await);
         Ok(Head { status: head.status, headers: head.headers, beginning })
     }
 
-    /// Sends a request and returns once the head of the answer has arrived. Use it for bodies that do not fit
-    /// into memory. It has no time-out.
-    ///
-    /// # Errors
-    /// [`HttpClientError`] if there is no answer. An error status is not an error.
+    /// Sends a request and returns as soon as the response headers arrive, with no timeout. Use this to
+    /// stream bodies that do not fit in memory. An HTTP error status is returned as `Ok`.
     pub async fn start(&self, request: Request<'_>) -> Result<Response<Incoming>, HttpClientError> {
         let Request { method, url, path, headers, body } = request;
         let authority = || url.authority().to_owned();
@@ -218,7 +200,7 @@ impl HttpClient {
     }
 }
 
-/// Finds the reason why a request got no answer.
+/// Maps a transport error to the most specific [`HttpClientError`].
 fn no_answer(authority: String, source: legacy::Error) -> HttpClientError {
     if tls::is_without_tls(&source) {
         return HttpClientError::NotHttps { authority };
@@ -239,10 +221,7 @@ fn no_answer(authority: String, source: legacy::Error) -> HttpClientError {
     HttpClientError::Broken { authority, source: source.into() }
 }
 
-/// Reads the body of an answer.
-///
-/// # Errors
-/// [`HttpClientError`] if the body breaks off, or is larger than `max_bytes` as sent or unpacked.
+/// Buffers a response body. Fails if it is truncated, or exceeds `max_bytes` before or after decompression.
 pub async fn read_answer(
     url: &ServerUrl,
     response: Response<Incoming>,
@@ -258,7 +237,7 @@ pub async fn read_answer(
         }
     })?;
     let mut body = body.to_bytes();
-    // An answer without a body may have this header too.
+    // A response without a body can still carry this header.
     if !body.is_empty() && head.headers.get(header::CONTENT_ENCODING) == Some(&GZIP) {
         let damaged = |source| HttpClientError::Gzip { authority: authority(), source };
         body = gunzip(&body, max_bytes).map_err(damaged)?.ok_or_else(too_large)?;

@@ -1,4 +1,4 @@
-//! The URL of a server, with the user and password for it.
+//! A server URL with optional credentials.
 
 use std::fmt;
 use std::str::FromStr;
@@ -9,13 +9,12 @@ use hyper::Uri;
 use hyper::header::HeaderValue;
 use percent_encoding::percent_decode_str;
 
-/// A server's URL, such as `http://user:password@eureka-1:8761/eureka/`. `Display` and `Debug` omit user and
-/// password.
+/// A server URL such as `http://user:password@eureka-1:8761/eureka/`. `Display` and `Debug` omit credentials.
 #[derive(Clone, PartialEq, Eq)]
 pub struct ServerUrl {
     scheme: Scheme,
     authority: String,
-    /// Empty, or begins with a slash and does not end with one.
+    /// Either empty, or has a leading slash and no trailing slash.
     path: String,
     user: Option<String>,
     lacks_password: bool,
@@ -28,21 +27,20 @@ enum Scheme {
     Https,
 }
 
-/// The reason why a text is not the URL of a server. It does not repeat the text, which may contain a
-/// password.
+/// Why a server URL is invalid. Messages never echo the input, which may contain a password.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum ServerUrlError {
-    #[error("is no URL of a server; write http://HOST:PORT or https://HOST:PORT")]
+    #[error("is not a valid server URL; use http://HOST:PORT or https://HOST:PORT")]
     Malformed,
-    #[error("has a query or a fragment, which a server's URL has not; leave it out")]
+    #[error("must not have a query or fragment; remove it")]
     Query,
     #[error(
-        "has a user or password that is not UTF-8, or has control characters, once its %XX are read; no server takes that"
+        "has a user name or password that is not UTF-8 or contains control characters after percent-decoding"
     )]
     Credentials,
-    #[error("names no user for the password; write http://USER@HOST:PORT")]
+    #[error("has no user name for the password; use http://USER@HOST:PORT")]
     NoUser,
-    #[error("has no token, or one with characters that cannot be sent")]
+    #[error("has an empty token, or one with characters that are invalid in an HTTP header")]
     Token,
 }
 
@@ -92,10 +90,7 @@ impl FromStr for ServerUrl {
 }
 
 impl ServerUrl {
-    /// The same with this password, which is not percent-encoded, for the user that the URL names.
-    ///
-    /// # Errors
-    /// [`ServerUrlError`] if it names none, or the password cannot be sent.
+    /// Sets the password for the URL's user. `password` is taken literally, not percent-decoded.
     pub fn with_password(mut self, password: &str) -> Result<Self, ServerUrlError> {
         let user = self.user.as_deref().ok_or(ServerUrlError::NoUser)?;
         let plain = format!("{user}:{password}");
@@ -110,10 +105,7 @@ impl ServerUrl {
         Ok(self)
     }
 
-    /// The same with this token in place of user and password.
-    ///
-    /// # Errors
-    /// [`ServerUrlError`] if the token cannot be sent.
+    /// Replaces the user and password with a bearer token.
     pub fn with_token(self, token: &str) -> Result<Self, ServerUrlError> {
         let header = HeaderValue::try_from(format!("Bearer {token}"));
         let mut header = header.ok().filter(|_| !token.is_empty()).ok_or(ServerUrlError::Token)?;
@@ -121,7 +113,7 @@ impl ServerUrl {
         Ok(Self { user: None, authorization: Some(header), ..self })
     }
 
-    /// The same without user and password.
+    /// Removes all credentials.
     #[must_use]
     pub fn without_user(self) -> Self {
         Self { user: None, lacks_password: false, authorization: None, ..self }
@@ -131,40 +123,40 @@ impl ServerUrl {
         self.user.is_some()
     }
 
-    /// Whether it names a user without a password.
+    /// Whether the URL has a user name but no password.
     pub fn lacks_password(&self) -> bool {
         self.lacks_password
     }
 
-    /// Empty, or begins with a slash and does not end with one.
+    /// Either empty, or has a leading slash and no trailing slash.
     pub fn path(&self) -> &str {
         &self.path
     }
 
-    /// The same with this path, which is empty or begins with a slash.
+    /// Replaces the path. `path` must be empty or start with a slash.
     #[must_use]
     pub fn with_path(self, path: &str) -> Self {
         Self { path: path.trim_end_matches('/').to_owned(), ..self }
     }
 
-    /// Sets the path if the URL has none. `path` begins with a slash.
+    /// Sets the path if the URL has none. `path` must start with a slash.
     #[must_use]
     pub fn or_path(self, path: &str) -> Self {
         if self.path.is_empty() { self.with_path(path) } else { self }
     }
 
-    /// Replaces host and port.
+    /// Replaces the host and port.
     #[must_use]
     pub fn at(self, authority: &str) -> Self {
         Self { authority: authority.to_owned(), ..self }
     }
 
-    /// Host and port as they were written.
+    /// The host and port as originally written.
     pub fn authority(&self) -> &str {
         &self.authority
     }
 
-    /// The host without the brackets of an IPv6 address, and the port, by default that of the scheme.
+    /// Returns the host, without IPv6 brackets, and the port, which defaults to the scheme's.
     pub fn host_and_port(&self) -> (&str, u16) {
         let default = if self.is_https() { 443 } else { 80 };
         let (host, port) = match self.authority.rsplit_once(':') {
@@ -243,7 +235,7 @@ mod tests {
         let sent = |text: &str| {
             let url = parse(text).expect(text);
             assert_eq!(format!("{url} {url:?}"), "http://registry:8761 http://registry:8761", "{text}");
-            url.authorization().map(|header| header.to_str().expect("a header").to_owned())
+            url.authorization().map(|header| header.to_str().expect("header should be ASCII").to_owned())
         };
         assert_eq!(sent("http://ad%40min:p%3Aw@registry:8761").as_deref(), Some("Basic YWRAbWluOnA6dw=="));
         assert_eq!(sent("http://user@registry:8761").as_deref(), Some("Basic dXNlcjo="));

@@ -1,4 +1,4 @@
-//! The authorities that a client trusts.
+//! TLS client configurations for each source of trusted CAs.
 
 use std::fs;
 use std::path::Path;
@@ -16,7 +16,7 @@ use rustls::{
 use super::error::HttpClientError;
 use crate::tls;
 
-/// Trusts the authorities in a file.
+/// Trusts the CA certificates in `ca_file`.
 pub fn authorities_in(ca_file: &Path) -> Result<ClientConfig, HttpClientError> {
     let unreadable = |source| HttpClientError::CaFile { file: ca_file.to_owned(), source };
     let contents = fs::read(ca_file).map_err(unreadable)?;
@@ -24,17 +24,17 @@ pub fn authorities_in(ca_file: &Path) -> Result<ClientConfig, HttpClientError> {
     Ok(anonymous(builder()?.with_root_certificates(roots)))
 }
 
-/// Trusts the authorities that the system trusts.
+/// Trusts the system's root certificates.
 pub fn system_authorities() -> Result<ClientConfig, HttpClientError> {
     Ok(anonymous(builder()?.with_native_roots().map_err(HttpClientError::NoRoots)?))
 }
 
-/// Trusts no authority, for connections without TLS.
+/// Trusts nothing. For the client that only makes plaintext connections.
 pub fn no_authorities() -> Result<ClientConfig, HttpClientError> {
     Ok(anonymous(builder()?.with_root_certificates(RootCertStore::empty())))
 }
 
-/// Trusts whoever answers. Signatures are checked all the same.
+/// Accepts any server certificate. Handshake signatures are still verified.
 pub fn any_certificate() -> Result<ClientConfig, HttpClientError> {
     let verifier = AnyCertificate(ring::default_provider().signature_verification_algorithms);
     Ok(anonymous(builder()?.dangerous().with_custom_certificate_verifier(Arc::new(verifier))))
@@ -83,7 +83,7 @@ fn builder() -> Result<ConfigBuilder<ClientConfig, WantsVerifier>, HttpClientErr
     Ok(builder.with_safe_default_protocol_versions()?)
 }
 
-/// Without a client certificate: this client authenticates by password.
+/// Sends no client certificate: this client authenticates with HTTP credentials.
 fn anonymous(builder: ConfigBuilder<ClientConfig, WantsClientCert>) -> ClientConfig {
     builder.with_no_client_auth()
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::quantity::parse_quantity;
 
-/// Each unit in milliseconds.
+/// Unit suffixes and their length in milliseconds.
 pub const DURATION_UNITS: [(&str, u64); 8] = [
     ("ms", 1),
     ("s", 1000),
@@ -15,14 +15,14 @@ pub const DURATION_UNITS: [(&str, u64); 8] = [
     ("h", 3_600_000),
     ("d", 86_400_000),
 ];
-/// Keeps sums with an `Instant` or a timestamp far from overflow.
+/// Upper bound that keeps additions to an `Instant` or timestamp from overflowing.
 const MAX_MS: u64 = u32::MAX as u64 * 1000;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("is not a duration; use a number and a unit, such as 900ms, 1.5s, 2m, 1h or 7d")]
 pub struct DurationError;
 
-/// The unit is required, and the result must be a whole number of milliseconds.
+/// Parses a duration. The unit is required, and the result must be a whole number of milliseconds.
 pub fn parse_duration(text: &str) -> Result<Duration, DurationError> {
     parse_quantity(text.trim(), &DURATION_UNITS, None)
         .filter(|ms| *ms <= MAX_MS)

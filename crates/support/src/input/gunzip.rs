@@ -1,14 +1,12 @@
-//! Unpacks gzipped bodies of requests and answers, up to a limit.
+//! Size-limited gzip decompression for request and response bodies.
 
 use std::io::{self, Read};
 
 use bytes::Bytes;
 use flate2::read::MultiGzDecoder;
 
-/// Unpacks gzip of one or several members. It stops after `max_bytes` and returns `None` if there is more.
-///
-/// # Errors
-/// If the input is not gzip, is cut off, or has a wrong checksum.
+/// Decompresses single- or multi-member gzip data. Returns `None` if the output would exceed `max_bytes`.
+/// Fails if the input is not gzip, is truncated, or has a bad checksum.
 pub fn gunzip(packed: &[u8], max_bytes: usize) -> io::Result<Option<Bytes>> {
     let mut unpacked = Vec::new();
     MultiGzDecoder::new(packed).take(max_bytes as u64 + 1).read_to_end(&mut unpacked)?;

@@ -1,14 +1,14 @@
-//! Comma-separated lists, as in flags and environment variables.
+//! Comma-separated lists in flags and environment variables.
 
 use std::fmt::Display;
 use std::str::FromStr;
 
-/// A list with at least one item. Spaces and extra commas are ignored.
+/// A non-empty list. Whitespace and extra commas are ignored.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct List<T>(pub Vec<T>);
 
 impl<T: Clone> List<T> {
-    /// Joins the lists of a flag that is given several times.
+    /// Concatenates the values of a repeated flag.
     pub fn joined(lists: &[Self]) -> Vec<T> {
         lists.iter().flat_map(|list| list.0.iter().cloned()).collect()
     }
@@ -16,9 +16,9 @@ impl<T: Clone> List<T> {
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ListError<E: Display> {
-    #[error("nothing is in the list")]
+    #[error("the list is empty")]
     Empty,
-    #[error("number {number} {cause}")]
+    #[error("item {number} {cause}")]
     Part { number: usize, cause: E },
 }
 
@@ -43,6 +43,6 @@ mod tests {
         assert_eq!(" 1, 2 ,3,".parse(), Ok(List(vec![1, 2, 3])));
         assert_eq!(" , ".parse::<List<u32>>(), Err(ListError::Empty));
         let error = "1,,two".parse::<List<u32>>().unwrap_err().to_string();
-        assert!(error.starts_with("number 2 "), "{error}");
+        assert!(error.starts_with("item 2 "), "{error}");
     }
 }

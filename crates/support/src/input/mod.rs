@@ -1,5 +1,5 @@
-//! Parses input that people write: text in several encodings, TOML files, lists, durations, paths and misspelt names.
-//! It also reloads files that change. Error messages never repeat a value that may be a secret.
+//! Parsers for human-written input: text encodings, TOML files, lists, durations, paths and misspelled names.
+//! Also reloads files when they change. Error messages never echo a value that might be a secret.
 
 mod duration;
 mod gunzip;

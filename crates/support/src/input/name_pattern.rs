@@ -1,11 +1,11 @@
-//! Names with `*` for any letters, as people write them for many at once: `ORDERS-*`.
+//! Wildcard name patterns such as `ORDERS-*`.
 
 use std::convert::Infallible;
 use std::fmt;
 use std::slice;
 use std::str::FromStr;
 
-/// Case does not matter.
+/// A case-insensitive pattern in which `*` matches any sequence of characters.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NamePattern(String);
 
@@ -14,7 +14,6 @@ impl NamePattern {
         Self::any_matches(slice::from_ref(self), name)
     }
 
-    /// Whether one of these patterns matches a name.
     pub fn any_matches(patterns: &[Self], name: &str) -> bool {
         let name = name.to_uppercase();
         patterns.iter().any(|pattern| pattern.matches_capitals(&name))
@@ -25,7 +24,7 @@ impl NamePattern {
         let Some(mut name) = name.strip_prefix(begin) else { return false };
         let (parts, end) = rest.rsplit_once('*').unwrap_or(("", rest));
         for part in parts.split('*') {
-            // The first place leaves the most for what follows.
+            // Taking the leftmost match leaves the most input for the remaining parts.
             let Some((_, after)) = name.split_once(part) else { return false };
             name = after;
         }
@@ -60,9 +59,9 @@ mod tests {
             ("a*b*a", &["aba", "A-B-A", "abba"], &["ab", "ba", "aa"]),
             ("*", &["", "anything"], &[]),
         ] {
-            let pattern: NamePattern = pattern.parse().expect("any text is one");
+            let pattern: NamePattern = pattern.parse().expect("parsing is infallible");
             yes.iter().for_each(|name| assert!(pattern.matches(name), "{pattern} {name}"));
-            let patterns = ["x".parse().expect("any text is one"), pattern.clone()];
+            let patterns = ["x".parse().expect("parsing is infallible"), pattern.clone()];
             assert!(NamePattern::any_matches(&patterns, yes[0]));
             no.iter().for_each(|name| assert!(!pattern.matches(name), "{pattern} {name}"));
         }

@@ -1,9 +1,9 @@
-//! Finds the known name that a misspelt one resembles.
+//! "Did you mean" suggestions for misspelled names.
 
-/// Names with a lower similarity are taken for different words.
+/// Minimum Jaro-Winkler similarity for a suggestion.
 const MIN_SIMILARITY: f64 = 0.85;
 
-/// Returns the known name that is most similar to `name`, if one is similar enough.
+/// Returns the candidate most similar to `name`, if any is similar enough.
 pub fn nearest<'k>(name: &str, known: impl IntoIterator<Item = &'k str>) -> Option<&'k str> {
     let plain = |name: &str| name.to_ascii_lowercase().replace('-', "_");
     let name = plain(name);

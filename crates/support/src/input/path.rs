@@ -1,4 +1,4 @@
-//! Paths as people write them in settings, where no shell has expanded them.
+//! Expands paths from the configuration, where no shell has expanded them.
 
 use std::env;
 use std::ffi::OsStr;
@@ -9,18 +9,14 @@ use clap::{Arg, Command};
 
 use super::text::unquoted;
 
-/// The reason why a path cannot be used.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum PathError {
-    #[error("{0:?} begins with ~ for a home directory that is not known here; write the whole path")]
+    #[error("cannot expand ~ in {0:?}: unknown home directory; use an absolute path")]
     Home(String),
 }
 
-/// Replaces `~` by the home directory, and removes what [`unquoted`] removes. A path that exists exactly as
-/// written is not changed, so that a directory that was once created with such a name is found again.
-///
-/// # Errors
-/// [`PathError`] if the home directory is not known.
+/// Expands `~` to the home directory and strips quotes and whitespace (see [`unquoted`]). A path that exists
+/// exactly as written is left unchanged, so a directory previously created under such a name is still found.
 pub fn expand_path(written: &Path) -> Result<PathBuf, PathError> {
     expand(written, env::home_dir())
 }
@@ -41,7 +37,7 @@ fn expand(written: &Path, home: Option<PathBuf>) -> Result<PathBuf, PathError> {
     })
 }
 
-/// A parser for clap that expands paths.
+/// A clap value parser that applies [`expand_path`].
 #[derive(Debug, Clone, Copy)]
 pub struct PathParser;
 
@@ -74,7 +70,7 @@ mod tests {
         }
         for (written, home) in [("~bob/data", "/home/eve"), ("~/data", "")] {
             let error = expand(written, home).unwrap_err().to_string();
-            assert!(error.contains(written) && error.contains("the whole path"), "{error}");
+            assert!(error.contains(written) && error.contains("an absolute path"), "{error}");
         }
     }
 

@@ -1,4 +1,4 @@
-//! Parses command line arguments that may contain a password.
+//! Parses command-line arguments that may contain a password.
 
 use std::ffi::OsStr;
 use std::fmt::{self, Display};
@@ -9,7 +9,7 @@ use clap::builder::TypedValueParser;
 use clap::error::ErrorKind;
 use clap::{Arg, Command};
 
-/// A parser for clap whose errors do not repeat the value.
+/// A clap value parser whose errors never echo the value.
 pub struct SecretParser<T>(PhantomData<fn() -> T>);
 
 impl<T> SecretParser<T> {

@@ -1,28 +1,25 @@
-//! Decodes text as editors, PowerShell and spreadsheets save it: UTF-8 or UTF-16, with or without a
-//! byte-order mark.
+//! Decodes text files saved by editors, PowerShell and spreadsheets: UTF-8 or UTF-16, with or without a byte
+//! order mark (BOM).
 
 use std::borrow::Cow;
 
 const BYTE_ORDER_MARK: char = '\u{feff}';
 
-/// The reason why bytes are not text. It does not repeat them, since they may be a password.
+/// The input is not valid text. Messages do not echo it, because it may contain a password.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum NotText {
-    #[error("line {line} has the byte 0x{byte:02X}, which is no UTF-8; save the file as UTF-8")]
+    #[error("line {line} has invalid UTF-8 byte 0x{byte:02X}; save the file as UTF-8")]
     Utf8 { line: usize, byte: u8 },
-    #[error("it begins like UTF-16 and is none; save the file as UTF-8")]
+    #[error("the file looks like UTF-16 but is malformed; save the file as UTF-8")]
     Utf16,
 }
 
-/// Decodes text, and removes the byte-order mark.
-///
-/// # Errors
-/// [`NotText`] if it is neither UTF-8 nor UTF-16.
+/// Decodes UTF-8 or UTF-16 text and strips any BOM.
 pub fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, NotText> {
     let unit: fn([u8; 2]) -> u16 = match bytes {
         [0xff, 0xfe, ..] => u16::from_le_bytes,
         [0xfe, 0xff, ..] => u16::from_be_bytes,
-        // UTF-16 without a mark: ASCII letters have a zero byte beside them, which UTF-8 text never has.
+        // UTF-16 without a BOM: ASCII characters alternate with NUL bytes, which UTF-8 text never contains.
         [1..=255, 0, 1..=255, 0, ..] => u16::from_le_bytes,
         [0, 1..=255, 0, 1..=255, ..] => u16::from_be_bytes,
         _ => return utf8(bytes).map(Cow::Borrowed),
@@ -42,8 +39,8 @@ fn utf8(bytes: &[u8]) -> Result<&str, NotText> {
     Ok(text.strip_prefix(BYTE_ORDER_MARK).unwrap_or(text))
 }
 
-/// Removes spaces and quotes around a value, and the carriage return that Windows leaves in a file of
-/// variables. Docker passes on the quotes of such a file.
+/// Strips surrounding whitespace and quotes. Env files written on Windows leave a carriage return on each
+/// value, and Docker's `--env-file` passes quotes through verbatim.
 pub fn unquoted(value: &str) -> &str {
     let value = value.trim();
     let inner = |quote: char| value.strip_prefix(quote)?.strip_suffix(quote);

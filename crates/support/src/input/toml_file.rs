@@ -1,4 +1,4 @@
-//! Reads TOML files. Errors have the line and, for common mistakes, the right form.
+//! Parses TOML files. Errors include the line number and suggest a fix for common mistakes.
 
 use std::borrow::Cow;
 
@@ -9,7 +9,7 @@ use toml::de::{DeTable, DeValue};
 
 use super::text::{NotText, decode};
 
-/// A mistake in a TOML file, and its line.
+/// An error in a TOML file.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("line {line}: {problem}")]
 pub struct TomlError {
@@ -17,24 +17,21 @@ pub struct TomlError {
     pub problem: String,
 }
 
-/// The text of a valid TOML file.
+/// The text of a syntactically valid TOML file.
 #[derive(Debug)]
 pub struct TomlFile<'f>(Cow<'f, str>);
 
 /// The expected structure of a file.
 #[derive(Debug, Clone, Copy)]
 pub struct Layout<'k> {
-    /// Keys that belong above all tables.
+    /// Top-level keys, which must precede all tables.
     pub keys: &'k [&'k str],
-    /// Tables that may occur several times, as `[[name]]`.
+    /// Arrays of tables, written as `[[name]]`.
     pub repeated: &'k [&'k str],
 }
 
 impl<'f> TomlFile<'f> {
-    /// Reads a file and checks its structure.
-    ///
-    /// # Errors
-    /// [`TomlError`] if the file is not text or not TOML, or a key is in the wrong place.
+    /// Decodes a file and checks its syntax and layout.
     pub fn read(contents: &'f [u8], layout: Layout) -> Result<Self, TomlError> {
         let text = decode(contents).map_err(|cause| not_text(contents, cause))?;
         let file = Self(text);
@@ -42,10 +39,7 @@ impl<'f> TomlFile<'f> {
         Ok(file)
     }
 
-    /// Converts the file to a value.
-    ///
-    /// # Errors
-    /// [`TomlError`] if a value has the wrong form.
+    /// Deserializes the file.
     pub fn parse<T: DeserializeOwned>(&self) -> Result<T, TomlError> {
         toml::from_str(&self.0).map_err(|error| self.error(&error))
     }
@@ -55,7 +49,7 @@ impl<'f> TomlFile<'f> {
             let TomlError { line, problem } = self.error(&error);
             let written = self.0.lines().nth(line - 1).unwrap_or_default();
             let problem = lacking_quotes(written)
-                .unwrap_or_else(|| format!("this is not TOML: {problem}{}", odd_character(written)));
+                .unwrap_or_else(|| format!("invalid TOML: {problem}{}", odd_character(written)));
             TomlError { line, problem }
         })?;
         table.get_ref().iter().try_for_each(|(name, value)| self.check_table(name, value, layout))
@@ -72,7 +66,7 @@ impl<'f> TomlFile<'f> {
         let name_text = name.get_ref();
         let tables: Vec<&DeTable> = match value.get_ref() {
             DeValue::Table(_) if layout.repeated.contains(&&**name_text) => {
-                let problem = format!("[{name_text}] is one of several; write [[{name_text}]] before each");
+                let problem = format!("[{name_text}] is an array of tables; write [[{name_text}]] before each entry");
                 return at(name.span(), problem);
             }
             DeValue::Table(table) => vec![table],
@@ -85,7 +79,7 @@ impl<'f> TomlFile<'f> {
         };
         let key_text = key.get_ref();
         let problem = format!(
-            "{key_text} stands below [{name_text}] and so belongs to that; move it above the first line in brackets"
+            "{key_text} is a top-level key but appears under [{name_text}]; move it above the first table header"
         );
         at(key.span(), problem)
     }
@@ -96,13 +90,13 @@ impl<'f> TomlFile<'f> {
         TomlError { line: self.line(at), problem }
     }
 
-    /// The line of a value that was read as [`Spanned`], by the start of its span.
+    /// Converts a byte offset, such as the start of a [`Spanned`] value, to a 1-based line number.
     pub fn line(&self, at: usize) -> usize {
         1 + self.0.bytes().take(at).filter(|byte| *byte == b'\n').count()
     }
 }
 
-/// Says that the value of this line needs quotes, if that is all that it lacks. The value is not repeated, since it may be a
+/// Suggests quoting the value if that alone would fix the line. The value is not echoed, because it may be a
 /// password.
 fn lacking_quotes(line: &str) -> Option<String> {
     let (key, value) = line.split_once('=')?;
@@ -117,23 +111,22 @@ fn lacking_quotes(line: &str) -> Option<String> {
     match value.strip_prefix(['[', '{']) {
         None => Some(format!("the value of {key} needs quotes: {key} = \"…\"")),
         Some(list) if list.ends_with([']', '}']) => {
-            Some(format!("each text in the list of {key} needs quotes: \"…\""))
+            Some(format!("each string in the list of {key} needs quotes: \"…\""))
         }
-        // It goes on in the next lines.
+        // The list continues on the following lines.
         Some(_) => None,
     }
 }
 
-/// Names a typographic quote or space, which word processors and web pages put in place of the plain one.
+/// Points out a typographic quote or non-ASCII space, typically pasted from a document or web page.
 fn odd_character(line: &str) -> String {
     let is_odd = |c: &char| "“”„‘’«»".contains(*c) || (c.is_whitespace() && !c.is_ascii());
     let odd = line.chars().find(is_odd);
-    odd.map(|odd| format!("; the character U+{:04X} only looks like another, type that", u32::from(odd)))
+    odd.map(|odd| format!("; replace the lookalike character U+{:04X} with its ASCII equivalent", u32::from(odd)))
         .unwrap_or_default()
 }
 
-/// Describes text that cannot be decoded. It names the key of the line but not its value, which may be a
-/// password.
+/// Describes an encoding error. Names the line's key but not its value, which may be a password.
 fn not_text(contents: &[u8], cause: NotText) -> TomlError {
     let NotText::Utf8 { line, byte } = cause else {
         return TomlError { line: 1, problem: cause.to_string() };
@@ -142,17 +135,14 @@ fn not_text(contents: &[u8], cause: NotText) -> TomlError {
     let key = written.split(|byte| *byte == b'=').next().unwrap_or_default().trim_ascii();
     let is_key =
         !key.is_empty() && key.iter().all(|byte| byte.is_ascii_alphanumeric() || b"_-".contains(byte));
-    let of = if is_key { format!("the value of {}", String::from_utf8_lossy(key)) } else { "it".to_owned() };
+    let of = if is_key { format!("the value of {}", String::from_utf8_lossy(key)) } else { "the line".to_owned() };
     TomlError {
         line,
-        problem: format!("{of} has the byte 0x{byte:02X}, which is no UTF-8; save the file as UTF-8"),
+        problem: format!("{of} has invalid UTF-8 byte 0x{byte:02X}; save the file as UTF-8"),
     }
 }
 
-/// Reads one of several words, ignoring case. For `#[serde(deserialize_with)]`.
-///
-/// # Errors
-/// If the word is unknown. The error lists the known ones.
+/// Deserializes a lowercase enum variant case-insensitively. For use with `#[serde(deserialize_with)]`.
 pub fn word<'de, D: Deserializer<'de>, T: Deserialize<'de>>(deserializer: D) -> Result<T, D::Error> {
     let written = String::deserialize(deserializer)?.trim().to_ascii_lowercase();
     let word: StringDeserializer<WordError> = written.into_deserializer();
@@ -196,11 +186,11 @@ mod tests {
     #[test]
     fn a_key_in_the_wrong_place_is_an_error_with_the_right_form() {
         let below = error(b"level = \"low\"\n[members]\n1 = \"a\"\nsize = 3\n");
-        assert!(below.starts_with("line 4: size stands below [members]"), "{below}");
+        assert!(below.starts_with("line 4: size is a top-level key but appears under [members]"), "{below}");
         let below = error(b"level = \"low\"\n[[user]]\nname = \"a\"\n[[user]]\nsize = 3\n");
-        assert!(below.starts_with("line 5: size stands below [user]"), "{below}");
+        assert!(below.starts_with("line 5: size is a top-level key but appears under [user]"), "{below}");
         let single = error(b"level = \"low\"\n[user]\nname = \"a\"\n");
-        assert!(single.starts_with("line 2: [user] is one of several; write [[user]]"), "{single}");
+        assert!(single.starts_with("line 2: [user] is an array of tables; write [[user]]"), "{single}");
     }
 
     #[test]
@@ -211,11 +201,11 @@ mod tests {
         }
         for list in ["[1=a:1, 2=b:1]", "{1=a:1}", "[low]"] {
             let error = error(format!("level = {list}\n").as_bytes());
-            assert!(error.starts_with("line 1: each text in the list of level needs quotes"), "{error}");
+            assert!(error.starts_with("line 1: each string in the list of level needs quotes"), "{error}");
         }
         for other in ["level = \n", "level = \"low\n", "level low\n", "le vel = low\n", "level = [\n"] {
             let error = error(other.as_bytes());
-            assert!(error.starts_with("line 1: this is not TOML: "), "{other}: {error}");
+            assert!(error.starts_with("line 1: invalid TOML: "), "{other}: {error}");
         }
     }
 
@@ -224,7 +214,7 @@ mod tests {
         for (text, character) in [("\nlevel = “low”\n", "U+201C"), ("\nlevel\u{a0}= \"low\"\n", "U+00A0")]
         {
             let error = error(text.as_bytes());
-            assert!(error.starts_with("line 2: this is not TOML") && error.contains(character), "{error}");
+            assert!(error.starts_with("line 2: invalid TOML") && error.contains(character), "{error}");
         }
         let plain = error(b"level = low\n");
         assert!(!plain.contains("U+"), "{plain}");
@@ -233,6 +223,6 @@ mod tests {
     #[test]
     fn an_error_in_the_encoding_names_the_key() {
         let error = error(b"size = 1\nlevel = \"Zo\xeb\"\n");
-        assert!(error.starts_with("line 2: the value of level has the byte 0xEB"), "{error}");
+        assert!(error.starts_with("line 2: the value of level has invalid UTF-8 byte 0xEB"), "{error}");
     }
 }

@@ -1,4 +1,4 @@
-//! Values that are loaded from files, and reloaded when one of the files changes.
+//! Values loaded from files and hot-reloaded when any of the files changes.
 
 use std::io;
 use std::path::PathBuf;
@@ -10,13 +10,13 @@ use arc_swap::ArcSwap;
 
 use crate::runtime::blocking;
 
-/// The interval at which the files are read. Their contents are compared, not their dates: Kubernetes updates
-/// secrets by moving a link, and the date of the new file may be older.
+/// Poll interval. Changes are detected by content rather than mtime: Kubernetes updates secrets by swapping a
+/// symlink, and the new file's mtime may be older.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
-/// A larger file is an error, so that a device or a log given by mistake does not fill the memory.
+/// Prevents a path that mistakenly points at a device or log file from exhausting memory.
 const MAX_FILE_BYTES: u64 = 4 << 20;
 
-/// The value that was loaded last. Clones share it.
+/// A shared handle to the most recently loaded value.
 #[derive(Debug)]
 pub struct Watched<T>(Arc<ArcSwap<T>>);
 
@@ -35,22 +35,19 @@ impl<T> Watched<T> {
 type Contents = Vec<Vec<u8>>;
 type Load<T> = dyn Fn(&[Vec<u8>]) -> anyhow::Result<T> + Send + Sync;
 
-/// Keeps a [`Watched`] up to date.
+/// Polls the files and updates the [`Watched`] value.
 pub struct Watcher<T> {
     name: &'static str,
     files: Vec<PathBuf>,
     load: Arc<Load<T>>,
-    /// The contents that were read last, even if they could not be used.
+    /// The most recently read contents, even if they failed to load.
     last_read: Contents,
     current: Watched<T>,
 }
 
 impl<T: Send + Sync + 'static> Watcher<T> {
-    /// Reads the files, and loads the value from their contents, which `load` gets in the same order. `name`
-    /// is for log lines.
-    ///
-    /// # Errors
-    /// If a file cannot be read, or `load` fails.
+    /// Performs the initial load, which must succeed. `load` receives the contents in the order of `files`.
+    /// `name` describes the value in log messages.
     pub fn new(
         name: &'static str,
         files: Vec<PathBuf>,
@@ -61,7 +58,7 @@ impl<T: Send + Sync + 'static> Watcher<T> {
         Ok((current.clone(), Self { name, files, load: Arc::new(load), last_read, current }))
     }
 
-    /// Reloads the value when a file changes. Runs until it is dropped.
+    /// Reloads the value whenever a file changes. Runs until dropped.
     pub async fn run(mut self) {
         let mut unreadable = false;
         loop {
@@ -91,7 +88,7 @@ impl<T: Send + Sync + 'static> Watcher<T> {
         match blocking(move || load(&contents)).await.map_err(anyhow::Error::from).flatten() {
             Ok(value) => {
                 self.current.0.store(Arc::new(value));
-                tracing::info!(target: "rs_registry::input::watched_file", files = %self.file_names(), "{} read again", self.name);
+                tracing::info!(target: "rs_registry::input::watched_file", files = %self.file_names(), "reloaded {}", self.name);
             }
             Err(error) => self.log_error(&error),
         }
@@ -99,7 +96,7 @@ impl<T: Send + Sync + 'static> Watcher<T> {
 
     fn log_error(&self, error: &anyhow::Error) {
         let files = self.file_names();
-        tracing::error!(target: "rs_registry::input::watched_file", %files, "{} stay as they were: {error:#}; correct the files, and they are read again", self.name);
+        tracing::error!(target: "rs_registry::input::watched_file", %files, "failed to reload {}: {error:#}; keeping the previous version until the files are fixed", self.name);
     }
 
     fn file_names(&self) -> String {
@@ -118,7 +115,7 @@ fn read(file: &PathBuf) -> io::Result<Vec<u8>> {
     let mut contents = Vec::new();
     std::fs::File::open(file)?.take(MAX_FILE_BYTES + 1).read_to_end(&mut contents)?;
     if contents.len() as u64 > MAX_FILE_BYTES {
-        return Err(io::Error::other(format!("it is larger than {MAX_FILE_BYTES} bytes")));
+        return Err(io::Error::other(format!("file is larger than {MAX_FILE_BYTES} bytes")));
     }
     Ok(contents)
 }

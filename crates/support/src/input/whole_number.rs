@@ -1,10 +1,10 @@
-//! Parses whole numbers of the command line.
+//! Parses integer command-line arguments.
 
 use std::fmt::Display;
 use std::ops::RangeInclusive;
 use std::str::FromStr;
 
-/// Returns a parser for clap that takes the whole numbers in a range. Its error says what to write instead.
+/// Returns a clap value parser for integers in `range`. Its error states the allowed range.
 pub fn whole_number<N>(range: RangeInclusive<N>) -> impl Fn(&str) -> Result<N, String> + Clone + Send + Sync
 where
     N: FromStr + PartialOrd + Display + Clone + Send + Sync,
@@ -12,7 +12,7 @@ where
     move |text| {
         let number = text.trim().parse().ok().filter(|number| range.contains(number));
         number.ok_or_else(|| {
-            format!("write a whole number from {} to {}, without a unit", range.start(), range.end())
+            format!("expected an integer from {} to {}, without a unit", range.start(), range.end())
         })
     }
 }

@@ -1,13 +1,13 @@
-//! Reads the filter of log lines, a list of `LEVEL` and `MODULE=LEVEL`.
+//! Validates log filters: comma-separated `LEVEL` and `MODULE=LEVEL` directives.
 //!
-//! The library that filters takes each word that is not a level for the name of a module, and then logs everything from
-//! that module and nothing from others. A misspelt level would silence errors too, so this refuses it.
+//! `tracing-subscriber` treats any word that is not a level as a module name, and then logs only that module.
+//! A misspelled level would therefore silence even errors, so it is rejected here.
 
 use crate::input::nearest;
 
 const LEVELS: [&str; 6] = ["off", "error", "warn", "info", "debug", "trace"];
 const OTHER_WORDS: [(&str, &str); 3] = [("warning", "warn"), ("err", "error"), ("none", "off")];
-/// Crates that log. Their modules may be named without a level.
+/// Crates that emit logs. Their modules may appear in a filter without a level.
 const MODULES: [&str; 15] = [
     OWN,
     "openraft",
@@ -26,7 +26,7 @@ const MODULES: [&str; 15] = [
     "axum",
 ];
 const OWN: &str = "rs_registry";
-/// Modules of this program that have moved, and where they are now: filters of operators may have the old names.
+/// Old and new paths of moved modules, so that operators' existing filters keep working.
 const MOVED: [(&str, &str); 19] = [
     ("lessor::standstill", "lessor::expiry_pause"),
     ("node::exposure", "node::port_security"),
@@ -49,14 +49,12 @@ const MOVED: [(&str, &str); 19] = [
     ("watched", "input::watched_file"),
 ];
 
-/// Converts a filter to the form that the library reads.
-///
-/// # Errors
-/// The part that is wrong, and the words that are allowed.
+/// Validates a filter and normalizes it for `tracing-subscriber`. The error names the invalid directive and
+/// the allowed values.
 pub fn log_filter(written: &str) -> Result<String, String> {
     let parts = written.split(',').map(str::trim).filter(|part| !part.is_empty());
     let parts = parts.map(part).collect::<Result<Vec<_>, _>>()?;
-    // The library reads an empty filter as this.
+    // `tracing-subscriber` treats an empty filter as `error`.
     if parts.is_empty() { Ok("error".to_owned()) } else { Ok(parts.join(",")) }
 }
 
@@ -78,25 +76,25 @@ fn level(written: &str) -> Result<&str, String> {
     let number = || written.parse::<usize>().ok().and_then(|number| LEVELS.get(number).copied());
     known.or_else(number).ok_or_else(|| {
         format!(
-            "{written:?} is not a level; write {}, or MODULE=LEVEL such as {OWN}=debug",
+            "{written:?} is not a level; use {}, or MODULE=LEVEL such as {OWN}=debug",
             LEVELS.join(", ")
         )
     })
 }
 
-/// Reads the path of a module, in which hyphens stand for underscores. Brackets after it select spans and fields.
+/// Parses a module path, treating hyphens as underscores. A bracketed suffix selects spans and fields.
 fn module(written: &str) -> Result<String, String> {
     let (path, rest) = written.split_at(written.find("[{").unwrap_or(written.len()));
     let path = path.replace('-', "_");
     let is_path = path.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_:".contains(&byte));
     let first = path.split("::").next().unwrap_or_default();
     if !is_path || (first != OWN && nearest(first, MODULES) == Some(OWN)) {
-        return Err(format!("{written:?} is not a module that logs; those of this program begin with {OWN}"));
+        return Err(format!("{written:?} is not a module path; this binary's modules start with {OWN}"));
     }
     Ok(current_name(path) + rest)
 }
 
-/// The name that a module has now. What is in a module that moved has moved with it.
+/// Maps the old path of a moved module, or of one of its submodules, to the current path.
 fn current_name(path: String) -> String {
     let moved = MOVED.iter().find_map(|(old, new)| {
         let below = path.strip_prefix(OWN)?.strip_prefix("::")?.strip_prefix(old)?;
@@ -128,10 +126,10 @@ mod tests {
     #[test]
     fn what_would_silence_errors_is_refused_with_the_known_words() {
         for (written, told) in [
-            ("loud", "\"loud\" is not a level; write off, error, warn, info, debug, trace"),
+            ("loud", "\"loud\" is not a level; use off, error, warn, info, debug, trace"),
             ("rs_registry=loud", "\"loud\" is not a level"),
             ("warn;rs_registry=info", "\"warn;rs_registry\" is not a module"),
-            ("rs_registy=info", "those of this program begin with rs_registry"),
+            ("rs_registy=info", "this binary's modules start with rs_registry"),
             ("rs_registry[span]=info", "is not a module"),
         ] {
             let problem = log_filter(written).unwrap_err();
@@ -156,7 +154,7 @@ mod tests {
                 module.join("mod.rs").exists() || module.with_extension("rs").exists()
             };
             let is_there = is_in("src") || is_in("../../src");
-            assert!(is_there, "{old} is not at {new} any more; say where its log lines come from now");
+            assert!(is_there, "{old} maps to {new}, which no longer exists; update the mapping");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Writes the log to standard error: readable text on a terminal, JSON elsewhere.
+//! Sets up logging to stderr: human-readable text on a terminal, JSON otherwise.
 
 mod escape;
 mod filter;
@@ -18,7 +18,7 @@ use escape::{EscapedFields, EscapedStderr};
 pub use filter::log_filter;
 pub use throttle::{LogThrottle, TextThrottle};
 
-/// The format of log lines on standard error.
+/// The format of log output on stderr.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum LogFormat {
@@ -27,26 +27,25 @@ pub enum LogFormat {
     Json,
 }
 
-/// The target of audit lines: filters and readers of the log select them by it.
+/// The target of audit records. Log filters and log pipelines select on it.
 pub const AUDIT_TARGET: &str = "rs_registry::audit";
 
-/// The reason why logging cannot be set up.
 #[derive(Debug, Error)]
 pub enum LoggingError {
-    #[error("{origin} is not a log filter: {problem}")]
+    #[error("{origin} is not a valid log filter: {problem}")]
     BadFilter { origin: &'static str, problem: String },
-    #[error("logging is already set up in this process")]
+    #[error("logging is already initialized")]
     SetUpTwice,
 }
 
-/// The default levels of libraries. Raft and the storage report each failure to this program, which logs it once, with what to
-/// do; their own lines would only repeat it, several for each failure. rustls writes a line for every odd client.
+/// Default levels for noisy dependencies. openraft and sled return every failure to us, and we log it once
+/// with a suggested fix; their own logs would repeat it several times. rustls logs every misbehaving client.
 const QUIET_LIBRARIES: &str = "openraft=off,sled=off,rustls=error,";
 const FILTER_VARIABLE: &str = "RUST_LOG";
 const NO_COLOR_VARIABLE: &str = "NO_COLOR";
 
-/// Sets up logging for the whole process. It can be called once. If `RUST_LOG` is set and not empty, it
-/// replaces `filter`. With `filter`, libraries whose lines say nothing new are off unless it names them.
+/// Installs the global subscriber; may only be called once. A non-empty `RUST_LOG` replaces `filter`. When
+/// `filter` is used, noisy dependencies are silenced unless it names them.
 pub fn init(format: LogFormat, filter: &str) -> Result<(), LoggingError> {
     let from_environment = std::env::var(FILTER_VARIABLE).ok().filter(|text| !text.is_empty());
     let filter = match &from_environment {
@@ -54,7 +53,7 @@ pub fn init(format: LogFormat, filter: &str) -> Result<(), LoggingError> {
         None => targets("log_filter", QUIET_LIBRARIES, filter)?,
     };
     let terminal = io::stderr().is_terminal();
-    // If the reader of standard error is gone, reporting the failed write there would panic and end the node.
+    // If stderr is a broken pipe, reporting the failed write to stderr would panic and crash the node.
     let lines = fmt::layer()
         .with_writer(io::stderr)
         .with_ansi(terminal && color_is_wanted())
@@ -68,7 +67,7 @@ pub fn init(format: LogFormat, filter: &str) -> Result<(), LoggingError> {
     set_up.map_err(|_| LoggingError::SetUpTwice)
 }
 
-/// Whether `NO_COLOR` (<https://no-color.org>) leaves colours on.
+/// Whether color is enabled, according to `NO_COLOR` (<https://no-color.org>).
 pub fn color_is_wanted() -> bool {
     std::env::var_os(NO_COLOR_VARIABLE).is_none_or(|value| value.is_empty())
 }
@@ -81,7 +80,7 @@ fn is_human(format: LogFormat, terminal: bool) -> bool {
     }
 }
 
-/// Parses a filter. It overrides the `defaults`, which are placed before it.
+/// Parses `filter` after `defaults`, so that its directives take precedence.
 fn targets(origin: &'static str, defaults: &str, filter: &str) -> Result<Targets, LoggingError> {
     let bad = |problem| LoggingError::BadFilter { origin, problem };
     let filter = format!("{defaults}{}", log_filter(filter).map_err(bad)?);
@@ -105,7 +104,7 @@ mod tests {
     #[test]
     fn a_library_is_quiet_unless_it_is_named() {
         let levels = |filter: &str| {
-            let targets = targets("log_filter", QUIET_LIBRARIES, filter).expect("a filter");
+            let targets = targets("log_filter", QUIET_LIBRARIES, filter).expect("valid filter");
             let mut levels: Vec<_> = targets.to_string().split(',').map(str::to_owned).collect();
             levels.sort();
             levels
@@ -116,14 +115,14 @@ mod tests {
 
     #[test]
     fn errors_and_audit_lines_are_logged_however_the_filter_is_spaced() {
-        let targets = targets("log_filter", QUIET_LIBRARIES, "Warning, rs-registry=INFO,").expect("a filter");
+        let targets = targets("log_filter", QUIET_LIBRARIES, "Warning, rs-registry=INFO,").expect("valid filter");
         assert!(targets.would_enable("hyper", &Level::ERROR) && !targets.would_enable("hyper", &Level::INFO));
         assert!(targets.would_enable(AUDIT_TARGET, &Level::INFO));
     }
 
     #[test]
     fn a_bad_filter_says_where_it_is_from() {
-        let error = targets(FILTER_VARIABLE, "", "rs_registry=loud").expect_err("no such level").to_string();
-        assert!(error.starts_with("RUST_LOG is not a log filter: \"loud\" is not a level"), "{error}");
+        let error = targets(FILTER_VARIABLE, "", "rs_registry=loud").expect_err("level is invalid").to_string();
+        assert!(error.starts_with("RUST_LOG is not a valid log filter: \"loud\" is not a level"), "{error}");
     }
 }

@@ -1,10 +1,10 @@
-//! Limits how often a log line is written that clients or peers can cause, so that they cannot fill the log.
+//! Rate limits for log messages that clients or peers can trigger, so that they cannot flood the log.
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// Allows one line per interval, and counts the suppressed ones.
+/// Allows one message per interval and counts the suppressed ones.
 #[derive(Debug)]
 pub struct LogThrottle {
     interval: Duration,
@@ -17,7 +17,7 @@ impl LogThrottle {
         Self { interval, last: None, suppressed: 0 }
     }
 
-    /// `Some` if a line may be written now, with the number of lines suppressed since the last one.
+    /// If a message may be logged now, returns the number suppressed since the last one.
     pub fn due(&mut self) -> Option<u64> {
         if self.last.is_some_and(|last| last.elapsed() < self.interval) {
             self.suppressed += 1;
@@ -28,7 +28,7 @@ impl LogThrottle {
     }
 }
 
-/// Allows each text once per interval, for a limited number of different texts.
+/// Allows each distinct message once per interval, up to a limit on distinct messages.
 #[derive(Debug)]
 pub struct TextThrottle {
     interval: Duration,
@@ -36,7 +36,7 @@ pub struct TextThrottle {
     suppressed: u64,
 }
 
-/// The number of different texts per interval.
+/// Maximum number of distinct messages per interval.
 const MAX_TEXTS: usize = 16;
 
 impl TextThrottle {
@@ -44,12 +44,12 @@ impl TextThrottle {
         Self { interval, logged: Vec::new(), suppressed: 0 }
     }
 
-    /// Whether this text may be written now.
+    /// Whether `text` may be logged now. If so, it counts as logged.
     pub fn is_due(&mut self, text: &str) -> bool {
         self.due(text).is_some()
     }
 
-    /// `Some` if this text may be written now, with the number of texts suppressed since the last one.
+    /// If `text` may be logged now, returns the number of messages suppressed since the last one.
     pub fn due(&mut self, text: &str) -> Option<u64> {
         self.logged.retain(|(_, at)| at.elapsed() < self.interval);
         if self.logged.len() >= MAX_TEXTS || self.logged.iter().any(|(logged, _)| logged == text) {

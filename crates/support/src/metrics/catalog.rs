@@ -1,4 +1,4 @@
-//! Writes all metrics as text. The names and help texts of the metrics are only here.
+//! Encodes all metrics as text. This is the only place that defines metric names and help texts.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -24,14 +24,11 @@ use crate::trace::{SpanCounts, Traces};
 
 const PREFIX: &str = "rs_registry";
 
-/// Writes all metrics in the given text format.
-///
-/// # Errors
-/// None is expected: the encoder fails only if it cannot write to a string.
+/// Encodes all metrics in the given exposition format. Only fails if writing to a `String` does.
 pub fn encode(metrics: &Metrics, gauges: &Gauges, exposition: Exposition) -> Result<String, fmt::Error> {
     let mut all = Registry::default();
     let own = all.sub_registry_with_prefix(PREFIX);
-    own.register("build", "The version of this program", Info::new([("version", gauges.version)]));
+    own.register("build", "Build information", Info::new([("version", gauges.version)]));
     consensus(own, metrics, gauges);
     proposals(own, &metrics.proposals);
     disk(own, metrics, gauges);
@@ -48,7 +45,7 @@ pub fn encode(metrics: &Metrics, gauges: &Gauges, exposition: Exposition) -> Res
     webhooks(own, &metrics.webhooks());
     xds(own, &metrics.xds);
     traces(own, &metrics.traces);
-    let help = "Times that a part of this node panicked and was started again, by part";
+    let help = "Number of times a component of this node panicked and was restarted";
     own.register("part_panics", help, Labelled::by("part", metrics.panics_by_part()));
     certificates(own, &metrics.certificates);
     if let Some(process) = gauges.process {
@@ -63,30 +60,30 @@ pub fn encode(metrics: &Metrics, gauges: &Gauges, exposition: Exposition) -> Res
 }
 
 fn consensus(to: &mut Registry, metrics: &Metrics, gauges: &Gauges) {
-    flag(to, "ready", "1 if this node is ready, as by /readyz", gauges.is_ready);
-    flag(to, "has_leader", "1 if this node knows a leader and is in touch with it", gauges.has_leader);
-    flag(to, "is_leader", "1 if this node leads", gauges.is_leader);
-    let help = "Seconds since this node heard from the leader, or, as leader, from a quorum";
+    flag(to, "ready", "1 if this node is ready, as reported by /readyz", gauges.is_ready);
+    flag(to, "has_leader", "1 if this node is in contact with a leader", gauges.has_leader);
+    flag(to, "is_leader", "1 if this node is the leader", gauges.is_leader);
+    let help = "Seconds since this node last heard from the leader or, on the leader, from a quorum";
     gauge(to, "last_contact_seconds", help, gauges.last_contact_seconds);
-    gauge(to, "term", "Number of the election", gauges.term);
-    gauge(to, "format", "Format that the cluster writes", u64::from(gauges.format));
-    let help = "Times that this node learned of a new leader, or of the same in a new term";
+    gauge(to, "term", "Current Raft term", gauges.term);
+    gauge(to, "format", "Data format version that the cluster writes", u64::from(gauges.format));
+    let help = "Leader changes seen by this node, including re-elections of the same leader";
     to.register("leader_changes", help, metrics.leader_changes.clone());
-    let help = "Last log index known to be on a majority";
+    let help = "Highest log index known to be committed";
     gauge(to, "committed_index", help, gauges.committed_index);
-    gauge(to, "applied_index", "Last log index in this node's registry", gauges.applied_index);
-    gauge(to, "snapshot_index", "Last log index in this node's snapshot", gauges.snapshot_index);
-    let help = "Last log index at which this node's state was compared with another's";
+    gauge(to, "applied_index", "Highest log index applied on this node", gauges.applied_index);
+    gauge(to, "snapshot_index", "Last log index included in this node's snapshot", gauges.snapshot_index);
+    let help = "Log index of the last state consistency check against a peer";
     gauge(to, "state_compared_index", help, gauges.state_compared_index);
-    let help = "Nodes whose state differs from this one's at the same log index; must be 0";
+    let help = "Peers whose state diverges from this node's at the same log index; must be 0";
     gauge(to, "state_deviations", help, gauges.state_deviations as u64);
-    let help = "Time from a heartbeat to its answer, by peer; at the leader only";
+    let help = "Raft heartbeat round-trip time, by peer; reported by the leader only";
     to.register("peer_round_trip_seconds", help, Labelled::by("peer", metrics.round_trips()));
 }
 
 fn proposals(to: &mut Registry, proposals: &Proposals) {
     let Proposals { pending, failed, batch_commands, commit_seconds, forward_seconds } = proposals;
-    let help = "Writes, and batches forwarded to this node, that wait for their outcome";
+    let help = "Pending proposals, including batches forwarded to this node";
     to.register("proposals_pending", help, pending.clone());
     let failed = [
         ("overloaded", &failed.overloaded),
@@ -97,28 +94,28 @@ fn proposals(to: &mut Registry, proposals: &Proposals) {
         ("too_new", &failed.too_new),
         ("client_gone", &failed.client_gone),
     ];
-    let help = "Writes, and batches forwarded to this node, without an outcome, by reason";
+    let help = "Failed proposals, including batches forwarded to this node, by reason";
     to.register("proposals_failed", help, counters("reason", failed));
-    let help = "Commands in a batch that goes into the log (at the leader) or to the leader (at a follower)";
+    let help = "Commands per batch appended to the log (leader) or forwarded to the leader (follower)";
     to.register("batch_commands", help, batch_commands.clone());
-    let help = "Time from proposing a batch at the leader to its being on a majority and applied";
+    let help = "Latency from proposing a batch on the leader until it is committed and applied";
     to.register("commit_seconds", help, commit_seconds.clone());
-    let help = "Time from sending a batch to the leader to its being applied at this follower";
+    let help = "Latency from forwarding a batch to the leader until it is applied on this follower";
     to.register("forward_seconds", help, forward_seconds.clone());
 }
 
 fn disk(to: &mut Registry, metrics: &Metrics, gauges: &Gauges) {
-    let help = "Time from handing a write to the log to its being on disk, fdatasync included";
+    let help = "Latency of Raft log writes, including fdatasync";
     to.register("log_sync_seconds", help, metrics.log_sync_seconds.clone());
     let failed = gauges.disk_failed.iter().map(|(part, failed)| (part, ConstGauge::new(u64::from(*failed))));
-    let help = "1 if this part of the data directory cannot be written; without its log this node takes no part in \
-                the cluster";
+    let help = "1 if writes to this part of the data directory are failing; a node that cannot write its log \
+     is unavailable";
     to.register("disk_failed", help, Labelled::by("part", failed));
 }
 
 fn registry(to: &mut Registry, applied: &AppliedCommands, gauges: &Gauges) {
     let by_status = gauges.instances.iter().map(|(status, count)| (status, ConstGauge::new(*count)));
-    to.register("instances", "Instances registered, by status", Labelled::by("status", by_status));
+    to.register("instances", "Registered instances, by status", Labelled::by("status", by_status));
     gauge(to, "delta_entries", "Changes in the delta", gauges.delta_entries as u64);
     let alerts = gauges.alerts.iter().map(|(labels, count)| (labels.clone(), ConstGauge::new(*count as u64)));
     to.register(
@@ -132,26 +129,26 @@ fn registry(to: &mut Registry, applied: &AppliedCommands, gauges: &Gauges) {
         .filter(|([_, severity, _], _)| severity != "info")
         .map(|(_, count)| *count as u64);
     gauge(to, "troubles", "Warning and critical alerts that are not silenced", urgent.sum::<u64>());
-    gauge(to, "readers", "Clients that read the registry from this node", gauges.readers as u64);
+    gauge(to, "readers", "Clients that fetch the registry from this node", gauges.readers as u64);
     let AppliedCommands { renewals, registrations, cancellations, expirations } = applied;
-    to.register("renewals", "Renewals of a lease applied at this node", renewals.clone());
-    to.register("registrations", "Registrations applied at this node", registrations.clone());
-    to.register("cancellations", "Cancellations of a lease applied at this node", cancellations.clone());
-    to.register("expirations", "Leases that ran out, applied at this node", expirations.clone());
+    to.register("renewals", "Lease renewals applied on this node", renewals.clone());
+    to.register("registrations", "Registrations applied on this node", registrations.clone());
+    to.register("cancellations", "Deregistrations applied on this node", cancellations.clone());
+    to.register("expirations", "Lease expirations applied on this node", expirations.clone());
 }
 
 fn self_preservation(to: &mut Registry, in_force: &[SelfPreservationScope]) {
     let mut by_scope = |name: &str, help: &str, value: fn(&SelfPreservationScope) -> u64| {
-        // The cluster's own value is always present, so that an alert can tell 0 from a missing metric.
+        // Always export the cluster-wide series, so that alerts can distinguish 0 from an absent metric.
         let cluster = in_force.iter().find(|it| it.application.is_none()).map_or(0, value);
         let applications =
             in_force.iter().filter_map(|it| Some((it.application.as_deref()?, ConstGauge::new(value(it)))));
         let scopes = std::iter::once(("", ConstGauge::new(cluster))).chain(applications);
         to.register(name, help, Labelled::by("application", scopes));
     };
-    by_scope("self_preservation_in_force", "1 where leases are kept beyond their duration", |_| 1);
-    by_scope("self_preservation_silent", "Leases that have run out or are about to", |it| it.silent.into());
-    by_scope("self_preservation_held", "Leases kept beyond their duration", |it| it.held as u64);
+    by_scope("self_preservation_in_force", "1 if self-preservation is active in this scope", |_| 1);
+    by_scope("self_preservation_silent", "Leases that are overdue or about to expire", |it| it.silent.into());
+    by_scope("self_preservation_held", "Leases held past expiry by self-preservation", |it| it.held as u64);
 }
 
 fn replicated(to: &mut Registry, replicated: &ReplicatedItems) {
@@ -162,14 +159,14 @@ fn replicated(to: &mut Registry, replicated: &ReplicatedItems) {
         ("refused", &replicated.refused),
         ("unavailable", &replicated.unavailable),
     ];
-    let help = "Items of batches that Eureka servers and imports sent to this node, by result";
+    let help = "Replication batch items received from Eureka servers and imports, by result";
     to.register("replicated_items", help, counters("result", results));
 }
 
 fn refused_writes(to: &mut Registry, refused: &RefusedWrites) {
     let RefusedWrites { role, application, vip, only_logged } = refused;
     let reasons = [("role", role), ("application", application), ("vip", vip), ("only_logged", only_logged)];
-    let help = "Writes that the sender's user or token may not do, by reason";
+    let help = "Writes denied by the permissions of the user or token, by reason";
     to.register("refused_writes", help, counters("reason", reasons));
 }
 
@@ -179,49 +176,49 @@ fn eureka_peers(to: &mut Registry, peers: &[EurekaPeer]) {
     let help = "1 if this node replicates to this Eureka server; only the leader does";
     to.register("eureka_peer_told_from_here", help, Labelled::by("url", replicating));
     let reachable = peers.iter().filter_map(|peer| Some((&peer.url, flagged(peer.is_reachable?))));
-    let help = "1 if this Eureka server accepted the last batch; only at the node that replicates to it";
+    let help = "1 if this Eureka server accepted the last batch; reported by the replicating node only";
     to.register("eureka_peer_reachable", help, Labelled::by("url", reachable));
     let queue = peers.iter().map(|peer| (&peer.url, ConstGauge::new(peer.queue as u64)));
-    let help = "Instances with changes that this Eureka server does not have yet";
+    let help = "Instances with changes not yet replicated to this Eureka server";
     to.register("eureka_peer_queue", help, Labelled::by("url", queue));
     let lag = peers.iter().map(|peer| (&peer.url, ConstGauge::new(peer.lag_seconds)));
-    let help = "Age of the oldest change that this Eureka server does not have yet";
+    let help = "Age of the oldest change not yet replicated to this Eureka server";
     to.register("eureka_peer_lag_seconds", help, Labelled::by("url", lag));
     let mut counted = |name: &str, help: &str, value: fn(&EurekaPeer) -> u64| {
         let counts = peers.iter().map(|peer| (&peer.url, ConstCounter::new(value(peer))));
         to.register(name, help, Labelled::by("url", counts));
     };
-    counted("eureka_peer_batches", "Batches that this Eureka server answered", |peer| peer.batches);
-    counted("eureka_peer_items", "Changes and renewals in them", |peer| peer.items);
-    counted("eureka_peer_refused", "Items that this Eureka server refused", |peer| peer.refused);
-    counted("eureka_peer_failed", "Batches that are to be sent again", |peer| peer.failed);
+    counted("eureka_peer_batches", "Batches that this Eureka server responded to", |peer| peer.batches);
+    counted("eureka_peer_items", "Changes and renewals sent to this Eureka server", |peer| peer.items);
+    counted("eureka_peer_refused", "Items rejected by this Eureka server", |peer| peer.refused);
+    counted("eureka_peer_failed", "Batches that failed and will be retried", |peer| peer.failed);
     let help = "Instances for which this Eureka server had a newer state";
     counted("eureka_peer_adopted", help, |peer| peer.adopted);
 }
 
 fn pages(to: &mut Registry, pages: &Pages) {
     let all = [("apps", &pages.apps), ("delta", &pages.delta), ("app", &pages.app)];
-    let help = "Reads of a cached page, by page";
+    let help = "Response cache hits, by page";
     to.register("page_cache_hits", help, counters("page", all.map(|(page, reads)| (page, reads.hits()))));
-    let help = "Reads of a page that was not cached, by page";
+    let help = "Response cache misses, by page";
     to.register("page_cache_misses", help, counters("page", all.map(|(page, reads)| (page, reads.misses()))));
 }
 
 fn http(to: &mut Registry, http: &HttpMetrics, max_connections: usize) {
     let requests = http.requests().into_iter();
     let requests = requests.map(|(route, status, count)| (route, status, ConstCounter::new(count)));
-    let help = "Requests answered, by route and status";
+    let help = "HTTP requests served, by route and status";
     to.register("http_requests", help, Labelled::by_two(["route", "status"], requests));
-    let help = "Time from a request's head to that of its answer, by route";
+    let help = "Latency from request headers to response headers, by route";
     to.register("http_request_seconds", help, Labelled::by("route", http.seconds()));
-    to.register("http_connections", "HTTP connections open", http.connections.clone());
-    let help = "HTTP connections open at once, at most";
+    to.register("http_connections", "Open HTTP connections", http.connections.clone());
+    let help = "Maximum number of concurrent HTTP connections";
     gauge(to, "http_connections_max", help, max_connections as u64);
 }
 
 fn holds(to: &mut Registry, holds: &Holds) {
     let Holds { held, at_once, change, time_out, released, refused } = holds;
-    to.register("held_requests", "Reads of the delta that wait for a change", held.clone());
+    to.register("held_requests", "Delta long polls currently waiting for a change", held.clone());
     let ends = [
         ("at_once", at_once),
         ("change", change),
@@ -229,20 +226,20 @@ fn holds(to: &mut Registry, holds: &Holds) {
         ("released", released),
         ("refused", refused),
     ];
-    let help = "Reads of the delta that were to be held, by what ended the hold";
+    let help = "Completed delta long polls, by outcome";
     to.register("holds", help, counters("end", ends));
 }
 
 fn dns(to: &mut Registry, questions: &DnsQuestions) {
-    let help = "DNS questions, by the type of records and by result";
+    let help = "DNS queries, by record type and result";
     to.register("dns_questions", help, Labelled::by_two(["type", "result"], questions.by_type_and_result()));
 }
 
 fn watch(to: &mut Registry, watch: &Watch) {
     let Watch { watchers, events, resets } = watch;
-    to.register("watchers", "Clients that follow changes by /api/watch", watchers.clone());
-    to.register("watch_events", "Changes that were sent to watchers", events.clone());
-    to.register("watch_resets", "Watchers that had to begin anew", resets.clone());
+    to.register("watchers", "Clients currently subscribed to /api/watch", watchers.clone());
+    to.register("watch_events", "Events sent to watchers", events.clone());
+    to.register("watch_resets", "Number of times a watcher had to resync", resets.clone());
 }
 
 fn webhooks(to: &mut Registry, webhooks: &BTreeMap<String, WebhookCounts>) {
@@ -250,23 +247,23 @@ fn webhooks(to: &mut Registry, webhooks: &BTreeMap<String, WebhookCounts>) {
         let counts = webhooks.iter().map(|(name, counts)| (name, count(counts).clone()));
         to.register(name, help, Labelled::by("url", counts));
     };
-    counted("webhook_events", "Events that this webhook accepted", |counts| &counts.events);
-    counted("webhook_failures", "Requests that this webhook did not accept", |counts| &counts.failures);
-    counted("webhook_missed", "Events that could not be sent in time", |counts| &counts.missed);
+    counted("webhook_events", "Events delivered to this webhook", |counts| &counts.events);
+    counted("webhook_failures", "Failed requests to this webhook", |counts| &counts.failures);
+    counted("webhook_missed", "Events dropped because they were not delivered in time", |counts| &counts.missed);
 }
 
 fn xds(to: &mut Registry, xds: &XdsMetrics) {
     let XdsMetrics { delay, streams, refused, without_address, without_port, replaced } = xds;
-    to.register("xds_streams", "Open streams of gRPC programs and Envoys", streams.clone());
-    let help = "From the application of a change until a gRPC program or an Envoy was sent it";
+    to.register("xds_streams", "Open xDS streams from gRPC clients and Envoy proxies", streams.clone());
+    let help = "Latency from applying a change until it is pushed to an xDS client";
     to.register("xds_delay_seconds", help, delay.clone());
     let Refused { clusters, endpoints, listeners, others } = refused;
     let refused =
         [("clusters", clusters), ("endpoints", endpoints), ("listeners", listeners), ("others", others)];
-    let help = "Responses that gRPC programs and Envoys refused, by what they were about";
+    let help = "Responses rejected (NACKed) by xDS clients, by resource type";
     to.register("xds_refused", help, counters("resources", refused));
     let reasons = [("no_address", without_address), ("no_port", without_port), ("replaced", replaced)];
-    let help = "Instances left out of endpoints when these were made anew, by reason";
+    let help = "Instances omitted when xDS endpoints were rebuilt, by reason";
     to.register("xds_left_out", help, counters("reason", reasons));
 }
 
@@ -274,29 +271,29 @@ fn traces(to: &mut Registry, traces: &Traces) {
     let SpanCounts { sent, dropped } = traces.span_counts();
     let spans =
         [("sent", sent), ("dropped", dropped)].map(|(outcome, count)| (outcome, ConstCounter::new(count)));
-    let help = "Spans of traces, by whether the collector took them";
+    let help = "Trace spans sent to the collector or dropped, by outcome";
     to.register("trace_spans", help, Labelled::by("outcome", spans));
 }
 
-/// Without TLS these metrics are missing.
+/// These metrics are absent when TLS is disabled.
 fn certificates(to: &mut Registry, certificates: &Certificates) {
     let expiries = certificates.expiries();
     if !expiries.is_empty() {
         let expiries = expiries.into_iter().map(|(purpose, expiry)| (purpose, ConstGauge::new(expiry.at)));
-        let help = "When the certificate for this purpose ends, in seconds since 1970";
+        let help = "Certificate expiry time in seconds since the Unix epoch, by purpose";
         to.register("certificate_end_time_seconds", help, Labelled::by("purpose", expiries));
     }
 }
 
 fn process_metrics(to: &mut Registry, process: Process) {
-    gauge(to, "process_resident_memory_bytes", "Memory in use", process.resident_bytes);
-    let help = "Processor time spent, by the program and for it by the system";
+    gauge(to, "process_resident_memory_bytes", "Resident memory size in bytes", process.resident_bytes);
+    let help = "Total user and system CPU time spent in seconds";
     to.register("process_cpu_seconds", help, ConstCounter::new(process.cpu_seconds));
-    gauge(to, "process_open_fds", "File descriptors open", process.open_fds);
+    gauge(to, "process_open_fds", "Number of open file descriptors", process.open_fds);
     if let Some(most) = process.max_fds {
-        gauge(to, "process_max_fds", "File descriptors open at once, at most", most);
+        gauge(to, "process_max_fds", "Maximum number of open file descriptors", most);
     }
-    let help = "When this process was started, in seconds since 1970";
+    let help = "Start time of the process in seconds since the Unix epoch";
     gauge(to, "process_start_time_seconds", help, process.started_at);
 }
 

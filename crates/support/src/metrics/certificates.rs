@@ -1,24 +1,24 @@
-//! The expiry dates of the certificates that this node uses.
+//! Tracks the expiry times of the certificates that this node uses.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 
 use crate::runtime::lock;
 
-/// The expiry date of each certificate, by its purpose.
+/// Certificate expiry times, keyed by purpose.
 #[derive(Debug, Default)]
 pub struct Certificates(Mutex<BTreeMap<&'static str, CertificateExpiry>>);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CertificateExpiry {
-    /// Seconds since 1970.
+    /// Seconds since the Unix epoch.
     pub at: u64,
-    /// The file with the certificate.
+    /// Path of the certificate file.
     pub file: String,
 }
 
 impl Certificates {
-    /// Sets the expiry date of the certificate that is now in use; `None` if it cannot be read.
+    /// Records the expiry of the certificate now in use. Pass `None` if it could not be parsed.
     pub fn set(&self, purpose: &'static str, expiry: Option<CertificateExpiry>) {
         let mut expiries = lock(&self.0);
         match expiry {

@@ -1,4 +1,4 @@
-//! Counters and histograms, which the node updates while it runs.
+//! Counters and histograms that the node updates at runtime.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -17,7 +17,7 @@ use crate::trace::Traces;
 
 #[derive(Debug)]
 pub struct Metrics {
-    /// How often this node learned of a new leader or a new term.
+    /// Incremented when this node sees a new leader or a new term.
     pub leader_changes: Counter,
     pub proposals: Proposals,
     pub applied: AppliedCommands,
@@ -29,11 +29,11 @@ pub struct Metrics {
     pub dns: DnsQuestions,
     pub watch: Watch,
     pub xds: Arc<XdsMetrics>,
-    /// Traces of single requests.
+    /// Per-request tracing.
     pub traces: Traces,
-    /// The time from handing a write to the log until it is on disk.
+    /// Latency from submitting a log write until it is durable.
     pub log_sync_seconds: Histogram,
-    /// The node's own certificates, and the authority that it accepts for peers.
+    /// The node's own certificates and the CA that it trusts for peers.
     pub certificates: Certificates,
     pub warnings: Warnings,
     round_trip_seconds: Mutex<BTreeMap<u64, Histogram>>,
@@ -41,20 +41,20 @@ pub struct Metrics {
     part_panics: Mutex<BTreeMap<&'static str, Counter>>,
 }
 
-/// Batches of commands on their way into the log.
+/// Metrics for command batches proposed to the Raft log.
 #[derive(Debug)]
 pub struct Proposals {
     pub pending: Gauge,
     pub failed: FailedProposals,
-    /// The number of commands in a batch that is sent.
+    /// Commands per batch.
     pub batch_commands: Histogram,
-    /// At the leader: the time from proposing a batch until it is applied.
+    /// On the leader: latency from proposing a batch until it is applied.
     pub commit_seconds: Histogram,
-    /// At a follower: the time from sending a batch to the leader until it is applied here.
+    /// On a follower: latency from forwarding a batch to the leader until it is applied locally.
     pub forward_seconds: Histogram,
 }
 
-/// Proposals that failed, by reason.
+/// Failed proposals, by reason.
 #[derive(Debug, Default)]
 pub struct FailedProposals {
     pub overloaded: Counter,
@@ -66,7 +66,7 @@ pub struct FailedProposals {
     pub client_gone: Counter,
 }
 
-/// Commands that took effect. Every node counts them when it applies them.
+/// Commands that took effect. Every node counts them as it applies them.
 #[derive(Debug, Default)]
 pub struct AppliedCommands {
     pub renewals: Counter,
@@ -75,7 +75,7 @@ pub struct AppliedCommands {
     pub expirations: Counter,
 }
 
-/// Items of batches that Eureka servers and imports sent to this node, by result.
+/// Replication batch items received from Eureka servers and imports, by result.
 #[derive(Debug, Default)]
 pub struct ReplicatedItems {
     pub done: Counter,
@@ -83,24 +83,24 @@ pub struct ReplicatedItems {
     pub conflict: Counter,
     /// Malformed items.
     pub refused: Counter,
-    /// Items that may not be written: their batch was answered 503.
+    /// Items that may not have been written; their batch failed with a 503.
     pub unavailable: Counter,
 }
 
-/// Writes that a user or token may not do, by reason.
+/// Writes denied by the permissions of the user or token, by reason.
 #[derive(Debug, Default)]
 pub struct RefusedWrites {
-    /// Its role is too low.
+    /// The account's role does not allow the write.
     pub role: Counter,
-    /// It may not write this application.
+    /// The account may not write to the application.
     pub application: Counter,
-    /// It may not write the application whose name is one of the instance's VIPs.
+    /// One of the instance's VIPs is the name of an application that the account may not write to.
     pub vip: Counter,
-    /// One of the last two, and it was written all the same, because the file of users says so.
+    /// An application or VIP violation that was allowed because the auth file is in log-only mode.
     pub only_logged: Counter,
 }
 
-/// Reads of cached pages.
+/// Cache hits and misses, by page.
 #[derive(Debug, Default)]
 pub struct Pages {
     pub apps: PageReads,
@@ -108,29 +108,29 @@ pub struct Pages {
     pub app: PageReads,
 }
 
-/// Reads of the delta by clients that let themselves be held, by what ended the hold.
+/// Delta long polls, by outcome.
 #[derive(Debug, Default)]
 pub struct Holds {
-    /// Those that are held now.
+    /// Long polls currently waiting.
     pub held: Gauge,
-    /// There was nothing to wait for: the client lacked something, or was not known.
+    /// Responded without waiting, because the client was behind or unknown.
     pub at_once: Counter,
     pub change: Counter,
     pub time_out: Counter,
-    /// The node stopped or lost the leader.
+    /// Released because the node is shutting down or lost contact with the leader.
     pub released: Counter,
-    /// Too many were held already.
+    /// Not held, because the limit on concurrent long polls was reached.
     pub refused: Counter,
 }
 
-/// Clients that follow changes by `/api/watch`.
+/// Metrics for `/api/watch` subscribers.
 #[derive(Debug, Default)]
 pub struct Watch {
-    /// Streams that are open, and long polls that wait.
+    /// Open streams and waiting long polls.
     pub watchers: Gauge,
-    /// Changes that were sent to them.
+    /// Events sent to watchers.
     pub events: Counter,
-    /// Watchers that had to begin anew.
+    /// Number of times a watcher had to resync.
     pub resets: Counter,
 }
 
@@ -140,18 +140,18 @@ pub struct PageReads {
     misses: Counter,
 }
 
-/// What became of the events for one webhook.
+/// Delivery counters for one webhook.
 #[derive(Debug, Clone, Default)]
 pub struct WebhookCounts {
-    /// Events that it accepted.
+    /// Events delivered.
     pub events: Counter,
-    /// Requests that it did not accept, and that were sent again.
+    /// Failed requests, which are retried.
     pub failures: Counter,
-    /// Events that could not be sent in time.
+    /// Events dropped because they were not delivered in time.
     pub missed: Counter,
 }
 
-/// Raises a gauge by one until it is dropped.
+/// Increments a gauge on creation and decrements it on drop.
 #[derive(Debug)]
 pub struct GaugeGuard(Gauge);
 
@@ -160,13 +160,13 @@ impl Metrics {
         Self { traces, ..Self::default() }
     }
 
-    /// The histogram of round trips to a peer.
+    /// Returns the round-trip histogram for `peer`, creating it on first use.
     pub fn round_trip_seconds(&self, peer: u64) -> Histogram {
         let mut peers = lock(&self.round_trip_seconds);
         peers.entry(peer).or_insert_with(Histogram::of_seconds).clone()
     }
 
-    /// The counters of a webhook, by its server.
+    /// Returns the counters for the webhook with this server name, creating them on first use.
     pub fn webhook(&self, name: &str) -> WebhookCounts {
         let mut webhooks = lock(&self.webhooks);
         webhooks.entry(name.to_owned()).or_default().clone()
@@ -176,7 +176,7 @@ impl Metrics {
         lock(&self.webhooks).clone()
     }
 
-    /// How often a part of the node has panicked, and was started again.
+    /// Returns the counter of panics and restarts for a node component.
     pub fn part_panics(&self, part: &'static str) -> Counter {
         let mut parts = lock(&self.part_panics);
         parts.entry(part).or_default().clone()
@@ -229,7 +229,7 @@ impl Default for Proposals {
 }
 
 impl PageReads {
-    /// Counts a read, which is a hit if the page was cached.
+    /// Records a cache hit or miss.
     pub fn read(&self, was_cached: bool) {
         if was_cached {
             self.hits.inc()

@@ -1,8 +1,8 @@
-//! Counts DNS questions by type and result.
+//! Counts DNS queries by type and result.
 
 use prometheus_client::metrics::counter::Counter;
 
-/// The type of records that a question asks for.
+/// The record type requested by a query.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum DnsQuestionType {
     A,
@@ -11,24 +11,24 @@ pub enum DnsQuestionType {
     Other,
 }
 
-/// What the asker learned.
+/// The outcome of a query.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum DnsResult {
-    /// All records.
+    /// All records were returned.
     Answered,
-    /// Some of the records, because the others did not fit.
+    /// Only some of the records fit in the response.
     Truncated,
-    /// The name exists and has no such record.
+    /// The name exists but has no records of this type (NODATA).
     Empty,
-    /// The name does not exist.
+    /// The name does not exist (NXDOMAIN).
     Unknown,
-    /// The question is about another domain, or cannot be answered here.
+    /// The query is for another domain or is not supported.
     Refused,
-    /// The message is not a question.
+    /// The message is not a valid query.
     Malformed,
-    /// This node has no state of the registry yet.
+    /// This node has no registry data yet.
     NotReady,
-    /// The address asked too much by UDP, and was sent to TCP.
+    /// The source address exceeded the UDP rate limit and must retry over TCP.
     Limited,
 }
 
@@ -79,7 +79,7 @@ impl DnsQuestions {
         self.0[question as usize][result as usize].inc();
     }
 
-    /// The counters of questions that were asked, with the values of their labels.
+    /// The nonzero counters with their label values.
     pub(super) fn by_type_and_result(
         &self,
     ) -> impl Iterator<Item = (&'static str, &'static str, Counter)> + '_ {

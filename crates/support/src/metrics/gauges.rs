@@ -1,10 +1,10 @@
-//! Gauges, which are read when `/metrics` is scraped.
+//! Gauge values, sampled when `/metrics` is scraped.
 
 use std::collections::BTreeMap;
 
 use super::process::Process;
 
-/// The state of a node at one moment.
+/// A point-in-time snapshot of the node's state.
 #[derive(Debug, Clone, Default)]
 pub struct Gauges {
     pub version: &'static str,
@@ -17,16 +17,16 @@ pub struct Gauges {
     pub applied_index: u64,
     pub snapshot_index: u64,
     pub last_contact_seconds: f64,
-    /// The number of instances of each status.
+    /// Instance counts by status.
     pub instances: Vec<(&'static str, u64)>,
     pub delta_entries: usize,
-    /// Alerts that are not silenced, by kind, severity and application.
+    /// Unsilenced alerts, by kind, severity and application.
     pub alerts: BTreeMap<[String; 3], usize>,
-    /// Clients that read the registry from this node.
+    /// Clients that fetch the registry from this node.
     pub readers: usize,
     pub state_compared_index: u64,
     pub state_deviations: usize,
-    /// Whether each part of the data directory is failing.
+    /// Whether writes are failing, for each part of the data directory.
     pub disk_failed: Vec<(&'static str, bool)>,
     pub self_preservation: Vec<SelfPreservationScope>,
     pub eureka_peers: Vec<EurekaPeer>,
@@ -34,7 +34,7 @@ pub struct Gauges {
     pub process: Option<Process>,
 }
 
-/// A scope in which self-preservation is in force.
+/// A scope in which self-preservation is active.
 #[derive(Debug, Clone)]
 pub struct SelfPreservationScope {
     /// `None` for the whole cluster.
@@ -43,15 +43,15 @@ pub struct SelfPreservationScope {
     pub held: usize,
 }
 
-/// A Eureka server that this cluster replicates to.
+/// Replication statistics for one Eureka server that this cluster replicates to.
 #[derive(Debug, Clone, Default)]
 pub struct EurekaPeer {
-    /// Without credentials.
+    /// Excludes credentials.
     pub url: String,
     pub is_told_from_here: bool,
-    /// `None` if this node does not know, because another one replicates to the server.
+    /// `None` if unknown because another node replicates to this server.
     pub is_reachable: Option<bool>,
-    /// The number of instances with changes to send.
+    /// Number of instances with pending changes.
     pub queue: usize,
     pub lag_seconds: f64,
     pub batches: u64,

@@ -1,4 +1,4 @@
-//! A histogram without locks. The one of prometheus-client takes a lock for each observation.
+//! A lock-free histogram. The one in prometheus-client takes a lock on every observation.
 
 use std::fmt;
 use std::sync::Arc;
@@ -10,8 +10,7 @@ use prometheus_client::metrics::{MetricType, TypedMetric};
 
 const NANOS_PER_SECOND: f64 = 1e9;
 
-/// Upper bounds of the buckets for durations, in nanoseconds: from the sync of a fast disk to the time-out of
-/// a request.
+/// Bucket upper bounds for durations, in nanoseconds. They range from a fast fsync to the request timeout.
 const DURATION_BOUNDS: [u64; 15] = [
     100_000,
     250_000,
@@ -29,19 +28,19 @@ const DURATION_BOUNDS: [u64; 15] = [
     2_500_000_000,
     5_000_000_000,
 ];
-/// Upper bounds of the buckets for sizes, up to the largest batch of commands.
+/// Bucket upper bounds for sizes, up to the maximum command batch size.
 const SIZE_BOUNDS: [u64; 13] = [1, 2, 4, 8, 16, 32, 64, 128, 256, 512, 1024, 2048, 4096];
 
-/// A histogram. Clones share it.
+/// A fixed-bucket histogram. Clones share the same buckets.
 #[derive(Debug, Clone)]
 pub struct Histogram(Arc<Inner>);
 
 #[derive(Debug)]
 struct Inner {
     bounds: &'static [u64],
-    /// The factor between the unit of the bounds and that of the output: nanoseconds per second, or 1.
+    /// Divisor that converts recorded values to the exported unit: 1e9 for durations, 1 for sizes.
     unit: f64,
-    /// One bucket for each bound, and one for larger values.
+    /// One bucket per bound, plus an overflow bucket.
     buckets: Box<[AtomicU64]>,
     sum: AtomicU64,
 }
@@ -60,12 +59,10 @@ impl Histogram {
         Self(Arc::new(Inner { bounds, unit, buckets, sum: AtomicU64::new(0) }))
     }
 
-    /// Adds a duration.
     pub fn observe(&self, took: Duration) {
         self.observe_value(u64::try_from(took.as_nanos()).unwrap_or(u64::MAX));
     }
 
-    /// Adds a size.
     pub fn observe_size(&self, size: u64) {
         self.observe_value(size);
     }
@@ -78,7 +75,7 @@ impl Histogram {
         self.0.sum.fetch_add(value, Ordering::Relaxed);
     }
 
-    /// The sum of all values, in seconds or as sizes.
+    /// The sum of all observations, in the exported unit.
     pub fn sum(&self) -> f64 {
         self.0.sum.load(Ordering::Relaxed) as f64 / self.0.unit
     }
@@ -116,7 +113,7 @@ mod tests {
 
     fn encoded(histogram: &Histogram) -> String {
         let mut registry = Registry::default();
-        registry.register("h", "Of a test", histogram.clone());
+        registry.register("h", "Test histogram", histogram.clone());
         let mut text = String::new();
         encode(&mut text, &registry).unwrap();
         text

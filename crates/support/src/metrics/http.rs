@@ -1,4 +1,4 @@
-//! Counts requests by route and status.
+//! Counts HTTP requests by route and status.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -7,7 +7,7 @@ use prometheus_client::metrics::gauge::Gauge;
 
 use super::histogram::Histogram;
 
-/// The label of a request's route. There are few values, whatever paths clients send.
+/// The `route` label. A fixed set keeps cardinality bounded regardless of the paths that clients request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Route {
     Apps,
@@ -106,7 +106,7 @@ impl Route {
     }
 }
 
-/// Statuses with a label of their own. All others count as `other`.
+/// Status codes that get their own label value. All others are counted as `other`.
 const STATUSES: [u16; 17] =
     [200, 204, 304, 400, 401, 403, 404, 405, 406, 408, 409, 413, 415, 429, 500, 503, 504];
 
@@ -116,16 +116,15 @@ pub struct HttpMetrics {
     routes: Box<[RouteMetrics]>,
 }
 
-/// The requests of one route.
 #[derive(Debug)]
 struct RouteMetrics {
-    /// One counter for each of the statuses, and one for all others.
+    /// One counter per entry in `STATUSES`, plus one for `other`.
     by_status: [AtomicU64; STATUSES.len() + 1],
     seconds: Histogram,
 }
 
 impl HttpMetrics {
-    /// Counts a request that was answered, and the time until then.
+    /// Records a completed request and its latency.
     pub fn answered(&self, route: Route, status: u16, took: Duration) {
         let place = STATUSES.iter().position(|known| *known == status).unwrap_or(STATUSES.len());
         if let Some(metrics) = self.routes.get(route as usize) {
@@ -134,13 +133,13 @@ impl HttpMetrics {
         }
     }
 
-    /// The number of requests to these routes, of any status.
+    /// Total number of requests to `routes`, regardless of status.
     pub fn count_of(&self, routes: &[Route]) -> u64 {
         let metrics = routes.iter().filter_map(|route| self.routes.get(*route as usize));
         metrics.map(|metrics| metrics.seconds.count()).sum()
     }
 
-    /// The route, status and count of all requests so far.
+    /// Route, status and count for every combination seen so far.
     pub(super) fn requests(&self) -> Vec<(&'static str, String, u64)> {
         let names = STATUSES.iter().map(u16::to_string).chain(["other".to_owned()]);
         let names: Vec<String> = names.collect();
@@ -152,7 +151,7 @@ impl HttpMetrics {
         Route::ALL.into_iter().zip(&self.routes).flat_map(of_route).collect()
     }
 
-    /// The histogram of each route with requests so far.
+    /// The latency histogram of every route that has served a request.
     pub(super) fn seconds(&self) -> Vec<(&'static str, Histogram)> {
         let routes = Route::ALL.into_iter().zip(&self.routes);
         let used = routes.filter(|(_, metrics)| metrics.seconds.count() > 0);

@@ -1,5 +1,5 @@
-//! A metric with one member for each value of a label. The members are collected only when the metric is
-//! encoded, so that code that counts holds its member and needs no lookup.
+//! A metric family with one series per label value. The family is only assembled at encoding time, so
+//! instrumented code holds its series directly and avoids a lookup.
 
 use std::fmt;
 
@@ -12,7 +12,7 @@ type Labels = Vec<(&'static str, String)>;
 pub struct Labelled<M>(Vec<(Labels, M)>);
 
 impl<M> Labelled<M> {
-    /// A metric with one label.
+    /// Builds a family with one label.
     pub fn by<V: ToString>(label: &'static str, members: impl IntoIterator<Item = (V, M)>) -> Self {
         Self(members.into_iter().map(|(value, metric)| (vec![(label, value.to_string())], metric)).collect())
     }
@@ -29,7 +29,7 @@ impl<M> Labelled<M> {
         )
     }
 
-    /// A metric with two labels.
+    /// Builds a family with two labels.
     pub fn by_two<V: ToString, W: ToString>(
         labels: [&'static str; 2],
         members: impl IntoIterator<Item = (V, W, M)>,

@@ -1,8 +1,8 @@
-//! The metrics of a node, with their names and help texts.
+//! Node metrics, including their names and help texts.
 //!
-//! [`Metrics`] has the counters and histograms. It is created once and shared by the code that counts, which
-//! needs no lock and no allocation for it. [`Gauges`] are read when `/metrics` is scraped. [`encode`] writes
-//! both as text. This module depends on no other except `trace`.
+//! [`Metrics`] holds the counters and histograms. It is created once and shared with instrumented code, which
+//! updates it without locking or allocating. [`Gauges`] are sampled when `/metrics` is scraped. [`encode`]
+//! renders both as text. This module's only internal dependency is `trace`.
 
 mod catalog;
 mod certificates;

@@ -1,7 +1,6 @@
-//! Memory, processor time and open files of this process. The metrics have the names that Prometheus's own
-//! clients use.
+//! Process memory, CPU time and file descriptors, exported under the standard Prometheus `process_*` names.
 
-/// The resources that this process uses at one moment.
+/// A point-in-time snapshot of this process's resource usage.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub struct Process {
     pub resident_bytes: u64,
@@ -9,17 +8,17 @@ pub struct Process {
     pub open_fds: u64,
     /// `None` if there is no limit.
     pub max_fds: Option<u64>,
-    /// Seconds since 1970.
+    /// Seconds since the Unix epoch.
     pub started_at: f64,
 }
 
 impl Process {
-    /// Reads the values; `None` if the system does not offer them. This may block, since it lists every open
-    /// file.
+    /// Samples the process, or returns `None` if the OS does not provide the data. May block, because it
+    /// lists every open file descriptor.
     #[cfg(target_os = "linux")]
     pub fn read() -> Option<Self> {
         linux::read()
-            .inspect_err(|error| tracing::debug!(target: "rs_registry::metrics::process", %error, "the figures of this process cannot be read"))
+            .inspect_err(|error| tracing::debug!(target: "rs_registry::metrics::process", %error, "failed to read process metrics"))
             .ok()
     }
 
@@ -68,7 +67,7 @@ mod tests {
         assert!(process.max_fds.is_none_or(|most| most >= process.open_fds), "{process:?}");
         assert!(process.cpu_seconds >= before.cpu_seconds, "{process:?}");
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs_f64();
-        // The boot time has a precision of one second, and the clock may have been set since.
+        // Boot time has one-second resolution, and the clock may have been adjusted since boot.
         let age = now - process.started_at;
         assert!((-5.0..86_400.0 * 365.0).contains(&age), "{age} s");
     }

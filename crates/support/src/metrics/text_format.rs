@@ -1,10 +1,9 @@
-//! The two text formats of metrics. They have the same samples, and differ in how they declare types.
+//! The two text exposition formats. They carry the same samples but declare metric types differently.
 
-/// A text format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Exposition {
     OpenMetrics,
-    /// Version 0.0.4, which every program that reads metrics understands.
+    /// Version 0.0.4, which every scraper supports.
     Prometheus,
 }
 
@@ -17,9 +16,9 @@ impl Exposition {
     }
 }
 
-/// Converts OpenMetrics text to Prometheus's older format. That names a counter or an info by the full name
-/// of its samples, and has neither units nor an end line. Exemplars would have to be removed too, but there
-/// are none.
+/// Converts OpenMetrics text to the older Prometheus format, which declares counters and info metrics by
+/// their full sample name and has no `UNIT` or `EOF` lines. Exemplars would need stripping too, but we emit
+/// none.
 pub fn to_prometheus(open: &str) -> String {
     let mut text = String::with_capacity(open.len() + open.len() / 16);
     let mut help = "";

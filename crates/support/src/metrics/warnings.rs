@@ -1,5 +1,5 @@
-//! Problems of this node that do not stop it from serving. Each component sets and clears its own, and peers receive them with the
-//! node's status.
+//! Non-fatal problems on this node. Each component sets and clears its own warnings, and peers receive them
+//! as part of the node's status.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -13,12 +13,12 @@ pub enum WarningKind {
     Webhook,
     EurekaPeer,
     DeniedWrites,
-    /// From a node of another version.
+    /// An unrecognized kind from a node that runs a different version.
     Other,
 }
 
 impl WarningKind {
-    /// The name that is sent to peers.
+    /// The wire name sent to peers.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Disk => "disk",
@@ -39,7 +39,7 @@ impl WarningKind {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Warning {
     pub kind: WarningKind,
-    /// Distinguishes warnings of one kind, such as the webhook's name.
+    /// Distinguishes warnings of the same kind, for example by webhook name.
     pub subject: String,
     pub text: String,
 }
@@ -48,7 +48,7 @@ pub struct Warning {
 pub struct Warnings(Mutex<BTreeMap<(WarningKind, String), String>>);
 
 impl Warnings {
-    /// `None` clears the warning.
+    /// Sets a warning, or clears it if `text` is `None`.
     pub fn set(&self, kind: WarningKind, subject: &str, text: Option<String>) {
         let (mut warnings, key) = (lock(&self.0), (kind, subject.to_owned()));
         match text {

@@ -1,11 +1,11 @@
-//! Counts what gRPC programs and Envoys are sent.
+//! Metrics for the xDS server, which serves gRPC clients and Envoy proxies.
 
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
 
 use super::histogram::Histogram;
 
-/// By what the responses were about.
+/// Rejected (NACKed) responses, by resource type.
 #[derive(Debug, Default)]
 pub struct Refused {
     pub clusters: Counter,
@@ -16,16 +16,15 @@ pub struct Refused {
 
 #[derive(Debug)]
 pub struct XdsMetrics {
-    /// From when this node applied a change until it sent a client the response with it.
+    /// Latency from applying a change on this node until it is pushed to a client.
     pub delay: Histogram,
-    /// Those that are open now.
+    /// Currently open streams.
     pub streams: Gauge,
-    /// Responses that a client did not accept.
     pub refused: Refused,
-    /// Instances left out because they have a host name in place of an address.
+    /// Instances omitted because they registered a host name instead of an IP address.
     pub without_address: Counter,
     pub without_port: Counter,
-    /// Instances left out because a newer one has their address and port.
+    /// Instances omitted because a newer instance has the same address and port.
     pub replaced: Counter,
 }
 

@@ -1,17 +1,14 @@
-//! Keeps blocking work, such as access to a disk, off the threads that serve requests.
+//! Keeps blocking work, such as disk I/O, off the async worker threads.
 
 use std::io;
 
 use super::simulated::is_simulated;
 
-/// Something that is put together of more instances than this takes longer than handing it to another thread. So it is made on a
-/// blocking one: the others also serve heartbeats.
+/// Building a response from more instances than this takes longer than a thread handoff, so it runs on the
+/// blocking pool. That keeps the async workers free to serve heartbeats.
 pub const FEW_INSTANCES: usize = 32;
 
-/// Runs `work` on a blocking thread. In a simulation it runs on the calling thread.
-///
-/// # Errors
-/// If `work` panics.
+/// Runs `work` on the blocking pool, or inline in a simulation. Returns an error if `work` panics.
 pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> io::Result<T> {
     if is_simulated() {
         return Ok(work());

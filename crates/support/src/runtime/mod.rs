@@ -1,4 +1,4 @@
-//! Blocking work, locks and times, and their replacements in simulations.
+//! Helpers for blocking work, locks and time, with deterministic substitutes for simulations.
 
 mod blocking;
 mod millis;

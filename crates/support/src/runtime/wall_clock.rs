@@ -1,14 +1,14 @@
-//! The wall clock, for times that clients see. Deadlines use a monotonic clock.
+//! Wall-clock time for client-visible timestamps. Deadlines use a monotonic clock instead.
 
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-/// A source of the current time. Clones share it.
+/// An injectable source of the current time. Clones share the source.
 #[derive(Clone)]
 pub struct WallClock(Arc<dyn Fn() -> i64 + Send + Sync>);
 
 impl WallClock {
-    /// The clock of this machine.
+    /// The system clock.
     pub fn system() -> Self {
         Self::new(|| {
             let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
@@ -16,12 +16,12 @@ impl WallClock {
         })
     }
 
-    /// A clock that shows the result of `epoch_ms`, in milliseconds since 1970.
+    /// Creates a clock from a function that returns milliseconds since the Unix epoch.
     pub fn new(epoch_ms: impl Fn() -> i64 + Send + Sync + 'static) -> Self {
         Self(Arc::new(epoch_ms))
     }
 
-    /// Milliseconds since 1970. May go back at any time, as wall clocks do.
+    /// Milliseconds since the Unix epoch. Not monotonic: the value can jump backward.
     pub fn epoch_ms(&self) -> i64 {
         (self.0)()
     }

@@ -1,4 +1,4 @@
-//! TLS at the port for clients. Clients have no certificates: they authenticate in each request.
+//! TLS for the client port. There are no client certificates: clients authenticate on each request.
 
 use std::sync::Arc;
 
@@ -10,26 +10,23 @@ use super::pem::{PairFiles, certificates};
 use crate::input::{Watched, Watcher};
 use crate::metrics::Metrics;
 
-/// The TLS configuration for connections of clients.
+/// The hot-reloadable TLS configuration for client connections.
 pub type ClientTls = Watched<ServerConfig>;
 
-/// Loads the certificates and the key. Run the watcher to reload them when they change.
-///
-/// # Errors
-/// If they cannot be read or used.
+/// Loads the certificate chain and key. Run the returned watcher to reload them when they change.
 pub fn load_client_tls(
     files: PairFiles,
     metrics: Arc<Metrics>,
 ) -> anyhow::Result<(ClientTls, Watcher<ServerConfig>)> {
     let watched = vec![files.cert_file.clone(), files.key_file.clone()];
-    Watcher::new("the certificates for clients", watched, move |contents| match contents {
+    Watcher::new("client port certificates", watched, move |contents| match contents {
         [certs, key] => {
             let config = server_config(&files, certs, key)?;
             let end = chain_expiry(&certificates(&files.cert_file, certs)?);
             metrics.certificates.set("clients", files.expiry(end));
             Ok(config)
         }
-        _ => anyhow::bail!("a file of certificates and one of a key are wanted"),
+        _ => anyhow::bail!("expected a certificate file and a key file"),
     })
 }
 
@@ -40,7 +37,7 @@ fn server_config(files: &PairFiles, certs: &[u8], key: &[u8]) -> anyhow::Result<
         .with_no_client_auth()
         .with_single_cert(pair.certs, pair.key)
         .map_err(|error| files.mismatch(&error))?;
-    // The first one that a client offers too: only clients that speak nothing else get HTTP/2, as gRPC programs do.
+    // ALPN follows server preference, so only HTTP/2-only clients, such as gRPC, negotiate HTTP/2.
     config.alpn_protocols = vec![b"http/1.1".to_vec(), b"h2".to_vec()];
     Ok(config)
 }
@@ -61,7 +58,7 @@ mod tests {
         let files = names();
         assert!(server_config(&files, one.cert.as_bytes(), one.key.as_bytes()).is_ok());
         let error = server_config(&files, one.cert.as_bytes(), other.key.as_bytes()).unwrap_err();
-        assert!(error.to_string().starts_with("cert.pem and key.pem do not go together"), "{error}");
+        assert!(error.to_string().starts_with("cert.pem and key.pem do not match"), "{error}");
     }
 
     #[test]

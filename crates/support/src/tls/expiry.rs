@@ -10,14 +10,14 @@ use crate::metrics::{CertificateExpiry, Metrics, WarningKind};
 use crate::runtime::WallClock;
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
-/// The time before its expiry at which the warnings for a certificate begin.
+/// How long before expiry to start logging warnings.
 const WARNING_PERIOD: Duration = Duration::from_secs(30 * 24 * 3600);
-/// The time before its expiry at which a certificate needs somebody.
+/// How long before expiry to raise a node warning that requires operator action.
 const URGENT_PERIOD: Duration = Duration::from_secs(7 * 24 * 3600);
-/// The interval at which the dates are checked. A new certificate stops the warnings about the old one.
+/// How often expiry times are checked. Rotating a certificate clears its warnings at the next check.
 const CHECK_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Logs a warning once a day for each certificate that expires soon or has expired. Runs until it is dropped.
+/// Logs a daily warning for each certificate that has expired or will expire soon. Runs until dropped.
 pub async fn warn_before_expiry(metrics: Arc<Metrics>, clock: WallClock) {
     let mut warned: BTreeMap<&'static str, (CertificateExpiry, Instant)> = BTreeMap::new();
     loop {
@@ -37,7 +37,7 @@ pub async fn warn_before_expiry(metrics: Arc<Metrics>, clock: WallClock) {
     }
 }
 
-/// The certificates of a node that are refused because they have ended, each with what to do.
+/// Returns a message, including the fix, for each of this node's expired certificates.
 pub fn ended_certificates(metrics: &Metrics, clock: &WallClock) -> Vec<String> {
     let now = since_epoch(clock);
     let expiries = metrics.certificates.expiries().into_iter();
@@ -49,12 +49,13 @@ fn since_epoch(clock: &WallClock) -> Duration {
     Duration::from_millis(u64::try_from(clock.epoch_ms()).unwrap_or(0))
 }
 
-/// Says that a certificate is refused since this time, in seconds since 1970, to follow its name.
+/// Formats the phrase that follows a certificate's name once it has expired. `at` is relative to the epoch.
 pub(super) fn has_ended(at: Duration) -> String {
-    format!("has ended on {}, and is refused", httpdate::fmt_http_date(SystemTime::UNIX_EPOCH + at))
+    format!("has ended on {} and is no longer accepted", httpdate::fmt_http_date(SystemTime::UNIX_EPOCH + at))
 }
 
-/// Returns the warning for a certificate; `None` while there is enough time. `now` is the time since 1970.
+/// Returns the warning for a certificate, or `None` if expiry is still far off. `now` is relative to the
+/// epoch.
 fn warning(purpose: &str, end: &CertificateExpiry, now: Duration) -> Option<String> {
     let at = Duration::from_secs(end.at);
     if at > now + WARNING_PERIOD {
@@ -70,12 +71,12 @@ fn warning(purpose: &str, end: &CertificateExpiry, now: Duration) -> Option<Stri
     let file = &end.file;
     Some(match purpose {
         "peers_authority" => format!(
-            "the authority of the peers' certificates in {file} {when}: add a new one to this file at every node, then \
-             give each node a certificate of the new one; nodes take both up by themselves"
+            "the authority of the peers' certificates in {file} {when}: add a new CA to this file on every node, then \
+             issue each node a certificate from it; both are reloaded automatically"
         ),
         _ => format!(
-            "the certificate for {purpose} in {file} {when}: put a new one in its place, which this node takes up by \
-             itself"
+            "the certificate for {purpose} in {file} {when}: replace it; the node reloads the file \
+             automatically"
         ),
     })
 }

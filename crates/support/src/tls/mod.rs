@@ -1,7 +1,7 @@
-//! TLS with certificates and keys from files, which are reloaded when they change.
+//! TLS with hot-reloaded certificate and key files.
 //!
-//! A change applies to new connections; open ones continue. If the new files cannot be used, the former
-//! certificates stay in use.
+//! A reload affects only new connections. If the new files are invalid, the previous certificates stay in
+//! use.
 
 mod client_port;
 mod expiry;
@@ -22,23 +22,23 @@ pub use pem::PairFiles;
 pub use plain_or_tls::{FirstBytes, is_tls, is_without_tls, tls_error};
 pub use refused_certificate::{RemoteSide, log_if_certificate_refused};
 
-/// The reason why certificates or keys cannot be used. Each message is one line with the correction.
+/// Why a certificate or key failed to load. Each message is a single line that includes the fix.
 #[derive(Debug, thiserror::Error)]
 pub enum TlsError {
-    #[error("{file} has no certificate in PEM form: {reason}")]
+    #[error("{file} has no certificate in PEM format: {reason}")]
     NoCertificate { file: String, reason: String },
-    #[error("{file} has no private key in PEM form: {reason}")]
+    #[error("{file} has no private key in PEM format: {reason}")]
     NoKey { file: String, reason: String },
     #[error(
-        "{file} has a private key with a passphrase, which a node cannot enter; write the key without: \
+        "{file} has a private key with a passphrase, which is not supported; decrypt it with: \
          openssl pkey -in {file} -out NEW.key"
     )]
     Passphrase { file: String },
     #[error(
-        "{cert_file} has the certificate of {key_file} in place {place}; put it first, and each \
-         certificate before that of its issuer"
+        "{cert_file} has the certificate for {key_file} at position {place}; put it first, with each \
+         certificate followed by its issuer"
     )]
     Order { cert_file: String, key_file: String, place: usize },
-    #[error("{cert_file} and {key_file} do not go together: {reason}")]
+    #[error("{cert_file} and {key_file} do not match: {reason}")]
     Pair { cert_file: String, key_file: String, reason: String },
 }

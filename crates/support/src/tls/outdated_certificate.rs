@@ -1,4 +1,4 @@
-//! Recognizes that a certificate of the other side is refused for its dates alone.
+//! Recognizes TLS errors caused by a certificate being outside its validity period.
 
 use std::error::Error as StdError;
 use std::time::Duration;
@@ -8,7 +8,8 @@ use rustls::{CertificateError, Error};
 use super::expiry::has_ended;
 use super::plain_or_tls::tls_error;
 
-/// The end of a sentence that says what is wrong and what to do, after "the certificate of …". `None` if the dates are right, or the error has another cause.
+/// If `error` is about an expired or not-yet-valid certificate, describes the problem and the fix. The text
+/// is phrased to follow "the certificate of …".
 pub fn outdated_certificate(error: &(dyn StdError + 'static)) -> Option<String> {
     let Some(Error::InvalidCertificate(cause)) = tls_error(error) else {
         return None;
@@ -16,11 +17,11 @@ pub fn outdated_certificate(error: &(dyn StdError + 'static)) -> Option<String> 
     Some(match cause {
         CertificateError::ExpiredContext { not_after, .. } => {
             let ended = has_ended(Duration::from_secs(not_after.as_secs()));
-            format!("{ended}: put a new one in its place")
+            format!("{ended}: replace it")
         }
-        CertificateError::Expired => "has ended, and is refused: put a new one in its place".to_owned(),
+        CertificateError::Expired => "has expired: replace it".to_owned(),
         CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => {
-            "is not valid yet; see that the clocks of both machines are right".to_owned()
+            "is not valid yet; check the clocks on both machines".to_owned()
         }
         _ => return None,
     })
@@ -40,7 +41,7 @@ mod tests {
             CertificateError::ExpiredContext { time: at(1_800_086_400), not_after: at(1_800_000_000) };
         assert_eq!(
             text(ended).as_deref(),
-            Some("has ended on Fri, 15 Jan 2027 08:00:00 GMT, and is refused: put a new one in its place")
+            Some("has ended on Fri, 15 Jan 2027 08:00:00 GMT and is no longer accepted: replace it")
         );
         assert_eq!(text(CertificateError::UnknownIssuer), None);
         assert_eq!(outdated_certificate(&Error::DecryptError), None);

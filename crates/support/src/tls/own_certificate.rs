@@ -1,4 +1,4 @@
-//! Checks a node's own certificates: when they expire, and whether other nodes will accept them.
+//! Self-checks for a node's own certificates: when they expire and whether peers will accept them.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use rustls::server::ParsedCertificate;
 use rustls::server::danger::ClientCertVerifier;
 use rustls::{CertificateError, Error, RootCertStore};
 
-/// Verifies a server's certificates as its clients do, except for its name.
+/// Verifies a server certificate chain as a client would, except for the host name check.
 fn verify(certs: &[CertificateDer], roots: &RootCertStore, now: UnixTime) -> Result<(), Error> {
     let Some((own, others)) = certs.split_first() else {
         return Err(Error::NoCertificatesPresented);
@@ -24,10 +24,10 @@ fn verify(certs: &[CertificateDer], roots: &RootCertStore, now: UnixTime) -> Res
     )
 }
 
-/// The expiry date of a certificate, in seconds since 1970, if it can be read.
+/// Returns a certificate's expiry time in seconds since the Unix epoch, or `None` if it cannot be parsed.
 ///
-/// rustls has no function for this. But verification checks the validity first, and its error names the
-/// expiry date. So this verifies the certificate at a time in the distant future.
+/// rustls has no accessor for this. However, verification checks the validity period first and reports
+/// `not_after` in its error, so we verify the certificate at a time in the distant future.
 pub fn expiry(cert: &CertificateDer) -> Option<u64> {
     let future = UnixTime::since_unix_epoch(Duration::from_secs(u64::MAX));
     match verify(std::slice::from_ref(cert), &RootCertStore::empty(), future) {
@@ -38,15 +38,14 @@ pub fn expiry(cert: &CertificateDer) -> Option<u64> {
     }
 }
 
-/// The expiry date of a chain: that of the certificate which expires first.
+/// Returns the earliest expiry time in a chain.
 pub fn chain_expiry(certs: &[CertificateDer]) -> Option<u64> {
     certs.iter().filter_map(expiry).min()
 }
 
-/// The expiry date of the authority that issued the certificates. While an authority is being replaced, the
-/// file has several.
+/// Returns the expiry time of the CA that issued `certs`. The CA file holds several CAs during a rotation.
 pub fn authority_expiry(authorities: &[CertificateDer], certs: &[CertificateDer]) -> Option<u64> {
-    // Verified at a time when the certificates are valid, since expired ones are always refused.
+    // Verify at a time when the chain is still valid; an expired chain would match no issuer.
     let valid = UnixTime::since_unix_epoch(Duration::from_secs(chain_expiry(certs)?));
     let is_issuer = |authority: &&CertificateDer| {
         let mut roots = RootCertStore::empty();
@@ -56,11 +55,8 @@ pub fn authority_expiry(authorities: &[CertificateDer], certs: &[CertificateDer]
     issuer.or_else(|| authorities.iter().filter_map(expiry).max())
 }
 
-/// Checks whether other nodes accept these certificates, both when they connect to `peer_addr` and when this
-/// node connects to them.
-///
-/// # Errors
-/// The error that they would have.
+/// Checks that peers will accept `certs`, both as the server certificate for `peer_addr` and as a client
+/// certificate. Returns the error that a peer would see.
 pub fn check_as_peers(
     certs: &[CertificateDer],
     roots: &RootCertStore,

@@ -1,4 +1,4 @@
-//! TLS between nodes. Both sides have a certificate, and accept only those of the configured authority.
+//! Mutual TLS between nodes. Each side only accepts certificates issued by the configured CA.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use super::pem::{PairFiles, certificates};
 use crate::input::{Watched, Watcher};
 use crate::metrics::{CertificateExpiry, Metrics};
 
-/// The TLS configurations for connections with other nodes.
+/// TLS configurations for inbound and outbound peer connections.
 #[derive(Debug)]
 pub struct PeerTlsConfigs {
     pub accepting: Arc<ServerConfig>,
@@ -23,31 +23,28 @@ pub struct PeerTlsConfigs {
 
 pub type PeerTls = Watched<PeerTlsConfigs>;
 
-/// The files of a node's own certificate and key, and of the authority that it trusts.
+/// Paths to the node's certificate and key, and to the trusted CA.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PeerFiles {
     pub pair: PairFiles,
     pub ca_file: PathBuf,
 }
 
-/// Loads the certificates, the key and the authority. If other nodes, which connect to `peer_addr`, would
-/// refuse the certificate, this is logged. Run the watcher to reload the files when they change.
-///
-/// # Errors
-/// If the files cannot be read or used.
+/// Loads the certificate chain, key and CA. Logs an error if peers connecting to `peer_addr` would reject the
+/// certificate. Run the returned watcher to reload the files when they change.
 pub fn load_peer_tls(
     files: PeerFiles,
     peer_addr: String,
     metrics: Arc<Metrics>,
 ) -> anyhow::Result<(PeerTls, Watcher<PeerTlsConfigs>)> {
     let watched = vec![files.pair.cert_file.clone(), files.pair.key_file.clone(), files.ca_file.clone()];
-    Watcher::new("the certificates for peers", watched, move |contents| match contents {
+    Watcher::new("peer certificates", watched, move |contents| match contents {
         [certs, key, authorities] => {
             let configs = tls_configs(&files, certs, key, authorities)?;
             check_own_certificate(&files, certs, authorities, &peer_addr, &metrics)?;
             Ok(configs)
         }
-        _ => anyhow::bail!("a file of certificates, one of a key and one of an authority are wanted"),
+        _ => anyhow::bail!("expected a certificate file, a key file and a CA file"),
     })
 }
 
@@ -76,7 +73,7 @@ fn tls_configs(
     Ok(PeerTlsConfigs { accepting: Arc::new(accepting), connecting: Arc::new(connecting) })
 }
 
-/// Records the expiry dates, and logs an error if other nodes would refuse this node's certificate.
+/// Records expiry times, and logs an error if peers would reject this node's certificate.
 fn check_own_certificate(
     files: &PeerFiles,
     certs: &[u8],
@@ -98,29 +95,26 @@ fn check_own_certificate(
         let advice = match outdated_certificate(&reason) {
             Some(problem) => format!("it {problem}"),
             None => format!(
-                "{reason}; they reach this node by its peer_addr, {peer_addr}: issue a certificate with that host among \
-                 its subject alternative names, for serverAuth and clientAuth, by an authority in every node's \
+                "{reason}; peers connect to this node's peer_addr, {peer_addr}: issue a certificate with that host as a \
+                 subject alternative name, valid for serverAuth and clientAuth, and signed by a CA in every node's \
                  peer_tls_ca_file"
             ),
         };
         tracing::error!(target: "rs_registry::tls::peers",
-            "other nodes will refuse this node's certificate in {}: {advice}",
+            "peers will reject this node's certificate in {}: {advice}",
             files.pair.cert_file.display()
         );
     }
     Ok(())
 }
 
-/// Parses the authorities of a file.
-///
-/// # Errors
-/// If the file has no certificate, or one that cannot be used.
+/// Parses a CA file into a root store. Fails if it has no certificates or any of them is invalid.
 pub fn parse_roots(ca_file: &Path, authorities: &[u8]) -> anyhow::Result<RootCertStore> {
     let mut roots = RootCertStore::empty();
     for authority in certificates(ca_file, authorities)? {
         let added = roots.add(authority);
         added.with_context(|| {
-            format!("{} has a certificate that does not belong to an authority", ca_file.display())
+            format!("{} contains an invalid CA certificate", ca_file.display())
         })?;
     }
     Ok(roots)
@@ -143,6 +137,6 @@ mod tests {
         assert!(error.to_string().starts_with("ca.pem has no certificate"), "{error}");
         let other = authority.issue("node");
         let error = tls_configs(&files, cert, other.key.as_bytes(), ca.as_bytes()).unwrap_err();
-        assert!(error.to_string().contains("do not go together"), "{error}");
+        assert!(error.to_string().contains("do not match"), "{error}");
     }
 }

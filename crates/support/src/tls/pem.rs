@@ -13,29 +13,26 @@ use crate::metrics::CertificateExpiry;
 
 const BEGIN: &[u8] = b"-----BEGIN ";
 const DASHES: &[u8] = b"-----";
-/// An end line and a begin line without a line break between them.
+/// An END line immediately followed by a BEGIN line, with no newline between them.
 const JOINED: &[u8] = b"----------BEGIN ";
-/// The first bytes of DER and PKCS #12: a sequence whose length has two bytes.
+/// The first bytes of DER and PKCS #12 files: an ASN.1 SEQUENCE with a two-byte length.
 const BINARY: [u8; 2] = [0x30, 0x82];
 
-/// The file with the certificate chain, the node's own certificate first, and the file with the key.
+/// Paths to a certificate chain (leaf first) and its private key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PairFiles {
     pub cert_file: PathBuf,
     pub key_file: PathBuf,
 }
 
-/// The contents of [`PairFiles`].
+/// The parsed contents of [`CertKeyFiles`].
 pub struct Pair {
     pub certs: Vec<CertificateDer<'static>>,
     pub key: PrivateKeyDer<'static>,
 }
 
 impl PairFiles {
-    /// Parses the contents of both files.
-    ///
-    /// # Errors
-    /// If a certificate or the key is missing or malformed, or the certificates are in the wrong order.
+    /// Parses the contents of both files and checks the order of the chain.
     pub fn pair(&self, certs: &[u8], key: &[u8]) -> Result<Pair, TlsError> {
         let certs = certificates(&self.cert_file, certs)?;
         let file = self.key_file.display().to_string();
@@ -51,8 +48,7 @@ impl PairFiles {
         Ok(Pair { certs, key })
     }
 
-    /// Checks that the first certificate belongs to the key, because clients expect the server's own
-    /// certificate there.
+    /// Fails if the key's certificate is in the chain but not first, where TLS requires the leaf to be.
     fn check_order(
         &self,
         certs: &[CertificateDer<'static>],
@@ -72,12 +68,12 @@ impl PairFiles {
         }
     }
 
-    /// The expiry date of the certificates, with their file.
+    /// Pairs an expiry time with the certificate's path.
     pub fn expiry(&self, at: Option<u64>) -> Option<CertificateExpiry> {
         Some(CertificateExpiry { at: at?, file: self.cert_file.display().to_string() })
     }
 
-    /// The error for a valid certificate and a valid key that do not belong together.
+    /// Builds the error for a certificate and key that are individually valid but do not match.
     pub fn mismatch(&self, error: &rustls::Error) -> TlsError {
         TlsError::Pair {
             cert_file: self.cert_file.display().to_string(),
@@ -87,10 +83,7 @@ impl PairFiles {
     }
 }
 
-/// Parses all certificates of a file.
-///
-/// # Errors
-/// If there is none, or one is malformed.
+/// Parses all certificates in a file. Fails if there are none or any is malformed.
 pub fn certificates(file: &Path, contents: &[u8]) -> Result<Vec<CertificateDer<'static>>, TlsError> {
     let text = lines(contents);
     let none = |cause: &str| {
@@ -100,15 +93,15 @@ pub fn certificates(file: &Path, contents: &[u8]) -> Result<Vec<CertificateDer<'
     let read: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&text).collect();
     let read = read.map_err(|error| none(&error.to_string()))?;
     if read.is_empty() {
-        return Err(none("nothing in it begins with BEGIN CERTIFICATE"));
+        return Err(none("no BEGIN CERTIFICATE line found"));
     }
     Ok(read)
 }
 
-/// Repairs the lines of PEM text for the parser. It removes spaces and byte-order marks, which are inside a
-/// file that was joined from several, and separates an end line from a begin line on the same line.
+/// Normalizes PEM text for the parser. Strips whitespace and the BOMs that concatenating files leaves behind,
+/// and splits END and BEGIN markers that share a line.
 fn lines(contents: &[u8]) -> Vec<u8> {
-    // If decoding fails, the bytes are used: comments between the certificates may have any encoding.
+    // Fall back to the raw bytes: comments between certificates can be in any encoding.
     let text = input::decode(contents);
     let contents = text.as_ref().map_or(contents, |text| text.as_bytes());
     let mut lines = Vec::with_capacity(contents.len() + 1);
@@ -127,7 +120,7 @@ fn lines(contents: &[u8]) -> Vec<u8> {
     lines
 }
 
-/// The labels of the sections in a PEM file, such as `CERTIFICATE`.
+/// Iterates over the section labels in a PEM file, such as `CERTIFICATE`.
 fn labels(text: &[u8]) -> impl Iterator<Item = &[u8]> {
     let lines = text.split(|byte| *byte == b'\n');
     lines.filter_map(|line| line.strip_prefix(BEGIN)?.strip_suffix(DASHES))
@@ -137,17 +130,16 @@ fn has_line(text: &[u8], wanted: &[u8]) -> bool {
     text.split(|byte| *byte == b'\n').any(|line| line == wanted)
 }
 
-/// Explains why the expected section is missing: names what the file has instead, or else gives the parser's
-/// error.
+/// Explains why the expected section is missing, mentioning what the file contains instead where possible.
 fn reason(contents: &[u8], text: &[u8], cause: &str) -> String {
     if contents.starts_with(&BINARY) {
-        return "it is binary; convert it by openssl x509, pkey or pkcs12, whose output is PEM".to_owned();
+        return "it is binary; convert it to PEM with openssl x509, pkey or pkcs12".to_owned();
     }
     let found: Vec<_> = labels(text).map(String::from_utf8_lossy).collect();
     match found.first() {
         None if contents.trim_ascii().is_empty() => "it is empty".to_owned(),
         None => cause.to_owned(),
-        Some(first) => format!("{cause}; it has a {first}: are two files mixed up?"),
+        Some(first) => format!("{cause}; it has a {first} instead, so check whether the files are swapped"),
     }
 }
 
@@ -190,11 +182,11 @@ mod tests {
         let issued = Authority::new().issue("node");
         let (cert, key) = (issued.cert.as_bytes(), issued.key.as_bytes());
         assert!(files().pair(cert, &[MARK.as_bytes(), key].concat()).is_ok());
-        let error = |cert, key| files().pair(cert, key).err().expect("an error").to_string();
+        let error = |cert, key| files().pair(cert, key).err().expect("parsing should fail").to_string();
         for (text, part) in [
-            (error(key, cert), "cert.pem has no certificate in PEM form: nothing"),
+            (error(key, cert), "cert.pem has no certificate in PEM format: no BEGIN"),
             (error(key, cert), "it has a PRIVATE KEY"),
-            (error(cert, cert), "node.key has no private key in PEM form"),
+            (error(cert, cert), "node.key has no private key in PEM format"),
             (error(cert, cert), "it has a CERTIFICATE"),
             (error(cert, b""), "it is empty"),
             (error(cert, &[0x30, 0x82, 1, 0]), "it is binary"),
@@ -211,7 +203,7 @@ mod tests {
             "-----BEGIN RSA PRIVATE KEY-----\nProc-Type: 4,ENCRYPTED\nDEK-Info: AES-256-CBC,00\n\nAAAA\n\
              -----END RSA PRIVATE KEY-----\n",
         ] {
-            let error = files().pair(cert.as_bytes(), key.as_bytes()).err().expect("an error").to_string();
+            let error = files().pair(cert.as_bytes(), key.as_bytes()).err().expect("parsing should fail").to_string();
             assert!(error.starts_with("node.key has a private key with a passphrase"), "{error}");
         }
     }
@@ -223,6 +215,6 @@ mod tests {
         let pair = |certs: String| files().pair(certs.as_bytes(), issued.key.as_bytes()).map(drop);
         assert!(pair(format!("{}{}", issued.cert, authority.pem())).is_ok());
         let error = pair(format!("{}{}", authority.pem(), issued.cert)).unwrap_err().to_string();
-        assert!(error.starts_with("cert.pem has the certificate of node.key in place 2"), "{error}");
+        assert!(error.starts_with("cert.pem has the certificate for node.key at position 2"), "{error}");
     }
 }

@@ -1,5 +1,5 @@
-//! Detects connections on which only one side speaks TLS. Neither side understands the error of the other, so
-//! each explains what it has found.
+//! Detects connections where only one side speaks TLS. Neither side can parse the other's error response, so
+//! each has to diagnose the mismatch itself.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -8,24 +8,24 @@ use std::task::{Context, Poll, ready};
 use rustls::{Error, InvalidMessage};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-/// Whether the first bytes of a connection are TLS: a handshake or an alert.
+/// Whether the first bytes of a connection are a TLS handshake or alert record.
 pub fn is_tls(first: &[u8]) -> bool {
     matches!(first, [21 | 22, 3, ..])
 }
 
-/// Whether TLS failed because the other side does not speak it.
+/// Whether the handshake failed because the remote side sent plaintext.
 pub fn is_without_tls(error: &(dyn std::error::Error + 'static)) -> bool {
     matches!(tls_error(error), Some(Error::InvalidMessage(InvalidMessage::InvalidContentType)))
 }
 
-/// Finds the TLS error among the causes of an error.
+/// Finds a rustls error in an error's source chain.
 pub fn tls_error<'e>(error: &'e (dyn std::error::Error + 'static)) -> Option<&'e Error> {
     let mut cause = Some(error);
     while let Some(error) = cause {
         if let Some(found) = error.downcast_ref() {
             return Some(found);
         }
-        // The source of an I/O error skips the error that it wraps.
+        // `io::Error::source` skips the wrapped error, so use `get_ref` instead.
         cause = match error.downcast_ref::<io::Error>().and_then(|error| error.get_ref()) {
             Some(wrapped) => Some(wrapped),
             None => error.source(),
@@ -34,8 +34,8 @@ pub fn tls_error<'e>(error: &'e (dyn std::error::Error + 'static)) -> Option<&'e
     None
 }
 
-/// A stream without TLS that passes the first bytes it reads to `check`. An error of `check` becomes the
-/// error of the read.
+/// Wraps a plaintext stream and passes the bytes of the first read to `check`. If `check` fails, so does the
+/// read.
 pub struct FirstBytes<S, F> {
     stream: S,
     check: Option<F>,

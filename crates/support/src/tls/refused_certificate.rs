@@ -1,5 +1,4 @@
-//! Explains TLS alerts about certificates. Such an alert from the other side is about this node's own
-//! certificate.
+//! Explains TLS alerts in which the remote side rejects this node's certificate.
 
 use std::io;
 use std::sync::Mutex;
@@ -10,10 +9,9 @@ use rustls::{AlertDescription, Error};
 use crate::logging::LogThrottle;
 use crate::runtime::lock;
 
-/// Refused certificates are logged at most this often, for clients and nodes separately.
+/// Minimum interval between log messages, tracked separately for clients and peers.
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
-/// The other side of a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RemoteSide {
     Client,
@@ -23,8 +21,8 @@ pub enum RemoteSide {
 static CLIENTS: Mutex<LogThrottle> = Mutex::new(LogThrottle::new(LOG_INTERVAL));
 static NODES: Mutex<LogThrottle> = Mutex::new(LogThrottle::new(LOG_INTERVAL));
 
-/// Whether TLS failed because the other side refused this node's certificate. If so, this logs the reason and
-/// the correction.
+/// Returns whether the handshake failed because the remote side rejected this node's certificate, and if so
+/// logs the cause and the fix.
 pub fn log_if_certificate_refused(by: RemoteSide, error: &io::Error) -> bool {
     let Some((alert, correction)) = refusal(error) else {
         return false;
@@ -37,33 +35,33 @@ pub fn log_if_certificate_refused(by: RemoteSide, error: &io::Error) -> bool {
         tracing::warn!(target: "rs_registry::tls::refused_certificate",
             ?alert,
             untold = suppressed,
-            "{whose} refuses this node's own certificate ({setting}): {correction}"
+            "{whose} rejected this node's certificate ({setting}): {correction}"
         );
     }
     true
 }
 
-/// Returns the alert about the certificate, and the correction.
+/// If `error` is a received certificate alert, returns it with a suggested fix.
 fn refusal(error: &io::Error) -> Option<(AlertDescription, &'static str)> {
     let Some(Error::AlertReceived(alert)) = error.get_ref()?.downcast_ref::<Error>() else {
         return None;
     };
     let correction = match alert {
         AlertDescription::CertificateExpired => {
-            "it has ended, or the other's clock is wrong; put a new one in its place"
+            "it has expired, or the remote clock is wrong; replace the certificate"
         }
         AlertDescription::UnknownCA => {
-            "the other does not know the authority that issued it; give the other that authority's certificate, or \
-             this node a certificate of one that it knows"
+            "the remote side does not trust its CA; add the CA certificate there, or use a certificate from a CA \
+             that it trusts"
         }
         AlertDescription::BadCertificate | AlertDescription::CertificateUnknown => {
-            "mostly it is not for the name or address that this node is reached by; issue one that has it among its \
-             subject alternative names"
+            "it probably does not cover the name or address used to reach this node; issue one that has it as a \
+             subject alternative name"
         }
         AlertDescription::UnsupportedCertificate => {
-            "it is not for this use; issue one for serverAuth, and between nodes for clientAuth too"
+            "wrong key usage; issue one for serverAuth, plus clientAuth for peer connections"
         }
-        AlertDescription::CertificateRevoked => "it was revoked; put a new one in its place",
+        AlertDescription::CertificateRevoked => "it was revoked; replace it",
         _ => return None,
     };
     Some((*alert, correction))

@@ -1,10 +1,10 @@
-//! Certificates for unit tests and for tests with real processes.
+//! Generates certificates for unit and integration tests.
 
 use std::time::{Duration, SystemTime};
 
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 
-/// The validity of certificates whose expiry does not matter.
+/// Validity period for certificates whose expiry is irrelevant to the test.
 const LONG: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
 
 pub struct Authority(CertifiedIssuer<'static, KeyPair>);
@@ -19,15 +19,15 @@ impl Authority {
         Self::until(SystemTime::now() + LONG)
     }
 
-    /// Creates an authority that expires at this time.
+    /// Creates a CA that expires at `not_after`.
     pub fn until(end: SystemTime) -> Self {
         let mut params = CertificateParams::default();
         params.not_after = end.into();
-        // OpenSSL takes a certificate for self-signed if it has the name of its authority.
-        params.distinguished_name.push(DnType::CommonName, "authority of the tests");
+        // OpenSSL treats a certificate as self-signed if its subject equals its issuer's.
+        params.distinguished_name.push(DnType::CommonName, "test CA");
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        let key = KeyPair::generate().expect("a key");
-        Self(CertifiedIssuer::self_signed(params, key).expect("an authority"))
+        let key = KeyPair::generate().expect("generate key");
+        Self(CertifiedIssuer::self_signed(params, key).expect("self-sign CA"))
     }
 
     pub fn pem(&self) -> String {
@@ -38,12 +38,12 @@ impl Authority {
         self.issue_until(name, SystemTime::now() + LONG)
     }
 
-    /// Issues a certificate that expires at this time.
+    /// Issues a certificate that expires at `not_after`.
     pub fn issue_until(&self, name: &str, end: SystemTime) -> Issued {
-        let key = KeyPair::generate().expect("a key");
-        let mut params = CertificateParams::new([name.to_owned()]).expect("a name");
+        let key = KeyPair::generate().expect("generate key");
+        let mut params = CertificateParams::new([name.to_owned()]).expect("valid subject name");
         params.not_after = end.into();
-        let cert = params.signed_by(&key, &self.0).expect("a certificate");
+        let cert = params.signed_by(&key, &self.0).expect("sign certificate");
         Issued { cert: cert.pem(), key: key.serialize_pem() }
     }
 }

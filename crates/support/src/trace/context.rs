@@ -1,26 +1,26 @@
-//! The ids of a trace and a span, in the form of W3C Trace Context.
+//! Trace and span IDs, following W3C Trace Context.
 
 pub use rs_registry_core::encoding::TraceContext;
 
-/// The content of a request's `traceparent` header.
+/// A request's parsed `traceparent` header.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Parent {
     Traced(TraceContext),
-    /// The sender decided not to trace the request.
+    /// The caller chose not to sample the request.
     NotTraced,
-    /// The header is missing or cannot be parsed.
+    /// The header is missing or invalid.
     None,
 }
 
-/// An id is never 0.
+/// Zero is not a valid trace or span ID.
 const LEAST_ID: u8 = 1;
 
-/// The first span of a new trace.
+/// Creates the context for the root span of a new trace.
 pub fn root() -> TraceContext {
     TraceContext { trace_id: rand::random_range(u128::from(LEAST_ID)..=u128::MAX), span_id: span_id() }
 }
 
-/// A new span in the same trace.
+/// Creates the context for a new span in the parent's trace.
 pub fn child(parent: TraceContext) -> TraceContext {
     TraceContext { span_id: span_id(), ..parent }
 }
@@ -30,8 +30,8 @@ fn span_id() -> u64 {
 }
 
 impl Parent {
-    /// Parses a `traceparent` (<https://www.w3.org/TR/trace-context/>). Of a later version it reads the
-    /// fields of version 00.
+    /// Parses a `traceparent` header (<https://www.w3.org/TR/trace-context/>). For future versions, only the
+    /// fields defined by version 00 are read.
     pub fn parse(text: &str) -> Self {
         Self::try_parse(text).unwrap_or(Parent::None)
     }

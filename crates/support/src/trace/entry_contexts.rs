@@ -1,5 +1,4 @@
-//! Remembers the trace context of each log entry from its append until it is applied. Raft itself hands on
-//! only the bytes of an entry.
+//! Carries each log entry's trace context from append to apply, since Raft only passes on the entry's bytes.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -8,8 +7,7 @@ use super::context::TraceContext;
 
 use crate::runtime::lock;
 
-/// The limit of remembered entries. It is needed because an entry that another leader replaced is never
-/// applied.
+/// Bounds the map: an entry overwritten by a new leader is never applied, so its context would leak.
 const MAX_ENTRIES: usize = 1024;
 
 #[derive(Debug, Default)]

@@ -1,9 +1,8 @@
-//! Traces single requests on their way through the node. The spans are the request, the batch that it joins,
-//! the append to the log, and the application of the entry. The node decides when a request arrives whether
-//! to trace it; a request that is not traced costs nothing more.
+//! Request tracing. A trace has spans for the request, the batch it joins, the log append and the apply. The
+//! sampling decision is made when the request arrives; unsampled requests incur no further cost.
 //!
-//! Finished spans go to a [`Sink`]. `otlp` has the one that sends them to an OpenTelemetry collector. This
-//! module depends on no other.
+//! Finished spans go to a [`SpanSink`]. The one in `otlp` exports them to an OpenTelemetry collector. This
+//! module has no internal dependencies.
 
 mod context;
 mod entry_contexts;
@@ -21,32 +20,31 @@ use entry_contexts::EntryContexts;
 
 /// Receives finished spans.
 pub trait Sink: Send + Sync + std::fmt::Debug {
-    /// Takes a span. It must not block.
+    /// Accepts a span. Must not block.
     fn take(&self, span: FinishedSpan);
 
-    /// The number of spans sent and dropped so far.
     fn span_counts(&self) -> SpanCounts;
 
-    /// Sends the remaining spans, which may take `patience`. Blocks.
+    /// Flushes the remaining spans, blocking for up to `timeout`.
     fn stop(&self, patience: Duration);
 }
 
-/// The number of finished spans, by result.
+/// Counts of finished spans, by outcome.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct SpanCounts {
     pub sent: u64,
-    /// Spans that were lost because the queue was full or sending failed.
+    /// Spans lost because the queue was full or the export failed.
     pub dropped: u64,
 }
 
-/// Creates spans, unless tracing is off, which is the default. Clones share the sink.
+/// Creates spans if tracing is enabled; the default value is disabled. Clones share the sink.
 #[derive(Debug, Clone, Default)]
 pub struct Traces(Option<Arc<Tracer>>);
 
 #[derive(Debug)]
 struct Tracer {
     sink: Arc<dyn Sink>,
-    /// Of this many requests whose sender did not decide, one is traced.
+    /// Sample one in this many requests that carry no sampling decision.
     one_in: u64,
     entry_contexts: EntryContexts,
 }
@@ -55,7 +53,7 @@ tokio::task_local! {
     static CURRENT: TraceContext;
 }
 
-/// Runs `work` within a span: [`Traces::current`] returns its context meanwhile.
+/// Runs `work` with `context` as the current span, as returned by [`Traces::current`].
 pub fn in_span<T>(context: Option<TraceContext>, work: impl FnOnce() -> T) -> T {
     match context {
         Some(context) => CURRENT.sync_scope(context, work),
@@ -64,7 +62,7 @@ pub fn in_span<T>(context: Option<TraceContext>, work: impl FnOnce() -> T) -> T 
 }
 
 impl Traces {
-    /// Traces that go to `sink`. Of `one_in` requests whose sender did not decide, one is traced.
+    /// Enables tracing to `sink`, sampling one in `one_in` of the requests that carry no sampling decision.
     pub fn sent_to(sink: Arc<dyn Sink>, one_in: u64) -> Self {
         Self(Some(Arc::new(Tracer { sink, one_in, entry_contexts: EntryContexts::default() })))
     }
@@ -73,7 +71,8 @@ impl Traces {
         self.0.is_some()
     }
 
-    /// Begins the span of a request, if it is traced: as its sender decided, or else by chance.
+    /// Starts a request span if the request is sampled. Honors the caller's decision, or else samples
+    /// randomly.
     pub fn request(&self, name: &'static str, parent: impl FnOnce() -> Parent) -> Option<Span> {
         let on = self.0.as_ref()?;
         let parent = match parent() {
@@ -85,24 +84,24 @@ impl Traces {
         Some(Span::begin(on.sink.clone(), name, SpanKind::Server, parent))
     }
 
-    /// The context of the span in which the calling task runs, if it is traced.
+    /// The context of the current task's span, if it is traced.
     pub fn current(&self) -> Option<TraceContext> {
         self.0.as_ref().and_then(|_| CURRENT.try_with(|context| *context).ok())
     }
 
-    /// Begins a span within another one, if that is traced.
+    /// Starts a child span if `parent` is set.
     pub fn child(&self, name: &'static str, parent: Option<TraceContext>) -> Option<Span> {
         Some(Span::begin(self.0.as_ref()?.sink.clone(), name, SpanKind::Internal, Some(parent?)))
     }
 
-    /// Remembers the context of a log entry until the entry is applied.
+    /// Stores a log entry's context until the entry is applied.
     pub fn appended(&self, index: u64, context: Option<TraceContext>) {
         if let (Some(on), Some(context)) = (&self.0, context) {
             on.entry_contexts.put(index, context);
         }
     }
 
-    /// Begins the span in which a log entry is applied, if the entry is traced.
+    /// Starts the apply span for a log entry, if the entry is traced.
     pub fn applying(&self, index: u64) -> Option<Span> {
         let context = self.0.as_ref()?.entry_contexts.take(index);
         self.child("apply", context)
@@ -112,7 +111,7 @@ impl Traces {
         self.0.as_ref().map(|on| on.sink.span_counts()).unwrap_or_default()
     }
 
-    /// Sends the remaining spans, which may take `patience`. Blocks.
+    /// Flushes the remaining spans, blocking for up to `timeout`.
     pub fn stop(&self, patience: Duration) {
         if let Some(on) = &self.0 {
             on.sink.stop(patience);
@@ -192,7 +191,7 @@ mod tests {
         traces.appended(8, None);
         assert!(traces.applying(8).is_none());
         drop(traces.applying(7));
-        assert!(traces.applying(7).is_none(), "only once");
+        assert!(traces.applying(7).is_none(), "context should be consumed");
         let spans = kept.0.lock().unwrap();
         assert_eq!((spans[0].name, spans[0].parent), ("apply", Some(traced())));
     }

@@ -1,6 +1,5 @@
-//! Sends spans to an OpenTelemetry collector, by OTLP over gRPC. A separate thread sends them from a bounded
-//! queue; when the queue is full, new spans are dropped. So a slow or missing collector does not slow down
-//! the node.
+//! Exports spans to an OpenTelemetry collector over OTLP/gRPC. A background thread drains a bounded queue,
+//! and new spans are dropped when it is full, so a slow or unreachable collector cannot slow down the node.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
@@ -23,23 +22,22 @@ use super::context::TraceContext;
 use super::span::{AttributeValue, FinishedSpan, SpanKind};
 use super::{Sink, SpanCounts};
 
-/// The limit of spans that wait or are being sent.
+/// Maximum number of queued and in-flight spans.
 const QUEUE_LENGTH: usize = 2048;
-/// The largest batch of spans.
 const BATCH_LENGTH: usize = 512;
-/// The interval at which a smaller batch is sent.
+/// How often a partial batch is exported.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// The time-out for connecting to the collector, and then for its answer.
+/// Applies separately to connecting and to each export request.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Debug, thiserror::Error)]
-#[error("traces cannot be sent to {endpoint}: {reason}; otlp_endpoint is such as http://127.0.0.1:4317")]
+#[error("cannot export traces to {endpoint}: {reason}; set otlp_endpoint to a URL such as http://127.0.0.1:4317")]
 pub struct OtlpError {
     endpoint: String,
     reason: String,
 }
 
-/// Names the node as the source of its spans.
+/// Identifies this node as the source of its spans.
 #[derive(Debug, Clone)]
 pub struct ServiceIdentity {
     pub node_id: u64,
@@ -62,10 +60,8 @@ struct Counts {
 }
 
 impl Otlp {
-    /// Creates the sink. It connects when there is something to send. Call this within the Tokio runtime.
-    ///
-    /// # Errors
-    /// [`OtlpError`] if the endpoint is not a URL.
+    /// Creates the sink, which connects lazily. Must be called inside a Tokio runtime. Fails if `endpoint` is
+    /// not a valid URL.
     pub fn new(endpoint: &str, identity: &ServiceIdentity) -> Result<Self, OtlpError> {
         let exporter = exporter(endpoint)
             .map_err(|reason| OtlpError { endpoint: endpoint.to_owned(), reason: format!("{reason:#}") })?;
@@ -91,7 +87,7 @@ impl Otlp {
 
 impl Sink for Otlp {
     fn take(&self, span: FinishedSpan) {
-        // The processor has a limit of its own, but does not count the spans that it drops.
+        // `BatchSpanProcessor` has its own queue limit, but does not count the spans that it drops.
         if self.counted.waiting.fetch_add(1, Ordering::Relaxed) < QUEUE_LENGTH {
             return self.processor.on_end(data(span, self.scope.clone()));
         }
@@ -106,12 +102,12 @@ impl Sink for Otlp {
 
     fn stop(&self, patience: Duration) {
         if let Err(error) = self.processor.shutdown_with_timeout(patience) {
-            tracing::warn!(target: "rs_registry::trace::otlp", %error, "the last traces were not sent");
+            tracing::warn!(target: "rs_registry::trace::otlp", %error, "failed to flush traces on shutdown");
         }
     }
 }
 
-/// Creates the exporter with a channel that has time-outs, and without retries, which would block.
+/// Builds an exporter with timeouts. Retries are disabled because they would block.
 fn exporter(endpoint: &str) -> anyhow::Result<OtlpExporter> {
     let channel =
         Endpoint::from_shared(endpoint.to_owned())?.connect_timeout(TIMEOUT).timeout(TIMEOUT).connect_lazy();
@@ -128,7 +124,7 @@ fn resource(identity: &ServiceIdentity) -> Resource {
     Resource::builder().with_service_name(identity.service_name.clone()).with_attributes(attributes).build()
 }
 
-/// Logs when sending begins to fail, and when it works again.
+/// Logs when exports start failing and when they recover.
 #[derive(Debug)]
 struct LoggingExporter {
     exporter: OtlpExporter,
@@ -148,10 +144,10 @@ impl SpanExporter for LoggingExporter {
         waiting.fetch_sub(count, Ordering::Relaxed);
         match &result {
             Err(error) if !failed_before => {
-                tracing::warn!(target: "rs_registry::trace::otlp", endpoint = self.endpoint, %error, "traces cannot be sent and are dropped");
+                tracing::warn!(target: "rs_registry::trace::otlp", endpoint = self.endpoint, %error, "trace export failed; dropping spans");
             }
             Ok(()) if failed_before => {
-                tracing::info!(target: "rs_registry::trace::otlp", endpoint = self.endpoint, "traces are sent again")
+                tracing::info!(target: "rs_registry::trace::otlp", endpoint = self.endpoint, "trace export recovered")
             }
             _ => {}
         }

@@ -1,4 +1,4 @@
-//! A span: a piece of work with its begin, its end and the span that it is part of.
+//! Spans: timed units of work, each with an optional parent.
 
 use std::mem;
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use super::context::{self, TraceContext};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SpanKind {
-    /// The span answers a request of another program.
+    /// The span handles a request from a remote client.
     Server,
     Internal,
 }
@@ -21,10 +21,9 @@ pub enum AttributeValue {
     Number(u64),
 }
 
-/// Further links are left out.
+/// Links beyond this limit are dropped.
 const MAX_LINKS: usize = 32;
 
-/// A span that has ended.
 #[derive(Debug)]
 pub struct FinishedSpan {
     pub context: TraceContext,
@@ -34,19 +33,19 @@ pub struct FinishedSpan {
     pub begin: SystemTime,
     pub end: SystemTime,
     pub attributes: Vec<(&'static str, AttributeValue)>,
-    /// Spans of other traces for which the same work was done, as for the requests of a batch.
+    /// Spans in other traces that this work also served, such as the other requests in a batch.
     pub links: Vec<TraceContext>,
     pub has_failed: bool,
 }
 
-/// A span in progress. It ends when this is dropped.
+/// An active span. It ends when dropped.
 #[derive(Debug)]
 pub struct Span {
     sink: Arc<dyn Sink>,
-    /// Measures the duration, since the wall clock may be set meanwhile.
+    /// Monotonic start time, so that wall-clock adjustments do not affect the duration.
     since: Instant,
-    /// The data so far; `end` is set when the span ends. It is boxed to keep the futures of requests small,
-    /// since most are not traced.
+    /// The data recorded so far; `end` is set on drop. Boxed to keep request futures small, since most
+    /// requests are not traced.
     span: Box<FinishedSpan>,
 }
 
@@ -86,7 +85,7 @@ impl Span {
         }
     }
 
-    /// Marks the span as failed. There are only a few values for the reason.
+    /// Marks the span as failed. `reason` must have low cardinality.
     pub fn fail(&mut self, reason: &'static str) {
         self.span.has_failed = true;
         self.set("error.type", AttributeValue::Text(reason));

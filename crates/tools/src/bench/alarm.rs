@@ -1,5 +1,5 @@
-//! A timer that is accurate to some microseconds. Tokio's own timers are late by a millisecond or two, which would be
-//! counted as latency of the servers.
+//! A timer with microsecond accuracy. Tokio's timers fire a millisecond or two late, which would be counted
+//! as server latency.
 
 use std::time::Duration;
 
@@ -7,19 +7,19 @@ use tokio::time::{Instant, sleep};
 
 use super::window::Window;
 
-/// Waits for one moment at a time.
+/// A high-resolution timer. Supports one wait at a time.
 pub struct Alarm {
     #[cfg(target_os = "linux")]
     timer: Option<timer::Timer>,
 }
 
-/// The time between two checks whether the measurement was stopped.
+/// How often a long wait checks whether the benchmark was stopped.
 const LOOK_INTERVAL: Duration = Duration::from_millis(100);
-/// The last part of a long wait, which is left to the accurate timer.
+/// The final part of a long wait, which uses the high-resolution timer.
 const MARGIN: Duration = Duration::from_millis(5);
 
 impl Alarm {
-    /// Uses the system's timer, or tokio's if there is none.
+    /// Uses a timerfd where available, and falls back to tokio's timer.
     pub fn fine() -> Self {
         Self {
             #[cfg(target_os = "linux")]
@@ -27,7 +27,7 @@ impl Alarm {
         }
     }
 
-    /// Uses tokio's timer, whose time tests can advance.
+    /// Uses tokio's timer, so that tests can advance time.
     #[cfg(test)]
     pub fn coarse() -> Self {
         Self {
@@ -36,7 +36,7 @@ impl Alarm {
         }
     }
 
-    /// Waits until this moment. Returns false early if the measurement is stopped.
+    /// Sleeps until `due`. Returns `false` early if the benchmark is stopped.
     pub async fn until(&self, due: Instant, window: &Window) -> bool {
         loop {
             if window.is_halted() {
@@ -53,7 +53,6 @@ impl Alarm {
         }
     }
 
-    /// Waits for this long.
     pub async fn pause(&self, duration: Duration) {
         #[cfg(target_os = "linux")]
         if let Some(timer) = &self.timer
@@ -83,7 +82,7 @@ mod timer {
     impl Timer {
         #[allow(
             deprecated,
-            reason = "it asks for a descriptor that stays the same, as one that is owned does; the others are unsafe"
+            reason = "an `OwnedFd` meets the stable descriptor requirement, and the alternatives are unsafe"
         )]
         pub fn new() -> io::Result<Self> {
             let timer =
@@ -92,7 +91,7 @@ mod timer {
         }
 
         pub async fn pause(&self, duration: Duration) -> io::Result<()> {
-            // Zero would switch the timer off.
+            // A zero value would disarm the timer.
             let value =
                 Timespec::try_from(duration.max(Duration::from_nanos(1))).map_err(io::Error::other)?;
             let once = Itimerspec { it_interval: Timespec::default(), it_value: value };

@@ -1,4 +1,4 @@
-//! Verifies one answer of each server before the measurement, so that it does not measure errors or empty documents.
+//! Validates one response from each server first, so the benchmark never measures errors or empty documents.
 
 use std::collections::HashMap;
 use std::io::Read;
@@ -15,16 +15,13 @@ use super::fleet::Fleet;
 use super::plan::{Resource, Workload};
 use super::request::{self, Request};
 
-/// Netflix's server may show a registration 30 s later, and its peers a little after that.
+/// Netflix Eureka can take 30 s to serve a new registration, and its peers slightly longer.
 const PATIENCE: Duration = Duration::from_secs(75);
 const LOOK_INTERVAL: Duration = Duration::from_millis(250);
-/// Largest body after decompression.
+/// Maximum body size after decompression.
 const PLAIN_MAX_BYTES: u64 = 2 * 1024 * 1024 * 1024;
 
-/// Waits until each server answers with the instances that the workload reads.
-///
-/// # Errors
-/// If a server does not, or refuses to answer.
+/// Waits until every server returns the instances that the workload reads.
 pub async fn answers(fleet: &Fleet, workload: Workload) -> Result<(), BenchError> {
     for target in fleet.targets() {
         let documents = &fleet.documents;
@@ -50,7 +47,7 @@ pub async fn answers(fleet: &Fleet, workload: Workload) -> Result<(), BenchError
     Ok(())
 }
 
-/// Checks an answer, and returns what is wrong with it.
+/// Validates a response body. The error describes the mismatch.
 type Expected<'a> = Box<dyn Fn(&Value) -> Result<(), String> + Send + Sync + 'a>;
 
 async fn until(
@@ -112,7 +109,7 @@ fn app(document: &Value, fleet: &Fleet, number: usize) -> Result<(), String> {
     same_size(&fleet.documents.app(number), list(&document["application"]["instance"]).len(), expected)
 }
 
-/// Another run may have left more instances.
+/// Extra instances are accepted because an earlier run may have left them behind.
 fn same_size(app: &str, found: usize, expected: usize) -> Result<(), String> {
     if found >= expected {
         Ok(())
@@ -123,17 +120,17 @@ fn same_size(app: &str, found: usize, expected: usize) -> Result<(), String> {
 
 fn instance(document: &Value, id: &str) -> Result<(), String> {
     let found = &document["instance"]["instanceId"];
-    if found == id { Ok(()) } else { Err(format!("it is of instance {found}, not {id}")) }
+    if found == id { Ok(()) } else { Err(format!("got instance {found}, expected {id}")) }
 }
 
 fn delta(document: &Value) -> Result<(), String> {
     match &document["applications"]["apps__hashcode"] {
         Value::String(_) => Ok(()),
-        _ => Err("it has no apps__hashcode".to_owned()),
+        _ => Err("the delta has no apps__hashcode".to_owned()),
     }
 }
 
-/// Some servers write a list of one as the one.
+/// Some servers encode a single-element list as the bare element.
 fn list(value: &Value) -> &[Value] {
     match value {
         Value::Array(values) => values,

@@ -1,5 +1,5 @@
-//! A keep-alive connection that needs little processor time, because it often shares the machine with the servers that
-//! it measures. It sends prepared bytes, parses only the needed parts of an answer, and allocates no memory for either.
+//! A keep-alive HTTP connection with low CPU overhead, since the benchmark often shares a machine with the
+//! servers. It sends prebuilt requests and parses only what it needs of a response, without allocating.
 
 use std::io;
 use std::sync::Arc;
@@ -13,15 +13,15 @@ use tokio::time::timeout;
 use super::framing::{Body, FramingError, HEAD_MAX_BYTES, Head, head};
 use super::target::Target;
 
-/// Longest time for an answer, and for a new connection before it. A full read of a large registry takes less.
+/// Timeout for a request, including connecting. Long enough for a full fetch of a large registry.
 pub const ANSWER_LIMIT: Duration = Duration::from_secs(30);
-/// Longest body that is kept for a check.
+/// Maximum size of a body that is buffered for validation.
 const KEPT_MAX_BYTES: usize = 512 * 1024 * 1024;
-/// First size of the buffer, which doubles each time that a read fills it. The largest has room for any head.
+/// Initial buffer size. It doubles whenever a read fills it; the maximum fits any response head.
 const BUFFER_BYTES: usize = 8 * 1024;
 const BUFFER_MAX_BYTES: usize = 4 * HEAD_MAX_BYTES;
 
-/// Connects when it is first used, and again after the connection failed or was closed.
+/// Connects lazily, and reconnects after a failure or close.
 pub struct Connection {
     target: Arc<Target>,
     open: Option<TcpStream>,
@@ -33,11 +33,11 @@ pub struct Connection {
 pub struct Answer {
     pub status: u16,
     pub gzip: bool,
-    /// Length of the body as sent, without its framing.
+    /// Body length on the wire, excluding chunk framing.
     pub body_bytes: u64,
 }
 
-/// Why a request did not succeed.
+/// A request failure. The messages are keys in the JSON report.
 #[derive(Debug, Error)]
 pub enum Failure {
     #[error("answer {0}")]
@@ -59,8 +59,7 @@ pub enum Failure {
 }
 
 impl Answer {
-    /// # Errors
-    /// If the status is not 2xx.
+    /// Turns a non-2xx status into an error.
     pub fn success(self) -> Result<Self, Failure> {
         if (200..300).contains(&self.status) { Ok(self) } else { Err(Failure::Status(self.status)) }
     }
@@ -75,32 +74,22 @@ impl Connection {
         &self.target
     }
 
-    /// How often it was made again.
     pub fn made_again(&self) -> u64 {
         self.made.saturating_sub(1)
     }
 
-    /// Makes the connection, if there is none.
-    ///
-    /// # Errors
-    /// When the server does not take it in time.
+    /// Connects unless already connected.
     pub async fn connect(&mut self) -> Result<(), Failure> {
         self.open = Some(timeout(ANSWER_LIMIT, self.stream()).await.unwrap_or(Err(Failure::Late))?);
         Ok(())
     }
 
-    /// Sends a request and reads all of its answer, whose body is dropped.
-    ///
-    /// # Errors
-    /// When there is no whole answer in time.
+    /// Sends a request and reads the full response, discarding the body.
     pub async fn exchange(&mut self, request: &[u8]) -> Result<Answer, Failure> {
         timeout(ANSWER_LIMIT, self.attempt(request, None)).await.unwrap_or(Err(Failure::Late))
     }
 
-    /// [`Connection::exchange`] with the body.
-    ///
-    /// # Errors
-    /// The same.
+    /// Like [`Connection::exchange`], but also returns the body.
     pub async fn read(&mut self, request: &[u8]) -> Result<(Answer, Vec<u8>), Failure> {
         let mut body = Vec::new();
         let attempt = self.attempt(request, Some(&mut body));
@@ -108,7 +97,7 @@ impl Connection {
         Ok((answer, body))
     }
 
-    /// Keeps the stream only after a complete answer.
+    /// The stream is reused only after a complete response.
     async fn attempt(&mut self, request: &[u8], kept: Option<&mut Vec<u8>>) -> Result<Answer, Failure> {
         let mut stream = self.stream().await?;
         stream.write_all(request).await.map_err(Failure::Broken)?;
@@ -120,8 +109,8 @@ impl Connection {
         Ok(Answer { status: head.status, gzip: head.gzip, body_bytes })
     }
 
-    /// Returns the open stream, or a new one if the server has closed it. That is no failure, so it is checked before
-    /// the request. The check costs no system call while nothing has arrived.
+    /// Returns the open stream, or reconnects if the server has closed it. Checking before the request keeps
+    /// an idle close from counting as a failure, and costs no system call unless the socket is readable.
     async fn stream(&mut self) -> Result<TcpStream, Failure> {
         if let Some(stream) = self.open.take() {
             match stream.try_read(&mut [0]) {
@@ -136,7 +125,7 @@ impl Connection {
         Ok(stream)
     }
 
-    /// Reads the final head to the beginning of the buffer, and returns how much of the buffer is filled.
+    /// Reads the final response head into the start of the buffer. Also returns the number of bytes buffered.
     async fn read_head(&mut self, stream: &mut TcpStream) -> Result<(Head, usize), Failure> {
         let mut filled = 0;
         loop {
@@ -148,7 +137,7 @@ impl Connection {
                 if found.status >= 200 {
                     return Ok((found, filled));
                 }
-                // An interim answer such as 100 Continue is skipped.
+                // Skip interim responses such as 100 Continue.
                 self.buffer.copy_within(found.length..filled, 0);
                 filled -= found.length;
                 if filled == 0 {
@@ -192,7 +181,7 @@ impl Connection {
         }
     }
 
-    /// Reads available bytes into the buffer, from this position on.
+    /// Reads available bytes into the buffer, starting at offset `from`.
     async fn fill(&mut self, stream: &mut TcpStream, from: usize) -> Result<usize, Failure> {
         match stream.read(&mut self.buffer[from..]).await.map_err(Failure::Broken)? {
             0 => Err(Failure::Closed),

@@ -1,4 +1,4 @@
-//! The names and documents of the instances that are registered for a measurement.
+//! Generates the names and registration documents of benchmark instances.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -6,14 +6,14 @@ use serde_json::{Value, json};
 
 use super::plan::DocumentKind;
 
-/// Names instances by number and writes their documents.
+/// Derives an instance's name and document from its index.
 #[derive(Debug, Clone)]
 pub struct Documents {
     kind: DocumentKind,
     app_prefix: String,
     per_app: usize,
     lease_secs: u32,
-    /// The same for the whole run, because a server keeps the newer of two documents.
+    /// Constant for the whole run, because servers keep the document with the newer timestamp.
     dirty_ms: String,
 }
 
@@ -31,12 +31,12 @@ impl Documents {
         format!("{}-{}", self.app_prefix, number / self.per_app)
     }
 
-    /// The number of applications of the instances `0..count`.
+    /// The number of applications that instances `0..count` belong to.
     pub fn apps(&self, count: usize) -> usize {
         count.div_ceil(self.per_app)
     }
 
-    /// The number of the first instance in an application.
+    /// The index of an application's first instance.
     pub fn first_of(&self, app: usize) -> usize {
         app * self.per_app
     }

@@ -1,4 +1,4 @@
-//! Sends the requests of each connection one after the other, as fast as answers come or at a given rate.
+//! Sends requests sequentially on each connection, either back to back or at a fixed rate.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,17 +15,17 @@ use super::request::Request;
 use super::tally::Tally;
 use super::window::Window;
 
-/// The pause after a failure, so that a server that refuses connections is not flooded.
+/// Delay after a failure, to avoid flooding a server that is refusing connections.
 pub const FAILURE_PAUSE: Duration = Duration::from_millis(20);
 
-/// A connection and its requests, which are repeated in order.
+/// A connection and the requests that it cycles through.
 pub struct Lane {
     pub connection: Connection,
-    /// At least one.
+    /// Never empty.
     pub requests: Vec<Request>,
 }
 
-/// Creates a lane for each connection. `requests` creates its requests.
+/// Creates one worker per connection. `requests` builds the requests for a connection index.
 pub fn lanes(fleet: &Fleet, requests: impl Fn(usize) -> Vec<Request>) -> Vec<Lane> {
     let lane = |place: usize| Lane {
         connection: Connection::new(Arc::clone(fleet.target_of(place))),
@@ -34,10 +34,7 @@ pub fn lanes(fleet: &Fleet, requests: impl Fn(usize) -> Vec<Request>) -> Vec<Lan
     (0..fleet.connections).map(lane).collect()
 }
 
-/// Runs all lanes until the end of the window. With a rate, they take turns.
-///
-/// # Errors
-/// If a task panicked.
+/// Runs all workers until the window ends. If a rate is set, they share it round-robin.
 pub async fn all(lanes: Vec<Lane>, rate: Option<f64>, window: &Window) -> Result<Tally, BenchError> {
     let mut tasks = JoinSet::new();
     let count = lanes.len();

@@ -1,4 +1,4 @@
-//! The workloads `fetch` and `delta`: read the registry, an application, an instance or the delta.
+//! The `fetch` and `delta` workloads: read the registry, an application, an instance or the delta.
 
 use super::drive::{self, Lane};
 use super::fleet::Fleet;

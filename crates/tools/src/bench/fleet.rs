@@ -1,5 +1,4 @@
-//! The instances of a measurement: registers them before it, distributes them over the connections, and cancels them
-//! afterwards.
+//! Registers the benchmark's instances, assigns them to connections, and deregisters them afterward.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -21,30 +20,30 @@ use super::window::Halt;
 
 pub struct Fleet {
     pub documents: Documents,
-    /// The number of instances before the measurement.
+    /// The number of instances registered during setup.
     pub instances: usize,
     pub connections: usize,
     pub halt: Halt,
     targets: Vec<Arc<Target>>,
-    /// All instances below this number may be registered.
+    /// Any instance with a lower index may have been registered.
     touched: AtomicUsize,
 }
 
-/// The result of cancelling the instances.
+/// The outcome of deregistering the instances.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
 pub struct Cancelled {
     pub cancelled: u64,
-    /// Instances that did not exist any more.
+    /// Instances that no longer existed.
     pub gone: u64,
-    /// Instances that could not be cancelled.
+    /// Instances that could not be deregistered.
     pub left: u64,
 }
 
-/// Most connections that register and cancel. More would not make it faster.
+/// Maximum number of setup and cleanup workers. More would not be faster.
 const WORKERS_MAX: usize = 64;
 const REGISTER_TRIES: u32 = 10;
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
-/// After so many failures in a row, at all servers, the rest is not tried.
+/// A worker skips its remaining instances after this many in a row failed on every server.
 const CANCEL_FAILURES_MAX: u32 = 3;
 
 impl Fleet {
@@ -68,31 +67,28 @@ impl Fleet {
         &self.targets
     }
 
-    /// The server of this connection.
+    /// The server that this connection index targets.
     pub fn target_of(&self, connection: usize) -> &Arc<Target> {
         &self.targets[connection % self.targets.len()]
     }
 
-    /// The index of the server at which this instance is registered. It is the server of the connection that uses the
-    /// instance, because Netflix's servers need a while to replicate it to each other.
+    /// The index of the server to register this instance with. It is the target of the connection that uses
+    /// the instance, because Netflix servers replicate with a delay.
     pub fn home(&self, number: usize) -> usize {
         number % self.connections % self.targets.len()
     }
 
-    /// Which of `count` things this connection uses; at least one.
+    /// The indexes in `0..count` assigned to this connection. Never empty.
     pub fn share(&self, connection: usize, count: usize) -> impl Iterator<Item = usize> + use<> {
         (connection % count..count).step_by(self.connections)
     }
 
-    /// Returns the number of a new instance, and counts it as registered.
+    /// Allocates an index for a new instance and marks it for cleanup.
     pub fn next_number(&self) -> usize {
         self.touched.fetch_add(1, Ordering::Relaxed)
     }
 
-    /// Registers all instances.
-    ///
-    /// # Errors
-    /// If a server does not accept one, also when it is tried again.
+    /// Registers all instances, retrying transient failures.
     pub async fn register(self: &Arc<Self>) -> Result<(), BenchError> {
         let bar = progress::bar("registering", self.instances);
         let mut workers = JoinSet::new();
@@ -121,7 +117,7 @@ impl Fleet {
                     sleep(RETRY_PAUSE).await
                 }
                 Err(failure) => {
-                    // Without this instance there is no measurement, so the other workers stop too.
+                    // The benchmark cannot run without this instance, so stop the other workers too.
                     self.halt.call();
                     return Err(BenchError::Register { url: connection.target().url(), failure });
                 }
@@ -137,15 +133,12 @@ impl Fleet {
         request: &Request,
     ) -> Result<Answer, Failure> {
         connection.connect().await?;
-        // From here on it may be registered, even if no answer arrives.
+        // The registration may take effect even if no response arrives.
         self.touched.fetch_max(number + 1, Ordering::Relaxed);
         connection.exchange(request).await?.success()
     }
 
-    /// Cancels all instances that may be registered.
-    ///
-    /// # Errors
-    /// If a task panicked.
+    /// Deregisters every instance that may have been registered.
     pub async fn cancel(self: &Arc<Self>) -> Result<Cancelled, BenchError> {
         let touched = self.touched.load(Ordering::Relaxed);
         let bar = progress::bar("cancelling", touched);
@@ -179,7 +172,7 @@ impl Fleet {
         }))
     }
 
-    /// Cancels an instance at the server where it was registered, or else at any other.
+    /// Deregisters an instance at the server it was registered with, falling back to the others.
     async fn cancel_one(
         &self,
         connections: &mut [Connection],
@@ -210,7 +203,7 @@ impl Fleet {
     }
 }
 
-/// A server that is starting or has no leader may accept it in a moment.
+/// A server that is starting or has no leader may succeed shortly.
 fn is_worth_another_try(failure: &Failure) -> bool {
     match failure {
         Failure::Status(status) => *status >= 500,

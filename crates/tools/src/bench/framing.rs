@@ -1,13 +1,13 @@
-//! Finds the end of an HTTP answer: parses its head, and follows its body in all three kinds of framing.
+//! HTTP/1 response framing: parses the head and finds the end of a sized, chunked or close-delimited body.
 
 use std::mem::MaybeUninit;
 
 use thiserror::Error;
 
-/// Longest head that is accepted.
+/// Maximum size of a response head.
 pub const HEAD_MAX_BYTES: usize = 64 * 1024;
 const HEADERS_MAX: usize = 100;
-/// Longest line with the size of a chunk, or with a trailer.
+/// Maximum length of a chunk-size or trailer line.
 const LINE_MAX_BYTES: usize = 8 * 1024;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -17,7 +17,7 @@ pub struct Head {
     pub length: usize,
     pub framing: Framing,
     pub gzip: bool,
-    /// Whether the connection can take another request afterwards.
+    /// Whether the connection can be reused.
     pub keep_alive: bool,
 }
 
@@ -25,7 +25,7 @@ pub struct Head {
 pub enum Framing {
     Length(u64),
     Chunked,
-    /// Until the server closes the connection.
+    /// The body ends when the server closes the connection.
     Close,
 }
 
@@ -41,10 +41,7 @@ pub enum FramingError {
     Chunk,
 }
 
-/// Parses the head at the beginning of these bytes. `None` if it is not complete yet.
-///
-/// # Errors
-/// If it is not the head of an answer, or too long.
+/// Parses the response head at the start of `bytes`. Returns `None` if it is incomplete.
 pub fn head(bytes: &[u8]) -> Result<Option<Head>, FramingError> {
     let mut headers = [const { MaybeUninit::uninit() }; HEADERS_MAX];
     let mut response = httparse::Response::new(&mut []);
@@ -90,7 +87,7 @@ fn ends_with_token(value: &[u8], token: &[u8]) -> bool {
     value.len().checked_sub(token.len()).is_some_and(|start| value[start..].eq_ignore_ascii_case(token))
 }
 
-/// Follows a body as it arrives, in pieces of any size.
+/// Incrementally decodes a body that arrives in fragments of any size.
 #[derive(Debug)]
 pub enum Body {
     Length(u64),
@@ -107,7 +104,7 @@ impl Body {
         }
     }
 
-    /// Whether the whole body was read. That is never known if it ends with the connection.
+    /// Whether the whole body has been read. Always `false` for a close-delimited body.
     pub fn is_whole(&self) -> bool {
         match self {
             Self::Length(left) => *left == 0,
@@ -116,8 +113,8 @@ impl Body {
         }
     }
 
-    /// Reads the part of these bytes that belongs to the body, passes its content to `sink`, and returns the part's
-    /// length.
+    /// Consumes the prefix of `bytes` that belongs to the body and passes the decoded content to `sink`.
+    /// Returns the number of bytes consumed.
     pub fn take(&mut self, bytes: &[u8], mut sink: impl FnMut(&[u8])) -> Result<usize, FramingError> {
         match self {
             Self::Length(left) => {
@@ -138,9 +135,9 @@ impl Body {
 #[derive(Debug, Default)]
 pub struct Chunks {
     state: ChunkState,
-    /// The bytes left in the chunk; while its size is read, the size so far.
+    /// Bytes remaining in the chunk. In the `Size` state, the size parsed so far.
     left: u64,
-    /// Length so far of the line that is being read.
+    /// Bytes read of the current line.
     line: usize,
 }
 
@@ -179,7 +176,7 @@ impl Chunks {
         Ok(at)
     }
 
-    /// Reads one byte that is not content.
+    /// Consumes one framing byte.
     fn step(&mut self, byte: u8) -> Result<(), FramingError> {
         self.line += 1;
         match (self.state, byte) {
@@ -204,7 +201,7 @@ impl Chunks {
             (ChunkState::ContentEnd, _) => return Err(FramingError::Chunk),
             (ChunkState::Trailer, b'\n') if self.line == 1 => self.enter(ChunkState::End),
             (ChunkState::Trailer, b'\n') => self.line = 0,
-            // Not counted, so that a line with only a line break counts as empty.
+            // Do not count the CR, so that a bare CRLF is an empty line.
             (ChunkState::Trailer, b'\r') if self.line == 1 => self.line = 0,
             _ => {}
         }
@@ -222,7 +219,7 @@ mod tests {
     use super::*;
 
     fn parse(text: &str) -> Head {
-        head(text.as_bytes()).expect("a head").expect("all of it")
+        head(text.as_bytes()).expect("valid head").expect("complete head")
     }
 
     #[test]
@@ -262,7 +259,7 @@ mod tests {
             assert_eq!(
                 (content.as_slice(), taken),
                 (&b"Wiki0123456789abcdef"[..], wire.len() - 4),
-                "by {size}"
+                "fragment size {size}"
             );
         }
     }

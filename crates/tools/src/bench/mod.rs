@@ -1,9 +1,9 @@
-//! Measures servers that speak Eureka's protocol under load.
+//! A load generator for servers that implement the Eureka protocol.
 //!
-//! A [`plan::Plan`] names the servers and the workload. The [`fleet`] registers the instances, and [`check`] verifies
-//! one answer of each server. Then each connection of the workload sends requests at its [`pace`] ([`drive`]), and
-//! counts into a [`tally`] of its own. At the end the [`report`] adds these up, and the fleet cancels the instances.
-//! This module uses nothing but Eureka's protocol, so that it can measure any server.
+//! A [`plan::Plan`] specifies the servers and the workload. The [`fleet`] registers the instances, and
+//! [`check`] validates one response from each server. Each connection then sends requests ([`drive`]) and
+//! records its own statistics. Finally the fleet deregisters the instances and [`report`] merges the results.
+//! Only the Eureka protocol is used, so any compatible server can be benchmarked.
 
 pub mod documents;
 pub mod plan;
@@ -47,13 +47,12 @@ use self::report::{Report, Row};
 use self::target::Target;
 use self::window::{Halt, Window};
 
-/// Longest wait for requests in flight after a signal. A registration that arrived after the cancellation would stay.
+/// How long to drain in-flight requests after a signal. A registration that lands after cleanup would leak.
 const STOP_PATIENCE: Duration = Duration::from_secs(2);
 
-/// Runs the measurement, or ends it when `stop` returns the name of a signal. In both cases it cancels the instances.
+/// Runs the benchmark until it completes or `stop` yields a signal name, then deregisters the instances.
 ///
-/// # Errors
-/// If the measurement is not possible. Requests that fail during it are in the report instead.
+/// Requests that fail during the measurement are counted in the report rather than returned as errors.
 pub async fn run(plan: &Plan, stop: impl Future<Output = &'static str>) -> Result<Report, BenchError> {
     let mut targets = Vec::new();
     for url in &plan.urls {
@@ -71,7 +70,7 @@ pub async fn run(plan: &Plan, stop: impl Future<Output = &'static str>) -> Resul
             outcome = &mut measurement => outcome,
             signal = stop => {
                 halt.call();
-                // The result is not used any more.
+                // The result is no longer needed.
                 let _ = timeout(STOP_PATIENCE, measurement).await;
                 Err(BenchError::Stopped { signal })
             }
@@ -94,7 +93,7 @@ async fn cancel(plan: &Plan, fleet: &Arc<Fleet>) -> Result<Option<Cancelled>, Be
 async fn measure(plan: &Plan, fleet: &Arc<Fleet>) -> Result<Vec<Row>, BenchError> {
     fleet.register().await?;
     check::answers(fleet, plan.workload).await?;
-    // The requests are prepared before the measured time begins.
+    // Build the requests before the measurement window starts.
     match plan.workload {
         Workload::Register => drive(plan, fleet, register::lanes(fleet)).await,
         Workload::Renew => drive(plan, fleet, renew::lanes(fleet)).await,
@@ -124,7 +123,7 @@ fn window(plan: &Plan, fleet: &Fleet) -> Window {
     Window::starting_now(plan.warm_up, plan.duration, fleet.halt.clone())
 }
 
-/// Shows the progress until the work is done.
+/// Shows a progress bar until `work` completes.
 async fn with_progress<T>(work: impl Future<Output = T>, window: &Window) -> T {
     tokio::select! {
         done = work => done,

@@ -1,4 +1,4 @@
-//! Decides when a connection sends its next request: after each answer, or at a given rate.
+//! Request pacing: closed loop, or a fixed rate.
 
 use tokio::time::Instant;
 
@@ -7,14 +7,14 @@ use super::schedule::Schedule;
 use super::window::Window;
 
 pub enum Pace {
-    /// The next request follows the answer.
+    /// Each request is sent as soon as the previous response arrives.
     Answers,
-    /// Requests are sent when they are due.
+    /// Requests are sent on a fixed schedule.
     Due(Schedule, Alarm),
 }
 
 impl Pace {
-    /// The pace of connection number `lane` of `lanes`. Together these have the `rate`, if there is one.
+    /// Creates the pacer for connection `worker` of `workers`. `rate` is the total across all of them.
     pub fn new(rate: Option<f64>, lane: usize, lanes: usize, window: &Window) -> Self {
         match rate {
             None => Self::Answers,
@@ -22,8 +22,8 @@ impl Pace {
         }
     }
 
-    /// Waits until the next request is due, and returns that moment, from which its latency counts. `None` at the end
-    /// of the window.
+    /// Waits until the next request is due and returns its scheduled time, from which latency is measured.
+    /// Returns `None` when the window has ended.
     pub async fn next(&mut self, window: &Window) -> Option<Instant> {
         match self {
             Self::Answers => Some(Instant::now()).filter(|now| !window.is_over(*now)),
@@ -38,7 +38,7 @@ impl Pace {
         }
     }
 
-    /// The number of requests that were due within the window and were not sent, not even in the second after it.
+    /// The number of requests due within the window that were not sent by the end of the grace period.
     pub fn not_sent(&self, window: &Window) -> u64 {
         match self {
             Self::Answers => 0,
@@ -61,7 +61,7 @@ mod tests {
         let window = Window::starting_now(Duration::from_secs(1), Duration::from_secs(2), Halt::default());
         let mut pace = Pace::Due(Schedule::share(window.start, 10.0, 0, 1), Alarm::coarse());
         let mut sent = 0;
-        // Answers take twice as long as the pace allows for.
+        // Responses take twice the request interval.
         while let Some(due) = pace.next(&window).await {
             sent += u64::from(window.counts(due));
             sleep(Duration::from_millis(200)).await;

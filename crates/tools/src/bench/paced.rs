@@ -1,4 +1,4 @@
-//! The workload `paced`: simulates many clients that renew their instance and fetch the delta as often as Eureka's do.
+//! The `paced` workload: simulates clients that renew and fetch the delta at Eureka's intervals.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,12 +18,12 @@ use super::schedule::Turns;
 use super::tally::Tally;
 use super::window::Window;
 
-/// Clients that share a connection for one kind of request. Each client uses one connection for renewals and one for
-/// fetches.
+/// Clients that share a connection for one kind of request. Each client uses one connection for renewals and
+/// another for fetches.
 pub struct Lane {
     kind: Kind,
     connection: Connection,
-    /// A request for each client, or one for all.
+    /// One request per client, or a single shared request.
     requests: Vec<Request>,
     clients: usize,
     place: usize,
@@ -36,10 +36,10 @@ enum Kind {
     Fetch,
 }
 
-/// Places the fetches of a client between its own renewals and those of the next client.
+/// Schedules a client's fetch halfway between its renewal and the next client's.
 const FETCH_OFFSET: f64 = 0.5;
 
-/// Creates two lanes for each connection, except for connections that would have no client.
+/// Creates a renewal worker and a fetch worker per connection, skipping connections with no clients.
 pub fn lanes(fleet: &Fleet) -> Vec<Lane> {
     let count = fleet.connections.min(fleet.instances);
     let lane = |place: usize, kind: Kind| {
@@ -60,8 +60,7 @@ pub fn lanes(fleet: &Fleet) -> Vec<Lane> {
     (0..count).flat_map(|place| [lane(place, Kind::Renew), lane(place, Kind::Fetch)]).collect()
 }
 
-/// # Errors
-/// If a task panicked.
+/// Runs all workers until the window ends. `renew` and `fetch` are the per-client intervals.
 pub async fn run(
     lanes: Vec<Lane>,
     renew: Duration,

@@ -1,4 +1,4 @@
-//! The options of a measurement, after the command line was checked.
+//! Validated benchmark options.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use crate::http_client::ServerUrl;
 #[derive(Debug, Clone)]
 pub struct Plan {
     pub workload: Workload,
-    /// At least one.
+    /// Never empty.
     pub urls: Vec<ServerUrl>,
     pub connections: usize,
     pub warm_up: Duration,
@@ -15,13 +15,13 @@ pub struct Plan {
     /// At least one.
     pub instances: usize,
     pub instances_per_app: usize,
-    /// In capitals, as servers show it.
+    /// Uppercase, as servers report it.
     pub app_prefix: String,
     pub document: DocumentKind,
     pub lease_secs: u32,
     /// Whether the instances stay registered at the end.
     pub keep: bool,
-    /// Requests a second on all connections together; `None` for as fast as answers come.
+    /// Requests per second across all connections; `None` for unthrottled.
     pub rate: Option<f64>,
 }
 
@@ -47,20 +47,20 @@ pub enum Resource {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub enum DocumentKind {
-    /// What a Spring Cloud client registers, about 1 KB
+    /// A typical Spring Cloud registration, about 1 KB
     Spring,
     /// The smallest document that every server accepts
     Small,
 }
 
-/// Default number of new instances a second for `visible`.
+/// Default registrations per second for `visible`.
 const VISIBLE_RATE: u32 = 500;
 
 impl Workload {
-    /// The rate for this workload if `asked` is given on the command line; `None` for as fast as answers come.
+    /// The effective rate given the `--rate` value; `None` for unthrottled.
     pub fn rate(self, asked: Option<u32>) -> Option<f64> {
         let rate = match self {
-            // The simulated clients have their own pace.
+            // The simulated clients follow their own schedule.
             Self::Paced { .. } => None,
             Self::Visible => Some(asked.unwrap_or(VISIBLE_RATE)),
             _ => asked,

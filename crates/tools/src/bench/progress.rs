@@ -1,4 +1,4 @@
-//! Shows progress bars on standard error, if that is a terminal.
+//! Progress bars, drawn on stderr if it is a terminal.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -12,7 +12,7 @@ const DRAWS_PER_SECOND: u8 = 5;
 const TEMPLATE: &str = "{msg:<12} [{bar:40}] {pos}/{len}";
 const STEP: Duration = Duration::from_millis(200);
 
-/// Creates a progress bar with so many steps. Without a terminal, nothing is drawn.
+/// Creates a progress bar of length `steps`. Nothing is drawn without a terminal.
 pub fn bar(what: &'static str, steps: usize) -> ProgressBar {
     let target = ProgressDrawTarget::stderr_with_hz(DRAWS_PER_SECOND);
     let style = ProgressStyle::with_template(TEMPLATE).unwrap_or_else(|_| ProgressStyle::default_bar());
@@ -22,7 +22,7 @@ pub fn bar(what: &'static str, steps: usize) -> ProgressBar {
         .with_finish(ProgressFinish::AndClear)
 }
 
-/// Shows how much of the measurement has passed. It never ends.
+/// Displays the benchmark's elapsed time. Never returns.
 pub async fn follow(window: &Window) -> Infallible {
     let seconds = (window.end - window.start).as_secs_f64().ceil() as u64;
     let bar = bar("warming up", usize::try_from(seconds).unwrap_or(usize::MAX));

@@ -1,4 +1,4 @@
-//! The workload `register`: registers the same instances again and again.
+//! The `register` workload: repeatedly registers the same instances.
 
 use super::drive::{self, Lane};
 use super::fleet::Fleet;

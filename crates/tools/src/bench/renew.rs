@@ -1,4 +1,4 @@
-//! The workload `renew`: renews the same instances again and again.
+//! The `renew` workload: repeatedly renews the same instances.
 
 use super::drive::{self, Lane};
 use super::fleet::Fleet;

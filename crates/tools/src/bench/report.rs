@@ -1,4 +1,4 @@
-//! The report of a measurement, as a table or as JSON.
+//! The benchmark report, as a table or JSON.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -10,7 +10,7 @@ use super::fleet::Cancelled;
 use super::plan::Plan;
 use super::tally::Tally;
 
-/// The measurements of one kind of request or of one wait.
+/// Statistics for one request type or one propagation delay.
 #[derive(Debug)]
 pub struct Row {
     name: String,
@@ -21,30 +21,29 @@ pub struct Row {
 #[derive(Debug, Serialize)]
 pub struct Report {
     pub workload: &'static str,
-    /// Without user names and passwords.
+    /// Credentials are stripped.
     pub urls: Vec<String>,
     pub connections: usize,
     pub instances: usize,
     pub warm_up_secs: f64,
     pub duration_secs: f64,
-    /// `None` for as fast as answers came.
+    /// `None` if unthrottled.
     pub rate: Option<f64>,
     pub results: Vec<Figures>,
-    /// The sum over all results.
+    /// Total across all results.
     pub errors: u64,
     pub not_sent: u64,
-    /// Connections that had to be opened again.
     pub reconnects: u64,
-    /// `None` if the instances were kept.
+    /// `None` with `--keep`.
     pub cleanup: Option<Cancelled>,
 }
 
 #[derive(Debug, Serialize)]
 pub struct Figures {
     pub name: String,
-    /// Successful requests that began in the measured time.
+    /// Successful requests that started within the measurement window.
     pub count: u64,
-    /// Successful requests that were answered in it, per second.
+    /// Successful requests completed within the window, per second.
     pub per_second: f64,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub bytes_per_second: Option<f64>,
@@ -61,7 +60,7 @@ impl Row {
         Self { name: name.to_owned(), tally, bytes: false }
     }
 
-    /// Also reports the bytes of the bodies.
+    /// Also reports response body throughput.
     pub fn with_bytes(self) -> Self {
         Self { bytes: true, ..self }
     }
@@ -109,7 +108,7 @@ fn rounded(value: f64) -> f64 {
 
 const HEAD: [&str; 9] = ["", "count", "per s", "p50 ms", "p90 ms", "p99 ms", "p99.9 ms", "max ms", "errors"];
 
-/// The table, in which every line ends with a line break.
+/// Formats the report as a table with a trailing newline.
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(
@@ -142,7 +141,7 @@ impl Report {
     fn remarks(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for figures in &self.results {
             if let Some(bytes) = figures.bytes_per_second {
-                writeln!(f, "\n  {}: {:.1} MB/s of bodies", figures.name, bytes / 1e6)?;
+                writeln!(f, "\n  {}: {:.1} MB/s of response bodies", figures.name, bytes / 1e6)?;
             }
         }
         for figures in self.results.iter().filter(|figures| !figures.errors.is_empty()) {
@@ -159,13 +158,13 @@ impl Report {
             )?;
         }
         if self.reconnects > 0 {
-            writeln!(f, "\n  {} connections were opened again", self.reconnects)?;
+            writeln!(f, "\n  {} reconnects", self.reconnects)?;
         }
         match self.cleanup {
             None => writeln!(f, "\n  the instances are still registered"),
             Some(Cancelled { gone: 0, left: 0, .. }) => Ok(()),
             Some(Cancelled { gone, left, .. }) => {
-                writeln!(f, "\n  {gone} instances were gone before the end; {left} could not be cancelled")
+                writeln!(f, "\n  {gone} instances were already removed; {left} could not be deregistered")
             }
         }
     }

@@ -1,9 +1,9 @@
-//! Builds requests as bytes, before the measurement.
+//! Serializes requests ahead of the measurement.
 
 use super::documents::Documents;
 use super::target::Target;
 
-/// A request with head and body.
+/// A serialized HTTP request, including the body.
 pub type Request = Box<[u8]>;
 
 pub fn register(target: &Target, documents: &Documents, number: usize) -> Request {
@@ -36,7 +36,7 @@ pub fn delta(target: &Target, gzip: bool) -> Request {
     get(target, "/delta", gzip)
 }
 
-/// The names only have characters that need no encoding in a path.
+/// Generated names never need percent-encoding.
 fn instance_path(documents: &Documents, number: usize) -> String {
     format!("/{}/{}", documents.app(number), documents.id(number))
 }

@@ -1,28 +1,28 @@
-//! Computes when requests are due. This does not depend on earlier answers, as with real clients, which do not wait for
-//! each other.
+//! Open-loop request schedules. Send times do not depend on earlier responses, just as real clients do not
+//! wait for each other.
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// Moments at equal intervals. Each is computed from the start, so that rounding errors do not add up.
+/// Evenly spaced ticks. Each is computed from the start time, so rounding errors do not accumulate.
 #[derive(Debug, Clone)]
 pub struct Schedule {
     start: Instant,
-    /// The time from the start to the first moment.
+    /// Offset of the first tick from `start`.
     phase: Duration,
     interval_secs: f64,
     next: u64,
 }
 
 impl Schedule {
-    /// The moments of lane number `lane` if `lanes` of them take turns at `rate` moments a second.
+    /// The schedule of `worker` when `workers` connections share `rate` requests per second round-robin.
     pub fn share(start: Instant, rate: f64, lane: usize, lanes: usize) -> Self {
         let phase = Duration::from_secs_f64(lane as f64 / rate);
         Self { start, phase, interval_secs: lanes as f64 / rate, next: 0 }
     }
 
-    /// The next moment.
+    /// The time of the next tick.
     pub fn due(&self) -> Instant {
         self.start + self.phase + Duration::from_secs_f64(self.next as f64 * self.interval_secs)
     }
@@ -31,32 +31,32 @@ impl Schedule {
         self.next += 1;
     }
 
-    /// The number of moments between `begin` and `end` that have not been used.
+    /// The number of unused ticks between `begin` and `end`.
     pub fn left_in(&self, begin: Instant, end: Instant) -> u64 {
         self.number_at(end).saturating_sub(self.next.max(self.number_at(begin)))
     }
 
-    /// The number of the first moment at or after this one.
+    /// The index of the first tick at or after `time`.
     fn number_at(&self, moment: Instant) -> u64 {
         let since_first = moment.saturating_duration_since(self.start + self.phase);
         (since_first.as_secs_f64() / self.interval_secs).ceil() as u64
     }
 }
 
-/// The moments of many clients on one connection, each with the same interval and its own phase.
+/// The schedule of the clients that share a connection. All have the same interval but different phases.
 #[derive(Debug, Clone)]
 pub struct Turns {
     start: Instant,
     interval: Duration,
-    /// In ascending order, below the interval.
+    /// Ascending, and less than the interval.
     phases: Vec<Duration>,
     next: usize,
 }
 
 impl Turns {
-    /// The clients `lane`, `lane + lanes` and so on. The phases of all clients are spread evenly over the interval.
-    /// `offset` shifts them by a part of the distance of two phases, so that two kinds of request of one client do not
-    /// coincide.
+    /// Schedules clients `worker`, `worker + workers` and so on, with the phases of all clients spread evenly
+    /// over the interval. `offset` shifts them by a fraction of the gap between two phases, so that a
+    /// client's two kinds of request do not coincide.
     pub fn new(
         start: Instant,
         interval: Duration,
@@ -69,7 +69,7 @@ impl Turns {
         Self { start, interval, phases: (lane..clients).step_by(lanes).map(phase).collect(), next: 0 }
     }
 
-    /// Returns when the next request is due, and the number of its client within the lane. `None` without clients.
+    /// Returns the next send time and the client's index within this worker, or `None` if it has no clients.
     pub fn due(&self) -> Option<(Instant, usize)> {
         let client = self.next.checked_rem(self.phases.len())?;
         let round = u32::try_from(self.next / self.phases.len()).ok()?;
@@ -114,7 +114,7 @@ mod tests {
             waits.push(Instant::now().duration_since(schedule.due()).as_millis());
             schedule.advance();
         }
-        // Those that should have been sent meanwhile have waited since they were due.
+        // The delayed requests count their latency from their scheduled time.
         assert_eq!(waits, [350, 250, 150, 50, 0]);
         assert_eq!(Instant::now().duration_since(window.start), Duration::from_millis(400));
     }

@@ -1,4 +1,4 @@
-//! Counts the outcomes of requests. Each connection has a tally of its own, and they are added up at the end.
+//! Request statistics, recorded per connection and merged at the end.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,17 +11,16 @@ use super::window::Window;
 
 #[derive(Debug, Clone)]
 pub struct Tally {
-    /// Latency in microseconds, to three digits, of successful requests that began within the window.
+    /// Latency in microseconds of successful requests that started within the window.
     latency: Histogram<u64>,
-    /// Successful requests that were answered within the window, whenever they began.
+    /// Successful requests that completed within the window, regardless of when they started.
     in_time: u64,
-    /// The bytes of their bodies.
+    /// Total body size of those responses.
     in_time_bytes: u64,
-    /// By error message.
+    /// Counts by error message.
     failures: BTreeMap<String, u64>,
     /// Requests that were due within the window and never sent.
     pub not_sent: u64,
-    /// Connections that had to be opened again.
     pub reconnects: u64,
 }
 
@@ -29,13 +28,13 @@ const SIGNIFICANT_DIGITS: u8 = 3;
 
 impl Default for Tally {
     fn default() -> Self {
-        let latency = Histogram::new(SIGNIFICANT_DIGITS).expect("histograms have up to five digits");
+        let latency = Histogram::new(SIGNIFICANT_DIGITS).expect("precision is at most five digits");
         Self { latency, in_time: 0, in_time_bytes: 0, failures: BTreeMap::new(), not_sent: 0, reconnects: 0 }
     }
 }
 
 impl Tally {
-    /// Counts a request that began, or was due, at `began` and ends now.
+    /// Records a request that completes now. `started` is when it was sent or scheduled.
     pub fn take(&mut self, window: &Window, began: Instant, outcome: &Result<Answer, Failure>) {
         match outcome {
             Ok(answer) => self.succeeded(window, began, Instant::now(), answer.body_bytes),
@@ -52,7 +51,7 @@ impl Tally {
         if window.counts(began) {
             let micros = ended.saturating_duration_since(began).as_micros();
             let micros = u64::try_from(micros).unwrap_or(u64::MAX);
-            // The histogram grows as needed, so it refuses no value.
+            // The histogram auto-resizes, so recording cannot fail.
             let recorded = self.latency.record(micros);
             debug_assert!(recorded.is_ok(), "{recorded:?}");
         }
@@ -63,7 +62,7 @@ impl Tally {
     }
 
     pub fn add(&mut self, other: &Self) {
-        // The histogram grows as needed.
+        // The histogram auto-resizes, so merging cannot fail.
         let added = self.latency.add(&other.latency);
         debug_assert!(added.is_ok(), "{added:?}");
         self.in_time += other.in_time;
@@ -87,7 +86,7 @@ impl Tally {
         self.in_time_bytes as f64 / duration.as_secs_f64()
     }
 
-    /// A quantile of the latency in milliseconds; 0 without requests.
+    /// A latency quantile in milliseconds, or 0 if nothing was recorded.
     pub fn quantile_ms(&self, quantile: f64) -> f64 {
         self.latency.value_at_quantile(quantile) as f64 / 1e3
     }

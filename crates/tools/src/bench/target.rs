@@ -1,4 +1,4 @@
-//! The servers to measure, with their addresses.
+//! The servers under test and their resolved addresses.
 
 use std::io;
 use std::net::SocketAddr;
@@ -16,19 +16,16 @@ pub struct Target {
     addrs: Vec<SocketAddr>,
 }
 
-/// Where most servers have Eureka's API.
+/// The usual base path of the Eureka API.
 const API_PATH: &str = "/eureka";
 
 impl Target {
-    /// Resolves the host name. A URL without a path is that of a node, or of a server that has Eureka's API at the root, and
-    /// the server's answer says which.
-    ///
-    /// # Errors
-    /// If the host has no address.
+    /// Resolves the host name. If the URL has no path, probes whether the Eureka API is at the root or under
+    /// `/eureka`.
     pub async fn find(url: ServerUrl) -> io::Result<Self> {
         let addrs: Vec<SocketAddr> = tokio::net::lookup_host(url.host_and_port()).await?.collect();
         if addrs.is_empty() {
-            return Err(io::Error::other("the name has no address"));
+            return Err(io::Error::other("the host name resolved to no addresses"));
         }
         let target = Self { url, addrs };
         if !target.prefix().is_empty() {
@@ -39,7 +36,7 @@ impl Target {
             Ok(Answer { status: 404, .. }) => {
                 Ok(Self { url: target.url.with_path(API_PATH), addrs: target.addrs })
             }
-            // If the server does not answer, the registration reports that.
+            // If the server is unreachable, registration reports the error.
             Ok(_) | Err(_) => Ok(target),
         }
     }
@@ -76,7 +73,7 @@ mod tests {
 
     use super::*;
 
-    /// The path of the API of a server that answers at `api` and has nothing elsewhere.
+    /// The prefix discovered for a server that serves the API only under `api`.
     async fn found(api: &'static str, path: &str) -> String {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let url = format!("http://{}{path}", listener.local_addr().expect("an address"));
@@ -87,7 +84,7 @@ mod tests {
             let is_api = request[..read].starts_with(format!("GET {api}/apps/delta ").as_bytes());
             let status = if is_api { "200 OK" } else { "404 Not Found" };
             let answer = format!("HTTP/1.1 {status}\r\ncontent-length: 0\r\n\r\n");
-            stream.write_all(answer.as_bytes()).await.expect("to answer");
+            stream.write_all(answer.as_bytes()).await.expect("write response");
         });
         let target = Target::find(url.parse().expect("a URL")).await.expect("an address");
         server.abort();
@@ -97,7 +94,7 @@ mod tests {
     #[tokio::test]
     async fn a_url_without_a_path_leads_to_the_api() {
         assert_eq!(found("/eureka", "").await, "/eureka");
-        assert_eq!(found("", "/").await, "", "a proxy has it at the root");
+        assert_eq!(found("", "/").await, "", "a proxy serves the API at the root");
         assert_eq!(found("/eureka/v2", "/eureka/v2/").await, "/eureka/v2");
     }
 

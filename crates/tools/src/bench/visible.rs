@@ -1,4 +1,4 @@
-//! The workload `visible`: registers new instances, and asks all other servers for each of them until they show it.
+//! The `visible` workload: registers new instances and polls the other servers until they return them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,12 +19,12 @@ use super::request;
 use super::tally::Tally;
 use super::window::Window;
 
-/// The pause between two requests for an instance that is not visible yet.
+/// Delay between polls for an instance that is not visible yet.
 const POLL_PAUSE: Duration = Duration::from_micros(200);
 /// Longer than Eureka's own replication takes with its retries.
 const VISIBLE_LIMIT: Duration = Duration::from_secs(30);
 
-/// Follows one instance after the other, with a connection to each server.
+/// Tracks one instance at a time, with connections to every server.
 struct Lane {
     fleet: Arc<Fleet>,
     window: Window,
@@ -40,13 +40,12 @@ struct Reader {
 
 struct Counts {
     registered: Tally,
-    /// Counted for each server that showed the instance.
+    /// Propagation delay to each server.
     seen_at: Vec<Tally>,
     seen_at_all: Tally,
 }
 
-/// # Errors
-/// If there is only one server, or fewer connections than servers.
+/// Checks that there are at least two servers, and at least one connection per server.
 pub fn check(fleet: &Fleet) -> Result<(), BenchError> {
     match fleet.targets().len() {
         ..2 => Err(BenchError::OneUrl),
@@ -55,8 +54,7 @@ pub fn check(fleet: &Fleet) -> Result<(), BenchError> {
     }
 }
 
-/// # Errors
-/// If a task panicked.
+/// Runs the workload until the window ends.
 pub async fn run(fleet: &Arc<Fleet>, rate: Option<f64>, window: &Window) -> Result<Vec<Row>, BenchError> {
     let mut tasks = JoinSet::new();
     let lanes = (fleet.connections / fleet.targets().len()).max(1);
@@ -138,7 +136,7 @@ impl Lane {
 }
 
 impl Reader {
-    /// Waits until this server shows the instance, and returns that moment, or why it did not.
+    /// Polls until this server returns the instance, and returns the time at which it did.
     async fn look(
         &mut self,
         fleet: &Fleet,

@@ -1,4 +1,4 @@
-//! The measured time: from the end of the warm-up until it is over or the measurement is stopped.
+//! The measurement window: from the end of the warm-up until the duration elapses or the run is stopped.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// Tells all holders of a clone to send nothing more.
+/// A shared flag that stops all workers from sending further requests.
 #[derive(Debug, Clone, Default)]
 pub struct Halt(Arc<AtomicBool>);
 
@@ -20,14 +20,14 @@ impl Halt {
     }
 }
 
-/// Requests that were due within the window may still be sent this much later, so that the last ones are not left out.
+/// Requests due within the window may be sent up to this long after it, so the last ones are not dropped.
 const LATE_GRACE: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Clone)]
 pub struct Window {
-    /// When the warm-up begins.
+    /// Start of the warm-up.
     pub start: Instant,
-    /// When the warm-up is over.
+    /// End of the warm-up.
     pub begin: Instant,
     pub end: Instant,
     halt: Halt,
@@ -44,12 +44,12 @@ impl Window {
         (self.begin..self.end).contains(&moment)
     }
 
-    /// Whether it is too late even for requests that were due within the window.
+    /// Whether the grace period has ended too, so that overdue requests are dropped.
     pub fn is_past(&self, now: Instant) -> bool {
         now >= self.end + LATE_GRACE || self.is_halted()
     }
 
-    /// Whether no new request may be sent.
+    /// Whether to stop scheduling new requests.
     pub fn is_over(&self, now: Instant) -> bool {
         now >= self.end || self.is_halted()
     }

@@ -1,4 +1,4 @@
-//! A client of the nodes' admin API, which uses the first node that answers.
+//! An admin API client that fails over to the first available node.
 
 use std::path::Path;
 use std::time::Duration;
@@ -14,16 +14,16 @@ use super::no_quorum::why_unavailable;
 use super::node_url;
 use crate::http_client::{HttpClient, HttpClientError, Request, ServerUrl};
 
-/// Longer than a node waits for a change to be committed.
+/// Longer than a node's commit timeout.
 pub(super) const ANSWER_PATIENCE: Duration = Duration::from_secs(25);
 pub(super) const ANSWER_MAX_BYTES: usize = 16 * 1024 * 1024;
-/// For requests that a node answers at once, or after it has asked the other nodes.
+/// For requests that a node serves immediately or after querying its peers.
 const LOOK_PATIENCE: Duration = Duration::from_secs(4);
 const CONNECT_PATIENCE: Duration = Duration::from_secs(2);
-/// By this, nodes know that the client only looks, and calls no instance that it finds.
+/// Identifies the CLI, so that nodes know this client does not call the instances it reads.
 const USER_AGENT: &str = concat!("rs-registry/", env!("CARGO_PKG_VERSION"));
 
-/// The answer of a node. A body that is not JSON is a string here.
+/// A node's response. A non-JSON body is stored as a string.
 #[derive(Debug)]
 pub struct AdminAnswer {
     pub status: StatusCode,
@@ -36,26 +36,23 @@ impl AdminAnswer {
         Self { status, body: serde_json::from_slice(body).unwrap_or_else(|_| text()) }
     }
 
-    /// Whether this is a 503 without a reason. Nodes give none, because Eureka's clients would try to read it.
+    /// Whether this is a 503 with an empty body. Nodes omit the reason because Eureka clients would parse it.
     pub(super) fn is_unexplained(&self) -> bool {
         self.status == StatusCode::SERVICE_UNAVAILABLE && self.body.as_str() == Some("")
     }
 
-    /// Returns the body of a 200.
-    ///
-    /// # Errors
-    /// The node's error message, or its status.
+    /// Returns the body of a 200 response. Any other status becomes an error with the node's message.
     pub fn good(self) -> anyhow::Result<Value> {
         if self.status == StatusCode::OK {
             return Ok(self.body);
         }
         if self.status == StatusCode::UNAUTHORIZED {
-            bail!("the node knows no such user or token: {HOW_TO_GIVE}");
+            bail!("authentication failed: {HOW_TO_GIVE}");
         }
         match (self.body.get("error").and_then(Value::as_str), self.body.as_str()) {
             (Some(error), _) => bail!("{error}"),
             (None, Some(text)) if !text.trim().is_empty() => bail!("{}: {}", self.status, text.trim()),
-            (None, _) => bail!("the node answered {}", self.status),
+            (None, _) => bail!("the node returned {}", self.status),
         }
     }
 }
@@ -67,10 +64,8 @@ pub struct AdminClient {
 }
 
 impl AdminClient {
-    /// A client that trusts the certificate authorities in a file, or else those that the system trusts.
-    ///
-    /// # Errors
-    /// If that file or one of the credentials cannot be read or used.
+    /// Creates a client that trusts the CAs in `ca_file`, or the system trust store if there is none.
+    /// Fails early if a credential file is invalid.
     pub fn new(
         urls: Vec<ServerUrl>,
         ca_file: Option<&Path>,
@@ -79,17 +74,14 @@ impl AdminClient {
         let client = HttpClient::new(ca_file, CONNECT_PATIENCE)?;
         client.prepare(&urls).map_err(|error| match error {
             HttpClientError::NoRoots(source) => anyhow::Error::new(source)
-                .context("the system trusts no certificate authorities; give --ca-file"),
+                .context("the system trust store has no CA certificates; pass --ca-file"),
             error => error.into(),
         })?;
         let client = Self { client, urls: urls.into_iter().map(node_url::root).collect(), credentials };
         client.nodes().map(|_| client)
     }
 
-    /// The URLs of the nodes, with the credentials as the files have them now.
-    ///
-    /// # Errors
-    /// If a file cannot be read or used.
+    /// The node URLs with credentials added. Credential files are reread on every call.
     pub fn nodes(&self) -> anyhow::Result<Vec<ServerUrl>> {
         self.urls.iter().map(|url| self.credentials.added_to(url)).collect()
     }
@@ -98,16 +90,13 @@ impl AdminClient {
         self.urls.len()
     }
 
-    /// One of the URLs, as [`Self::nodes`].
-    ///
-    /// # Errors
-    /// If there are fewer, or a file cannot be read or used.
+    /// The URL at `index`, with credentials added as in [`Self::nodes`].
     pub fn node(&self, place: usize) -> anyhow::Result<ServerUrl> {
-        self.credentials.added_to(self.urls.get(place).context("no URL is given")?)
+        self.credentials.added_to(self.urls.get(place).context("no URL specified")?)
     }
 
-    /// A client for another node, at its own address, with the same credentials. The path of a proxy is not needed
-    /// there.
+    /// Returns a client that connects directly to another node with the same credentials. Any proxy path
+    /// prefix is dropped.
     pub fn at(&self, authority: &str) -> Self {
         let urls = self.urls.first().map(|url| url.clone().at(authority).with_path(""));
         Self {
@@ -117,7 +106,7 @@ impl AdminClient {
         }
     }
 
-    /// Sends a GET to all nodes at the same time. Returns their answers by HOST:PORT, with the path if the URL has one.
+    /// Sends a GET to all nodes concurrently. Responses are labeled HOST:PORT, plus the URL's path if any.
     pub async fn ask_each(&self, path: &str) -> Vec<(String, anyhow::Result<AdminAnswer>)> {
         let asking = self.urls.iter().map(async |url| {
             let answer = match self.credentials.added_to(url) {
@@ -129,11 +118,8 @@ impl AdminClient {
         join_all(asking).await
     }
 
-    /// Returns the answer of the first node that can be reached and does not answer 503. If all answer 503 without a
-    /// reason, the answer has the reason that they report in their status.
-    ///
-    /// # Errors
-    /// If no node can be reached.
+    /// Returns the first response other than 503. If the nodes return 503 with an empty body, the reason is
+    /// filled in from their status. Fails if no node is reachable.
     pub async fn ask(&self, method: Method, path: &str, body: Option<&Value>) -> anyhow::Result<AdminAnswer> {
         let (mut unavailable, mut unreached) = (None, None);
         for url in &self.nodes()? {
@@ -143,9 +129,9 @@ impl AdminClient {
                 Err(error) => unreached = Some(error),
             }
         }
-        // The 503 of a node that answers explains more than the error of one that does not.
+        // A 503 from a reachable node is more informative than a connection error.
         let Some(mut answer) = unavailable else {
-            return Err(unreached.context("no URL is given")?);
+            return Err(unreached.context("no URL specified")?);
         };
         if answer.is_unexplained() {
             answer.body = json!({"error": why_unavailable(self).await});
@@ -183,7 +169,7 @@ mod tests {
     async fn the_path_of_a_proxy_is_part_of_each_request() {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let proxy = listener.local_addr().expect("an address");
-        // Answers each request with its own path.
+        // Echo each request's path.
         tokio::spawn(async move {
             while let Ok((mut stream, _)) = listener.accept().await {
                 let mut request = vec![0; 1024];
@@ -191,7 +177,7 @@ mod tests {
                 let request = String::from_utf8_lossy(&request[..read]);
                 let path = request.split(' ').nth(1).expect("a path");
                 let answer = format!("HTTP/1.1 200 OK\r\nconnection: close\r\n\r\n{path}");
-                stream.write_all(answer.as_bytes()).await.expect("to answer");
+                stream.write_all(answer.as_bytes()).await.expect("write response");
             }
         });
         for (url, wanted) in [
@@ -201,10 +187,10 @@ mod tests {
         ] {
             let url = format!("http://{proxy}{url}").parse().expect("a URL");
             let client = AdminClient::new(vec![url], None, Credentials::default()).expect("a client");
-            let answer = client.ask(Method::GET, "/api/cluster", None).await.expect("an answer");
+            let answer = client.ask(Method::GET, "/api/cluster", None).await.expect("a response");
             assert_eq!(answer.body, wanted);
             let elsewhere = client.at(&proxy.to_string()).ask(Method::GET, "/readyz", None).await;
-            assert_eq!(elsewhere.expect("an answer").body, "/readyz");
+            assert_eq!(elsewhere.expect("a response").body, "/readyz");
         }
     }
 
@@ -215,6 +201,6 @@ mod tests {
         let refused = answer(StatusCode::CONFLICT, serde_json::json!({"error": "it leads"}));
         assert_eq!(refused.unwrap_err().to_string(), "it leads");
         let empty = answer(StatusCode::SERVICE_UNAVAILABLE, Value::from(""));
-        assert_eq!(empty.unwrap_err().to_string(), "the node answered 503 Service Unavailable");
+        assert_eq!(empty.unwrap_err().to_string(), "the node returned 503 Service Unavailable");
     }
 }

@@ -1,4 +1,4 @@
-//! `bench`: measures any server that speaks Eureka's protocol under load.
+//! `bench`: load tests any server that implements the Eureka protocol.
 
 use std::str::FromStr;
 use std::time::Duration;
@@ -16,7 +16,7 @@ use crate::cli::{print, print_to_stderr};
 use crate::http_client::{ServerUrl, ServerUrlError};
 use crate::input::{List, SecretParser, whole_number};
 
-/// Measures how fast any Eureka server or cluster answers under load
+/// Benchmark any Eureka-compatible server or cluster
 #[derive(Debug, Args)]
 pub struct BenchArgs {
     #[command(subcommand)]
@@ -25,39 +25,39 @@ pub struct BenchArgs {
 
 #[derive(Debug, Subcommand)]
 enum Workloads {
-    /// Registers the same instances again and again
+    /// Register the same instances repeatedly
     Register(Common),
-    /// Renews the same instances again and again
+    /// Renew the same instances repeatedly
     Renew(Common),
-    /// Reads the registry, an application or an instance
+    /// Fetch the registry, an application or an instance
     Fetch {
         #[command(flatten)]
         common: Common,
-        /// What to read
+        /// Resource to fetch
         #[arg(long, value_enum, default_value = "apps")]
         resource: Resource,
-        /// Does not ask for compressed answers
+        /// Do not request compressed responses
         #[arg(long)]
         no_gzip: bool,
     },
-    /// Reads the delta, which has the recent changes
+    /// Fetch the delta of recent changes
     Delta {
         #[command(flatten)]
         common: Common,
-        /// Does not ask for compressed answers
+        /// Do not request compressed responses
         #[arg(long)]
         no_gzip: bool,
     },
-    /// Registers new instances (500 a second, or --rate) and measures the time until all other servers show them
+    /// Register new instances (500 per second, or --rate) and measure replication delay to the other servers
     Visible(Common),
-    /// Simulates --instances clients that renew and fetch the delta as often as Eureka's do; ignores --rate
+    /// Simulate --instances clients that renew and fetch the delta at Eureka's intervals; ignores --rate
     Paced {
         #[command(flatten)]
         common: Common,
-        /// Seconds between two renewals of a client
+        /// Renewal interval of each client, in seconds
         #[arg(long, value_name = "N", default_value_t = 30, value_parser = whole_number::<u32>(1..=86_400))]
         renew_secs: u32,
-        /// Seconds between two fetches of a client
+        /// Fetch interval of each client, in seconds
         #[arg(long, value_name = "N", default_value_t = 30, value_parser = whole_number::<u32>(1..=86_400))]
         fetch_secs: u32,
     },
@@ -65,71 +65,72 @@ enum Workloads {
 
 #[derive(Debug, Args)]
 struct Common {
-    /// URLs of the servers: http://HOST:PORT, or up to and including /eureka/v2 or another path of Eureka's API
+    /// Server URLs: http://HOST:PORT, optionally with the Eureka API path, such as /eureka/v2
     ///
-    /// The connections are spread over them. A URL may name a user: http://USER:PASSWORD@HOST:PORT.
+    /// Connections are spread across the servers. For basic authentication, use
+    /// http://USER:PASSWORD@HOST:PORT.
     #[arg(long, value_name = "URL,…", value_parser = SecretParser::<List<PlainUrl>>::new(), required = true)]
     urls: Vec<List<PlainUrl>>,
 
     #[command(flatten)]
     credentials: Credentials,
 
-    /// Connections, each with one request at a time; paced uses so many for renewals and so many for fetches
+    /// Number of connections, each with one request in flight; paced opens N for renewals and N for fetches
     #[arg(long, value_name = "N", default_value_t = 64, value_parser = whole_number::<u32>(1..=10_000))]
     connections: u32,
 
-    /// Seconds to measure
+    /// Measurement duration in seconds
     #[arg(long, value_name = "N", default_value_t = 10, value_parser = whole_number::<u32>(1..=86_400))]
     duration_secs: u32,
 
-    /// Seconds of load before that, which are not measured
+    /// Warm-up duration in seconds, excluded from the results
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = whole_number::<u32>(0..=3_600))]
     warm_up_secs: u32,
 
-    /// Instances, which are registered before the measurement
+    /// Number of instances to register before the measurement
     #[arg(long, value_name = "N", default_value_t = 1_000, value_parser = whole_number::<u32>(1..=1_000_000))]
     instances: u32,
 
-    /// Instances in each application
+    /// Number of instances per application
     #[arg(long, value_name = "N", default_value_t = 100, value_parser = whole_number::<u32>(1..=100_000))]
     instances_per_app: u32,
 
-    /// Beginning of the applications' names; runs at the same time need different ones
+    /// Prefix for application names; concurrent runs need different prefixes
     #[arg(long, value_name = "NAME", default_value = "BENCH", value_parser = app_prefix)]
     app_prefix: String,
 
-    /// Size of the registered documents
+    /// Size of the registration documents
     #[arg(long, value_enum, default_value = "spring")]
     document: DocumentKind,
 
-    /// Seconds that the leases last; must be longer than the run
+    /// Lease duration in seconds; must be longer than the run
     #[arg(long, value_name = "N", default_value_t = 3_600, value_parser = whole_number::<u32>(1..=2_147_483))]
     lease_secs: u32,
 
-    /// Requests a second on all connections together [default: as fast as answers come, as with 0]
+    /// Requests per second across all connections [default: 0, unthrottled]
     ///
-    /// Requests are sent at this rate however late the answers are. Latency counts from when a request was due.
+    /// The schedule does not slow down for late responses. Latency is measured from the scheduled send time.
     #[arg(long, value_name = "N", value_parser = whole_number::<u32>(0..=1_000_000))]
     rate: Option<u32>,
 
-    /// Threads that send requests
+    /// Number of worker threads
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = whole_number::<u16>(1..=64))]
     threads: u16,
 
-    /// Does not cancel the instances at the end
+    /// Leave the instances registered after the run
     #[arg(long)]
     keep: bool,
 
-    /// Prints the report as JSON
+    /// Print the report as JSON
     #[arg(long)]
     json: bool,
 
-    /// Exits with 0 even if requests failed
+    /// Exit with status 0 even if requests failed
     #[arg(long)]
     allow_errors: bool,
 }
 
-/// The URL of a server without TLS.
+/// A plain HTTP server URL.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct PlainUrl(ServerUrl);
 
@@ -137,7 +138,7 @@ struct PlainUrl(ServerUrl);
 enum PlainUrlError {
     #[error(transparent)]
     Server(#[from] ServerUrlError),
-    #[error("{0} needs TLS, which bench does not support; give the http:// URL of the server or of a proxy")]
+    #[error("{0} needs TLS, which bench does not support; use the http:// URL of the server or of a proxy")]
     Tls(ServerUrl),
 }
 
@@ -152,10 +153,7 @@ impl FromStr for PlainUrl {
 
 const APP_PREFIX_MAX_BYTES: usize = 64;
 
-/// Measures, cancels the instances and prints the report.
-///
-/// # Errors
-/// If the measurement was not possible, or requests failed and `--allow-errors` is not given.
+/// Runs the benchmark and prints the report. Failed requests are an error unless `--allow-errors` is set.
 pub fn run(args: BenchArgs) -> anyhow::Result<()> {
     let (workload, common) = args.workload.split();
     let plan = common.plan(workload)?;
@@ -163,14 +161,14 @@ pub fn run(args: BenchArgs) -> anyhow::Result<()> {
         .worker_threads(usize::from(common.threads))
         .enable_all()
         .build()
-        .context("cannot start the runtime of bench")?;
+        .context("cannot start the async runtime")?;
     let report = runtime.block_on(measure(&plan))?;
     print(&if common.json { format!("{}\n", serde_json::to_string(&report)?) } else { report.to_string() })?;
     if report.cleanup.is_some_and(|cleanup| cleanup.left > 0) {
-        bail!("some instances could not be cancelled; they stay until their leases end");
+        bail!("some instances could not be deregistered; they remain until their leases expire");
     }
     if report.errors > 0 && !common.allow_errors {
-        bail!("{} requests failed; --allow-errors accepts that", report.errors);
+        bail!("{} requests failed; pass --allow-errors to ignore failures", report.errors);
     }
     Ok(())
 }
@@ -178,13 +176,13 @@ pub fn run(args: BenchArgs) -> anyhow::Result<()> {
 async fn measure(plan: &Plan) -> anyhow::Result<Report> {
     let signals = StopSignals::listen().context("cannot listen for signals")?;
     let (stop, stopped) = oneshot::channel();
-    // In a task of its own, so that the second signal always works. Dropping the set aborts it.
+    // Use a separate task so that a second signal is always handled. Dropping the set aborts it.
     let mut watcher = JoinSet::new();
     watcher.spawn(watch(signals, stop));
     let stopped = async {
         match stopped.await {
             Ok(signal) => signal,
-            // The watcher is gone, so no signal can arrive.
+            // The watcher has exited, so no signal can arrive.
             Err(_) => std::future::pending().await,
         }
     };
@@ -193,15 +191,15 @@ async fn measure(plan: &Plan) -> anyhow::Result<Report> {
     })
 }
 
-/// Passes on the first signal, and ends the process at the second.
+/// Forwards the first signal, and exits the process on the second.
 async fn watch(mut signals: StopSignals, stop: oneshot::Sender<&'static str>) {
     let signal = signals.next().await;
     print_to_stderr(&format!(
-        "{signal}: cancelling the instances; a second signal leaves them until their leases end"
+        "{signal}: deregistering the instances; a second signal leaves them until their leases expire"
     ));
     let _ = stop.send(signal);
     let signal = signals.next().await;
-    print_to_stderr(&format!("{signal} while cancelling: exiting at once"));
+    print_to_stderr(&format!("{signal} during cleanup: exiting immediately"));
     std::process::exit(1);
 }
 
@@ -224,8 +222,7 @@ impl Workloads {
 }
 
 impl Common {
-    /// # Errors
-    /// If a file of the credentials cannot be used.
+    /// Builds the plan, reading any credential files.
     fn plan(&self, workload: Workload) -> anyhow::Result<Plan> {
         let urls = List::joined(&self.urls);
         Ok(Plan {
@@ -249,11 +246,11 @@ fn seconds(count: u32) -> Duration {
     Duration::from_secs(u64::from(count))
 }
 
-/// Reads a prefix: characters that need no encoding in a path, converted to capitals as servers show them.
+/// Parses a prefix of URL-safe characters and uppercases it, as servers do.
 fn app_prefix(text: &str) -> Result<String, String> {
     let plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
     if text.is_empty() || text.len() > APP_PREFIX_MAX_BYTES || !text.bytes().all(plain) {
-        return Err(format!("1 to {APP_PREFIX_MAX_BYTES} of a-z A-Z 0-9 . _ - are allowed"));
+        return Err(format!("expected 1 to {APP_PREFIX_MAX_BYTES} characters from a-z A-Z 0-9 . _ -"));
     }
     Ok(text.to_ascii_uppercase())
 }

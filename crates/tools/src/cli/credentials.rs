@@ -1,4 +1,4 @@
-//! How the nodes learn who asks: by the URL, or by a file that keeps secrets off the command line.
+//! Client credentials, taken from the URL or from files that keep secrets off the command line.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -9,17 +9,17 @@ use clap::Args;
 use crate::http_client::ServerUrl;
 use crate::input::decode;
 
-/// Tells the user how to give credentials; it follows the report of a 401.
-pub const HOW_TO_GIVE: &str = "give a token with --token-file, or user and password in the URL, https://USER:PASSWORD@HOST:PORT; \
-                               --password-file keeps the password out of it";
+/// Hint appended to the error for a 401 response.
+pub const HOW_TO_GIVE: &str = "pass a token with --token-file, or put the user and password in the URL \
+ (https://USER:PASSWORD@HOST:PORT); use --password-file to keep the password out of the URL";
 
 #[derive(Debug, Clone, Default, Args)]
 pub struct Credentials {
-    /// File with a token for the nodes, NAME.SECRET, for URLs that name no user
+    /// File containing an API token (NAME.SECRET), used for URLs without a user
     #[arg(long, global = true, value_name = "FILE", env = "RS_REGISTRY_TOKEN_FILE")]
     token_file: Option<PathBuf>,
 
-    /// File with the password of the user that a URL names without one: https://USER@HOST:PORT
+    /// File containing the password for URLs of the form https://USER@HOST:PORT
     #[arg(long, global = true, value_name = "FILE", env = "RS_REGISTRY_PASSWORD_FILE")]
     password_file: Option<PathBuf>,
 }
@@ -29,10 +29,7 @@ impl Credentials {
         self.token_file.is_some()
     }
 
-    /// The URL with what the files have now.
-    ///
-    /// # Errors
-    /// If a file cannot be read, or has what cannot be sent.
+    /// Returns `url` with any missing credentials read from the files.
     pub fn added_to(&self, url: &ServerUrl) -> anyhow::Result<ServerUrl> {
         let url = url.clone();
         match (&self.token_file, &self.password_file) {
@@ -48,10 +45,10 @@ impl Credentials {
 }
 
 fn unusable(file: &Path) -> String {
-    format!("{} cannot be used", file.display())
+    format!("invalid credentials file {}", file.display())
 }
 
-/// The content of a file, without the line break at its end.
+/// Reads a secret from a file, trimming surrounding whitespace.
 fn secret(file: &Path) -> anyhow::Result<String> {
     let bytes = fs::read(file).with_context(|| format!("cannot read {}", file.display()))?;
     let text = decode(&bytes).with_context(|| unusable(file))?;
@@ -85,6 +82,6 @@ mod tests {
 
         let empty = Credentials { token_file: file("empty", b"\n"), password_file: None };
         let error = format!("{:#}", empty.added_to(&url("http://a")).expect_err("no token"));
-        assert!(error.contains("empty cannot be used") && error.contains("no token"), "{error}");
+        assert!(error.contains("invalid credentials file") && error.contains("no token"), "{error}");
     }
 }

@@ -1,4 +1,4 @@
-//! `dev`: runs a cluster on this machine for trying things out, with a process for each node.
+//! `dev`: runs a local development cluster with one process per node.
 
 mod board;
 mod child;
@@ -25,40 +25,40 @@ use self::status::StatusClient;
 use crate::cli::signals::StopSignals;
 use crate::input::whole_number;
 
-/// Runs a cluster on this machine for trying things out, with a process for each node
+/// Run a local development cluster with one process per node
 #[derive(Debug, clap::Args)]
 pub struct DevArgs {
     /// Number of nodes
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = whole_number::<u16>(1..=9))]
     nodes: u16,
 
-    /// HTTP port of node 1; the others have the ports after it
+    /// HTTP port of node 1; the other nodes use consecutive ports
     #[arg(long, value_name = "PORT", default_value_t = 8761, value_parser = whole_number::<u16>(1..=u16::MAX))]
     http_port: u16,
 
-    /// Peer port of node 1; the others have the ports after it
+    /// Peer port of node 1; the other nodes use consecutive ports
     #[arg(long, value_name = "PORT", default_value_t = 9761, value_parser = whole_number::<u16>(1..=u16::MAX))]
     peer_port: u16,
 
-    /// Address at which the HTTP ports listen; 0.0.0.0 is for containers whose port is published, and opens them to
-    /// everybody who reaches this machine
+    /// Bind address for the HTTP ports; use 0.0.0.0 in a container with published ports, which exposes them
+    /// to any host that can reach this machine
     #[arg(long, value_name = "IP", default_value_t = ports::THIS_MACHINE, value_parser = ports::parse_listen)]
     listen: IpAddr,
 
-    /// Directory of the nodes' state, which stays between runs
+    /// Data directory, preserved between runs
     #[arg(long, value_name = "DIR", default_value = "rs-registry-dev", conflicts_with = "ephemeral")]
     data_dir: PathBuf,
 
-    /// Keeps the state in a temporary directory that is removed at the end
+    /// Use a temporary data directory that is removed on exit
     #[arg(long)]
     ephemeral: bool,
 }
 
-/// Returns when all nodes have stopped after a signal. Ports and directories are checked before the first node starts.
+/// Runs until a signal has stopped all nodes. Ports and directories are checked before any node starts.
 pub fn run(args: DevArgs) -> anyhow::Result<()> {
     let plans = ports::plan(args.nodes, args.listen, args.http_port, args.peer_port)?;
     ports::check_free(&plans)?;
-    let program = std::env::current_exe().context("cannot find this program's own file")?;
+    let program = std::env::current_exe().context("cannot locate the current executable")?;
     let directory = if args.ephemeral {
         ClusterDir::ephemeral()?
     } else {
@@ -69,7 +69,7 @@ pub fn run(args: DevArgs) -> anyhow::Result<()> {
         .worker_threads(2)
         .enable_all()
         .build()
-        .context("cannot start the runtime of dev")?;
+        .context("cannot start the async runtime")?;
     console.say(&format!(
         "starting {} node{}, state {}; Ctrl-C stops",
         plans.len(),
@@ -80,7 +80,7 @@ pub fn run(args: DevArgs) -> anyhow::Result<()> {
         console.say(&warning);
     }
     let outcome = runtime.block_on(supervise(program, plans, &directory, console));
-    // An error of the directory comes first, so that people know of one that was not removed.
+    // A cleanup error takes precedence, so that the user learns of a leftover directory.
     directory.close().and(outcome)
 }
 
@@ -100,8 +100,8 @@ async fn supervise(
         let command = child::command(&program, plan, &plans, &directory.of_node(plan.id));
         processes.spawn(NodeProcess::new(plan.id, command, console.clone(), pid, stopping.clone()).run());
     }
-    // After the nodes' start, which need not wait for it.
-    let client = StatusClient::new().context("cannot create the client for the nodes' status")?;
+    // Created after spawning the nodes so that it does not delay their startup.
+    let client = StatusClient::new().context("cannot create the node status client")?;
     let mut board = JoinSet::new();
     board.spawn(Board::new(plans, pids, client, console.clone()).run());
 
@@ -113,7 +113,7 @@ async fn supervise(
                 stop.send_modify(|stop| *stop = ask_to_stop(*stop, signal, &console));
             }
             joined = processes.join_next() => match joined {
-                Some(joined) => ended.push(joined.context("the supervisor of a node failed")?),
+                Some(joined) => ended.push(joined.context("node supervisor task failed")?),
                 None => break,
             },
         }

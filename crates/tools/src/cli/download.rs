@@ -1,4 +1,4 @@
-//! Downloads answers into a file that are too long for memory.
+//! Streams responses that are too large for memory to a file.
 
 use std::fs::File;
 use std::io::{Seek, Write};
@@ -13,21 +13,19 @@ use super::admin_client::{ANSWER_MAX_BYTES, ANSWER_PATIENCE, AdminAnswer, AdminC
 use super::no_quorum::why_unavailable;
 use crate::http_client::{Request, ServerUrl, read_answer};
 
-/// The download fails if nothing arrives for this long.
+/// The download fails if no data arrives for this long.
 const SILENCE: Duration = Duration::from_secs(30);
-/// No node sends more than this.
+/// Upper bound on the size of any backup.
 const MAX_BYTES: u64 = 64 << 30;
 
-/// The reason of a node that answered 503.
+/// The message of a 503 response.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 struct Unavailable(String);
 
 impl AdminClient {
-    /// Writes the answer of the first node that sends all of it into a file, and returns that node's HOST:PORT.
-    ///
-    /// # Errors
-    /// The error of the last node.
+    /// Downloads `path` into a file, trying each node until one sends the full response. Returns that node's
+    /// HOST:PORT.
     pub async fn download(
         &self,
         path: &str,
@@ -45,7 +43,7 @@ impl AdminClient {
         }
         match unavailable {
             Some(unavailable) => bail!("{unavailable}. {}", why_unavailable(self).await),
-            None => Err(last.context("no URL is given")?),
+            None => Err(last.context("no URL specified")?),
         }
     }
 
@@ -57,7 +55,7 @@ impl AdminClient {
         progress: &mut impl FnMut(u64),
     ) -> anyhow::Result<()> {
         let authority = url.authority();
-        let unanswered = || format!("{authority} does not answer");
+        let unanswered = || format!("{authority} is not responding");
         let asking = timeout(ANSWER_PATIENCE, self.client.start(Request::new(Method::GET, url, path))).await;
         let response = asking.with_context(unanswered)??;
         if response.status() != StatusCode::OK {
@@ -74,13 +72,13 @@ impl AdminClient {
         let mut received = 0;
         while let Some(frame) = timeout(SILENCE, body.frame()).await.with_context(unanswered)? {
             let frame = frame
-                .with_context(|| format!("{authority} closed the connection before the end; try again"))?;
+                .with_context(|| format!("{authority} closed the connection during the download; try again"))?;
             let Ok(data) = frame.into_data() else {
                 continue;
             };
             received += data.len() as u64;
             if received > MAX_BYTES {
-                bail!("{authority} sent more than any backup has");
+                bail!("the response from {authority} exceeds the maximum backup size");
             }
             into.write_all(&data).context("cannot write the file")?;
             progress(received);

@@ -1,4 +1,4 @@
-//! `drain`: takes instances out of service, and ends when no caller uses them any more.
+//! `drain`: takes instances out of service and waits until no caller uses them.
 
 pub(crate) mod peers;
 pub(crate) mod progress;
@@ -25,57 +25,57 @@ use super::{missing, print, print_to_stderr};
 use crate::http_client::{Request, ServerUrl, read_answer};
 use crate::input::parse_duration;
 
-/// Takes instances out of service, and waits until no caller uses them any more, so that they can be stopped
+/// Take instances out of service and wait until no caller uses them, so they can be stopped safely
 ///
-/// Callers are the clients that keep what they read of the registry; people with curl or a browser are none. The exit code is
-/// 0 if all callers know. After the time-out it is 1, and the message names the others and says what to do. The instances stay
-/// out of service either way, until they register again.
+/// Callers are clients that cache the registry; curl and browsers do not count. Exits with 0 once all callers
+/// have seen the change. On timeout, exits with 1, lists the remaining callers and suggests what to do.
+/// Either way, the instances stay out of service until they register again.
 #[derive(Debug, Args)]
 pub struct DrainArgs {
     #[command(flatten)]
     nodes: NodesArgs,
 
-    /// Name of the application; without it, instances of all applications may match
+    /// Application name; if omitted, --match applies to all applications
     #[arg(required_unless_present = "matches")]
     app: Option<String>,
 
-    /// Id of the instance
+    /// Instance ID
     #[arg(required_unless_present = "matches", conflicts_with = "matches")]
     instance: Option<String>,
 
-    /// Drains all instances that have this in their metadata, such as zone=eu-1a; if given again, both must match
+    /// Drain all instances with this metadata, such as zone=eu-1a; if repeated, all must match
     #[arg(long = "match", value_name = "KEY=VALUE")]
     matches: Vec<Match>,
 
-    /// How long to wait after all callers were sent the change, for caches inside them
+    /// How long to wait for client-side caches after all callers have received the change
     #[arg(long, value_name = "TIME", default_value = "40s", value_parser = parse_duration)]
     settle: Duration,
 
-    /// How long callers may take to read the change
+    /// How long to wait for callers to fetch the change
     #[arg(long, value_name = "TIME", default_value = "120s", value_parser = parse_duration)]
     timeout: Duration,
 
-    /// How long to wait, within --timeout, for clients of Eureka peers and other sites [default: 60s with Eureka peers,
-    /// 30s with sites only]
+    /// How long to wait, within --timeout, for clients of Eureka peers and other sites [default: 60s with
+    /// Eureka peers, 30s with sites only]
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     peer_wait: Option<Duration>,
 
-    /// Drains them even if an application is left without an instance that is UP
+    /// Drain even if an application would be left with no UP instance
     #[arg(long)]
     force: bool,
 }
 
-/// A node sends a line each second.
+/// Nodes send a progress line every second.
 const SILENCE: Duration = Duration::from_secs(15);
-/// The pause before all nodes are tried again, if the one that drained was lost.
+/// Delay before retrying all nodes after losing the one that ran the drain.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 const MAX_LINE_BYTES: usize = 1 << 20;
 
-/// Carries a drain over to the next request when a node is lost or a proxy ends the response.
+/// State for resuming a drain after a node fails or a proxy closes the response.
 struct DrainState {
     has_begun: bool,
     settle_left: Duration,
-    /// `None` leaves the choice to the node.
+    /// `None` uses the node's default.
     peer_wait_left: Option<Duration>,
     /// Set once a node reports that the instances are replicated to peers.
     peer_worst_case: Option<Duration>,
@@ -91,18 +91,17 @@ impl DrainState {
     }
 }
 
-/// Why a node does not drain, or stopped doing it.
+/// Why a drain request failed.
 enum Failure {
-    /// Another node may do it.
+    /// Retryable on another node.
     Node(anyhow::Error),
-    /// As `Node`, and it answered 503.
+    /// Like `Node`, but the node returned 503 or is shutting down.
     Unavailable,
     Final(anyhow::Error),
 }
 
-/// # Errors
-/// If there is no such instance, if an application would be left without an instance that is UP, or if some callers do not
-/// know in time.
+/// Fails if no instance matches, an application would be left with no UP instance, or some callers do not
+/// see the change in time.
 pub fn run(args: DrainArgs) -> anyhow::Result<()> {
     let client = args.nodes.client()?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
@@ -115,7 +114,7 @@ async fn drain(client: &AdminClient, args: &DrainArgs) -> anyhow::Result<()> {
         [one] => one.to_string(),
         many => format!("{} instances", many.len()),
     };
-    let mut signals = StopSignals::listen().context("cannot receive signals")?;
+    let mut signals = StopSignals::listen().context("cannot listen for signals")?;
     let mut progress = ProgressLine::new();
     let mut state = DrainState {
         has_begun: false,
@@ -125,11 +124,11 @@ async fn drain(client: &AdminClient, args: &DrainArgs) -> anyhow::Result<()> {
     };
     let drained = tokio::select! {
         drained = drain_at_any(client, args, &instances, &mut progress, &mut state) => drained,
-        signal = signals.next() => Err(anyhow::anyhow!("ended by {signal}")),
+        signal = signals.next() => Err(anyhow::anyhow!("interrupted by {signal}")),
     };
     drop(progress);
     if state.has_begun {
-        let stays = || format!("{names}: out of service until registered again, and maybe still called");
+        let stays = || format!("{names}: out of service until registered again, but may still receive calls");
         drained.with_context(stays)?;
     } else {
         drained?;
@@ -143,7 +142,7 @@ async fn drain(client: &AdminClient, args: &DrainArgs) -> anyhow::Result<()> {
 
 async fn selected(client: &AdminClient, args: &DrainArgs) -> anyhow::Result<Vec<Instance>> {
     let app = args.app.as_ref().map(|app| format!("/{}", segment(app))).unwrap_or_default();
-    // An older state could show an instance as UP that was just drained.
+    // A stale read could show a just-drained instance as UP.
     let path = format!("/eureka/apps{app}?consistency=linearizable");
     let answer = client.ask(Method::GET, &path, None).await?;
     if let (StatusCode::NOT_FOUND, Some(app)) = (answer.status, &args.app) {
@@ -155,20 +154,20 @@ async fn selected(client: &AdminClient, args: &DrainArgs) -> anyhow::Result<Vec<
         let ids: Vec<String> = shown::instances(&found).into_iter().map(shown::id).collect();
         match (&args.app, &args.instance) {
             (Some(app), Some(id)) => bail!(missing::no_instance(app, id, ids.iter().map(String::as_str))),
-            _ => bail!("there is no instance with these metadata"),
+            _ => bail!("no instance matches this metadata"),
         }
     }
     if !(args.force || selection.emptied.is_empty()) {
         let apps: Vec<&str> = selection.emptied.iter().map(String::as_str).collect();
         bail!(
-            "no instance that is UP would be left of {}; start another one first, or give --force",
+            "draining would leave {} with no UP instance; start another one first, or pass --force",
             apps.join(", ")
         );
     }
     Ok(selection.instances)
 }
 
-/// Drains at the first node that does it. If that one is lost, another one goes on.
+/// Runs the drain on the first node that accepts it, and resumes on another if that node fails.
 async fn drain_at_any(
     client: &AdminClient,
     args: &DrainArgs,
@@ -197,9 +196,9 @@ async fn drain_at_any(
             if unavailable {
                 bail!(why_unavailable(client).await);
             }
-            return Err(last.context("no URL is given")?);
+            return Err(last.context("no URL specified")?);
         }
-        progress.show("the node was lost; trying all nodes again".to_owned());
+        progress.show("lost the connection to the node; retrying all nodes".to_owned());
         sleep(RETRY_PAUSE).await;
     }
 }
@@ -212,8 +211,8 @@ async fn drain_at(
     state: &mut DrainState,
 ) -> Result<(), Failure> {
     let authority = url.authority();
-    let lost = || Failure::Node(anyhow::anyhow!("{authority} does not answer"));
-    // In the query, because older nodes reject unknown fields in the body.
+    let lost = || Failure::Node(anyhow::anyhow!("{authority} is not responding"));
+    // Sent as a query parameter because older nodes reject unknown fields in the body.
     let query =
         state.peer_wait_left.map(|wait| format!("?peer_wait={}ms", wait.as_millis())).unwrap_or_default();
     let request = Request::new(Method::POST, url, format!("/api/drains{query}"))
@@ -224,7 +223,7 @@ async fn drain_at(
         StatusCode::OK => {}
         StatusCode::SERVICE_UNAVAILABLE => return Err(Failure::Unavailable),
         StatusCode::NOT_FOUND => {
-            let older = anyhow::anyhow!("{authority} runs an older program, which cannot drain; upgrade it");
+            let older = anyhow::anyhow!("{authority} runs an older version that does not support drain; upgrade it");
             return Err(Failure::Node(older));
         }
         _ => {
@@ -254,7 +253,7 @@ async fn drain_at(
     Err(lost())
 }
 
-/// How a drain ended by a line of its answer; `None` if it goes on.
+/// The outcome reported by a progress line, or `None` if the drain is still running.
 fn ended(line: &Value) -> Option<Result<(), Failure>> {
     let failed = |reason: String| Some(Err(Failure::Final(anyhow::anyhow!(reason))));
     match line["state"].as_str() {
@@ -265,7 +264,7 @@ fn ended(line: &Value) -> Option<Result<(), Failure>> {
         Some("back_in_service") => {
             let instance = &line["instance"];
             let name = |name: &str| super::table::plain(instance[name].as_str().unwrap_or_default());
-            failed(format!("somebody has put {} of {} back into service", name("id"), name("app")))
+            failed(format!("{} of {} was returned to service during the drain", name("id"), name("app")))
         }
         Some("node_stops") => Some(Err(Failure::Unavailable)),
         _ => None,

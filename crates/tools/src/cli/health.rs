@@ -1,4 +1,4 @@
-//! `health`: reports by its exit code whether a node is ready, for container images without another HTTP client.
+//! `health`: a readiness probe for container images that have no other HTTP client.
 
 use anyhow::Context;
 use clap::Args;
@@ -7,17 +7,16 @@ use hyper::Method;
 use super::nodes::NodesArgs;
 use super::print;
 
-/// Checks whether a node is ready: exits with 0 if one of --urls is, or with 1 and the reason
+/// Check readiness: exit with 0 if any node in --urls is ready, otherwise print the reason and exit with 1
 ///
-/// It reads /readyz, which needs no credentials.
+/// Queries /readyz, which requires no credentials.
 #[derive(Debug, Args)]
 pub struct HealthArgs {
     #[command(flatten)]
     nodes: NodesArgs,
 }
 
-/// # Errors
-/// Why no node is ready.
+/// Fails with the reason if no node is ready.
 pub fn run(args: HealthArgs) -> anyhow::Result<()> {
     let client = args.nodes.anonymous_client()?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();

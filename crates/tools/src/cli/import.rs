@@ -18,17 +18,17 @@ use crate::http_client::{HttpClient, ServerUrl};
 use crate::import::{Dump, Follower, Import, ImportError, NodeError, Source, WriteError, Writer, check};
 use crate::input::{List, SecretParser, printable, whole_number};
 
-/// Copies the registry of running Eureka servers into a cluster, once or continuously
+/// Copy the registry of running Eureka servers into a cluster, once or continuously
 ///
-/// It registers every instance that they list, with its status and its override. It does not change instances that
-/// their own clients or a replicating server keep in this cluster. You can run it again at any time. An imported
-/// instance has a normal lease, which ends unless the client comes to this cluster, a Eureka server replicates to it,
-/// or --follow renews it.
+/// Registers every listed instance with its status and override. Instances that their own client or a
+/// replicating server maintains in this cluster are not modified, so the command is safe to rerun. An
+/// imported instance has a normal lease, which expires unless the client moves to this cluster, a Eureka
+/// server replicates it, or --follow renews it.
 #[derive(Debug, Args)]
 pub struct ImportArgs {
-    /// Service URLs of the Eureka servers, as clients have them: http://USER:PASSWORD@HOST:8761/eureka/
+    /// Eureka service URLs, as configured in clients: http://USER:PASSWORD@HOST:8761/eureka/
     ///
-    /// It reads all of them. If several list an instance, the newest entry counts.
+    /// All servers are read. If several list the same instance, the newest entry wins.
     #[arg(
         long,
         value_name = "URL,…",
@@ -39,18 +39,19 @@ pub struct ImportArgs {
     )]
     from: Vec<List<ServerUrl>>,
 
-    /// Check a saved /eureka/apps response in JSON or XML, optionally gzipped; - reads stdin; requires --dry-run
+    /// Check a saved /eureka/apps response in JSON or XML, optionally gzipped; - reads stdin; requires
+    /// --dry-run
     #[arg(long, value_name = "FILE", requires = "dry_run", conflicts_with = "follow")]
     from_file: Vec<PathBuf>,
 
-    /// PEM file of the Eureka servers' certificate authority [default: those that the system trusts]
+    /// CA certificate (PEM) for the Eureka servers [default: the system trust store]
     #[arg(long, value_name = "FILE", env = "RS_REGISTRY_FROM_CA_FILE")]
     from_ca_file: Option<PathBuf>,
 
-    /// URLs of nodes of the cluster to write to: http://HOST:PORT or https://USER:PASSWORD@HOST:PORT
+    /// Node URLs of the target cluster: http://HOST:PORT or https://USER:PASSWORD@HOST:PORT
     /// [default: http://127.0.0.1:8761]
     ///
-    /// It uses the first node that accepts writes. A URL with a path ends with that of Eureka's API:
+    /// The first node that accepts writes is used. If a URL has a path, it must end with the Eureka API path:
     /// https://PROXY/registry/eureka
     #[arg(
         long,
@@ -61,7 +62,7 @@ pub struct ImportArgs {
     )]
     to: Vec<List<ServerUrl>>,
 
-    /// PEM file of the nodes' certificate authority [default: those that the system trusts]
+    /// CA certificate (PEM) for the nodes [default: the system trust store]
     #[arg(long, value_name = "FILE", env = "RS_REGISTRY_CA_FILE")]
     ca_file: Option<PathBuf>,
 
@@ -74,11 +75,11 @@ pub struct ImportArgs {
     #[arg(long, conflicts_with = "follow")]
     dry_run: bool,
 
-    /// Continues until SIGTERM or Ctrl-C: copies changes, and renews the instances that the servers list
+    /// Keep copying changes and renewing the listed instances until SIGTERM or Ctrl-C
     #[arg(long)]
     follow: bool,
 
-    /// Seconds between two searches for changes
+    /// Interval between polls for changes, in seconds
     #[arg(
         long,
         value_name = "N",
@@ -90,13 +91,13 @@ pub struct ImportArgs {
 }
 
 impl ImportArgs {
-    /// The nodes to write to or compare with. Empty for a dry run that has no use for the default node.
+    /// The nodes to write to or compare with. Empty for a dry run where the default target does not apply.
     fn targets(&self) -> anyhow::Result<Vec<ServerUrl>> {
         if !self.to.is_empty() {
             return Ok(List::joined(&self.to));
         }
         let default: ServerUrl = DEFAULT_TARGET.parse()?;
-        // Eureka's default port is also ours, so the default target may be the very server that is being checked.
+        // Eureka uses the same default port, so the default target may be the source server itself.
         let is_default = |url: &ServerUrl| {
             let ((host, port), (default_host, default_port)) = (url.host_and_port(), default.host_and_port());
             port == default_port && [default_host, "localhost", "::1"].contains(&host)
@@ -110,25 +111,24 @@ const DEFAULT_TARGET: &str = "http://127.0.0.1:8761";
 
 const CONNECT_PATIENCE: Duration = Duration::from_secs(5);
 
-/// Longest time for one batch, with attempts at all nodes.
+/// Timeout for one batch, including retries on all nodes.
 const WRITE_PATIENCE: Duration = Duration::from_secs(30);
 
-/// Where Eureka servers have their API if their URL names no path.
+/// The Eureka API path to use if a URL has none.
 const SERVICE_PATH: &str = "/eureka/";
 
-/// Most skipped instances that are listed.
+/// Maximum number of skipped instances to list.
 const MAX_NAMED: usize = 10;
 
-/// # Errors
-/// Why not everything could be imported.
+/// Fails if any instance could not be imported.
 pub fn run(args: ImportArgs) -> anyhow::Result<()> {
     let read_dump =
         |path: &PathBuf| Dump::read(path).with_context(|| format!("cannot read {}", path.display()));
     let dumps = args.from_file.iter().map(read_dump).collect::<anyhow::Result<_>>()?;
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
-    let runtime = runtime.context("cannot start the runtime of import")?;
+    let runtime = runtime.context("cannot start the async runtime")?;
     let outcome = runtime.block_on(import(args, dumps));
-    // Without waiting for sources that are still being read.
+    // Do not wait for source reads that are still in flight.
     runtime.shutdown_background();
     outcome
 }
@@ -155,7 +155,7 @@ async fn import(args: ImportArgs, dumps: Vec<Dump>) -> anyhow::Result<()> {
             }
             Err(error) => return Err(error),
         },
-        signal = signals.next() => bail!("{signal} before the end; what was written stays, and you can run it again"),
+        signal = signals.next() => bail!("interrupted by {signal}; instances imported so far remain, and it is safe to run it again"),
     };
     if args.follow {
         let interval = Duration::from_secs(u64::from(args.interval_secs));
@@ -164,7 +164,7 @@ async fn import(args: ImportArgs, dumps: Vec<Dump>) -> anyhow::Result<()> {
     if args.dry_run { Ok(()) } else { end(&imported) }
 }
 
-/// Whether the nodes answered 503, which has no reason.
+/// Whether the nodes returned 503, which carries no reason.
 fn is_unavailable(error: &anyhow::Error) -> bool {
     let reason = match error.downcast_ref() {
         Some(ImportError::Nodes(reason) | ImportError::Unfinished { reason, .. }) => reason,
@@ -176,7 +176,7 @@ fn is_unavailable(error: &anyhow::Error) -> bool {
     matches!(**last, NodeError::Status(_, StatusCode::SERVICE_UNAVAILABLE))
 }
 
-/// The sources to read from, and the writer to the cluster.
+/// Creates the source clients and the cluster writer.
 fn endpoints(args: &ImportArgs) -> anyhow::Result<(Vec<Source>, Writer)> {
     let client = |ca_file: &Option<PathBuf>, urls: &[ServerUrl], flag: &str| {
         let client = HttpClient::new(ca_file.as_deref(), CONNECT_PATIENCE).context(flag.to_owned())?;
@@ -185,7 +185,7 @@ fn endpoints(args: &ImportArgs) -> anyhow::Result<(Vec<Source>, Writer)> {
     };
     let (from, to) = (List::joined(&args.from), args.targets()?);
     if let Some(both) = from.iter().find(|from| to.iter().any(|to| to.authority() == from.authority())) {
-        bail!("{both} is given in --from and in --to; its leases would never end");
+        bail!("{both} is in both --from and --to; its leases would never expire");
     }
     let reading = client(&args.from_ca_file, &from, "--from-ca-file")?;
     let writing = client(&args.ca_file, &to, "--ca-file")?;
@@ -196,7 +196,7 @@ fn endpoints(args: &ImportArgs) -> anyhow::Result<(Vec<Source>, Writer)> {
     Ok((sources.collect(), Writer::new(writing, nodes, WRITE_PATIENCE)))
 }
 
-/// Prints the pre-migration check, and how much would be written. The cluster is optional unless `--to` names it.
+/// Prints the pre-migration check and what would be written. The cluster is optional unless `--to` is set.
 async fn preview(imported: &mut Import, writer: &Writer, requires_cluster: bool) -> anyhow::Result<()> {
     print(&format!("{}\n{}", described(imported), check(imported)))?;
     match imported.compare(writer).await {
@@ -226,7 +226,7 @@ async fn follow(mut follower: Follower, mut signals: StopSignals) -> anyhow::Res
     print(&format!("{signal}; since the first import: {}\n{LEASES}", follower.tally()))
 }
 
-/// Reports the end of a run without `--follow`.
+/// Reports the result of a run without `--follow`.
 fn end(imported: &Import) -> anyhow::Result<()> {
     print(LEASES)?;
     match imported.tally.failed {
@@ -235,10 +235,10 @@ fn end(imported: &Import) -> anyhow::Result<()> {
     }
 }
 
-const LEASES: &str = "Each imported instance ends with its lease, unless its client comes to this cluster, a Eureka server \
-                      replicates to it, or import --follow renews it\n";
+const LEASES: &str = "Imported instances expire with their leases unless their clients move to this cluster, a Eureka \
+ server replicates them, or import --follow renews them\n";
 
-/// Describes what was read, in lines.
+/// Summarizes what was read from each source.
 fn described(imported: &Import) -> String {
     let mut lines = Vec::new();
     for source in &imported.sources {
@@ -265,7 +265,7 @@ fn bar(instances: usize) -> ProgressBar {
     const DRAWS_PER_SECOND: u8 = 5;
     let style = ProgressStyle::with_template("importing [{bar:40}] {pos}/{len}");
     let style = style.unwrap_or_else(|_| ProgressStyle::default_bar());
-    // Without a terminal, nothing is drawn.
+    // Nothing is drawn without a terminal.
     ProgressBar::with_draw_target(
         Some(instances as u64),
         ProgressDrawTarget::stderr_with_hz(DRAWS_PER_SECOND),

@@ -1,4 +1,4 @@
-//! `get`, `put-status` and `delete`: show and change instances, with Eureka's own requests.
+//! `get`, `put-status` and `delete`: list and modify instances through the Eureka API.
 
 mod changes;
 mod lanes;
@@ -28,11 +28,12 @@ pub struct GetArgs {
     #[command(flatten)]
     nodes: NodesArgs,
 
-    /// An application name, or one of: alerts, readers, changes, overrides, lanes, troubles (alerts in the older format)
+    /// An application name, or one of: alerts, readers, changes, overrides, lanes, troubles (alerts in the
+    /// older format)
     app: Option<String>,
 
-    /// Id of an instance of it, to show only this one; after readers, the application or VIP that they read by name; after
-    /// alerts, changes and overrides, their application
+    /// Instance ID to show; for readers, the application or VIP that they fetch; for alerts, changes and
+    /// overrides, the application to filter by
     instance: Option<String>,
 
     /// Print the JSON response
@@ -44,22 +45,22 @@ pub struct GetArgs {
     exit_code: bool,
 }
 
-/// Overrides the status of an instance until somebody removes that, also if the instance restarts or is away meanwhile
+/// Override an instance's status until the override is removed, even across restarts and lease expiry
 ///
-/// Neither the client nor a hook of its process changes the status then. Only up is weaker: it replaces out-of-service if the
-/// client says so itself, and nothing else.
+/// The override takes precedence over the client and its lifecycle hooks. The exception is up, which only
+/// replaces an out-of-service status reported by the client itself.
 #[derive(Debug, Args)]
 pub struct PutStatusArgs {
     #[command(flatten)]
     nodes: NodesArgs,
 
-    /// Name of the application
+    /// Application name
     app: String,
 
-    /// Id of the instance
+    /// Instance ID
     instance: String,
 
-    /// The status; remove ends the override, and the status counts that the client last registered with
+    /// New status; remove clears the override and restores the status that the client last registered with
     #[arg(value_enum, ignore_case = true)]
     status: NewStatus,
 
@@ -67,24 +68,24 @@ pub struct PutStatusArgs {
     #[arg(long = "for", value_name = "DURATION", value_parser = checked_duration)]
     duration: Option<String>,
 
-    /// Why, for the others who look at the instance
+    /// Reason for the override, shown to other operators
     #[arg(long)]
     reason: Option<String>,
 }
 
-/// Cancels the lease of an instance; if its client still runs, it registers the instance again
+/// Deregister an instance; a client that is still running will register it again
 #[derive(Debug, Args)]
 pub struct DeleteArgs {
     #[command(flatten)]
     nodes: NodesArgs,
 
-    /// Name of the application
+    /// Application name
     app: String,
 
-    /// Id of the instance
+    /// Instance ID
     instance: String,
 
-    /// Why, for the others who look for the instance
+    /// Reason for the removal, shown to other operators
     #[arg(long)]
     reason: Option<String>,
 }
@@ -139,7 +140,7 @@ fn get_other(args: &GetArgs) -> anyhow::Result<()> {
         args.instance.as_ref().map(|name| format!("{parameter}={}", segment(name))).unwrap_or_default()
     };
     let as_table: fn(&Value) -> String = |found| table(&instances(found));
-    // The names of applications are in capitals.
+    // Application names are uppercase, so they cannot collide with these keywords.
     let (path, text): (String, fn(&Value) -> String) = match (args.app.as_deref(), &args.instance) {
         (Some("troubles"), _) => ("/api/troubles".to_owned(), troubles::text),
         (Some("readers"), _) => (format!("/api/readers?{}", of("name")), readers::text),
@@ -161,8 +162,7 @@ fn get_other(args: &GetArgs) -> anyhow::Result<()> {
     print(&if args.json { format!("{found:#}\n") } else { text(&found) })
 }
 
-/// # Errors
-/// If no node accepts the change.
+/// Sets or removes a status override.
 pub fn put_status(args: PutStatusArgs) -> anyhow::Result<()> {
     let path = format!("{}/status", path_of(&args.app, &args.instance));
     let reason = reason(args.reason.as_deref());
@@ -176,21 +176,20 @@ pub fn put_status(args: PutStatusArgs) -> anyhow::Result<()> {
                 .duration
                 .as_ref()
                 .map_or("until the override is removed".to_owned(), |it| format!("for {it}"));
-            // A process that says, or whose hook says, that it takes no calls gets none.
-            let but = if status == "UP" { ", unless it says itself that it takes no calls" } else { "" };
+            // An UP override does not apply while the client or its hook reports itself unavailable.
+            let but = if status == "UP" { ", unless it reports that it is not accepting traffic" } else { "" };
             print(&format!("{} of {} is {status} {period}{but}\n", args.instance, args.app))
         }
         None if args.duration.is_some() => bail!("--for cannot be used with remove"),
         None => {
             ask(&client, Method::DELETE, &format!("{path}?{reason}"), instance)?;
-            // It may be away.
+            // The instance may not be registered, so its status is not reported.
             print(&format!("the override of {} of {} is removed\n", args.instance, args.app))
         }
     }
 }
 
-/// # Errors
-/// If no node accepts the change.
+/// Deregisters an instance.
 pub fn delete(args: DeleteArgs) -> anyhow::Result<()> {
     let path = format!("{}?{}", path_of(&args.app, &args.instance), reason(args.reason.as_deref()));
     let instance = Subject::Instance(&args.app, &args.instance);
@@ -198,17 +197,17 @@ pub fn delete(args: DeleteArgs) -> anyhow::Result<()> {
     print(&format!("{} of {} is cancelled\n", args.instance, args.app))
 }
 
-/// The parameter for a reason, to follow others.
+/// The `&reason=` query parameter, or an empty string.
 fn reason(given: Option<&str>) -> String {
     given.map(|reason| format!("&reason={}", segment(reason))).unwrap_or_default()
 }
 
-/// The subject of a request, to explain a 404.
+/// What a request refers to, used to explain a 404.
 #[derive(Clone, Copy)]
 enum Subject<'a> {
     Nodes,
     Application(&'a str),
-    /// The application, and the id of the instance.
+    /// Application name and instance ID.
     Instance(&'a str, &'a str),
 }
 
@@ -222,7 +221,7 @@ fn ask(client: &AdminClient, method: Method, path: &str, subject: Subject<'_>) -
         }
         match subject {
             Subject::Nodes => {
-                bail!("there is no {path} at the URL in --urls; does it lead to a node of this version?")
+                bail!("{path} was not found; check that --urls points to a node running this version")
             }
             Subject::Application(app) => bail!(missing::message(client, app, None).await),
             Subject::Instance(app, instance) => bail!(missing::message(client, app, Some(instance)).await),
@@ -234,7 +233,7 @@ pub(super) fn path_of(app: &str, instance: &str) -> String {
     format!("/eureka/apps/{}/{}", segment(app), segment(instance))
 }
 
-/// Encodes a name as one segment of a path.
+/// Percent-encodes a name as a single path segment.
 pub(super) fn segment(name: &str) -> impl std::fmt::Display {
     const NAME: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
     utf8_percent_encode(name, NAME)

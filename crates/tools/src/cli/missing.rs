@@ -1,4 +1,4 @@
-//! Explains that there is no application or instance of this name, and names the one that was probably meant.
+//! "Not found" messages for applications and instances, with a suggestion for likely typos.
 
 use hyper::{Method, StatusCode};
 use serde_json::Value;
@@ -8,7 +8,7 @@ use super::instances::segment;
 use super::instances::shown::{id, instances};
 use crate::input::nearest;
 
-/// The message for a name that the registry does not have. It asks the nodes which names there are.
+/// Builds the error message for an unknown name, querying the nodes for similar names.
 pub async fn message(client: &AdminClient, app: &str, instance: Option<&str>) -> String {
     let path = format!("/eureka/apps/{}", segment(app));
     if let (Some(instance), Some(found)) = (instance, look(client, &path).await) {

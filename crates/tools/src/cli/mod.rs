@@ -1,4 +1,4 @@
-//! The subcommands that need no node, with one file for each, and what all subcommands need to speak to nodes.
+//! Subcommands that do not run a node, and the client code that all subcommands share.
 
 pub mod admin_client;
 pub mod alerts;
@@ -25,13 +25,10 @@ use anyhow::Context;
 
 use crate::input::escape_unprintable;
 
-/// Writes to standard output. A reader that has seen enough and is gone, such as `head`, is no error: the command goes on, and
-/// its exit code says how it ended.
+/// Writes to stdout. A broken pipe, as with `head`, is not an error: the command continues and exits with its
+/// normal status.
 ///
 /// Control and bidirectional characters are escaped, because the text may come from registrations.
-///
-/// # Errors
-/// If it cannot be written for another reason, such as a full disk.
 pub fn print(text: &str) -> anyhow::Result<()> {
     write_to(&mut std::io::stdout().lock(), &escape_unprintable(text))
         .context("cannot write to standard output")
@@ -44,12 +41,12 @@ fn write_to(out: &mut impl Write, text: &str) -> io::Result<()> {
     }
 }
 
-/// Writes one line to standard error, and ignores that it may be closed. It escapes the same characters as [`print`].
+/// Writes one line to stderr, ignoring errors. Escapes the same characters as [`print`].
 pub fn print_to_stderr(line: &str) {
     let _ = writeln!(std::io::stderr(), "rs-registry: {}", escape_unprintable(line));
 }
 
-/// Joins an error and its causes in one line, without causes that the message above them ends with.
+/// Formats an error chain as one line, skipping causes that the previous message already ends with.
 pub fn one_line(error: &anyhow::Error) -> String {
     let mut line = String::new();
     for cause in error.chain() {

@@ -1,16 +1,16 @@
-//! Finds out why nodes answer with an empty 503.
+//! Diagnoses why nodes return an empty 503.
 
 use serde_json::Value;
 
 use super::admin_client::AdminClient;
 
-/// The node asks the other members before it answers. An older node ignores the query.
+/// Makes the node query the other members before responding. Older nodes ignore the parameter.
 pub const MEMBERS_ASKED: &str = "/api/cluster?ask=members";
-const NO_LEADER: &str = "no node knows a leader with a quorum. Check that most of the voters run and reach each other: \
-                         rs-registry cluster status";
+const NO_LEADER: &str = "no node knows a leader with a quorum. Check that a majority of voters are running and can \
+ reach each other: rs-registry cluster status";
 const TEMPORARY: &str = "the leader has just changed, or the node is overloaded. Try again in a moment";
 
-/// Asks all nodes for the reason, and returns it with what to do about it.
+/// Queries all nodes and returns the reason along with a suggested fix.
 pub async fn why_unavailable(client: &AdminClient) -> String {
     let answers = client.ask_each(MEMBERS_ASKED).await;
     let answers = answers.into_iter().filter_map(|(_, answer)| answer.ok()?.good().ok());

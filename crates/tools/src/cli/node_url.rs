@@ -1,16 +1,16 @@
-//! URLs of nodes. People copy them from the settings of their clients, where they end with the path of Eureka's API, and may
-//! have options: `http://node1:8761/eureka/hold-900ms/`.
+//! Normalizes node URLs. Users copy them from client configuration, so they may end with the Eureka API path
+//! and URL options: `http://node1:8761/eureka/hold-900ms/`.
 
 use crate::eureka::option_names::{LANE, is_option};
 use crate::http_client::ServerUrl;
 use crate::registry::{LaneName, LaneNameError};
 
-/// The paths at which nodes serve Eureka's API, the longest first.
+/// The paths under which nodes serve the Eureka API, longest first.
 const EUREKA_PATHS: [&str; 5] = ["/eureka/v2", "/eureka/v1", "/eureka", "/v2", "/v1"];
-/// The URLs of the client for Node.js end with this.
+/// Suffix of the URLs that the Node.js client uses.
 const RESOURCE: &str = "/apps";
 
-/// The URL below which a node has all its paths, such as `/readyz` and `/eureka/apps`. The path of a proxy stays.
+/// The base URL for node paths such as `/readyz` and `/eureka/apps`. A proxy prefix is preserved.
 pub fn root(url: ServerUrl) -> ServerUrl {
     let path = eureka(url.path()).map(|(root, _)| root.to_owned());
     match path {
@@ -19,7 +19,7 @@ pub fn root(url: ServerUrl) -> ServerUrl {
     }
 }
 
-/// The URL of Eureka's API, without options: a command has to see all applications, and is never held.
+/// The Eureka API URL without options, since commands need all applications and must not long poll.
 pub fn without_options(url: ServerUrl) -> ServerUrl {
     let path = eureka(url.path()).map(|(root, eureka)| format!("{root}{eureka}"));
     match path {
@@ -28,16 +28,13 @@ pub fn without_options(url: ServerUrl) -> ServerUrl {
     }
 }
 
-/// The lane in which clients with this URL register.
-///
-/// # Errors
-/// [`LaneNameError`] if no lane can have its name.
+/// The lane that clients using this URL register in.
 pub fn lane(url: &ServerUrl) -> Result<Option<LaneName>, LaneNameError> {
     let below = eureka(url.path()).map_or("", |(root, eureka)| &url.path()[root.len() + eureka.len()..]);
     below.split('/').find_map(|option| option.strip_prefix(LANE)).map(LaneName::parse).transpose()
 }
 
-/// Splits a path that ends with one of Eureka's, and drops what clients have after that.
+/// Splits a path into its prefix and the Eureka API path, dropping any trailing options.
 fn eureka(path: &str) -> Option<(&str, &'static str)> {
     let mut path = path.strip_suffix(RESOURCE).unwrap_or(path).trim_end_matches('/');
     while let Some((before, _)) = path.rsplit_once('/').filter(|(_, last)| is_option(last)) {
@@ -74,7 +71,7 @@ mod tests {
             ("/v2", "", "/v2"),
             ("/registry", "/registry", "/registry"),
             ("/registry/eureka/", "/registry", "/registry/eureka"),
-            // For a proxy that serves the nodes below /eureka.
+            // A proxy that serves the nodes under /eureka.
             ("/eureka/eureka/", "/eureka", "/eureka/eureka"),
             ("/my-eureka", "/my-eureka", "/my-eureka"),
             ("/eureka/hold-900ms/", "", "/eureka"),

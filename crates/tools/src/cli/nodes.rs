@@ -1,4 +1,4 @@
-//! The flags that name the nodes to ask, the same for all subcommands that ask nodes.
+//! Connection flags shared by all subcommands that talk to nodes.
 
 use std::path::PathBuf;
 
@@ -14,10 +14,10 @@ use crate::registry::LaneName;
 
 #[derive(Debug, Args)]
 pub struct NodesArgs {
-    /// URLs of nodes, tried in this order: http://HOST:PORT or https://USER:PASSWORD@HOST:PORT
+    /// Node URLs, tried in order: http://HOST:PORT or https://USER:PASSWORD@HOST:PORT
     ///
-    /// A URL may have the path of a proxy. It may also end with /eureka/, and have options after that, as the URLs of
-    /// clients do.
+    /// A URL may include a proxy path. Client URLs, which end with /eureka/ and optional URL options, are
+    /// accepted too.
     #[arg(
         long,
         global = true,
@@ -29,7 +29,7 @@ pub struct NodesArgs {
     )]
     urls: Vec<List<ServerUrl>>,
 
-    /// PEM file of the nodes' certificate authority [default: those that the system trusts]
+    /// CA certificate (PEM) for the nodes [default: the system trust store]
     #[arg(long, global = true, value_name = "FILE", env = "RS_REGISTRY_CA_FILE")]
     ca_file: Option<PathBuf>,
 
@@ -38,10 +38,7 @@ pub struct NodesArgs {
 }
 
 impl NodesArgs {
-    /// A client for `run`, for which a token replaces the user that a URL names.
-    ///
-    /// # Errors
-    /// As [`Self::client`].
+    /// A client for `run`, where a token takes precedence over a user in the URL.
     pub fn client_by_token(&self) -> anyhow::Result<AdminClient> {
         let mut urls = List::joined(&self.urls);
         if self.credentials.have_token() {
@@ -50,30 +47,23 @@ impl NodesArgs {
         AdminClient::new(urls, self.ca_file.as_deref(), self.credentials.clone())
     }
 
-    /// The lane that the URLs name, for `run`.
-    ///
-    /// # Errors
-    /// If no lane can have that name, or not all URLs name the same.
+    /// The lane specified in the URLs, for `run`. All URLs must agree.
     pub fn lane(&self) -> anyhow::Result<Option<LaneName>> {
         let lanes = List::joined(&self.urls).iter().map(node_url::lane).collect::<Result<Vec<_>, _>>()?;
         if lanes.windows(2).any(|two| two[0] != two[1]) {
             bail!(
-                "--urls has different lanes, or one URL lacks lane-…; the program would change its lane with the node"
+                "the URLs in --urls specify different lanes, or one lacks lane-…; the instance would switch lanes on failover"
             );
         }
         Ok(lanes.into_iter().next().flatten())
     }
 
-    /// A client that needs no credentials, and reads no file for them.
-    ///
-    /// # Errors
-    /// If the file of the certificate authority cannot be used.
+    /// A client that does not read the credential files.
     pub fn anonymous_client(&self) -> anyhow::Result<AdminClient> {
         AdminClient::new(List::joined(&self.urls), self.ca_file.as_deref(), Credentials::default())
     }
 
-    /// # Errors
-    /// If the file of the certificate authority or of a secret cannot be used.
+    /// A client with the configured credentials.
     pub fn client(&self) -> anyhow::Result<AdminClient> {
         AdminClient::new(List::joined(&self.urls), self.ca_file.as_deref(), self.credentials.clone())
     }

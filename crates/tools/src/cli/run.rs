@@ -1,4 +1,4 @@
-//! `run`: runs a command that knows nothing of the registry, and keeps it registered while it works.
+//! `run`: wraps a command that has no Eureka client, and keeps it registered while it is healthy.
 
 mod check;
 mod child;
@@ -30,22 +30,22 @@ use self::supervise::{Plan, supervise};
 use super::nodes::NodesArgs;
 use crate::input::{SecretParser, parse_duration, whole_number};
 
-/// Runs a command, and keeps it registered while it works
+/// Run a command and keep it registered while it is healthy
 ///
-/// The command is registered when it listens at its port or passes its check, and its lease is cancelled when it ends.
-/// While another process has its port, nothing is registered, and a lease of another process is left alone. On SIGTERM
-/// it is first taken out of service, and gets its signal when its callers know. The exit code is the command's, or 128
-/// and the number of the signal that killed it.
+/// The command is registered once it listens on its port or passes its health check, and is deregistered when
+/// it exits. Nothing is registered while another process owns the port, and another process's lease is never
+/// modified. On SIGTERM, the instance is drained before the command is signaled. Exits with the command's
+/// exit code, or 128 plus the number of the signal that killed it.
 #[derive(Debug, Args)]
 pub struct RunArgs {
     #[command(flatten)]
     nodes: NodesArgs,
 
-    /// Name of the application
+    /// Application name
     #[arg(long, value_name = "NAME")]
     app: String,
 
-    /// Port of the command, which finds it in the environment variable PORT; 0 chooses a free one
+    /// Port for the command, passed in the PORT environment variable; 0 picks a free port
     #[arg(
         long,
         value_name = "PORT",
@@ -54,7 +54,7 @@ pub struct RunArgs {
     )]
     port: Option<u16>,
 
-    /// The same, in place of --port, for a command that speaks TLS there
+    /// Like --port, for a command that serves TLS
     #[arg(
         long,
         value_name = "PORT",
@@ -63,59 +63,59 @@ pub struct RunArgs {
     )]
     secure_port: Option<u16>,
 
-    /// Path or URL that answers with a success while the command works, such as /health or
-    /// http://127.0.0.1:8000/health [default: it listens at its port]
+    /// Health check path or URL, such as /health or http://127.0.0.1:8000/health [default: check that the
+    /// port accepts connections]
     ///
-    /// With https, any certificate is accepted.
+    /// Certificates are not verified for https.
     #[arg(long, value_name = "URL", value_parser = SecretParser::<CheckUrl>::new())]
     check: Option<CheckUrl>,
 
-    /// Time between two checks
+    /// Interval between health checks
     #[arg(long, value_name = "DURATION", default_value = "5s", value_parser = interval)]
     check_interval: Duration,
 
-    /// Id of the instance, which no other may have at the same time [default: HOST:APP:PORT]
+    /// Instance ID, which must be unique [default: HOST:APP:PORT]
     #[arg(long, value_name = "ID")]
     id: Option<String>,
 
-    /// Address at which callers reach the command; auto is the one that leads to the registry
+    /// IP address to advertise; auto uses the local address that routes to the registry
     #[arg(long, value_name = "ADDRESS", default_value = "auto")]
     ip: Address,
 
-    /// Virtual address by which callers look it up [default: the name of the application]
+    /// VIP address that callers use to look up the instance [default: the application name]
     #[arg(long, value_name = "NAME")]
     vip: Option<String>,
 
-    /// Zone of the instance, as its metadata zone
+    /// Zone of the instance, stored as the zone metadata key
     #[arg(long, value_name = "ZONE")]
     zone: Option<String>,
 
-    /// Metadata of the instance; can be given several times
+    /// Instance metadata; can be repeated
     #[arg(long, value_name = "KEY=VALUE", value_parser = key_and_value, action = ArgAction::Append)]
     meta: Vec<(String, String)>,
 
-    /// Time for caches inside the callers, after all of them have read that the instance is out of service
+    /// How long to wait for client-side caches after all callers have seen the instance go out of service
     #[arg(long, value_name = "DURATION", default_value = "40s", value_parser = patience)]
     settle: Duration,
 
-    /// Longest time to wait for callers that have not read it
+    /// Maximum time to wait for callers to fetch the change
     #[arg(long, value_name = "DURATION", default_value = "120s", value_parser = patience)]
     drain_timeout: Duration,
 
-    /// How long to wait, within --drain-timeout, for clients of Eureka peers and other sites [default: 60s with Eureka
-    /// peers, 30s with sites only]
+    /// How long to wait, within --drain-timeout, for clients of Eureka peers and other sites [default: 60s
+    /// with Eureka peers, 30s with sites only]
     #[arg(long, value_name = "DURATION", value_parser = patience)]
     peer_wait: Option<Duration>,
 
-    /// Stops the command at once, without waiting for its callers
+    /// Stop the command immediately, without draining
     #[arg(long, conflicts_with_all = ["settle", "drain_timeout", "peer_wait"])]
     no_drain: bool,
 
-    /// Signal that asks the command to stop
+    /// Signal used to stop the command
     #[arg(long, value_name = "SIGNAL", default_value = "SIGTERM", value_parser = stop_signal)]
     stop_signal: Signal,
 
-    /// The command is killed if it still runs so long after that signal
+    /// Kill the command if it is still running this long after the stop signal
     #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = patience)]
     stop_timeout: Duration,
 
@@ -124,10 +124,7 @@ pub struct RunArgs {
     command: Vec<OsString>,
 }
 
-/// Returns the exit code of the command.
-///
-/// # Errors
-/// If the options cannot be used. The command is not started then.
+/// Returns the command's exit code. If the options are invalid, the command is not started.
 pub fn run(args: RunArgs) -> anyhow::Result<u8> {
     let is_secure = args.secure_port.is_some();
     let port = match args.secure_port.or(args.port).unwrap_or_default() {
@@ -160,12 +157,12 @@ pub fn run(args: RunArgs) -> anyhow::Result<u8> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.context("cannot start the runtime")?;
     let code = runtime.block_on(supervise(plan));
-    // A name lookup that hangs must not delay the exit.
+    // A hanging DNS lookup must not delay the exit.
     runtime.shutdown_background();
     code
 }
 
-/// Another process could take the port before the command does, but the kernel gives each port once before it repeats.
+/// Another process could bind the port first, but that is unlikely: the kernel cycles through the range.
 fn free_port() -> std::io::Result<u16> {
     Ok(TcpListener::bind((Ipv4Addr::UNSPECIFIED, 0))?.local_addr()?.port())
 }
@@ -175,11 +172,11 @@ fn metadata(given: Vec<(String, String)>, zone: Option<String>) -> BTreeMap<Stri
 }
 
 fn key_and_value(text: &str) -> Result<(String, String), &'static str> {
-    let (key, value) = text.split_once('=').filter(|(key, _)| !key.is_empty()).ok_or("write KEY=VALUE")?;
+    let (key, value) = text.split_once('=').filter(|(key, _)| !key.is_empty()).ok_or("expected KEY=VALUE")?;
     Ok((key.to_owned(), value.to_owned()))
 }
 
-/// Nodes accept no longer times for a drain.
+/// The maximum that nodes accept for drain durations.
 const LONGEST: Duration = Duration::from_secs(3600);
 
 fn patience(text: &str) -> Result<Duration, String> {
@@ -201,7 +198,7 @@ fn stop_signal(text: &str) -> Result<Signal, &'static str> {
         "USR1" => Ok(Signal::USR1),
         "USR2" => Ok(Signal::USR2),
         "WINCH" => Ok(Signal::WINCH),
-        _ => Err("write SIGTERM, SIGINT, SIGQUIT, SIGHUP, SIGUSR1, SIGUSR2 or SIGWINCH"),
+        _ => Err("expected SIGTERM, SIGINT, SIGQUIT, SIGHUP, SIGUSR1, SIGUSR2 or SIGWINCH"),
     }
 }
 
@@ -238,8 +235,8 @@ mod tests {
             (&["--settle", "61m", "--", "true"], "longer than 60m"),
             (&["--check-interval", "0s", "--", "true"], "shorter than 100ms"),
             (&["--check", "http://u:secret@10.0.0.1/health", "--", "true"], "is on another machine"),
-            (&["--meta", "version", "--", "true"], "write KEY=VALUE"),
-            (&["--stop-signal", "KILL", "--", "true"], "write SIGTERM"),
+            (&["--meta", "version", "--", "true"], "expected KEY=VALUE"),
+            (&["--stop-signal", "KILL", "--", "true"], "expected SIGTERM"),
             (&["--no-drain", "--settle", "1s", "--", "true"], "cannot be used with"),
             (&["--ip", "eth0", "--", "true"], "neither an IP address nor auto"),
             (&["--secure-port", "8443", "--", "true"], "cannot be used with"),

@@ -1,17 +1,17 @@
-//! The signals that ask a process to stop.
+//! Shutdown signal handling.
 
 use std::io;
 
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-/// Receives SIGTERM and SIGINT, also those that arrive between two calls of [`StopSignals::next`].
+/// Receives SIGTERM and SIGINT, including those that arrive between calls to [`StopSignals::next`].
 pub struct StopSignals {
     terminate: Signal,
     interrupt: Signal,
 }
 
 impl StopSignals {
-    /// Begins to listen. It must be called within a runtime.
+    /// Installs the handlers. Must be called within a tokio runtime.
     pub fn listen() -> io::Result<Self> {
         Ok(Self { terminate: signal(SignalKind::terminate())?, interrupt: signal(SignalKind::interrupt())? })
     }

@@ -2,7 +2,7 @@
 
 pub use crate::input::printable as plain;
 
-/// Formats lines of cells, with each column as wide as its widest cell. Every line ends with a line break.
+/// Formats rows with each column padded to its widest cell. Every row ends with a newline.
 pub fn table<const COLUMNS: usize>(lines: &[[String; COLUMNS]], indent: &str) -> String {
     let width = |column: usize| lines.iter().map(|line| line[column].chars().count()).max().unwrap_or(0);
     let widths: Vec<usize> = (0..COLUMNS).map(width).collect();

@@ -1,4 +1,4 @@
-//! Events that `import --follow` reports, each as one line on standard error.
+//! Events that `import --follow` logs to stderr, one line each.
 
 use std::fmt;
 
@@ -8,7 +8,6 @@ use super::tally::Tally;
 use super::writer::WriteError;
 use crate::http_client::ServerUrl;
 
-/// Something that happened while following.
 #[derive(Debug)]
 pub enum Event {
     SourceLost {
@@ -27,7 +26,7 @@ pub enum Event {
         name: String,
         reason: String,
     },
-    /// A summary, once a minute.
+    /// A summary, logged once a minute.
     Status {
         instances: usize,
         renewed: usize,
@@ -42,12 +41,12 @@ impl fmt::Display for Event {
         match self {
             Event::SourceLost { url, reason } => write!(
                 f,
-                "{url} does not answer; instances that only it lists are renewed for {} more minutes: {reason}",
+                "{url} is not responding; instances that only it lists are renewed for {} more minutes: {reason}",
                 DOUBT.as_secs() / 60
             ),
-            Event::SourceBack { url } => write!(f, "{url} answers again"),
+            Event::SourceBack { url } => write!(f, "{url} is responding again"),
             Event::NodesLost { reason } => {
-                write!(f, "no node accepts writes; trying again: {reason}")
+                write!(f, "no node accepts writes; retrying: {reason}")
             }
             Event::NodesBack => write!(f, "a node accepts writes again"),
             Event::Changed(tally) => write!(f, "{tally}"),

@@ -1,4 +1,4 @@
-//! Continues an import: copies what changes at the sources, and renews the instances that they list.
+//! Continuous import: copies changes from the sources and renews the instances that they list.
 
 use std::collections::HashSet;
 use std::convert::Infallible;
@@ -16,34 +16,34 @@ use super::tally::Tally;
 use super::writer::Writer;
 use crate::eureka::MAX_OUTGOING_ITEMS;
 
-/// Renewals that are due within this time are sent together.
+/// Renewals that fall due within one tick are batched.
 const TICK: Duration = Duration::from_millis(250);
 
-/// The pause between two attempts while no node accepts writes.
+/// Delay between attempts while no node accepts writes.
 const NODES_PAUSE: Duration = Duration::from_secs(1);
 
-/// Longest time for one batch: longer than an election, but short enough not to delay what the sources report.
+/// Timeout for one batch: longer than an election, but short enough not to delay source updates.
 const WRITE_PATIENCE: Duration = Duration::from_secs(5);
 
-/// A delta has the changes of the last three minutes, and may be half a minute late. If the last one was read longer
-/// ago than this, everything is read.
+/// A delta covers the last three minutes and may be 30 s stale. If the last successful poll is older than
+/// this, the full registry is fetched.
 const DELTA_REACH: Duration = Duration::from_secs(2 * 60);
 
 const STATUS_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Skipped instances that are remembered, so that each is reported once. Those beyond are not reported.
+/// Maximum number of skipped instances tracked to report each only once. Any more are not reported.
 const MAX_REPORTED: usize = 10_000;
 
-/// An import that continues until it is dropped.
+/// Keeps the cluster in sync with the sources until dropped.
 #[derive(Debug)]
 pub struct Follower {
     sources: Vec<Followed>,
     merged: Merged,
     writer: Writer,
     interval: Duration,
-    /// When to try again after no node accepted writes; `None` while they do.
+    /// When to retry after all nodes failed a write; `None` while writes succeed.
     nodes_lost_until: Option<Instant>,
-    /// The names of skipped instances that were reported.
+    /// Skipped instances that have already been reported.
     reported: HashSet<String>,
     tally: Tally,
     since_report: Tally,
@@ -55,27 +55,27 @@ pub struct Follower {
 struct Followed {
     source: Source,
     lost: bool,
-    /// Whether the whole registry must be read next, because changes may have been missed.
+    /// Whether the next poll must fetch the full registry because changes may have been missed.
     needs_all: bool,
     answered_at: Instant,
     next_poll: Instant,
     poll: Option<AbortHandle>,
 }
 
-/// The answer of a source.
+/// The result of polling one source.
 struct Polled {
     place: usize,
     outcome: Result<Answer, SourceError>,
 }
 
-/// The delta, if the source has one. The whole registry too, if it was needed or there is no delta.
+/// The delta, if the source supports it, and the full registry if it was requested or there is no delta.
 struct Answer {
     delta: Option<Reading>,
     all: Option<Reading>,
 }
 
 impl Follower {
-    /// Continues after the first import. Each source is asked once in an interval.
+    /// Continues from the initial import, polling each source once per `interval`.
     pub fn new(sources: Vec<Source>, imported: Import, writer: Writer, interval: Duration) -> Self {
         let now = Instant::now();
         let followed = |(source, outcome): (Source, &super::SourceOutcome)| Followed {
@@ -100,19 +100,19 @@ impl Follower {
         }
     }
 
-    /// What was done since the first import.
+    /// Totals since the initial import.
     pub fn tally(&self) -> Tally {
         let mut tally = self.tally;
         tally.add(&self.since_report);
         tally
     }
 
-    /// Follows the sources, and never ends by itself. The future may be dropped at any time.
+    /// Runs forever. The future may be dropped at any time.
     pub async fn run(&mut self, mut report: impl FnMut(Event)) -> Infallible {
         let mut polls = JoinSet::new();
         loop {
             while let Some(polled) = polls.try_join_next() {
-                // A source whose task panicked is asked again.
+                // If a poll task panicked, the source is simply polled again.
                 polled.into_iter().for_each(|polled| self.take_answer(polled, &mut report));
             }
             self.start_polls(&mut polls);
@@ -190,7 +190,7 @@ impl Follower {
         self.report_skipped(&skipped, report);
     }
 
-    /// Writes one batch of tasks, and returns whether there is more to do.
+    /// Writes one batch of tasks and returns whether more are pending.
     async fn write(&mut self, report: &mut impl FnMut(Event)) -> bool {
         let now = Instant::now();
         if self.nodes_lost_until.is_some_and(|until| until > now) {
@@ -261,7 +261,7 @@ impl Follower {
 }
 
 async fn ask(source: &Source, all: bool) -> Result<Answer, SourceError> {
-    // Also if everything is read afterwards: only the delta says which instances were cancelled.
+    // Fetch the delta even before a full read: only the delta reports deregistrations.
     let delta = source.read_delta().await?;
     let all = if all || delta.is_none() { Some(source.read().await?) } else { None };
     Ok(Answer { delta, all })

@@ -1,4 +1,4 @@
-//! Instances as a source lists them, checked and converted for registration.
+//! Instances read from a source, validated and converted to registrations.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -7,19 +7,19 @@ use std::time::Duration;
 use crate::eureka::{ListedInstance, MAX_INSTANCE_BYTES, UnreadableInstance, printable_name, stored_size};
 use crate::registry::{Action, AppName, InstanceId, Key, Lease, LeaseOwner, Registration, Status};
 
-/// Renewals of a lease in each of its durations.
+/// How many times a lease is renewed per lease duration.
 const RENEWALS_PER_DURATION: u32 = 3;
 
-/// An instance as a source lists it. Of its times, only those are kept that show which of two entries is newer.
+/// An instance as listed by a source. Only the timestamps needed to pick the newer entry are retained.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Listed {
     pub registration: Registration,
 }
 
-/// Instances that are not imported, and why. Beyond a limit they are only counted.
+/// Instances that are not imported, with reasons. Beyond a limit, they are only counted.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Skipped {
-    /// By the printable form of their names.
+    /// Keyed by printable instance name.
     reasons: BTreeMap<String, String>,
     more: usize,
 }
@@ -27,10 +27,7 @@ pub struct Skipped {
 const MAX_REASONS: usize = 1_000;
 
 impl Listed {
-    /// Checks an instance as if its client registered it.
-    ///
-    /// # Errors
-    /// Its name, and why it cannot be registered.
+    /// Validates an instance as if its client had registered it. The error is its name and the reason.
     pub fn check(instance: ListedInstance) -> Result<(Key, Arc<Self>), (String, String)> {
         let ListedInstance { document, renewed_ms, .. } = instance;
         let id = document.effective_id().unwrap_or("?");
@@ -41,7 +38,7 @@ impl Listed {
         let bytes = stored_size(&accepted.instance);
         if bytes > MAX_INSTANCE_BYTES {
             let reason =
-                format!("its document takes {bytes} bytes; at most {MAX_INSTANCE_BYTES} are accepted");
+                format!("its document is {bytes} bytes; the limit is {MAX_INSTANCE_BYTES}");
             return Err((name, reason));
         }
         let overridden = Some(accepted.instance.overridden_status);
@@ -78,7 +75,7 @@ impl Listed {
         self.registration.overridden
     }
 
-    /// Whether readers see no difference.
+    /// Whether the two are indistinguishable to clients.
     pub fn shows_the_same(&self, other: &Self) -> bool {
         let shown = |listed: &Self| {
             let Registration { status, overridden, last_dirty_ms, .. } = listed.registration;
@@ -87,13 +84,12 @@ impl Listed {
         shown(self) == shown(other) && self.registration.instance == other.registration.instance
     }
 
-    /// The time between two renewals.
     pub fn renewal_interval(&self) -> Duration {
         Duration::from_millis(self.registration.lease.duration_ms) / RENEWALS_PER_DURATION
     }
 }
 
-/// The key of an instance that is only to be removed, so that the rest of it may be invalid.
+/// Parses only the key, for a deleted instance whose other fields may be invalid.
 pub fn key_of(instance: &ListedInstance) -> Option<Key> {
     let app = AppName::parse(&instance.document.app).ok()?;
     Some(Key::new(app, InstanceId::parse(instance.document.effective_id()?).ok()?))
@@ -123,7 +119,7 @@ impl Skipped {
         self.reasons.len() + self.more
     }
 
-    /// Names and reasons, without the instances that are only counted.
+    /// Names and reasons, excluding instances beyond the limit.
     pub fn reasons(&self) -> impl Iterator<Item = (&str, &str)> {
         self.reasons.iter().map(|(name, reason)| (name.as_str(), reason.as_str()))
     }

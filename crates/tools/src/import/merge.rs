@@ -1,5 +1,5 @@
-//! Compares what all sources list with what this cluster has, and decides what to do. It does no input or output, and
-//! has no clock: its caller passes in what was read, what was answered, and the time.
+//! Reconciles the sources' instances with this cluster and decides what to write. It has no I/O and no clock:
+//! the caller supplies the listings, the write results and the time.
 
 mod answers;
 mod entry;
@@ -17,29 +17,29 @@ use super::task::Task;
 use crate::eureka::StatusCounts;
 use crate::registry::{Key, Status};
 
-/// How long an instance is still renewed after a source stopped listing it without reporting its end. The source may
-/// have restarted: Eureka servers start empty.
+/// How long an instance is still renewed after a source stops listing it without reporting a deregistration.
+/// The source may have restarted, and Eureka servers start empty.
 pub const DOUBT: Duration = Duration::from_secs(5 * 60);
 
-/// A source that suddenly lists less than half of its instances, and at least so many fewer, has probably restarted.
+/// A source that suddenly drops over half of its instances, and at least this many, has probably restarted.
 const MASS: usize = 5;
 
-/// All instances that any source lists, and their state in this cluster.
+/// Every instance that any source lists, and its state in this cluster.
 #[derive(Debug)]
 pub struct Merged {
     entries: BTreeMap<Key, Entry>,
     sources: Vec<SourceCounts>,
-    /// Instances that differ in this cluster from what is listed.
+    /// Instances whose state in this cluster differs from the sources.
     open: BTreeSet<Key>,
     renewals: Renewals,
 }
 
-/// The counts of one source.
+/// Instance counts by status for one source.
 #[derive(Debug, Default)]
 struct SourceCounts {
-    /// The instances that it lists, without those in doubt.
+    /// The instances that it lists, excluding stale claims.
     counts: StatusCounts,
-    /// By how much its own counts are higher, because some instances cannot be read; `None` if it sends no counts.
+    /// The source's reported counts minus ours, due to unreadable instances. `None` if it reports no counts.
     surplus: Option<[i64; Status::ALL.len()]>,
 }
 
@@ -71,8 +71,8 @@ impl Merged {
         self.renewals.len()
     }
 
-    /// Takes the whole registry of a source. An instance that is missing from it is gone if `certain`, as for a source
-    /// without a delta. Otherwise it is in doubt, because the delta would have reported its end.
+    /// Applies a source's full registry. If `authoritative`, as for a source without a delta, missing
+    /// instances are deleted. Otherwise they are marked stale: the delta would have reported a deletion.
     pub fn take_all(&mut self, source: usize, reading: Reading, certain: bool, now: Instant) {
         let before = self.sources[source].counts.total();
         let listed: HashSet<Key> = reading.listed.iter().map(|(key, _)| key.clone()).collect();
@@ -94,7 +94,7 @@ impl Merged {
         seen.surplus = reading.counts.map(|counts| difference(&counts, &seen.counts));
     }
 
-    /// Takes the delta of a source, and returns whether the counts then fit. If not, changes were missed.
+    /// Applies a source's delta. Returns `false` if the counts do not match, so changes were missed.
     pub fn take_delta(&mut self, source: usize, reading: Reading) -> bool {
         for (key, listed) in reading.listed {
             self.claim(source, key, listed);
@@ -109,13 +109,13 @@ impl Merged {
         }
     }
 
-    /// Puts everything that a source listed in doubt, because it does not answer.
+    /// Marks all claims of an unresponsive source as stale.
     pub fn take_silence(&mut self, source: usize, now: Instant) {
         let keys: Vec<Key> = self.entries.keys().cloned().collect();
         keys.iter().for_each(|key| self.doubt(source, key, now));
     }
 
-    /// Stops renewing instances that were in doubt for too long, and returns their number. They end with their leases.
+    /// Stops renewing instances whose grace period has ended, so their leases expire. Returns their number.
     pub fn give_up(&mut self, now: Instant) -> usize {
         let before = self.entries.len();
         let (open, renewals) = (&mut self.open, &mut self.renewals);
@@ -132,15 +132,15 @@ impl Merged {
         before - self.entries.len()
     }
 
-    /// Records how an instance is registered here before anything is written. Instances that no source lists are
-    /// ignored.
+    /// Records how an instance was registered in this cluster before the import. Instances that no source
+    /// lists are ignored.
     pub fn find(&mut self, key: &Key, listed: Arc<Listed>) {
         if let Some(entry) = self.entries.get_mut(key) {
             entry.local = LocalState::Found(listed);
         }
     }
 
-    /// The number of instances that were found here as they are listed, and were not written since.
+    /// The number of instances that already matched the sources and have not been written since.
     pub fn found_count(&self) -> usize {
         let found = |entry: &&Entry| match (&entry.local, entry.newest()) {
             (LocalState::Found(found), Some(listed)) => found.shows_the_same(listed),
@@ -149,7 +149,7 @@ impl Merged {
         self.entries.values().filter(found).count()
     }
 
-    /// Returns at most `max` tasks to do now. Half of them are renewals if so many are due.
+    /// Returns at most `max` tasks that are due. Up to half of the batch is reserved for renewals.
     pub fn tasks(&self, now: Instant, max: usize) -> Vec<Task> {
         let renewals = || self.renewals.due(now).filter(|key| !self.open.contains(*key));
         let renewals: Vec<Task> = renewals().take(max).filter_map(|key| self.renewal(key)).collect();
@@ -161,7 +161,7 @@ impl Merged {
         tasks
     }
 
-    /// The number of instances that differ here from what is listed.
+    /// The number of instances that differ from the sources.
     pub fn open_count(&self) -> usize {
         self.open.len()
     }
@@ -200,8 +200,7 @@ impl Merged {
         self.refresh(&key);
     }
 
-    /// Removes an instance that a source reports as cancelled. Entries of other sources that are in doubt do not keep
-    /// it.
+    /// Drops a source's claim on a deregistered instance, along with any stale claims of other sources.
     fn delete(&mut self, source: usize, key: &Key) {
         let Some(entry) = self.entries.get_mut(key) else { return };
         let counts = &mut self.sources[source].counts;
@@ -230,7 +229,7 @@ impl Merged {
         claims.iter().any(|claim| claim.source == source && claim.doubted_until.is_some())
     }
 
-    /// Decides again, after a change, whether something must be done about an instance.
+    /// Recomputes whether an instance needs a write after a change.
     fn refresh(&mut self, key: &Key) {
         let Some(entry) = self.entries.get(key) else { return };
         let open = match (entry.newest(), &entry.local) {

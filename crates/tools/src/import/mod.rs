@@ -1,9 +1,9 @@
 //! Copies the registry of running Eureka servers into this cluster, once or continuously.
 //!
-//! A [`source`] reads one server: its whole registry, or its delta. [`merge`] compares what all sources list with what
-//! this cluster has, and decides what to do, as [`task`]s. The [`writer`] sends these to a node of this cluster, in the
-//! form in which another Eureka server would replicate them. [`once`] does all this once; [`follow`] repeats it.
-//! A dry run also accepts a saved [`dump`], and runs the pre-migration [`mod@check`] instead of writing.
+//! A [`source`] reads one server's full registry or delta. [`merge`] compares all sources with this cluster
+//! and produces [`task`]s. The [`writer`] sends them to a node as Eureka peer replication batches. [`once`]
+//! runs a single pass, and [`follow`] repeats it. A dry run also accepts a saved [`dump`], and runs the
+//! pre-migration [`mod@check`] instead of writing.
 
 mod check;
 mod dump;

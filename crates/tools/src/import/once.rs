@@ -1,4 +1,4 @@
-//! Imports what the sources list, once.
+//! A single import pass.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -15,13 +15,13 @@ use super::writer::{WriteError, Writer};
 use crate::eureka::MAX_OUTGOING_ITEMS;
 use crate::http_client::ServerUrl;
 
-/// An import: what was read, and what was done with it.
+/// The data read from the sources, and the result of writing it.
 #[derive(Debug)]
 pub struct Import {
     pub(super) merged: Merged,
-    /// In the order of the command line.
+    /// In command-line order.
     pub sources: Vec<SourceOutcome>,
-    /// The path of each dump, and the number of its instances that can be imported.
+    /// Each dump's path and number of importable instances.
     pub dumps: Vec<(PathBuf, usize)>,
     pub instances: usize,
     pub applications: usize,
@@ -32,26 +32,25 @@ pub struct Import {
 #[derive(Debug)]
 pub struct SourceOutcome {
     pub url: ServerUrl,
-    /// The number of listed instances that can be imported.
+    /// The number of importable instances.
     pub read: Result<usize, SourceError>,
 }
 
-/// Why not everything could be imported.
 #[derive(Debug, thiserror::Error)]
 pub enum ImportError {
-    #[error("none of the given servers can be read: {0}")]
+    #[error("none of the source servers could be read: {0}")]
     NoSource(String),
     #[error(transparent)]
     Nodes(#[from] WriteError),
-    #[error("{done} of {all} instances were written; run it again, which does no harm to these: {reason}")]
+    #[error("{done} of {all} instances were written; it is safe to run it again: {reason}")]
     Unfinished { done: usize, all: usize, reason: WriteError },
 }
 
 impl Import {
-    /// Reads all sources at the same time. A source that cannot be read is recorded, and the others are used.
+    /// Reads all sources concurrently, recording any that fail.
     ///
     /// # Errors
-    /// [`ImportError::NoSource`] if none can be, and there are no dumps.
+    /// [`ImportError::NoSource`] if every source fails and there are no dumps.
     pub async fn read(sources: &[Source], dumps: Vec<Dump>) -> Result<Self, ImportError> {
         let now = Instant::now().into_std();
         let readings = join_all(sources.iter().map(Source::read)).await;
@@ -79,10 +78,7 @@ impl Import {
         Ok(Self { merged, sources: outcomes, dumps, instances, applications, skipped, tally })
     }
 
-    /// Finds the instances that this cluster has already, so that they are only renewed.
-    ///
-    /// # Errors
-    /// [`WriteError`] if no node can be read.
+    /// Finds the instances that this cluster already has, so that they are only renewed.
     pub async fn compare(&mut self, writer: &Writer) -> Result<(), WriteError> {
         for (key, listed) in writer.read().await?.listed {
             self.merged.find(&key, Arc::clone(&listed));
@@ -90,15 +86,12 @@ impl Import {
         Ok(())
     }
 
-    /// The number of instances that this cluster has already as they are listed, after [`Import::compare`].
+    /// The number of instances that already match the sources. Valid after [`Import::compare`].
     pub fn found(&self) -> usize {
         self.merged.found_count()
     }
 
-    /// Writes all instances. `progress` gets the number of those that are done.
-    ///
-    /// # Errors
-    /// [`ImportError::Unfinished`] if no node accepts any more.
+    /// Writes all instances, calling `progress` with the number completed.
     pub async fn write(
         &mut self,
         writer: &mut Writer,
@@ -114,7 +107,7 @@ impl Import {
             })?;
             for (task, answer) in tasks.iter().zip(&answers) {
                 let outcome = self.merged.answered(task, &answer.statuses, now);
-                // Renewals only happen if the import takes longer than a third of a lease; they are not counted.
+                // Renewals occur only if the import outlasts a third of a lease, and are not counted.
                 if outcome != Outcome::Renewed {
                     self.tally.count(outcome);
                 }
@@ -128,14 +121,14 @@ impl Import {
     }
 }
 
-/// Explains the status with which this cluster refused an instance, for which the node may have given a reason.
+/// Explains why this cluster rejected an instance, using the node's reason if it sent one.
 pub(super) fn refusal(status: u16, reason: Option<&str>) -> String {
     if let Some(reason) = reason {
-        return format!("this cluster answers {status}: {reason}");
+        return format!("the cluster returned {status}: {reason}");
     }
     match status {
-        400 => "this cluster refuses it (400), because its document is not valid".to_owned(),
-        413 => "it is longer than a node accepts (413); see --max-body-bytes".to_owned(),
-        status => format!("this cluster answers {status}"),
+        400 => "the cluster rejected its document as invalid (400)".to_owned(),
+        413 => "its document exceeds the node's size limit (413); see --max-body-bytes".to_owned(),
+        status => format!("the cluster returned {status}"),
     }
 }

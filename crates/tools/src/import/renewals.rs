@@ -1,4 +1,4 @@
-//! When which lease is to be renewed next.
+//! Schedules the renewals of imported leases.
 
 use std::collections::{BTreeSet, HashMap};
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use crate::registry::Key;
 
-/// Leases in the order in which they are due.
+/// Leases ordered by next renewal time.
 #[derive(Debug, Default)]
 pub struct Renewals {
     due: BTreeSet<(Instant, Key)>,
@@ -14,13 +14,13 @@ pub struct Renewals {
 }
 
 impl Renewals {
-    /// Schedules the first renewal of a lease within an interval from now. Leases that begin together are spread over
-    /// it.
+    /// Schedules a lease's first renewal within one interval from now. Leases that start together are spread
+    /// over the interval.
     pub fn begin(&mut self, key: &Key, interval: Duration, now: Instant) {
         self.set(key, now + interval.mul_f64(share(key)));
     }
 
-    /// Schedules the next renewal one interval after the last was due, unless that has passed too.
+    /// Schedules the next renewal one interval after the last was due, or starts over if that has passed.
     pub fn go_on(&mut self, key: &Key, interval: Duration, now: Instant) {
         match self.at.get(key).map(|at| *at + interval) {
             Some(next) if next > now => self.set(key, next),
@@ -34,7 +34,7 @@ impl Renewals {
         }
     }
 
-    /// The leases that are due, the oldest first. They stay due until [`Renewals::go_on`] or [`Renewals::remove`].
+    /// Due leases, oldest first. They stay due until [`Self::reschedule`] or [`Self::remove`] is called.
     pub fn due(&self, now: Instant) -> impl Iterator<Item = &Key> {
         self.due.iter().take_while(move |(at, _)| *at <= now).map(|(_, key)| key)
     }
@@ -50,11 +50,11 @@ impl Renewals {
     }
 }
 
-/// The position of a lease's renewals in the interval, from 0 to 1. It is always the same.
+/// A deterministic fraction in `0..=1` that places a lease's renewals within the interval.
 fn share(key: &Key) -> f64 {
     let mut hasher = DefaultHasher::new();
     key.hash(&mut hasher);
-    // The upper half, which a float holds exactly.
+    // Use the upper 32 bits, which an `f64` represents exactly.
     f64::from((hasher.finish() >> 32) as u32) / f64::from(u32::MAX)
 }
 
@@ -78,7 +78,7 @@ mod tests {
         for second in 1..=30 {
             let due = renewals.due(now + Duration::from_secs(second)).count();
             let even = usize::try_from(second * 100).expect("few");
-            assert!(due.abs_diff(even) < 150, "{due} after {second} s");
+            assert!(due.abs_diff(even) < 150, "{due} due after {second} s");
         }
         assert_eq!(renewals.due(now + INTERVAL).count(), 3_000);
     }
@@ -93,7 +93,7 @@ mod tests {
         renewals.go_on(&key(1), INTERVAL, first + Duration::from_secs(3));
         assert_eq!(renewals.at.get(&key(1)), Some(&(first + INTERVAL)));
         assert_eq!(renewals.due(first + Duration::from_secs(29)).count(), 0);
-        // After an outage all are late, and are not to come together ever after.
+        // After an outage all leases are overdue, and must not stay synchronized.
         let late = first + INTERVAL * 10;
         renewals.go_on(&key(1), INTERVAL, late);
         let next = *renewals.at.get(&key(1)).expect("a time");

@@ -1,4 +1,4 @@
-//! Reads the registry of a Eureka server, and its delta.
+//! Reads the full registry and the delta from a Eureka server.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,29 +12,29 @@ use crate::http_client::{Answer, HttpClient, HttpClientError, Request, ServerUrl
 use crate::registry::{Action, Key};
 use crate::runtime::blocking;
 
-/// Longest time for the whole registry to arrive.
+/// Long enough to download a full registry.
 const ANSWER_PATIENCE: Duration = Duration::from_secs(60);
 
-/// A server to read from.
+/// A Eureka server to import from.
 #[derive(Debug, Clone)]
 pub struct Source {
     client: HttpClient,
     url: ServerUrl,
 }
 
-/// What a server lists.
+/// A decoded full registry or delta.
 #[derive(Debug, Default)]
 pub struct Reading {
     pub listed: Vec<(Key, Arc<Listed>)>,
-    /// Instances that a delta reports as cancelled.
+    /// Instances that a delta reports as deregistered.
     pub deleted: Vec<Key>,
     pub skipped: Skipped,
-    /// The server's own count of instances of each status, if it sends one.
+    /// The server's instance counts by status, if it reports them.
     pub counts: Option<StatusCounts>,
 }
 
 impl Reading {
-    /// Lists the instance, or records why it cannot be registered.
+    /// Adds the instance, or records why it cannot be registered.
     pub(super) fn add(&mut self, instance: ListedInstance) {
         match Listed::check(instance) {
             Ok(listed) => self.listed.push(listed),
@@ -43,33 +43,33 @@ impl Reading {
     }
 }
 
-/// Why a server cannot be read. Each message names the server.
+/// An error reading a source. Every message names the server.
 #[derive(Debug, thiserror::Error)]
 pub enum SourceError {
     #[error(transparent)]
     Exchange(#[from] HttpClientError),
-    #[error("{0} answers 401; write http://USER:PASSWORD@HOST:PORT/eureka/, or check user and password")]
+    #[error("{0} returned 401; check the user and password in the URL: http://USER:PASSWORD@HOST:PORT/eureka/")]
     Unauthorized(ServerUrl),
     #[error(
-        "{0} answers 403; a Netflix server that starts alone does so for five minutes, else check what the user may read"
+        "{0} returned 403; a standalone Netflix server does this for five minutes after startup; otherwise check the user's permissions"
     )]
     Forbidden(ServerUrl),
     #[error(
-        "{0}/apps/ does not exist; give the service URL that clients have, such as http://HOST:8761/eureka/"
+        "{0}/apps/ does not exist; use the service URL configured in clients, such as http://HOST:8761/eureka/"
     )]
     NotFound(ServerUrl),
-    #[error("{url} answers {status}")]
+    #[error("{url} returned {status}")]
     Status { url: ServerUrl, status: StatusCode },
-    #[error("the answer of {url} is not the registry of a Eureka server: {reason}")]
+    #[error("the response from {url} is not a Eureka registry: {reason}")]
     NoRegistry { url: ServerUrl, reason: DecodeError },
     #[error("{0} reports instances but lists none; try again")]
     Contradiction(ServerUrl),
-    #[error("the answer of {url} could not be read: {reason}")]
+    #[error("cannot decode the response from {url}: {reason}")]
     Reader { url: ServerUrl, reason: std::io::Error },
 }
 
 impl Source {
-    /// `url` ends with `/eureka` or whatever the server has instead.
+    /// `url` must include the API path, such as `/eureka`.
     pub fn new(client: HttpClient, url: ServerUrl) -> Self {
         Self { client, url }
     }
@@ -78,10 +78,7 @@ impl Source {
         &self.url
     }
 
-    /// Reads all instances.
-    ///
-    /// # Errors
-    /// [`SourceError`]
+    /// Reads the full registry.
     pub async fn read(&self) -> Result<Reading, SourceError> {
         let answer = self.get("/apps/").await?;
         match answer.status {
@@ -96,14 +93,11 @@ impl Source {
         Ok(reading)
     }
 
-    /// Reads the recent changes. `None` if the server has no delta.
-    ///
-    /// # Errors
-    /// [`SourceError`]
+    /// Reads recent changes. Returns `None` if the server does not serve a delta.
     pub async fn read_delta(&self) -> Result<Option<Reading>, SourceError> {
         let answer = self.get("/apps/delta").await?;
         match answer.status {
-            // Eureka's clients treat an empty body like this too.
+            // Eureka clients also treat an empty body as no delta.
             StatusCode::OK if answer.body.is_empty() => Ok(None),
             StatusCode::OK => self.decode(answer.body, delta).await.map(Some),
             StatusCode::FORBIDDEN
@@ -141,12 +135,12 @@ impl Source {
     }
 }
 
-/// Reads a whole registry. Every instance in it exists, whatever its action is.
+/// Decodes a full registry. Every instance in it exists, regardless of its action type.
 pub fn whole(body: &[u8]) -> Result<Reading, DecodeError> {
     reading(body, |_| Some(Action::Added))
 }
 
-/// Reads a delta. Instances without a known action are ignored, as by Eureka's clients.
+/// Decodes a delta. Like Eureka clients, ignores instances without a known action type.
 pub fn delta(body: &[u8]) -> Result<Reading, DecodeError> {
     reading(body, |action| action)
 }

@@ -1,26 +1,26 @@
-//! Counts what an import did.
+//! Import statistics.
 
 use std::fmt;
 
 use super::merge::Outcome;
 
-/// The number of instances by outcome.
+/// Instance counts by outcome.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Tally {
     pub registered: u64,
-    /// Those of the registered ones that have an override.
+    /// The subset of `registered` that has an override.
     pub overridden: u64,
-    /// They were registered here already as they are listed.
+    /// Already registered with the same data.
     pub confirmed: u64,
     pub renewed: u64,
     pub cancelled: u64,
-    /// Not changed, because their own clients keep them here.
+    /// Not modified, because their own clients maintain them in this cluster.
     pub kept: u64,
-    /// This cluster refuses them.
+    /// Rejected by this cluster.
     pub refused: u64,
-    /// They could not be written for another reason.
+    /// Not written for any other reason.
     pub failed: u64,
-    /// No longer renewed, because no source that answers lists them.
+    /// No longer renewed, because no reachable source lists them.
     pub given_up: u64,
 }
 
@@ -37,7 +37,7 @@ impl Tally {
             Outcome::Kept => self.kept += 1,
             Outcome::Refused(400 | 403 | 413) => self.refused += 1,
             Outcome::Refused(_) => self.failed += 1,
-            // It is registered again next, and counted then.
+            // Counted when it is registered again.
             Outcome::Gone => {}
         }
     }
@@ -54,7 +54,7 @@ impl Tally {
         self.given_up += other.given_up;
     }
 
-    /// Whether anything but renewals happened.
+    /// Whether anything other than renewals happened.
     pub fn is_change(&self) -> bool {
         let Self { registered, cancelled, kept, refused, failed, given_up, .. } = self;
         registered + cancelled + kept + refused + failed + given_up > 0
@@ -66,12 +66,12 @@ impl fmt::Display for Tally {
         let parts = [
             (self.registered, "registered"),
             (self.overridden, "of them with an override"),
-            (self.confirmed, "there already, and renewed"),
+            (self.confirmed, "already present and renewed"),
             (self.cancelled, "cancelled"),
-            (self.kept, "left as they are, kept here by their own clients"),
+            (self.kept, "unchanged (maintained by their own clients)"),
             (self.refused, "refused"),
             (self.failed, "not written"),
-            (self.given_up, "left to their leases"),
+            (self.given_up, "left to expire"),
             (self.renewed, "renewals"),
         ];
         let parts = parts.into_iter().filter(|(count, _)| *count > 0);

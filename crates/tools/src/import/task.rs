@@ -1,4 +1,4 @@
-//! What to do about one instance, as items of a replication batch.
+//! The writes for one instance, expressed as replication batch items.
 
 use std::sync::Arc;
 
@@ -6,7 +6,7 @@ use super::listed::Listed;
 use crate::eureka::{BatchAction, OutgoingItem};
 use crate::registry::{Key, Status};
 
-/// The steps for one instance, which must be in the same batch.
+/// The steps for one instance. They must be sent in the same batch.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Task {
     pub key: Key,
@@ -17,14 +17,14 @@ pub struct Task {
 pub enum Step {
     Register(Arc<Listed>),
     SetStatus(Status),
-    /// Removes the override. The instance then has this status.
+    /// Removes the override and sets this status.
     RemoveStatus(Status),
     Renew(Arc<Listed>),
     Cancel,
 }
 
 impl Task {
-    /// Registers an instance as it is listed. `overridden_here` is the override that it already has in this cluster.
+    /// Registers an instance as listed. `local_override` is its current override in this cluster.
     pub fn register(key: Key, listed: &Arc<Listed>, overridden_here: Option<Status>) -> Self {
         let mut steps = Vec::new();
         let overridden = listed.overridden();
@@ -35,7 +35,7 @@ impl Task {
         steps.push(Step::Register(listed.clone()));
         if let Some(overridden) = overridden {
             steps.push(Step::SetStatus(overridden));
-            // An instance whose client reports DOWN or STARTING is shown like that, whatever its override.
+            // Register again: a client-reported DOWN or STARTING takes precedence over the override.
             if listed.status() != overridden {
                 steps.push(Step::Register(listed.clone()));
             }

@@ -14,10 +14,10 @@ use crate::eureka::{
 };
 use crate::http_client::{Answer, HttpClient, HttpClientError, Request, ServerUrl};
 
-/// Marks the batch as an import, which does not overwrite what clients write themselves.
+/// Marks the batch as an import, which never overwrites a client's own writes.
 const IMPORT: HeaderName = HeaderName::from_static("x-registry-import");
 
-/// Longer than a node waits until a write is committed.
+/// Longer than a node's commit timeout.
 const ANSWER_PATIENCE: Duration = Duration::from_secs(10);
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
 const LONGEST_PAUSE: Duration = Duration::from_secs(2);
@@ -25,64 +25,64 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(2);
 #[derive(Debug)]
 pub struct Writer {
     client: HttpClient,
-    /// URLs that end with `/eureka` or another path of Eureka's API.
+    /// URLs including the Eureka API path, such as `/eureka`.
     nodes: Vec<ServerUrl>,
     /// The index of the node that accepted the last batch.
     current: usize,
-    /// Most tasks in a batch. It is lowered when a node refuses a batch as too long.
+    /// Maximum tasks per batch. Reduced when a node rejects a batch as too large.
     most: usize,
-    /// Longest time for a batch, with all attempts.
+    /// Timeout for a batch, including retries.
     patience: Duration,
 }
 
-/// This cluster's answer to a task.
+/// The cluster's response to a task.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct TaskAnswer {
-    /// One for each step.
+    /// One HTTP status per step.
     pub statuses: Vec<u16>,
-    /// Why a step is refused, if the node says so.
+    /// Why a step was rejected, if the node gave a reason.
     pub reason: Option<String>,
 }
 
-/// Why nothing can be written. Each message is one line that says what to do.
+/// A failure to write to the cluster.
 #[derive(Debug, thiserror::Error)]
 pub enum WriteError {
-    #[error("no node accepts writes; the last error: {0}")]
+    #[error("no node accepts writes; last error: {0}")]
     Lost(#[source] Box<NodeError>),
     #[error(transparent)]
     Node(NodeError),
-    /// The instances that this cluster has already cannot be read.
-    #[error("the registry of this cluster cannot be read: {0}")]
+    /// The cluster's existing instances could not be read.
+    #[error("cannot read the target cluster's registry: {0}")]
     Unreadable(#[source] SourceError),
-    #[error("no node to write to is given")]
+    #[error("no target node specified")]
     NoNode,
 }
 
-/// Why a node does not accept a batch.
+/// Why a node did not accept a batch.
 #[derive(Debug, thiserror::Error)]
 pub enum NodeError {
     #[error(transparent)]
     Exchange(#[from] HttpClientError),
-    #[error("{0} answers {1}")]
+    #[error("{0} returned {1}")]
     Status(String, StatusCode),
     #[error(
-        "{0} answers 401; write http://USER:PASSWORD@HOST:PORT or give --token-file, or check what is there"
+        "{0} returned 401; check the credentials in the URL (http://USER:PASSWORD@HOST:PORT) or in --token-file"
     )]
     Unauthorized(String),
-    #[error("{0} answers 403: {1}")]
+    #[error("{0} returned 403: {1}")]
     Forbidden(String, String),
-    #[error("{0} accepts no replication; is it an rs-registry node?")]
+    #[error("{0} does not accept replication; check that it is an rs-registry node")]
     NotFound(String),
-    #[error("{0} cannot read the batch (400); is it older than this program?")]
+    #[error("{0} cannot parse the batch (400); it may be running an older version")]
     Unreadable(String),
-    #[error("{0} does not answer as to a batch: {1}")]
+    #[error("{0} returned an invalid batch response: {1}")]
     NoAnswer(String, DecodeError),
-    #[error("{url} answered {answers} of {items} items; is it an rs-registry node?")]
+    #[error("{url} returned {answers} results for {items} items; check that it is an rs-registry node")]
     Answers { url: String, items: usize, answers: usize },
 }
 
 impl NodeError {
-    /// Whether the same batch may be taken later, or by another node.
+    /// Whether the same batch may succeed later or on another node.
     fn is_passing(&self) -> bool {
         match self {
             NodeError::Exchange(error) => matches!(
@@ -104,7 +104,7 @@ impl NodeError {
 }
 
 impl Writer {
-    /// Writes to any of these nodes. `patience` is the longest time for one batch.
+    /// `timeout` bounds each batch, including retries across all nodes.
     pub fn new(client: HttpClient, nodes: Vec<ServerUrl>, patience: Duration) -> Self {
         Self { client, nodes, current: 0, most: MAX_OUTGOING_ITEMS, patience }
     }
@@ -114,10 +114,7 @@ impl Writer {
         Self { patience, ..self }
     }
 
-    /// Reads the registry of the first node that answers.
-    ///
-    /// # Errors
-    /// The error of the last node.
+    /// Reads the registry from the first node that responds.
     pub async fn read(&self) -> Result<Reading, WriteError> {
         let mut last = WriteError::NoNode;
         for node in &self.nodes {
@@ -129,10 +126,8 @@ impl Writer {
         Err(last)
     }
 
-    /// Writes the first of these tasks, as many as fit into a batch, and returns the answer to each.
-    ///
-    /// # Errors
-    /// [`WriteError`] if no node accepted them in time, or a node refuses them for good.
+    /// Writes as many leading tasks as fit in one batch, and returns a result for each. Fails on a timeout or
+    /// a non-retryable error.
     pub async fn write(&mut self, tasks: &[Task]) -> Result<Vec<TaskAnswer>, WriteError> {
         loop {
             let mut batch = OutgoingBatch::default();
@@ -143,7 +138,7 @@ impl Writer {
             let items = batch.len();
             match self.deliver(batch.finish().into(), items).await? {
                 Some(responses) => return Ok(by_task(&tasks[..fit], responses)),
-                // The node accepts only shorter bodies.
+                // The batch exceeds the node's body size limit.
                 None if fit > 1 => self.most = fit / 2,
                 None => {
                     let statuses = vec![StatusCode::PAYLOAD_TOO_LARGE.as_u16(); items];
@@ -153,7 +148,7 @@ impl Writer {
         }
     }
 
-    /// Returns the answers to all items from the first node that accepts them, or `None` if the batch is too long.
+    /// Returns the item responses from the first node that accepts the batch, or `None` if it is too large.
     async fn deliver(&mut self, body: Bytes, items: usize) -> Result<Option<Vec<ItemResponse>>, WriteError> {
         let deadline = Instant::now() + self.patience;
         let mut pause = FIRST_PAUSE;
@@ -194,7 +189,7 @@ impl Writer {
     }
 }
 
-/// Reads the answers to all items. `None` if the batch is too long for the node.
+/// Decodes a batch response. Returns `None` if the batch was too large for the node.
 fn responses(
     node: &ServerUrl,
     answer: &Answer,
@@ -206,8 +201,8 @@ fn responses(
         StatusCode::UNAUTHORIZED => return Err(NodeError::Unauthorized(node.to_string())),
         StatusCode::FORBIDDEN => {
             let told = String::from_utf8_lossy(&answer.body);
-            // An older node gives no reason.
-            let reason = if told.trim().is_empty() { "the user needs the role write" } else { told.trim() };
+            // Older nodes send no reason.
+            let reason = if told.trim().is_empty() { "the user needs the write role" } else { told.trim() };
             return Err(NodeError::Forbidden(node.to_string(), reason.to_owned()));
         }
         StatusCode::NOT_FOUND | StatusCode::METHOD_NOT_ALLOWED => {
@@ -249,8 +244,8 @@ mod tests {
 
     const PATIENCE: Duration = Duration::from_secs(10);
 
-    /// Starts a node whose answer depends on the number of batches before and of items in this one. It sends the latter
-    /// to the returned channel.
+    /// Starts a stub node whose status depends on the batch's sequence number and size. Each batch size is
+    /// sent to the returned channel.
     async fn node(status: fn(usize, usize) -> u16) -> (ServerUrl, mpsc::UnboundedReceiver<usize>) {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let url = format!("http://{}/eureka", listener.local_addr().expect("an address"));
@@ -273,7 +268,7 @@ mod tests {
                 let answers = vec!["{\"statusCode\":200}"; items].join(",");
                 let head = format!("HTTP/1.1 {} Some\r\nconnection: close\r\n\r\n", status(before, items));
                 let answer = format!("{head}{{\"responseList\":[{answers}]}}");
-                stream.write_all(answer.as_bytes()).await.expect("to answer");
+                stream.write_all(answer.as_bytes()).await.expect("write response");
             }
         });
         (url.parse().expect("a URL"), told)
@@ -302,22 +297,22 @@ mod tests {
         let gone = "http://127.0.0.1:1/eureka".parse().expect("a URL");
         let mut writer = writer(vec![gone, busy, free], PATIENCE);
         for _ in 0..2 {
-            assert_eq!(writer.write(&tasks(2)).await.expect("it is taken"), [answered(200), answered(200)]);
+            assert_eq!(writer.write(&tasks(2)).await.expect("batch accepted"), [answered(200), answered(200)]);
         }
         assert_eq!((told_free.recv().await, told_free.recv().await), (Some(2), Some(2)));
         assert_eq!(told_busy.recv().await, Some(2));
-        assert!(told_busy.try_recv().is_err(), "it was asked again");
+        assert!(told_busy.try_recv().is_err(), "the busy node was tried again");
     }
 
     #[tokio::test]
     async fn nodes_that_are_busy_are_asked_again() {
         let (url, _told) = node(|before, _| if before < 2 { 503 } else { 200 }).await;
         let mut writer = writer(vec![url.clone()], PATIENCE);
-        assert_eq!(writer.write(&tasks(1)).await.expect("it is taken"), [answered(200)]);
+        assert_eq!(writer.write(&tasks(1)).await.expect("batch accepted"), [answered(200)]);
 
         let (url, _told) = node(|_, _| 503).await;
         let mut writer = self::writer(vec![url], FIRST_PAUSE);
-        let error = writer.write(&tasks(1)).await.expect_err("nobody takes it");
+        let error = writer.write(&tasks(1)).await.expect_err("no node accepts the batch");
         assert!(matches!(error, WriteError::Lost(_)), "{error:?}");
     }
 
@@ -325,14 +320,14 @@ mod tests {
     async fn a_batch_is_as_short_as_a_node_wants_it() {
         let (url, mut told) = node(|_, items| if items > 3 { 413 } else { 200 }).await;
         let mut writer = writer(vec![url], PATIENCE);
-        assert_eq!(writer.write(&tasks(10)).await.expect("it is taken").len(), 2);
+        assert_eq!(writer.write(&tasks(10)).await.expect("batch accepted").len(), 2);
         assert_eq!((told.recv().await, told.recv().await, told.recv().await), (Some(10), Some(5), Some(2)));
-        assert_eq!(writer.write(&tasks(10)).await.expect("it is taken").len(), 2);
-        assert_eq!(told.recv().await, Some(2), "it is remembered");
+        assert_eq!(writer.write(&tasks(10)).await.expect("batch accepted").len(), 2);
+        assert_eq!(told.recv().await, Some(2), "the reduced batch size persists");
         assert_eq!(writer.write(&[]).await.expect("nothing").len(), 0);
 
         let (url, _told) = node(|_, _| 413).await;
         let mut writer = self::writer(vec![url], PATIENCE);
-        assert_eq!(writer.write(&tasks(2)).await.expect("an answer"), [answered(413)]);
+        assert_eq!(writer.write(&tasks(2)).await.expect("a response"), [answered(413)]);
     }
 }

@@ -1,4 +1,4 @@
-//! Describes the callers that a drain waits for, and says what somebody can do about them.
+//! Describes the callers that a drain is waiting for, and suggests what the operator can do.
 
 use std::time::Duration;
 
@@ -11,10 +11,10 @@ use crate::raft::{NodeId, USUAL_INTERVAL};
 use crate::readers::ReaderInfo;
 use crate::runtime::millis;
 
-/// A caller may be so late, and as much again as an eighth of its interval, before something seems to be wrong with it.
+/// A caller counts as overdue once it is late by this much plus an eighth of its poll interval.
 const USUAL_DELAY: Duration = Duration::from_secs(1);
 
-/// Adds the callers to a line of the answer. `is_over` says whether the drain has given up.
+/// Adds the pending callers to a progress line.
 pub fn add(line: &mut Value, behind: &Behind, is_over: bool, now: Instant) {
     line["behind"] =
         behind.readers.iter().take(NAMED).map(|(node, reader)| caller(*node, reader, now)).collect();
@@ -41,7 +41,7 @@ fn silence(reader: &ReaderInfo, now: Instant) -> Duration {
     now.saturating_duration_since(reader.last)
 }
 
-/// A sentence for the person who waits: about the caller that most likely has a fault, or else how long to wait.
+/// Returns a hint about the caller most likely to be faulty, or otherwise how long to wait.
 fn advice(behind: &Behind, is_over: bool, now: Instant) -> String {
     let interval = |reader: &ReaderInfo| reader.interval.unwrap_or(USUAL_INTERVAL);
     let readers = || behind.readers.iter().map(|(_, reader)| reader);
@@ -51,13 +51,13 @@ fn advice(behind: &Behind, is_over: bool, now: Instant) -> String {
     if let Some(reader) = readers().find(|reader| reader.is_connected) {
         let name = reader.name();
         return format!(
-            "{name} is connected, but has not accepted the change: look into its log, or restart it."
+            "{name} is connected but has not accepted the change: check its log, or restart it."
         );
     }
     if let Some(reader) = readers().filter(is_late).max_by_key(|reader| silence(reader, now)) {
         let left = (2 * interval(reader)).saturating_sub(silence(reader, now));
         return format!(
-            "{} should have read again by now: if it hangs, restart it; if it has ended, it counts for {} more.",
+            "{} is overdue for its next fetch: restart it if it hangs. If it has exited, it expires in {}.",
             reader.name(),
             seconds(left)
         );
@@ -65,16 +65,16 @@ fn advice(behind: &Behind, is_over: bool, now: Instant) -> String {
     let longest = readers().map(interval).max();
     match (longest, behind.due(now).filter(|due| *due > now)) {
         (Some(longest), _) if is_over => format!(
-            "Drain again with a timeout of more than {}: so long they pause between two reads.",
+            "Drain again with a timeout of more than {}, the callers' fetch interval.",
             seconds(longest)
         ),
         (_, Some(due)) if is_over => format!("Drain again in {}.", seconds(due - now)),
-        (_, Some(due)) => format!("All of them will have read again in {}.", seconds(due - now)),
-        (_, None) => "They are about to read again.".to_owned(),
+        (_, Some(due)) => format!("All callers should fetch again within {}.", seconds(due - now)),
+        (_, None) => "The callers are about to fetch again.".to_owned(),
     }
 }
 
-/// In whole seconds, rounded up.
+/// Formats whole seconds, rounded up.
 fn seconds(time: Duration) -> String {
     format!("{} s", time.as_millis().div_ceil(1000))
 }
@@ -105,19 +105,19 @@ mod tests {
             Behind { readers: vec![(1, reader)], ..Behind::default() }
         };
         let of = |behind: &Behind, is_over| advice(behind, is_over, now);
-        assert_eq!(of(&behind(12, false), false), "All of them will have read again in 18 s.");
-        assert_eq!(of(&behind(31, false), false), "They are about to read again.");
+        assert_eq!(of(&behind(12, false), false), "All callers should fetch again within 18 s.");
+        assert_eq!(of(&behind(31, false), false), "The callers are about to fetch again.");
         assert_eq!(
             of(&behind(12, false), true),
-            "Drain again with a timeout of more than 30 s: so long they pause between two reads."
+            "Drain again with a timeout of more than 30 s, the callers' fetch interval."
         );
         assert_eq!(
             of(&behind(40, false), false),
-            "10.0.0.9 (Java/17) should have read again by now: if it hangs, restart it; if it has ended, it counts for 20 s more."
+            "10.0.0.9 (Java/17) is overdue for its next fetch: restart it if it hangs. If it has exited, it expires in 20 s."
         );
-        assert!(of(&behind(0, true), false).contains("is connected, but has not accepted the change"));
+        assert!(of(&behind(0, true), false).contains("is connected but has not accepted the change"));
         let restarted = Behind { nodes: vec![(2, 7 * SECOND)], ..Behind::default() };
-        assert_eq!(of(&restarted, false), "All of them will have read again in 7 s.");
+        assert_eq!(of(&restarted, false), "All callers should fetch again within 7 s.");
         assert_eq!(of(&restarted, true), "Drain again in 7 s.");
 
         let mut line = json!({});

@@ -1,4 +1,4 @@
-//! Decides which clients may still call a drained instance, by what each was sent of the registry.
+//! Determines which clients may still call a drained instance, based on the log index delivered to each.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -13,20 +13,20 @@ use crate::registry::Key;
 #[derive(Debug)]
 pub struct Callers {
     drained: BTreeSet<Key>,
-    /// The readers that are the drained processes themselves; `None` before [`Callers::find_themselves`].
+    /// The readers that are the drained instances; `None` until [`DrainCallers::identify_drained_readers`].
     themselves: Option<BTreeSet<ReaderId>>,
-    /// When the readers of a node that did not answer have read from another one.
+    /// For each unresponsive node, the time by which its readers will have failed over.
     moved_at: BTreeMap<NodeId, Instant>,
 }
 
-/// The callers that may not know yet.
+/// The callers that may not have seen the drain yet.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Behind {
-    /// Each with the node that it reads from.
+    /// Each reader with the node that it reads from.
     pub readers: Vec<(NodeId, ReaderInfo)>,
-    /// Further readers, which the nodes only counted.
+    /// Additional readers that the nodes counted but did not list.
     pub unlisted: usize,
-    /// The nodes that do not say who reads from them, and the time in which their readers read again.
+    /// Nodes whose readers are unknown, with the time left until those readers have fetched again.
     pub nodes: Vec<(NodeId, Duration)>,
 }
 
@@ -35,7 +35,7 @@ impl Behind {
         self.readers.is_empty() && self.unlisted == 0 && self.nodes.is_empty()
     }
 
-    /// When the last of them is due to read again; `None` if that is not known.
+    /// When the last pending caller is expected to fetch again, if known.
     pub fn due(&self, now: Instant) -> Option<Instant> {
         let of_readers = self.readers.iter().filter(|(_, reader)| !reader.is_connected);
         let of_readers = of_readers.filter_map(|(_, reader)| Some(reader.last + reader.interval?));
@@ -49,17 +49,17 @@ impl Callers {
         Self { drained, themselves: None, moved_at: BTreeMap::new() }
     }
 
-    /// Finds out who is behind, by the readers that the nodes know now.
+    /// Computes the pending callers from the readers that the nodes currently report.
     pub fn look(&mut self, found: ClusterReaders, now: Instant) -> Behind {
         let ClusterReaders { behind, total, unanswered, older, restarted } = found;
         let unlisted = total.saturating_sub(behind.len());
         for (node, interval) in unanswered {
             let interval = interval.unwrap_or(USUAL_INTERVAL);
-            // The readers of an older program stay there.
+            // Readers of a node that runs an older version do not fail over.
             let failover = if older.contains(&node) { Duration::ZERO } else { FAILOVER_TIME };
             self.moved_at.entry(node).or_insert(now + interval + failover);
         }
-        // This also holds for a node that answers again.
+        // The deadline still applies if the node becomes responsive again.
         let mut read_again = self.moved_at.clone();
         for (node, left) in restarted {
             let at = now + left;
@@ -78,8 +78,8 @@ impl Callers {
         self.themselves.is_some()
     }
 
-    /// Finds the drained processes among all readers that may call them, also those that know already. A reader is one if
-    /// it is the only one at its address, and only drained instances have that address.
+    /// Identifies the drained instances among all potential callers, including up-to-date ones. A reader
+    /// qualifies if it is the only reader at its address and every instance at that address is being drained.
     pub fn find_themselves(&mut self, readers: &[(NodeId, ReaderInfo)]) {
         let is_alone = |reader: &ReaderInfo| {
             readers.iter().all(|(_, other)| other.reader == reader.reader || other.address != reader.address)
@@ -87,7 +87,7 @@ impl Callers {
         let is_drained = |reader: &ReaderInfo| {
             !reader.instances.is_empty() && reader.instances.iter().all(|key| self.drained.contains(key))
         };
-        // Anybody on this machine has a loopback address.
+        // A loopback address identifies nothing: every local process shares it.
         let themselves = readers
             .iter()
             .map(|(_, reader)| reader)
@@ -129,7 +129,7 @@ mod tests {
         ClusterReaders { behind: behind.to_vec(), total: behind.len(), ..ClusterReaders::default() }
     }
 
-    /// The callers of an instance, of which some are behind.
+    /// Builds the callers of a drained instance from all of its readers.
     fn callers(drained: &Key, all: &[(NodeId, ReaderInfo)]) -> Callers {
         let mut callers = Callers::new([drained.clone()]);
         callers.find_themselves(all);
@@ -152,7 +152,7 @@ mod tests {
         assert_eq!(ids(&callers.look(found(&[itself.clone(), other]), Instant::now())), [2]);
         assert!(callers.look(found(std::slice::from_ref(&itself)), Instant::now()).is_empty());
 
-        // Two processes share the address of the drained one, or all of them do.
+        // The address is ambiguous: shared with another reader, loopback, or shared with another instance.
         let neighbour = reader(4, "10.0.0.1", std::slice::from_ref(&drained));
         let local = reader(5, "127.0.0.1", std::slice::from_ref(&drained));
         let both = reader(6, "10.0.0.1", &[drained.clone(), caller]);
@@ -160,7 +160,7 @@ mod tests {
             let wanted: Vec<u64> = all.iter().map(|(_, reader)| reader.reader.to_u64()).collect();
             assert_eq!(ids(&self::callers(&drained, &all).look(found(&all), Instant::now())), wanted);
         }
-        // The neighbour knows already.
+        // The other reader at that address is already up to date.
         let mut callers = self::callers(&drained, &[itself.clone(), neighbour]);
         assert_eq!(ids(&callers.look(found(&[itself]), Instant::now())), [1]);
     }
@@ -174,12 +174,12 @@ mod tests {
         let nodes = |behind: Behind| behind.nodes.into_iter().map(|(node, _)| node).collect::<Vec<_>>();
         assert_eq!(nodes(callers.look(silent.clone(), begin)), [2, 3]);
         let later = begin + INTERVAL + FAILOVER_TIME;
-        // It counts from the first time that the node did not answer, and also if it answers again.
+        // The deadline runs from the node's first failure, and holds even if the node recovers.
         assert_eq!(nodes(callers.look(silent.clone(), later - Duration::from_millis(1))), [2, 3]);
         assert_eq!(nodes(callers.look(found(&[]), later)), [3]);
         assert!(callers.look(silent, begin + USUAL_INTERVAL + FAILOVER_TIME).is_empty());
 
-        // A node that was restarted does not know its readers until they read again.
+        // A restarted node does not know its readers until they fetch again.
         let found = ClusterReaders { restarted: vec![(2, INTERVAL)], ..ClusterReaders::default() };
         let mut callers = Callers::new([key_of("ORDERS", "o-1")]);
         assert_eq!(callers.look(found, begin).nodes, [(2, INTERVAL)]);

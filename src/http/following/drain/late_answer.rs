@@ -1,5 +1,5 @@
-//! The answer to a request that lasts. Proxies end one without a byte for some time, so it begins before its end is known, and gets
-//! a space now and then. JSON may begin with spaces.
+//! Keeps slow responses alive through proxies with idle timeouts. The response starts before its outcome is
+//! known and sends a space periodically, which is valid leading whitespace in JSON.
 
 use std::pin::Pin;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use tokio::time::timeout;
 
 use crate::http::answer::{Answer, HeldFor, text};
 
-/// The usual proxies wait for 30 s and longer.
+/// Common proxies have an idle timeout of at least 30 s.
 const FIRST_BYTE: Duration = Duration::from_secs(25);
 const NEXT_BYTE: Duration = Duration::from_secs(10);
 
@@ -20,12 +20,12 @@ type Ending = Pin<Box<dyn Future<Output = Answer> + Send>>;
 
 enum Step {
     Waits(Ending),
-    /// The end was no success, which a status can no longer say. Clients notice that the answer breaks off.
+    /// The status line is already sent, so a failure is signaled by aborting the body.
     Fails,
     Over,
 }
 
-/// The answer, if it comes soon, and else one that ends with its body.
+/// Returns the response as is if it is ready in time. Otherwise, starts a padded 200 that ends with its body.
 pub async fn begun_in_time(ending: impl Future<Output = Answer> + Send + 'static) -> Answer {
     let mut ending: Ending = Box::pin(ending);
     if let Ok(answer) = timeout(FIRST_BYTE, &mut ending).await {
@@ -40,7 +40,7 @@ pub async fn begun_in_time(ending: impl Future<Output = Answer> + Send + 'static
 async fn next(step: Step) -> Option<(Result<Bytes, &'static str>, Step)> {
     let mut ending = match step {
         Step::Waits(ending) => ending,
-        Step::Fails => return Some((Err("what was waited for has failed"), Step::Over)),
+        Step::Fails => return Some((Err("operation failed after the response started"), Step::Over)),
         Step::Over => return None,
     };
     let Ok(answer) = timeout(NEXT_BYTE, &mut ending).await else {
@@ -71,7 +71,7 @@ mod tests {
     async fn a_late_answer_has_begun_and_says_by_its_end_whether_it_is_good() {
         assert_eq!(answer(StatusCode::GATEWAY_TIMEOUT, 20).await.status(), StatusCode::GATEWAY_TIMEOUT);
         let good = answer(StatusCode::OK, 65).await;
-        let body = good.into_body().collect().await.expect("a whole answer").to_bytes();
+        let body = good.into_body().collect().await.expect("complete body").to_bytes();
         assert!(body.starts_with(b"   {"), "{body:?}");
         assert_eq!(serde_json::from_slice::<Value>(&body).expect("JSON"), json!({"state": "over"}));
 
@@ -80,11 +80,11 @@ mod tests {
         let mut body = late.into_body();
         let mut received = Vec::new();
         let broken = loop {
-            match body.frame().await.expect("it does not end well") {
+            match body.frame().await.expect("body should end with an error") {
                 Ok(frame) => received.extend(frame.into_data().unwrap_or_default()),
                 Err(error) => break error,
             }
         };
-        assert!(serde_json::from_slice::<Value>(&received).is_ok(), "{broken}: it has everything");
+        assert!(serde_json::from_slice::<Value>(&received).is_ok(), "{broken}: JSON should be complete");
     }
 }

@@ -1,4 +1,5 @@
-//! A drain under way: instances go out of service, their callers learn of it, and the caches inside the callers run out.
+//! Runs a drain: takes instances out of service, waits for callers to see that, then waits for their caches
+//! to expire.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,32 +18,32 @@ use crate::propose::ProposeError;
 use crate::readers::ReaderQuery;
 use crate::registry::{Key, LaneApp, Origin, Outcome, Registry, Status};
 
-/// Callers that were sent the change still have to read it.
+/// Callers need time to process a change after it is delivered.
 const SHORTEST_SETTLE: Duration = Duration::from_millis(300);
-/// The pause between two looks at the callers grows from the first to the second of these.
+/// The interval between checks of the callers grows from the initial to the maximum value.
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
 const LAST_PAUSE: Duration = Duration::from_secs(1);
-/// The pause when the last caller is about to read.
+/// Poll interval when the last caller is about to fetch.
 const SHORTEST_PAUSE: Duration = Duration::from_millis(20);
-/// How often a settling drain checks whether it is still wanted.
+/// How often a settling drain checks whether it was interrupted.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
-/// So many instances share a log entry.
+/// Maximum number of instances per log entry.
 const WRITTEN_AT_ONCE: usize = 500;
-/// The end of a drain is written again if the leader was just lost.
+/// `FinishDrain` is retried in case the leader has just failed.
 const FINISH_ATTEMPTS: usize = 3;
 
-/// How long a drain waits.
+/// How long a drain waits in each phase.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Patience {
-    /// For the callers to read the change.
+    /// Maximum wait for callers to fetch the change.
     pub timeout: Duration,
-    /// After that, for caches inside the callers.
+    /// Additional wait for client-side caches to expire.
     pub settle: Duration,
-    /// For the clients of Eureka peers and other sites. `None` means their worst case.
+    /// Wait for clients of Eureka peers and other sites. `None` assumes their worst case.
     pub peer_wait: Option<Duration>,
 }
 
-/// The step that a drain is at, or how it ended.
+/// The current phase or the outcome of a drain.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Progress {
     Waiting(Behind),
@@ -52,34 +53,34 @@ pub enum Progress {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum End {
-    /// All callers know, and the caches inside them have run out.
+    /// All callers have seen the change, and their caches have expired.
     Drained,
     TimedOut(Behind),
-    /// Somebody has put this instance back into service.
+    /// This instance was returned to service during the drain.
     BackInService(Key),
-    /// The node stops, so that another one has to go on.
+    /// The node is shutting down; the client must retry on another node.
     NodeStops,
 }
 
-/// If it is dropped before its end, because the client has gone, it ends too: the instances stay out of service until their
-/// clients register again.
+/// A drain in progress. Dropping it early, as on a client disconnect, still finishes it: the instances stay
+/// out of service until they re-register.
 pub struct Drain {
     state: Arc<AppState>,
     requester: Requester,
     keys: Vec<Key>,
-    /// The instances that were to be drained and are not registered.
+    /// Requested instances that are not registered.
     pub missing: Vec<Key>,
     patience: Patience,
     callers: Callers,
     /// `None` if none of the instances is replicated to a peer.
     pub peer_wait: Option<PeerWait>,
-    /// The log index that the callers have to be sent.
+    /// The log index that must be delivered to every caller.
     pub index: u64,
     pub begin: Instant,
     phase: Phase,
-    /// When the last caller is due to read again, as far as that is known.
+    /// When the last caller is expected to fetch again, if known.
     due: Option<Instant>,
-    /// Whether the next registration of each instance ends its override, known once the drain is over.
+    /// Whether re-registering clears the override of every instance. Set when the drain ends.
     pub ends_with_registration: Option<bool>,
     _place: OwnedSemaphorePermit,
 }
@@ -96,8 +97,8 @@ impl Drain {
     /// Takes the instances out of service.
     ///
     /// # Errors
-    /// [`HttpError`] if the requester may not change all of them, if too many drains are under way, or if the change is not known to
-    /// be written.
+    /// Fails if the requester lacks permission for any instance, if too many drains are in progress, or if
+    /// the write is not confirmed.
     pub async fn begin(
         state: &Arc<AppState>,
         requester: &Requester,
@@ -155,7 +156,7 @@ impl Drain {
             }
         }
         self.keys = there;
-        // If they were out of service before, readers have nothing to learn from this entry.
+        // If the instances were already out of service, this entry changes nothing that readers see.
         self.index = self.index.min(self.state.state_machine.view().index());
         Ok(())
     }
@@ -164,7 +165,7 @@ impl Drain {
         self.keys.is_empty()
     }
 
-    /// Waits a moment, and returns what the drain waits for then. `None` after its end.
+    /// Waits for one poll interval and returns the progress, or `None` once the drain has ended.
     pub async fn next(&mut self) -> Option<Progress> {
         let progress = match self.phase {
             Phase::Over => return None,
@@ -186,7 +187,7 @@ impl Drain {
             }
         };
         if let Progress::Ended(_) = progress {
-            // Not before this is written: the next process with the same id may register right after the answer.
+            // Commit this before responding: a replacement with the same ID may register right afterward.
             self.ends_with_registration = Some(finish(&self.state, &self.requester, &self.keys).await);
             self.phase = Phase::Over;
         }
@@ -244,13 +245,13 @@ impl Drop for Drain {
         {
             let (state, requester, keys) =
                 (self.state.clone(), std::mem::take(&mut self.requester), std::mem::take(&mut self.keys));
-            // A task of its own, because the request's has ended. The timeouts of writes end it.
+            // The request's task is ending, so spawn a new one. The write timeouts bound its lifetime.
             runtime.spawn(async move { finish(&state, &requester, &keys).await });
         }
     }
 }
 
-/// The pause before the next look at the callers. It grows, but is short once the last of them is due to read.
+/// The delay before the next check. It grows over time, but shrinks when the last caller is due to fetch.
 fn pause(waited: Duration, due: Option<Instant>, now: Instant) -> Duration {
     let growing = (waited / 8).clamp(FIRST_PAUSE, LAST_PAUSE);
     let from_due = due.map(|due| match now.checked_duration_since(due) {
@@ -260,8 +261,8 @@ fn pause(waited: Duration, due: Option<Instant>, now: Instant) -> Duration {
     from_due.map_or(growing, |from_due| growing.min(from_due.max(SHORTEST_PAUSE)))
 }
 
-/// Has the next registration of each instance end its override: it may be that of the next process with the same id. Returns
-/// whether it will.
+/// Marks each override to be cleared by the next registration, which may come from a replacement with the
+/// same ID. Returns whether all overrides were marked.
 async fn finish(state: &AppState, requester: &Requester, keys: &[Key]) -> bool {
     let requester = &requester.without_connection();
     let mut all = true;
@@ -276,10 +277,10 @@ async fn finish(state: &AppState, requester: &Requester, keys: &[Key]) -> bool {
 async fn write_finish(state: &AppState, requester: &Requester, commands: &[Command]) -> bool {
     for _ in 0..FINISH_ATTEMPTS {
         match state.write_together(requester, commands).await {
-            // An operator may keep the next process out of service too.
+            // A conflict means that an operator override keeps the replacement out of service too.
             Ok(written) => return !written.outcomes.contains(&Outcome::Conflict(None)),
             Err(error @ (ProposeError::TooNew | ProposeError::Stopped)) => {
-                tracing::debug!(%error, "a drained instance stays out of service until its override is removed");
+                tracing::debug!(%error, "cannot finish drain; instances stay out of service until the override is removed");
                 return false;
             }
             Err(_) => sleep(FIRST_PAUSE).await,
@@ -287,7 +288,7 @@ async fn write_finish(state: &AppState, requester: &Requester, commands: &[Comma
     }
     tracing::warn!(
         instances = commands.len(),
-        "the end of a drain could not be written: these instances stay out of service until their override is removed"
+        "failed to finish drain; instances stay out of service until their override is removed"
     );
     false
 }
@@ -302,8 +303,8 @@ mod tests {
 
     const MS: Duration = Duration::from_millis(1);
 
-    /// The time from a change until a drain has seen that all clients have read it. Each fetches every two seconds, for the first
-    /// time after so many milliseconds.
+    /// Simulates the time from a change until a drain sees that all clients have read it. Each client is
+    /// `(agent, has_cookie, first fetch in ms)` and fetches every two seconds.
     fn time_to_learn(clients: &[(&'static str, bool, u32)], change: Duration) -> Duration {
         let readers = Readers::new(|| Arc::new(View::default()), false);
         let start = Instant::now() + 1000 * MS;
@@ -311,7 +312,7 @@ mod tests {
             let (agent, has_cookie, first) = (*agent, *has_cookie, *first);
             let cookie = has_cookie.then(|| ReaderId::from_u64(first.into()));
             let who = Requester { address: Ipv4Addr::LOCALHOST.into(), agent, cookie };
-            // An answer takes a moment.
+            // Each response adds 3 ms.
             (0..20).map(move |round| ((first + 2003 * round) * MS, who))
         };
         let mut fetches: Vec<(Duration, Requester<'_>)> = clients.iter().flat_map(fetches).collect();

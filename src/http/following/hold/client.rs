@@ -1,4 +1,4 @@
-//! The state that a client already has when it asks for the delta: the log index up to which it was sent everything.
+//! Infers the log index that a long-polling client has already received.
 
 use crate::http::tag::tagged_index;
 use std::sync::Arc;
@@ -10,41 +10,41 @@ use axum::http::{HeaderMap, HeaderName, header};
 use crate::http::following::reader_cookie::ReaderCookie;
 use crate::http::routing::Target;
 
-/// Sent by proxies, which may use one connection for several clients.
+/// Headers that indicate a proxy, which may share one connection among several clients.
 const SENT_BY_PROXIES: [HeaderName; 3] =
     [header::VIA, header::FORWARDED, HeaderName::from_static("x-forwarded-for")];
 
-/// The log index of the last answer that was sent on a connection; 0 if none was.
+/// The log index of the last response on a connection, or 0 if there was none.
 #[derive(Debug, Clone, Default)]
 pub struct LastSent(Arc<AtomicU64>);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Client {
-    /// It was sent everything up to this log index.
+    /// The client has received everything up to this log index.
     Has(u64),
-    /// It has read here before, but it is not known what it was sent.
+    /// The client has read from this node before, but its index is unknown.
     Returning,
     Unknown,
 }
 
-/// The change that a held request waits for.
+/// What a long poll waits for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Awaited {
     /// A change after this log index.
     ChangeAfter(u64),
-    /// Nothing: the client is answered at once.
+    /// Respond immediately.
     Nothing,
 }
 
 impl Client {
-    /// `is_known` says whether this node has answered a reader with its cookie, or else with its address, lately. A cookie of
-    /// another cluster says nothing.
+    /// `is_recent_reader` is whether this node recently served a reader with the same cookie or, without a
+    /// cookie, the same address. Cookies from another cluster are ignored.
     pub fn new(headers: &HeaderMap, connection: &LastSent, is_known: bool, cluster: u32) -> Self {
         if let Some(index) = tagged_index(headers, &header::IF_NONE_MATCH) {
             return Self::Has(index);
         }
         if let Some(ReaderCookie { version, .. }) = ReaderCookie::sent(headers) {
-            // One that comes from another node may have tried that first, and have little time left.
+            // A client that fails over from another node may have little of its timeout left.
             let is_held = is_known && version.may_be_of(cluster);
             return if is_held { Self::Has(version.index) } else { Self::Unknown };
         }
@@ -57,8 +57,8 @@ impl Client {
         }
     }
 
-    /// `quiet` is the time since the `newest` change. A client pauses between two fetches for about as long as it lets
-    /// itself be held. A change in that pause would otherwise reach it only after the next one.
+    /// `quiet` is the time since the `newest` change. Clients sleep between fetches for about as long as
+    /// their hold time, so a recent change may have been missed and must be returned immediately.
     pub fn awaits(self, newest: u64, quiet: Duration, longest: Duration) -> Awaited {
         match self {
             Self::Has(index) => Awaited::ChangeAfter(index),
@@ -74,7 +74,7 @@ impl LastSent {
         Some(self.0.load(Ordering::Relaxed)).filter(|index| *index > 0)
     }
 
-    /// Notes the answer to a request, if it has all that the client reads.
+    /// Records the response's index if it covers everything that the client reads.
     pub fn note(&self, target: &Target, answer: &HeaderMap) {
         if let Some(index) = tagged_index(answer, &header::ETAG).filter(|_| target.reads_all()) {
             self.0.store(index, Ordering::Relaxed);
@@ -112,12 +112,12 @@ mod tests {
             (&[cookie], &used, true, Client::Has(6)),
             (&[cookie], &used, false, Client::Unknown),
             (&[("if-none-match", "W/\"5-json\", W/\"9-xml-gzip\"")], &new, false, Client::Has(9)),
-            // The cookie is from a cluster that had this address earlier.
+            // The cookie is from a previous cluster at this address.
             (&[("cookie", "rs-registry=abc.6.a0")], &used, true, Client::Unknown),
             (&[("if-none-match", "*")], &new, false, Client::Unknown),
             (&[("if-none-match", "\"5-json\"")], &new, false, Client::Unknown),
             (&[("if-none-match", "W/\"5\"")], &used, false, Client::Has(7)),
-            // A proxy may use the connection for somebody else.
+            // A proxy may reuse the connection for another client.
             (&[("via", "1.1 proxy")], &used, false, Client::Returning),
             (&[proxied], &used, false, Client::Returning),
             (&[proxied], &new, false, Client::Unknown),
@@ -142,7 +142,7 @@ mod tests {
         connection.note(&Target::new(&Method::GET, "/eureka/hold-1s/apps/delta"), &tag);
         assert_eq!(connection.index(), Some(7));
         connection.note(&Target::new(&Method::GET, "/eureka/apps/delta"), &headers(&[]));
-        assert_eq!(connection.index(), Some(7), "an error has no tag");
+        assert_eq!(connection.index(), Some(7), "error responses have no ETag");
     }
 
     #[test]
@@ -151,7 +151,7 @@ mod tests {
         for (client, quiet, awaited) in [
             (Client::Has(5), short, Awaited::ChangeAfter(5)),
             (Client::Returning, long, Awaited::ChangeAfter(7)),
-            // The change may have been in its pause.
+            // The change may have happened between two fetches.
             (Client::Returning, short, Awaited::Nothing),
             (Client::Unknown, long, Awaited::Nothing),
         ] {

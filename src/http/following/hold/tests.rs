@@ -30,7 +30,7 @@ fn only_reads_of_the_delta_are_held() {
     }
 }
 
-/// The requests that are held, and the index of the last change.
+/// Long poll state, and the index of the latest change.
 struct Held {
     requests: HeldRequests,
     changes: Arc<ChangeFeed>,
@@ -58,7 +58,7 @@ impl Held {
         (waiting.until(is_news, HOLD, Some(self.closing.notified())).await, begin.elapsed())
     }
 
-    /// Runs `act` after half of a hold.
+    /// Runs `act` halfway through the hold time, then never resolves.
     async fn midway(&self, act: impl FnOnce()) -> (End, Duration) {
         tokio::time::sleep(HOLD / 2).await;
         act();
@@ -80,7 +80,7 @@ async fn a_hold_ends_with_a_change_or_with_its_time() {
         never = held.midway(change) => never,
     };
     assert_eq!(changed, (End::Change, HOLD / 2));
-    // Woken for a change that it has already.
+    // Woken by a change that the client already has.
     let woken = tokio::select! {
         ended = held.hold(8) => ended,
         never = held.midway(|| held.changes.wake_all()) => never,
@@ -107,8 +107,8 @@ async fn beyond_the_limit_requests_are_answered_at_once() {
     let (mut one, mut two) = (pin!(held.hold(7)), pin!(held.hold(7)));
     tokio::select! {
         biased;
-        _ = &mut one => panic!("it is held"),
-        _ = &mut two => panic!("it is held"),
+        _ = &mut one => panic!("request should still be waiting"),
+        _ = &mut two => panic!("request should still be waiting"),
         third = held.hold(7) => assert_eq!(third, (End::Refused, Duration::ZERO)),
     }
     assert_eq!(held.count.get(), 2);

@@ -1,4 +1,4 @@
-//! Reads what a watcher asks for, and finds out whether it can go on from its position.
+//! Parses watch requests and decides whether a watcher can resume from its position.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,57 +17,53 @@ use crate::input::parse_duration;
 use crate::standing::Standing;
 
 const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
-/// How long a node that is behind may take to arrive at a watcher's position.
+/// How long a lagging node may take to reach a watcher's position.
 pub const ARRIVAL: Duration = Duration::from_secs(1);
 const USUAL_WAIT: Duration = Duration::from_secs(50);
 const LONGEST_WAIT: Duration = Duration::from_secs(600);
 
-/// What a watcher asks for.
 pub struct Request {
     pub filter: Filter,
     pub start: Start,
-    /// How long a long poll may take.
+    /// Long poll timeout.
     pub wait: Duration,
-    /// `None` if everybody may watch.
+    /// `None` if authentication is disabled.
     pub rights: Option<Rights>,
-    /// `None` for the commands of this program, which call no instance.
+    /// `None` for the rs-registry CLI, which never calls instances.
     who: Option<ReaderIdentity>,
 }
 
-/// Where a watcher begins.
+/// Where a watch starts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Start {
-    /// With the whole state: it has nothing yet.
+    /// The watcher has no state and needs a snapshot.
     Empty,
     At(Position),
-    /// With a reset: it has a state, but its position says nothing here.
+    /// The watcher has state, but its position is not valid here, so it needs a reset.
     Unknown,
 }
 
-/// Whether this node has a watcher's position, which may be of another node.
+/// Whether this node has reached a watcher's position, which may come from another node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Arrival {
     Here,
-    /// This node is behind, and others have it.
+    /// This node is lagging; another node can serve the position.
     Elsewhere,
-    /// The cluster never had it, or this node may have the newest state that is left.
+    /// The cluster never had the position, or this node may hold the newest surviving state.
     Nowhere,
 }
 
 impl Start {
-    /// Where a watcher goes on at a cluster with this mark.
+    /// Resolves a client-supplied position against this cluster's mark.
     fn after(marked: MarkedPosition, cluster: u32) -> Self {
-        // A client gets the position 0 before it has a complete state.
+        // Position 0 is sent to clients whose snapshot is incomplete.
         let is_useful = marked.may_be_of(cluster) && marked.position.index() > 0;
         if is_useful { Self::At(marked.position) } else { Self::Unknown }
     }
 }
 
 impl Request {
-    /// `cluster` is the mark of this cluster.
-    ///
-    /// # Errors
-    /// A text for the person who wrote the request.
+    /// `cluster` is this cluster's mark. The error is a user-facing message.
     pub fn parse(head: &Parts, cluster: u32) -> Result<Self, String> {
         let (mut filter, mut start, mut wait) = (Filter::default(), Start::Empty, USUAL_WAIT);
         for (name, value) in Parameters::new(head.uri.query()).pairs() {
@@ -80,13 +76,13 @@ impl Request {
                 "wait" => {
                     wait = parse_duration(value.trim()).map_err(|error| format!("wait {value:?} {error}"))?;
                     if wait > LONGEST_WAIT {
-                        return Err(format!("wait {value:?} is too long; at most 10m is possible"));
+                        return Err(format!("wait {value:?} is too long; use at most 10m"));
                     }
                 }
                 name => filter.add(name, &value).map_err(|error| error.to_string())?,
             }
         }
-        // A browser that comes back sends the old address again, with the position of its first request.
+        // The header takes precedence: a reconnecting browser reuses the URL with its original position.
         if let Some(id) = head.headers.get(LAST_EVENT_ID).filter(|id| !id.is_empty()) {
             let position = id.to_str().ok().and_then(|id| id.parse().ok());
             start = position.map_or(Start::Unknown, |position| Start::after(position, cluster));
@@ -95,16 +91,16 @@ impl Request {
         Ok(Self { filter, start, wait, rights, who: head.extensions.get().cloned() })
     }
 
-    /// Whether the watcher may still see what it asked for.
+    /// Whether the watcher's permissions are still valid.
     pub fn is_allowed(&self) -> bool {
         self.rights.as_ref().is_none_or(Rights::hold)
     }
 
-    /// Waits for changes, and counts the watcher among the readers.
+    /// Subscribes to changes and registers the watcher as a reader.
     pub fn listen(&self, state: &Arc<AppState>) -> (Listener, Progress) {
         let changes = state.state_machine.changes();
         let sent = match self.start {
-            // A later one may be of another cluster, and says nothing until this node arrives there.
+            // A later position may be from another cluster, so ignore it until this node reaches it.
             Start::At(position) if position.index() <= state.state_machine.last_applied() => {
                 position.complete_index()
             }
@@ -115,7 +111,7 @@ impl Request {
     }
 }
 
-/// Waits a moment until this node has a position that a watcher got at another one.
+/// Waits briefly for this node to reach a position that the watcher got from another node.
 pub async fn arrive_at(state: &AppState, position: Position) -> Arrival {
     let mut applied = state.state_machine.applied_index();
     let arriving = applied.wait_for(|applied| *applied >= position.index());
@@ -137,19 +133,19 @@ mod tests {
         if let Some(id) = last_event_id {
             request = request.header(LAST_EVENT_ID, id);
         }
-        Request::parse(&request.body(()).expect("a request").into_parts().0, 0xab)
+        Request::parse(&request.body(()).expect("valid request").into_parts().0, 0xab)
     }
 
     #[test]
     fn the_id_of_the_last_event_counts_before_the_address() {
-        let at = |text: &str| Start::At(text.parse().expect("a position"));
+        let at = |text: &str| Start::At(text.parse().expect("valid position"));
         for (query, id, start) in [
             ("app=A", None, Start::Empty),
             ("position=", Some(""), Start::Empty),
             ("position=7", None, at("7")),
             ("position=7", Some("9-2"), at("9-2")),
             ("position=7.ab", Some("9-2.ab"), at("9-2")),
-            ("position=7", Some("of another server"), Start::Unknown),
+            ("position=7", Some("from another server"), Start::Unknown),
             ("position=7", Some("9-2.cd"), Start::Unknown),
             ("position=7.cd", None, Start::Unknown),
             ("position=7", Some("0"), Start::Unknown),

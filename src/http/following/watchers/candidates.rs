@@ -1,4 +1,4 @@
-//! Finds the instances that a filter can match, without a look at those of other applications.
+//! Narrows a filter to candidate instances without scanning unrelated applications.
 
 use std::collections::BTreeSet;
 
@@ -6,7 +6,7 @@ use crate::changes::Filter;
 use crate::registry::{AppName, Key};
 use crate::view::{AppView, Named, View};
 
-/// The instances after a key, in the order of the keys. Each that matches is among them; others may be too.
+/// Iterates in key order, starting after `after`, over a superset of the instances that match `filter`.
 pub fn candidates<'v>(
     view: &'v View,
     filter: &Filter,
@@ -51,7 +51,7 @@ mod tests {
         let view = View::default().update(&changes, 1);
         let found = |name: &str, value: &str, after: Option<&Key>| {
             let mut filter = Filter::default();
-            filter.add(name, value).expect("a filter");
+            filter.add(name, value).expect("valid filter");
             let found = candidates(&view, &filter, after).map(|(app, id, _)| format!("{app}/{id}"));
             found.collect::<Vec<_>>().join(" ")
         };

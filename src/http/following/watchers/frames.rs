@@ -1,4 +1,4 @@
-//! Server-sent events. JSON has no line breaks outside of its texts, and escapes them there, so data fits in one line.
+//! Server-sent event frames. Compact JSON contains no raw newlines, so each payload fits in one `data:` line.
 
 use axum::body::Bytes;
 use serde_json::json;
@@ -10,13 +10,13 @@ use crate::registry::{Key, Registration};
 
 const DATA: &str = "\ndata: ";
 
-/// Has the client come back so many milliseconds after it lost the connection.
+/// Sets the client's reconnection delay.
 pub fn retry(ms: u32) -> Bytes {
     format!("retry: {ms}\n\n").into()
 }
 
-/// The position of a client that has no complete state. If it loses the connection during the snapshot, it comes back with
-/// this one, and not with a former one, which another node might take for good.
+/// Clears the client's position. If it disconnects during the snapshot, it resumes with 0 instead of its
+/// previous position, which another node might accept as valid.
 pub fn nothing_yet() -> Bytes {
     Bytes::from_static(b"id: 0\n\n")
 }
@@ -25,12 +25,12 @@ pub fn reset() -> Bytes {
     Bytes::from_static(b"event: reset\nid: 0\ndata: {}\n\n")
 }
 
-/// `end`, after the snapshot, or `bookmark`.
+/// A frame that carries only a position: `end` after the snapshot, or `bookmark`.
 pub fn position(event: &str, position: MarkedPosition) -> Bytes {
     format!("event: {event}\nid: {position}{DATA}{{\"position\":\"{position}\"}}\n\n").into()
 }
 
-/// A part of the state, made of the texts of its instances. It has no id, because the state is not complete.
+/// A snapshot chunk built from pre-encoded instances. It has no ID, because the state is still incomplete.
 pub fn snapshot(instances: &[Shown]) -> Bytes {
     let mut frame = b"event: snapshot\ndata: {\"instances\":[".to_vec();
     for (place, instance) in instances.iter().enumerate() {
@@ -43,7 +43,7 @@ pub fn snapshot(instances: &[Shown]) -> Bytes {
     frame.into()
 }
 
-/// The event for a change. It is made once for all watchers that see the same.
+/// The frame for a change. It is encoded once and shared by all watchers that see the same event.
 pub fn change(recorded: &Recorded, seen: Seen) -> Bytes {
     let What::Instance { key, after, .. } = &recorded.what else {
         return Bytes::new();
@@ -57,21 +57,21 @@ pub fn change(recorded: &Recorded, seen: Seen) -> Bytes {
             recorded.text(|| frame("put", &instance(key, registration))).clone()
         }
         (_, None) => recorded.text(|| frame("delete", &deleted(key))).clone(),
-        // It is there, but does not match any more.
+        // The instance still exists but no longer matches the filter.
         (Seen::Deleted, Some(_)) => frame("delete", &deleted(key)),
     }
 }
 
-/// The data of an event.
+/// Extracts the payload of a frame.
 pub fn data(frame: &Bytes) -> Bytes {
     let begin = frame.windows(DATA.len()).position(|part| part == DATA.as_bytes());
     let begin = begin.map_or(frame.len(), |begin| begin + DATA.len());
     frame.slice(begin..frame.len().saturating_sub(2).max(begin))
 }
 
-/// An instance as `/api/instances/{app}/{id}` has it.
+/// Encodes an instance in the format of `/api/instances/{app}/{id}`.
 pub fn instance(key: &Key, registration: &Registration) -> Bytes {
-    // The document is made of plain data, which can always be written.
+    // Serializing plain data cannot fail.
     serde_json::to_vec(&at_change(key, registration)).unwrap_or_default().into()
 }
 

@@ -1,7 +1,7 @@
-//! `GET /api/watch`: the changes of instances, as server-sent events or as the answer to a long poll.
+//! `GET /api/watch`: instance changes as server-sent events or as a long poll.
 //!
-//! A watcher that cannot go on from its position gets a `reset` and the whole state, never an error: nobody can forget to
-//! handle that.
+//! A watcher that cannot resume from its position gets a `reset` and a full snapshot instead of an error, so
+//! there is no error path for clients to forget.
 
 mod begin;
 mod candidates;
@@ -28,7 +28,7 @@ use begin::Request;
 pub use candidates::candidates;
 pub use progress::Progress;
 
-/// Keeps nginx from buffering the events.
+/// Disables response buffering in nginx.
 const X_ACCEL_BUFFERING: HeaderName = HeaderName::from_static("x-accel-buffering");
 
 pub async fn answer(state: &Arc<AppState>, head: &Parts) -> Answer {
@@ -43,7 +43,7 @@ pub async fn answer(state: &Arc<AppState>, head: &Parts) -> Answer {
         !state.standing.is_stopping() && state.standing.now().serves(Clients::Read) && !is_on_last_place;
     match (is_stream, may_begin) {
         (true, true) => events(stream::events(state, request)),
-        // A browser gives up after an error, and comes back after the end of a stream.
+        // EventSource gives up after an error status, but reconnects when a stream ends.
         (true, false) => events(frames::retry(if is_on_last_place { 5000 } else { soon() }).into()),
         (false, true) => poll::answer(state, request).await,
         (false, false) => {
@@ -52,12 +52,12 @@ pub async fn answer(state: &Arc<AppState>, head: &Parts) -> Answer {
     }
 }
 
-/// A position as clients get it.
+/// Qualifies a position with the cluster mark, for sending to clients.
 fn marked(state: &AppState, position: Position) -> MarkedPosition {
     MarkedPosition { position, cluster: state.state_machine.cluster_mark() }
 }
 
-/// Some milliseconds within a second, so that all watchers of a node do not arrive at the next one together.
+/// Random reconnection delay, so that a node's watchers do not all hit the next node simultaneously.
 fn soon() -> u32 {
     rand::random_range(0..1000)
 }

@@ -1,4 +1,4 @@
-//! Long polls: each is answered by one JSON object, when something that matches has changed or its time is over.
+//! Watch long polls: each returns one JSON object, after a matching change or a timeout.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,8 +21,8 @@ use crate::http::state::AppState;
 use crate::metrics::GaugeGuard;
 use crate::standing::Clients;
 
-/// How often a quiet poll looks at the history. Changes that it does not see do not wake it, and its position would fall out
-/// of the history.
+/// How often an idle poll advances its position. Non-matching changes do not wake it, so its position would
+/// otherwise fall out of the retained history.
 const LOOK: Duration = Duration::from_secs(15);
 
 pub async fn answer(state: &Arc<AppState>, request: Request) -> Answer {
@@ -37,14 +37,14 @@ pub async fn answer(state: &Arc<AppState>, request: Request) -> Answer {
         },
         Start::Empty | Start::Unknown => return whole(state, &request, progress, begin).await,
     };
-    // The next request finds out whether the client still has the right to watch.
+    // End the poll when permissions change; the next request is authenticated again.
     let deadline = |longest| request.is_allowed().then(|| begin + longest);
     let changes = state.state_machine.changes();
     let waiting = Waiting { listener: &listener, filter: &request.filter, progress: &progress };
     let seen = tokio::select! {
         seen = waiting.next(changes, &mut position, || deadline(request.wait)) => seen,
         () = state.standing.until_closed_to(Clients::Stay) => {
-            // Where the client would learn of no changes, it does not wait for long: the next node may know more.
+            // This node may not see new changes, so shorten the wait and let the client try another node.
             let patience = if state.standing.is_stopping() { Duration::ZERO } else { ARRIVAL };
             waiting.next(changes, &mut position, || deadline(request.wait.min(patience))).await
         }
@@ -59,7 +59,7 @@ pub async fn answer(state: &Arc<AppState>, request: Request) -> Answer {
     finish(text(StatusCode::OK, "application/json", body), progress, begin)
 }
 
-/// A client that waits for changes.
+/// A long poll that is waiting for changes.
 struct Waiting<'p> {
     listener: &'p Listener,
     filter: &'p Filter,
@@ -67,11 +67,8 @@ struct Waiting<'p> {
 }
 
 impl Waiting<'_> {
-    /// Waits until something that matches has changed after a position, which moves on past everything else. Returns nothing
-    /// after the `deadline`, or once there is none.
-    ///
-    /// # Errors
-    /// [`Outdated`] if the history does not reach back to the position.
+    /// Waits for matching changes after `position`, advancing it past all others. Returns no changes once
+    /// `deadline` has passed or returns `None`. Fails if `position` is older than the retained history.
     async fn next(
         &self,
         changes: &ChangeFeed,
@@ -79,13 +76,13 @@ impl Waiting<'_> {
         deadline: impl Fn() -> Option<Instant>,
     ) -> Result<Vec<(Arc<Recorded>, Seen)>, Outdated> {
         while let Some(deadline) = deadline() {
-            // At the end of its time it looks once more, for the present position.
+            // Scan once more at the deadline, to return the current position.
             let is_over = Instant::now() >= deadline;
             let seen = changes.next(position, self.filter)?;
             if !seen.is_empty() || is_over {
                 return Ok(seen);
             }
-            // The client has everything up to there that it wants to see.
+            // Nothing up to this position matched, so the client is up to date.
             self.progress.sent(position.complete_index());
             let next_look = deadline.min(Instant::now() + LOOK);
             drop(timeout_at(next_look, self.listener.changed()).await);
@@ -94,7 +91,7 @@ impl Waiting<'_> {
     }
 }
 
-/// The answer to a client that has nothing, or nothing that is of use here: everything that matches.
+/// Responds with all matching instances, for a client with no usable position.
 async fn whole(state: &Arc<AppState>, request: &Request, progress: Progress, begin: Instant) -> Answer {
     if request.start != Start::Empty {
         state.metrics.watch.resets.inc();
@@ -106,7 +103,7 @@ async fn whole(state: &Arc<AppState>, request: &Request, progress: Progress, beg
     finish(answer, progress, begin)
 }
 
-/// Sends the client to another node, as a node that is behind does with other readers.
+/// A 503 that makes the client fail over, as for other reads on a lagging node.
 fn elsewhere(begin: Instant) -> Answer {
     let mut answer = Answer::from(HttpError::Behind);
     answer.extensions_mut().insert(HeldFor(begin.elapsed()));
@@ -126,7 +123,7 @@ mod tests {
     use crate::changes::Authors;
     use crate::registry::{Origin, Registry};
 
-    /// Another application changes every ten seconds.
+    /// Changes an unrelated application every ten seconds.
     async fn change_others(changes: &ChangeFeed) {
         let mut registry = Registry::default();
         for index in 1_u32.. {
@@ -142,17 +139,17 @@ mod tests {
     async fn a_quiet_application_can_be_polled_for_longer_than_the_history_reaches_back() {
         let changes = Arc::new(ChangeFeed::after_entry(0, &Registry::default()));
         let mut filter = Filter::default();
-        filter.add("app", "ORDERS").expect("a filter");
+        filter.add("app", "ORDERS").expect("valid filter");
         let (listener, progress) = (changes.listen(filter.topics()), Progress::unfollowed());
         let waiting = Waiting { listener: &listener, filter: &filter, progress: &progress };
         let (begin, mut position) = (Instant::now(), changes.end());
         let wait = Duration::from_secs(605);
         let seen = tokio::select! {
             seen = waiting.next(&changes, &mut position, || Some(begin + wait)) => seen,
-            () = change_others(&changes) => unreachable!("there is always another change"),
+            () = change_others(&changes) => unreachable!("change_others never returns"),
         };
-        assert!(seen.expect("its position is in the history").is_empty());
+        assert!(seen.expect("position should still be in the history").is_empty());
         assert_eq!((begin.elapsed(), position), (wait, Position::end_of(60)));
-        assert!(progress.sent_index() >= 58, "drains would wait for it: {}", progress.sent_index());
+        assert!(progress.sent_index() >= 58, "would block drains at index {}", progress.sent_index());
     }
 }

@@ -1,4 +1,4 @@
-//! Up to which log index a watcher was sent everything, for drains that wait until their callers know.
+//! Tracks the log index delivered to a watcher, so that drains can wait for it.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -8,14 +8,14 @@ use crate::http::following::reading::ReaderIdentity;
 use crate::http::state::AppState;
 use crate::readers::{Following, Interest};
 
-/// Clones share it. The watcher counts as gone once all are dropped.
+/// A shared handle. The watcher counts as disconnected once all clones are dropped.
 #[derive(Clone)]
 pub struct Progress(Arc<Inner>);
 
 struct Inner {
-    /// The server has taken all events up to this log index. They may still be in its buffers.
+    /// hyper has taken all events up to this log index, but may still be buffering them.
     taken: AtomicU64,
-    /// The socket has taken them.
+    /// The socket has accepted all events up to this log index.
     sent: Arc<AtomicU64>,
     _following: Option<Following>,
 }
@@ -27,7 +27,7 @@ impl Progress {
             let (sent, changes, filter) =
                 (sent.clone(), state.state_machine.changes().clone(), filter.clone());
             let interest = interest(&filter);
-            // Changes that it does not see need not be sent to it.
+            // Changes that do not match the filter count as delivered.
             state.readers.follow(&who.requester(), interest, move || {
                 let complete = changes.complete_for(sent.load(Ordering::Relaxed), &filter);
                 sent.fetch_max(complete, Ordering::Relaxed).max(complete)
@@ -36,17 +36,17 @@ impl Progress {
         Self(Arc::new(Inner { taken: AtomicU64::new(index), sent, _following: following }))
     }
 
-    /// The server has taken everything up to this log index.
+    /// Records that hyper has taken all events up to this log index.
     pub fn taken(&self, index: u64) {
         self.0.taken.store(index, Ordering::Relaxed);
     }
 
-    /// The log index up to which the server has taken everything.
+    /// The log index up to which hyper has taken all events.
     pub fn pending(&self) -> u64 {
         self.0.taken.load(Ordering::Relaxed)
     }
 
-    /// The socket has taken everything up to this log index.
+    /// Records that the socket has accepted all events up to this log index.
     pub fn sent(&self, index: u64) {
         self.0.sent.fetch_max(index, Ordering::Relaxed);
     }
@@ -54,7 +54,7 @@ impl Progress {
 
 #[cfg(test)]
 impl Progress {
-    /// The progress of a client that no drain waits for.
+    /// Progress that is not registered as a reader, so no drain waits for it.
     pub fn unfollowed() -> Self {
         Self(Arc::new(Inner { taken: AtomicU64::new(0), sent: Arc::default(), _following: None }))
     }

@@ -1,5 +1,5 @@
-//! The whole state that a watcher begins with, in pieces. Watchers with the same filter that begin at about the same time,
-//! as after a restart of the cluster, share the pieces.
+//! The initial snapshot of a watch, in chunks. Watchers that start at about the same time with the same
+//! filter, as after a cluster restart, share the encoded chunks.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, Weak};
@@ -17,18 +17,18 @@ use crate::runtime::lock;
 use crate::state_machine::StateMachine;
 use crate::view::View;
 
-/// A piece has one instance at least, and no more once it has so many bytes.
+/// A chunk is closed once it reaches this size, so it can exceed it by one instance.
 const PIECE_BYTES: usize = 32 * 1024;
-/// Pieces of one snapshot that are kept for others, and of all together. Those that were last used the longest ago make room,
-/// so that watchers which follow each other closely share, wherever they are.
+/// Chunk cache limits, per snapshot and in total. LRU eviction lets watchers at nearby offsets share chunks
+/// anywhere in the snapshot.
 const KEPT_PIECES: usize = 256;
 const MOST_KEPT_PIECES: usize = 2048;
-/// A watcher can begin with an older snapshot, and gets the changes since then from the history.
+/// How long a snapshot is reused. A watcher replays the changes since then from the history.
 const SHARED_FOR: Duration = Duration::from_secs(10);
-/// Instances that one step looks at, so that a filter which matches few does not keep the thread.
+/// Maximum instances scanned per chunk, so that a selective filter cannot monopolize the thread.
 const LOOKED_AT: usize = 5000;
 
-/// The snapshots that are being sent, by their filters.
+/// The snapshots currently being sent, by filter.
 pub struct Snapshots {
     by_filter: Mutex<HashMap<Filter, Weak<Snapshot>>>,
     places: Arc<Semaphore>,
@@ -37,9 +37,9 @@ pub struct Snapshots {
 pub struct Snapshot {
     filter: Filter,
     view: Arc<View>,
-    /// The changes after it follow.
+    /// The position from which the watch continues after the snapshot.
     position: Position,
-    /// The mark of the cluster.
+    /// The cluster mark.
     cluster: u32,
     made: Instant,
     pieces: Mutex<KeptPieces>,
@@ -48,33 +48,33 @@ pub struct Snapshot {
 
 #[derive(Default)]
 struct KeptPieces {
-    /// By the place of each piece.
+    /// Keyed by chunk index.
     pieces: HashMap<usize, Kept>,
-    /// How often pieces were used.
+    /// Logical clock for LRU eviction.
     uses: u64,
 }
 
 struct Kept {
     piece: Piece,
     last_use: u64,
-    /// Its place among those that may be kept.
+    /// Counts the chunk against the total cache limit.
     permit: OwnedSemaphorePermit,
 }
 
-/// An instance with its text for watchers.
+/// An instance with its JSON encoding for watchers.
 pub struct Shown {
     pub key: Key,
     pub text: Bytes,
 }
 
-/// Some instances, and the last one that was looked at. Without that it is the end.
+/// A run of instances. `last` is the last key scanned, or `None` for the final chunk.
 #[derive(Clone)]
 struct Piece {
     instances: Arc<[Shown]>,
     last: Option<Key>,
 }
 
-/// One watcher's way through a snapshot.
+/// One watcher's cursor into a snapshot.
 pub struct Pieces {
     snapshot: Arc<Snapshot>,
     next: usize,
@@ -89,7 +89,7 @@ impl Default for Snapshots {
 }
 
 impl Snapshots {
-    /// The present state, or one that is a few seconds old.
+    /// Returns a snapshot of the current state, or reuses one that is a few seconds old.
     pub fn get(&self, machine: &StateMachine, filter: &Filter) -> Pieces {
         let mut snapshots = lock(&self.by_filter);
         let oldest = machine.changes().since();
@@ -97,9 +97,10 @@ impl Snapshots {
         if let Some(known) = snapshots.get(filter).and_then(Weak::upgrade).filter(is_useful) {
             return Pieces::of(known);
         }
-        // Read before the view: if the state of another cluster replaces it meanwhile, the position is useless there.
+        // Load the mark before the view: if another cluster's state is installed in between, the position is
+        // then rejected as foreign.
         let cluster = machine.cluster_mark();
-        // So that the view has at least everything up to there.
+        // Also before the view, so that the view covers at least this index.
         let applied = machine.last_applied();
         let view = machine.view();
         let snapshot = Arc::new(Snapshot {
@@ -118,13 +119,13 @@ impl Snapshots {
 }
 
 impl Snapshot {
-    /// The piece at a place. `after` is the last key of the one before.
+    /// Returns the chunk at `index`. `after` is the last key of the previous chunk.
     fn piece(&self, place: usize, after: Option<&Key>) -> Piece {
         let mut kept = lock(&self.pieces);
         if let Some(piece) = kept.get(place) {
             return piece;
         }
-        // Others that want the same piece wait for it.
+        // Encode while holding the lock, so that concurrent watchers wait instead of duplicating the work.
         let piece = self.make(after);
         kept.keep(place, piece.clone(), &self.places);
         piece
@@ -155,7 +156,7 @@ impl KeptPieces {
         Some(kept.piece.clone())
     }
 
-    /// Keeps a piece, unless other snapshots have taken all `places` and this one has none to reuse.
+    /// Caches a chunk, unless other snapshots hold all `permits` and this one has no chunk to evict.
     fn keep(&mut self, place: usize, piece: Piece, places: &Arc<Semaphore>) {
         let free =
             if self.pieces.len() < KEPT_PIECES { places.clone().try_acquire_owned().ok() } else { None };
@@ -175,7 +176,7 @@ impl Pieces {
         Self { snapshot, next: 0, after: None, is_over: false }
     }
 
-    /// The position after the snapshot.
+    /// The position from which the watch continues.
     pub fn end(&self) -> MarkedPosition {
         MarkedPosition { position: self.snapshot.position, cluster: self.snapshot.cluster }
     }
@@ -202,7 +203,7 @@ mod tests {
     use crate::arbitrary::{key_of, plain_instance, plain_registration};
     use crate::registry::{Cause, Change, Instance, Metadata, Origin, Registration};
 
-    /// A snapshot whose pieces have one instance each.
+    /// Builds a snapshot with one instance per chunk.
     fn snapshot(pieces: usize, places: usize) -> Arc<Snapshot> {
         let long = "x".repeat(PIECE_BYTES);
         let put = |number: usize| {
@@ -233,9 +234,9 @@ mod tests {
             assert_eq!(count, KEPT_PIECES + 10);
             let (second, third) = (Pieces::of(snapshot.clone()), Pieces::of(snapshot.clone()));
             for (one, other) in second.zip(third).take(20) {
-                assert!(Arc::ptr_eq(&one, &other), "the same piece was made twice");
+                assert!(Arc::ptr_eq(&one, &other), "the same chunk was encoded twice");
             }
-            assert_eq!(snapshot.pieces.lock().expect("the pieces").pieces.len(), most_kept);
+            assert_eq!(snapshot.pieces.lock().expect("lock is not poisoned").pieces.len(), most_kept);
         }
     }
 }

@@ -1,4 +1,5 @@
-//! The stream of events for one watcher. Nothing waits for it in a queue: it reads the history as fast as its client reads.
+//! The event stream of one watcher. There is no per-watcher queue: the stream reads the shared history at the
+//! client's pace.
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
@@ -18,12 +19,12 @@ use crate::http::state::AppState;
 use crate::metrics::GaugeGuard;
 use crate::standing::Clients;
 
-/// How often a quiet watcher gets its position. It keeps proxies from taking the connection for idle.
+/// How often an idle watcher gets a bookmark. This also keeps proxies from timing out the connection.
 const BOOKMARKS: Duration = Duration::from_secs(15);
-/// How long a client waits until it comes back after the connection was lost.
+/// The client's reconnection delay.
 const USUAL_RETRY_MS: u32 = 1000;
 
-/// The body of an answer.
+/// The body of a watch response.
 pub struct Events {
     pub body: Body,
     pub progress: Option<Progress>,
@@ -54,7 +55,7 @@ impl From<Bytes> for Events {
 }
 
 pub fn events(state: &Arc<AppState>, request: Request) -> Events {
-    // Before the first look at the history, so that no change is missed after it.
+    // Subscribe before the first read of the history, so that no change is missed.
     let (listener, progress) = request.listen(state);
     let watcher = Watcher {
         state: state.clone(),
@@ -123,7 +124,7 @@ impl Watcher {
         }
     }
 
-    /// Ends the stream, so that the client comes back, perhaps to a node that knows more.
+    /// Ends the stream so that the client reconnects, possibly to a more up-to-date node.
     fn send_away(&mut self) {
         self.ready.push_back(frames::retry(USUAL_RETRY_MS + soon()));
         self.phase = Phase::Over;
@@ -141,7 +142,7 @@ impl Watcher {
         self.begin_anew();
     }
 
-    /// Gets the next events, or waits for a change or the time of the next bookmark.
+    /// Queues the next events, or waits for a change or the next bookmark.
     async fn follow(&mut self, position: &mut Position) {
         let changes = self.state.state_machine.changes();
         match changes.next(position, &self.request.filter) {
@@ -151,8 +152,8 @@ impl Watcher {
                 self.ready.extend(seen.iter().map(|(recorded, seen)| frames::change(recorded, *seen)));
                 self.bookmark_at = Instant::now() + BOOKMARKS;
             }
-            // It has everything that this node has. That may be all there is, so clients may begin here at any time, but they
-            // do not stay where they would learn of no changes.
+            // The watcher has everything that this node has. That may be the newest surviving state, so a
+            // watch can always start here, but it must not stay on a node that would miss changes.
             Ok(_) if !self.state.standing.now().serves(Clients::Stay) => self.send_away(),
             Ok(_) if Instant::now() >= self.bookmark_at => {
                 self.ready.push_back(frames::position("bookmark", marked(&self.state, *position)));
@@ -163,7 +164,7 @@ impl Watcher {
                 tokio::select! {
                     _ = self.listener.changed() => {}
                     () = self.state.standing.until_closed_to(Clients::Stay) => {}
-                    // Then it first looks for changes once more.
+                    // The loop checks for changes again before it sends the bookmark.
                     () = sleep_until(self.bookmark_at) => {}
                 }
             }

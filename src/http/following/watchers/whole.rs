@@ -1,4 +1,4 @@
-//! The answer to a long poll of a client that has no state yet: everything that matches, each instance once.
+//! The long poll response for a client without state: every matching instance, exactly once.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -14,7 +14,7 @@ use super::snapshot::Pieces;
 use crate::changes::{ChangeFeed, Filter, MarkedPosition, Outdated, Position, Seen, What};
 use crate::registry::Key;
 
-/// A snapshot, which may be a few seconds old, with what has changed since.
+/// A snapshot, possibly a few seconds old, merged with the changes since.
 pub struct Whole {
     pieces: Pieces,
     later: Later,
@@ -22,7 +22,7 @@ pub struct Whole {
     begun: Begun,
 }
 
-/// How much of the answer was taken.
+/// How much of the body has been emitted.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Begun {
     Nothing,
@@ -34,7 +34,7 @@ enum Begun {
 /// The changes since a snapshot.
 struct Later {
     position: Position,
-    /// The present text of each instance; `None` if it has left, or does not match any more.
+    /// The current encoding of each changed instance; `None` if it was removed or no longer matches.
     instances: BTreeMap<Key, Option<Bytes>>,
 }
 
@@ -52,7 +52,7 @@ impl Later {
                     instances.insert(key.clone(), text);
                 }
             }
-            // There may be many changes, and others wait for this thread.
+            // Yield between batches so that a long history does not starve other tasks.
             yield_now().await;
         }
     }
@@ -61,14 +61,14 @@ impl Later {
 impl Whole {
     pub async fn new(pieces: Pieces, changes: &ChangeFeed, filter: &Filter, progress: Progress) -> Self {
         let end = pieces.end().position;
-        // If the history was replaced just now, the next poll gets the whole state again.
+        // If the history was just replaced, the next poll gets another full snapshot.
         let later = Later::after(end, changes, filter)
             .await
             .unwrap_or_else(|Outdated| Later { position: end, instances: BTreeMap::new() });
         Self { pieces, later, progress, begun: Begun::Nothing }
     }
 
-    /// The parts of the answer, none of which is empty.
+    /// Streams the body as non-empty parts.
     pub fn into_parts(self) -> impl Stream<Item = Result<Bytes, Infallible>> {
         stream::unfold(self, |mut whole| async {
             let part = whole.next().await?;
@@ -87,7 +87,7 @@ impl Whole {
             Begun::Head | Begun::Events => {}
         }
         loop {
-            // Many instances may have to be looked at for the next one that matches.
+            // Finding the next match can require scanning many instances.
             yield_now().await;
             let Some(piece) = self.pieces.next() else { break };
             let unchanged = piece.iter().filter(|shown| !self.later.instances.contains_key(&shown.key));
@@ -98,7 +98,7 @@ impl Whole {
         }
         let mut part = events(self.later.instances.values().flatten(), &mut self.begun);
         part.extend_from_slice(END);
-        // Not earlier: a drain waits until the client was sent all of it.
+        // Only at the very end: a drain must wait until the client has the complete response.
         self.progress.taken(self.later.position.complete_index());
         self.begun = Begun::Everything;
         Some(part.into())

@@ -1,4 +1,4 @@
-//! A leader's leases in simulated time, with clients that renew, fall silent, and come back.
+//! Simulates a leader's leases, with clients that renew, disconnect and reconnect.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -14,9 +14,9 @@ pub const TICK_MS: u64 = 250;
 pub const DURATION_MS: u64 = 90_000;
 pub const INTERVAL_MS: u64 = 30_000;
 pub const HOLD_MS: u64 = 600_000;
-/// The time from the end of a lease until it is reported: its bucket, and the check after that.
+/// Maximum delay in reporting an expired lease: one tick for its bucket and one for the next check.
 pub const SLACK_MS: u64 = 2 * TICK_MS;
-/// The time of the log's clock when the leader's is at 0.
+/// Log time at which the lease clock reads 0.
 pub const LOG_MS: i64 = 1_700_000_000_000;
 
 pub fn settings() -> SelfPreservationSettings {
@@ -28,7 +28,7 @@ pub fn settings() -> SelfPreservationSettings {
     }
 }
 
-/// A client that renews once in each interval, at its own phase, unless it is silent.
+/// A client that renews once per interval, at its own phase offset, unless it is disconnected.
 struct Client {
     key: Key,
     phase_ms: u64,
@@ -45,14 +45,14 @@ pub struct World {
     renew_seq: u64,
     clients: Vec<Client>,
     pub silent: BTreeSet<usize>,
-    /// For each ended lease, how long after its last renewal it ended.
+    /// For each expired lease, the time from its last renewal to its expiration.
     pub ended: BTreeMap<usize, u64>,
-    /// How often self-preservation has begun.
+    /// Number of times self-preservation was activated.
     pub begun: usize,
 }
 
 impl World {
-    /// Makes a world with applications of these sizes, whose clients have been renewing for a while.
+    /// Creates applications of the given sizes and runs them until renewals reach a steady state.
     pub fn new(settings: SelfPreservationSettings, sizes: &[usize]) -> Self {
         let mut world = Self {
             settings,
@@ -70,13 +70,13 @@ impl World {
         world
     }
 
-    /// Starts new clients: `sizes` has their number for each application.
+    /// Starts `sizes[n]` new clients for application `n`.
     pub fn start(&mut self, sizes: &[usize]) {
         for (app, size) in sizes.iter().enumerate() {
             for _ in 0..*size {
                 let place = self.clients.len();
                 let key = key_of(&format!("APP-{app}"), &format!("id-{place}"));
-                // Some clients renew one after the other, some together.
+                // Spread the phases so that some clients renew on the same tick and others do not.
                 let phase_ms = (place as u64 * 7_919) % INTERVAL_MS / TICK_MS * TICK_MS;
                 let service_up_ms = LOG_MS + self.now_ms as i64;
                 let lease = Lease { duration_ms: DURATION_MS, service_up_ms, ..Lease::default() };
@@ -88,7 +88,7 @@ impl World {
         }
     }
 
-    /// Registers these clients in a lane instead. With [`LeaseOwner::Peer`], the lane is another site.
+    /// Moves these clients into a lane. With [`LeaseOwner::Peer`], the lane represents another site.
     pub fn move_to_lane(&mut self, indexes: Range<usize>, lane: &str, owner: LeaseOwner) {
         for client in &mut self.clients[indexes] {
             self.deadlines.remove(&client.key);
@@ -121,7 +121,7 @@ impl World {
         }
     }
 
-    /// Makes the decisions of one check; all of them get into the log.
+    /// Runs one decision round and commits all of its results.
     pub fn check(&mut self) {
         let Decisions { expire, begin, update, end, more: _ } =
             self.self_preservation.decide(&mut self.deadlines, self.now_ms);
@@ -140,7 +140,7 @@ impl World {
         }
     }
 
-    /// Replaces the leader; the new one knows only what is in the log.
+    /// Replaces the leader. The new leader has only the replicated state.
     pub fn change_leader(&mut self) {
         self.take_over(Known::Inherited);
     }
@@ -172,11 +172,11 @@ impl World {
         self.self_preservation.in_force.keys().map(ToString::to_string).collect()
     }
 
-    /// Asserts that these leases have ended, each within this range of time after its last renewal.
+    /// Asserts that each of these leases expired within `after_ms` of its last renewal.
     pub fn assert_ended(&self, places: Range<usize>, after_ms: Range<u64>) {
         for place in places {
-            let silent_for_ms = self.ended.get(&place).unwrap_or_else(|| panic!("{place} is there"));
-            assert!(after_ms.contains(silent_for_ms), "{place} ended after {silent_for_ms} ms");
+            let silent_for_ms = self.ended.get(&place).unwrap_or_else(|| panic!("{place} did not expire"));
+            assert!(after_ms.contains(silent_for_ms), "{place} expired after {silent_for_ms} ms");
         }
     }
 }

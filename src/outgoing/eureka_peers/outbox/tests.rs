@@ -42,7 +42,7 @@ fn progress_ends_before_the_first_pending_change() {
     outbox.note(&key("a"), ClientAction::Registered, 110);
     outbox.note(&key("b"), ClientAction::Cancelled, 120);
     outbox.note(&key("a"), ClientAction::StatusSet, 130);
-    // Renewals do not count for progress.
+    // Renewals do not affect progress.
     outbox.note(&key("c"), ClientAction::Renewed, 140);
     assert_eq!(outbox.progress_ms(), Some(109));
     let first = outbox.take(1);
@@ -80,7 +80,7 @@ fn only_instances_that_are_gone_for_long_are_forgotten() {
     assert_eq!(outbox.progress_ms(), Some(139));
 }
 
-/// An event at the outbox of a server.
+/// An operation on the outbox.
 #[derive(Debug, Clone)]
 enum Act {
     ClientAction(&'static str, ClientAction),
@@ -106,7 +106,8 @@ fn act() -> impl Strategy<Value = Act> {
 }
 
 proptest! {
-    /// Whatever fails, the actions on each instance are delivered in their order, and progress counts only delivered ones.
+    /// Despite send failures, each instance's actions are delivered in order, and progress never passes an
+    /// undelivered change.
     #[test]
     fn nothing_is_forgotten_and_nothing_overtakes(acts in vec(act(), 1..40)) {
         let mut outbox = outbox();
@@ -138,7 +139,7 @@ proptest! {
             let oldest = undelivered.values().filter_map(|actions| actions.iter().find(is_change)).map(|(_, at_ms)| *at_ms).min();
             let progress_ms = outbox.progress_ms().unwrap();
             if let Some(oldest) = oldest {
-                prop_assert!(progress_ms < oldest, "progress is {}, but {} is not delivered", progress_ms, oldest);
+                prop_assert!(progress_ms < oldest, "progress {} passed the undelivered change at {}", progress_ms, oldest);
             }
         }
     }

@@ -120,7 +120,7 @@ fn a_cluster_is_founded_only_where_nobody_has_one() {
     assert_eq!(judged(own(None), [empty, Answer::OlderProgram]), Verdict::NoCluster { silent: vec![] });
 }
 
-/// Its address was given to another, or names lead astray.
+/// Happens when an address is reassigned or DNS resolves to the wrong host.
 #[test]
 fn a_node_of_another_cluster_does_not_count() {
     let cluster = |number| Some(ClusterId::new(number));

@@ -4,7 +4,7 @@ fn addr(id: NodeId) -> String {
     format!("h{id}:1")
 }
 
-/// A member of three that has no leader, and reaches the others.
+/// The report of one of three members that has no leader but reaches its peers.
 fn report(id: NodeId) -> NodeReport {
     NodeReport {
         term: 4,
@@ -26,7 +26,7 @@ fn silent() -> PeerAnswer {
     PeerAnswer::Silent("Connection refused".to_owned())
 }
 
-/// Node 1 of three, which answer each other and have no leader.
+/// Node 1 of three mutually reachable nodes without a leader.
 fn three_nodes() -> Evidence {
     Evidence {
         node_id: 1,
@@ -42,7 +42,7 @@ fn answer(evidence: &mut Evidence, id: NodeId, answer: PeerAnswer) {
     evidence.peers.insert(id, (addr(id), answer));
 }
 
-/// The kinds that are found, and all texts joined.
+/// Returns the diagnosed kinds and their joined texts.
 fn found(change: impl FnOnce(&mut Evidence)) -> (Vec<ObstacleKind>, String) {
     let mut evidence = three_nodes();
     change(&mut evidence);
@@ -69,7 +69,7 @@ fn a_leader_that_writes_cannot_be_forwarded_to_is_named() {
     });
     assert_eq!(kinds, [ObstacleKind::CutOff]);
     assert!(
-        text.contains("node 1 does not reach node 3, which leads, at h3:1 (Connection refused)"),
+        text.contains("node 1 cannot reach the leader, node 3, at h3:1 (Connection refused)"),
         "{text}"
     );
 }
@@ -78,8 +78,8 @@ fn a_leader_that_writes_cannot_be_forwarded_to_is_named() {
 fn an_election_is_under_way() {
     let (kinds, text) = found(|_| ());
     assert_eq!(kinds, [ObstacleKind::Election]);
-    assert!(text.contains("3 of 3 voters answer"), "{text}");
-    assert!(text.contains("node 3 has most of the log, up to entry 103"), "{text}");
+    assert!(text.contains("3 of 3 voters are reachable"), "{text}");
+    assert!(text.contains("node 3 has the longest log (index 103)"), "{text}");
 }
 
 #[test]
@@ -90,11 +90,11 @@ fn without_a_quorum_the_missing_nodes_are_named() {
     });
     assert_eq!(kinds, [ObstacleKind::NoQuorum, ObstacleKind::Silent, ObstacleKind::Silent]);
     assert!(
-        text.contains("reaches 1 of 3 voters, counting itself, and needs 2. Bring back nodes 2, 3"),
+        text.contains("reaches 1 of 3 voters, including itself, and needs 2. Bring back nodes 2, 3"),
         "{text}"
     );
-    assert!(text.contains("node 3 does not answer node 1 at h3:1 (Connection refused). Start it"), "{text}");
-    // Before a cluster is formed the nodes in the settings count.
+    assert!(text.contains("node 3 is unreachable from node 1 at h3:1 (Connection refused). Start"), "{text}");
+    // Before bootstrap, the configured nodes count as voters.
     let (kinds, text) = found(|evidence| {
         evidence.own = NodeReport::default();
         answer(evidence, 2, silent());
@@ -118,7 +118,7 @@ fn a_wrong_node_at_an_address_is_named() {
     });
     assert_eq!(kinds, [ObstacleKind::NoQuorum, ObstacleKind::WrongNode, ObstacleKind::Silent]);
     assert!(
-        text.contains("another node answers at h2:1, where node 1 looks for node 2: this is node 3"),
+        text.contains("a different node responds at h2:1, where node 1 expects node 2: this is node 3"),
         "{text}"
     );
 }
@@ -140,7 +140,7 @@ fn a_node_outside_of_the_cluster_says_how_to_add_it() {
         answer(evidence, 2, reported(newer));
     });
     assert_eq!(kinds, [ObstacleKind::Removed]);
-    assert!(text.contains("node 2 knows nodes 2, 3 as its members. Stop node 1"), "{text}");
+    assert!(text.contains("node 2 lists nodes 2, 3 as members. Stop node 1"), "{text}");
 }
 
 #[test]
@@ -150,7 +150,7 @@ fn a_changed_address_is_named() {
     });
     assert_eq!(kinds, [ObstacleKind::OtherAddress]);
     assert!(
-        text.contains("node 1 is at new:1 by its own settings, and the members look for it at h1:1"),
+        text.contains("node 1 is configured with new:1, but the membership has h1:1"),
         "{text}"
     );
     let (kinds, text) = found(|evidence| {
@@ -159,7 +159,7 @@ fn a_changed_address_is_named() {
         evidence.asker_addresses.insert(3, "new:3".to_owned());
     });
     assert!(kinds.contains(&ObstacleKind::OtherAddress), "{kinds:?}");
-    assert!(text.contains("node 3 is at new:3"), "{text}");
+    assert!(text.contains("node 3 is configured with new:3"), "{text}");
     let (kinds, text) = found(|evidence| {
         let mut other = report(2);
         other.membership_index = 0;
@@ -167,7 +167,7 @@ fn a_changed_address_is_named() {
         answer(evidence, 2, reported(other));
     });
     assert_eq!(kinds, [ObstacleKind::OtherAddress]);
-    assert!(text.contains("node 2 looks for node 3 at old:3, and others at h3:1"), "{text}");
+    assert!(text.contains("node 2 has node 3 at old:3, but other nodes have h3:1"), "{text}");
 }
 
 #[test]
@@ -179,13 +179,13 @@ fn a_connection_that_works_one_way_only_is_named() {
         }
     });
     assert_eq!(kinds, [ObstacleKind::Unheard]);
-    assert!(text.contains("node 3 leads, and node 1 hears nothing from it"), "{text}");
+    assert!(text.contains("node 3 is the leader, but node 1 receives no heartbeats"), "{text}");
     let (kinds, text) = found(|evidence| {
         let reached = BTreeSet::from([1]);
         answer(evidence, 2, reported(NodeReport { reached, ..report(2) }));
     });
     assert_eq!(kinds, [ObstacleKind::CutOff]);
-    assert!(text.contains("node 2 does not reach node 3. See that it can connect to h3:1"), "{text}");
+    assert!(text.contains("node 2 cannot reach node 3. Check that it can connect to h3:1"), "{text}");
 }
 
 #[test]
@@ -196,12 +196,12 @@ fn an_id_that_runs_twice_is_named_whoever_noticed() {
         answer(evidence, 2, reported(NodeReport { duplicate_ids, ..report(2) }));
     });
     assert_eq!(kinds, [ObstacleKind::RunsTwice]);
-    assert!(text.contains("node 3 runs twice"), "{text}");
+    assert!(text.contains("duplicate node ID 3"), "{text}");
 }
 
 #[test]
 fn a_node_that_has_stopped_says_only_that() {
     let (kinds, text) = found(|evidence| evidence.failure = Some("the log cannot be written".to_owned()));
     assert_eq!(kinds, [ObstacleKind::Stopped]);
-    assert!(text.contains("node 1 takes no part in the cluster: the log cannot be written"), "{text}");
+    assert!(text.contains("node 1 is not participating in the cluster: the log cannot be written"), "{text}");
 }

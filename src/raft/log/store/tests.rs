@@ -1,4 +1,4 @@
-//! The log through restarts, torn ends and damage.
+//! Log tests covering restarts, torn writes and corruption.
 
 mod damage;
 mod few_files;
@@ -15,7 +15,7 @@ use crate::cluster::{StorageFormat, StorageFormats};
 use crate::encoding::EncodedBatch;
 use crate::raft::types::log_id;
 
-/// All that the log has to say.
+/// The log's complete observable state.
 #[derive(Debug, Clone, Default, PartialEq)]
 struct Contents {
     purged: Option<RaftLogId>,
@@ -36,7 +36,7 @@ async fn contents(log: &mut LogStore) -> Contents {
     }
 }
 
-/// An entry of `bytes` bytes that differ with its place in the log.
+/// An entry with a payload of `bytes` bytes derived from its term and index.
 fn entry(term: u64, index: u64, bytes: usize) -> RaftEntry {
     let batch = Bytes::from(vec![index as u8 ^ term as u8; bytes]);
     RaftEntry {
@@ -54,7 +54,7 @@ fn open(dir: &Path) -> Result<LogStore, LogError> {
     LogStore::open(dir, LOG_FILE_BYTES, StorageFormats::THIS, &Metrics::default())
 }
 
-/// Appends and waits for what Raft waits for.
+/// Appends entries and waits for the flush callback.
 async fn append(log: &mut LogStore, entries: impl IntoIterator<Item = RaftEntry>) {
     let (flushed, done) = TypeConfig::oneshot();
     let entries: Vec<RaftEntry> = entries.into_iter().collect();
@@ -62,7 +62,7 @@ async fn append(log: &mut LogStore, entries: impl IntoIterator<Item = RaftEntry>
     done.await.unwrap().unwrap();
 }
 
-/// Makes sure that everything is in the file, and that files are gone which are not needed any more.
+/// Waits until all records are written and purged segments are deleted.
 async fn settle(log: &LogStore) {
     log.synced().await.unwrap();
     log.synced().await.unwrap();

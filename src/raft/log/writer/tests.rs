@@ -6,7 +6,7 @@ use super::*;
 
 const RECORDS: [u8; 100] = [7; 100];
 
-/// A writer whose only file has records, of which those up to `end` are on disk. It cannot write to it.
+/// A writer whose only segment is read-only and durable up to `end`.
 fn without_disk(dir: &Path, end: u64) -> (Writer, DiskFailures) {
     let path = dir.join(file_name(0));
     fs::write(&path, RECORDS).unwrap();
@@ -61,6 +61,6 @@ fn what_was_not_synced_is_cut_off_in_every_file() {
         }
         cut_off_from(dir.path(), end).unwrap();
         let found = [0, 100, 200].map(|begin| fs::metadata(file(begin)).unwrap().len());
-        assert_eq!(found, lengths, "cut off from byte {end}");
+        assert_eq!(found, lengths, "truncated from offset {end}");
     }
 }

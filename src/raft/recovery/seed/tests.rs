@@ -1,4 +1,4 @@
-//! What is made of a backup, as a node finds it.
+//! Tests of the data directory that is seeded from a backup.
 
 use openraft::RaftLogReader;
 use openraft::storage::{LogState, RaftLogStorage};
@@ -49,7 +49,7 @@ async fn the_log_begins_where_the_snapshot_ends_and_elections_are_later() {
     let (header, snapshot) = current.read().unwrap();
     assert_eq!(header.applied.as_ref().map(log_id_from_message), log_id);
     assert_eq!(header.visible_index, begin.index);
-    let registry = Registry::from_snapshot(snapshot).expect("hashes that fit");
+    let registry = Registry::from_snapshot(snapshot).expect("state hash should match");
     assert_eq!(
         (registry.cluster_id(), registry.format()),
         (Some(begin.cluster_id), StorageFormats::THIS.newest())

@@ -1,4 +1,4 @@
-//! Decodes `dataCenterInfo` from JSON, where the Java class in `@class` decides which members it may have.
+//! Decodes `dataCenterInfo` from JSON. The Java class in `@class` determines which fields are allowed.
 
 use std::borrow::Cow;
 
@@ -16,7 +16,7 @@ const MY_CLASS: &str = "com.netflix.appinfo.MyDataCenterInfo";
 
 const MEMBER: &str = "dataCenterInfo";
 
-/// The members of `dataCenterInfo`.
+/// The raw fields of `dataCenterInfo`.
 #[derive(Default)]
 struct Members<'a> {
     class: Option<Cow<'a, str>>,
@@ -24,18 +24,17 @@ struct Members<'a> {
     metadata: Option<Value<'a>>,
 }
 
-/// Reads a data center.
 pub fn decode(value: Value<'_>) -> Result<DeclaredDataCenter, DecodeError> {
     let members = members(value)?;
     match members.class.as_deref() {
         Some(AMAZON_CLASS) => amazon(members.metadata),
         Some(DEFAULT_CLASS | MY_CLASS) => by_name(members),
-        // Hand-written clients leave out the Java class.
+        // Handwritten clients omit the Java class.
         None if members.name.is_some() => by_name(members),
         Some(_) => Err(DecodeError::DataCenter(
-            "has an unknown @class; leave it out, or use com.netflix.appinfo.InstanceInfo$DefaultDataCenterInfo",
+            "has an unknown @class; omit it or use com.netflix.appinfo.InstanceInfo$DefaultDataCenterInfo",
         )),
-        None => Err(DecodeError::DataCenter("has neither a name nor a @class; name it MyOwn")),
+        None => Err(DecodeError::DataCenter("has neither a name nor a @class; set name to MyOwn")),
     }
 }
 
@@ -53,7 +52,7 @@ fn members(value: Value<'_>) -> Result<Members<'_>, DecodeError> {
     Ok(members)
 }
 
-/// The class `AmazonInfo` means Amazon, whatever the name is.
+/// The `AmazonInfo` class implies Amazon regardless of `name`.
 fn amazon(pairs: Option<Value<'_>>) -> Result<DeclaredDataCenter, DecodeError> {
     let pairs = pairs.ok_or(DecodeError::DataCenter("of class AmazonInfo has no metadata"))?;
     Ok(DeclaredDataCenter::Named(DataCenter::Amazon(metadata(pairs)?)))
@@ -61,21 +60,21 @@ fn amazon(pairs: Option<Value<'_>>) -> Result<DeclaredDataCenter, DecodeError> {
 
 fn by_name(members: Members<'_>) -> Result<DeclaredDataCenter, DecodeError> {
     let pairs = members.metadata.map_or_else(|| Ok(Metadata::default()), metadata)?;
-    // The name counts more than the class: a Eureka server that goes by the class here can no longer write its
+    // The name takes precedence over the class. Eureka trusts the class here, and then fails to serialize its
     // registry.
     if members.name.as_deref() == Some("Amazon") {
         return Ok(DeclaredDataCenter::Named(DataCenter::Amazon(pairs)));
     }
     if !pairs.is_empty() {
         return Err(DecodeError::DataCenter(
-            "may have metadata only if it is Amazon's; give the instance's own",
+            "metadata is only allowed for Amazon; use the instance's metadata instead",
         ));
     }
     match members.name.as_deref() {
         None => Ok(DeclaredDataCenter::Unnamed),
         Some("MyOwn") => Ok(DeclaredDataCenter::Named(DataCenter::MyOwn)),
         Some("Netflix") => Ok(DeclaredDataCenter::Named(DataCenter::Netflix)),
-        Some(_) => Err(DecodeError::DataCenter("has a name other than MyOwn, Amazon and Netflix")),
+        Some(_) => Err(DecodeError::DataCenter("name must be MyOwn, Amazon or Netflix")),
     }
 }
 

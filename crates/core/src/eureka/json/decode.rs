@@ -1,4 +1,4 @@
-//! Decodes an instance from JSON, in the variants that Eureka's many clients write.
+//! Decodes an instance from JSON, accepting the variants that different Eureka clients send.
 
 use crate::registry::{DEFAULT_PORT, DEFAULT_SECURE_PORT, Port, Status};
 
@@ -11,7 +11,7 @@ use super::value::{Value, integer};
 
 const ROOT: DecodeError = DecodeError::Root { expected: r#"{"instance":{…}}"# };
 
-/// Reads an instance that is the member `instance` of the root, or the root itself.
+/// Decodes an instance from the root's `instance` field, or from the root itself.
 pub fn decode(root: Value<'_>) -> Result<Document, DecodeError> {
     if !root.is_object() {
         return Err(ROOT);
@@ -27,14 +27,14 @@ pub fn decode(root: Value<'_>) -> Result<Document, DecodeError> {
     })?;
     match wrapped {
         None => unwrapped(root),
-        // A second member beside `instance` would be ignored, so the body is refused.
+        // Reject siblings of `instance` rather than silently ignoring them.
         Some(value) if members == 1 && value.is_object() => instance(value),
         Some(_) => Err(ROOT),
     }
 }
 
-/// Reads an instance that is the root itself, as hand-written clients send it. It must name a port: a JSON mapper that
-/// ignores Eureka's annotations leaves out the ports as well, and the default of 7001 would be wrong.
+/// Decodes an instance without a wrapper, as sent by handwritten clients. A port is required: a JSON mapper
+/// that ignores Eureka's annotations also drops the ports, and the default of 7001 would be wrong.
 fn unwrapped(root: Value<'_>) -> Result<Document, DecodeError> {
     match instance(root) {
         Err(DecodeError::MissingApp) => Err(ROOT),
@@ -45,7 +45,7 @@ fn unwrapped(root: Value<'_>) -> Result<Document, DecodeError> {
     }
 }
 
-/// Reads an instance object.
+/// Decodes an instance object.
 pub fn instance(value: Value<'_>) -> Result<Document, DecodeError> {
     let mut document = Document::default();
     let mut app = None;
@@ -74,7 +74,7 @@ pub fn instance(value: Value<'_>) -> Result<Document, DecodeError> {
         Ok(())
     })?;
     document.app = app.ok_or(DecodeError::MissingApp)?;
-    // Eureka does this in JSON only.
+    // Eureka uppercases the group name only in JSON.
     document.app_group_name = document.app_group_name.map(|name| name.to_uppercase().into());
     take_id_from_metadata(&mut document);
     Ok(document)
@@ -84,7 +84,7 @@ fn status(value: Value<'_>, member: &str) -> Result<Option<Status>, DecodeError>
     Ok(value.text(member)?.map(|word| document::status(&word)))
 }
 
-/// Reads a port: an object, or only its number as some old clients send it.
+/// Decodes a port from an object, or from the bare number that some older clients send.
 fn port(value: Value<'_>, member: &str, default: Port) -> Result<Option<Port>, DecodeError> {
     if value.is_array() {
         return Err(DecodeError::wrong_type(member, "a port"));
@@ -96,7 +96,7 @@ fn port(value: Value<'_>, member: &str, default: Port) -> Result<Option<Port>, D
     let mut port = default;
     value.each_member(member, |name, value| {
         match &*name {
-            // As in Jackson, null is a value here: port 0, and disabled.
+            // As in Jackson, an explicit null means port 0 or disabled, not the default.
             "$" | "port" => port.number = value.text(member)?.map_or(0, |number| integer_32(&number)),
             "@enabled" | "enabled" => port.enabled = value.is_truthy()?,
             _ => {}
@@ -120,7 +120,7 @@ fn lease(value: Value<'_>, document: &mut Document) -> Result<(), DecodeError> {
     })
 }
 
-/// Takes a missing id from the metadata, as Spring does for clients of its first releases.
+/// Falls back to the `instanceId` metadata key, as Spring Cloud does for its earliest clients.
 fn take_id_from_metadata(document: &mut Document) {
     if document.instance_id.is_some() {
         return;

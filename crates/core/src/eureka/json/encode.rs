@@ -1,5 +1,5 @@
-//! Encodes an instance as JSON, in full or compact. The members, their order and their types are those of Eureka's
-//! codecs, and clients depend on all three: some refuse members that they do not know.
+//! Encodes an instance as full or compact JSON. Field names, order and types match Eureka's codecs. Clients
+//! depend on all three, and some reject unknown fields.
 
 use serde::Serialize;
 
@@ -11,7 +11,7 @@ use super::data_center::{AMAZON_CLASS, DEFAULT_CLASS};
 /// The `@class` of empty metadata.
 const EMPTY_MAP_CLASS: &str = "java.util.Collections$EmptyMap";
 
-/// Writes an instance with all its members.
+/// Writes an instance with all fields.
 pub fn instance(registration: &Registration, out: &mut Vec<u8>) {
     let instance = &registration.instance.decode();
     let mut json = Object::open(out);
@@ -37,7 +37,7 @@ pub fn instance(registration: &Registration, out: &mut Vec<u8>) {
     json.close();
 }
 
-/// Writes an instance with the members that a caller needs to reach it.
+/// Writes only the fields needed to connect to the instance.
 pub fn compact_instance(registration: &Registration, out: &mut Vec<u8>) {
     let instance = &registration.instance.decode();
     let mut json = Object::open(out);
@@ -60,7 +60,7 @@ pub fn compact_instance(registration: &Registration, out: &mut Vec<u8>) {
 
 /// Appends a string or number.
 pub fn scalar(value: impl Serialize, out: &mut Vec<u8>) {
-    serde_json::to_writer(out, &value).expect("a Vec takes every write, and scalars have no bad keys");
+    serde_json::to_writer(out, &value).expect("serializing a scalar to a Vec cannot fail");
 }
 
 fn addresses(instance: &Instance, json: &mut Object<'_>) {
@@ -119,7 +119,7 @@ fn metadata(pairs: &Metadata, out: &mut Vec<u8>) {
     json.close();
 }
 
-/// Appends the members of an object, with commas between them.
+/// Writes the fields of a JSON object, inserting commas as needed.
 pub struct Object<'o> {
     out: &'o mut Vec<u8>,
     first: bool,
@@ -145,7 +145,7 @@ impl<'o> Object<'o> {
         }
     }
 
-    /// Appends a number as a string, as clients expect it.
+    /// Appends a number as a quoted string, which is what clients expect.
     fn digits(&mut self, name: &str, number: i64) {
         let out = self.name(name);
         out.push(b'"');
@@ -153,7 +153,7 @@ impl<'o> Object<'o> {
         out.push(b'"');
     }
 
-    /// Appends a member's name in which nothing needs escaping. The caller appends the value.
+    /// Appends a field name that needs no escaping. The caller appends the value.
     pub fn name(&mut self, name: &str) -> &mut Vec<u8> {
         self.comma();
         self.out.push(b'"');
@@ -162,7 +162,7 @@ impl<'o> Object<'o> {
         self.out
     }
 
-    /// Appends a member's name that a client chose. The caller appends the value.
+    /// Escapes and appends a client-supplied field name. The caller appends the value.
     fn escaped_name(&mut self, name: &str) {
         self.comma();
         scalar(name, self.out);

@@ -1,4 +1,4 @@
-//! Metadata in JSON.
+//! Decodes instance metadata from JSON.
 
 use crate::eureka::error::DecodeError;
 use crate::eureka::vocabulary::CLASS_KEY;
@@ -6,7 +6,7 @@ use crate::registry::Metadata;
 
 use super::value::Value;
 
-/// Reads names and values. A number, a boolean and null become text; a nested object or array stays the JSON it is.
+/// Decodes key-value pairs. Numbers, booleans and null are stringified; objects and arrays stay raw JSON.
 pub fn metadata(value: Value<'_>) -> Result<Metadata, DecodeError> {
     let mut pairs = Vec::new();
     value.each_member("metadata", |name, value| {

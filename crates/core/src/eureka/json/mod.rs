@@ -1,4 +1,4 @@
-//! Reads and writes instances in JSON.
+//! JSON codec for instances.
 
 pub mod data_center;
 pub mod decode;

@@ -1,5 +1,5 @@
-//! Parses JSON one level at a time: a value stays text until its content is needed. Numbers therefore keep their
-//! spelling, unused members are cheap, and nothing recurses.
+//! Lazy JSON parser that works one level at a time: a value stays raw text until it is needed. This preserves
+//! number formatting, makes unused fields cheap, and avoids recursion.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -9,17 +9,17 @@ use serde_json::value::RawValue;
 
 use crate::eureka::error::{DecodeError, MAX_DEPTH};
 
-/// The text of a JSON value in the body, without surrounding space.
+/// The raw text of a JSON value, without surrounding whitespace.
 #[derive(Debug, Clone, Copy)]
 pub struct Value<'a>(&'a str);
 
-/// The first value of a body. Anything after it is ignored. Fails if the value is nested too deeply.
+/// Returns the first value in `text`, ignoring trailing data. Fails if the value is nested too deeply.
 pub fn root(text: &str) -> Result<Value<'_>, DecodeError> {
     let text = text.trim_start_matches([' ', '\t', '\n', '\r']);
     if text.starts_with(['{', '['])
         && let Some(len) = nested_len(text)?
     {
-        // Errors within it are found later, as every member is read.
+        // Syntax errors inside the value surface later, when its fields are visited.
         return Ok(Value(&text[..len]));
     }
     let mut deserializer = serde_json::Deserializer::from_str(text);
@@ -48,18 +48,18 @@ impl<'a> Value<'a> {
         self.0.starts_with('"')
     }
 
-    /// A string, number or boolean as text; `None` for null. `member` names the value in the error.
+    /// Returns a string, number or boolean as text, or `None` for null. `field` is used in the error message.
     pub fn text(self, member: &str) -> Result<Option<Cow<'a, str>>, DecodeError> {
         if self.is_null() {
             return Ok(None);
         }
         if self.is_object() || self.is_array() {
-            return Err(DecodeError::wrong_type(member, "a text"));
+            return Err(DecodeError::wrong_type(member, "a string"));
         }
         self.unquoted().map(Some)
     }
 
-    /// Any value as text: a string without its quotes and escapes, everything else as its JSON.
+    /// Returns a string unquoted and unescaped, and any other value as raw JSON.
     pub fn unquoted(self) -> Result<Cow<'a, str>, DecodeError> {
         if !self.is_string() {
             return Ok(Cow::Borrowed(self.0));
@@ -67,7 +67,7 @@ impl<'a> Value<'a> {
         serde_json::Deserializer::from_str(self.0).deserialize_str(Text).map_err(malformed)
     }
 
-    /// Whether this counts as true: `true`, the string `"true"`, or a number other than 0.
+    /// Returns true for `true`, the string `"true"` and nonzero numbers.
     pub fn is_truthy(self) -> Result<bool, DecodeError> {
         if self.is_string() {
             return Ok(self.unquoted()?.trim() == "true");
@@ -75,8 +75,8 @@ impl<'a> Value<'a> {
         Ok(self.0 == "true" || integer(self.0) != 0)
     }
 
-    /// Calls `each` with the members of this object in order, until it fails. `member` names the object in the error.
-    /// An empty array counts as an empty object, which PHP writes that way.
+    /// Calls `visit` on each field in order, stopping at the first error. `field` is used in the error
+    /// message. An empty array is treated as an empty object, because PHP serializes it that way.
     pub fn each_member(
         self,
         member: &str,
@@ -94,8 +94,8 @@ impl<'a> Value<'a> {
         failure.map_or_else(|| result.map_err(malformed), Err)
     }
 
-    /// Calls `each` with the elements of this array in order, until it fails. `member` names the
-    /// array in the error.
+    /// Calls `visit` on each element in order, stopping at the first error. `field` is used in the error
+    /// message.
     pub fn each_element(
         self,
         member: &str,
@@ -111,14 +111,14 @@ impl<'a> Value<'a> {
     }
 }
 
-/// Parses a whole number as Jackson does: it cuts off fractions, takes the nearest bound for a number out of range,
-/// and 0 for a text that is not a number.
+/// Parses an integer leniently, like Jackson: fractions are truncated, out-of-range values saturate, and
+/// non-numeric text yields 0.
 pub fn integer(text: &str) -> i64 {
     let text = text.trim();
     if let Ok(number) = text.parse() {
         return number;
     }
-    // `f64` also reads words such as `inf`, which no JSON number is.
+    // `f64::from_str` also accepts `inf` and `NaN`, which are not JSON numbers.
     let numeric = text.bytes().all(|byte| byte.is_ascii_digit() || b"+-.eE".contains(&byte));
     match text.parse::<f64>() {
         Ok(number) if numeric => number as i64,
@@ -126,8 +126,8 @@ pub fn integer(text: &str) -> i64 {
     }
 }
 
-/// The length of the object or array at the beginning of a text; `None` if its end is missing. It may still be
-/// malformed. Fails if it is nested too deeply, so that no parser ever sees such a value.
+/// Returns the length of the leading object or array, or `None` if it is unterminated. Does not validate
+/// syntax. Fails on excessive nesting, so such a value never reaches the parser.
 fn nested_len(text: &str) -> Result<Option<usize>, DecodeError> {
     let bytes = text.as_bytes();
     let mut depth = 0usize;
@@ -150,7 +150,7 @@ fn nested_len(text: &str) -> Result<Option<usize>, DecodeError> {
     Ok(None)
 }
 
-/// The length of a string after its opening quote, including the closing one.
+/// Returns the length of a string from after its opening quote through its closing quote.
 fn string_len(bytes: &[u8]) -> Option<usize> {
     let mut at = 0;
     loop {
@@ -166,7 +166,7 @@ fn malformed(error: serde_json::Error) -> DecodeError {
     DecodeError::Json(error.to_string())
 }
 
-/// Reads a string. It is borrowed from the body if nothing in it is escaped.
+/// Deserializes a string, borrowing from the input unless it contains escapes.
 struct Text;
 
 impl<'de> Visitor<'de> for Text {

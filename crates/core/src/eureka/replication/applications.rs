@@ -1,5 +1,5 @@
-//! Reads another server's answer to `GET apps` or `GET apps/delta`, one instance at a time. An instance that cannot be
-//! read does not affect the others.
+//! Decodes another server's response to `GET apps` or `GET apps/delta`, one instance at a time. An invalid
+//! instance does not affect the others.
 
 use crate::eureka::body_text;
 use crate::eureka::document::Document;
@@ -8,52 +8,53 @@ use crate::eureka::json::decode;
 use crate::eureka::json::value::{self, Value, integer};
 use crate::registry::Action;
 
-/// Longest registry that is read, in bytes.
+/// Maximum size of a registry response.
 pub const MAX_APPLICATIONS_BYTES: usize = 256 * 1024 * 1024;
 
-/// Most instances of a registry, including unreadable ones. It is lower in tests: unoptimized, they would take minutes.
+/// Maximum number of instances in a response, valid or not. Lower in tests, where a debug build needs
+/// minutes.
 pub const MAX_LISTED_INSTANCES: usize = if cfg!(test) { 1_000 } else { 1_000_000 };
 
-/// Longest part of a name that a message repeats, in characters.
+/// Names in error and log messages are truncated to this many characters.
 const PRINTED_NAME_CHARS: usize = 100;
 
 /// An instance in another server's registry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ListedInstance {
     pub document: Document,
-    /// The kind of change, in a delta. `None` if it is missing or unknown.
+    /// The type of change in a delta. `None` if missing or unrecognized.
     pub action: Option<Action>,
-    /// The time of the last renewal, in epoch milliseconds of the server's clock; 0 if it is missing.
+    /// Last renewal time in epoch milliseconds on the remote server's clock; 0 if missing.
     pub renewed_ms: i64,
 }
 
-/// An instance that cannot be read.
+/// An instance that failed to decode.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{name}: {reason}")]
 pub struct UnreadableInstance {
-    /// Its application and id, as far as they can be read.
+    /// Best-effort application name and instance ID.
     pub name: String,
     pub reason: DecodeError,
 }
 
-/// Reads `{"applications":{…}}`, calls `each` with the instances in order, and returns the `apps__hashcode` if there
-/// is one. A list of one element may be that element alone, as some of Eureka's codecs write it.
+/// Decodes `{"applications":{…}}`, calls `visit` on each instance in order, and returns `apps__hashcode` if
+/// present. A bare object is accepted as a single-element list, because some Eureka codecs write it that way.
 ///
 /// # Errors
-/// [`DecodeError`] if the body is not a registry or exceeds a limit. `each` may have been called before.
+/// Fails if the body is not a registry or exceeds a limit. `visit` may already have been called by then.
 pub fn decode_applications(
     body: &[u8],
     mut each: impl FnMut(Result<ListedInstance, UnreadableInstance>),
 ) -> Result<Option<Box<str>>, DecodeError> {
     let text = body_text::utf8(body, MAX_APPLICATIONS_BYTES)?;
     let mut applications = None;
-    value::root(text)?.each_member("answer", |name, value| {
+    value::root(text)?.each_member("response", |name, value| {
         if name == "applications" {
             applications = Some(value);
         }
         Ok(())
     })?;
-    let applications = applications.ok_or(DecodeError::Applications("it has no applications"))?;
+    let applications = applications.ok_or(DecodeError::Applications("missing applications field"))?;
     let (mut hashcode, mut list) = (None, None);
     applications.each_member("applications", |name, value| {
         match &*name {
@@ -64,10 +65,10 @@ pub fn decode_applications(
         Ok(())
     })?;
     let Some(list) = list else {
-        // Eureka's oldest codecs leave out the list of an empty registry, whose hashcode is empty. Any other body
-        // without the list is not a registry: taken for an empty one, it would look as if every instance had gone.
+        // Eureka's oldest codecs omit the list when the registry, and so the hash code, is empty. Reject any
+        // other body without a list: treating it as empty would look as if every instance had deregistered.
         let none = hashcode.as_deref() == Some("");
-        return none.then_some(hashcode).ok_or(DecodeError::Applications("it has no list of applications"));
+        return none.then_some(hashcode).ok_or(DecodeError::Applications("missing application list"));
     };
     let mut count = 0;
     let mut counted = |instance: Result<ListedInstance, UnreadableInstance>| {
@@ -99,7 +100,7 @@ fn application(
         }
         Ok(())
     })?;
-    let app = app.unwrap_or_else(|| "an application without a name".to_owned());
+    let app = app.unwrap_or_else(|| "an unnamed application".to_owned());
     let Some(list) = list else { return Ok(()) };
     each_of("instance", list, |value| {
         let unreadable =
@@ -143,8 +144,7 @@ fn known_action(word: &str) -> Option<Action> {
     })
 }
 
-/// Calls `each` with the elements of a list, or with a lone object that stands for a list of one. Null is an empty
-/// list.
+/// Calls `visit` on each list element. A bare object is treated as a single-element list, and null as empty.
 fn each_of<'a>(
     member: &str,
     list: Value<'a>,
@@ -156,10 +156,10 @@ fn each_of<'a>(
     if list.is_object() { each(list) } else { list.each_element(member, each) }
 }
 
-/// The id or else the host name of an unreadable instance, for the error.
+/// Returns the ID or, failing that, the host name of an invalid instance, for use in error messages.
 fn id_or_host(value: Value<'_>) -> String {
     let (mut id, mut host) = (None, None);
-    // An error here is ignored: the caller already has the instance's first one.
+    // Best effort: the caller already has the instance's first error.
     let _ = value.each_member("instance", |name, value| {
         match &*name {
             "instanceId" => id = value.text(&name)?.as_deref().map(printable_name),
@@ -171,7 +171,7 @@ fn id_or_host(value: Value<'_>) -> String {
     id.or(host).unwrap_or_else(|| "?".to_owned())
 }
 
-/// Shortens an untrusted name and replaces its control characters, so that it fits into a line of the log.
+/// Makes an untrusted name safe to log by truncating it and replacing control characters.
 pub fn printable_name(name: &str) -> String {
     let plain = name.chars().map(|character| if character.is_control() { '?' } else { character });
     plain.take(PRINTED_NAME_CHARS).collect()
@@ -196,7 +196,7 @@ mod tests {
     fn ids(json: &str) -> Vec<String> {
         let (instances, _) = read(json).expect(json);
         let id = |instance: Result<ListedInstance, UnreadableInstance>| {
-            instance.expect("an instance").document.effective_id().expect("an id").to_owned()
+            instance.expect("instance should decode").document.effective_id().expect("missing ID").to_owned()
         };
         instances.into_iter().map(id).collect()
     }
@@ -265,10 +265,10 @@ mod tests {
         assert_eq!(
             read,
             [
-                "an application: member \"application\" is not an object",
-                "A?B(a-1): member \"port\" is not a port",
-                "A?B(h-1): the instance has no app; name its application",
-                "A?B(?): member \"instance\" is not an object",
+                "an application: field \"application\" is not an object",
+                "A?B(a-1): field \"port\" is not a port",
+                "A?B(h-1): instance has no app field; set it to the application name",
+                "A?B(?): field \"instance\" is not an object",
                 "a-2",
             ]
         );

@@ -1,4 +1,4 @@
-//! A batch of changes that another Eureka server replicates to this one. Each change gets its own status in the answer.
+//! Incoming replication batches from Eureka peers. The response carries a separate status for each item.
 
 use crate::eureka::body_text;
 use crate::eureka::dirty_time::check_dirty_time;
@@ -8,13 +8,13 @@ use crate::eureka::json::value::{self, Value};
 use crate::eureka::json::{decode, encode};
 use crate::registry::{Registration, Status};
 
-/// Longest batch that is read, in bytes. Servers send at most 250 items of a few kilobytes.
+/// Maximum size of an incoming batch. Eureka sends at most 250 items of a few kilobytes each.
 pub const MAX_BATCH_BYTES: usize = MAX_DOCUMENT_BYTES;
 
-/// Most items of a batch that are read.
+/// Maximum number of items in an incoming batch.
 pub const MAX_BATCH_ITEMS: usize = 10_000;
 
-/// The kind of a replicated change.
+/// The type of a replicated change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum BatchAction {
     Heartbeat,
@@ -24,11 +24,11 @@ pub enum BatchAction {
     DeleteStatusOverride,
 }
 
-/// The status in an item.
+/// A status field of a batch item.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum StatusWord {
     Known(Status),
-    /// Not a status. This item fails, and no other one.
+    /// An unrecognized status. Only this item fails, not the batch.
     Other(Box<str>),
 }
 
@@ -41,51 +41,50 @@ impl StatusWord {
     }
 }
 
-/// One replicated change. `app` and `id` are empty if they are missing. That, or a missing action, fails this item
-/// and no other one.
+/// A replicated change. `app` and `id` are empty if missing. A missing app, ID or action fails only this
+/// item.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct BatchItem {
-    /// In upper or lower case; not checked.
+    /// Not validated or case-normalized.
     pub app: Box<str>,
-    /// Not checked.
+    /// Not validated.
     pub id: Box<str>,
     pub action: Option<BatchAction>,
-    /// Epoch milliseconds of the client's clock.
+    /// Epoch milliseconds on the client's clock.
     pub last_dirty_ms: Option<i64>,
     pub status: Option<StatusWord>,
     pub overridden_status: Option<StatusWord>,
     pub instance: Option<Document>,
-    /// Why a member could not be read. The other members are still here.
+    /// Set if a field failed to decode. The other fields are still populated.
     pub unreadable: Option<DecodeError>,
 }
 
-/// The answer to one item. Answers are in the order of the items.
+/// The result of one item. Results are returned in item order.
 #[derive(Debug, Clone, Copy)]
 pub struct ItemAnswer<'r> {
-    /// The HTTP status that the change would have got as a request of its own.
+    /// The HTTP status that the change would have received as a standalone request.
     pub status_code: u16,
-    /// This server's instance, for a sender that has an older one.
+    /// This server's copy of the instance, returned when the sender's copy is older.
     pub entity: Option<&'r Registration>,
-    /// Why the change is refused, for people. Eureka's servers do not take this member.
+    /// Human-readable rejection reason. Eureka servers do not accept this field.
     pub reason: Option<&'r str>,
 }
 
-/// Reads a batch.
+/// Decodes a `{"replicationList":[…]}` body.
 ///
-/// # Errors
-/// [`DecodeError`] if the body is not `{"replicationList":[…]}`. An item that cannot be read has its error in
-/// [`BatchItem::unreadable`] instead: if the whole batch failed, the sender would discard the other items too.
+/// An invalid item reports its error in [`BatchItem::decode_error`] instead of failing the batch, which would
+/// make the sender discard the other items too.
 pub fn decode_batch(body: &[u8]) -> Result<Vec<BatchItem>, DecodeError> {
     let text = body_text::utf8(body, MAX_BATCH_BYTES)?;
     let mut list = None;
     value::root(text)?.each_member("batch", |name, value| {
         if name != "replicationList" {
-            return Err(DecodeError::Batch("it has another member than replicationList"));
+            return Err(DecodeError::Batch("unexpected field other than replicationList"));
         }
         list = Some(value);
         Ok(())
     })?;
-    let list = list.ok_or(DecodeError::Batch("it has no replicationList"))?;
+    let list = list.ok_or(DecodeError::Batch("missing replicationList field"))?;
     let mut items = Vec::new();
     list.each_element("replicationList", |value| {
         if items.len() == MAX_BATCH_ITEMS {
@@ -97,7 +96,7 @@ pub fn decode_batch(body: &[u8]) -> Result<Vec<BatchItem>, DecodeError> {
     Ok(items)
 }
 
-/// The body of the answer to a batch.
+/// Encodes the response body for a batch.
 pub fn encode_batch_response(answers: &[ItemAnswer<'_>]) -> Vec<u8> {
     let mut out = Vec::with_capacity(32 + 24 * answers.len());
     out.extend_from_slice(b"{\"responseList\":[");
@@ -121,7 +120,7 @@ pub fn encode_batch_response(answers: &[ItemAnswer<'_>]) -> Vec<u8> {
 fn item(value: Value<'_>) -> BatchItem {
     let mut item = BatchItem::default();
     let read = value.each_member("item", |name, value| {
-        // The other members are read all the same: the log names the instance by them.
+        // Keep decoding: the remaining fields identify the instance in the log.
         if let Err(error) = item.read(&name, value) {
             item.unreadable = Some(error);
         }
@@ -134,7 +133,7 @@ fn item(value: Value<'_>) -> BatchItem {
 }
 
 impl BatchItem {
-    /// Reads one member. Unknown ones are skipped, as in instances.
+    /// Decodes one field. Unknown fields are ignored, as they are for instances.
     fn read(&mut self, name: &str, value: Value<'_>) -> Result<(), DecodeError> {
         match name {
             "appName" => self.app = value.text(name)?.unwrap_or_default().into(),
@@ -157,7 +156,7 @@ fn action(word: &str) -> Result<BatchAction, DecodeError> {
         "Cancel" => BatchAction::Cancel,
         "StatusUpdate" => BatchAction::StatusUpdate,
         "DeleteStatusOverride" => BatchAction::DeleteStatusOverride,
-        _ => return Err(DecodeError::wrong_type("action", "one of Eureka's")),
+        _ => return Err(DecodeError::wrong_type("action", "a Eureka replication action")),
     })
 }
 
@@ -167,7 +166,7 @@ fn dirty_time(value: Value<'_>) -> Result<Option<i64>, DecodeError> {
     match text.trim() {
         "" => Ok(None),
         text => {
-            let ms = text.parse().map_err(|_| DecodeError::wrong_type(MEMBER, "a whole number"))?;
+            let ms = text.parse().map_err(|_| DecodeError::wrong_type(MEMBER, "an integer"))?;
             Ok(Some(check_dirty_time(ms)?))
         }
     }

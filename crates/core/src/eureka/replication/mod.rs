@@ -1,4 +1,4 @@
-//! The bodies that Eureka servers exchange: batches of changes, and whole registries.
+//! Server-to-server payloads: replication batches and full registries.
 
 pub mod applications;
 pub mod batch;

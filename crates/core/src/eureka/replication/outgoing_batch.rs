@@ -1,5 +1,5 @@
-//! A batch of changes that this server replicates to another one, and the answer to it. The members, their order and
-//! their types are Eureka's: its servers refuse a whole batch for one unknown member.
+//! Outgoing replication batches and their responses. Field names, order and types match Eureka's, which
+//! rejects an entire batch because of a single unknown field.
 
 use std::borrow::Cow;
 
@@ -13,20 +13,20 @@ use crate::registry::{Registration, Status};
 
 use super::batch::{BatchAction, MAX_BATCH_BYTES, MAX_BATCH_ITEMS};
 
-/// Most items of a batch that is sent, as in Eureka's servers.
+/// Maximum number of items in an outgoing batch; matches Eureka.
 pub const MAX_OUTGOING_ITEMS: usize = 250;
 
-/// Longest batch that is sent, in bytes, unless a single change is longer.
+/// Maximum size of an outgoing batch. Exceeded only if a single change is larger.
 pub const MAX_OUTGOING_BYTES: usize = 1024 * 1024;
 
-/// One change to send. Members that are `None` are left out.
+/// A change to replicate. `None` fields are omitted.
 #[derive(Debug, Clone, Copy)]
 pub struct OutgoingItem<'r> {
     pub action: BatchAction,
     pub app: &'r str,
-    /// The id under which the instance is registered.
+    /// The ID that the instance is registered under.
     pub id: &'r str,
-    /// Epoch milliseconds of the client's clock.
+    /// Epoch milliseconds on the client's clock.
     pub last_dirty_ms: Option<i64>,
     pub status: Option<Status>,
     pub overridden_status: Option<Status>,
@@ -34,21 +34,21 @@ pub struct OutgoingItem<'r> {
     pub instance: Option<&'r Registration>,
 }
 
-/// A batch under construction.
+/// Incrementally builds the body of a batch request.
 #[derive(Debug, Clone)]
 pub struct OutgoingBatch {
     body: Vec<u8>,
     items: usize,
 }
 
-/// Another server's answer to one item.
+/// The remote server's response to one item.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ItemResponse {
-    /// The HTTP status that the change would have got as a request of its own.
+    /// The HTTP status that the change would have received as a standalone request.
     pub status_code: u16,
-    /// The other server's instance, if the answer contains one that can be read.
+    /// The remote server's copy of the instance, if the response includes a valid one.
     pub entity: Option<Document>,
-    /// Why the change is refused, if the answer says so.
+    /// The rejection reason, if the response includes one.
     pub reason: Option<String>,
 }
 
@@ -59,8 +59,8 @@ impl Default for OutgoingBatch {
 }
 
 impl OutgoingBatch {
-    /// Appends items that must be sent together. Appends none and returns false if the batch would then exceed
-    /// [`MAX_OUTGOING_ITEMS`] or [`MAX_OUTGOING_BYTES`]; an empty batch takes them all the same.
+    /// Appends all of `items` or none. Returns false if they would exceed [`MAX_OUTGOING_ITEMS`] or
+    /// [`MAX_OUTGOING_BYTES`]. An empty batch always accepts them.
     pub fn push(&mut self, items: &[OutgoingItem<'_>]) -> bool {
         let (length_before, is_first) = (self.body.len(), self.items == 0);
         for (at, item) in items.iter().enumerate() {
@@ -79,7 +79,6 @@ impl OutgoingBatch {
         true
     }
 
-    /// The number of items.
     pub fn len(&self) -> usize {
         self.items
     }
@@ -88,7 +87,7 @@ impl OutgoingBatch {
         self.items == 0
     }
 
-    /// The body of the request.
+    /// Returns the request body.
     pub fn finish(mut self) -> Vec<u8> {
         self.body.extend_from_slice(END);
         self.body
@@ -97,27 +96,25 @@ impl OutgoingBatch {
 
 const END: &[u8] = b"]}";
 
-/// The body of a batch with all these items.
+/// Encodes `items` as a single batch, ignoring the size limits.
 pub fn encode_batch(items: &[OutgoingItem<'_>]) -> Vec<u8> {
     let mut batch = OutgoingBatch::default();
     batch.push(items);
     batch.finish()
 }
 
-/// Reads the answer to a batch. The caller checks that it has as many items as the batch.
-///
-/// # Errors
-/// [`DecodeError`] if the body is not `{"responseList":[…]}`, or an item is not an object with a status code.
+/// Decodes a `{"responseList":[…]}` body, in which every item must have a status code. The caller must check
+/// that the number of items matches the request.
 pub fn decode_batch_response(body: &[u8]) -> Result<Vec<ItemResponse>, DecodeError> {
     let text = body_text::utf8(body, MAX_BATCH_BYTES)?;
     let mut list = None;
-    value::root(text)?.each_member("answer", |name, value| {
+    value::root(text)?.each_member("response", |name, value| {
         if name == "responseList" {
             list = Some(value);
         }
         Ok(())
     })?;
-    let list = list.ok_or(DecodeError::Batch("its answer has no responseList"))?;
+    let list = list.ok_or(DecodeError::Batch("response is missing responseList"))?;
     let mut responses = Vec::new();
     list.each_element("responseList", |value| {
         if responses.len() == MAX_BATCH_ITEMS {

@@ -1,4 +1,4 @@
-//! Strategies for property tests that generate arbitrary registrations.
+//! Proptest strategies that generate arbitrary registrations.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use crate::registry::{
     Port, Registration, Status,
 };
 
-/// Any text, often with characters that are special in JSON or XML.
+/// Arbitrary text, biased toward characters that are special in JSON or XML.
 pub fn text() -> impl Strategy<Value = String> {
     let special = prop::sample::select(vec![
         "\"",
@@ -60,7 +60,7 @@ pub fn text() -> impl Strategy<Value = String> {
     vec(piece, 0..6).prop_map(|pieces| pieces.concat())
 }
 
-/// A text that can be a name.
+/// Text that is valid as an application name or instance ID.
 fn name() -> impl Strategy<Value = String> {
     text().prop_map(|text| format!("n{}", text.replace('\0', "")))
 }
@@ -69,10 +69,10 @@ fn optional() -> impl Strategy<Value = Option<Box<str>>> {
     option::of(text().prop_map(Box::from))
 }
 
-/// Metadata without the two keys that are not kept as they are: a map's class, and Spring's instance id.
+/// Metadata without the two keys that do not round-trip: `@class` and Spring's `instanceId`.
 fn metadata() -> impl Strategy<Value = Metadata> {
     let key =
-        text().prop_filter("a key with a meaning of its own", |key| key != "@class" && key != "instanceId");
+        text().prop_filter("reserved metadata key", |key| key != "@class" && key != "instanceId");
     vec((key, text()), 0..5).prop_map(Metadata::from_pairs)
 }
 

@@ -1,4 +1,4 @@
-//! What several files' tests share, and tests of reading and writing together.
+//! Shared test fixtures, and tests that exercise encoders and decoders together.
 
 pub mod arbitrary;
 mod other_parsers;

@@ -1,5 +1,5 @@
-//! Other XML parsers read the pages too: those that know namespaces, or only the names of XML's older editions. They
-//! refuse a whole page for one bad name, so no client's text may become one.
+//! Checks our XML against stricter parsers: namespace-aware ones, and ones limited to older XML editions.
+//! They reject a whole page for one invalid name, so client input must never produce one.
 
 use proptest::prelude::*;
 use roxmltree::{Document, Node};
@@ -10,10 +10,10 @@ use crate::eureka::WireFormat;
 use crate::eureka::xml::names;
 use crate::registry::{DataCenter, Metadata, Registration};
 
-/// Element names and their texts.
+/// Pairs of element name and text content.
 type Texts = Vec<(String, String)>;
 
-/// Parses a page with another parser.
+/// Parses a page with an independent XML parser.
 fn parse(xml: &str) -> Document<'_> {
     Document::parse(xml).unwrap_or_else(|error| panic!("{error}: {xml}"))
 }
@@ -23,7 +23,7 @@ fn child<'a, 'i>(node: Node<'a, 'i>, name: &str) -> Node<'a, 'i> {
     children.next().unwrap_or_else(|| panic!("no {name} in {node:?}"))
 }
 
-/// The child elements that contain only text.
+/// Collects the child elements that contain only text.
 fn texts(node: Node<'_, '_>) -> Texts {
     let leaves = node.children().filter(|child| child.is_element() && child.attributes().len() == 0);
     let leaves = leaves.filter(|child| !child.children().any(|inner| inner.is_element()));
@@ -31,7 +31,7 @@ fn texts(node: Node<'_, '_>) -> Texts {
     leaves.map(|leaf| (leaf.tag_name().name().to_owned(), text(leaf))).collect()
 }
 
-/// The metadata in an element, with keys decoded as by XStream.
+/// Collects an element's metadata, decoding keys as XStream does.
 fn pairs(node: Node<'_, '_>) -> Texts {
     texts(node).into_iter().map(|(name, text)| (names::decode(&name).into_owned(), text)).collect()
 }
@@ -40,7 +40,7 @@ fn pairs_expected(metadata: &Metadata) -> Texts {
     metadata.iter().map(|(name, value)| (name.to_owned(), as_xml(value).into_string())).collect()
 }
 
-/// The expected texts of the elements directly within a full `<instance>`.
+/// The expected leaf elements directly inside a full `<instance>`.
 fn texts_expected(registration: &Registration) -> Texts {
     let instance = &registration.instance.decode();
     let number = |number: i64| Some(number.to_string());
@@ -100,8 +100,8 @@ proptest! {
     }
 }
 
-/// Letters that expat (Python), Go's encoding/xml and Java's parsers take at the start of a name; more are
-/// in the fifth edition of XML only, which these do not know.
+/// Letters that expat (Python), Go's encoding/xml and Java's parsers accept at the start of a name. The fifth
+/// edition of XML 1.0 allows more, but these parsers do not implement it.
 fn letters_of_every_edition() -> Vec<(u32, u32)> {
     let text = include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/xml/letters.txt"));
     let ranges = text.lines().filter(|line| !line.starts_with('#')).flat_map(str::split_whitespace);

@@ -1,4 +1,4 @@
-//! An encoded instance decodes to the same instance, and no body makes the decoders panic.
+//! Property tests: instances survive an encode/decode round trip, and no input makes a decoder panic.
 
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -7,7 +7,7 @@ use super::arbitrary::registration;
 use crate::eureka::*;
 use crate::registry::{AppName, DataCenter, Instance, Metadata, Registration};
 
-/// The instance that decoding the written form must give.
+/// The instance expected after a round trip.
 fn expected(registration: &Registration) -> Instance {
     Instance { overridden_status: registration.overridden_status(), ..registration.instance.decode() }
 }
@@ -18,7 +18,7 @@ fn read_back(format: RequestFormat, body: &[u8], app: &str) -> Accepted {
     document.into_registration(app).unwrap_or_else(|refusal| panic!("{refusal}: {shown}"))
 }
 
-/// A text after a round trip through XML, which replaces characters that it cannot contain.
+/// The expected text after an XML round trip, which replaces characters that are illegal in XML.
 pub(super) fn as_xml(text: &str) -> Box<str> {
     let replace = |character| match character {
         '\t' | '\n' | '\r' => character,
@@ -57,7 +57,7 @@ fn instance_as_xml(instance: Instance) -> Instance {
     }
 }
 
-/// A page of two applications with this instance in each.
+/// Encodes a page of two applications that each contain this instance.
 pub(super) fn page(format: WireFormat, registration: &Registration) -> String {
     let mut out = applications_header(format, "1", "UP_2_");
     for at in 0..2 {

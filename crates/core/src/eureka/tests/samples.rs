@@ -1,5 +1,5 @@
-//! Sample bodies: recorded ones of a real Eureka server (Spring Cloud Netflix 5.0.2), and the variants that other
-//! clients write.
+//! Sample bodies: recordings from a real Eureka server (Spring Cloud Netflix 5.0.2), and the variants that
+//! third-party clients send.
 
 use serde_json::Value;
 
@@ -14,21 +14,21 @@ macro_rules! recorded {
 
 pub const APPS_JSON: &str = recorded!("apps.json");
 pub const APPS_XML: &str = recorded!("apps.xml");
-/// The compact ones were recorded with `registeredApplicationsEmpty`, a getter that leaks into the
-/// newest servers' answers and is left out here.
+/// The compact recordings originally included `registeredApplicationsEmpty`, a getter that recent Eureka
+/// versions leak into responses. It is removed here.
 pub const APPS_COMPACT_JSON: &str = recorded!("apps_compact.json");
 pub const APPS_COMPACT_XML: &str = recorded!("apps_compact.xml");
 pub const REGISTER_ALL_FIELDS: &str = recorded!("register_all_fields.json");
 pub const INSTANCE_ALL_FIELDS_JSON: &str = recorded!("instance_all_fields.json");
 pub const INSTANCE_ALL_FIELDS_XML: &str = recorded!("instance_all_fields.xml");
-/// Recorded with an element `<>` too, which is not XML.
+/// The original recording also had a `<>` element, which is not valid XML.
 pub const INSTANCE_XML: &str = recorded!("instance_odd_keys.xml");
-/// One item of each action, from the batches that a real server sent its peer.
+/// One item per action, taken from batches that a real server sent to its peer.
 pub const BATCH_SENT: &str = recorded!("batch_sent.json");
 
 pub const REGISTER_AMAZON: &str = r#"{"instance":{"instanceId":"i-0123456789abcdef0","hostName":"mini.local","app":"AWSAPP","ipAddr":"10.2.2.2","dataCenterInfo":{"@class":"com.netflix.appinfo.AmazonInfo","name":"Amazon","metadata":{"ami-id":"ami-0abcdef1","instance-id":"i-0123456789abcdef0","availability-zone":"us-east-1a"}}}}"#;
 
-/// As fargo posts it by default: no class, an empty override, a lease of zeros.
+/// fargo's default registration: no class, an empty override, and an all-zero lease.
 pub const FARGO_XML: &str = "<instance><instanceId>i-1</instanceId><hostName>h1</hostName><app>BILLING</app>\
 <ipAddr>10.1.2.3</ipAddr><vipAddress>billing</vipAddress><secureVipAddress></secureVipAddress>\
 <status>UP</status><overriddenstatus></overriddenstatus><port enabled=\"true\">7101</port>\
@@ -38,25 +38,25 @@ pub const FARGO_XML: &str = "<instance><instanceId>i-1</instanceId><hostName>h1<
 </lastRenewalTimestamp><evictionTimestamp>0</evictionTimestamp><serviceUpTimestamp>0\
 </serviceUpTimestamp></leaseInfo><metadata></metadata></instance>";
 
-/// The same instance of application billing on port 7101, as clients other than Netflix's write it.
+/// The same instance (application `billing`, port 7101) as sent by various non-Netflix clients.
 pub const OTHER_CLIENTS: [&str; 7] = [
-    // Spring: true JSON types, nulls for what is not set, ports and metadata at the end.
+    // Spring: native JSON types, nulls for unset fields, ports and metadata last.
     r#"{"instance":{"instanceId":"h1:billing:7101","app":"BILLING","appGroupName":null,"ipAddr":"10.1.2.3","sid":"na","homePageUrl":"http://h1:7101/","statusPageUrl":null,"healthCheckUrl":null,"secureHealthCheckUrl":null,"vipAddress":"billing","secureVipAddress":"billing","countryId":1,"dataCenterInfo":{"@class":"com.netflix.appinfo.InstanceInfo$DefaultDataCenterInfo","name":"MyOwn"},"hostName":"h1","status":"UP","overriddenStatus":"UNKNOWN","leaseInfo":{"renewalIntervalInSecs":30,"durationInSecs":90,"registrationTimestamp":0,"lastRenewalTimestamp":0,"evictionTimestamp":0,"serviceUpTimestamp":0},"isCoordinatingDiscoveryServer":false,"lastUpdatedTimestamp":1700000000000,"lastDirtyTimestamp":1700000000000,"actionType":null,"asgName":null,"port":{"$":7101,"@enabled":"true"},"securePort":{"$":443,"@enabled":"false"},"metadata":{"management.port":"7102"}}}"#,
-    // Steeltoe: the override in lower case, lease times as texts.
+    // Steeltoe: lowercase `overriddenstatus`, lease timestamps as strings.
     r#"{"instance":{"instanceId":"h1:billing:7101","app":"BILLING","ipAddr":"10.1.2.3","sid":"na","port":{"@enabled":"true","$":7101},"securePort":{"@enabled":"false","$":0},"vipAddress":"billing","secureVipAddress":"billing","countryId":1,"dataCenterInfo":{"@class":"com.netflix.appinfo.InstanceInfo$DefaultDataCenterInfo","name":"MyOwn"},"hostName":"h1","status":"UP","overriddenstatus":"UNKNOWN","leaseInfo":{"renewalIntervalInSecs":30,"durationInSecs":90,"registrationTimestamp":"0","lastRenewalTimestamp":"0","renewalTimestamp":"0","evictionTimestamp":"0","serviceUpTimestamp":"0"},"metadata":{"@class":"java.util.Collections$EmptyMap"},"lastUpdatedTimestamp":"1700000000000","lastDirtyTimestamp":"1700000000000"}}"#,
     // py-eureka-client.
     r#"{"instance": {"instanceId": "h1:billing:7101", "hostName": "h1", "app": "BILLING", "ipAddr": "10.1.2.3", "port": {"$": 7101, "@enabled": "true"}, "securePort": {"$": 9443, "@enabled": "false"}, "countryId": 1, "dataCenterInfo": {"@class": "com.netflix.appinfo.InstanceInfo$DefaultDataCenterInfo", "name": "MyOwn"}, "leaseInfo": {"renewalIntervalInSecs": 30, "durationInSecs": 90, "registrationTimestamp": 0, "lastRenewalTimestamp": 0, "evictionTimestamp": 0, "serviceUpTimestamp": 0}, "metadata": {}, "homePageUrl": "", "vipAddress": "billing", "isCoordinatingDiscoveryServer": "false", "lastUpdatedTimestamp": "1700000000000", "lastDirtyTimestamp": "1700000000000", "status": "UP", "overriddenstatus": "UNKNOWN"}}"#,
-    // fargo as JSON: ports as texts, a data center class of its own.
+    // fargo in JSON mode: ports as strings, a different data center class.
     r#"{"instance":{"instanceId":"i-1","hostName":"h1","app":"BILLING","ipAddr":"10.1.2.3","vipAddress":"billing","secureVipAddress":"","status":"UP","overriddenstatus":"","port":{"$":"7101","@enabled":"true"},"securePort":{"$":"0","@enabled":"false"},"homePageUrl":"","statusPageUrl":"","healthCheckUrl":"","countryId":0,"dataCenterInfo":{"name":"MyOwn","@class":"com.netflix.appinfo.MyDataCenterInfo"},"leaseInfo":{"renewalIntervalInSecs":0,"durationInSecs":0,"registrationTimestamp":0,"lastRenewalTimestamp":0,"evictionTimestamp":0,"serviceUpTimestamp":0},"metadata":null}}"#,
-    // go-eureka-client: no id, no times, a lease of one odd field.
+    // go-eureka-client: no ID, no timestamps, and a lease with one nonstandard field.
     r#"{"instance":{"hostName":"h1","app":"billing","ipAddr":"10.1.2.3","vipAddress":"billing","secureVipAddress":"billing","status":"UP","port":{"$":7101,"@enabled":true},"securePort":{"$":0,"@enabled":false},"dataCenterInfo":{"name":"MyOwn","@class":"com.netflix.appinfo.InstanceInfo$DefaultDataCenterInfo"},"leaseInfo":{"evictionDurationInSecs":30},"metadata":{"foo":"bar"}}}"#,
-    // eureka-js-client: what its user typed.
+    // eureka-js-client: sends the user's configuration verbatim.
     r#"{"instance":{"app":"billing","hostName":"h1","ipAddr":"10.1.2.3","port":{"$":7101,"@enabled":true},"vipAddress":"billing","dataCenterInfo":{"@class":"com.netflix.appinfo.InstanceInfo$DefaultDataCenterInfo","name":"MyOwn"},"registerWithEureka":true,"tags":["a"],"status":"UP"}}"#,
-    // Java clients of old, through Jettison, and hand-written scripts: bare ports, texts for all.
+    // Old Java clients (via Jettison) and handwritten scripts: bare ports, values as strings.
     r#"{"hostName":"h1","app":"BILLING","ipAddr":"10.1.2.3","port":"7101","securePort":7102,"countryId":"1","dataCenterInfo":{"@class":"com.netflix.appinfo.InstanceInfo$DefaultDataCenterInfo","name":"MyOwn"},"leaseInfo":{"renewalIntervalInSecs":"30","durationInSecs":"90"},"isCoordinatingDiscoveryServer":"false","identifyingAttribute":{"a":"b"},"lastDirtyTimestamp":"1700000000000"}"#,
 ];
 
-/// The instance of [`APPS_JSON`].
+/// The instance in [`APPS_JSON`].
 pub fn demo() -> Registration {
     let page: Value = serde_json::from_str(APPS_JSON).unwrap();
     let raw = &APPS_JSON[APPS_JSON.find(r#"{"instanceId""#).unwrap()..APPS_JSON.rfind("]}]}}").unwrap()];
@@ -64,13 +64,13 @@ pub fn demo() -> Registration {
     shown(&format!(r#"{{"instance":{raw}}}"#), times)
 }
 
-/// An instance as a recorded answer shows it.
+/// Builds a registration from a recorded response.
 pub fn answered(answer: &str) -> Registration {
     let document: Value = serde_json::from_str(answer).unwrap();
     shown(answer, &document["instance"])
 }
 
-/// An instance as a recorded request registers it.
+/// Builds a registration from a recorded request.
 pub fn registered(request: &str) -> Registration {
     let document = decode_document(RequestFormat::Json, request.as_bytes()).unwrap();
     let app = document.app.clone();

@@ -1,4 +1,4 @@
-//! Decodes an instance from XML, as XStream reads it and as fargo writes it.
+//! Decodes an instance from XML, following XStream's rules and accepting what fargo sends.
 
 use quick_xml::events::BytesStart;
 
@@ -10,7 +10,7 @@ use crate::registry::{DataCenter, Metadata, Port};
 use super::names;
 use super::reader::{Node, XmlReader, attribute};
 
-/// Reads an instance that is the root element.
+/// Decodes the instance at the document root.
 pub fn decode(text: &str) -> Result<Document, DecodeError> {
     let mut xml = XmlReader::new(text)?;
     if !is_instance(&xml.root()?)? {
@@ -30,7 +30,7 @@ pub fn decode(text: &str) -> Result<Document, DecodeError> {
             "overriddenstatus" | "overriddenStatus" => {
                 document.overridden_status = Some(document::status(&xml.text()?));
             }
-            // An `enabled` that is missing or an unknown word keeps the default: on for `port`, off for `securePort`.
+            // A missing or unrecognized `enabled` defaults to true for `port` and false for `securePort`.
             "port" => document.port = Some(port(xml, child, |word| word != "false")?),
             "securePort" => document.secure_port = Some(port(xml, child, |word| word == "true")?),
             "countryId" => document.country_id = Some(whole_number(xml, name)?),
@@ -47,8 +47,8 @@ pub fn decode(text: &str) -> Result<Document, DecodeError> {
     Ok(document)
 }
 
-/// XStream takes the type from a `resolves-to` or `class` attribute or from the element name, and accepts the Java class
-/// name as well as its alias.
+/// XStream takes the type from the `resolves-to` or `class` attribute or from the element name, and accepts
+/// either the Java class name or its alias.
 fn is_instance(root: &BytesStart<'_>) -> Result<bool, DecodeError> {
     let is_instance_type = |name: &str| matches!(name, "instance" | "com.netflix.appinfo.InstanceInfo");
     if is_instance_type(root.name().into_inner()) {
@@ -58,7 +58,7 @@ fn is_instance(root: &BytesStart<'_>) -> Result<bool, DecodeError> {
     Ok(declared.as_deref().is_some_and(is_instance_type))
 }
 
-/// Calls `each` with the children of the element just opened. `each` must read the child to its end.
+/// Calls `visit` on each child of the current element. `visit` must consume the child, including its end tag.
 fn each_child<'a>(
     xml: &mut XmlReader<'a>,
     mut each: impl FnMut(&mut XmlReader<'a>, &BytesStart<'a>) -> Result<(), DecodeError>,
@@ -82,11 +82,11 @@ fn port(
 }
 
 fn whole_number(xml: &mut XmlReader<'_>, member: &str) -> Result<i32, DecodeError> {
-    xml.text()?.trim().parse().map_err(|_| DecodeError::wrong_type(member, "a whole number of 32 bits"))
+    xml.text()?.trim().parse().map_err(|_| DecodeError::wrong_type(member, "a 32-bit integer"))
 }
 
-/// Reads `dataCenterInfo`. Its name alone decides which data center it is, not its class. Without a name and metadata
-/// it counts as missing.
+/// Decodes `dataCenterInfo`. Only the name determines the data center; the class is ignored. An element with
+/// neither a name nor metadata is treated as absent.
 fn data_center(xml: &mut XmlReader<'_>) -> Result<Option<DeclaredDataCenter>, DecodeError> {
     let mut found = None;
     each_child(xml, |xml, child| {
@@ -108,11 +108,11 @@ fn named(name: &str) -> Result<DataCenter, DecodeError> {
         "MyOwn" => Ok(DataCenter::MyOwn),
         "Netflix" => Ok(DataCenter::Netflix),
         _ if name.eq_ignore_ascii_case("Amazon") => Ok(DataCenter::Amazon(Metadata::default())),
-        _ => Err(DecodeError::DataCenter("has a name other than MyOwn, Amazon and Netflix")),
+        _ => Err(DecodeError::DataCenter("name must be MyOwn, Amazon or Netflix")),
     }
 }
 
-/// Reads the lease's times. One that is not a number counts as missing.
+/// Decodes the lease intervals. A non-numeric value is treated as absent.
 fn lease(xml: &mut XmlReader<'_>, document: &mut Document) -> Result<(), DecodeError> {
     document.renewal_interval_secs = None;
     document.duration_secs = None;
@@ -132,7 +132,7 @@ fn metadata(xml: &mut XmlReader<'_>) -> Result<Metadata, DecodeError> {
     each_child(xml, |xml, child| {
         let key = names::decode(child.name().into_inner()).into_owned();
         let value = xml.text()?;
-        // In JSON such a key would be read as the map's class.
+        // In JSON this key would be mistaken for the map's class.
         if key != CLASS_KEY {
             pairs.push((key, value));
         }

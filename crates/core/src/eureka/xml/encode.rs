@@ -1,4 +1,4 @@
-//! Encodes an instance as XML, in full or compact, with the elements and the order of Eureka's codecs.
+//! Encodes an instance as full or compact XML. Elements and their order match Eureka's codecs.
 
 use crate::eureka::vocabulary::{COMPACT_AMAZON_KEYS, action_word, data_center_name};
 use crate::registry::{DataCenter, Instance, Lease, Metadata, Port, Registration};
@@ -10,7 +10,7 @@ const AMAZON_CLASS: &str = " class=\"com.netflix.appinfo.AmazonInfo\"";
 const DEFAULT_CLASS: &str = " class=\"com.netflix.appinfo.InstanceInfo$DefaultDataCenterInfo\"";
 const EMPTY_MAP_CLASS: &str = " class=\"java.util.Collections$EmptyMap\"";
 
-/// Writes an `<instance>` with all its elements.
+/// Writes an `<instance>` with all fields.
 pub fn instance(registration: &Registration, xml: &mut XmlWriter<'_>) {
     let instance = &registration.instance.decode();
     xml.open("instance", "");
@@ -36,7 +36,7 @@ pub fn instance(registration: &Registration, xml: &mut XmlWriter<'_>) {
     xml.close("instance");
 }
 
-/// Writes an `<instance>` with the elements that a caller needs to reach it.
+/// Writes an `<instance>` with only the fields needed to connect to it.
 pub fn compact_instance(registration: &Registration, xml: &mut XmlWriter<'_>) {
     let instance = &registration.instance.decode();
     xml.open("instance", "");

@@ -1,4 +1,4 @@
-//! Reads and writes instances in XML.
+//! XML codec for instances.
 
 pub mod decode;
 pub mod encode;

@@ -1,35 +1,32 @@
-//! Encodes metadata keys as element names, as XStream does: `_` becomes `__`, `$` becomes `_-`, and a character that an
-//! XML name cannot contain becomes `_.` and four hexadecimal digits for each UTF-16 unit.
+//! Encodes metadata keys as element names, as XStream does: `_` becomes `__`, `$` becomes `_-`, and a
+//! character that is illegal in an XML name becomes `_.` plus four hex digits per UTF-16 code unit.
 //!
-//! More characters are encoded than by XStream: the colon, before which stands a namespace prefix, and letters that
-//! some parsers refuse in a name. For one such name a parser refuses the whole document, and its client has no
-//! registry. XStream decodes them all the same.
+//! We escape more than XStream does: the colon, which would introduce a namespace prefix, and letters that
+//! some parsers reject in names. One such name would fail the whole document and leave the client without a
+//! registry. XStream still decodes these escapes correctly.
 
 use std::borrow::Cow;
 
 use crate::registry::Metadata;
 
-/// Longest element name, in characters: the default limit of Java's parsers (`jdk.xml.maxXMLNameLimit`), which refuse a
-/// whole document with a longer one.
+/// Maximum element name length. This is the default limit of Java's parsers (`jdk.xml.maxXMLNameLimit`),
+/// which reject the whole document if it is exceeded.
 pub const MAX_ELEMENT_NAME_CHARS: usize = 1000;
 
-/// A metadata key whose element name is too long. An encoded character takes 6 or 12 characters there.
+/// A metadata key is too long once encoded. Each escaped character expands to 6 or 12 characters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "a metadata name takes {chars} characters as the name of an XML element; \
-     at most {MAX_ELEMENT_NAME_CHARS} are accepted"
+    "metadata key is {chars} characters long when encoded as an XML element name; \
+     the limit is {MAX_ELEMENT_NAME_CHARS}"
 )]
 pub struct MetadataNameTooLong {
     pub chars: usize,
 }
 
-/// The element name of the empty key. XStream writes `<>`, which no parser reads. No other key is encoded as this name.
+/// The element name for the empty key; no other key encodes to it. XStream writes `<>`, which is invalid XML.
 const EMPTY: &str = "_";
 
-/// Checks that every XML parser can read the metadata's keys.
-///
-/// # Errors
-/// [`MetadataNameTooLong`] for the first key whose element name is too long.
+/// Checks that no metadata key encodes to more than [`MAX_ELEMENT_NAME_CHARS`] characters.
 pub fn check_metadata_names(metadata: &Metadata) -> Result<(), MetadataNameTooLong> {
     let lengths = metadata.iter().map(|(key, _)| encode(key).chars().count());
     match { lengths }.find(|chars| *chars > MAX_ELEMENT_NAME_CHARS) {
@@ -58,7 +55,7 @@ pub fn encode(key: &str) -> Cow<'_, str> {
     Cow::Owned(name)
 }
 
-/// Decodes an element name to its key. An invalid escape stays as it is.
+/// Decodes an element name back to a key. Invalid escapes are left unchanged.
 pub fn decode(name: &str) -> Cow<'_, str> {
     if !name.contains('_') {
         return Cow::Borrowed(name);
@@ -78,8 +75,8 @@ pub fn decode(name: &str) -> Cow<'_, str> {
     Cow::Owned(String::from_utf16_lossy(&units))
 }
 
-/// Decodes the escape at the beginning of a text that starts with `_`: the UTF-16 unit, and the escape's length in
-/// bytes.
+/// Decodes the escape at the start of `text`, which must begin with `_`. Returns the UTF-16 code unit and the
+/// length of the escape in bytes.
 fn decode_one(text: &str) -> (u16, usize) {
     match text.as_bytes() {
         [_, b'_', ..] => (u16::from(b'_'), 2),
@@ -99,7 +96,7 @@ fn hexadecimal(digits: &[u8; 4]) -> Option<u16> {
     })
 }
 
-/// Whether a character is written unchanged at this position of a name.
+/// Whether `character` needs no escaping at byte offset `pos` of a name.
 fn is_literal(character: char, at: usize) -> bool {
     is_name_start(character) || (at > 0 && is_name_rest(character))
 }
@@ -113,9 +110,9 @@ fn encode_units(character: char, name: &mut String) {
     }
 }
 
-/// Whether a character is a letter of a widely used script that every edition of XML 1.0 allows at the start of a name.
-/// expat (Python's parser) and the parsers of Go and Java know only the fourth edition and earlier ones.
-/// `_` and `:` are left out on purpose.
+/// Whether `character` is a letter of a common script that every edition of XML 1.0 allows at the start of a
+/// name. expat (Python) and the Go and Java parsers only implement editions up to the fourth. `_` and `:` are
+/// deliberately excluded.
 fn is_name_start(character: char) -> bool {
     matches!(character,
         'A'..='Z' | 'a'..='z'
@@ -133,7 +130,7 @@ fn is_name_start(character: char) -> bool {
         | '\u{ac00}'..='\u{d7a3}')
 }
 
-/// Whether a character is allowed in a name but not at its start.
+/// Whether `character` is allowed in a name, but not as the first character.
 fn is_name_rest(character: char) -> bool {
     matches!(character, '-' | '.' | '0'..='9')
 }

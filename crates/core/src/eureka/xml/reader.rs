@@ -1,5 +1,5 @@
-//! Reads XML one node at a time. Refuses what makes untrusted XML dangerous: document types, custom entities and deep
-//! nesting. Skips comments and processing instructions.
+//! XML pull parser for untrusted input. Rejects DTDs, custom entities and deep nesting; skips comments and
+//! processing instructions.
 
 use std::borrow::Cow;
 
@@ -22,10 +22,9 @@ pub struct XmlReader<'a> {
 }
 
 impl<'a> XmlReader<'a> {
-    /// # Errors
-    /// If the text has a character that XML cannot contain.
+    /// Fails if `text` contains a character that is illegal in XML.
     pub fn new(text: &'a str) -> Result<Self, DecodeError> {
-        // The fast path for nearly all bodies: a fold over bytes is vectorized.
+        // Fast path for almost all bodies: a fold without short-circuiting is auto-vectorized.
         if text.bytes().fold(false, |found, byte| found | may_be_no_xml(byte))
             && let Some(character) = text.chars().find(|character| !is_xml(*character))
         {
@@ -36,19 +35,19 @@ impl<'a> XmlReader<'a> {
         Ok(Self { reader, depth: 0 })
     }
 
-    /// The byte offset just after the last node that was read.
+    /// The byte offset just past the last node read.
     pub fn position(&self) -> usize {
         usize::try_from(self.reader.buffer_position()).unwrap_or(usize::MAX)
     }
 
-    /// Reads up to the root element.
+    /// Advances to the root element.
     pub fn root(&mut self) -> Result<BytesStart<'a>, DecodeError> {
         loop {
             match self.next()? {
                 Node::Open(start) => return Ok(start),
                 Node::Text(text) if text.trim().is_empty() => {}
                 Node::Text(_) | Node::Close => {
-                    return Err(DecodeError::Xml("text stands before the root element".to_owned()));
+                    return Err(DecodeError::Xml("unexpected text before the root element".to_owned()));
                 }
             }
         }
@@ -77,12 +76,12 @@ impl<'a> XmlReader<'a> {
                 Event::GeneralRef(reference) => Node::Text(resolve(&reference)?),
                 Event::DocType(_) => return Err(DecodeError::DocumentType),
                 Event::Comment(_) | Event::PI(_) | Event::Decl(_) => continue,
-                Event::Eof => return Err(DecodeError::Xml("it ends within an element".to_owned())),
+                Event::Eof => return Err(DecodeError::Xml("unexpected end of input".to_owned())),
             });
         }
     }
 
-    /// Reads the element just opened to its end, and returns its text without that of elements within it.
+    /// Consumes the current element and returns its text, excluding the text of nested elements.
     pub fn text(&mut self) -> Result<String, DecodeError> {
         let mut whole = String::new();
         loop {
@@ -94,7 +93,7 @@ impl<'a> XmlReader<'a> {
         }
     }
 
-    /// Reads the rest of the document after its root element; fails if it has elements or text.
+    /// Consumes the input after the root element. Fails on trailing elements or text.
     pub fn finish(&mut self) -> Result<(), DecodeError> {
         loop {
             match self.reader.read_event().map_err(malformed)? {
@@ -102,12 +101,12 @@ impl<'a> XmlReader<'a> {
                 Event::Comment(_) | Event::PI(_) => {}
                 Event::Text(text) if text.trim().is_empty() => {}
                 Event::DocType(_) => return Err(DecodeError::DocumentType),
-                _ => return Err(DecodeError::Xml("something stands after the root element".to_owned())),
+                _ => return Err(DecodeError::Xml("unexpected content after the root element".to_owned())),
             }
         }
     }
 
-    /// Skips the rest of the element just opened.
+    /// Skips the rest of the current element.
     pub fn skip(&mut self) -> Result<(), DecodeError> {
         let mut open = 1usize;
         while open > 0 {
@@ -121,10 +120,10 @@ impl<'a> XmlReader<'a> {
     }
 }
 
-/// The value of an attribute; the last one if it is repeated.
+/// Returns an attribute's value. If the attribute is repeated, the last one wins.
 pub fn attribute(start: &BytesStart<'_>, name: &str) -> Result<Option<String>, DecodeError> {
     let mut found = None;
-    // The check for duplicates is off, as it compares each attribute with all before it.
+    // Duplicate checking is disabled because it is quadratic in the number of attributes.
     for attribute in start.attributes().with_checks(false) {
         let attribute = attribute.map_err(|error| DecodeError::Xml(error.to_string()))?;
         if attribute.key.as_ref() == name {
@@ -136,7 +135,7 @@ pub fn attribute(start: &BytesStart<'_>, name: &str) -> Result<Option<String>, D
     Ok(found)
 }
 
-/// Refuses custom entities in attributes, even in those that are not read.
+/// Rejects custom entities in all attributes, including ones that are never read.
 fn check_attributes(start: &BytesStart<'_>) -> Result<(), DecodeError> {
     if !start.attributes_raw().contains('&') {
         return Ok(());
@@ -156,12 +155,12 @@ fn resolve<'a>(reference: &BytesRef<'_>) -> Result<Cow<'a, str>, DecodeError> {
     }
 }
 
-/// Whether XML 1.0 can contain a character, literally or as a reference.
+/// Whether XML 1.0 allows `character`, either literally or as a reference.
 fn is_xml(character: char) -> bool {
     !matches!(character, '\0'..='\u{8}' | '\u{b}' | '\u{c}' | '\u{e}'..='\u{1f}' | '\u{fffe}' | '\u{ffff}')
 }
 
-/// Whether a byte is, or may begin, a character that XML cannot contain.
+/// Whether `byte` could be the start of a character that is illegal in XML.
 fn may_be_no_xml(byte: u8) -> bool {
     const FIRST_OF_U_FFFE: u8 = 0xef;
     (byte < b' ' && byte != b'\t' && byte != b'\n' && byte != b'\r') || byte == FIRST_OF_U_FFFE

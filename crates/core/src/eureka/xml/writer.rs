@@ -1,4 +1,4 @@
-//! Writes XML as XStream does: indented by two spaces or on one line, without a declaration.
+//! Writes XStream-style XML: two-space indentation or a single line, with no XML declaration.
 
 use std::io::Write;
 
@@ -10,7 +10,7 @@ pub struct XmlWriter<'o> {
 }
 
 impl<'o> XmlWriter<'o> {
-    /// Indents the elements, the first one to this level.
+    /// Creates a writer that indents its output, starting at `level`.
     pub fn indented(out: &'o mut Vec<u8>, level: usize) -> Self {
         Self { out, level: Some(level) }
     }
@@ -19,7 +19,7 @@ impl<'o> XmlWriter<'o> {
         Self { out, level: None }
     }
 
-    /// Opens an element that contains elements. `attributes` is empty or starts with a space.
+    /// Opens a container element. `attributes` must be empty or start with a space.
     pub fn open(&mut self, name: &str, attributes: &str) {
         self.start_line();
         self.tag(&[b"<", name.as_bytes(), attributes.as_bytes(), b">"]);
@@ -58,7 +58,7 @@ impl<'o> XmlWriter<'o> {
     pub fn number_with(&mut self, name: &str, attributes: &str, number: i64) {
         self.start_line();
         self.tag(&[b"<", name.as_bytes(), attributes.as_bytes(), b">"]);
-        write!(self.out, "{number}").expect("a Vec takes every write");
+        write!(self.out, "{number}").expect("writing to a Vec cannot fail");
         self.tag(&[b"</", name.as_bytes(), b">"]);
         self.end_line();
     }
@@ -90,10 +90,10 @@ impl<'o> XmlWriter<'o> {
     }
 }
 
-/// Appends text, escaped as XStream does. A character that XML cannot contain, not even as a reference, becomes U+FFFD.
-/// XStream writes a reference to it, for which most parsers refuse the whole document.
+/// Appends `text`, escaped as XStream does, except that characters illegal in XML become U+FFFD. XStream
+/// emits character references for those, which makes most parsers reject the whole document.
 pub fn escape(text: &str, out: &mut Vec<u8>) {
-    // The fast path for nearly all texts: a fold over bytes is vectorized.
+    // Fast path for almost all strings: a fold without short-circuiting is auto-vectorized.
     if !text.bytes().fold(false, |found, byte| found | may_need_escape(byte)) {
         return out.extend_from_slice(text.as_bytes());
     }
@@ -114,7 +114,7 @@ pub fn escape(text: &str, out: &mut Vec<u8>) {
         out.extend_from_slice(&text.as_bytes()[clean_from..at]);
         clean_from = at + character.len_utf8();
         if replacement.is_empty() {
-            write!(out, "&#x{:x};", u32::from(character)).expect("a Vec takes every write");
+            write!(out, "&#x{:x};", u32::from(character)).expect("writing to a Vec cannot fail");
         } else {
             out.extend_from_slice(replacement.as_bytes());
         }
@@ -122,7 +122,7 @@ pub fn escape(text: &str, out: &mut Vec<u8>) {
     out.extend_from_slice(&text.as_bytes()[clean_from..]);
 }
 
-/// Whether a byte is, or begins, a character that may need escaping.
+/// Whether `byte` could be part of a character that needs escaping.
 fn may_need_escape(byte: u8) -> bool {
     byte < b' ' || matches!(byte, b'&' | b'<' | b'>' | b'"' | b'\'' | 0x7f) || !byte.is_ascii()
 }

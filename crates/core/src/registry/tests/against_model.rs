@@ -1,4 +1,4 @@
-//! Compares the registry with the model after every command of random sequences.
+//! Model-based test: compares the registry with the reference model after each random command.
 
 use std::collections::BTreeSet;
 
@@ -38,22 +38,22 @@ fn answer(outcome: Outcome, registry: &Registry) -> Answer {
         Outcome::Done => Answer::Done,
         Outcome::NotFound => Answer::NotFound,
         Outcome::TooLarge => Answer::TooLarge,
-        Outcome::TooManyOverrides => panic!("there are few instances"),
+        Outcome::TooManyOverrides => panic!("too few instances to reach the override limit"),
         Outcome::Expired(count) => Answer::Expired(count),
         Outcome::Conflict(None) => Answer::KeptByOthers,
         Outcome::Conflict(Some(stored)) => {
             let mut same = registry.registrations().filter(|(_, registration)| **registration == stored);
-            Answer::Conflict(same.next().expect("a conflict with what is registered").0)
+            Answer::Conflict(same.next().expect("conflict should carry a stored registration").0)
         }
     }
 }
 
-/// Checks that every renewed lease has a new, unique sequence and that the others kept theirs, and copies them.
+/// Copies the sequences of renewed leases into the model, after checking that they are new and unique.
 fn take_sequences(model: &mut Model, registry: &Registry, before: u64) {
     for (key, lease) in &mut model.leases {
-        let found = registry.get(key).expect("a registered instance").lease.renew_seq;
+        let found = registry.get(key).expect("instance should be registered").lease.renew_seq;
         if model.renewed.contains(key) {
-            assert!(found > before && found <= registry.sequence(), "{key} renewed as {found}");
+            assert!(found > before && found <= registry.sequence(), "{key} has unexpected sequence {found}");
             lease.renew_seq = found;
         }
     }
@@ -61,7 +61,7 @@ fn take_sequences(model: &mut Model, registry: &Registry, before: u64) {
     let leases = registry.registrations().map(|(_, registration)| registration.lease.renew_seq);
     let delta = registry.delta().entries().map(|(seq, _)| seq);
     for sequence in leases.chain(delta) {
-        assert!(sequences.insert(sequence), "{sequence} was given out twice");
+        assert!(sequences.insert(sequence), "sequence {sequence} was issued twice");
     }
 }
 

@@ -1,5 +1,5 @@
-//! From the fourth storage format on, an override knows who set it. Before, the state has no trace of that: programs which
-//! read only older formats would have another state.
+//! Overrides record their author from format 4 onward. Earlier formats must not, or nodes running older
+//! versions would diverge.
 
 use crate::cluster::StorageFormat;
 use crate::registry::arbitrary::{START_MS, key_of, plain_instance};
@@ -9,7 +9,7 @@ fn key() -> Key {
     key_of("APP", "a")
 }
 
-/// An instance that somebody took out of service in a cluster that writes this format.
+/// A registry at `format` with one instance that `user` has taken out of service.
 fn taken_out(format: StorageFormat, who: &str) -> Registry {
     let (mut registry, mut changes) = (Registry::default(), Vec::new());
     registry.advance(START_MS, &mut changes);
@@ -22,13 +22,13 @@ fn taken_out(format: StorageFormat, who: &str) -> Registry {
 }
 
 fn registration(registry: &Registry) -> &Registration {
-    registry.get(&key()).expect("an instance")
+    registry.get(&key()).expect("instance should be registered")
 }
 
 #[test]
 fn an_override_knows_who_set_it_and_when() {
     let registry = taken_out(StorageFormat::NAMES_AUTHORS, "oncall");
-    let origin = registration(&registry).override_origin.as_deref().expect("an origin");
+    let origin = registration(&registry).override_origin.as_deref().expect("override should have an origin");
     assert_eq!(
         (&*origin.author.who, &*origin.author.reason, origin.since_ms),
         ("oncall", "ticket 4711", START_MS)
@@ -41,7 +41,7 @@ fn the_state_of_older_formats_has_no_author() {
     let mut registry = taken_out(StorageFormat::ENDS_DRAINS, "oncall");
     assert_eq!(registration(&registry).override_origin, None);
     assert_eq!(registry.state_hash(), taken_out(StorageFormat::ENDS_DRAINS, "").state_hash());
-    // An override from before has none later either: every node must come to the same state.
+    // An existing override must not gain an author after the upgrade, or replicas would diverge.
     registry.raise_format(StorageFormat::NAMES_AUTHORS);
     registry.set_status(&key(), Status::OutOfService, None, false, Origin::Client, &mut Vec::new());
     assert_eq!(registration(&registry).override_origin, None);

@@ -1,4 +1,4 @@
-//! Limits: age and number of the delta's entries, and the size of an instance.
+//! Tests the limits on delta age, delta length and instance size.
 
 use crate::registry::arbitrary::{START_MS, key_of, plain_instance};
 use crate::registry::{
@@ -46,7 +46,7 @@ fn the_delta_keeps_the_latest_20_000_changes() {
     }
     assert_eq!(dropped, 3);
     assert_eq!(delta_keys(&registry), keys[3..]);
-    // A key that is in the delta already needs no more room.
+    // Replacing a key that is already in the delta evicts nothing.
     register(&mut registry, &keys[3], &mut Vec::new());
     let latest: Vec<Key> = keys[4..].iter().chain([&keys[3]]).cloned().collect();
     assert_eq!(delta_keys(&registry), latest);

@@ -1,4 +1,4 @@
-//! From the second storage format on, a client's own document and status win over older ones.
+//! From format 2 onward, a client's own document and status win over previously stored ones.
 
 use crate::cluster::StorageFormat;
 use crate::command::Command;
@@ -11,7 +11,7 @@ struct World {
 }
 
 impl World {
-    /// A cluster that writes this format, whose only client registered from 10.0.0.1 at a time of its own clock.
+    /// A registry at `format` with one client registered from 10.0.0.1.
     fn new(format: StorageFormat) -> Self {
         let mut world = Self { registry: Registry::default(), key: key_of("APP", "a") };
         world.registry.advance(START_MS, &mut Vec::new());
@@ -51,7 +51,7 @@ impl World {
         assert_eq!(self.registration().status, Status::OutOfService);
     }
 
-    /// Removes the override, and returns the status that readers see then.
+    /// Removes the override and returns the resulting status.
     fn put_back(&mut self, status: Option<Status>) -> Status {
         let (key, origin) = (self.key.clone(), Origin::Client);
         let remove = Command::RemoveStatus { key, status, last_dirty_ms: None, origin };
@@ -76,11 +76,11 @@ fn a_client_whose_clock_is_behind_gets_its_new_address_listed() {
     world.register("10.0.0.2", behind_ms, Origin::Client);
     assert_eq!(world.address(), "10.0.0.2");
     assert_eq!(world.renew(behind_ms, Status::Up), Outcome::Done);
-    // Neither an outdated peer nor the former owner of the id gets the instance back by renewing.
+    // Neither a stale peer nor a heartbeat from the ID's previous owner restores the old address.
     world.register("10.0.0.1", START_MS, Origin::Replication);
     assert_eq!(world.renew(START_MS, Status::Up), Outcome::Done);
     assert_eq!(world.address(), "10.0.0.2");
-    // But another server may have a later document.
+    // A newer document from a peer still wins.
     world.register("10.0.0.3", START_MS + 60_000, Origin::Replication);
     assert_eq!(world.address(), "10.0.0.3");
 }
@@ -97,13 +97,13 @@ fn an_instance_is_put_back_to_what_its_client_said_last() {
     let mut world = World::new(StorageFormat::TRUSTS_CLIENTS);
     world.take_out_of_service();
     assert_eq!(world.put_back(None), Status::Up);
-    assert_eq!(world.renew(START_MS, Status::Down), Outcome::Done, "it need not register again");
-    assert_eq!(world.registration().status, Status::Up, "a renewal changes no status by itself");
+    assert_eq!(world.renew(START_MS, Status::Down), Outcome::Done, "no re-registration is needed");
+    assert_eq!(world.registration().status, Status::Up, "a renewal alone does not change the status");
     world.take_out_of_service();
     assert_eq!(world.put_back(None), Status::Down);
     world.register("10.0.0.1", START_MS, Origin::Client);
     world.take_out_of_service();
-    assert_eq!(world.put_back(None), Status::Up, "what it said before is over");
+    assert_eq!(world.put_back(None), Status::Up, "registration clears the reported status");
     world.take_out_of_service();
     assert_eq!(world.put_back(Some(Status::Starting)), Status::Starting);
 
@@ -112,8 +112,8 @@ fn an_instance_is_put_back_to_what_its_client_said_last() {
     assert_eq!(world.put_back(None), Status::Unknown);
 }
 
-/// Eureka servers replicate the status after the override. If that counted as the client's own, the instance would
-/// stay out of service for ever.
+/// Eureka servers replicate the overridden status. Treating it as the client's own would leave the instance
+/// out of service forever.
 #[test]
 fn what_a_server_says_of_an_overridden_instance_is_not_its_clients_word() {
     let mut world = World::new(StorageFormat::TRUSTS_CLIENTS);
@@ -121,5 +121,5 @@ fn what_a_server_says_of_an_overridden_instance_is_not_its_clients_word() {
     let instance = Instance { status, overridden_status, ..plain_instance(&world.key) };
     world.register_document(instance, START_MS + 1, Origin::Replication);
     assert_eq!(world.put_back(None), Status::Unknown);
-    assert_eq!(world.renew(START_MS + 1, Status::Up), Outcome::NotFound, "its client is to register again");
+    assert_eq!(world.renew(START_MS + 1, Status::Up), Outcome::NotFound, "the client must register again");
 }

@@ -1,4 +1,4 @@
-//! The override of a drain that is over ends with the client's next registration; any other override stays.
+//! The client's next registration clears the override of a finished drain, but no other override.
 
 use crate::cluster::StorageFormat;
 use crate::command::Command;
@@ -11,7 +11,7 @@ struct World {
 }
 
 impl World {
-    /// An instance that is UP.
+    /// One instance that is `UP`.
     fn new() -> Self {
         let mut world = Self { registry: Registry::default(), key: key_of("APP", "a") };
         world.registry.advance(START_MS, &mut Vec::new());
@@ -20,7 +20,7 @@ impl World {
         world
     }
 
-    /// An instance that was drained.
+    /// One instance whose drain has finished.
     fn drained() -> Self {
         let mut world = Self::new();
         world.set(Status::OutOfService);
@@ -32,7 +32,7 @@ impl World {
         command.apply(&mut self.registry, &mut Vec::new())
     }
 
-    /// Registers the instance with this status of its own, and returns the one that readers see.
+    /// Registers the instance with `status` and returns its effective status.
     fn register(&mut self, status: Status, origin: Origin) -> Status {
         let instance = Instance { status, ..plain_instance(&self.key) };
         let (key, last_dirty_ms) = (self.key.clone(), Some(START_MS));
@@ -57,11 +57,11 @@ impl World {
 #[test]
 fn the_next_process_starts_in_service() {
     let mut world = World::drained();
-    assert_eq!(world.status(), Status::OutOfService, "the end of a drain changes nothing that readers see");
+    assert_eq!(world.status(), Status::OutOfService, "finishing a drain is not visible to readers");
     assert_eq!(world.register(Status::Up, Origin::Client), Status::Up);
     assert_eq!(world.registry.get(&world.key).unwrap().overridden, None);
     world.set(Status::OutOfService);
-    assert_eq!(world.register(Status::Up, Origin::Client), Status::OutOfService, "the next override stays");
+    assert_eq!(world.register(Status::Up, Origin::Client), Status::OutOfService, "a later override persists");
 }
 
 #[test]

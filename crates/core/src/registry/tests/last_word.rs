@@ -1,4 +1,4 @@
-//! Who has the last word on an instance, from the fifth storage format on.
+//! Status precedence between clients, hooks and operators, from format 5 onward.
 
 use crate::cluster::StorageFormat;
 use crate::command::Command;
@@ -31,7 +31,7 @@ impl World {
         command.apply(&mut self.registry, &mut Vec::new())
     }
 
-    /// The client registers with this status. Returns the one that readers see.
+    /// Registers the instance with `status` and returns its effective status.
     fn says(&mut self, status: Status) -> Status {
         self.registers(Instance { status, ..plain_instance(&key()) }, self.now_ms)
     }
@@ -67,7 +67,7 @@ impl World {
         self.apply(Command::RemoveStatus { key, status, last_dirty_ms, origin })
     }
 
-    /// The process ends in one of the ways that it can.
+    /// Simulates the process exiting.
     fn ends(&mut self, by: End) {
         let origin = Origin::Client;
         let renew_seq = self.registration().lease.renew_seq;
@@ -82,7 +82,7 @@ impl World {
     }
 
     fn registration(&self) -> &Registration {
-        self.registry.get(&key()).expect("an instance")
+        self.registry.get(&key()).expect("instance should be registered")
     }
 
     fn status(&self) -> Status {
@@ -112,7 +112,7 @@ fn the_clients_last_registration_counts_whatever_it_said_before() {
             assert_eq!(world.says(status), status, "after {before}");
         }
     }
-    // An override in its own document is a part of that word.
+    // An override declared in the document is replaced by the next registration too.
     let overridden = Instance { overridden_status: OutOfService, ..plain_instance(&key()) };
     assert_eq!(world.registers(overridden, START_MS), OutOfService);
     assert_eq!(world.says(Up), Up);
@@ -138,12 +138,12 @@ fn a_heartbeat_finds_out_that_an_older_registration_came_last() {
     };
     world.registers(at(8082), START_MS + 40);
     world.registers(at(8081), START_MS);
-    assert_eq!(world.registration().last_dirty_ms, START_MS + 41, "Eureka servers take it over");
-    assert_eq!(world.beats(START_MS + 40, Up), Outcome::NotFound, "it is to register again");
+    assert_eq!(world.registration().last_dirty_ms, START_MS + 41, "bumped so that Eureka peers accept it");
+    assert_eq!(world.beats(START_MS + 40, Up), Outcome::NotFound, "the client must register again");
     world.registers(at(8082), START_MS + 40);
     assert_eq!(world.beats(START_MS + 40, Up), Outcome::Done);
     assert_eq!(world.registration().instance.decode().port.number, 8082);
-    // Some clients always send a fixed number.
+    // Some clients always send a constant timestamp.
     assert_eq!(world.beats(0, Down), Outcome::Done);
 }
 
@@ -154,7 +154,7 @@ fn a_hooks_status_lasts_until_the_process_ends() {
             let mut world = World::new();
             world.says(said);
             assert_eq!(world.hook_sets(OutOfService), OutOfService);
-            assert_eq!(world.says(Up), OutOfService, "the same process goes on saying so");
+            assert_eq!(world.says(Up), OutOfService, "re-registration by the same process keeps the override");
             world.ends(end);
             assert_eq!(world.says(Up), Up, "{end:?}");
         }
@@ -173,11 +173,11 @@ fn an_operators_status_lasts_until_it_is_removed() {
             for said in Status::ALL {
                 assert_eq!(world.says(said), held, "{said}");
             }
-            assert_eq!(world.hook_sets(Up), held, "a hook has no say");
-            assert_eq!(world.beats(START_MS, Up), Outcome::Done, "it need not register again");
+            assert_eq!(world.hook_sets(Up), held, "a hook cannot replace an operator override");
+            assert_eq!(world.beats(START_MS, Up), Outcome::Done, "no re-registration is needed");
             world.ends(end);
             assert_eq!(world.says(Up), held, "{end:?}");
-            let by = world.registration().override_origin.as_deref().expect("an origin");
+            let by = world.registration().override_origin.as_deref().expect("override should have an origin");
             assert_eq!((&*by.author.who, by.ends_with), ("oncall", OverrideEnd::Removal));
             assert_eq!(world.removes(None), Outcome::Done);
             assert_eq!((world.status(), world.registry.kept_overrides().len()), (Up, 0));
@@ -190,7 +190,7 @@ fn an_operators_status_lasts_until_it_is_removed() {
 #[test]
 fn an_override_waits_for_an_instance_that_is_away() {
     let mut world = World::new();
-    assert_eq!(world.sets(OutOfService, true), Outcome::NotFound, "nobody knows this instance");
+    assert_eq!(world.sets(OutOfService, true), Outcome::NotFound, "the instance was never registered");
     world.says(Up);
     world.operator_sets(OutOfService);
     world.ends(End::Cancels);
@@ -202,7 +202,7 @@ fn an_override_waits_for_an_instance_that_is_away() {
     assert_eq!(world.says(Up), Up);
 }
 
-/// Nobody sends calls to a process that says itself, or whose hook says, that it takes none.
+/// A process that reports, itself or through a hook, that it cannot serve must not receive traffic.
 #[test]
 fn an_operators_up_replaces_only_what_the_client_says_of_being_out_of_service() {
     let mut world = World::new();
@@ -227,7 +227,7 @@ fn a_removed_override_leaves_the_clients_word_and_not_that_of_whoever_removes_it
         world.removes(value);
         assert_eq!(world.status(), Starting, "{value:?}");
     }
-    // Only another server's status of an overridden instance is known.
+    // The client's status is unknown here, because a peer replicated the instance with an override.
     let instance =
         Instance { status: OutOfService, overridden_status: OutOfService, ..plain_instance(&key()) };
     let (last_dirty_ms, origin) = (Some(START_MS + 1), Origin::Replication);
@@ -243,9 +243,9 @@ fn a_status_that_older_rules_left_behind_ends_with_the_override() {
     world.wait(0);
     world.apply(Command::RaiseFormat { to: StorageFormat::NAMES_AUTHORS });
     world.says(OutOfService);
-    assert_eq!(world.says(Up), OutOfService, "Eureka's rule");
+    assert_eq!(world.says(Up), OutOfService, "Eureka's rules keep the previous status");
     world.apply(Command::RaiseFormat { to: StorageFormat::LAST_WORD });
-    assert_eq!(world.status(), OutOfService, "a new format changes no status by itself");
+    assert_eq!(world.status(), OutOfService, "a format upgrade alone does not change the status");
     world.removes(None);
     assert_eq!(world.status(), Up);
 }
@@ -264,7 +264,7 @@ fn more_overrides_than_the_bound_are_refused() {
     }
     assert_eq!(set(&mut world.registry, MAX_KEPT_OVERRIDES), Outcome::TooManyOverrides);
     assert_eq!(world.registry.get(&key(MAX_KEPT_OVERRIDES)).map(|it| it.status), Some(Up));
-    assert_eq!(set(&mut world.registry, 0), Outcome::Done, "one that is there may change");
+    assert_eq!(set(&mut world.registry, 0), Outcome::Done, "an existing override can be updated");
     world.registry.remove_status(&key(0), None, None, Origin::Client, &mut Vec::new());
     assert_eq!(set(&mut world.registry, MAX_KEPT_OVERRIDES), Outcome::Done);
 }
@@ -283,19 +283,19 @@ fn formats_5_and_6_still_flag_the_previous_holder_of_an_address() {
         world.registry.register(key.clone(), instance, None, Origin::Client, &mut changes);
         changes
     };
-    let has_address = |world: &World, key: &Key| !world.registry.get(key).expect("it is there").lost_address;
+    let has_address = |world: &World, key: &Key| !world.registry.get(key).expect("instance should be registered").lost_address;
 
     register(&mut world, &old, "10.1.0.7", "orders-old");
     let changes = register(&mut world, &new, "10.1.0.7", "billing-1");
     assert!(!has_address(&world, &old) && has_address(&world, &new));
     assert!(changes.iter().any(|change| matches!(change, Change::Put { key, .. } if *key == old)));
-    // It renews: both are alive, and share the address behind a proxy.
+    // A renewal shows that both are alive and share the address, for example behind a proxy.
     world.registry.renew(&old, None, None, None, Origin::Client, &mut Vec::new());
     assert!(has_address(&world, &old));
     register(&mut world, &key_of("CART", "third"), "10.1.0.7", "cart-1");
     assert!(has_address(&world, &old) && has_address(&world, &new));
 
-    // Another address, loopback, or two names of one process that starts.
+    // No takeover for a different address, loopback, or two names registered by one starting process.
     for (ip_addr, host_name, is_taken) in [
         ("10.1.0.9", "other", false),
         ("127.0.0.1", "other", false),
@@ -308,14 +308,14 @@ fn formats_5_and_6_still_flag_the_previous_holder_of_an_address() {
         register(&mut world, &new, ip_addr, host_name);
         assert_eq!(!has_address(&world, &old), is_taken, "{ip_addr} {host_name}");
     }
-    // A machine whose process was killed a while ago.
+    // The same host, but long after the first registration, so this is a new process.
     let mut world = World::new();
     register(&mut world, &old, "10.1.0.8", "one");
     world.wait(10_000);
     register(&mut world, &new, "10.1.0.8", "one");
     assert!(!has_address(&world, &old));
     register(&mut world, &old, "10.1.0.8", "one");
-    assert!(has_address(&world, &old), "its client registers again");
+    assert!(has_address(&world, &old), "re-registration reclaims the address");
 }
 
 #[test]
@@ -359,7 +359,7 @@ fn a_peer_cannot_remove_an_operator_override() {
     world.apply(set(false, Origin::Replication));
     world.apply(remove(Origin::Replication));
     assert_eq!(world.status(), OutOfService);
-    // The same while the instance is not registered.
+    // The same applies while the instance is not registered.
     world.apply(Command::Cancel { key: key(), origin: Origin::Replication });
     world.apply(remove(Origin::Replication));
     assert_eq!(world.says(Up), OutOfService);

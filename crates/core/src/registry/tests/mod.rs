@@ -1,3 +1,4 @@
+//! Unit, property and model-based tests of the registry state machine.
 mod against_model;
 mod authors;
 mod bounds;

@@ -1,4 +1,5 @@
-//! Documents of a newer program: this program changes them in the same way and keeps the fields that it does not know.
+//! Forward compatibility: this version must update a newer version's documents exactly as that version would,
+//! preserving unknown fields.
 
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -8,8 +9,8 @@ use crate::eureka::arbitrary::{registration, text};
 use crate::registry::arbitrary::key_of;
 use crate::registry::{EncodedInstance, Instance, Metadata, Origin, Outcome, Registry};
 
-/// An instance of a program that knows more fields, of its own and in the messages that are part of it. What it shares
-/// with ours and is of no interest here is left out.
+/// The `Instance` message of a hypothetical newer version, with extra top-level and nested fields. Fields
+/// that are irrelevant to the test are omitted.
 #[derive(Clone, PartialEq, Message)]
 struct NewerInstance {
     #[prost(string, tag = "2")]
@@ -56,7 +57,7 @@ struct NewerPair {
     weight: u32,
 }
 
-/// Few names for metadata, so that they often collide.
+/// A small set of metadata names, so that collisions are frequent.
 const NAMES: [&str; 5] = ["", "build", "weight", "zone", "\u{416}"];
 
 fn pairs() -> impl Strategy<Value = Vec<(String, String)>> {
@@ -105,7 +106,7 @@ proptest! {
         prop_assert_eq!(stored.bytes(), document(&own.merged(&put)).encode_to_vec());
     }
 
-    /// The state hash depends on these bytes, and nodes of other versions have to get the same hash.
+    /// The state hash covers these bytes, so every version must produce the same ones.
     #[test]
     fn a_document_without_unknown_fields_is_stored_as_it_is_encoded(
         registration in registration(),

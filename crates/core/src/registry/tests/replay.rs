@@ -1,4 +1,4 @@
-//! The same commands give the same registry, byte for byte, wherever a replay begins.
+//! Determinism: the same commands produce a byte-identical registry, wherever the replay starts.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use crate::eureka::arbitrary::registration;
 use crate::registry::arbitrary::{Entry, entries, key_of};
 use crate::registry::{HealthState, Instance, LoadError, Outcome, Registration, Registry, Snapshot};
 
-/// The records of a snapshot.
+/// A snapshot's records in encoded form.
 struct Records {
     registrations: Vec<message::Registration>,
     delta: Vec<message::DeltaEntry>,
@@ -59,7 +59,7 @@ fn bytes(registry: &Registry) -> Vec<u8> {
     bytes
 }
 
-/// Exports the registry to records and loads it again.
+/// Round-trips the registry through its encoded records.
 fn reloaded(registry: &Registry) -> Registry {
     let snapshot = registry.snapshot();
     let Records { registrations, delta, kept, turnovers, troubles } = records(&snapshot);
@@ -100,7 +100,7 @@ fn assert_same(one: &Registry, other: &Registry) {
     assert_eq!(one.state_hash(), other.state_hash());
 }
 
-/// Copies of `one`, each with one field of `other`.
+/// Returns copies of `one`, each with a single field taken from `other`.
 fn one_field_each(one: &Registration, other: &Registration) -> Vec<Registration> {
     macro_rules! with {
         ($($($field:ident).+),+) => {
@@ -175,7 +175,7 @@ proptest! {
         assert_same(&one, &other);
     }
 
-    /// The hash that commands keep up to date is the one that a load computes.
+    /// The incrementally maintained hash must equal the one recomputed on load.
     #[test]
     fn the_state_hash_is_that_of_the_state_after_every_entry(entries in entries(30)) {
         let mut registry = Registry::default();
@@ -216,7 +216,6 @@ proptest! {
         assert_same(&written, &replayed);
     }
 
-    /// The hash covers every field.
     #[test]
     fn every_field_of_a_registration_counts(one in registration(), other in registration()) {
         let key = key_of("APP", "a");
@@ -225,7 +224,7 @@ proptest! {
             ..Snapshot::default()
         };
         let LoadError::HashMismatch { found, .. } = Registry::from_snapshot(snapshot(&one)).unwrap_err() else {
-            panic!("an empty registry's hash")
+            panic!("expected a hash mismatch")
         };
         let whole = |held: &Registration| Snapshot { state_hash: found, ..snapshot(held) };
         prop_assert!(Registry::from_snapshot(whole(&one)).is_ok());
@@ -235,7 +234,7 @@ proptest! {
         }
     }
 
-    /// A load detects any record that is missing, duplicated or outdated.
+    /// Loading must detect any missing, duplicated or stale record.
     #[test]
     fn records_that_do_not_belong_together_are_found_out(
         entries in entries(30),

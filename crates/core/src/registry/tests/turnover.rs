@@ -1,4 +1,4 @@
-//! Which instances an application lacks, when others of it start and stop.
+//! Format 6 tracking of lost instances as an application's instances start and stop.
 
 use crate::cluster::StorageFormat;
 use crate::registry::arbitrary::{START_MS, key_of, plain_instance};
@@ -6,7 +6,7 @@ use crate::registry::{Change, Instance, LaneName, Metadata, Origin, Outcome, Reg
 
 const MINUTE: i64 = 60_000;
 
-/// A registry whose times are minutes.
+/// A format 6 registry driven with timestamps in minutes.
 struct World(Registry);
 
 impl World {
@@ -35,7 +35,7 @@ impl World {
 
     fn expire(&mut self, minute: i64, id: &str) {
         let (registry, mut changes) = self.at(minute);
-        let renew_seq = registry.get(&key_of("A", id)).expect("an instance").lease.renew_seq;
+        let renew_seq = registry.get(&key_of("A", id)).expect("instance should be registered").lease.renew_seq;
         registry.expire(&[(key_of("A", id), renew_seq)], &mut changes);
     }
 
@@ -56,7 +56,7 @@ fn whoever_dies_is_missed_until_it_is_back_or_replaced() {
     world.expire(10, "a");
     world.expire(10, "b");
     assert_eq!(world.gone(), ["a", "b"]);
-    // One comes back by its own name, which replaces nobody else.
+    // An instance that returns under its own ID does not replace another one.
     world.register(12, "a", "z");
     assert_eq!(world.gone(), ["b"]);
     world.register(1000, "d", "z");
@@ -67,7 +67,7 @@ fn whoever_dies_is_missed_until_it_is_back_or_replaced() {
 
 #[test]
 fn a_deployment_loses_nobody() {
-    // The new one starts first, and the old one is killed.
+    // The new instance starts first, then the old one is killed.
     let mut world = World::new();
     world.register(0, "old", "z");
     world.register(10, "new", "z");
@@ -75,7 +75,7 @@ fn a_deployment_loses_nobody() {
     world.expire(13, "old");
     assert!(world.gone().is_empty());
 
-    // The old ones cancel their leases. Then one of the new ones dies, which replaces nobody else.
+    // The old instances deregister. A new one then crashes, and the other new one does not replace it.
     let mut world = World::new();
     world.register(0, "old-1", "z");
     world.register(0, "old-2", "z");
@@ -123,7 +123,7 @@ fn it_is_gone_for_good_if_somebody_says_so_or_if_it_meant_to_leave() {
     ["a", "b"].iter().for_each(|id| world.register(0, id, "z"));
     let before = world.0.state_hash();
     ["a", "b"].iter().for_each(|id| world.expire(10, id));
-    assert_eq!(world.cancel(11, "a"), Outcome::NotFound, "as Eureka answers");
+    assert_eq!(world.cancel(11, "a"), Outcome::NotFound, "same response as Eureka");
     assert_eq!(world.gone(), ["b"]);
     assert_eq!(world.0.forget_gone(&key_of("A", "b"), &mut Vec::new()), Outcome::Done);
     assert_eq!(world.0.forget_gone(&key_of("A", "b"), &mut Vec::new()), Outcome::NotFound);
@@ -135,11 +135,11 @@ fn it_is_gone_for_good_if_somebody_says_so_or_if_it_meant_to_leave() {
 fn nobody_misses_a_laptop_in_a_lane() {
     let mut world = World::new();
     let key = key_of("A-LANE-X", "laptop");
-    let metadata = LaneName::parse("x").expect("a lane").metadata("a");
+    let metadata = LaneName::parse("x").expect("valid lane name").metadata("a");
     let instance = Instance { metadata, ..plain_instance(&key) };
     let (registry, mut changes) = world.at(0);
     registry.register(key.clone(), instance.into(), None, Origin::Client, &mut changes);
-    let renew_seq = registry.get(&key).expect("an instance").lease.renew_seq;
+    let renew_seq = registry.get(&key).expect("instance should be registered").lease.renew_seq;
     registry.expire(&[(key, renew_seq)], &mut changes);
     assert!(world.gone().is_empty());
 }
@@ -150,7 +150,7 @@ fn an_older_format_remembers_nothing_and_keeps_its_hash() {
     world.register(0, "a", "z");
     world.expire(10, "a");
     assert_eq!(world.0.turnovers().len(), 0);
-    // Instances from before the format was raised are missed too.
+    // Instances registered before the format upgrade are tracked too.
     world.register(20, "b", "z");
     world.0.raise_format(StorageFormat::REMEMBERS_LOSSES);
     world.expire(30, "b");

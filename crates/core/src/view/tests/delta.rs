@@ -1,4 +1,4 @@
-//! Rules of the delta page.
+//! Tests the order, hash and version of the delta page.
 
 use serde_json::Value;
 
@@ -40,7 +40,7 @@ fn entries_are_in_order_of_change_and_grouped_by_application() {
 
     let shorter = view.update(&[delta_dropped(10, &Sample::new("LEDGER", "z"))], 8);
     let expected = ["BILLING y.example.org", "LEDGER a.example.org", "CART x.example.org"];
-    assert_eq!(entries(&shorter), expected, "an application's place is that of its first entry");
+    assert_eq!(entries(&shorter), expected, "applications are ordered by their oldest entry");
 }
 
 #[test]

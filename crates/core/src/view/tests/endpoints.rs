@@ -1,4 +1,4 @@
-//! Instances by names as people write them.
+//! Tests endpoint lookup by normalized name.
 
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -10,7 +10,7 @@ const VIPS: [&str; 4] = ["Orders", "web, my-cart", "a.shop", ""];
 const NAMES: [&str; 8] = ["orders", "my-cart", "shop.cart", "web", "a.shop", "shop", "cart", ""];
 
 proptest! {
-    /// The index of names is kept between views, so it must follow names that come and go.
+    /// The name index is carried over between views, so it must track added and removed names.
     #[test]
     fn a_view_that_changed_finds_what_a_new_one_finds(
         steps in vec((0..APPS.len(), 0..3_usize, prop::option::of(0..VIPS.len())), 1..20),
@@ -49,9 +49,9 @@ fn a_name_that_comes_or_goes_leaves_the_index_of_the_others_alone() {
     let view = view_of(&[orders]);
     let found = |view: &View| (view.app_names.find("orders").as_ptr(), view.vips.find("shop").as_ptr());
     let more = view.update(&[cart.put()], 2);
-    assert_eq!(found(&more), found(&view), "a new name had all names indexed again");
+    assert_eq!(found(&more), found(&view), "adding a name must not reindex the others");
     assert_eq!(more.app_names.find("cart").len(), 1);
     let less = more.update(&[cart.removed()], 3);
-    assert_eq!(found(&less), found(&view), "a name that went had all others indexed again");
+    assert_eq!(found(&less), found(&view), "removing a name must not reindex the others");
     assert!(less.app_names.find("cart").is_empty() && less.vips.find("cart").is_empty());
 }

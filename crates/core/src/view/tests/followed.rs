@@ -1,4 +1,4 @@
-//! A view that followed the registry's changes equals one that is made from the final registry.
+//! A view updated from the registry's changes must equal one built from the final registry.
 
 use proptest::prelude::*;
 
@@ -7,7 +7,7 @@ use crate::registry::Registry;
 use crate::registry::arbitrary::{APPS, Entry, IDS, entries};
 use crate::view::Bulk;
 
-/// The registry, and a view that followed it. Pages are made now and then, so that changes have to drop some.
+/// Applies `entries` to a registry and a view. Occasional reads fill the caches to exercise invalidation.
 fn follow(entries: &[Entry], reads: &[bool]) -> (Registry, View) {
     let (mut registry, mut view) = (Registry::default(), View::default());
     for (index, entry) in (1..).zip(entries) {
@@ -24,7 +24,7 @@ fn follow(entries: &[Entry], reads: &[bool]) -> (Registry, View) {
     (registry, view)
 }
 
-/// All pages of several instances, without the renewal times, which depend on when a page was made.
+/// All multi-instance pages, without renewal times, which depend on when a page was encoded.
 fn pages(view: &View) -> Vec<String> {
     let mut pages = Vec::new();
     for format in FORMATS {
@@ -56,7 +56,7 @@ fn instances(view: &View) -> Vec<String> {
 }
 
 proptest! {
-    // A case reads hundreds of pages.
+    // Each case reads hundreds of pages.
     #![proptest_config(ProptestConfig::with_cases(32))]
 
     #[test]

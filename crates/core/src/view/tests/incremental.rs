@@ -1,5 +1,5 @@
-//! Compares a view after random changes, with reads in between, with a plain model and with a view that is made at
-//! once.
+//! Applies random changes and reads to a view, then compares it with a simple model and a view built in one
+//! step.
 
 use std::collections::BTreeMap;
 
@@ -37,11 +37,11 @@ enum Step {
         renewed_ms: i64,
     },
     ExpireDelta,
-    /// Makes pages of the present view, so that later changes have to drop some.
+    /// Reads all pages, so that later changes must invalidate the caches.
     Read,
 }
 
-/// A plain registry, and the pages that a view of it has to show.
+/// A simple registry model that computes the expected pages.
 #[derive(Default)]
 struct Model {
     instances: BTreeMap<Key, Registration>,
@@ -100,7 +100,7 @@ impl Model {
         changes.push(Change::DeltaAdded { seq, key, registration: Arc::new(registration) });
     }
 
-    /// A view that is made at once, with the instances in another order.
+    /// Builds a view in a single update, inserting the instances in reverse order.
     fn view(&self, index: u64) -> View {
         let puts = self.instances.iter().rev().map(|(key, registration)| put(key, registration.clone()));
         let added = self.delta.iter().map(|(seq, (key, registration))| Change::DeltaAdded {
@@ -184,7 +184,7 @@ fn step(with_renewals: bool) -> impl Strategy<Value = Step> {
     ]
 }
 
-/// Steps in log entries of one to four steps each.
+/// Generates log entries of one to four steps each.
 fn entries(with_renewals: bool) -> impl Strategy<Value = Vec<Vec<Step>>> {
     proptest::collection::vec(proptest::collection::vec(step(with_renewals), 1..5), 0..12)
 }
@@ -224,7 +224,7 @@ fn all_pages(view: &View) -> Vec<Page> {
 }
 
 proptest! {
-    // A case reads hundreds of pages.
+    // Each case reads hundreds of pages.
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
@@ -281,7 +281,7 @@ proptest! {
     }
 }
 
-/// Enough instances for the maps to grow by levels and to shrink again, against the same model.
+/// Uses enough instances to make the tree maps gain and lose levels.
 #[test]
 fn many_instances_come_and_go() {
     let (mut model, mut view) = (Model::default(), View::default());

@@ -1,4 +1,4 @@
-//! Documents of single instances show the present renewal time.
+//! Single-instance responses must show the current renewal time.
 
 use super::*;
 use crate::eureka::instance_document;
@@ -27,7 +27,6 @@ fn a_renewal_shows_at_once_in_every_view_that_has_the_instance() {
     }
 }
 
-/// No text of a client is mistaken for the renewal time.
 #[test]
 fn metadata_cannot_pass_for_the_renewal_time() {
     for value in ["1111111111111", "2222222222222", "\"lastRenewalTimestamp\":1700000000000"] {
@@ -43,7 +42,7 @@ fn metadata_cannot_pass_for_the_renewal_time() {
     }
 }
 
-/// Another field has one of the two times that are used to find the place of the renewal time.
+/// Other fields hold the two probe timestamps that are used to locate the renewal time.
 #[test]
 fn other_times_stay_as_they_are() {
     let sample = Sample::new("BILLING", "a");

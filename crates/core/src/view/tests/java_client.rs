@@ -1,4 +1,4 @@
-//! A client that applies deltas as Netflix's Java client does keeps a right copy of a random registry by them alone.
+//! A client that applies deltas like Netflix's Java client must stay in sync without a full fetch.
 
 use std::collections::BTreeMap;
 
@@ -13,15 +13,15 @@ use crate::registry::arbitrary::{APPS, IDS, START_MS, key_of, plain_instance};
 use crate::registry::{DELTA_RETENTION_MS, Registry};
 use crate::view::{Bulk, Lanes};
 
-/// Time between two log entries: a client that reads after every fifth still finds all changes in the delta.
+/// Time between log entries. A client that polls every fifth entry stays within the delta's retention.
 pub(super) const STEP_MS: i64 = 30_000;
 pub(super) const MAX_ENTRIES_BETWEEN_READS: usize = 5;
 const _: () = assert!(STEP_MS * (MAX_ENTRIES_BETWEEN_READS as i64) < DELTA_RETENTION_MS);
 
-/// Status by instance id.
+/// Maps instance ID to status.
 pub(super) type Application = BTreeMap<String, String>;
 
-/// The pages that a client reads.
+/// Which pages a client reads.
 #[derive(Debug, Clone)]
 pub(super) enum Pages {
     All,
@@ -29,14 +29,14 @@ pub(super) enum Pages {
     With(Lanes),
 }
 
-/// The part of `com.netflix.discovery.DiscoveryClient` that keeps a copy of the registry.
+/// A port of the registry cache logic in `com.netflix.discovery.DiscoveryClient`.
 pub(super) struct Client {
     pub(super) pages: Pages,
     pub(super) applications: BTreeMap<String, Application>,
 }
 
 impl Client {
-    /// `fetchRegistry`: everything if it knows no application, else the delta.
+    /// `fetchRegistry`: a full fetch if the cache is empty, otherwise a delta fetch.
     pub(super) fn read(&mut self, view: &View) {
         if self.applications.is_empty() {
             self.applications = applications(&self.page(view, Bulk::Full));
@@ -45,7 +45,7 @@ impl Client {
         let delta = self.page(view, Bulk::Delta);
         self.update(&delta);
         let hash = delta["applications"]["apps__hashcode"].as_str().unwrap();
-        assert_eq!(self.hash(), hash, "it fetches everything after {delta:#}");
+        assert_eq!(self.hash(), hash, "hash mismatch would force a full fetch after {delta:#}");
     }
 
     /// `updateDelta`, with `Application.addInstance` and `removeInstance`.
@@ -108,7 +108,7 @@ fn text_of(parent: &Value, name: &str) -> String {
     parent[name].as_str().unwrap().to_string()
 }
 
-/// Instances come and go equally often, so that applications often have one or none.
+/// Registrations and cancellations are equally likely, so applications often have zero or one instance.
 fn command() -> impl Strategy<Value = Command> {
     let key = || (select(APPS.to_vec()), select(IDS.to_vec())).prop_map(|(app, id)| key_of(app, id));
     let status = || select(vec![Status::Up, Status::Up, Status::Down]);
@@ -132,7 +132,7 @@ proptest! {
     fn deltas_are_all_that_it_needs(entries in vec(vec(command(), 1..6), 1..30)) {
         let selections = [Pages::All, Pages::Only(vec![AppName::parse(APPS[0]).unwrap()])];
         let client = |pages| Client { pages, applications: BTreeMap::new() };
-        // Of each selection one client for each interval.
+        // One client per combination of selection and polling interval.
         let mut clients: Vec<(usize, Client)> = selections
             .into_iter()
             .flat_map(|pages| (1..=MAX_ENTRIES_BETWEEN_READS).map(move |interval| (interval, client(pages.clone()))))

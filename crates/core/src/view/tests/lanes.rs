@@ -1,4 +1,4 @@
-//! Readers of lanes see the right instances, and learn of every change from the delta alone.
+//! Lane readers must see the right instances and stay in sync using only the delta.
 
 use std::collections::BTreeMap;
 
@@ -24,7 +24,7 @@ fn long_name(app: &str, lane: &str) -> String {
     if lane.is_empty() { app.to_owned() } else { format!("{app}-LANE-{}", lane.to_uppercase()) }
 }
 
-/// An instance as it is registered through the URL of a lane, or of none.
+/// An instance as registered through a lane's URL. An empty lane name means no lane.
 fn instance(app: &str, of: &str, id: &str, status: Status) -> (Key, Instance) {
     let key = key_of(&long_name(app, of), id);
     let metadata = if of.is_empty() { Metadata::default() } else { lane(of).metadata(app) };
@@ -33,7 +33,7 @@ fn instance(app: &str, of: &str, id: &str, status: Status) -> (Key, Instance) {
     (key, instance)
 }
 
-/// The rule in plain words: the first name with somebody up, and of those before it the ones that are not up.
+/// Reference implementation: merges layers up to and including the first with an `UP` instance.
 fn expected(registry: &Registry, names: &[&str]) -> BTreeMap<String, Application> {
     let mut found = BTreeMap::new();
     for app in OWN {
@@ -59,7 +59,7 @@ fn layered(before: Option<&str>, after: &[&str]) -> Pages {
     Pages::With(Lanes::Layered(Layers::new(before.map(lane), after.iter().map(|name| lane(name)))))
 }
 
-/// Two instances of an application may have one id, in different lanes.
+/// The same instance ID can occur in several lanes of one application.
 fn command() -> impl Strategy<Value = Command> {
     let names = || (select(OWN.to_vec()), select(LANES.to_vec()), select(vec!["1", "2", "own"]));
     let of = |(app, of, id): (&str, &str, &str), status| {
@@ -108,7 +108,7 @@ proptest! {
             }
             view = view.update(&changes, index as u64);
             for (_, client, names) in clients.iter_mut().filter(|(interval, ..)| index.is_multiple_of(*interval)) {
-                // The client asserts that its hash is right after each delta.
+                // `read` asserts that the hash matches after each delta.
                 client.read(&view);
                 prop_assert_eq!(&client.applications, &applications(&client.page(&view, Bulk::Full)));
                 if !names.is_empty() {
@@ -148,14 +148,14 @@ fn each_way_to_read_an_instance_shows_it_under_its_own_names() {
     );
     assert!(pay.contains("\"vipAddress\":\"pay\"") && pay.contains("\"lane-of\":\"pay\""), "{pay}");
     let quote = app("QUOTE");
-    assert!(quote.contains("laptop-2") && quote.contains("\"instanceId\":\"1\""), "both are shown: {quote}");
-    assert!(app("PAY-LANE-A").contains("\"name\":\"PAY-LANE-A\""), "by its long name it is an ordinary one");
+    assert!(quote.contains("laptop-2") && quote.contains("\"instanceId\":\"1\""), "both layers should be visible: {quote}");
+    assert!(app("PAY-LANE-A").contains("\"name\":\"PAY-LANE-A\""), "the qualified name reads as an ordinary application");
 
     let pay = AppName::parse("PAY").unwrap();
     assert!(view.instance_with(&layers, &pay, "laptop", format).is_some());
-    assert!(view.instance_with(&layers, &pay, "1", format).is_none(), "it gets no calls of the lane");
+    assert!(view.instance_with(&layers, &pay, "1", format).is_none(), "the lane shadows the base instance");
     assert!(view.instance_by_id_with(&layers, "laptop", format).is_some());
-    assert!(view.instance_by_id("laptop", format).is_none(), "only the lane sees it");
+    assert!(view.instance_by_id("laptop", format).is_none(), "visible only to lane readers");
     let vip = text(view.vip_with(&layers, "pay", format));
     assert!(vip.contains("laptop") && vip.contains("\"apps__hashcode\":\"UP_1_\""), "{vip}");
     assert!(!text(view.vip("pay", format)).contains("laptop"));

@@ -1,3 +1,4 @@
+//! View tests and their shared fixtures.
 mod delta;
 mod endpoints;
 mod followed;
@@ -27,7 +28,7 @@ fn key(app: &str, id: &str) -> Key {
     Key::new(AppName::parse(app).unwrap(), InstanceId::parse(id).unwrap())
 }
 
-/// An instance with the values that tests vary.
+/// A builder for test instances.
 #[derive(Clone)]
 struct Sample {
     app: &'static str,
@@ -157,7 +158,7 @@ fn delta_dropped(seq: u64, sample: &Sample) -> Change {
     Change::DeltaDropped { seq, key: sample.key() }
 }
 
-/// The view of a registry with just these instances.
+/// Builds a view that contains exactly these instances.
 fn view_of(samples: &[Sample]) -> View {
     let changes: Vec<Change> = samples.iter().map(Sample::put).collect();
     View::default().update(&changes, 7)
@@ -168,14 +169,14 @@ fn text(page: Page) -> String {
     String::from_utf8(page.into_bytes().to_vec()).unwrap()
 }
 
-/// The text of a gzip page, which must be exactly one member with nothing after it.
+/// Decompresses a page, asserting that it is exactly one gzip member with no trailing bytes.
 fn gunzip(page: Page) -> String {
     assert!(page.gzip());
     let packed = page.into_bytes();
     let mut one_member = String::new();
     let mut decoder = flate2::bufread::GzDecoder::new(&packed[..]);
     decoder.read_to_string(&mut one_member).unwrap();
-    assert_eq!(decoder.into_inner(), b"", "bytes after the first member");
+    assert_eq!(decoder.into_inner(), b"", "trailing bytes after the first gzip member");
     let mut all_members = String::new();
     flate2::read::MultiGzDecoder::new(&packed[..]).read_to_string(&mut all_members).unwrap();
     assert_eq!(all_members, one_member);

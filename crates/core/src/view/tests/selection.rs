@@ -1,4 +1,4 @@
-//! Pages of some applications.
+//! Tests pages that are restricted to selected applications.
 
 use super::*;
 use crate::view::Bulk;
@@ -16,7 +16,7 @@ fn samples() -> [Sample; 4] {
     ]
 }
 
-/// Each instance was registered at a log index of its own, from 1 on.
+/// A view in which the samples were registered at log indexes 1, 2, 3 and 4.
 fn registered() -> View {
     (1..).zip(samples()).fold(View::default(), |view, (index, sample)| {
         view.update(&[sample.put(), delta_added(index, &sample)], index)
@@ -30,7 +30,7 @@ fn a_selection_is_the_page_of_a_registry_with_these_applications_alone() {
         let (added, index) = (delta_added(view.index() + 1, &sample), view.index() + 1);
         view.update(&[sample.put(), added], index)
     });
-    // The same index, which is the version of the delta.
+    // Align the index, which determines the delta version.
     let alone = alone.update(&[], view.index());
     let selected = names(&["CART", "GONE", "LEDGER"]);
     for (format, bulk) in FORMATS.into_iter().flat_map(|format| [(format, Bulk::Full), (format, Bulk::Delta)])
@@ -72,7 +72,7 @@ fn the_newest_change_is_that_of_the_selection() {
     let next = view.update(&replaced, 9);
     assert_eq!((newest(&next, &["BILLING"]), newest(&next, &["CART"])), (9, 3));
     let shorter = next.update(&[delta_dropped(5, &billing)], 12);
-    assert_eq!((shorter.index(), shorter.newest_change(None)), (12, 9), "an outdated entry is no news");
+    assert_eq!((shorter.index(), shorter.newest_change(None)), (12, 9), "dropping an entry is not a new change");
 }
 
 #[test]
@@ -84,9 +84,9 @@ fn a_selection_changes_with_its_applications_alone() {
 
     let [billing, ..] = samples();
     let shorter = view.update(&[delta_dropped(1, &billing)], 9);
-    assert_eq!(last(&shorter), [9, 3, 0], "its entry is not in the delta any more");
+    assert_eq!(last(&shorter), [9, 3, 0], "dropping a delta entry modifies its application");
     let gone = shorter.update(&[billing.removed()], 12);
-    assert_eq!(last(&gone), [12, 3, 12], "nothing is left of it, and it has no name of its own");
+    assert_eq!(last(&gone), [12, 3, 12], "removed and unknown applications share the fallback index");
     assert_eq!(gone.last_change(Some(&names(&["BILLING", "CART"]))), 12);
     let back = gone.update(&[billing.put()], 15);
     assert_eq!(last(&back), [15, 3, 12]);

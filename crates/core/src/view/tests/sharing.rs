@@ -1,4 +1,4 @@
-//! Unchanged parts are neither encoded nor copied again.
+//! Unchanged parts of a view must not be re-encoded or copied.
 
 use std::ptr;
 
@@ -12,7 +12,7 @@ fn thousand_apps() -> View {
     View::default().update(&changes, 7)
 }
 
-/// The places of the chunks that are not shared with the other page.
+/// The indexes of the chunks that the two pages do not share.
 fn not_shared(one: &Page, other: &Page) -> Vec<usize> {
     let same = |place: usize| {
         let (one, other) = (&one.chunks()[place], &other.chunks()[place]);
@@ -32,7 +32,7 @@ fn a_change_encodes_one_application_of_a_thousand() {
         let next = after.bulk(Bulk::Full, format, false);
         assert_eq!(not_shared(&former, &next), [0, 501, 1_001], "header, application, trailer");
     }
-    // The encoded forms of an application, compressed ones too, are dropped only with the application.
+    // Cached encodings, including compressed ones, are dropped only when the `AppView` is replaced.
     let is_same = |app: &&AppView| after.application(app.name().as_str()).is_some_and(|it| ptr::eq(it, *app));
     let changed: Vec<&AppView> = before.applications().filter(|app| !is_same(app)).collect();
     assert_eq!(changed.iter().map(|app| app.name().as_str()).collect::<Vec<_>>(), ["APP500"]);
@@ -48,7 +48,8 @@ fn a_change_encodes_one_application_of_the_delta() {
     assert_eq!(not_shared(&former, &after.bulk(Bulk::Delta, WireFormat::Json, false)), [0, 2, 4]);
 }
 
-/// The first application's chunk has no separator. It shares its memory even when another application comes before it.
+/// The first chunk omits the separator, but its buffer is still reused once another application sorts before
+/// it.
 #[test]
 fn an_application_that_is_first_no_more_is_not_encoded_again() {
     let before = view_of(&[Sample::new("BILLING", "a"), Sample::new("LEDGER", "a")]);

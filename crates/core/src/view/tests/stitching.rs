@@ -1,4 +1,4 @@
-//! A gzip page is one member that holds the plain page.
+//! A gzip page must be a single member that decompresses to the plain page.
 
 use super::*;
 use crate::view::Bulk;
@@ -41,7 +41,7 @@ fn of_many_applications() {
     assert_gzip_is_plain(&with_delta(&apps.map(|app| Sample::new(app, "a").metadata("k", "\u{20ac}<&"))));
 }
 
-/// More text than the compressor's first buffer holds.
+/// The output overflows the compressor's initial buffer.
 #[test]
 fn of_what_does_not_compress() {
     let mut state = 1_u64;

@@ -1,4 +1,4 @@
-//! Pages of VIPs.
+//! Tests the VIP and secure VIP pages.
 
 use super::*;
 
@@ -91,7 +91,7 @@ fn an_instance_that_moves_leaves_its_former_name() {
     assert_eq!(hash_of(next.vip("both", WireFormat::Json)), "STARTING_1_");
 }
 
-/// An operator's override changes the status, but not the document.
+/// An override changes the status without changing the document.
 #[test]
 fn a_page_shows_the_status_of_now_though_the_document_is_the_same() {
     let sample = Sample::new("BILLING", "a").vip("v").secure_vip("s");

@@ -1,4 +1,4 @@
-//! Watches the nodes and reports when all are ready, when the leader changes, and when a node is back.
+//! Polls the nodes and reports cluster readiness, leader changes and restarts.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use super::ports::NodePlan;
 use super::status::{Leader, Observation, StatusClient, leader};
 use super::table::{Row, overview};
 
-/// The nodes, and what was last reported about them.
+/// Tracks the nodes and what was last reported about them.
 pub struct Board {
     plans: Vec<NodePlan>,
     pids: Vec<watch::Receiver<Option<u32>>>,
@@ -19,9 +19,9 @@ pub struct Board {
     client: StatusClient,
     /// The last reported leader; `None` until the table is shown.
     announced: Option<Leader>,
-    /// For each node, the process that was last reported as ready.
+    /// The PID last reported as ready for each node.
     ready_pids: Vec<Option<u32>>,
-    /// When to report again which nodes are not ready.
+    /// When to next report the nodes that are still not ready.
     remind_at: Instant,
 }
 
@@ -29,7 +29,7 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(500);
 const REMIND_INTERVAL: Duration = Duration::from_secs(15);
 
 impl Board {
-    /// `pids` are those of `plans`, in the same order.
+    /// `pids` must be in the same order as `plans`.
     pub fn new(
         plans: Vec<NodePlan>,
         pids: Vec<watch::Receiver<Option<u32>>>,
@@ -41,7 +41,7 @@ impl Board {
         Self { plans, pids, console, client, announced: None, ready_pids, remind_at }
     }
 
-    /// Watches until it is aborted.
+    /// Runs until the task is aborted.
     pub async fn run(mut self) {
         let mut looks = interval(LOOK_INTERVAL);
         looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -70,7 +70,7 @@ impl Board {
 
     fn follow(&mut self, before: Leader, pids: &[Option<u32>], seen: &[Observation]) {
         if let Some(now) = leader(seen).filter(|now| now.term > before.term) {
-            self.console.say(&format!("node {} leads now (term {})", now.id, now.term));
+            self.console.say(&format!("node {} is now the leader (term {})", now.id, now.term));
             self.announced = Some(now);
         }
         let nodes = self.plans.iter().zip(pids).zip(seen).zip(&mut self.ready_pids);
@@ -99,7 +99,7 @@ fn waiting_for(plans: &[NodePlan], seen: &[Observation]) -> String {
         .zip(seen)
         .filter(|(_, node)| !node.ready)
         .map(|(plan, node)| {
-            let state = if node.cluster.is_some() { "not ready" } else { "no answer" };
+            let state = if node.cluster.is_some() { "not ready" } else { "no response" };
             format!("node {} ({state})", plan.id)
         })
         .collect();
@@ -123,7 +123,7 @@ mod tests {
         let ready = Observation { ready: true, cluster: cluster.clone() };
         let starting = Observation { ready: false, cluster };
         let seen = [ready.clone(), starting, Observation::default()];
-        assert_eq!(waiting_for(&plans, &seen), "still waiting for node 2 (not ready), node 3 (no answer)");
+        assert_eq!(waiting_for(&plans, &seen), "still waiting for node 2 (not ready), node 3 (no response)");
         assert_eq!(waiting_for(&plans[..1], &[ready]), "still waiting for a leader");
     }
 }

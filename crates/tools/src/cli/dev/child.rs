@@ -1,4 +1,4 @@
-//! Runs the process of one node: starts it, restarts it when it dies, and stops it.
+//! Supervises one node process: starts it, restarts it after a crash, and stops it.
 
 use std::path::Path;
 use std::process::{ExitStatus, Stdio};
@@ -22,16 +22,16 @@ pub enum Stop {
     AtOnce,
 }
 
-/// How a node ended.
+/// Why supervision of a node ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Ended {
-    /// It stopped because it was asked to.
+    /// The node was stopped on request.
     Stopped,
-    /// It died too often, or could not be started.
+    /// The node crashed too often, or could not be started.
     GaveUp,
 }
 
-/// Keeps the process of one node running.
+/// Supervises the process of one node.
 pub struct NodeProcess {
     id: u64,
     command: Command,
@@ -40,12 +40,12 @@ pub struct NodeProcess {
     stop: watch::Receiver<Stop>,
 }
 
-/// Longer than a graceful stop may take.
+/// Longer than a node's graceful shutdown can take.
 const STOP_PATIENCE: Duration = Duration::from_secs(12);
-/// For the last lines of a node that has ended, which are in the pipe already.
+/// How long to drain the remaining output of a node that has exited.
 const LAST_LINES_PATIENCE: Duration = Duration::from_secs(1);
 
-/// The command of one node of the cluster `all`.
+/// Builds the `serve` command for `node`, a member of the cluster `all`.
 pub fn command(program: &Path, node: &NodePlan, all: &[NodePlan], data_dir: &Path) -> Command {
     let cluster: Vec<String> = all.iter().map(|member| format!("{}={}", member.id, member.peer)).collect();
     let mut command = Command::new(program);
@@ -58,12 +58,12 @@ pub fn command(program: &Path, node: &NodePlan, all: &[NodePlan], data_dir: &Pat
         .args(["--peer-addr", &node.peer.to_string()])
         .args(["--initial-cluster", &cluster.join(",")])
         .args(["--log-format", "human"])
-        // The pipe closes however this process ends, and the node then stops.
+        // The pipe closes no matter how this process exits, which stops the node.
         .arg("--stop-on-stdin-eof")
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
-        // In a process group of its own, so that Ctrl-C in a terminal only reaches this process.
+        // Use a separate process group so that Ctrl-C in a terminal reaches only the supervisor.
         .process_group(0)
         .kill_on_drop(true);
     if !node.http.ip().is_loopback() {
@@ -73,7 +73,7 @@ pub fn command(program: &Path, node: &NodePlan, all: &[NodePlan], data_dir: &Pat
 }
 
 impl NodeProcess {
-    /// `pid` gets the id of the node's process, or `None` while there is none.
+    /// Publishes the node's PID on `pid`, or `None` while it is not running.
     pub fn new(
         id: u64,
         command: Command,
@@ -84,18 +84,18 @@ impl NodeProcess {
         Self { id, command, console, pid, stop }
     }
 
-    /// Runs the node until it is asked to stop or dies too often.
+    /// Runs the node until it is stopped or crashes too often.
     pub async fn run(mut self) -> Ended {
         let mut deaths = Deaths::default();
         loop {
             let mut child = match self.command.spawn() {
                 Ok(child) => child,
                 Err(error) => {
-                    self.console.say(&format!("node {} cannot be started: {error}", self.id));
+                    self.console.say(&format!("cannot start node {}: {error}", self.id));
                     return Ended::GaveUp;
                 }
             };
-            // Kept open until the node has ended: `wait` would close it, and the node would stop.
+            // Hold stdin open until the node exits. Otherwise `wait` would close it, which stops the node.
             let _stdin = child.stdin.take();
             let pid = child.id();
             let lines = self.forward_lines(&mut child);
@@ -109,7 +109,7 @@ impl NodeProcess {
                 self.stop(&mut child).await;
             }
             self.pid.send_replace(None);
-            // With a timeout, because a process that the node left behind could keep the pipes open.
+            // Bounded, because an orphaned child of the node could keep the pipes open.
             let _ = timeout(LAST_LINES_PATIENCE, lines.join_all()).await;
 
             let Some(status) = died else { return Ended::Stopped };
@@ -136,10 +136,10 @@ impl NodeProcess {
         lines
     }
 
-    /// Asks the node to stop, and kills it when it takes too long or when there is no more time.
+    /// Sends SIGTERM, then kills the node after a timeout or on an immediate stop request.
     async fn stop(&mut self, child: &mut Child) {
         if let Some(pid) = child.id().and_then(|id| Pid::from_raw(i32::try_from(id).ok()?)) {
-            // An error means that it has already ended.
+            // An error means that it has already exited.
             let _ = kill_process(pid, Signal::TERM);
         }
         let patience = async {
@@ -151,7 +151,7 @@ impl NodeProcess {
         tokio::select! {
             _ = child.wait() => {}
             () = patience => {
-                self.console.say(&format!("node {} has not stopped yet and is killed", self.id));
+                self.console.say(&format!("node {} has not stopped yet; killing it", self.id));
                 let _ = child.kill().await;
             }
         }
@@ -162,12 +162,12 @@ fn describe_death(id: u64, pid: Option<u32>, status: std::io::Result<ExitStatus>
     let process = pid.map(|pid| format!(" (pid {pid})")).unwrap_or_default();
     let end = match status {
         Ok(status) => status.to_string(),
-        Err(error) => format!("its end is not known: {error}"),
+        Err(error) => format!("exit status unknown: {error}"),
     };
     let next = if again {
-        format!("starting it again in {} s", RESTART_DELAY.as_secs())
+        format!("restarting in {} s", RESTART_DELAY.as_secs())
     } else {
-        format!("{DEATHS_MAX} deaths within {} s, not starting it again", DEATHS_WINDOW.as_secs())
+        format!("{DEATHS_MAX} crashes within {} s, giving up", DEATHS_WINDOW.as_secs())
     };
     format!("node {id}{process} died, {end}; {next}")
 }
@@ -205,11 +205,11 @@ mod tests {
     #[test]
     fn a_death_is_one_line_with_its_cause() {
         let killed = describe_death(1, Some(77), Ok(ExitStatus::from_raw(9)), true);
-        assert_eq!(killed, "node 1 (pid 77) died, signal: 9 (SIGKILL); starting it again in 1 s");
+        assert_eq!(killed, "node 1 (pid 77) died, signal: 9 (SIGKILL); restarting in 1 s");
         let failed = describe_death(1, Some(77), Ok(ExitStatus::from_raw(1 << 8)), false);
         assert_eq!(
             failed,
-            "node 1 (pid 77) died, exit status: 1; 5 deaths within 30 s, not starting it again"
+            "node 1 (pid 77) died, exit status: 1; 5 crashes within 30 s, giving up"
         );
     }
 }

@@ -1,4 +1,4 @@
-//! The directory of the nodes' state, permanent or temporary.
+//! The dev cluster's data directory, either persistent or temporary.
 
 use std::fs;
 use std::io;
@@ -10,14 +10,14 @@ use tempfile::TempDir;
 
 use crate::dir_lock::DirLock;
 
-/// The directory of all nodes. A permanent one is locked against a second `dev` until [`ClusterDir::close`].
+/// The parent of all node data directories. A persistent one is locked until [`ClusterDir::close`].
 #[derive(Debug)]
 pub enum ClusterDir {
     Kept { path: PathBuf, lock: DirLock },
     Ephemeral(TempDir),
 }
 
-/// The options that the stored state depends on, because the nodes know each other by them.
+/// The options that determine cluster membership, and so must match the stored state.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Layout {
     nodes: u16,
@@ -27,7 +27,7 @@ struct Layout {
 const LAYOUT_NAME: &str = "cluster.toml";
 
 impl ClusterDir {
-    /// Opens or creates a permanent directory, and checks that it can be written and belongs to such a cluster.
+    /// Opens or creates a persistent directory, and checks that it is writable and has the same layout.
     pub fn kept(path: &Path, nodes: u16, peer_port: u16) -> anyhow::Result<Self> {
         let lock = DirLock::acquire(path)?;
         check_layout(path, &Layout { nodes, peer_port })?;
@@ -53,7 +53,7 @@ impl ClusterDir {
         path.join(format!("node-{id}"))
     }
 
-    /// Its path, and whether it stays.
+    /// Describes the location and lifetime of the data for the startup message.
     pub fn describe(&self) -> String {
         match self {
             Self::Kept { path, .. } => format!("kept in {}", path.display()),
@@ -61,7 +61,7 @@ impl ClusterDir {
         }
     }
 
-    /// Unlocks a permanent directory, or removes a temporary one.
+    /// Unlocks a persistent directory, or removes a temporary one.
     pub fn close(self) -> anyhow::Result<()> {
         match self {
             Self::Kept { lock, .. } => {
@@ -76,7 +76,7 @@ impl ClusterDir {
     }
 }
 
-/// Writes the layout into a new directory, or checks that an existing directory has the same.
+/// Records the layout in a new directory, or checks that it matches an existing one.
 fn check_layout(dir: &Path, wanted: &Layout) -> anyhow::Result<()> {
     let path = dir.join(LAYOUT_NAME);
     let text = match fs::read_to_string(&path) {
@@ -88,12 +88,12 @@ fn check_layout(dir: &Path, wanted: &Layout) -> anyhow::Result<()> {
         Err(error) => return Err(error).context(format!("cannot read {}", path.display())),
     };
     let found: Layout = toml::from_str(&text).with_context(|| {
-        format!("{} is damaged; give another --data-dir, or remove {}", path.display(), dir.display())
+        format!("{} is corrupt; use a different --data-dir, or remove {}", path.display(), dir.display())
     })?;
     if found != *wanted {
         bail!(
-            "the cluster in {dir} has {nodes} nodes with peer ports from {port} on; \
-             give --nodes {nodes} --peer-port {port}, or another --data-dir, or remove {dir}",
+            "the cluster in {dir} has {nodes} nodes with peer ports starting at {port}; \
+             pass --nodes {nodes} --peer-port {port}, or use a different --data-dir, or remove {dir}",
             dir = dir.display(),
             nodes = found.nodes,
             port = found.peer_port
@@ -102,7 +102,7 @@ fn check_layout(dir: &Path, wanted: &Layout) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Checks that an existing directory can be written. A node creates a missing one, in a parent that is writable.
+/// Checks that an existing directory is writable. A missing one is fine: the node creates it.
 fn check_writable(path: &Path) -> anyhow::Result<()> {
     if !path.exists() {
         return Ok(());
@@ -129,7 +129,7 @@ mod tests {
 
         for (nodes, peer_port) in [(5, 9761), (3, 9771)] {
             let error = ClusterDir::kept(&path, nodes, peer_port).expect_err("another layout").to_string();
-            assert!(error.contains("give --nodes 3 --peer-port 9761, or"), "{error}");
+            assert!(error.contains("pass --nodes 3 --peer-port 9761, or"), "{error}");
         }
         ClusterDir::kept(&path, 3, 9761).expect("the same layout");
     }

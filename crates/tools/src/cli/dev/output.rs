@@ -1,4 +1,4 @@
-//! Writes the output of `dev` and of its nodes to standard output.
+//! Multiplexes the output of `dev` and its nodes onto stdout.
 
 use std::io::{self, IsTerminal, Write};
 
@@ -7,34 +7,34 @@ use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, BufReader};
 use crate::input::escape_unprintable;
 use crate::logging::color_is_wanted;
 
-/// Standard output, with the name of the writer before each line.
+/// Writes to stdout, prefixing each line with its source.
 #[derive(Debug, Clone)]
 pub struct Console {
     color: bool,
 }
 
-/// A longer line is split, so that a node that writes no line breaks cannot fill the memory.
+/// Longer lines are split, which bounds memory use if a node never writes a newline.
 const LINE_MAX_BYTES: u64 = 16 * 1024;
 /// Cyan, yellow, green, magenta, blue, red: readable on dark and on light backgrounds.
 const NODE_COLORS: [u8; 6] = [36, 33, 32, 35, 34, 31];
 
 impl Console {
-    /// With colours on a terminal, if `NO_COLOR` is not set.
+    /// Uses color if stdout is a terminal and `NO_COLOR` is not set.
     pub fn new() -> Self {
         Self { color: io::stdout().is_terminal() && color_is_wanted() }
     }
 
-    /// Writes a line of `dev` itself.
+    /// Writes a line from the supervisor.
     pub fn say(&self, line: &str) {
         write(&label("dev", self.color.then_some(1), line));
     }
 
-    /// Writes lines without a name before them, so that people can copy them.
+    /// Writes text without a prefix, so that it can be copied and pasted.
     pub fn show(&self, text: &str) {
         write(&format!("\n{text}\n"));
     }
 
-    /// Copies the output of a node, until it ends.
+    /// Forwards a node's output until EOF.
     pub async fn forward(self, id: u64, stream: impl AsyncRead + Unpin) {
         let mut stream = BufReader::new(stream);
         let mut line = Vec::new();
@@ -48,7 +48,7 @@ impl Console {
     }
 }
 
-/// Ignores errors, because the nodes should go on if nobody reads the output.
+/// Ignores errors: the nodes should keep running if stdout is closed.
 fn write(text: &str) {
     let mut stdout = io::stdout().lock();
     let _ = stdout.write_all(text.as_bytes()).and_then(|()| stdout.flush());

@@ -6,18 +6,18 @@ use std::ops::RangeInclusive;
 
 use thiserror::Error;
 
-/// The id and the addresses of one node.
+/// A node's ID and addresses.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NodePlan {
-    /// Counted from 1.
+    /// Starts at 1.
     pub id: u64,
-    /// Where it listens, which may be all addresses of this machine.
+    /// The bind address, which may be a wildcard.
     pub http: SocketAddr,
     pub peer: SocketAddr,
 }
 
 impl NodePlan {
-    /// The address at which programs on this machine reach the HTTP port.
+    /// The address that local clients use to reach the HTTP port.
     pub fn http_from_here(&self) -> SocketAddr {
         let ip = match self.http.ip() {
             IpAddr::V4(ip) if ip.is_unspecified() => THIS_MACHINE,
@@ -30,32 +30,31 @@ impl NodePlan {
 
 #[derive(Debug, Error)]
 pub enum PortError {
-    #[error("{flag} {first} leaves no room for {nodes} ports up to 65535; choose a lower one")]
+    #[error("{flag} {first} is too high: {nodes} ports would exceed 65535; choose a lower port")]
     TooHigh { flag: &'static str, first: u16, nodes: u16 },
     #[error(
         "--http-port {http} and --peer-port {peer} overlap with {nodes} nodes; choose them at least {nodes} apart"
     )]
     Overlap { http: u16, peer: u16, nodes: u16 },
     #[error(
-        "the {purpose} port of node {id}, {address}, is taken ({cause}); stop what uses it or choose others with {flag}"
+        "the {purpose} port of node {id}, {address}, is in use ({cause}); free it or choose other ports with {flag}"
     )]
     Taken { purpose: &'static str, id: u64, address: SocketAddr, flag: &'static str, cause: io::Error },
 }
 
-/// Where the ports listen by default, and those for the other nodes always.
+/// The default bind address for HTTP ports. Peer ports always use it.
 pub const THIS_MACHINE: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
 
 const HTTP_FLAG: &str = "--http-port";
 const PEER_FLAG: &str = "--peer-port";
 
-/// Reads the value of `--listen`.
+/// Parses the value of `--listen`.
 pub fn parse_listen(text: &str) -> Result<IpAddr, String> {
     text.parse()
-        .map_err(|_| format!("write an IP address without a port, such as 0.0.0.0; {HTTP_FLAG} has the port"))
+        .map_err(|_| format!("expected an IP address without a port, such as 0.0.0.0; use {HTTP_FLAG} for the port"))
 }
 
-/// Nodes 1 to `nodes`, with ports from the given ones on. Clients reach them at `listen`, and the nodes each other at the
-/// loopback address.
+/// Assigns consecutive ports to nodes `1..=nodes`. HTTP ports bind to `listen`, peer ports to loopback.
 pub fn plan(nodes: u16, listen: IpAddr, http_port: u16, peer_port: u16) -> Result<Vec<NodePlan>, PortError> {
     let http_ports = ports(HTTP_FLAG, http_port, nodes)?;
     let peer_ports = ports(PEER_FLAG, peer_port, nodes)?;
@@ -72,19 +71,19 @@ pub fn plan(nodes: u16, listen: IpAddr, http_port: u16, peer_port: u16) -> Resul
         .collect())
 }
 
-/// A warning with the ports that other machines can reach, or `None` if there are none.
+/// A warning that lists the addresses exposed to other machines, if there are any.
 pub fn open_to_everybody(plans: &[NodePlan]) -> Option<String> {
     let open: Vec<String> =
         plans.iter().filter(|plan| !plan.http.ip().is_loopback()).map(|plan| plan.http.to_string()).collect();
     (!open.is_empty()).then(|| {
         format!(
-            "WARNING: open to everybody: whoever reaches {} may read and change the registry, without a password",
+            "WARNING: authentication is disabled: any client that can reach {} can read and modify the registry",
             open.join(" or ")
         )
     })
 }
 
-/// Checks that all ports are free, by binding them for a moment.
+/// Checks that all ports are free by briefly binding them.
 pub fn check_free(plans: &[NodePlan]) -> Result<(), PortError> {
     let mut bound = Vec::new();
     for plan in plans {
@@ -149,7 +148,7 @@ mod tests {
         let address = taken.local_addr().expect("an address");
         let plans = [NodePlan { id: 2, http: SocketAddr::from(([127, 0, 0, 1], 0)), peer: address }];
         let error = check_free(&plans).expect_err("taken").to_string();
-        assert!(error.contains(&format!("peer port of node 2, {address}, is taken")), "{error}");
+        assert!(error.contains(&format!("peer port of node 2, {address}, is in use")), "{error}");
         assert!(error.contains("--peer-port"), "{error}");
     }
 
@@ -163,7 +162,7 @@ mod tests {
             ["0.0.0.0:8761 127.0.0.1:8761 127.0.0.1:9761", "0.0.0.0:8762 127.0.0.1:8762 127.0.0.1:9762"]
         );
         let warning = open_to_everybody(&open).expect("a warning");
-        assert!(warning.contains("whoever reaches 0.0.0.0:8761 or 0.0.0.0:8762 may"), "{warning}");
+        assert!(warning.contains("can reach 0.0.0.0:8761 or 0.0.0.0:8762 can"), "{warning}");
         assert_eq!(open_to_everybody(&plan(2, THIS_MACHINE, 8761, 9761).expect("room")), None);
     }
 
@@ -171,7 +170,7 @@ mod tests {
     fn an_address_with_a_port_or_a_name_is_refused_with_advice() {
         for text in ["0.0.0.0:8761", "localhost", ""] {
             let error = parse_listen(text).expect_err("no IP address");
-            assert!(error.contains("such as 0.0.0.0; --http-port has the port"), "{error}");
+            assert!(error.contains("such as 0.0.0.0; use --http-port for the port"), "{error}");
         }
     }
 }

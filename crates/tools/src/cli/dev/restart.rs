@@ -1,22 +1,22 @@
-//! Decides when a node that keeps dying is not restarted any more.
+//! Crash loop detection for dev nodes.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
-/// The pause between the death of a node and its next start.
+/// Delay before restarting a crashed node.
 pub const RESTART_DELAY: Duration = Duration::from_secs(1);
-/// After this many deaths within [`DEATHS_WINDOW`], a node is not restarted.
+/// A node is not restarted after this many crashes within [`CRASH_WINDOW`].
 pub const DEATHS_MAX: usize = 5;
 pub const DEATHS_WINDOW: Duration = Duration::from_secs(30);
 
-/// The latest deaths of one node.
+/// The recent crashes of one node.
 #[derive(Debug, Default)]
 pub struct Deaths {
     times: VecDeque<Instant>,
 }
 
 impl Deaths {
-    /// Records a death at `now`, and returns whether the node may be restarted.
+    /// Records a crash and returns whether the node may be restarted.
     pub fn note(&mut self, now: Instant) -> bool {
         self.times.push_back(now);
         while self.times.front().is_some_and(|first| now.duration_since(*first) > DEATHS_WINDOW) {
@@ -43,6 +43,6 @@ mod tests {
         let mut deaths = Deaths::default();
         let start = Instant::now();
         assert!((0..50).all(|n| deaths.note(start + n * Duration::from_secs(8))));
-        assert!(deaths.times.len() < DEATHS_MAX, "the list does not grow");
+        assert!(deaths.times.len() < DEATHS_MAX, "old crashes are pruned");
     }
 }

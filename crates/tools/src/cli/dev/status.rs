@@ -1,4 +1,4 @@
-//! Asks the nodes for their status over HTTP.
+//! Polls node status over HTTP.
 
 use std::time::Duration;
 
@@ -9,20 +9,19 @@ use serde::Deserialize;
 use super::ports::NodePlan;
 use crate::http_client::{HttpClient, HttpClientError, Request, ServerUrl};
 
-/// Asks nodes for their state.
 #[derive(Debug, Clone)]
 pub struct StatusClient(HttpClient);
 
-/// The status of one node at one moment.
+/// A snapshot of one node's status.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Observation {
-    /// Whether `/readyz` answered 200.
+    /// Whether `/readyz` returned 200.
     pub ready: bool,
-    /// `None` if `/api/cluster` did not answer in time.
+    /// `None` if `/api/cluster` did not respond in time.
     pub cluster: Option<ClusterStatus>,
 }
 
-/// The part of the answer of `/api/cluster` that `dev` uses.
+/// The subset of the `/api/cluster` response that `dev` uses.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub struct ClusterStatus {
     pub role: String,
@@ -30,7 +29,7 @@ pub struct ClusterStatus {
     pub term: u64,
 }
 
-/// The leader, as the nodes report it.
+/// The leader as reported by the nodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Leader {
     pub id: u64,
@@ -41,20 +40,18 @@ const ANSWER_PATIENCE: Duration = Duration::from_secs(1);
 const ANSWER_MAX_BYTES: usize = 1024 * 1024;
 
 impl StatusClient {
-    /// # Errors
-    /// If no client can be created.
     pub fn new() -> Result<Self, HttpClientError> {
         HttpClient::new(None, ANSWER_PATIENCE).map(Self)
     }
 
-    /// Asks a node for its status. If it does not answer, or not as expected, that is an observation too and no error.
+    /// Queries a node's status. A missing or malformed response is part of the observation, not an error.
     pub async fn observe(&self, node: &NodePlan) -> Observation {
         let ready = self.get(node, "/readyz").await.is_some();
         let cluster = self.get(node, "/api/cluster").await;
         Observation { ready, cluster: cluster.and_then(|body| serde_json::from_slice(&body).ok()) }
     }
 
-    /// The body of a 200, and `None` for anything else.
+    /// Returns the body of a successful response.
     async fn get(&self, node: &NodePlan, path: &str) -> Option<Bytes> {
         let url: ServerUrl = format!("http://{}", node.http_from_here()).parse().ok()?;
         let request = Request::new(Method::GET, &url, path);
@@ -63,7 +60,7 @@ impl StatusClient {
     }
 }
 
-/// The leader of the latest term that any of the nodes knows of.
+/// The leader with the highest term reported by any node.
 pub fn leader<'a>(observations: impl IntoIterator<Item = &'a Observation>) -> Option<Leader> {
     observations
         .into_iter()
@@ -93,7 +90,7 @@ mod tests {
         assert_eq!(leader([&voting, &Observation::default()]), None);
     }
 
-    /// Answers one request per connection with the response that its path is given.
+    /// Starts a stub node that serves a canned response for each path.
     async fn node(answers: [(&'static str, &'static str); 2]) -> NodePlan {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let http = listener.local_addr().expect("an address");
@@ -104,7 +101,7 @@ mod tests {
                 let request = String::from_utf8_lossy(&request[..read]).into_owned();
                 let answer = answers.iter().find(|(path, _)| request.starts_with(&format!("GET {path} ")));
                 let (_, answer) = answer.expect("a known path");
-                stream.write_all(answer.as_bytes()).await.expect("to answer");
+                stream.write_all(answer.as_bytes()).await.expect("write response");
             }
         });
         NodePlan { id: 1, http, peer: http }

@@ -1,20 +1,19 @@
-//! The text that `dev` shows when all nodes are ready: a table of the nodes, and commands to try.
+//! The banner that `dev` prints once all nodes are ready: a node table and example commands.
 
 use super::ports::NodePlan;
 
-/// A row of the table.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Row<'a> {
     pub plan: &'a NodePlan,
-    /// `None` while its process is being restarted.
+    /// `None` while the node is restarting.
     pub pid: Option<u32>,
-    /// As the node reports it, such as leader or follower.
+    /// The Raft role reported by the node.
     pub role: &'a str,
 }
 
 const HEAD: [&str; 4] = ["node", "URL", "pid", "role"];
 
-/// The table and the commands, without a line break at the end.
+/// Formats the table and the example commands, without a trailing newline.
 pub fn overview(rows: &[Row<'_>]) -> String {
     format!("{}\n\n{}", table(rows), commands_to_try(rows))
 }
@@ -34,8 +33,7 @@ fn table(rows: &[Row<'_>]) -> String {
 
 fn commands_to_try(rows: &[Row<'_>]) -> String {
     let (Some(first), Some(last)) = (rows.first(), rows.last()) else { return String::new() };
-    // With three nodes, one writes to the second and reads from the third. A smaller cluster uses the nodes that it
-    // has.
+    // Write to node 2 and read from node 3. Smaller clusters fall back to the nodes they have.
     let writer = rows.get(1).unwrap_or(last).plan;
     let reader = rows.get(2).unwrap_or(first).plan;
     let defaults: Vec<String> = rows.iter().map(|row| url(row.plan)).collect();
@@ -53,7 +51,7 @@ fn commands_to_try(rows: &[Row<'_>]) -> String {
     );
     if let Some(pid) = rows.iter().find(|row| row.role == "leader").and_then(|row| row.pid) {
         text.push_str(&format!(
-            "# kill the leader; another one takes over, and this one comes back\nkill -9 {pid}\n\n"
+            "# kill the leader; another node takes over, and this one restarts\nkill -9 {pid}\n\n"
         ));
     }
     text.push_str(&format!(
@@ -64,11 +62,12 @@ fn commands_to_try(rows: &[Row<'_>]) -> String {
     text
 }
 
-/// Spring cancels a heartbeat after one renewal interval, so the timeouts spent on unreachable nodes must fit in it.
+/// Spring cancels a heartbeat after one renewal interval, so the timeouts for unreachable nodes must fit
+/// within it.
 const SPRING_TIMEOUTS: &str =
     "eureka.client.timeout.connect-timeout=2000\neureka.client.timeout.socket-timeout=2000";
 
-/// The smallest document that a server accepts, with an id, an address and a port.
+/// A minimal registration document with an ID, an address and a port.
 const INSTANCE: &str = "{\"instance\":{\"instanceId\":\"demo-1\",\"hostName\":\"localhost\",\"app\":\"DEMO\",\
     \"ipAddr\":\"127.0.0.1\",\"vipAddress\":\"demo\",\"status\":\"UP\",\"port\":{\"$\":8080,\"@enabled\":\"true\"},\
     \"dataCenterInfo\":{\"@class\":\"com.netflix.appinfo.InstanceInfo$DefaultDataCenterInfo\",\"name\":\"MyOwn\"}}}";

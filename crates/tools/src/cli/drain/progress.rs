@@ -1,4 +1,4 @@
-//! Shows what a drain waits for: in one line of a terminal, and else in a line for each change.
+//! Drain progress: a single updating line on a terminal, otherwise one line per change.
 
 use std::io::{self, IsTerminal};
 use std::time::Duration;
@@ -10,12 +10,12 @@ use super::peers::peer_duration;
 use crate::cli::print_to_stderr;
 use crate::cli::table::plain;
 
-/// A text names so many callers.
+/// Maximum number of callers listed in a message.
 const NAMED: usize = 5;
 
 pub struct ProgressLine {
     bar: Option<ProgressBar>,
-    /// The last line, without its numbers.
+    /// The last line printed, with numbers removed.
     last: String,
 }
 
@@ -38,7 +38,7 @@ impl ProgressLine {
             bar.set_message(plain(&text));
             return;
         }
-        // Seconds that are counted are not worth a line of their own.
+        // Do not print a new line just because a countdown changed.
         let words = text.split(' ').filter(|word| word.parse::<u64>().is_err());
         let without_numbers = words.collect::<Vec<_>>().join(" ");
         if without_numbers != self.last {
@@ -56,20 +56,19 @@ impl Drop for ProgressLine {
     }
 }
 
-/// Says what a drain waits for, from a line of its answer.
+/// Describes what the drain is waiting for, given a progress line from the node.
 pub fn described(line: &Value) -> String {
     if line["state"] == "settling" {
         if let Some(left) = peer_duration(line, "left_ms").filter(|left| !left.is_zero()) {
             let seconds = left.as_millis().div_ceil(1000);
             return format!("waiting {seconds} s for clients of Eureka peers and other sites");
         }
-        return "all callers know; waiting for the caches inside them".to_owned();
+        return "all callers have the change; waiting for client-side caches".to_owned();
     }
     format!("waiting for {}", behind(line))
 }
 
-/// Names the callers that do not know yet, and says what to do: `1 caller: BILLING (10.0.0.7), Java/17.0.15, which read 12 s ago.
-/// All of them will have read again in 18 s.`
+/// Lists the callers that have not seen the change, followed by the node's advice.
 pub fn behind(line: &Value) -> String {
     let mut names: Vec<String> =
         line["behind"].as_array().into_iter().flatten().take(NAMED).map(caller).collect();
@@ -85,11 +84,11 @@ pub fn behind(line: &Value) -> String {
         count => Some(format!("{count} callers: {}", names.join("; "))),
     };
     let silent = (!nodes.is_empty())
-        .then(|| format!("the callers that used node {}, which does not say who they are", nodes.join(", ")));
+        .then(|| format!("the callers that used node {}, which is not reporting them", nodes.join(", ")));
     let who = callers.into_iter().chain(silent).collect::<Vec<_>>().join("; and ");
     match line["advice"].as_str() {
         Some(advice) => format!("{who}. {}", plain(advice)),
-        // A node with an older program gives none.
+        // Older nodes send no advice.
         None => who,
     }
 }
@@ -125,7 +124,7 @@ mod tests {
                           "silent_nodes": [{"node_id": 2, "left_ms": 100}]});
         assert_eq!(
             behind(&line),
-            "30 callers: A; B\u{fffd}; …; and the callers that used node 2, which does not say who they are"
+            "30 callers: A; B\u{fffd}; …; and the callers that used node 2, which is not reporting them"
         );
     }
 }

@@ -1,4 +1,4 @@
-//! Chooses the instances to drain, by what the registry has.
+//! Selects the instances to drain from a registry response.
 
 use std::collections::BTreeSet;
 
@@ -19,12 +19,12 @@ impl std::str::FromStr for Match {
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let (name, value) =
-            text.split_once('=').filter(|(name, _)| !name.is_empty()).ok_or("write KEY=VALUE")?;
+            text.split_once('=').filter(|(name, _)| !name.is_empty()).ok_or("expected KEY=VALUE")?;
         Ok(Self { name: name.to_owned(), value: value.to_owned() })
     }
 }
 
-/// An instance that is to be drained.
+/// An instance to drain.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Instance {
     pub app: String,
@@ -40,11 +40,11 @@ impl std::fmt::Display for Instance {
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Selection {
     pub instances: Vec<Instance>,
-    /// The applications that would be left without an instance that is UP.
+    /// Applications that would be left with no UP instance.
     pub emptied: BTreeSet<String>,
 }
 
-/// Selects from one of Eureka's documents the instance with this id, if one is given, and else those with all these metadata.
+/// Selects the instance with `id` if there is one, otherwise all instances that satisfy every match.
 pub fn select(document: &Value, id: Option<&str>, matches: &[Match]) -> Selection {
     let mut selection = Selection::default();
     let mut left_up = BTreeSet::new();
@@ -117,7 +117,7 @@ mod tests {
         let emptied = |id, matching: &[&str]| select(&document(), id, &matches(matching)).emptied;
         assert!(emptied(Some("o-1"), &[]).is_empty());
         assert_eq!(emptied(Some("c-1"), &[]), BTreeSet::from(["CART".to_owned()]));
-        assert!(emptied(Some("c-2"), &[]).is_empty(), "it is of no use already");
+        assert!(emptied(Some("c-2"), &[]).is_empty(), "it is already down");
         assert_eq!(emptied(None, &["zone=a"]), BTreeSet::from(["CART".to_owned()]));
         assert_eq!(emptied(None, &["version=1"]).len(), 2);
     }

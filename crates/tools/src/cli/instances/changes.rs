@@ -1,4 +1,4 @@
-//! Shows the recent changes as a table.
+//! Formats recent changes as a table.
 
 use serde_json::Value;
 
@@ -6,7 +6,7 @@ use crate::cli::table::{plain, table};
 
 const HEAD: [&str; 5] = ["ago", "application", "what", "by", "instances"];
 
-/// The table of an answer of `/api/changes`.
+/// Formats an `/api/changes` response.
 pub fn text(found: &Value) -> String {
     let mut lines = vec![HEAD.map(str::to_owned)];
     let now_ms = found["now_ms"].as_i64().unwrap_or_default();
@@ -34,7 +34,7 @@ fn line(change: &Value, now_ms: i64) -> [String; 5] {
     ]
 }
 
-/// A span of time in its largest useful unit.
+/// Formats a duration in its largest useful unit.
 pub fn span(ms: i64) -> String {
     let seconds = ms.max(0) / 1000;
     match seconds {
@@ -51,9 +51,9 @@ fn what(change: &Value) -> String {
     match change["kind"].as_str().unwrap_or_default() {
         "registered" => "registered".to_owned(),
         "cancelled" => "cancelled".to_owned(),
-        "expired" => "gone: the lease ended".to_owned(),
+        "expired" => "lease expired".to_owned(),
         "taken_out" => "taken out of service".to_owned(),
-        "put_back" => format!("put back: {}", word(&change["status"][1])),
+        "put_back" => format!("returned to service: {}", word(&change["status"][1])),
         "overridden" => format!("set to {}", word(&change["overridden"][1])),
         "status" => format!("{} -> {}", word(&change["status"][0]), word(&change["status"][1])),
         "metadata" | "document" => {
@@ -63,12 +63,12 @@ fn what(change: &Value) -> String {
             let fields = change["fields"].as_array().into_iter().flatten().map(field);
             fields.collect::<Vec<_>>().join(", ")
         }
-        "self_preservation" if change["begins"] == true => "self-preservation begins".to_owned(),
-        "self_preservation" => "self-preservation ends".to_owned(),
-        "leader" if change["node_id"].is_null() => "there is no leader".to_owned(),
-        "leader" => format!("node {} leads", node()),
-        "node" if change["answers"] == true => format!("node {} is back", node()),
-        "node" => format!("node {} does not answer", node()),
+        "self_preservation" if change["begins"] == true => "self-preservation started".to_owned(),
+        "self_preservation" => "self-preservation ended".to_owned(),
+        "leader" if change["node_id"].is_null() => "no leader".to_owned(),
+        "leader" => format!("node {} is the leader", node()),
+        "node" if change["answers"] == true => format!("node {} is reachable again", node()),
+        "node" => format!("node {} is unresponsive", node()),
         other => plain(other),
     }
 }
@@ -98,7 +98,7 @@ mod tests {
             "ago    application  what                    by                    instances\n\
              2 h    ORDERS       taken out of service    oncall (ticket 4711)  o-1\n\
              2 min  ORDERS       drain: none -> yes\u{fffd}                           3, o-1 and others\n\
-             1 s                 node 3 does not answer\n"
+             1 s                 node 3 is unresponsive\n"
         );
     }
 }

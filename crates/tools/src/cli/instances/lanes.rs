@@ -1,4 +1,4 @@
-//! Shows the lanes as a table.
+//! Formats lanes as a table.
 
 use serde_json::Value;
 
@@ -6,10 +6,10 @@ use super::changes::span;
 use crate::cli::table::{plain, table};
 
 const HEAD: [&str; 3] = ["lane", "since", "applications"];
-/// At most this many applications of a lane are named.
+/// Maximum number of applications listed per lane.
 const NAMED: usize = 10;
 
-/// The table of an answer of `/api/lanes`.
+/// Formats an `/api/lanes` response.
 pub fn text(found: &Value) -> String {
     let now_ms = found["now_ms"].as_i64().unwrap_or_default();
     let mut lines = vec![HEAD.map(str::to_owned)];

@@ -1,4 +1,4 @@
-//! Shows the overrides as a table.
+//! Formats status overrides as a table.
 
 use serde_json::Value;
 
@@ -7,7 +7,7 @@ use crate::cli::table::{plain, table};
 
 const HEAD: [&str; 6] = ["application", "instance", "status", "set", "by", "until"];
 
-/// The table of an answer of `/api/overrides`.
+/// Formats an `/api/overrides` response.
 pub fn text(found: &Value) -> String {
     let now_ms = found["now_ms"].as_i64().unwrap_or_default();
     let overrides = found["overrides"].as_array().map(Vec::as_slice).unwrap_or_default();
@@ -24,11 +24,11 @@ pub fn text(found: &Value) -> String {
 fn line(one: &Value, now_ms: i64) -> [String; 6] {
     let text = |name: &str| one[name].as_str().map(plain).unwrap_or_default();
     let reason = one["reason"].as_str().map(|reason| format!(" ({})", plain(reason))).unwrap_or_default();
-    let away = if one["is_away"] == true { ", and the instance is away" } else { "" };
+    let away = if one["is_away"] == true { " (instance not registered)" } else { "" };
     let expiry = one["expires_ms"].as_i64().map(|ms| format!("it expires in {}", span(ms - now_ms)));
     let until = match expiry.as_deref().or(one["until"].as_str()).unwrap_or_default() {
-        "removed" => "somebody removes it",
-        "process_ends" => "its process ends",
+        "removed" => "it is removed",
+        "process_ends" => "its process exits",
         "next_registration" => "its client registers",
         other => other,
     };
@@ -63,8 +63,8 @@ mod tests {
         assert_eq!(
             text(&json!({"now_ms": 7_200_000, "total": 3, "overrides": overrides})),
             "application  instance  status          set      by                 until\n\
-             ORDERS       o-1       OUT_OF_SERVICE  2 h ago  oncall (new disk)  somebody removes it, and the instance is away\n\
-             ORDERS       o-2       DOWN                                        its process ends\n\
+             ORDERS       o-1       OUT_OF_SERVICE  2 h ago  oncall (new disk)  it is removed (instance not registered)\n\
+             ORDERS       o-2       DOWN                                        its process exits\n\
              and 1 more\n"
         );
     }

@@ -1,4 +1,4 @@
-//! Shows the clients that read the registry as a table.
+//! Formats the clients that read the registry as a table.
 
 use serde_json::Value;
 
@@ -6,7 +6,7 @@ use crate::cli::table::{plain, table};
 
 const HEAD: [&str; 6] = ["reader", "reads", "every", "last", "has index", "node"];
 
-/// The table of an answer of `/api/readers`, and a line for each node that is missing in it.
+/// Formats an `/api/readers` response, with a line for each node that did not report its readers.
 pub fn text(found: &Value) -> String {
     let list = |name: &str| found[name].as_array().map(Vec::as_slice).unwrap_or_default();
     let readers = list("readers");
@@ -19,9 +19,9 @@ pub fn text(found: &Value) -> String {
     }
     for node in list("unanswered") {
         let reason = if node["older_program"] == true {
-            "runs an older program, which does not know its readers"
+            "runs an older version that does not track readers"
         } else {
-            "does not answer"
+            "is not responding"
         };
         text.push_str(&format!("node {} {reason}\n", node["node_id"]));
     }
@@ -79,8 +79,8 @@ mod tests {
              BILLING (10.0.0.7)  everything       30 s   1.2 s ago  17         1\n\
              10.0.0.8 (curl)     ORDERS, VIP pay  ?      20 s ago   none       2\n\
              and 3 more\n\
-             node 3 runs an older program, which does not know its readers\n\
-             node 4 does not answer\n"
+             node 3 runs an older version that does not track readers\n\
+             node 4 is not responding\n"
         );
     }
 }

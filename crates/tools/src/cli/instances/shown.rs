@@ -1,4 +1,4 @@
-//! Shows the instances in Eureka's documents as a table.
+//! Extracts instances from Eureka responses and formats them as a table.
 
 use serde_json::Value;
 
@@ -6,7 +6,7 @@ use crate::cli::table::{self, plain};
 
 const HEAD: [&str; 5] = ["application", "instance", "status", "address", "zone"];
 
-/// All instances in a document of all applications, of one application, or of one instance.
+/// The instances in a full registry, application or single-instance response.
 pub fn instances(document: &Value) -> Vec<&Value> {
     if let Some(instance) = document.get("instance").filter(|instance| instance.is_object()) {
         return vec![instance];
@@ -17,7 +17,7 @@ pub fn instances(document: &Value) -> Vec<&Value> {
     applications.filter_map(|application| application["instance"].as_array()).flatten().collect()
 }
 
-/// The id of an instance. Some clients register none, and are known by their host.
+/// The instance ID, or the host name for clients that register without one.
 pub fn id(instance: &Value) -> String {
     let id = instance["instanceId"].as_str().or_else(|| instance["hostName"].as_str());
     id.unwrap_or_default().to_owned()

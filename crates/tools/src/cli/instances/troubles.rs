@@ -1,11 +1,11 @@
-//! Shows what is wrong, in the words of the node.
+//! Formats alerts in the legacy `/api/troubles` format.
 
 use serde_json::Value;
 
 use super::changes::span;
 use crate::cli::table::plain;
 
-/// The lines for an answer of `/api/troubles`: the sentence that sums it up, and below it each trouble.
+/// Formats an `/api/troubles` response: the health summary, followed by one line per alert.
 pub fn text(found: &Value) -> String {
     let now_ms = found["now_ms"].as_i64().unwrap_or_default();
     let troubles = found["troubles"].as_array().into_iter().flatten();
@@ -23,7 +23,7 @@ fn line(trouble: &Value, now_ms: i64) -> String {
     let since = trouble["since_ms"].as_i64().map(|since| format!("for {}", span(now_ms - since)));
     let set_by = text(&trouble["who"]).map(|who| format!("by {who}"));
     let reason = text(&trouble["reason"]).map(|reason| format!("“{reason}”"));
-    let on_it = text(&trouble["on_it"]["who"]).map(|who| format!("{who} is on it"));
+    let on_it = text(&trouble["on_it"]["who"]).map(|who| format!("acknowledged by {who}"));
     let details: Vec<String> = [since, set_by, reason, on_it].into_iter().flatten().collect();
     let details = if details.is_empty() { String::new() } else { format!(" ({})", details.join(", ")) };
     let subject = text(&trouble["subject"]).unwrap_or_default();
@@ -40,11 +40,11 @@ mod tests {
     fn the_nodes_words_are_shown_with_who_is_on_it() {
         let on_it = json!({"who": "Ann", "since_ms": 5});
         let trouble = json!({
-            "subject": "ORDERS", "text": "Nobody is up.", "since_ms": 0, "who": null, "reason": null, "on_it": on_it,
+            "subject": "ORDERS", "text": "No healthy instances.", "since_ms": 0, "who": null, "reason": null, "on_it": on_it,
         });
         let found =
-            json!({"now_ms": 60_000, "verdict": {"text": "ORDERS has nobody up"}, "troubles": [trouble]});
-        assert_eq!(text(&found), "ORDERS has nobody up\n- ORDERS: Nobody is up. (for 60 s, Ann is on it)\n");
-        assert_eq!(text(&json!({"verdict": {"text": "All well"}, "troubles": []})), "All well\n");
+            json!({"now_ms": 60_000, "verdict": {"text": "ORDERS is down"}, "troubles": [trouble]});
+        assert_eq!(text(&found), "ORDERS is down\n- ORDERS: No healthy instances. (for 60 s, acknowledged by Ann)\n");
+        assert_eq!(text(&json!({"verdict": {"text": "Healthy"}, "troubles": []})), "Healthy\n");
     }
 }

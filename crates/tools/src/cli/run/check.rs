@@ -1,5 +1,4 @@
-//! Checks whether COMMAND works: its port accepts a connection, or a URL answers with a success. Checks go to loopback
-//! only.
+//! TCP and HTTP health checks for the wrapped command. Checks only connect to loopback addresses.
 
 use std::net::SocketAddr;
 use std::str::FromStr;
@@ -13,13 +12,12 @@ use super::listener::{LOOPBACK, Ports, connect};
 use crate::cli::one_line;
 use crate::http_client::{HttpClient, HttpClientError, Request, ServerUrl, ServerUrlError};
 
-/// The longest time for one check.
 const PATIENCE: Duration = Duration::from_secs(3);
 
-/// The URL to check: `http://127.0.0.1:8000/health`, or `/health` at COMMAND's own port.
+/// A health check URL such as `http://127.0.0.1:8000/health`, or a bare path on the command's port.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CheckUrl {
-    /// `None` for COMMAND's own port.
+    /// `None` for the command's own port.
     server: Option<ServerUrl>,
     path: String,
 }
@@ -28,7 +26,7 @@ pub struct CheckUrl {
 pub enum CheckUrlError {
     #[error("is neither a path such as /health nor a URL such as http://127.0.0.1:8000/health")]
     Malformed,
-    #[error("is on another machine; write the URL with 127.0.0.1, [::1] or localhost, or its path alone")]
+    #[error("is on another machine; use 127.0.0.1, [::1] or localhost, or just a path")]
     Elsewhere,
     #[error(transparent)]
     Server(#[from] ServerUrlError),
@@ -62,28 +60,24 @@ fn on_loopback(server: ServerUrl) -> Result<ServerUrl, CheckUrlError> {
     if is_loopback { Ok(server) } else { Err(CheckUrlError::Elsewhere) }
 }
 
-/// The check of one COMMAND.
 #[derive(Debug, Clone)]
 pub enum Check {
-    /// This port accepts connections.
+    /// Passes if the port accepts connections.
     Port(u16),
-    /// One of these servers answers this path with a success.
+    /// Passes if the first reachable server returns 2xx for `path`.
     Http { client: Box<HttpClient>, servers: Vec<ServerUrl>, path: String },
 }
 
-/// How a check ended.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum CheckOutcome {
     Passed,
-    /// With the reason.
     Failed(String),
-    /// Not COMMAND but another process has answered. With the reason.
+    /// The check passed, but a different process owns the port.
     Foreign(String),
 }
 
 impl Check {
-    /// # Errors
-    /// If there can be no HTTP client.
+    /// Creates an HTTP check for `url`, or a TCP check if there is none.
     pub fn new(url: Option<CheckUrl>, port: u16, is_secure: bool) -> anyhow::Result<Self> {
         let Some(CheckUrl { server, path }) = url else { return Ok(Check::Port(port)) };
         let scheme = if is_secure { "https" } else { "http" };
@@ -92,7 +86,7 @@ impl Check {
             None => {
                 at(port).iter().map(|addr| format!("{scheme}://{addr}").parse()).collect::<Result<_, _>>()?
             }
-            // Not looked up: the name could be given to another machine.
+            // Do not resolve `localhost`: the name could map to another machine.
             Some(url) if url.authority().starts_with(|first: char| first.is_ascii_alphabetic()) => {
                 at(url.host_and_port().1).iter().map(|addr| url.clone().at(addr)).collect()
             }
@@ -102,7 +96,7 @@ impl Check {
         Ok(Check::Http { client, servers, path })
     }
 
-    /// The port at which something has to answer.
+    /// The port that the check connects to.
     pub fn port(&self) -> u16 {
         match self {
             Check::Port(port) => *port,
@@ -110,10 +104,10 @@ impl Check {
         }
     }
 
-    /// With `ports`, COMMAND itself has to answer.
+    /// Runs the check. With `ports`, also verifies that the listener belongs to the command.
     pub async fn run(&self, ports: Option<&Ports>) -> CheckOutcome {
         let answered = timeout(PATIENCE, self.ask()).await;
-        match (answered.unwrap_or_else(|_| Err(format!("no answer within {PATIENCE:?}"))), ports) {
+        match (answered.unwrap_or_else(|_| Err(format!("no response within {PATIENCE:?}"))), ports) {
             (Ok(()), Some(ports)) => {
                 ports.confirm().await.map_or_else(CheckOutcome::Foreign, |()| CheckOutcome::Passed)
             }
@@ -147,14 +141,14 @@ enum CheckError {
     Status(String),
 }
 
-/// Only reads the head of the answer: the status decides.
+/// Reads only the response head, since only the status matters.
 async fn ask(client: &HttpClient, server: &ServerUrl, path: &str) -> Result<(), CheckError> {
     let request = Request::new(Method::GET, server, path).header(header::CONNECTION, "close");
     let status = client.start(request).await.map_err(CheckError::Request)?.status();
     if status.is_success() {
         Ok(())
     } else {
-        Err(CheckError::Status(format!("{server}{path} answers {status}")))
+        Err(CheckError::Status(format!("{server}{path} returned {status}")))
     }
 }
 
@@ -205,7 +199,7 @@ mod tests {
         let config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
             .with_safe_default_protocol_versions()
             .and_then(|config| config.with_no_client_auth().with_single_cert(vec![certificate], key));
-        let tls = TlsAcceptor::from(Arc::new(config.expect("settings for TLS")));
+        let tls = TlsAcceptor::from(Arc::new(config.expect("TLS config")));
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let port = listener.local_addr().expect("an address").port();
         tokio::spawn(async move {
@@ -228,7 +222,7 @@ mod tests {
     async fn the_status_of_the_answer_decides() {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let port = listener.local_addr().expect("an address").port();
-        // Answers 200 to /good, and 503 to the rest.
+        // Respond with 200 to /good, and 503 otherwise.
         tokio::spawn(async move {
             while let Ok((mut stream, _)) = listener.accept().await {
                 let mut request = [0; 1024];
@@ -245,6 +239,6 @@ mod tests {
         assert_eq!(check(Some("/good".to_owned())).await, Ok(()));
         assert_eq!(check(Some(format!("http://localhost:{port}/good"))).await, Ok(()));
         let bad = check(Some(format!("http://127.0.0.1:{port}/bad"))).await.expect_err("a 503");
-        assert!(bad.ends_with("/bad answers 503 Service Unavailable"), "{bad}");
+        assert!(bad.ends_with("/bad returned 503 Service Unavailable"), "{bad}");
     }
 }

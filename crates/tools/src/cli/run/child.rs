@@ -1,4 +1,4 @@
-//! The process of COMMAND: starts it, sends it signals, and collects the processes that have ended.
+//! Spawns, signals and reaps the wrapped command.
 
 use std::ffi::OsString;
 use std::io::{self, IsTerminal};
@@ -7,10 +7,10 @@ use std::process::{Child, Command, Stdio};
 
 use rustix::process::{Pid, Signal, WaitOptions, WaitStatus, kill_process, kill_process_group, wait};
 
-/// The exit codes of shells for a command that they do not find, and for one that cannot be executed.
+/// Shell exit codes for a command that is not found or not executable.
 const NOT_FOUND: u8 = 127;
 const NOT_EXECUTABLE: u8 = 126;
-/// Shells add this to the number of the signal that killed a command.
+/// Shells report death by signal as this value plus the signal number.
 const KILLED: i32 = 128;
 
 /// The running command.
@@ -21,15 +21,12 @@ pub struct CommandProcess {
 }
 
 impl CommandProcess {
-    /// Starts the command with its port in the environment variable `PORT`.
-    ///
-    /// # Errors
-    /// If there is no such program, or it cannot be executed.
+    /// Starts the command with its port in the `PORT` environment variable.
     pub fn start(program: &OsString, arguments: &[OsString], port: u16) -> io::Result<Self> {
         let mut command = Command::new(program);
-        // A process group of its own, so that Ctrl-C in a terminal reaches this program alone, which drains first.
+        // Use a separate process group so that Ctrl-C reaches only the wrapper, which drains first.
         command.args(arguments).env("PORT", port.to_string()).process_group(0);
-        // A process that reads from the terminal outside of its foreground group is suspended.
+        // A background process group that reads from the terminal would be suspended.
         if io::stdin().is_terminal() {
             command.stdin(Stdio::null());
         }
@@ -40,25 +37,25 @@ impl CommandProcess {
         self.child.id()
     }
 
-    /// Sends the command a signal, unless it has ended.
+    /// Signals the command, unless it has exited.
     pub fn signal(&self, signal: Signal) {
         if !self.ended {
-            // An error means that it has just ended.
+            // An error means that it has just exited.
             let _ = kill_process(self.pid(), signal);
         }
     }
 
-    /// Kills the command and the processes that it has started, as far as they are in its group.
+    /// Kills the command's entire process group.
     pub fn kill(&self) {
         if !self.ended {
             let _ = kill_process_group(self.pid(), Signal::KILL);
         }
     }
 
-    /// Collects all processes that have ended, and returns the exit code of the command if it is one of them. As
-    /// process 1 of a container this program is also the parent of orphans, which would stay as zombies.
+    /// Reaps all exited children, and returns the command's exit code if it is among them. As PID 1 in a
+    /// container, the wrapper also inherits orphans, which would otherwise remain zombies.
     ///
-    /// Nothing else here may wait for a process: it would take the command's exit status away.
+    /// No other code may wait on a child, because that could consume the command's exit status.
     pub fn collect(&mut self) -> Option<u8> {
         let mut code = None;
         while let Ok(Some((pid, status))) = wait(WaitOptions::NOHANG) {
@@ -75,7 +72,7 @@ impl CommandProcess {
     }
 }
 
-/// The exit code of this program if the command cannot be started.
+/// The wrapper's exit code when the command cannot be started.
 pub fn start_error_code(error: &io::Error) -> u8 {
     if error.kind() == io::ErrorKind::NotFound { NOT_FOUND } else { NOT_EXECUTABLE }
 }

@@ -1,6 +1,6 @@
-//! Decides by the results of checks whether COMMAND is up.
+//! Derives the command's status from consecutive health check results.
 
-/// The status with which COMMAND is registered.
+/// The status to register the command with.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Status {
     Up,
@@ -8,7 +8,7 @@ pub enum Status {
 }
 
 impl Status {
-    /// As Eureka writes it.
+    /// The Eureka status name.
     pub fn name(self) -> &'static str {
         match self {
             Status::Up => "UP",
@@ -17,16 +17,15 @@ impl Status {
     }
 }
 
-/// Failures in a row after which COMMAND is down. A single one may be a pause of the garbage collector.
+/// Consecutive failures that mark the command as down. A single failure may be just a GC pause.
 const FAILURES: u32 = 2;
-/// Passes in a row after which it is up again.
+/// Consecutive passes that mark it as up again.
 const PASSES: u32 = 3;
 
-/// The results of the checks so far.
 #[derive(Debug, Default)]
 pub struct Health {
     status: Option<Status>,
-    /// Results in a row that contradict the status.
+    /// Consecutive results that contradict the current status.
     contrary: u32,
 }
 
@@ -36,7 +35,7 @@ impl Health {
         self.status
     }
 
-    /// Counts a result. Returns whether the status has changed.
+    /// Records a result and returns whether the status changed.
     pub fn count(&mut self, passed: bool) -> bool {
         let (next, needed) = match self.status {
             None if passed => (Status::Up, 1),

@@ -1,4 +1,4 @@
-//! Tells whose registration the registry has under the id of the instance.
+//! Determines which process owns the registration stored under this instance ID.
 
 use std::net::IpAddr;
 
@@ -6,18 +6,18 @@ use serde_json::Value;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Holder {
-    /// Nobody, or a process whose registration this one replaces.
+    /// There is no registration, or only one that this process may replace.
     Nobody,
-    /// This process, by its last registration.
+    /// The latest registration of this process.
     This,
-    /// The same address, but not the last registration of this process. It is that of an earlier process, or an earlier one
-    /// of its own that arrived late.
+    /// Same address, but not this process's latest registration: either from a previous process, or an
+    /// earlier one of ours that arrived late.
     SameAddress,
-    /// A process at this other address, which has registered since.
+    /// A process at the given address registered after this one.
     Newer(String),
 }
 
-/// The registration that the registry has.
+/// The registration currently stored in the registry.
 #[derive(Debug)]
 pub struct Found {
     pub holder: Holder,
@@ -29,8 +29,8 @@ pub struct Found {
 impl Found {
     pub const NOTHING: Found = Found { holder: Holder::Nobody, dirty_ms: 0, is_overridden: false };
 
-    /// Reads Eureka's document of the instance. This process is at this address, and `registered_ms` is the
-    /// `lastDirtyTimestamp` of its last registration; 0 before the first.
+    /// Classifies a Eureka instance document. `address` is this process's address, and `registered_ms` is the
+    /// `lastDirtyTimestamp` of its latest registration, or 0 before the first.
     pub fn of(instance: &Value, address: (IpAddr, u16), registered_ms: i64) -> Self {
         let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
         let dirty_ms = text(&instance["lastDirtyTimestamp"]).parse().unwrap_or_default();
@@ -65,7 +65,7 @@ mod tests {
             Found::of(&instance, ([10, 0, 0, 7].into(), 8000), registered_ms).holder
         };
         let elsewhere = || Holder::Newer("10.0.0.7:9000".to_owned());
-        // An earlier process may have had another address. The first registration replaces it all the same.
+        // A previous process may have had a different address. The first registration still replaces it.
         assert_eq!((holder(8000, 5, 0), holder(9000, 5, 0)), (Holder::SameAddress, Holder::Nobody));
         assert_eq!((holder(8000, 5, 5), holder(9000, 5, 5)), (Holder::This, Holder::This));
         assert_eq!((holder(8000, 6, 5), holder(9000, 6, 5)), (Holder::SameAddress, elsewhere()));

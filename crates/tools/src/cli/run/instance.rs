@@ -1,4 +1,4 @@
-//! The entry of COMMAND in the registry.
+//! Builds the registration document for the wrapped command.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -19,15 +19,15 @@ pub struct Instance {
     pub vip: String,
     pub address: Address,
     pub port: u16,
-    /// Whether COMMAND speaks TLS at its port.
+    /// Whether the command serves TLS on its port.
     pub is_secure: bool,
     pub metadata: BTreeMap<String, String>,
 }
 
-/// The address at which others reach COMMAND.
+/// The address to advertise for the command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Address {
-    /// The one from which this machine reaches the registry.
+    /// The local address that routes to the registry.
     Auto,
     Fixed(IpAddr),
 }
@@ -48,24 +48,23 @@ impl FromStr for Address {
 }
 
 impl Address {
-    /// # Errors
-    /// If the host of the registry's URL has no address, or there is no route to it.
+    /// Returns the fixed address, or the source address of the route to `registry`.
     pub async fn towards(self, registry: &ServerUrl) -> anyhow::Result<IpAddr> {
         match self {
             Address::Fixed(ip) => Ok(ip),
             Address::Auto => own_address(registry).await.with_context(|| {
-                format!("cannot find the address that leads to {}; give --ip", registry.authority())
+                format!("cannot determine the local address that routes to {}; pass --ip", registry.authority())
             }),
         }
     }
 }
 
-/// Has the kernel choose a route. Connecting a UDP socket sends nothing.
+/// Lets the kernel pick a route. Connecting a UDP socket sends no packets.
 async fn own_address(registry: &ServerUrl) -> anyhow::Result<IpAddr> {
     let authority = registry.authority();
     let has_port = authority.rsplit_once(':').is_some_and(|(_, rest)| !rest.ends_with(']'));
     let authority = if has_port { authority.to_owned() } else { format!("{authority}:80") };
-    let addr = lookup_host(authority).await?.next().context("its host has no address")?;
+    let addr = lookup_host(authority).await?.next().context("the host name resolved to no addresses")?;
     let any: IpAddr =
         if addr.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
     let socket = UdpSocket::bind((any, 0)).await?;
@@ -74,12 +73,12 @@ async fn own_address(registry: &ServerUrl) -> anyhow::Result<IpAddr> {
 }
 
 impl Instance {
-    /// The document that registers the instance. The registry keeps `dirty_ms` with it.
+    /// Builds the registration document. The registry stores `dirty_ms` with it.
     pub fn document(&self, ip: IpAddr, status: Status, dirty_ms: i64) -> Value {
         let mut document = json!({"instance": {
             "instanceId": self.id,
             "app": self.app,
-            // Callers use this name. The machine's own often means nothing to them.
+            // Callers connect to this name, and often cannot resolve the machine's host name.
             "hostName": ip.to_string(),
             "ipAddr": ip.to_string(),
             "vipAddress": self.vip,
@@ -98,7 +97,7 @@ impl Instance {
         }});
         if self.is_secure {
             let instance = &mut document["instance"];
-            // The number stays for clients that do not look at `@enabled`.
+            // Keep the port number for clients that ignore `@enabled`.
             instance["port"]["@enabled"] = "false".into();
             instance["securePort"] = json!({"$": self.port, "@enabled": "true"});
             instance["secureVipAddress"] = self.vip.as_str().into();

@@ -1,5 +1,5 @@
-//! The order of events from the start of COMMAND to the exit of this program. It takes events and returns actions, and
-//! has no clock, process or connection of its own, so tests run it in simulated time. All moments are times since the
+//! The state machine of `run`, from starting the command to exiting. It consumes events and returns actions,
+//! with no clock or I/O of its own, so tests can run it in simulated time. All times are offsets from the
 //! start.
 
 use std::time::Duration;
@@ -9,23 +9,23 @@ use super::health::{Health, Status};
 use super::registration::{Registration, Wanted, Write, WriteOutcome};
 use crate::cli::drain::peers::PeerWait;
 
-/// The durations that people can set.
+/// User-configurable timings.
 #[derive(Debug, Clone, Copy)]
 pub struct Rules {
-    /// `None` stops COMMAND without a drain.
+    /// `None` stops the command without draining.
     pub drain: Option<DrainRules>,
-    /// COMMAND is killed if it runs so long after its signal.
+    /// The command is killed if it is still running this long after the stop signal.
     pub stop_timeout: Duration,
     pub check_interval: Duration,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct DrainRules {
-    /// For caches inside the callers, after all of them have read the change.
+    /// Wait for client-side caches after all callers have fetched the change.
     pub settle: Duration,
-    /// How long to wait for callers that have not read it.
+    /// Maximum wait for callers to fetch the change.
     pub timeout: Duration,
-    /// For the clients of Eureka peers and other sites. `None` means their worst case.
+    /// Wait for clients of Eureka peers and other sites. `None` uses their worst-case delay.
     pub peer_wait: Option<Duration>,
 }
 
@@ -34,68 +34,66 @@ pub enum Event {
     Checked(CheckOutcome),
     Written(Write, WriteOutcome),
     Drained(DrainOutcome),
-    /// Somebody asks this program to stop, by the signal of this name.
+    /// The wrapper received the named stop signal.
     StopSignal(&'static str),
-    /// COMMAND has ended with this exit code.
+    /// The command exited with this code.
     Ended(u8),
 }
 
-/// How a request to drain ended.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum DrainOutcome {
     AllKnow,
-    /// The callers of this cluster know, but those of its peers may need `worst_case`. The settle time is still to come.
+    /// Local callers have the change, but those of peers may need `worst_case`. The settle time is still due.
     PeersPending {
         worst_case: Duration,
     },
-    /// The time is over, and these callers do not know yet.
+    /// The drain timed out before the described callers saw the change.
     Behind(String),
-    /// Nobody knows what the callers have read.
+    /// The registry cannot report what the callers have fetched.
     Unwatched,
-    /// With the reason.
     Failed(String),
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Action {
     Check {
-        /// Whether COMMAND itself has to answer. Once it has, it is trusted to do so until a check fails.
+        /// Whether to verify that the command owns the port. Once verified, it is trusted while it stays up.
         confirm: bool,
     },
     Write(Write),
     Drain(DrainRules),
-    /// Sends the stop signal to COMMAND.
+    /// Sends the stop signal to the command.
     Stop,
     Kill,
     Say(String),
     Exit(u8),
 }
 
-/// The pause between two checks until the first passes.
+/// Interval between checks until the first one passes.
 const FIRST_CHECKS_INTERVAL: Duration = Duration::from_millis(250);
-/// Eureka's clients read the registry this often by default.
+/// The default fetch interval of Eureka clients.
 const USUAL_READ_INTERVAL: Duration = Duration::from_secs(30);
 const DRAIN_RETRY_PAUSE: Duration = Duration::from_secs(1);
-/// Some programs pass on a signal that a terminal has sent to all, so one Ctrl-C may arrive twice.
+/// Some parent processes forward a signal that the terminal also delivered, so one Ctrl-C may arrive twice.
 const SAME_SIGNAL: Duration = Duration::from_secs(1);
-/// How long to try to cancel the lease after the end of COMMAND.
+/// How long to keep trying to deregister after the command exits.
 const CANCEL_PATIENCE: Duration = Duration::from_secs(9);
 
 #[derive(Debug)]
 enum Phase {
     Running,
     Draining(Drain),
-    /// COMMAND has its signal.
+    /// The command has been sent the stop signal.
     Stopping {
         kill_at: Option<Duration>,
-        /// Its callers know that it is out of service.
+        /// Whether callers have seen the instance go out of service.
         drained: bool,
     },
     Ended {
         code: u8,
-        /// The exit does not wait longer for the lease's end.
+        /// Deadline for deregistering before the wrapper exits.
         leave_at: Duration,
-        /// The registry was away already, so a single attempt to cancel the lease is enough.
+        /// The registry was already unreachable, so deregistration is attempted only once.
         tries_once: bool,
     },
 }
@@ -104,7 +102,7 @@ enum Phase {
 struct Drain {
     rules: DrainRules,
     since: Duration,
-    /// The start of the latest attempt.
+    /// When the latest attempt started.
     asked_at: Duration,
     step: DrainStep,
 }
@@ -113,7 +111,7 @@ struct Drain {
 enum DrainStep {
     AskAt(Duration),
     Asked,
-    /// Waits as long as callers usually need, because nobody knows what they have read.
+    /// Waits a fixed time for callers whose progress cannot be observed.
     WaitUntil(Duration),
 }
 
@@ -125,14 +123,14 @@ pub struct Lifecycle {
     registration: Registration,
     is_checking: bool,
     check_at: Duration,
-    /// Whether another process listens in place of COMMAND, which is said once.
+    /// Whether another process owns the command's port. Tracked so that it is logged only once.
     is_port_taken: bool,
     signalled_at: Option<Duration>,
     actions: Vec<Action>,
 }
 
 impl Lifecycle {
-    /// Begins when COMMAND has been started. `taken` says who had its port before, if somebody had.
+    /// Call after starting the command. `port_conflict` describes any process that already owned its port.
     pub fn new(rules: Rules, taken: Option<String>) -> Self {
         Self {
             rules,
@@ -154,7 +152,7 @@ impl Lifecycle {
             Event::Drained(outcome) => self.drained(outcome, now),
             Event::StopSignal(name) => self.signalled(name, now),
             Event::Ended(code) => {
-                self.say(format!("the command ended with exit code {code}"));
+                self.say(format!("the command exited with code {code}"));
                 self.registration.hurry();
                 let tries_once = self.registration.is_away();
                 self.phase = Phase::Ended { code, leave_at: now + CANCEL_PATIENCE, tries_once };
@@ -162,7 +160,7 @@ impl Lifecycle {
         }
     }
 
-    /// Returns the next thing to do. To be called after each event, and at [`Lifecycle::wake_at`].
+    /// Returns the actions that are due. Call after each event, and at [`Lifecycle::wake_at`].
     pub fn actions(&mut self, now: Duration) -> Vec<Action> {
         self.continue_phase(now);
         if matches!(self.phase, Phase::Running) && !self.is_checking && now >= self.check_at {
@@ -175,7 +173,7 @@ impl Lifecycle {
         std::mem::take(&mut self.actions)
     }
 
-    /// The moment when something has to be done, if no event comes before it.
+    /// The time of the next scheduled action, unless an event arrives first.
     pub fn wake_at(&self) -> Option<Duration> {
         let phase = match &self.phase {
             Phase::Running => (!self.is_checking).then_some(self.check_at),
@@ -198,12 +196,12 @@ impl Lifecycle {
         }
     }
 
-    /// Does what the phase has to do by now, or goes on to the next one.
+    /// Performs the current phase's due work, or transitions to the next phase.
     fn continue_phase(&mut self, now: Duration) {
         match &mut self.phase {
             Phase::Running => {}
             Phase::Draining(drain) => match drain.step {
-                // A registration that is on its way would end the drain.
+                // An in-flight registration would undo the drain.
                 DrainStep::AskAt(at) if now >= at && !self.registration.is_writing() => {
                     drain.step = DrainStep::Asked;
                     drain.asked_at = now;
@@ -212,7 +210,7 @@ impl Lifecycle {
                     self.actions.push(Action::Drain(rules));
                 }
                 DrainStep::WaitUntil(until) if now >= until => {
-                    self.say("the callers have had their time".to_owned());
+                    self.say("finished waiting for callers".to_owned());
                     self.stop(true, now);
                 }
                 _ => {}
@@ -220,7 +218,7 @@ impl Lifecycle {
             Phase::Stopping { kill_at, .. } => {
                 if kill_at.take_if(|at| now >= *at).is_some() {
                     self.say(format!(
-                        "the command still runs after {:?}; killing it",
+                        "the command is still running after {:?}; killing it",
                         self.rules.stop_timeout
                     ));
                     self.actions.push(Action::Kill);
@@ -245,8 +243,8 @@ impl Lifecycle {
             return;
         }
         match outcome {
-            CheckOutcome::Passed if changed => self.say("the check passes".to_owned()),
-            CheckOutcome::Failed(reason) if changed => self.say(format!("the check fails: {reason}")),
+            CheckOutcome::Passed if changed => self.say("health check passed".to_owned()),
+            CheckOutcome::Failed(reason) if changed => self.say(format!("health check failed: {reason}")),
             CheckOutcome::Foreign(reason) if !was_port_taken => self.say(reason),
             _ => {}
         }
@@ -271,7 +269,7 @@ impl Lifecycle {
         match (&self.phase, self.rules.drain) {
             (Phase::Running, Some(rules)) if self.registration.has_lease() => {
                 self.say(format!(
-                    "{name}: out of service, and waiting until the callers know; another signal ends the wait"
+                    "{name}: out of service, waiting for callers to see the change; send another signal to skip the wait"
                 ));
                 self.phase =
                     Phase::Draining(Drain { rules, since: now, asked_at: now, step: DrainStep::AskAt(now) });
@@ -292,11 +290,11 @@ impl Lifecycle {
         let Phase::Draining(drain) = &mut self.phase else { return };
         match outcome {
             DrainOutcome::AllKnow => {
-                self.say("all callers know; stopping the command".to_owned());
+                self.say("all callers have the change; stopping the command".to_owned());
                 self.stop(true, now);
             }
             DrainOutcome::PeersPending { worst_case } => {
-                // Failed attempts do not count as waiting: the instance may have been in service until this one.
+                // Time spent on failed attempts does not count: the instance may still have been in service.
                 let timeout = (drain.since + drain.rules.timeout).saturating_sub(drain.asked_at);
                 let wait = PeerWait::new(worst_case, drain.rules.peer_wait, timeout);
                 drain.step =
@@ -305,21 +303,21 @@ impl Lifecycle {
             }
             DrainOutcome::Behind(callers) => {
                 self.say(format!(
-                    "the time is over; stopping the command, which may still be called by {callers}"
+                    "drain timed out; stopping the command, which may still be called by {callers}"
                 ));
                 self.stop(true, now);
             }
             DrainOutcome::Unwatched => {
                 let pause = USUAL_READ_INTERVAL.min(drain.rules.timeout) + drain.rules.settle;
                 drain.step = DrainStep::WaitUntil(now + pause);
-                self.say(format!("it is not known what the callers have read; waiting {pause:?}"));
+                self.say(format!("cannot tell whether callers have seen the change; waiting {pause:?}"));
             }
             DrainOutcome::Failed(reason) => {
                 let again = now + DRAIN_RETRY_PAUSE;
                 if again < drain.since + drain.rules.timeout {
                     drain.step = DrainStep::AskAt(again);
                 } else {
-                    self.say(format!("the time is over, stopping the command; the drain failed: {reason}"));
+                    self.say(format!("drain timed out, stopping the command; last error: {reason}"));
                     self.stop(false, now);
                 }
             }

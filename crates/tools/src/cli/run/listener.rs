@@ -1,4 +1,4 @@
-//! Finds out whether COMMAND listens at its port, or another process.
+//! Determines whether the command or another process is listening on the command's port.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::time::Duration;
@@ -7,23 +7,23 @@ use tokio::net::TcpStream;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
-/// Some programs listen on one of them only.
+/// Both are tried, because some servers listen on only one.
 pub const LOOPBACK: [IpAddr; 2] = [IpAddr::V4(Ipv4Addr::LOCALHOST), IpAddr::V6(Ipv6Addr::LOCALHOST)];
 
-/// A process that hangs accepts no more connections than its backlog holds, but has the port.
+/// A hung process with a full backlog still owns its port, so a connect timeout counts as in use.
 const CONNECT_PATIENCE: Duration = Duration::from_secs(1);
 
-/// The process that listens at a port of this machine. Of several, the first in this order counts.
+/// The process listening on a local port. If there are several, the first variant in this order wins.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 enum Listener {
-    /// COMMAND, or a process that it has started.
+    /// The command or one of its descendants.
     Command,
-    /// A process that another `rs-registry` has started.
+    /// A process started by another `rs-registry`.
     OtherCommand(Process),
-    /// It is not known whether the process belongs to COMMAND: a container's runtime may have started it for COMMAND, or
-    /// this process may not see it.
+    /// Ownership is unknown: a container runtime may have started the process on behalf of the command, or
+    /// the process is not visible to us.
     Unknown(Option<Process>),
-    /// Nobody in this network namespace.
+    /// No listener in this network namespace.
     Nobody,
 }
 
@@ -33,15 +33,15 @@ struct Process {
     name: String,
 }
 
-/// A port at which COMMAND may listen.
+/// A port that the command may listen on.
 #[derive(Debug, Clone, Copy)]
 struct Port {
     number: u16,
-    /// Whether it accepted connections before COMMAND was started.
+    /// Whether it was in use before the command started.
     was_taken: bool,
 }
 
-/// The ports by which COMMAND answers its check: its own, and that of the check's URL if it is another.
+/// The command's port, and the health check's port if it differs.
 #[derive(Debug, Clone)]
 pub struct Ports {
     own: Port,
@@ -49,7 +49,7 @@ pub struct Ports {
 }
 
 impl Ports {
-    /// To be called before COMMAND is started.
+    /// Records which ports are already in use. Call before starting the command.
     pub async fn before_start(own: u16, of_check: u16) -> Self {
         let port = async |number| {
             let refused =
@@ -60,27 +60,24 @@ impl Ports {
         Self { own: port(own).await, of_check }
     }
 
-    /// Why COMMAND is not registered, if its port was taken before it was started.
+    /// Describes the conflict if the command's port was in use before it started.
     pub async fn taken(&self) -> Option<String> {
         if !self.own.was_taken {
             return None;
         }
         let number = self.own.number;
         match spawn_blocking(move || listener(number)).await.unwrap_or(Listener::Unknown(None)) {
-            // It inherits the socket from this process.
+            // The command inherits the socket from this process.
             Listener::Command => None,
             other => Some(self.own.taken_by(&other)),
         }
     }
 
-    /// Whether it was COMMAND that has just answered the check. Its port decides, and that of the check as long as nobody
-    /// listens there.
-    ///
-    /// # Errors
-    /// Which process has answered instead.
+    /// Verifies that it was the command that passed the check. The command's own port decides; if nothing
+    /// listens there, the check's port does. The error names the process that responded instead.
     pub async fn confirm(&self) -> Result<(), String> {
         let ports = self.clone();
-        // Reads which files all processes have open.
+        // Scans the open file descriptors of all processes.
         spawn_blocking(move || ports.confirm_now()).await.unwrap_or(Ok(()))
     }
 
@@ -90,7 +87,7 @@ impl Ports {
             Listener::Nobody => None,
             listener => Some((port, listener)),
         });
-        // It answers by way of another network namespace.
+        // With no local listener, the response came from another network namespace.
         let (port, listener) = found.unwrap_or((self.own, Listener::Unknown(None)));
         match listener {
             Listener::Command => Ok(()),
@@ -109,21 +106,20 @@ impl Port {
             _ => "another process".to_owned(),
         };
         format!(
-            "port {} is taken by {process}; the command is registered once it listens there itself",
+            "port {} is taken by {process}; the command will be registered once it listens on that port",
             self.number
         )
     }
 }
 
-/// # Errors
-/// Why neither loopback address accepts a connection at this port.
+/// Succeeds if either loopback address accepts a connection on `port`.
 pub async fn connect(port: u16) -> Result<(), String> {
     let mut last = Ok(());
     for ip in LOOPBACK {
         match TcpStream::connect((ip, port)).await {
             Ok(_) => return Ok(()),
-            // The error of IPv4 says more where there is no IPv6.
-            Err(error) => last = last.and(Err(format!("port {port} accepts no connection: {error}"))),
+            // Keep the IPv4 error, which is more useful on hosts without IPv6.
+            Err(error) => last = last.and(Err(format!("cannot connect to port {port}: {error}"))),
         }
     }
     last
@@ -150,7 +146,7 @@ mod proc {
 
     use super::{Listener, Process};
 
-    /// Processes that change while they are read could seem to be their own ancestors.
+    /// Bounds the ancestor walk: `/proc` is not read atomically, so the parent links could form a cycle.
     const MAX_ANCESTORS: usize = 1000;
 
     pub fn listener(port: u16) -> ProcResult<Listener> {
@@ -162,7 +158,7 @@ mod proc {
         for process in all_processes()?.flatten() {
             let Ok(stat) = process.stat() else { continue };
             let is_socket = |target| matches!(target, FDTarget::Socket(inode) if sockets.contains(&inode));
-            // Not allowed for processes of others.
+            // Fails with a permission error for other users' processes.
             let files = process.fd().into_iter().flatten().flatten();
             if files.map(|file| file.target).any(is_socket) {
                 holders.push(stat.pid);
@@ -173,7 +169,7 @@ mod proc {
     }
 
     fn listening_sockets(port: u16) -> ProcResult<HashSet<u64>> {
-        // There is no such file without IPv6.
+        // The tcp6 file is missing if IPv6 is disabled.
         let entries = tcp()?.into_iter().chain(tcp6().unwrap_or_default());
         let listening =
             entries.filter(|entry| entry.state == TcpState::Listen && entry.local_address.port() == port);
@@ -190,7 +186,7 @@ mod proc {
                 own.is_some_and(|own| line.iter().any(|process| is_same(process, own)))
             };
             match process {
-                // This process starts nothing but COMMAND.
+                // The command is this process's only child.
                 _ if has(|process, own| process.pid == own.pid) => Listener::Command,
                 Some(process) if has(|process, own| process.comm == own.comm) => {
                     Listener::OtherCommand(process)

@@ -1,27 +1,26 @@
-//! Decides which request brings the registry to what it should have. It sends nothing, and has no clock: all moments
-//! are times since the start.
+//! Decides which request reconciles the registry with the desired lease state. It has no I/O and no clock:
+//! all times are offsets from the start.
 
 use std::time::Duration;
 
 use super::health::Status;
 
-/// The lease is renewed this often.
 pub const RENEWAL_INTERVAL: Duration = Duration::from_secs(10);
-/// The lease lasts so long without a renewal. Two renewals may be lost.
+/// Long enough to tolerate two missed renewals.
 pub const LEASE: Duration = Duration::from_secs(30);
-/// The pause after a request that failed at all nodes.
+/// Delay before retrying a request that failed on all nodes.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
-/// The least pause between two lines about requests that fail.
+/// Minimum interval between log lines about failed requests.
 const TROUBLE_PAUSE: Duration = Duration::from_secs(60);
 
-/// The state that the registry should have of this instance.
+/// The desired state of this instance in the registry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Wanted {
     /// No lease.
     Nothing,
     /// A lease with this status.
     Lease(Status),
-    /// The lease as it is. Registering again would end the drain.
+    /// Keep renewing, but do not register again, which would undo the drain.
     NoChange,
 }
 
@@ -36,22 +35,21 @@ pub enum Write {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum WriteOutcome {
     Done,
-    /// The registry has no lease of this process.
+    /// The registry has no lease for this process.
     NoLease,
-    /// Another process has registered this instance since, at this address.
+    /// Another process at this address has since registered the same instance ID.
     Replaced(String),
-    /// With the reason.
     Failed(String),
 }
 
-/// The state that the registry has of this instance, as far as this process knows.
+/// The last known state of this instance in the registry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Known {
-    /// A registration got no answer, so there may be a lease.
+    /// A write got no response, so a lease may exist.
     Unsure,
     NoLease,
     Lease(Status),
-    /// The lease is another process's.
+    /// Another process holds the lease.
     Replaced,
 }
 
@@ -61,9 +59,9 @@ pub struct Registration {
     is_writing: bool,
     renew_at: Duration,
     retry_at: Duration,
-    /// Whether the last request failed at all nodes.
+    /// Whether the last request failed on all nodes.
     is_away: bool,
-    /// The next line about failing requests comes at this moment or later.
+    /// The earliest time at which to log another failure.
     trouble_at: Duration,
 }
 
@@ -96,12 +94,12 @@ impl Registration {
         matches!(self.known, Known::NoLease | Known::Replaced) && !self.is_writing
     }
 
-    /// Does not wait for the end of the pause after a failed request.
+    /// Skips the remaining retry delay.
     pub fn hurry(&mut self) {
         self.retry_at = Duration::ZERO;
     }
 
-    /// The request that is due now, if any. Its outcome has to follow before there is another one.
+    /// Returns the request that is due, if any. No other is returned until its outcome is recorded.
     pub fn next(&mut self, wanted: Wanted, now: Duration) -> Option<Write> {
         let (write, due) = self.planned(wanted)?;
         if now < due {
@@ -111,7 +109,7 @@ impl Registration {
         Some(write)
     }
 
-    /// The moment when a request is due.
+    /// When the next request is due.
     pub fn wake_at(&self, wanted: Wanted) -> Option<Duration> {
         self.planned(wanted).map(|(_, due)| due)
     }
@@ -123,7 +121,7 @@ impl Registration {
         match (wanted, self.known) {
             (Wanted::Nothing | Wanted::NoChange, Known::NoLease | Known::Replaced) => None,
             (Wanted::Nothing, _) => Some((Write::Cancel, self.retry_at)),
-            // It is refused until the other process's lease has ended.
+            // This is rejected until the other process's lease expires.
             (Wanted::Lease(status), Known::Replaced) => Some((Write::Register(status), self.renew_at)),
             (Wanted::Lease(status), known) if known != Known::Lease(status) => {
                 Some((Write::Register(status), self.retry_at))
@@ -132,7 +130,7 @@ impl Registration {
         }
     }
 
-    /// Notes the outcome of the request. Returns a line for people if something has changed.
+    /// Records a request's outcome. Returns a log line if the state changed.
     pub fn written(&mut self, write: Write, outcome: WriteOutcome, now: Duration) -> Option<String> {
         self.is_writing = false;
         if let WriteOutcome::Failed(reason) = outcome {
@@ -147,7 +145,7 @@ impl Registration {
                 let known = std::mem::replace(&mut self.known, Known::Replaced);
                 (known != Known::Replaced).then(|| {
                     format!(
-                        "{address} has registered with the same id; leaving that alone (--id sets another id)"
+                        "{address} has registered with the same id; not replacing it (use --id to set a different id)"
                     )
                 })
             }
@@ -157,9 +155,9 @@ impl Registration {
             }
             (Write::Renew, WriteOutcome::NoLease) => {
                 self.known = Known::NoLease;
-                Some("the registry has no lease any more".to_owned())
+                Some("the lease no longer exists in the registry".to_owned())
             }
-            (Write::Renew, _) => was_away.then(|| "the registry answers again".to_owned()),
+            (Write::Renew, _) => was_away.then(|| "the registry is reachable again".to_owned()),
             (Write::Cancel, outcome) => {
                 self.known = Known::NoLease;
                 (outcome == WriteOutcome::Done).then(|| "the lease is cancelled".to_owned())
@@ -179,7 +177,7 @@ impl Registration {
             return None;
         }
         self.trouble_at = now + TROUBLE_PAUSE;
-        Some(format!("the registry cannot be changed: {reason}; trying again each second"))
+        Some(format!("cannot update the registry: {reason}; retrying every second"))
     }
 }
 
@@ -193,7 +191,7 @@ mod tests {
         Duration::from_secs(secs)
     }
 
-    /// A registration that was acknowledged at the start.
+    /// A registration that was acknowledged at time zero.
     fn registered() -> Registration {
         let mut registration = Registration::new();
         assert_eq!(registration.next(UP, secs(0)), Some(Write::Register(Status::Up)));
@@ -230,13 +228,13 @@ mod tests {
         let mut lines = 0;
         for second in 10..130 {
             assert_eq!(registration.next(UP, secs(second)), Some(Write::Renew), "{second}");
-            let outcome = WriteOutcome::Failed("no answer".to_owned());
+            let outcome = WriteOutcome::Failed("no response".to_owned());
             lines += usize::from(registration.written(Write::Renew, outcome, secs(second)).is_some());
         }
         assert_eq!((lines, registration.has_lease()), (2, true));
         assert_eq!(registration.next(UP, secs(130)), Some(Write::Renew));
         let line = registration.written(Write::Renew, WriteOutcome::Done, secs(130));
-        assert_eq!(line.as_deref(), Some("the registry answers again"));
+        assert_eq!(line.as_deref(), Some("the registry is reachable again"));
     }
 
     #[test]
@@ -245,9 +243,9 @@ mod tests {
         assert_eq!(registration.next(Wanted::Nothing, secs(0)), None);
         assert!(registration.is_gone());
 
-        // A registration without an answer may have reached the registry.
+        // A registration that got no response may still have been applied.
         assert_eq!(registration.next(UP, secs(9)), Some(Write::Register(Status::Up)));
-        let outcome = WriteOutcome::Failed("no answer".to_owned());
+        let outcome = WriteOutcome::Failed("no response".to_owned());
         assert!(registration.written(Write::Register(Status::Up), outcome, secs(9)).is_some());
         assert_eq!(registration.next(Wanted::Nothing, secs(9)), None);
         registration.hurry();
@@ -266,7 +264,7 @@ mod tests {
 
         let up = Write::Register(Status::Up);
         assert_eq!((registration.next(UP, secs(19)), registration.next(UP, secs(20))), (None, Some(up)));
-        assert_eq!(registration.written(up, replaced(), secs(20)), None, "it was said before");
+        assert_eq!(registration.written(up, replaced(), secs(20)), None, "already logged");
         assert_eq!(registration.next(UP, secs(30)), Some(up));
         let line = registration.written(up, WriteOutcome::Done, secs(30));
         assert_eq!(line.as_deref(), Some("registered as UP"));

@@ -1,8 +1,8 @@
-//! Sends the requests of the instance to the nodes. It stays with the node that answered last, and goes on to the next
-//! one if that fails.
+//! The registry client for `run`. It sticks to the last node that responded and fails over to the next.
 //!
-//! Before each change it looks whose registration the registry has, and leaves that of another process alone. If another
-//! process registers between that look and the change, it loses its lease, and registers again at its next renewal.
+//! Before each write it checks who holds the registration, and never modifies another process's. The check is
+//! not atomic: a process that registers between the check and the write loses its lease, and registers again
+//! on its next renewal.
 
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -28,11 +28,11 @@ use crate::http_client::{Request, ServerUrl};
 use crate::registry::LaneName;
 use crate::runtime::WallClock;
 
-/// A node answers a write, or that it has no quorum, within 2 seconds.
+/// A node completes a write, or reports that it has no quorum, within 2 seconds.
 const PATIENCE: Duration = Duration::from_secs(4);
-/// The answer to a drain may come so much later than its time-out says.
+/// Extra time allowed for a drain response beyond the requested timeout.
 const DRAIN_DELAY: Duration = Duration::from_secs(10);
-/// An Envoy between this program and the registry ends each request after 15 s, unless its route has another timeout.
+/// Stays below the 15 s default route timeout of an Envoy proxy in front of the registry.
 const LONGEST_DRAIN_REQUEST: Duration = Duration::from_secs(10);
 
 pub struct Registry {
@@ -40,9 +40,9 @@ pub struct Registry {
     instance: Instance,
     /// The lane in which the instance is registered.
     lane: Option<LaneName>,
-    /// The index of the URL that is asked first.
+    /// The index of the node to try first.
     current: watch::Sender<usize>,
-    /// The `lastDirtyTimestamp` of the last registration that was sent, by which it is recognized; 0 before the first.
+    /// The `lastDirtyTimestamp` that identifies the last registration sent; 0 before the first.
     registered_ms: AtomicI64,
 }
 
@@ -76,7 +76,7 @@ impl Registry {
             (_, Holder::Newer(address)) => return Ok(WriteOutcome::Replaced(address)),
             (Write::Register(status), _) => {
                 if found.is_overridden && self.registered_ms.load(Ordering::Relaxed) == 0 {
-                    // The override was meant for the process that had this id before, and ends with its lease.
+                    // The override targeted the previous process with this ID. Deregistering clears it.
                     self.send(Request::new(Method::DELETE, node, self.path()), PATIENCE).await?;
                 }
                 self.registering(node, ip, status, found.dirty_ms)
@@ -93,9 +93,9 @@ impl Registry {
         }
     }
 
-    /// Looks whose registration the registry has. This process is at address `ip`.
+    /// Reads the stored registration and determines its holder. `ip` is this process's address.
     async fn find(&self, node: &ServerUrl, ip: IpAddr) -> anyhow::Result<Found> {
-        // The last change may have been made at another node.
+        // The last write may have gone through another node.
         let path = format!("{}?consistency=linearizable", self.path());
         let answer = self.send(Request::new(Method::GET, node, path), PATIENCE).await?;
         let registered_ms = self.registered_ms.load(Ordering::Relaxed);
@@ -108,10 +108,10 @@ impl Registry {
         }
     }
 
-    /// A registration that is newer than one of `dirty_ms`, whatever the clocks say.
+    /// Builds a registration whose timestamp is newer than `dirty_ms`, regardless of clock skew.
     fn registering<'n>(&self, node: &'n ServerUrl, ip: IpAddr, status: Status, dirty_ms: i64) -> Request<'n> {
         let registered_ms = WallClock::system().epoch_ms().max(dirty_ms.saturating_add(1));
-        // It may arrive even if there is no answer.
+        // Store it first: the request may be applied even if no response arrives.
         self.registered_ms.store(registered_ms, Ordering::Relaxed);
         let document = self.instance.document(ip, status, registered_ms).to_string();
         let lane = self.lane.as_ref().map(|lane| format!("/lane-{lane}")).unwrap_or_default();
@@ -119,8 +119,8 @@ impl Registry {
         Request::new(Method::POST, node, path).body("application/json", document)
     }
 
-    /// The path of the registered instance. In a lane it goes by the long name: through the lane's URL, an instance of the
-    /// baseline with the same id would be taken for this one.
+    /// The path of the instance. In a lane it uses the lane-qualified application name, because the lane URL
+    /// could resolve to a baseline instance with the same ID.
     fn path(&self) -> String {
         let app = &self.instance.app;
         match &self.lane {
@@ -129,7 +129,7 @@ impl Registry {
         }
     }
 
-    /// Takes the instance out of service, and returns when its callers know.
+    /// Takes the instance out of service and waits until its callers have seen the change.
     pub async fn drain(&self, rules: DrainRules) -> DrainOutcome {
         let mut current = self.current.subscribe();
         let place = *current.borrow_and_update();
@@ -138,8 +138,8 @@ impl Registry {
                 self.move_to((place + 1) % self.client.node_count());
                 DrainOutcome::Failed(one_line(&error))
             }),
-            // Renewals found that this node hangs.
-            _ = current.changed() => DrainOutcome::Failed("its node does not answer any more".to_owned()),
+            // A renewal failed over, so this node is unresponsive.
+            _ = current.changed() => DrainOutcome::Failed("the node stopped responding".to_owned()),
         }
     }
 
@@ -147,7 +147,7 @@ impl Registry {
         let node = self.node(place)?;
         let ip = self.instance.address.towards(&node).await?;
         if matches!(self.find(&node, ip).await?.holder, Holder::Nobody | Holder::Newer(_)) {
-            // Its callers may still have it.
+            // Callers may still have the instance cached.
             return Ok(DrainOutcome::Unwatched);
         }
         let deadline = Instant::now() + rules.timeout;
@@ -186,7 +186,7 @@ impl Registry {
     }
 }
 
-/// `None` if the answer does not say how the drain ended.
+/// Returns `None` if the response is not a drain result.
 fn drain_outcome(answer: &AdminAnswer) -> Option<DrainOutcome> {
     match (answer.status, answer.body["state"].as_str()) {
         (StatusCode::OK, Some("drained")) => Some(match peer_duration(&answer.body, "worst_case_ms") {
@@ -194,8 +194,8 @@ fn drain_outcome(answer: &AdminAnswer) -> Option<DrainOutcome> {
             None => DrainOutcome::AllKnow,
         }),
         (StatusCode::GATEWAY_TIMEOUT, Some("timed_out")) => Some(DrainOutcome::Behind(behind(&answer.body))),
-        // Eureka's servers and older nodes answer at once. Without an instance there is nothing to wait for either,
-        // but callers may still have it.
+        // Eureka servers and older nodes respond immediately. A missing instance cannot be tracked either,
+        // but callers may still have it cached.
         (StatusCode::OK | StatusCode::NOT_FOUND, _) => Some(DrainOutcome::Unwatched),
         _ => None,
     }
@@ -205,18 +205,18 @@ fn refusal(node: &ServerUrl, answer: &AdminAnswer) -> anyhow::Error {
     let authority = node.authority();
     match answer.status {
         StatusCode::UNAUTHORIZED => {
-            anyhow::anyhow!("{authority} answers 401: {HOW_TO_GIVE}")
+            anyhow::anyhow!("{authority} returned 401: {HOW_TO_GIVE}")
         }
-        StatusCode::NOT_FOUND => anyhow::anyhow!("{authority} answers 404; is it the URL of a node?"),
+        StatusCode::NOT_FOUND => anyhow::anyhow!("{authority} returned 404; check that the URL points to a node"),
         status => match answer.body.as_str().map(str::trim) {
             Some(text) if !text.is_empty() => {
-                anyhow::anyhow!("{authority} answers {status}: {}", plain(text))
+                anyhow::anyhow!("{authority} returned {status}: {}", plain(text))
             }
-            // An older node gives no reason.
+            // Older nodes send no reason.
             _ if status == StatusCode::FORBIDDEN => {
-                anyhow::anyhow!("{authority} answers 403; the user needs the role write")
+                anyhow::anyhow!("{authority} returned 403; the user needs the write role")
             }
-            _ => anyhow::anyhow!("{authority} answers {status}"),
+            _ => anyhow::anyhow!("{authority} returned {status}"),
         },
     }
 }
@@ -239,7 +239,7 @@ mod tests {
         assert_eq!(outcome(StatusCode::OK, json!("")), Some(DrainOutcome::Unwatched));
         assert_eq!(outcome(StatusCode::NOT_FOUND, json!("")), Some(DrainOutcome::Unwatched));
         for status in [StatusCode::SERVICE_UNAVAILABLE, StatusCode::GATEWAY_TIMEOUT, StatusCode::CONFLICT] {
-            assert_eq!(outcome(status, json!("")), None, "another node may do it");
+            assert_eq!(outcome(status, json!("")), None, "retryable on another node");
         }
     }
 }

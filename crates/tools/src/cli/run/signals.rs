@@ -1,4 +1,4 @@
-//! The signals that this program receives while COMMAND runs.
+//! Signal handling while the wrapped command runs.
 
 use std::future::poll_fn;
 use std::io;
@@ -9,7 +9,7 @@ use tokio::signal::unix::{self, SignalKind, signal};
 
 use crate::cli::signals::StopSignals;
 
-/// Signals that mean something to many programs: read the settings again, open the logs again, print all threads.
+/// Signals that commands commonly use to reload configuration, reopen logs or dump threads.
 const PASSED_ON: [(fn() -> SignalKind, Signal); 5] = [
     (SignalKind::hangup, Signal::HUP),
     (SignalKind::quit, Signal::QUIT),
@@ -20,11 +20,11 @@ const PASSED_ON: [(fn() -> SignalKind, Signal); 5] = [
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Received {
-    /// Child processes have ended.
+    /// At least one child process has exited.
     ChildEnded,
-    /// This program is asked to stop, by the signal of this name.
+    /// The wrapper received the named stop signal.
     Stop(&'static str),
-    /// The signal is for COMMAND.
+    /// A signal to forward to the command.
     PassOn(Signal),
 }
 
@@ -35,7 +35,7 @@ pub struct Signals {
 }
 
 impl Signals {
-    /// Begins to listen. To be called before COMMAND is started, so that its end is not missed.
+    /// Installs the handlers. Call before starting the command, or its exit could be missed.
     pub fn listen() -> io::Result<Self> {
         let passed_on = PASSED_ON.iter().map(|(kind, passed)| Ok((signal(kind())?, *passed)));
         Ok(Self {

@@ -1,4 +1,4 @@
-//! Runs COMMAND: gives the events to the state machine, and does what it says.
+//! The event loop of `run`: feeds events to the lifecycle state machine and executes its actions.
 
 use std::ffi::OsString;
 use std::sync::Arc;
@@ -18,31 +18,28 @@ use super::signals::{Received, Signals};
 use crate::cli::print_to_stderr;
 use crate::cli::table::plain;
 
-/// The command to run, and its settings.
+/// The command to run and its configuration.
 pub struct Plan {
-    /// The program and its arguments.
+    /// The executable and its arguments.
     pub command: Vec<OsString>,
     pub port: u16,
     pub check: Check,
     pub registry: Registry,
     pub rules: Rules,
-    /// Asks the command to stop.
+    /// The signal used to stop the command.
     pub stop_signal: Signal,
 }
 
 const LONGEST_SLEEP: Duration = Duration::from_secs(3600);
 
-/// Returns the exit code of the command.
-///
-/// # Errors
-/// If this process cannot receive signals.
+/// Returns the command's exit code.
 pub async fn supervise(plan: Plan) -> anyhow::Result<u8> {
     let Plan { command, port, check, registry, rules, stop_signal } = plan;
-    let mut signals = Signals::listen().context("cannot receive signals")?;
-    let (program, arguments) = command.split_first().context("no command is given")?;
+    let mut signals = Signals::listen().context("cannot listen for signals")?;
+    let (program, arguments) = command.split_first().context("no command specified")?;
     let ports = Ports::before_start(port, check.port()).await;
     let taken = ports.taken().await;
-    // Arguments may contain passwords, so they are not shown.
+    // Do not log the arguments: they may contain passwords.
     let name = program.to_string_lossy();
     let mut process = match CommandProcess::start(program, arguments, port) {
         Ok(process) => process,
@@ -91,7 +88,7 @@ pub async fn supervise(plan: Plan) -> anyhow::Result<u8> {
                     None => continue,
                 },
             },
-            Some(done) = work.join_next() => done.context("a part of this program failed")?,
+            Some(done) = work.join_next() => done.context("a background task failed")?,
             () = sleep(pause) => continue,
         };
         lifecycle.handle(event, begin.elapsed());

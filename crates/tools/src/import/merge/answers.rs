@@ -1,4 +1,4 @@
-//! Takes this cluster's answers to the tasks.
+//! Applies the cluster's responses to import tasks.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -9,26 +9,25 @@ use crate::import::listed::Listed;
 use crate::import::task::{Step, Task};
 use crate::registry::Key;
 
-/// The outcome of a task.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Outcome {
     Registered {
         overridden: bool,
     },
-    /// It was registered here already as it is listed, and was renewed.
+    /// The instance was already registered with the same data, and was renewed.
     Confirmed,
     Renewed,
-    /// It is no longer registered here, and will be registered again.
+    /// The instance is no longer registered in this cluster, and will be registered again.
     Gone,
     Cancelled,
-    /// Not changed, because its own client or another server keeps it here.
+    /// Not modified, because its own client or another server owns the lease.
     Kept,
-    /// Refused with this status.
+    /// Rejected with this HTTP status.
     Refused(u16),
 }
 
 impl Merged {
-    /// Takes the status of each step of a task.
+    /// Records the HTTP status of each step of a task.
     pub fn answered(&mut self, task: &Task, statuses: &[u16], now: Instant) -> Outcome {
         let steps = || task.steps.iter().zip(statuses.iter().copied());
         let registered = steps().find_map(|(step, status)| match step {

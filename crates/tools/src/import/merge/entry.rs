@@ -1,4 +1,4 @@
-//! One instance: which sources list it, and its state in this cluster.
+//! Per-instance import state: which sources list the instance, and its state in this cluster.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -13,12 +13,12 @@ pub struct Entry {
     pub local: LocalState,
 }
 
-/// The entry of one source for it.
+/// One source's version of an instance.
 #[derive(Debug)]
 pub struct Claim {
     pub source: usize,
     pub listed: Arc<Listed>,
-    /// Set if the source may not list it any more: until when this entry still counts.
+    /// Set if the source may no longer list the instance. The claim is dropped at this time.
     pub doubted_until: Option<Instant>,
 }
 
@@ -27,16 +27,16 @@ pub struct Claim {
 pub enum LocalState {
     #[default]
     Unknown,
-    /// It was registered like this before the import, and has not been renewed yet.
+    /// Registered before the import, and not yet renewed by it.
     Found(Arc<Listed>),
-    /// The import registered it like this, and renews it.
+    /// Registered with this data, and renewed by the import.
     Registered(Arc<Listed>),
-    /// It is not changed, unless a source lists it differently from this.
+    /// Not written again unless a source lists different data.
     LeftAlone(Arc<Listed>),
 }
 
 impl Entry {
-    /// The newest entry: by the time of the document, then entries that are not in doubt, then the last renewal.
+    /// The newest claim: by dirty timestamp, then fresh over stale, then by last renewal.
     pub fn newest(&self) -> Option<&Arc<Listed>> {
         let recency = |claim: &&Claim| {
             let Registration { last_dirty_ms, lease, .. } = &claim.listed.registration;

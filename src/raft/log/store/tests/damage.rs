@@ -1,14 +1,14 @@
-//! A crash may tear the end of the log, which is cut off; whatever else is not as it was written is
-//! an error, for what was acknowledged must not go in silence.
+//! A torn tail is truncated. Any other corruption is an error, because acknowledged entries must never be
+//! dropped silently.
 
 use super::*;
 use crate::cluster::StorageFormats;
 
-/// A log of one file with a record of each kind, and what is in it at each length it may be cut to.
+/// A single-segment log with one record of each kind, and its contents with and without the last record.
 struct Written {
     file: PathBuf,
     bytes: Vec<u8>,
-    /// The file's length before the last record, and what the log held then.
+    /// The file length and log contents before the last record.
     before_last: (usize, Contents),
     whole: Contents,
     _dir: tempfile::TempDir,
@@ -35,12 +35,12 @@ async fn written(last: Last) -> Written {
     log.save_vote(&vote(2, true)).await.unwrap();
     append(&mut log, [entry(2, 5, 12)]).await;
 
-    let [file] = &files(dir.path())[..] else { panic!("one file") };
+    let [file] = &files(dir.path())[..] else { panic!("expected one file") };
     let before_last = (records(&log, file).len(), contents(&mut log).await);
     match last {
         Last::Append => append(&mut log, [entry(2, 6, 30)]).await,
         Last::Vote => log.save_vote(&vote(3, false)).await.unwrap(),
-        // By itself it would be written with the next append only.
+        // Not written until the flush below.
         Last::Commit => log.save_committed(Some(log_id(2, 5))).await.unwrap(),
         Last::Truncate => log.truncate_after(Some(log_id(1, 3))).await.unwrap(),
         Last::Purge => log.purge(log_id(1, 2)).await.unwrap(),
@@ -52,7 +52,7 @@ async fn written(last: Last) -> Written {
     Written { bytes: records(&log, &file), file, before_last, whole, _dir: dir }
 }
 
-/// What is in the log's only file, but for the zeros behind it.
+/// The bytes of the only segment, without the preallocated zeros.
 fn records(log: &LogStore, file: &Path) -> Vec<u8> {
     let mut bytes = std::fs::read(file).unwrap();
     bytes.truncate(log.disk_bytes() as usize);
@@ -60,7 +60,7 @@ fn records(log: &LogStore, file: &Path) -> Vec<u8> {
 }
 
 impl Written {
-    /// Opens a log with these bytes in its file.
+    /// Opens a log whose segment contains `bytes`.
     fn open_with(&self, bytes: &[u8]) -> (tempfile::TempDir, Result<LogStore, LogError>) {
         let dir = tempfile::tempdir().unwrap();
         std::fs::write(dir.path().join(self.file.file_name().unwrap()), bytes).unwrap();
@@ -91,7 +91,7 @@ async fn a_torn_end_is_cut_off_and_everything_before_it_is_there() {
     }
 }
 
-/// As some file systems leave it: the file has its new length, but not what was written there.
+/// After a crash, some file systems persist the new length but not the data.
 #[tokio::test]
 async fn an_end_of_zeros_is_cut_off() {
     let written = written(Last::Append).await;
@@ -114,25 +114,25 @@ async fn a_flipped_byte_before_the_last_record_is_an_error_that_names_file_and_p
             bytes[at] ^= flip;
             bytes.resize(bytes.len() + zeros, 0);
             let (dir, log) = written.open_with(&bytes);
-            let error = log.err().unwrap_or_else(|| panic!("byte {at} ^ {flip:02x} was not found out"));
+            let error = log.err().unwrap_or_else(|| panic!("byte {at} ^ {flip:02x} was not detected"));
             let file = dir.path().join(file_name);
             let place = format!("the record at byte {begin} of {} ", file.display());
             assert!(error.to_string().contains(&place), "byte {at} ^ {flip:02x}: {error}");
             let kept = std::fs::read(file).unwrap();
-            assert_eq!(kept, bytes, "byte {at} ^ {flip:02x}: the damaged file was changed");
+            assert_eq!(kept, bytes, "byte {at} ^ {flip:02x}: the corrupt file was modified");
         }
     }
 }
 
-/// A power cut leaves zeros where a sector was not written; damage may look the same.
+/// A power loss leaves zeros in unwritten sectors; corruption can look the same.
 #[tokio::test]
 async fn sectors_of_zeros_are_cut_off_unless_a_later_record_tells_that_they_were_synced() {
     let dir = tempfile::tempdir().unwrap();
     let mut log = open(dir.path()).unwrap();
     append(&mut log, [entry(9, 1, 3000)]).await;
-    let [file] = &files(dir.path())[..] else { panic!("one file") };
+    let [file] = &files(dir.path())[..] else { panic!("expected one file") };
     let synced = log.disk_bytes() as usize;
-    // Written together, so that none can tell of the other's sync.
+    // Written together, so neither record shows that the other was synced.
     append(&mut log, [entry(9, 2, 3000), entry(9, 3, 3000)]).await;
     drop(log);
     let bytes = std::fs::read(file).unwrap();
@@ -157,7 +157,7 @@ async fn sectors_of_zeros_are_cut_off_unless_a_later_record_tells_that_they_were
     }
 }
 
-/// As the log's writer leaves the file when it is killed, and a power cut what it wrote last.
+/// Simulates a killed writer, which leaves the preallocation, and a power loss that tears the last write.
 #[tokio::test]
 async fn a_file_that_goes_on_with_zeros_has_all_that_was_synced() {
     let mut last_bytes = 2000;
@@ -181,26 +181,26 @@ async fn a_file_that_goes_on_with_zeros_has_all_that_was_synced() {
     }
 }
 
-/// A log's file while it is open, with an entry that was synced to the first length and one of these many bytes to the
-/// second.
+/// Captures an open segment with two entries, the second of `last_bytes` bytes. Returns its path, its
+/// bytes, and the end offsets of both entries.
 async fn zeros_behind(last_bytes: usize) -> (PathBuf, Vec<u8>, usize, usize) {
     let dir = tempfile::tempdir().unwrap();
     let mut log = open(dir.path()).unwrap();
     append(&mut log, [entry(9, 1, 3000)]).await;
-    let [file] = &files(dir.path())[..] else { panic!("one file") };
+    let [file] = &files(dir.path())[..] else { panic!("expected one file") };
     let synced = log.disk_bytes() as usize;
     append(&mut log, [entry(9, 2, last_bytes)]).await;
     let end = log.disk_bytes() as usize;
     let bytes = std::fs::read(file).unwrap();
-    assert!(bytes.len() > end + 100_000, "nothing is written ahead");
+    assert!(bytes.len() > end + 100_000, "the file was not preallocated");
     append(&mut log, [entry(9, 3, 3000)]).await;
-    assert_eq!(std::fs::metadata(file).unwrap().len() as usize, bytes.len(), "the file became longer");
+    assert_eq!(std::fs::metadata(file).unwrap().len() as usize, bytes.len(), "the file grew");
     drop(log);
-    assert!(torn_end::is_whole(&std::fs::read(file).unwrap()), "a writer that ends in order leaves zeros");
+    assert!(torn_end::is_whole(&std::fs::read(file).unwrap()), "a clean shutdown left trailing zeros");
     (file.clone(), bytes, synced, end)
 }
 
-/// What was written to a file once is in it to its end when the next one is begun.
+/// Rotation truncates the preallocated zeros.
 #[tokio::test]
 async fn files_before_the_last_have_no_zeros() {
     let dir = tempfile::tempdir().unwrap();
@@ -216,7 +216,7 @@ async fn files_before_the_last_have_no_zeros() {
         assert!(torn_end::is_whole(&std::fs::read(file).unwrap()), "{}", file.display());
     }
     assert!(!torn_end::is_whole(&std::fs::read(last).unwrap()));
-    // As one that was killed leaves it.
+    // Copying the open files simulates a killed process.
     let killed = tempfile::tempdir().unwrap();
     for file in &files {
         std::fs::copy(file, killed.path().join(file.file_name().unwrap())).unwrap();
@@ -233,16 +233,16 @@ async fn damage_in_a_file_before_the_last_is_an_error_whatever_it_looks_like() {
     }
     drop(log);
     let files = files(dir.path());
-    let [first, _, ..] = &files[..] else { panic!("more than one file") };
+    let [first, _, ..] = &files[..] else { panic!("expected several files") };
     let bytes = std::fs::read(first).unwrap();
     for (kept, zeros) in [(2000, 0), (2000, 1000), (bytes.len() - 1, 0), (0, bytes.len())] {
         std::fs::write(first, [&bytes[..kept], &vec![0; zeros]].concat()).unwrap();
-        let error = open(dir.path()).err().expect("an error").to_string();
+        let error = open(dir.path()).err().expect("open should fail").to_string();
         assert!(error.contains(first.to_str().unwrap()) || error.contains("Gap"), "{error}");
     }
 }
 
-/// Where each record ends, by the lengths at which the log is whole.
+/// Finds the record boundaries: the prefix lengths that decode completely.
 fn record_ends(bytes: &[u8]) -> Vec<usize> {
     let whole = |length: &usize| torn_end::is_whole(&bytes[..*length]);
     (1..=bytes.len()).filter(whole).collect()

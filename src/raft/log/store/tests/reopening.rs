@@ -1,4 +1,4 @@
-//! What was in the log is in it when it is opened again.
+//! The log's contents survive reopening.
 
 use proptest::prelude::*;
 use proptest::sample::Index;
@@ -14,7 +14,7 @@ enum Step {
     Truncate(Index),
     Commit(Index),
     Purge(Index),
-    /// A snapshot was installed that is ahead of the log.
+    /// Simulates installing a snapshot that is ahead of the log.
     PurgeBeyond {
         by: u64,
     },
@@ -41,7 +41,7 @@ fn index(log_id: &Option<RaftLogId>) -> u64 {
 }
 
 impl Contents {
-    /// The ids from the last of these two on, which may be the next `last`.
+    /// The log IDs after the later of the two.
     fn ids_after(&self, one: &Option<RaftLogId>, other: &Option<RaftLogId>) -> Vec<RaftLogId> {
         let from = index(one).max(index(other));
         let ids = self.entries.iter().map(|entry| entry.log_id);
@@ -107,7 +107,7 @@ async fn purge(log: &mut LogStore, expected: &mut Contents, upto: RaftLogId) {
 }
 
 proptest! {
-    // Every step of a case waits for the disk.
+    // Few cases, because every step waits for an fsync.
     #![proptest_config(ProptestConfig::with_cases(24))]
 
     #[test]
@@ -139,22 +139,22 @@ async fn no_change_is_answered_for_before_it_is_synced() {
     let is_synced = |log: &LogStore| log.shared.writer.synced() == log.log().end;
 
     append(&mut log, [entry(1, 1, 10), entry(1, 2, 10), entry(1, 3, 10)]).await;
-    assert!(is_synced(&log), "an append");
+    assert!(is_synced(&log), "append was not synced");
     log.save_vote(&vote(2, true)).await.unwrap();
-    assert!(is_synced(&log), "a vote");
+    assert!(is_synced(&log), "vote was not synced");
     log.truncate_after(Some(log_id(1, 2))).await.unwrap();
-    assert!(is_synced(&log), "a truncation");
+    assert!(is_synced(&log), "truncation was not synced");
     log.save_committed(Some(log_id(1, 1))).await.unwrap();
-    assert!(!is_synced(&log), "a commit index waits for the next of the others");
+    assert!(!is_synced(&log), "commit index should wait for the next sync");
     log.purge(log_id(1, 1)).await.unwrap();
-    assert!(is_synced(&log), "a purge");
+    assert!(is_synced(&log), "purge was not synced");
 }
 
 #[tokio::test]
 async fn files_go_when_everything_in_them_is_purged() {
     let dir = tempfile::tempdir().unwrap();
     let mut log = open(dir.path()).unwrap();
-    // Two to a file, and the last one alone.
+    // Two entries per segment; the last segment has one.
     let entry_bytes = LOG_FILE_BYTES / 2;
     for index in 1..=43 {
         append(&mut log, [entry(1, index, entry_bytes)]).await;
@@ -168,7 +168,7 @@ async fn files_go_when_everything_in_them_is_purged() {
     assert_eq!(left, written[written.len() - 1..]);
     let on_disk: u64 = left.iter().map(|file| file.metadata().unwrap().len()).sum();
     let zeros = on_disk - log.disk_bytes();
-    assert!(zeros <= 256 << 10, "{zeros} bytes behind the last record");
+    assert!(zeros <= 256 << 10, "{zeros} bytes after the last record");
 
     let before = contents(&mut log).await;
     assert_eq!(before.entries, [entry(1, 43, entry_bytes)]);

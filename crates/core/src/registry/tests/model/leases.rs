@@ -1,4 +1,4 @@
-//! Rules for renewals and for the end of a lease.
+//! Model rules for lease renewal and removal.
 
 use super::status::effective_status;
 use super::{Answer, Model};
@@ -46,7 +46,7 @@ impl Model {
             }
         }
         self.renewed.insert(key.clone());
-        // Eureka's readers see this late or never; ours see it as any other change.
+        // Eureka exposes this change late or never; here it enters the delta like any other.
         if (record.status, record.overridden) != (before.status, before.overridden) {
             record.action = Action::Modified;
             self.changed(key, None);

@@ -1,5 +1,5 @@
-//! A second registry to compare the real one with: Eureka's rules one after the other, without indexes or shortcuts.
-//! It shares only plain types with the real one.
+//! A reference model of the registry: a straightforward implementation of the rules, without indexes or
+//! optimizations. It shares only data types with the real one.
 
 mod leases;
 mod registrations;
@@ -17,10 +17,10 @@ use crate::registry::{
 };
 
 const RETENTION_MS: i64 = 3 * 60 * 1000;
-/// Later times have a year of five digits.
+/// The first instant with a five-digit year.
 const YEAR_10000_MS: i64 = 253_402_300_800_000;
 
-/// An instance with its lease. No rule determines the sequence, so it is copied from the real registry.
+/// An instance and its lease. The sequence is unspecified, so it is copied from the real registry.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Record {
     pub document: Instance,
@@ -57,19 +57,19 @@ pub enum Answer {
 pub struct Model {
     pub now_ms: i64,
     pub leases: BTreeMap<Key, Record>,
-    /// Recent changes, oldest first: the time, the key, and the last record of an instance that is gone.
+    /// The delta, oldest first: the time, the key, and the final record if the instance was removed.
     pub recent: Vec<(i64, Key, Option<Record>)>,
     pub self_preservation: BTreeMap<Scope, SelfPreservation>,
     pub peer_progress: PeerProgress,
     pub cluster_id: Option<ClusterId>,
-    /// The cluster writes format 7 or later.
+    /// Format 7 or later.
     pub is_format_7: bool,
-    /// The cluster writes the second format.
+    /// Format 2 or later.
     pub trusts_clients: bool,
-    /// The cluster writes the fifth format.
+    /// Format 5 or later.
     pub has_last_word: bool,
     pub kept_overrides: BTreeMap<Key, Status>,
-    /// The leases that the last command began or renewed.
+    /// The leases that the last command created or renewed.
     pub renewed: BTreeSet<Key>,
 }
 
@@ -117,7 +117,7 @@ impl Model {
                 }
                 answer
             }
-            // The client moved here meanwhile, so that the cancellation is outdated.
+            // The client has since migrated here, so the cancellation is stale.
             Command::Cancel { key, origin: Origin::Replication }
                 if self.leases.get(key).is_some_and(|record| record.owner == LeaseOwner::MovedClient) =>
             {
@@ -186,7 +186,7 @@ impl Model {
             | Command::ForgetGone { .. }
             | Command::NoteTrouble { .. }
             | Command::TakeTrouble { .. } => {
-                unreachable!("they change no instance, and have tests of their own")
+                unreachable!("the strategies do not generate these commands, which have their own tests")
             }
             Command::SetSelfPreservation { scope, silence } => self.set_self_preservation(scope, *silence),
             Command::SetPeerProgress { progress } => {
@@ -212,7 +212,7 @@ impl Model {
         }
     }
 
-    /// Whether the command is of an import, and the instance was not registered by one.
+    /// Whether the command is an import that targets a non-imported instance or an operator override.
     fn is_kept_by_others(&self, command: &Command) -> bool {
         if let Command::SetStatus { key, origin: Origin::Import, .. }
         | Command::RemoveStatus { key, origin: Origin::Import, .. } = command
@@ -249,13 +249,13 @@ impl Model {
         }
     }
 
-    /// Puts an instance at the end of the recent changes.
+    /// Moves an instance to the end of the delta.
     fn changed(&mut self, key: &Key, last: Option<Record>) {
         self.recent.retain(|(_, other, _)| other != key);
         self.recent.push((self.now_ms, key.clone(), last));
     }
 
-    /// `apps__hashcode`.
+    /// Computes `apps__hashcode`.
     pub fn hashcode(&self) -> String {
         let mut hashcode = String::new();
         for name in ["DOWN", "OUT_OF_SERVICE", "STARTING", "UNKNOWN", "UP"] {

@@ -1,10 +1,10 @@
-//! Rules for registrations, and for new metadata, which register an instance again.
+//! Model rules for registration, and for metadata updates, which re-register the instance.
 
 use super::status::effective_status;
 use super::{Answer, Model, Record, YEAR_10000_MS};
 use crate::registry::{Action, Instance, Key, LeaseOwner, Metadata, Origin, OverrideEnd, Status};
 
-/// A document to be registered. The values beside it may differ from those in the document.
+/// A document to register. The other fields take precedence over the values in the document.
 pub(super) struct NewRegistration {
     pub document: Instance,
     pub status: Status,
@@ -15,9 +15,9 @@ pub(super) struct NewRegistration {
     pub lost_address: bool,
     pub duration_ms: u64,
     pub origin: Origin,
-    /// And not new metadata.
+    /// False for a metadata update, even one sent by the client.
     pub is_by_its_client: bool,
-    /// `None`: the sender owns the lease.
+    /// `None` derives the owner from `origin`.
     pub owner: Option<LeaseOwner>,
 }
 
@@ -32,7 +32,7 @@ impl Model {
             if self.has_last_word {
                 new.client_dirty_ms = Some(new.last_dirty_ms);
             }
-            // A client's own document always wins, and gets a later time than the one that it replaces.
+            // The client's document always wins, and its timestamp is bumped past the one it replaces.
             new.last_dirty_ms = stored.last_dirty_ms;
             if stored.last_dirty_ms + 1 < YEAR_10000_MS {
                 new.last_dirty_ms += 1;
@@ -40,7 +40,7 @@ impl Model {
         } else if let Some(stored) = &existing
             && stored.last_dirty_ms > new.last_dirty_ms
         {
-            // An older document is dropped, and the stored one is registered again.
+            // Discard the older document and re-register the stored one.
             new.reported = stored.reported;
             new.document = stored.document.clone();
             new.status = stored.status;
@@ -49,7 +49,7 @@ impl Model {
             new.client_dirty_ms = stored.client_dirty_ms;
             new.lost_address = stored.lost_address;
             new.is_by_its_client = false;
-            // An outdated registration from a peer only renews.
+            // A stale registration from a peer only renews the lease.
             if new.origin != Origin::Client {
                 new.owner = Some(stored.owner);
             }
@@ -63,12 +63,12 @@ impl Model {
             }
             _ => new.origin.into(),
         });
-        // A document may bring an override, but does not replace one, unless it is that of a drain that is over.
+        // A document can declare an override, but it only replaces that of a finished drain.
         let ends_drain = new.is_by_its_client && existing.as_ref().is_some_and(|stored| stored.drained);
         let drained = !ends_drain && existing.as_ref().is_some_and(|stored| stored.drained);
         let mut overridden = existing.as_ref().and_then(|stored| stored.overridden);
         let mut override_end = existing.as_ref().and_then(|stored| stored.override_end);
-        // The client's former document brought it.
+        // The override was declared in the client's previous document.
         let is_outdated = new.is_by_its_client && override_end == Some(OverrideEnd::Registration);
         if ends_drain || is_outdated {
             (overridden, override_end) = (None, None);
@@ -91,7 +91,7 @@ impl Model {
         } else {
             effective_status(new.status, overridden, existing_status, new.origin)
         };
-        // The same registration from a peer again only renews the lease.
+        // A duplicate registration from a peer only renews the lease.
         if new.origin != Origin::Client
             && let Some(stored) = &existing
             && stored.document == new.document
@@ -140,7 +140,7 @@ impl Model {
         self.changed(key, None);
     }
 
-    /// Test documents have one port, which is enabled.
+    /// Assumes that test documents have exactly one enabled port.
     fn take_address(&mut self, key: &Key, new: &NewRegistration, existing: Option<&Record>) {
         let place = |document: &Instance| (document.ip_addr.clone(), document.port.number);
         let taken = place(&new.document);
@@ -176,7 +176,7 @@ impl Model {
                 None => merged.push((name.into(), value.into())),
             }
         }
-        // Test documents are either far below the limit or far above.
+        // Test documents are either far below or far above the limit, so an approximation is enough.
         if merged.iter().map(|(_, value)| value.len()).sum::<usize>() > 60_000 {
             return Answer::TooLarge;
         }

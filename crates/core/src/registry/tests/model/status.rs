@@ -1,17 +1,16 @@
-//! Rules for the status that readers see, and for overrides.
+//! Model rules for the effective status and overrides.
 
 use super::{Answer, Model, Record};
 use crate::registry::{Action, Key, Origin, OverrideEnd, Status};
 
 impl Record {
-    /// Nobody but an operator changes the status.
+    /// Whether only an operator can change the status.
     pub(super) fn is_held(&self) -> bool {
         self.override_end == Some(OverrideEnd::Removal) && self.overridden != Some(Status::Up)
     }
 }
 
 impl Model {
-    /// An operator's override.
     pub(super) fn keep_override(&mut self, key: &Key, status: Status, last_dirty_ms: Option<i64>) -> Answer {
         if !self.leases.contains_key(key) && !self.kept_overrides.contains_key(key) {
             return Answer::NotFound;
@@ -49,7 +48,7 @@ impl Model {
                 return Answer::Done;
             }
             record.overridden = Some(status);
-            // The removal of an override does not set this time.
+            // Before format 5, removing an override with an explicit status does not set this timestamp.
             if status == Status::Up && record.service_up_ms == 0 {
                 record.service_up_ms = now_ms;
             }
@@ -88,7 +87,7 @@ impl Model {
             record.drained = false;
             let mut status = asked.unwrap_or(Status::Unknown);
             if asked.is_none() && self.trusts_clients {
-                // The client's own last status, unless only another server's override is known.
+                // Use the client's last status, unless the document came from a peer with an override.
                 if record.document.overridden_status == Status::Unknown {
                     status = record.document.status;
                 }
@@ -135,7 +134,7 @@ impl Model {
     }
 }
 
-/// Eureka's rules, in their order.
+/// Eureka's override rule chain, in order.
 pub(super) fn effective_status(
     declared: Status,
     overridden: Option<Status>,

@@ -1,20 +1,20 @@
-//! Runs the order of events in simulated time, with a command, a check and a registry that answer as each test says.
+//! Runs the lifecycle in simulated time against a scripted command, health check and registry.
 
 use super::*;
 use crate::cli::run::health::Status;
 
-/// Everything outside of the state machine. Moments are in milliseconds.
+/// The environment of the state machine. Times are in milliseconds.
 struct World {
     rules: Rules,
-    /// How a check ends that is made at this moment.
+    /// The outcome of a check started at the given time.
     check: fn(u64) -> CheckOutcome,
-    /// The registry's answer to a write.
+    /// The registry's response to a write.
     write: fn(u64, Write) -> WriteOutcome,
-    /// How a drain ends, and after how long.
+    /// The duration and outcome of a drain.
     drain: fn(u64) -> (u64, DrainOutcome),
-    /// How long COMMAND runs after its signal.
+    /// How long the command keeps running after the stop signal.
     stops_after: u64,
-    /// Signals to this program, and the end of COMMAND if it ends by itself.
+    /// Signals to the wrapper, and the command's exit if it exits on its own.
     script: Vec<(u64, Event)>,
 }
 
@@ -43,7 +43,7 @@ impl Default for World {
 const ANSWER_MILLIS: u64 = 1;
 
 impl World {
-    /// Runs until the exit. Returns each action with its moment, but for checks, renewals and lines for people.
+    /// Runs until exit. Returns the timestamped actions, excluding checks, renewals and log lines.
     fn run(self) -> Vec<(u64, Action)> {
         let mut lifecycle = Lifecycle::new(self.rules, None);
         let mut coming = self.script;
@@ -89,13 +89,13 @@ impl World {
                     lifecycle.handle(event, Duration::from_millis(now));
                 }
                 (_, Some(wake_at)) => {
-                    assert!(wake_at >= now, "it wakes at {wake_at} for nothing, at {now}");
+                    assert!(wake_at >= now, "wake-up time {wake_at} is in the past at {now}");
                     now = wake_at;
                 }
-                (None, None) => panic!("it waits for nothing after {seen:?}"),
-                (Some(_), None) => unreachable!("the first arm has this"),
+                (None, None) => panic!("deadlock after {seen:?}"),
+                (Some(_), None) => unreachable!("handled by the first arm"),
             }
-            assert!(now < 3_600_000, "it does not end: {seen:?}");
+            assert!(now < 3_600_000, "did not exit: {seen:?}");
         }
     }
 }
@@ -115,7 +115,7 @@ fn passed_if(passes: bool) -> CheckOutcome {
 }
 
 fn away(_: u64, _: Write) -> WriteOutcome {
-    WriteOutcome::Failed("cannot reach it".to_owned())
+    WriteOutcome::Failed("unreachable".to_owned())
 }
 
 #[test]
@@ -178,7 +178,7 @@ fn a_second_signal_ends_the_drain_and_a_third_one_kills() {
     let wanted = [
         (5_000, drain(120_000)),
         (9_000, Action::Stop),
-        // Its callers may not know that it stops, so it is not listed any longer.
+        // Callers may not have seen the drain, so deregister immediately.
         (9_000, CANCEL),
         (12_000, Action::Kill),
         (12_000, Action::Exit(137)),
@@ -206,7 +206,7 @@ fn the_command_runs_without_a_registry_and_is_registered_when_it_is_back() {
     let wanted = [(60_061, UP), (90_000, CANCEL), (90_001, Action::Exit(0))];
     assert_eq!(seen[seen.len() - 3..], wanted);
 
-    // Neither the end of the command nor a signal waits for a registry that was never there.
+    // Neither the command's exit nor a signal waits for a registry that was never reachable.
     for event in [Event::Ended(1), TERM] {
         let seen = World { write: away, script: vec![(5_000, event)], ..World::default() }.run();
         assert!(seen.last().is_some_and(|(at, _)| *at < 5_600), "{seen:?}");
@@ -226,7 +226,7 @@ fn the_lease_of_a_dead_command_is_cancelled_while_the_cluster_elects_a_leader() 
 fn a_drain_that_fails_is_asked_for_again_until_its_time_is_over() {
     let drain_once_back: fn(u64) -> (u64, DrainOutcome) = |now| {
         if now < 8_000 {
-            (10, DrainOutcome::Failed("no answer".to_owned()))
+            (10, DrainOutcome::Failed("no response".to_owned()))
         } else {
             (50, DrainOutcome::Behind("BILLING (10.0.0.7)".to_owned()))
         }
@@ -241,7 +241,7 @@ fn a_drain_that_fails_is_asked_for_again_until_its_time_is_over() {
     ];
     assert_eq!(world.run()[1..6], wanted);
 
-    let never: fn(u64) -> (u64, DrainOutcome) = |_| (0, DrainOutcome::Failed("no answer".to_owned()));
+    let never: fn(u64) -> (u64, DrainOutcome) = |_| (0, DrainOutcome::Failed("no response".to_owned()));
     let seen = World { drain: never, script: vec![(6_000, TERM)], ..World::default() }.run();
     let stop = seen.iter().find(|(_, action)| *action == Action::Stop).expect("a stop");
     assert_eq!(stop.0, 125_000);

@@ -1,4 +1,4 @@
-//! Compares this cluster with a simulated source: after each poll both must show the same, whatever happened before.
+//! Property test: after each poll, this cluster matches a simulated source, whatever happened before.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -31,9 +31,9 @@ enum Event {
         status: Option<Status>,
     },
     Look,
-    /// The source does not answer one poll.
+    /// The source misses one poll.
     Silence,
-    /// The delta of the source loses all earlier changes.
+    /// The source's delta drops all earlier changes.
     ForgetDelta,
     /// The source restarts empty.
     Restart,
@@ -61,7 +61,7 @@ struct Trial {
     now: Instant,
     wants_all: bool,
     has_delta: bool,
-    /// Whether the end of an instance may not have been reported.
+    /// Whether a deregistration may have gone unreported.
     forgot: bool,
     dirty_ms: i64,
 }
@@ -130,11 +130,11 @@ impl Trial {
     fn compare(&self) {
         let (there, here) = (shown(self.source.all()), shown(self.here.all()));
         for (key, listed) in &there {
-            let Some(found) = here.get(key) else { panic!("{key} is not here") };
-            assert!(listed.shows_the_same(found), "{listed:?} is here as {found:?}");
+            let Some(found) = here.get(key) else { panic!("{key} was not imported") };
+            assert!(listed.shows_the_same(found), "{listed:?} was imported as {found:?}");
         }
         if !self.forgot {
-            assert_eq!(here.len(), there.len(), "{:?} are here, {:?} there", here.keys(), there.keys());
+            assert_eq!(here.len(), there.len(), "cluster has {:?}, source has {:?}", here.keys(), there.keys());
         }
     }
 }
@@ -153,7 +153,7 @@ proptest! {
             trial.happen(event);
         }
         trial.look();
-        // Instances in doubt are renewed for this long; then they are given up.
+        // Stale instances are renewed until the grace period ends.
         trial.merged.give_up(trial.now + DOUBT);
         trial.look();
         prop_assert_eq!(trial.merged.instance_count(), trial.source.0.instance_count());

@@ -1,4 +1,4 @@
-//! A simulated server with a registry of its own, which can be read and written like a real one.
+//! An in-memory Eureka server for import tests.
 
 use std::time::Instant;
 
@@ -23,20 +23,19 @@ impl Server {
         command.apply(&mut self.0, &mut Vec::new())
     }
 
-    /// Advances its clock.
     pub fn advance(&mut self, ms: i64) {
         let now_ms = self.0.now_ms() + ms;
         self.0.advance(now_ms, &mut Vec::new());
     }
 
-    /// The answer to `GET apps/`.
+    /// The response to `GET apps/`.
     pub fn all(&self) -> Reading {
         let registrations: Vec<Registration> =
             self.0.registrations().map(|(_, registration)| (**registration).clone()).collect();
         source::whole(&self.page(&registrations)).expect("a registry")
     }
 
-    /// The answer to `GET apps/delta`.
+    /// The response to `GET apps/delta`.
     pub fn delta(&self) -> Reading {
         let last = |key: &Key| self.0.get(key).map(|registration| (**registration).clone());
         let entries = self.0.delta().entries().filter_map(|(_, entry)| {
@@ -45,7 +44,7 @@ impl Server {
         source::delta(&self.page(&entries.collect::<Vec<_>>())).expect("a delta")
     }
 
-    /// Does all tasks, until there are none.
+    /// Executes tasks until none remain.
     pub fn take(&mut self, merged: &mut Merged, now: Instant) -> Vec<Outcome> {
         let mut outcomes = Vec::new();
         loop {
@@ -75,7 +74,7 @@ impl Server {
         let command = match item.action.expect("an action") {
             BatchAction::Register => {
                 let document = item.instance.expect("an instance");
-                let accepted = document.into_registration(&item.app).expect("a good one");
+                let accepted = document.into_registration(&item.app).expect("valid registration");
                 Command::Register {
                     key: accepted.key,
                     instance: accepted.instance.into(),
@@ -111,7 +110,7 @@ impl Server {
             self.0.registrations().map(|(_, registration)| registration.status).collect();
         let mut page = applications_header(WireFormat::Json, "1", &counts.hashcode());
         if !registrations.is_empty() {
-            // This name does not matter, because each instance names its own application.
+            // The name is irrelevant, because each instance carries its own application name.
             let name = AppName::parse("ANY").expect("a name");
             application_fragment(WireFormat::Json, &name, registrations.iter(), &mut page);
         }
@@ -124,9 +123,9 @@ pub fn key(app: &str, id: &str) -> Key {
     Key::new(AppName::parse(app).expect("a name"), InstanceId::parse(id).expect("an id"))
 }
 
-/// The registration of an instance by its client.
+/// A registration command from the instance's own client.
 pub fn registered(id: &str, status: Status, last_dirty_ms: i64) -> Command {
-    let accepted = document(id, status, last_dirty_ms).into_registration("APP").expect("a good one");
+    let accepted = document(id, status, last_dirty_ms).into_registration("APP").expect("valid registration");
     Command::Register {
         key: accepted.key,
         instance: accepted.instance.into(),
@@ -135,7 +134,7 @@ pub fn registered(id: &str, status: Status, last_dirty_ms: i64) -> Command {
     }
 }
 
-/// An instance of APP as a source lists it.
+/// An instance of APP as listed by a source.
 pub fn listed(
     id: &str,
     status: Status,
@@ -143,7 +142,7 @@ pub fn listed(
     renewed_ms: i64,
 ) -> (Key, std::sync::Arc<Listed>) {
     let document = document(id, status, last_dirty_ms);
-    Listed::check(ListedInstance { document, action: None, renewed_ms }).expect("a good one")
+    Listed::check(ListedInstance { document, action: None, renewed_ms }).expect("valid instance")
 }
 
 fn document(id: &str, status: Status, last_dirty_ms: i64) -> Document {

@@ -1,4 +1,4 @@
-//! Several sources, which list the same or other instances, stop listing them, or do not answer.
+//! Tests with multiple sources that overlap, drop instances or stop responding.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -26,13 +26,13 @@ fn up(id: &str) -> Instance {
     listed(id, Status::Up, 1, 0)
 }
 
-/// Answers all tasks with the same status.
+/// Completes all due tasks with the same status.
 fn answer(merged: &mut Merged, status: u16, now: Instant) -> Vec<Outcome> {
     let tasks = merged.tasks(now, 100);
     tasks.iter().map(|task| merged.answered(task, &vec![status; task.steps.len()], now)).collect()
 }
 
-/// Two sources that list these instances, all of which are registered.
+/// A reconciler for two sources whose instances have all been registered.
 fn registered(one: &[Instance], other: &[Instance], now: Instant) -> Merged {
     let mut merged = Merged::new(2);
     merged.take_all(0, of(one), false, now);
@@ -122,12 +122,12 @@ fn what_a_silent_source_alone_listed_is_renewed_for_five_minutes() {
     merged.take_silence(0, now);
     assert_eq!((merged.give_up(now + DOUBT - SECOND), merged.renewed_count()), (0, 2));
     assert_eq!(merged.tasks(now + DOUBT - SECOND, 100).len(), 2, "renewals");
-    // Silent again and again, it is still the first silence that counts.
+    // Repeated failures do not extend the grace period.
     merged.take_silence(0, now + DOUBT - SECOND);
     assert_eq!((merged.give_up(now + DOUBT), merged.renewed_count()), (1, 1));
-    assert_eq!(cancelled(&merged, now + DOUBT), [], "it is left to its lease");
+    assert_eq!(cancelled(&merged, now + DOUBT), [], "the lease is left to expire");
     merged.take_all(0, of(&[up("one")]), false, now + DOUBT);
-    assert_eq!(answer(&mut merged, 200, now + DOUBT).len(), 2, "it comes back, and the other is renewed");
+    assert_eq!(answer(&mut merged, 200, now + DOUBT).len(), 2, "one re-registration and one renewal");
 }
 
 #[test]
@@ -155,7 +155,7 @@ fn what_is_not_listed_any_more_is_gone_if_the_source_has_no_delta_that_would_tel
     };
     assert_eq!(lacking(5, false), (5, 0));
     assert_eq!(lacking(5, true), (0, 5));
-    assert_eq!(lacking(6, false), (0, 6), "so many at once is a restart");
+    assert_eq!(lacking(6, false), (0, 6), "a mass removal is treated as a restart");
 }
 
 #[test]
@@ -175,7 +175,7 @@ fn what_others_keep_here_is_left_alone_until_it_changes_there() {
     assert_eq!(
         (merged.tasks(much_later, 100), merged.instance_count()),
         (vec![], 0),
-        "it is not ours to cancel"
+        "an instance owned elsewhere is not deregistered"
     );
 }
 
@@ -229,10 +229,10 @@ fn counts_that_differ_tell_that_not_all_is_known() {
         ..of(listed)
     };
     let mut merged = Merged::new(1);
-    // It has one more than can be read.
+    // The source counts one instance that cannot be read.
     merged.take_all(0, counting(&[up("a")], "DOWN_1_UP_1_"), false, now);
     assert!(merged.take_delta(0, counting(&[up("b")], "DOWN_1_UP_2_")));
-    assert!(merged.take_delta(0, of(&[])), "it does not count");
+    assert!(merged.take_delta(0, of(&[])), "a delta without counts is accepted");
     assert!(!merged.take_delta(0, counting(&[], "DOWN_1_UP_3_")));
     assert!(!merged.take_delta(0, counting(&[], "UP_3_")));
     merged.take_all(0, counting(&[up("a"), up("b"), up("c")], "UP_3_"), false, now);
