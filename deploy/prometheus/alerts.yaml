@@ -128,7 +128,7 @@ groups:
           summary: "A part of {{ $labels.instance }} panicked: {{ $labels.part }}"
           description: >-
             The node goes on, and has started this part again. Please report it with the lines of the node's log before
-            "a part of this node panicked".
+            "background task panicked".
 
       - alert: RsRegistryDiskFailed
         expr: rs_registry_disk_failed == 1
