@@ -1,6 +1,6 @@
-//! Generates code from the `.proto` files, and links the settings of the allocator.
+//! Generates code from the `.proto` files and links in the allocator configuration.
 
-/// The allocator gets these settings when a process starts.
+/// Allocator options, read at process startup.
 const ALLOCATOR_SETTINGS: &str = "src/allocator_settings.c";
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -9,7 +9,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     Ok(())
 }
 
-/// Generates the messages and the gRPC services from the `.proto` files, without a system protoc.
+/// Generates protobuf messages and gRPC services without requiring a system `protoc`.
 fn generate_messages() -> Result<(), Box<dyn std::error::Error>> {
     println!("cargo::rerun-if-changed=proto");
     let peer = protox::compile(["peer.proto"], ["proto"])?;
@@ -23,8 +23,8 @@ fn generate_messages() -> Result<(), Box<dyn std::error::Error>> {
     Ok(())
 }
 
-/// Links the settings as an object file, not a library. The allocator has a weak symbol of the same name, and
-/// a linker ignores a library for a symbol that it already has.
+/// Links an object file rather than a static library: the allocator defines a weak symbol of the same name,
+/// and the linker does not search libraries for a symbol that is already defined.
 fn link_allocator_settings() {
     println!("cargo::rerun-if-changed={ALLOCATOR_SETTINGS}");
     for object in cc::Build::new().file(ALLOCATOR_SETTINGS).compile_intermediates() {

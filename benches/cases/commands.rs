@@ -1,4 +1,4 @@
-//! Turns requests into commands, and commands into batches.
+//! Converts requests to commands and commands to batches.
 
 use std::hint::black_box;
 
@@ -12,12 +12,12 @@ use rs_registry::registry::{AppName, InstanceId, Key, Origin};
 
 use super::service::{DIRTY_MS, Service};
 
-/// Decodes and checks the body of a registration, as its handler does.
+/// Decodes and validates a registration body, as the handler does.
 pub fn register(format: RequestFormat, body: &[u8], app: &str) -> Accepted {
     decode_document(format, body).unwrap().into_registration(app).unwrap()
 }
 
-/// Turns the path and query of a renewal into an encoded command, as its handler does.
+/// Converts a renewal's path and query to an encoded command, as the handler does.
 pub fn command_of_renewal((path, query): &(String, String)) -> EncodedCommands {
     let target = Target::new(&Method::PUT, path);
     assert_eq!(target.leads_to, LeadsTo::Eureka(EurekaAction::Renew), "{path}");

@@ -1,4 +1,4 @@
-//! The operations that `hot` measures by time and `instructions` by the number of instructions.
+//! Benchmark cases shared by `hot` (wall time) and `instructions` (instruction counts).
 
 mod commands;
 mod node;
@@ -10,8 +10,7 @@ pub use node::{Entry, Node};
 pub use service::Service;
 pub use shown::{Shown, app_fragment, xml_body};
 
-/// The number of commands in a log entry under load.
+/// Commands per log entry under load.
 pub const BATCH: usize = 64;
 
-/// The number of instances of an application.
 const PER_APP: usize = 100;

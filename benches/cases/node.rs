@@ -1,4 +1,4 @@
-//! A leader's state machine with its view, deadlines and stored state. It applies log entries as with Raft.
+//! A leader's state machine, including view, lease deadlines and state store, driven without Raft.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -24,7 +24,7 @@ use super::{BATCH, PER_APP};
 
 pub type Entry = EntryOf<TypeConfig>;
 
-/// The most instances in addition to the initial ones.
+/// Maximum number of instances registered on top of the initial ones.
 const NEWCOMERS: usize = 2048;
 
 pub struct Node {
@@ -33,14 +33,14 @@ pub struct Node {
     newcomers: usize,
     index: u64,
     now_ms: i64,
-    /// The number of the next instance to write.
+    /// Index of the next instance to write.
     turn: usize,
     status: Status,
     _dir: TempDir,
 }
 
 impl Node {
-    /// A node with this many instances, all registered a while ago.
+    /// Creates a node with `instances` registrations, all old enough to have left the delta.
     pub fn with(instances: usize) -> Self {
         let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
         let store = StateStore::open(&dir.path().join("state"), StorageFormats::THIS).unwrap();
@@ -69,13 +69,13 @@ impl Node {
         node
     }
 
-    /// A log entry that renews the next instances.
+    /// Builds a log entry that renews the next `count` instances.
     pub fn renewals(&mut self, count: usize) -> Entry {
         let turn = self.take_turn(count);
         self.entry(turn, renewal)
     }
 
-    /// A log entry that changes the status of the next instances.
+    /// Builds a log entry that changes the status of the next `count` instances.
     pub fn status_changes(&mut self, count: usize) -> Entry {
         let turn = self.take_turn(count);
         let status = self.status;
@@ -88,7 +88,7 @@ impl Node {
         })
     }
 
-    /// A log entry that registers new instances.
+    /// Builds a log entry that registers `count` new instances.
     pub fn registrations(&mut self, count: usize) -> Entry {
         if self.newcomers + count > NEWCOMERS {
             let newcomers = self.instances..self.instances + self.newcomers;
@@ -104,7 +104,7 @@ impl Node {
 
     pub fn apply(&mut self, entry: Entry) {
         let entries = stream::iter([Ok((entry, None))]);
-        self.machine.apply(entries).now_or_never().expect("nothing to wait for").unwrap();
+        self.machine.apply(entries).now_or_never().expect("apply should complete without yielding").unwrap();
     }
 
     fn entry(&mut self, numbers: Range<usize>, command: impl Fn(Service) -> Command) -> Entry {
@@ -119,7 +119,7 @@ impl Node {
         if self.turn + count > self.instances {
             self.turn = 0;
             self.status = if self.status == Status::Up { Status::OutOfService } else { Status::Up };
-            // The state is stored many times between two renewals of a client.
+            // In production, the state is persisted many times between two renewals of the same instance.
             self.machine.store().unwrap();
         }
         self.turn += count;

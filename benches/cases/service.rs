@@ -1,4 +1,4 @@
-//! Instances like those of Spring Cloud's clients: names, requests, and bodies of 1 KB.
+//! Synthetic instances modeled on Spring Cloud clients: names, requests and 1 KB registration bodies.
 
 use std::sync::LazyLock;
 
@@ -9,13 +9,13 @@ use rs_registry::registry::{AppName, InstanceId, Key};
 /// The `lastDirtyTimestamp` of every document.
 pub const DIRTY_MS: i64 = 1_700_000_000_000;
 
-/// More instances than any application here has.
+/// Upper bound on the instances per application in any benchmark.
 const MOST_PER_APP: usize = 100_000;
 
 static DOCUMENTS: LazyLock<Documents> =
     LazyLock::new(|| Documents::new(DocumentKind::Spring, "SERVICE", MOST_PER_APP, 90));
 
-/// The instance with this number. Consecutive numbers belong to different applications.
+/// A synthetic instance. Consecutive numbers belong to different applications.
 #[derive(Clone, Copy)]
 pub struct Service {
     pub number: usize,
@@ -23,7 +23,7 @@ pub struct Service {
 }
 
 impl Service {
-    /// Its position if the instances are sorted by application.
+    /// The instance's index when instances are sorted by application.
     fn place(self) -> usize {
         self.number % self.apps * MOST_PER_APP + self.number / self.apps
     }

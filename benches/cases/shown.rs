@@ -1,4 +1,4 @@
-//! A registry and its view for readers, without log and disk.
+//! An in-memory registry and its read view, with no log or disk.
 
 use rs_registry::command::Command;
 use rs_registry::eureka::{WireFormat, application_fragment, instance_document};
@@ -34,13 +34,13 @@ impl Shown {
         &self.view
     }
 
-    /// The first application and its instances.
+    /// Returns the first application and its instances.
     pub fn application(&self) -> (AppName, Vec<Registration>) {
         let (app, instances) = self.registry.applications().next().unwrap();
         (app.clone(), instances.map(|(_, registration)| (**registration).clone()).collect())
     }
 
-    /// Changes the status of an instance.
+    /// Toggles the status of the next instance and updates the view.
     pub fn change(&mut self) {
         let is_odd_round = (self.changes / self.instances).is_multiple_of(2);
         let command = Command::SetStatus {
@@ -57,14 +57,14 @@ impl Shown {
     }
 }
 
-/// Encodes an application as part of an answer.
+/// Encodes an application as a response fragment.
 pub fn app_fragment(format: WireFormat, (app, instances): &(AppName, Vec<Registration>)) -> Vec<u8> {
     let mut out = Vec::new();
     application_fragment(format, app, instances.iter(), &mut out);
     out
 }
 
-/// The body of a registration in XML, encoded like an answer.
+/// Builds an XML registration body with the response encoder.
 pub fn xml_body(service: Service) -> Vec<u8> {
     let mut registry = Registry::default();
     registration(service).apply(&mut registry, &mut Vec::new());

@@ -1,4 +1,4 @@
-//! A process of another server than rs-registry.
+//! Runs a third-party server as a child process.
 
 use std::fs::{self, File};
 use std::path::PathBuf;
@@ -10,24 +10,22 @@ use anyhow::{Context, bail};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// The process, which is killed when this is dropped.
+/// A child process that is killed on drop.
 pub struct Child {
     child: process::Child,
     log_file: PathBuf,
 }
 
 impl Child {
-    /// # Errors
-    /// If the program cannot be started.
     pub fn start(command: &mut Command, log_file: PathBuf) -> anyhow::Result<Self> {
         let log = File::create(&log_file).with_context(|| log_file.display().to_string())?;
-        let errors = log.try_clone().context("a second handle of the log")?;
+        let errors = log.try_clone().context("failed to duplicate the log file handle")?;
         let child = command
             .stdin(Stdio::null())
             .stdout(log)
             .stderr(errors)
             .spawn()
-            .with_context(|| format!("{} does not start", command.get_program().display()))?;
+            .with_context(|| format!("failed to start {}", command.get_program().display()))?;
         Ok(Self { child, log_file })
     }
 
@@ -38,15 +36,15 @@ impl Child {
     /// Waits until `probe` returns true.
     ///
     /// # Errors
-    /// If the time limit passes or the process ends. The error has the last line of its log.
+    /// Fails on timeout or if the process exits. The error includes the last line of its log.
     pub fn wait_until(&mut self, limit: Duration, mut probe: impl FnMut() -> bool) -> anyhow::Result<()> {
         let since = Instant::now();
         while !probe() {
-            if let Some(status) = self.child.try_wait().context("the process cannot be waited for")? {
-                bail!("it ended with {status}: {}", self.last_line());
+            if let Some(status) = self.child.try_wait().context("failed to poll the process status")? {
+                bail!("process exited with {status}: {}", self.last_line());
             }
             if since.elapsed() > limit {
-                bail!("it does not serve within {} s: {}", limit.as_secs(), self.last_line());
+                bail!("process not ready after {} s: {}", limit.as_secs(), self.last_line());
             }
             thread::sleep(POLL_INTERVAL);
         }
@@ -55,13 +53,13 @@ impl Child {
 
     fn last_line(&self) -> String {
         let log = fs::read_to_string(&self.log_file).unwrap_or_default();
-        log.lines().rfind(|line| !line.trim().is_empty()).unwrap_or("it logged nothing").to_owned()
+        log.lines().rfind(|line| !line.trim().is_empty()).unwrap_or("log is empty").to_owned()
     }
 }
 
 impl Drop for Child {
     fn drop(&mut self) {
-        // An error means that the process has already ended.
+        // Fails only if the process has already exited.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }

@@ -1,4 +1,4 @@
-//! Measures the processor time of processes under a load whose end is known here, but not its beginning.
+//! Samples process CPU time, so that usage can be computed for a load of which only the end time is known.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -32,16 +32,16 @@ impl CpuWatch {
         Self { stop, sampler }
     }
 
-    /// The processor time of all processes in the last `length`, in percent of one core.
+    /// Returns the combined CPU usage over the last `window`, as a percentage of one core.
     ///
     /// # Errors
-    /// If a process is gone, or the measurement was shorter than `length`.
+    /// Fails if a process has exited or the samples span less than `window`.
     pub fn percent_of_last(self, length: Duration) -> anyhow::Result<f64> {
         self.stop.store(true, Ordering::Relaxed);
-        let samples = self.sampler.join().map_err(|_| anyhow!("the watch of processor time panicked"))??;
-        let (end, used) = *samples.last().context("no sample of processor time")?;
+        let samples = self.sampler.join().map_err(|_| anyhow!("CPU sampler thread panicked"))??;
+        let (end, used) = *samples.last().context("no CPU samples were collected")?;
         let begin = samples.iter().rfind(|(at, _)| end.duration_since(*at) >= length);
-        let (begin, used_before) = *begin.context("the watch of processor time was too short")?;
+        let (begin, used_before) = *begin.context("CPU samples do not cover the measurement window")?;
         Ok((used - used_before).as_secs_f64() / end.duration_since(begin).as_secs_f64() * 100.0)
     }
 }

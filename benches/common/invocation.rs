@@ -1,31 +1,25 @@
-//! Reads the command line and the environment of a benchmark.
+//! Reads a benchmark's command line and environment.
 
 use std::env;
 use std::str::FromStr;
 
 use anyhow::{anyhow, ensure};
 
-/// Whether this is `cargo bench`. `cargo test --all-targets` runs benchmarks too, but must not wait for minutes of
-/// load.
+/// Whether this is `cargo bench`. `cargo test --all-targets` also runs benchmarks, and must not generate
+/// minutes of load.
 pub fn is_bench() -> bool {
     env::args().any(|argument| argument == "--bench")
 }
 
-/// A positive number in an environment variable.
-///
-/// # Errors
-/// If the value is something else.
+/// Reads a positive integer from an environment variable.
 pub fn number(name: &str, default: u32) -> anyhow::Result<u32> {
     let Ok(text) = env::var(name) else { return Ok(default) };
-    let number = text.parse().map_err(|_| anyhow!("{name}={text} is no number"))?;
-    ensure!(number > 0, "{name} must not be 0");
+    let number = text.parse().map_err(|_| anyhow!("invalid {name}={text}: expected a positive integer"))?;
+    ensure!(number > 0, "{name} must be greater than 0");
     Ok(number)
 }
 
-/// The values in an environment variable, separated by commas; `None` if it is not set.
-///
-/// # Errors
-/// If a value cannot be parsed.
+/// Reads a comma-separated list from an environment variable, or `None` if it is unset.
 pub fn list<T: FromStr<Err: std::fmt::Display>>(name: &str) -> anyhow::Result<Option<Vec<T>>> {
     let Ok(text) = env::var(name) else { return Ok(None) };
     let values =

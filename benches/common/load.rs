@@ -1,4 +1,4 @@
-//! Creates load by `rs-registry bench`, which runs as a process on the same machine.
+//! Generates load by running `rs-registry bench` on the same machine.
 
 use std::net::SocketAddr;
 use std::process::{Command, Stdio};
@@ -11,7 +11,7 @@ pub struct Load {
     command: Command,
 }
 
-/// The figures in one row of its report.
+/// One row of the `rs-registry bench` report.
 #[derive(Debug, Clone, Deserialize)]
 pub struct Figures {
     pub name: String,
@@ -43,35 +43,26 @@ impl Load {
         self
     }
 
-    /// Runs the load; returns the first row.
-    ///
-    /// # Errors
-    /// If a request failed or the load could not be created.
+    /// Runs the load and returns the first report row. Fails if any request fails.
     pub fn run(self) -> anyhow::Result<Figures> {
-        self.rows()?.into_iter().next().context("bench reports nothing")
+        self.rows()?.into_iter().next().context("bench report is empty")
     }
 
-    /// Runs the load; returns all rows.
-    ///
-    /// # Errors
-    /// If a request failed or the load could not be created.
+    /// Runs the load and returns all report rows. Fails if any request fails.
     pub fn rows(mut self) -> anyhow::Result<Vec<Figures>> {
-        let output = self.command.output().context("bench does not start")?;
+        let output = self.command.output().context("failed to start bench")?;
         if !output.status.success() {
             let errors = String::from_utf8_lossy(&output.stderr);
-            bail!("bench {}: {}", self.workload, errors.trim().lines().last().unwrap_or("no reason given"));
+            bail!("bench {}: {}", self.workload, errors.trim().lines().last().unwrap_or("no error output"));
         }
-        let report: Report = serde_json::from_slice(&output.stdout).context("the report of bench")?;
+        let report: Report = serde_json::from_slice(&output.stdout).context("invalid bench report")?;
         Ok(report.results)
     }
 }
 
-/// Registers this many instances and keeps them.
-///
-/// # Errors
-/// If a server does not accept them.
+/// Registers `instances` instances and leaves them registered.
 pub fn fill(addrs: &[SocketAddr], instances: u32) -> anyhow::Result<()> {
-    // Every workload sends some requests after registering, so this one has the fewest.
+    // Every workload sends requests after registering; these options minimize them.
     let load = Load::new("renew", addrs).option("--rate", 1).option("--instances", instances).flag("--keep");
     load.option("--duration-secs", 1).option("--warm-up-secs", 0).run().map(drop)
 }

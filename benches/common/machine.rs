@@ -1,4 +1,4 @@
-//! Describes the machine and the measured program.
+//! Describes the benchmark host and the binary under test.
 
 use std::fmt;
 use std::fs::{self, File};
@@ -17,7 +17,7 @@ use super::numbers::{grouped, quantile};
 #[derive(Debug, Serialize)]
 pub struct Machine {
     pub date: String,
-    /// The program that nodes run, relative to cargo's target directory if possible.
+    /// Path of the node binary, relative to Cargo's target directory if possible.
     pub program: String,
     pub cpu: String,
     pub cores: usize,
@@ -25,7 +25,7 @@ pub struct Machine {
     pub filesystem: String,
     pub fdatasync_p50_ms: f64,
     pub fdatasync_p99_ms: f64,
-    /// The load averages of 1, 5 and 15 minutes before the measurement.
+    /// The 1-, 5- and 15-minute load averages before the run.
     pub load_average: String,
 }
 
@@ -33,13 +33,10 @@ const SYNCS: usize = 200;
 const SYNCED_BYTES: usize = 4096;
 
 impl Machine {
-    /// Examines the machine, and the disk of this directory.
-    ///
-    /// # Errors
-    /// If the disk cannot be tested.
+    /// Inspects the host and measures the sync latency of the disk that holds `data`.
     pub fn look(data: &Path) -> anyhow::Result<Self> {
         let load_average = read("/proc/loadavg").split(' ').take(3).collect::<Vec<_>>().join(" ");
-        let syncs = syncs(data).context("fdatasync cannot be measured")?;
+        let syncs = syncs(data).context("failed to measure fdatasync latency")?;
         let at = |share| quantile(&syncs, share).unwrap_or_default();
         Ok(Self {
             date: output_of(Command::new("date").args(["-u", "+%Y-%m-%d %H:%M UTC"])),
@@ -93,7 +90,7 @@ fn filesystem(data: &Path) -> String {
     table.lines().last().unwrap_or("an unknown filesystem").to_owned()
 }
 
-/// Measures synced appends, like those of a log, in milliseconds.
+/// Measures the latency of log-style synced appends, in milliseconds.
 fn syncs(data: &Path) -> anyhow::Result<Vec<f64>> {
     let path = data.join("fdatasync");
     let mut file = File::create(&path)?;

@@ -1,5 +1,5 @@
-//! Code that `compare` and `growth` share: clusters, load, and figures of processes and the machine.
-#![allow(dead_code, unused_imports, reason = "each bench includes all of it and uses its part")]
+//! Helpers shared by `compare` and `growth`: clusters, load generation, and process and host metrics.
+#![allow(dead_code, unused_imports, reason = "each benchmark uses only part of this module")]
 
 #[path = "../../tests/harness/mod.rs"]
 pub mod harness;

@@ -1,6 +1,6 @@
 //! Computes medians and quantiles, and formats numbers.
 
-/// The median: for an even number of values, the mean of the two in the middle.
+/// Returns the median, averaging the two middle values if the count is even.
 pub fn median(values: &[f64]) -> Option<f64> {
     let mut sorted = values.to_vec();
     sorted.sort_by(f64::total_cmp);
@@ -12,7 +12,7 @@ pub fn median(values: &[f64]) -> Option<f64> {
     }
 }
 
-/// The value below which this share of the values is.
+/// Returns the value below which `fraction` of the values fall.
 pub fn quantile(values: &[f64], share: f64) -> Option<f64> {
     let mut sorted = values.to_vec();
     sorted.sort_by(f64::total_cmp);
@@ -20,7 +20,7 @@ pub fn quantile(values: &[f64], share: f64) -> Option<f64> {
     sorted.get(place.min(sorted.len().saturating_sub(1))).copied()
 }
 
-/// Rounds to three significant digits and adds commas between thousands.
+/// Rounds to three significant digits and adds thousands separators.
 pub fn grouped(value: f64) -> String {
     match value.abs() {
         0.0 => "0".to_owned(),

@@ -1,4 +1,4 @@
-//! The directory for results and for the servers' data.
+//! The output directory for results and server data.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -14,10 +14,8 @@ pub struct Output {
 }
 
 impl Output {
-    /// # Errors
-    /// If it cannot be created.
     pub fn new(name: &'static str) -> anyhow::Result<Self> {
-        let target = Path::new(env!("CARGO_TARGET_TMPDIR")).parent().context("cargo's target directory")?;
+        let target = Path::new(env!("CARGO_TARGET_TMPDIR")).parent().context("no Cargo target directory")?;
         let path = target.join(name);
         fs::create_dir_all(&path).with_context(|| path.display().to_string())?;
         Ok(Self { name, path })
@@ -27,13 +25,11 @@ impl Output {
         &self.path
     }
 
-    /// An empty directory for data. It is not a temporary one, as that may be in memory, where a sync costs nothing.
+    /// Creates an empty data directory. Avoids the temp directory, which may be a tmpfs where syncs are free.
     pub fn data(&self, of: &str) -> Directory {
         Directory::kept_on_failure(self.name, &format!("data-{of}"))
     }
 
-    /// # Errors
-    /// If the file cannot be written.
     pub fn write(&self, file: &str, content: impl AsRef<[u8]>) -> anyhow::Result<()> {
         let path = self.path.join(file);
         fs::write(&path, content).with_context(|| path.display().to_string())

@@ -1,32 +1,26 @@
-//! Processor time and memory of a process.
+//! Reads process CPU time and memory usage from `/proc`.
 
 use std::fs;
 use std::time::Duration;
 
 use anyhow::Context;
 
-/// The user and system time of all threads of a process.
-///
-/// # Errors
-/// If the process is gone.
+/// Returns user plus system CPU time across all threads of a process.
 pub fn cpu(pid: u32) -> anyhow::Result<Duration> {
     let path = format!("/proc/{pid}/stat");
     let stat = fs::read_to_string(&path).with_context(|| path.clone())?;
-    // The program's name comes first, in parentheses, and may contain spaces.
+    // Skip the parenthesized command name, which may contain spaces.
     let fields = stat.rsplit(')').next().unwrap_or_default();
     let ticks: u64 = fields
         .split_whitespace()
         .skip(11)
         .take(2)
-        .map(|field| field.parse::<u64>().with_context(|| format!("{path}: {field:?} is no number")))
+        .map(|field| field.parse::<u64>().with_context(|| format!("{path}: {field:?} is not a number")))
         .sum::<anyhow::Result<u64>>()?;
     Ok(Duration::from_secs_f64(ticks as f64 / rustix::param::clock_ticks_per_second() as f64))
 }
 
-/// The resident memory of the largest of these processes.
-///
-/// # Errors
-/// If one is gone.
+/// Returns the largest resident set size among the processes.
 pub fn most_rss_mib(pids: &[u32]) -> anyhow::Result<f64> {
     let sizes: Vec<f64> = pids.iter().map(|pid| rss_mib(*pid)).collect::<anyhow::Result<_>>()?;
     Ok(sizes.into_iter().fold(0.0, f64::max))

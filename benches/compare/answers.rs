@@ -1,4 +1,4 @@
-//! Saves a node's answers in files, so that the bare axum server can send the same ones.
+//! Captures a node's responses to files so that the bare axum server can replay them.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -14,7 +14,7 @@ use super::common::Output;
 use super::common::harness::Request;
 use super::measure::Read;
 
-/// The saved answers. Each has a file for its head and one for its body.
+/// Captured responses, each stored as a header file and a body file.
 pub struct Answers {
     dir: PathBuf,
 }
@@ -24,14 +24,11 @@ pub struct Answer {
     pub body: Bytes,
 }
 
-/// Headers that every HTTP server adds itself.
+/// Headers that the replaying HTTP server generates itself.
 const OF_THE_SERVER: [&str; 3] = ["date", "content-length", "connection"];
 
 impl Answers {
-    /// An empty set of answers. Those of earlier runs are deleted.
-    ///
-    /// # Errors
-    /// If they cannot be deleted.
+    /// Creates an empty store, deleting responses from earlier runs.
     pub fn new(output: &Output) -> anyhow::Result<Self> {
         let dir = output.path().join("answers");
         if dir.exists() {
@@ -48,10 +45,8 @@ impl Answers {
         &self.dir
     }
 
-    /// Sends the same request as `rs-registry bench`, for the last of this many instances, and saves the answer.
-    ///
-    /// # Errors
-    /// If the request fails or the files cannot be written.
+    /// Sends the request that `rs-registry bench` would send for the last of `instances` and saves the
+    /// response.
     pub fn capture(&self, read: Read, addr: SocketAddr, instances: u32) -> anyhow::Result<()> {
         let last = instances as usize - 1;
         let documents = documents();
@@ -66,26 +61,23 @@ impl Answers {
         let plain = read == Read::AppsPlain;
         let request = if plain { request } else { request.header("Accept-Encoding", "gzip") };
         let response = request.send(addr).with_context(|| format!("{path} at {addr}"))?;
-        ensure!(response.status == 200, "{path} at {addr} answers {}", response.status);
+        ensure!(response.status == 200, "{path} at {addr} returned {}", response.status);
         fs::create_dir_all(&self.dir).with_context(|| self.dir.display().to_string())?;
-        fs::write(self.body(read), &response.body).context("the body of an answer")?;
-        fs::write(self.head(read), serde_json::to_vec(response.headers())?).context("the head of an answer")
+        fs::write(self.body(read), &response.body).context("failed to save the response body")?;
+        fs::write(self.head(read), serde_json::to_vec(response.headers())?).context("failed to save headers")
     }
 
     fn has(&self, read: Read) -> bool {
         self.head(read).exists()
     }
 
-    /// Loads an answer; `None` if it was not captured.
-    ///
-    /// # Errors
-    /// If a file is damaged.
+    /// Loads a response, or returns `None` if it was not captured.
     pub fn load(&self, read: Read) -> anyhow::Result<Option<Answer>> {
         if !self.has(read) {
             return Ok(None);
         }
-        let head = fs::read(self.head(read)).context("the head of an answer")?;
-        let body = fs::read(self.body(read)).context("the body of an answer")?;
+        let head = fs::read(self.head(read)).context("failed to read the captured headers")?;
+        let body = fs::read(self.body(read)).context("failed to read the captured body")?;
         let mut headers = HeaderMap::new();
         for (name, value) in serde_json::from_slice::<Vec<(String, String)>>(&head)? {
             if !OF_THE_SERVER.contains(&name.to_ascii_lowercase().as_str()) {

@@ -1,4 +1,4 @@
-//! Measures a bare axum server, which shows the cost of HTTP alone on this machine.
+//! Benchmarks a bare axum server as a baseline for the cost of HTTP alone on this machine.
 
 use std::collections::BTreeMap;
 use std::net::{SocketAddr, TcpStream};
@@ -22,20 +22,19 @@ pub struct BareAxum<'a> {
     output: &'a Output,
     answers: Answers,
     threads: Best<usize>,
-    /// The results of the current round so far.
+    /// Read rates measured so far in the current round.
     read_rates: BTreeMap<Read, anyhow::Result<f64>>,
 }
 
 impl<'a> BareAxum<'a> {
-    /// # Errors
-    /// If the answers of an earlier run cannot be deleted.
+    /// Deletes the responses captured by earlier runs.
     pub fn new(output: &'a Output) -> anyhow::Result<Self> {
         let answers = Answers::new(output)?;
         Ok(Self { output, answers, threads: Best::new(vec![1, 2]), read_rates: BTreeMap::new() })
     }
 
-    /// Measures the same answers as this node's, right after the node itself: a minute later the machine may be half
-    /// as fast.
+    /// Captures this node's response and benchmarks its replay. Call immediately after measuring the node:
+    /// a minute later, the machine may be half as fast.
     pub fn read_behind(&mut self, settings: &Settings, read: Read, addr: SocketAddr, instances: u32) {
         let captured = self.answers.capture(read, addr, instances);
         let rate = captured.and_then(|()| self.read(settings, read));
@@ -58,7 +57,7 @@ impl<'a> BareAxum<'a> {
         if round.wants(Group::Fetch) {
             for read in Read::ALL {
                 let rate = self.read_rates.remove(&read);
-                let rate = rate.unwrap_or_else(|| Err(anyhow!("no node has answered it before")));
+                let rate = rate.unwrap_or_else(|| Err(anyhow!("no response was captured from a node")));
                 round.attempt([Measure::Read(read)], |_| Ok([rate?]));
             }
         }

@@ -1,8 +1,8 @@
-//! Chooses the best way to run another server, so that the comparison is fair.
+//! Picks the best-performing configuration for a competing server, to keep the comparison fair.
 
 use std::fmt::Display;
 
-/// The possible ways, and those chosen so far.
+/// The candidate configurations and the one chosen for each workload.
 pub struct Best<W> {
     ways: Vec<W>,
     chosen: Vec<(String, W)>,
@@ -13,11 +13,8 @@ impl<W: Copy + Display> Best<W> {
         Self { ways, chosen: Vec::new() }
     }
 
-    /// Measures with the best way, which has the highest first figure. The first call tries all ways; later ones use
-    /// the best.
-    ///
-    /// # Errors
-    /// If no way can be measured.
+    /// Measures with the candidate whose first metric is highest. The first call for a workload tries every
+    /// candidate; later calls reuse the winner.
     pub fn measure<const N: usize>(
         &mut self,
         what: &str,
@@ -31,12 +28,12 @@ impl<W: Copy + Display> Best<W> {
             tried.push((measure(*way)?, *way));
         }
         let best = tried.into_iter().max_by(|(one, _), (other, _)| one[0].total_cmp(&other[0]));
-        let (values, way) = best.ok_or_else(|| anyhow::anyhow!("there is no way to choose from"))?;
+        let (values, way) = best.ok_or_else(|| anyhow::anyhow!("no candidate configurations"))?;
         self.chosen.push((what.to_owned(), way));
         Ok(values)
     }
 
-    /// Describes the choices.
+    /// Describes the chosen configurations for the report.
     pub fn remark(&self, of: &str) -> Option<String> {
         let choices: Vec<String> =
             self.chosen.iter().map(|(what, way)| format!("{way} for {what}")).collect();

@@ -1,7 +1,7 @@
-//! Measures three members of etcd with default settings. The program is built from etcd's Go module, and the load
-//! from `etcd/`.
+//! Benchmarks a three-member etcd cluster with default settings. The server is built from etcd's Go module
+//! and the load generator from `etcd/`.
 //!
-//! A registration creates a lease and a value of the size of an instance; a renewal keeps a lease alive.
+//! A registration grants a lease and puts an instance-sized value; a renewal is a lease keep-alive.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -33,7 +33,7 @@ struct Program<'a> {
     path: PathBuf,
 }
 
-/// The number of workers that share a connection, as a Go client can have many streams on one.
+/// Number of workers that share a connection. The Go client multiplexes streams over one connection.
 #[derive(Debug, Clone, Copy)]
 struct Sharing(u32);
 
@@ -42,7 +42,7 @@ struct Members {
     pids: Vec<u32>,
     start_ms: f64,
     _processes: Vec<Child>,
-    // Dropped after the processes, which use it.
+    // Must be dropped after the processes that use it.
     _dir: Directory,
 }
 
@@ -59,18 +59,17 @@ struct Report {
 const START_LIMIT: Duration = Duration::from_secs(60);
 
 impl<'a> Etcd<'a> {
-    /// # Errors
-    /// If Go is missing or the build fails.
+    /// Builds etcd and its load generator. Requires Go.
     pub fn build(output: &'a Output) -> anyhow::Result<Self> {
         eprintln!("building etcd");
         let path = output.path().join("etcd");
         let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("benches/compare/etcd");
         let mut go = Command::new("go");
         let built = go.arg("build").arg("-o").arg(&path).arg(".").current_dir(source).output();
-        let built = built.context("not built, since there is no go")?;
+        let built = built.context("build failed: cannot run `go`")?;
         if !built.status.success() {
             let errors = String::from_utf8_lossy(&built.stderr);
-            bail!("not built: {}", errors.trim().lines().last().unwrap_or("go gives no reason"));
+            bail!("build failed: {}", errors.trim().lines().last().unwrap_or("no error output from go"));
         }
         let sharing = Best::new(vec![Sharing(1), Sharing(CONNECTIONS.div_ceil(NODES as u32))]);
         Ok(Self { program: Program { output, path }, sharing })
@@ -151,18 +150,18 @@ impl Program<'_> {
             .arg(format!("--value-bytes={}", documents().json(0).len()))
             .args(times)
             .output()
-            .context("the load does not start")?;
+            .context("failed to start the load generator")?;
         if !output.status.success() {
             bail!("{}", String::from_utf8_lossy(&output.stderr).trim());
         }
-        let report: Report = serde_json::from_slice(&output.stdout).context("the report of the load")?;
+        let report: Report = serde_json::from_slice(&output.stdout).context("invalid load report")?;
         if report.errors > 0 {
             bail!("{} requests failed: {}", report.errors, report.first_error);
         }
         Ok(report)
     }
 
-    /// Starts three new members and waits until one has accepted a write.
+    /// Starts a fresh three-member cluster and waits for its first acknowledged write.
     fn start(&self) -> anyhow::Result<Members> {
         let dir = self.output.data("etcd");
         let addrs: Vec<(SocketAddr, SocketAddr)> = (0..NODES).map(|_| (free_addr(), free_addr())).collect();

@@ -1,21 +1,22 @@
-//! Compares rs-registry with a bare axum server, etcd and Spring Cloud's Eureka server. One run measures all of them in
-//! turn, three times.
+//! Compares rs-registry with a bare axum server, etcd and Spring Cloud's Eureka server. Each round measures
+//! every server in turn.
 //!
-//! `cargo bench --bench compare` builds the other servers, for which it needs Go (etcd), and JDK 17 and Maven
-//! (Eureka). It writes the medians and ratios to standard output, and with a plot to `target/compare`, where the
-//! servers' data is too. If a server cannot be built or a measurement fails, it prints the reason, measures the rest,
-//! and exits with 1.
+//! `cargo bench --bench compare` builds the other servers, which requires Go (etcd) and JDK 17 and Maven
+//! (Eureka). It prints medians and ratios to stdout and saves them, with a plot, to `target/compare`, which
+//! also holds the server data. If a build or measurement fails, it reports the error, measures the rest and
+//! exits with status 1.
 //!
-//! - `COMPARE_SECS`: the measured time of a load in seconds; by default 4.
-//! - `COMPARE_WARM_UP_SECS`: the load before it; by default 2.
-//! - `COMPARE_PACED_WARM_UP_SECS`: the load before measuring clients at Eureka's pace; by default 6, until the
-//!   registered state is stored. Deltas contain all registrations for three minutes; 185 measures the time after
-//!   that.
-//! - `COMPARE_ROUNDS`: the number of rounds; by default 3.
-//! - `COMPARE_ONLY`: some of `renew,register,alone,visible,fetch,memory,start,paced`.
-//! - `COMPARE_SERVERS`: some of `ours,axum,etcd,spring,spring-peers`. The reads of `axum` need `ours`.
-//! - `NODE_BINARY`: the absolute path of the program that our nodes run, such as the result of `deploy/build.sh`; by
-//!   default the one that cargo builds with the benchmark. The load always comes from the latter.
+//! - `COMPARE_SECS`: measurement duration per load, in seconds (default 4).
+//! - `COMPARE_WARM_UP_SECS`: warm-up before each measurement (default 2).
+//! - `COMPARE_PACED_WARM_UP_SECS`: warm-up for the workload that uses Eureka's default client intervals
+//!   (default 6, long enough to persist the registrations). Registrations stay in the delta for three
+//!   minutes; use 185 to measure the steady state.
+//! - `COMPARE_ROUNDS`: number of rounds (default 3).
+//! - `COMPARE_ONLY`: a subset of `renew,register,alone,visible,fetch,memory,start,paced`.
+//! - `COMPARE_SERVERS`: a subset of `ours,axum,etcd,spring,spring-peers`. `axum` reads require `ours`.
+//! - `NODE_BINARY`: absolute path of the rs-registry binary for the nodes, such as the output of
+//!   `deploy/build.sh`. Defaults to the binary that Cargo builds with the benchmark, which is always used as
+//!   the load generator.
 
 #[path = "../common/mod.rs"]
 mod common;
@@ -51,7 +52,7 @@ fn main() -> ExitCode {
         Some(replay) => replay.serve().map(|()| true),
         None if is_bench() => compare(),
         None => {
-            eprintln!("compare measures only when it is called by cargo bench");
+            eprintln!("skipping compare: run it with `cargo bench`");
             Ok(true)
         }
     };
@@ -65,11 +66,11 @@ fn main() -> ExitCode {
     }
 }
 
-/// Measures everything; returns false if something failed.
+/// Runs all measurements. Returns `false` if any failed.
 fn compare() -> anyhow::Result<bool> {
     let settings = Settings::read()?;
     let output = Output::new("compare")?;
-    // Examined first, as the load average must show only other processes.
+    // Inspect the host first so that the load average excludes this benchmark.
     let machine = Machine::look(output.path())?;
     let mut results = Results::default();
     let mut axum = BareAxum::new(&output)?;
@@ -104,8 +105,8 @@ fn report(settings: &Settings, output: &Output, machine: &Machine, results: &Res
     let table = table::markdown(settings, machine, results);
     print!("{table}");
     output.write("compare.md", &table)?;
-    output.write("compare.svg", plot::svg(results).context("the plot")?)?;
+    output.write("compare.svg", plot::svg(results).context("failed to render the plot")?)?;
     output.write("compare.json", results.json(settings, machine).to_string())?;
-    eprintln!("written to {}", output.path().display());
+    eprintln!("results written to {}", output.path().display());
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! The servers and the figures that are compared.
+//! The servers and metrics being compared.
 
 use std::str::FromStr;
 
@@ -15,7 +15,7 @@ pub enum Server {
 }
 
 impl Server {
-    /// The order of the measurements. The axum server comes after ours, as it sends the same answers.
+    /// Measurement order. axum must follow rs-registry because it replays rs-registry's responses.
     pub const ALL: [Self; 5] = [Self::Ours, Self::Axum, Self::Etcd, Self::Spring, Self::SpringPeers];
 
     pub fn title(self) -> &'static str {
@@ -39,12 +39,12 @@ impl FromStr for Server {
             "etcd" => Ok(Self::Etcd),
             "spring" => Ok(Self::Spring),
             "spring-peers" => Ok(Self::SpringPeers),
-            _ => Err("there are ours, axum, etcd, spring and spring-peers"),
+            _ => Err("expected one of ours, axum, etcd, spring, spring-peers"),
         }
     }
 }
 
-/// A group of figures that are measured together.
+/// A group of metrics that are measured together.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Group {
     Renew,
@@ -83,12 +83,12 @@ impl FromStr for Group {
             "memory" => Ok(Self::Memory),
             "start" => Ok(Self::Start),
             "paced" => Ok(Self::Paced),
-            _ => Err("there are renew, register, alone, visible, fetch, memory, start and paced"),
+            _ => Err("expected one of renew, register, alone, visible, fetch, memory, start, paced"),
         }
     }
 }
 
-/// A figure, which is a row of the table.
+/// A metric: one row of the results table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Measure {
@@ -124,7 +124,7 @@ pub enum Read {
 impl Read {
     pub const ALL: [Self; 5] = [Self::AppsGzip, Self::AppsPlain, Self::Delta, Self::App, Self::Instance];
 
-    /// The name in files and in the plot.
+    /// The name used in file names and plot labels.
     pub fn name(self) -> &'static str {
         match self {
             Self::AppsGzip => "apps, gzip",
@@ -135,7 +135,7 @@ impl Read {
         }
     }
 
-    /// The arguments of `rs-registry bench`.
+    /// Returns the workload and flags for `rs-registry bench`.
     pub fn workload(self) -> (&'static str, &'static [&'static str]) {
         match self {
             Self::AppsGzip => ("fetch", &["--resource=apps"]),
@@ -172,7 +172,7 @@ impl Measure {
         Self::PacedCpu,
     ];
 
-    /// The title and the unit.
+    /// Returns the title and unit.
     pub fn title(self) -> (&'static str, &'static str) {
         match self {
             Self::RenewRate => ("renewals, 3,000 instances", "/s"),

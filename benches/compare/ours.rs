@@ -1,4 +1,4 @@
-//! Measures three nodes of rs-registry with default settings, each with a data directory of its own.
+//! Benchmarks a three-node rs-registry cluster with default settings and separate data directories.
 
 use std::net::SocketAddr;
 use std::thread;
@@ -16,18 +16,18 @@ use super::start_clock::{StartClock, first_instance};
 
 pub const NODES: u64 = 3;
 pub const CONNECTIONS: u32 = 64;
-/// The connections for renewals and for fetches of clients at Eureka's pace: enough that no request waits for another.
+/// Connections for the paced workload's renewals and fetches: enough that requests never queue.
 const PACED_CONNECTIONS: u32 = 512;
 pub const WRITTEN: u32 = 3_000;
 pub const READ: u32 = 10_000;
-/// The number of instances of the application that the reads of an application or instance use.
+/// Size of the application targeted by single-application and single-instance reads.
 const ASKED_FOR: u32 = 100;
-/// The pause after many registrations, until the nodes are idle.
+/// Time for the nodes to become idle after a burst of registrations.
 const SETTLING: Duration = Duration::from_secs(2);
-/// The pause until the state is stored, every 5 s, and the memory for that is freed.
+/// Time for the state to be persisted (every 5 s) and the memory used for that to be freed.
 pub const STORING: Duration = Duration::from_secs(12);
 
-/// Measures one round. `axum` is measured with the same answers, if it is given.
+/// Runs one round. If `axum` is given, also measures it with the same responses.
 pub fn round(round: &mut Round<'_>, output: &Output, axum: Option<&mut BareAxum<'_>>) {
     if let Err(error) = measure(round, output, axum) {
         round.fail("start", &error);
@@ -72,18 +72,18 @@ fn measure(
     Ok(())
 }
 
-/// Starts a new cluster; also returns the milliseconds until it accepted a write.
+/// Starts a fresh cluster and returns it with the time to its first acknowledged write, in milliseconds.
 fn start(output: &Output) -> anyhow::Result<(Cluster, f64)> {
     let mut clock = None;
     let cluster = Cluster::start_in(output.data("nodes"), NODES, |specs| {
         clock = Some(StartClock::start(specs[0].http, first_instance().register()));
     });
-    let took = clock.context("the cluster has no node")?.acknowledged()?;
-    first_instance().cancel().send(cluster.addrs()[0]).context("cancelling the first instance")?;
+    let took = clock.context("cluster has no nodes")?.acknowledged()?;
+    first_instance().cancel().send(cluster.addrs()[0]).context("failed to deregister the probe instance")?;
     Ok((cluster, took))
 }
 
-/// Measures renewals and registrations by Eureka's protocol.
+/// Measures renewals and registrations over the Eureka protocol.
 pub fn writes(round: &mut Round<'_>, addrs: &[SocketAddr], pids: &[u32]) {
     if round.wants(Group::Renew) {
         let measures = [Measure::RenewRate, Measure::RenewP99, Measure::RenewCpu];
@@ -107,7 +107,7 @@ pub fn written(
     Ok([per_second, p99_ms, cpu_of_each(watch, settings, per_second)?])
 }
 
-/// The processor time for each request of a load that has just ended, in microseconds.
+/// Returns the CPU time per request, in microseconds, of the load that just finished.
 pub fn cpu_of_each(watch: CpuWatch, settings: &Settings, per_second: f64) -> anyhow::Result<f64> {
     let percent = watch.percent_of_last(Duration::from_secs(u64::from(settings.secs)))?;
     Ok(percent / 100.0 / per_second * 1e6)
@@ -134,12 +134,12 @@ fn visible(round: &mut Round<'_>, addrs: &[SocketAddr]) {
     round.attempt([Measure::VisibleP50, Measure::VisibleP99], |settings| {
         let rows = settings.timed(Load::new("visible", addrs)).option("--rate", 500).rows()?;
         let row = rows.into_iter().find(|row| row.name == "seen at all others");
-        let row = row.context("bench does not tell when all servers show an instance")?;
+        let row = row.context("bench report has no row for visibility on all servers")?;
         Ok([row.p50_ms, row.p99_ms])
     });
 }
 
-/// Measures each read at all servers together. `behind` is called after each one, while the registry is still the same.
+/// Measures each read across all servers. Calls `after_each` after each one, before the registry changes.
 pub fn reads(round: &mut Round<'_>, addrs: &[SocketAddr], mut behind: impl FnMut(&Settings, Read)) {
     if let Err(error) = show_all(addrs) {
         return round.fail("reads", &error);
@@ -153,8 +153,8 @@ pub fn reads(round: &mut Round<'_>, addrs: &[SocketAddr], mut behind: impl FnMut
     }
 }
 
-/// Registers the instances for the reads and waits until all servers show them, which may take half a minute with a
-/// cache.
+/// Registers the instances for the read benchmarks and waits until every server lists them, which can take
+/// 30 s with a response cache.
 fn show_all(addrs: &[SocketAddr]) -> anyhow::Result<()> {
     let load = Load::new("fetch", addrs).option("--instances", READ).flag("--keep");
     load.option("--duration-secs", 1).option("--warm-up-secs", 0).run()?;
@@ -169,7 +169,7 @@ pub fn read_rate(settings: &Settings, read: Read, addrs: &[SocketAddr]) -> anyho
     Ok(flags.iter().fold(load, |load, flag| load.flag(flag)).run()?.per_second)
 }
 
-/// The processor time of the servers with clients at Eureka's pace, in percent of one core.
+/// Returns the servers' CPU usage, as a percentage of one core, at Eureka's default client intervals.
 pub fn paced(settings: &Settings, addrs: &[SocketAddr], pids: Vec<u32>) -> anyhow::Result<f64> {
     let load = Load::new("paced", addrs).option("--instances", READ).flag("--keep");
     let load = load.option("--duration-secs", settings.secs).option("--connections", PACED_CONNECTIONS);
@@ -186,7 +186,7 @@ fn memory(round: &mut Round<'_>, cluster: &Cluster) {
     }
 }
 
-/// The memory of the largest process with this many instances.
+/// Registers `instances` instances and returns the largest RSS among the processes, in MiB.
 pub fn memory_with(instances: u32, addrs: &[SocketAddr], pids: &[u32]) -> anyhow::Result<f64> {
     fill(addrs, instances)?;
     thread::sleep(STORING);

@@ -1,4 +1,4 @@
-//! Plots the results as bars.
+//! Renders the results as bar charts.
 
 use plotters::coord::Shift;
 use plotters::prelude::*;
@@ -10,7 +10,7 @@ use super::results::Results;
 
 const WIDTH: i32 = 880;
 const LABELS_WIDTH: i32 = 230;
-/// The space after a bar for its figure.
+/// Width reserved after a bar for its value label.
 const FIGURES_WIDTH: i32 = 150;
 const MARGIN: i32 = 16;
 const TITLE_HEIGHT: i32 = 34;
@@ -23,7 +23,7 @@ const OTHERS: RGBColor = RGBColor(175, 184, 193);
 
 struct Panel {
     title: String,
-    /// The value of a bar of full length, unless one is higher.
+    /// The value of a full-length bar, unless some bar exceeds it.
     full: f64,
     bars: Vec<Bar>,
 }
@@ -37,8 +37,6 @@ struct Bar {
 
 type Area<'a> = DrawingArea<SVGBackend<'a>, Shift>;
 
-/// # Errors
-/// If plotters fails.
 pub fn svg(results: &Results) -> anyhow::Result<String> {
     let panels = [
         writes(
@@ -83,7 +81,7 @@ fn writes(results: &Results, measure: Measure, title: &str) -> Panel {
     }
 }
 
-/// The rates of reads, in percent of the bare axum's.
+/// Builds the panel of read rates, as a percentage of the bare axum baseline.
 fn reads(results: &Results) -> Panel {
     let mut bars = Vec::new();
     for read in Read::ALL {

@@ -1,5 +1,5 @@
-//! The bare axum server. It sends the saved answers of a node and ignores all writes. It runs in a process of its
-//! own, which is this program with other arguments.
+//! The bare axum server, which replays a node's captured responses and discards writes. It runs as a
+//! separate process: the benchmark binary invoked with `--replay`.
 
 use std::env;
 use std::net::SocketAddr;
@@ -28,7 +28,7 @@ pub struct Replay {
     pub answers: PathBuf,
 }
 
-/// The server that this process must run; `None` if it is the benchmark itself.
+/// Parses the `--replay` arguments. Returns `None` if this process is the benchmark itself.
 pub fn asked_for() -> Option<Replay> {
     let words: Vec<String> = env::args().skip(1).collect();
     let [word, addr, threads, answers] = words.as_slice() else { return None };
@@ -37,18 +37,13 @@ pub fn asked_for() -> Option<Replay> {
 }
 
 impl Replay {
-    /// # Errors
-    /// If this program's file cannot be found.
     pub fn command(&self) -> anyhow::Result<Command> {
-        let mut command = Command::new(env::current_exe().context("this program")?);
+        let mut command = Command::new(env::current_exe().context("failed to locate the benchmark binary")?);
         command.arg(WORD).arg(self.addr.to_string()).arg(self.threads.to_string()).arg(&self.answers);
         Ok(command)
     }
 
-    /// Serves until it is killed.
-    ///
-    /// # Errors
-    /// If it cannot listen.
+    /// Serves until the process is killed.
     pub fn serve(&self) -> anyhow::Result<()> {
         let known = Arc::new(Known::load(&Answers::kept_in(self.answers.clone()))?);
         let runtime =
@@ -56,7 +51,7 @@ impl Replay {
         runtime.block_on(async {
             let listener = tokio::net::TcpListener::bind(self.addr).await?;
             let listener = listener.tap_io(|stream| {
-                // Otherwise an answer may wait for the client's next packet.
+                // With Nagle's algorithm, a response could stall until the client's next packet.
                 let _ = stream.set_nodelay(true);
             });
             axum::serve(listener, router(known)).await

@@ -1,4 +1,4 @@
-//! Collects the results.
+//! Collects benchmark samples and failures.
 
 use std::collections::BTreeMap;
 
@@ -12,13 +12,13 @@ use super::settings::Settings;
 #[derive(Debug, Default)]
 pub struct Results {
     samples: BTreeMap<(Measure, Server), Vec<f64>>,
-    /// Remarks on how something was measured.
+    /// Methodology notes for the report.
     pub notes: Vec<String>,
-    /// The measurements that failed, with the reasons.
+    /// Error messages of failed measurements.
     pub problems: Vec<String>,
 }
 
-/// The summary of a figure over all rounds.
+/// Summary statistics of a metric across all rounds.
 #[derive(Debug, Clone, Copy, Serialize)]
 pub struct Summary {
     pub median: f64,
@@ -66,7 +66,7 @@ impl Results {
         json!({"machine": machine, "settings": settings, "results": results, "notes": notes, "problems": problems})
     }
 
-    /// Prints a problem at once, and keeps it for the end. A problem of several rounds is recorded once.
+    /// Prints a failure immediately and records it for the report, deduplicated across rounds.
     fn fail(&mut self, problem: &str) {
         eprintln!("compare: {problem}");
         if !self.problems.iter().any(|known| known == problem) {
@@ -80,7 +80,7 @@ impl Round<'_> {
         self.settings.group(group)
     }
 
-    /// Whether any other group is wanted.
+    /// Whether any group other than `group` is selected.
     pub fn wants_but(&self, group: Group) -> bool {
         Group::ALL.into_iter().any(|other| other != group && self.wants(other))
     }
@@ -93,7 +93,7 @@ impl Round<'_> {
         self.results.samples.entry((measure, self.server)).or_default().push(value);
     }
 
-    /// Runs a measurement and records its figures, or the error.
+    /// Runs a measurement and records its samples or its error.
     pub fn attempt<const N: usize>(
         &mut self,
         measures: [Measure; N],

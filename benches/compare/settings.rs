@@ -1,4 +1,4 @@
-//! Reads the settings from the environment.
+//! Reads the benchmark configuration from the environment.
 
 use serde::Serialize;
 
@@ -18,8 +18,6 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// # Errors
-    /// If a variable cannot be parsed.
     pub fn read() -> anyhow::Result<Self> {
         Ok(Self {
             secs: number("COMPARE_SECS", 4)?,
@@ -39,7 +37,7 @@ impl Settings {
         self.servers.as_ref().is_none_or(|servers| servers.contains(&server))
     }
 
-    /// Gives a load the usual duration.
+    /// Applies the configured duration and warm-up to a load.
     pub fn timed(&self, load: Load) -> Load {
         load.option("--duration-secs", self.secs).option("--warm-up-secs", self.warm_up_secs)
     }

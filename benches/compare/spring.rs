@@ -1,5 +1,5 @@
-//! Measures Spring Cloud's Eureka server, alone or as three peers. It is the server of `tests/differential`, but with
-//! default settings for itself and the JVM.
+//! Benchmarks Spring Cloud's Eureka server, standalone or as three peers. Uses the server from
+//! `tests/differential`, but with default server and JVM settings.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -36,12 +36,11 @@ const DEFAULTS: [&str; 6] = [
     "--eureka.server.delta-retention-timer-interval-in-ms=30000",
 ];
 const START_LIMIT: Duration = Duration::from_secs(240);
-/// The time for each JVM and kind of write before the measurement, until the JVM has compiled the code.
+/// JIT warm-up time per JVM and write workload.
 const JVM_WARM_UP_SECS: usize = 5;
 
 impl<'a> Spring<'a> {
-    /// # Errors
-    /// If the JDK or Maven is missing, or the build fails.
+    /// Builds the Eureka server. Requires a JDK and Maven.
     pub fn build(output: &'a Output) -> anyhow::Result<Self> {
         eprintln!("building the Eureka server");
         let pom = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/differential/server/pom.xml");
@@ -51,12 +50,12 @@ impl<'a> Spring<'a> {
             .args(["--batch-mode", "--quiet", "-f"])
             .arg(pom)
             .arg(format!("-DbuildDirectory={}", there.display()));
-        let built = maven.arg("package").output().context("not built, since there is no mvn")?;
+        let built = maven.arg("package").output().context("build failed: cannot run `mvn`")?;
         if !built.status.success() {
             let errors = String::from_utf8_lossy(&built.stdout);
-            bail!("not built: {}", errors.trim().lines().next().unwrap_or("mvn gives no reason"));
+            bail!("build failed: {}", errors.trim().lines().next().unwrap_or("no error output from mvn"));
         }
-        Command::new("java").arg("-version").output().context("not started, since there is no java")?;
+        Command::new("java").arg("-version").output().context("cannot run `java`: install a JDK")?;
         Ok(Self { output, jar: there.join("server.jar") })
     }
 
@@ -107,7 +106,7 @@ impl<'a> Spring<'a> {
                 .wait_until(START_LIMIT, || status.send(*addr).is_ok_and(|answer| answer.status == 200))?;
         }
         let start_ms = clock.acknowledged()?;
-        first_instance().cancel().send(addrs[0]).context("cancelling the first instance")?;
+        first_instance().cancel().send(addrs[0]).context("failed to deregister the probe instance")?;
         let pids = processes.iter().map(Child::pid).collect();
         Ok(Servers { addrs, pids, start_ms, _processes: processes })
     }
@@ -115,12 +114,12 @@ impl<'a> Spring<'a> {
     fn command(&self, addr: SocketAddr, all: &[SocketAddr]) -> Command {
         let url = |addr: &SocketAddr| format!("http://{addr}/eureka/");
         let others: Vec<String> = all.iter().filter(|one| **one != addr).map(url).collect();
-        // A single server has only its own URL as a peer, which it ignores.
+        // A standalone server lists only itself as a peer, and ignores that URL.
         let peers = if others.is_empty() { url(&addr) } else { others.join(",") };
         let mut command = Command::new("java");
         command.arg("-jar").arg(&self.jar).args(DEFAULTS).args([
             format!("--server.port={}", addr.port()),
-            // By default a server recognizes itself among the peers by the host name, which is the same for all here.
+            // By default, a server identifies itself among its peers by host name, which all share here.
             format!("--eureka.server.my-url={}", url(&addr)),
             format!("--eureka.client.service-url.defaultZone={peers}"),
         ]);
@@ -132,7 +131,7 @@ fn warm_up(addrs: &[SocketAddr]) -> anyhow::Result<()> {
     for workload in ["renew", "register"] {
         let load = Load::new(workload, addrs).option("--duration-secs", JVM_WARM_UP_SECS * addrs.len());
         let load = load.option("--warm-up-secs", 0).option("--instances", WRITTEN);
-        load.option("--connections", CONNECTIONS).flag("--allow-errors").run().context("the warm-up")?;
+        load.option("--connections", CONNECTIONS).flag("--allow-errors").run().context("warm-up failed")?;
     }
     Ok(())
 }

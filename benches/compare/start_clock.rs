@@ -1,4 +1,4 @@
-//! Measures the time from the start of servers to the first acknowledged write.
+//! Measures the time from server startup to the first acknowledged write.
 
 use std::net::SocketAddr;
 use std::thread::{self, JoinHandle};
@@ -8,18 +8,17 @@ use anyhow::{Context, anyhow, bail};
 
 use super::common::harness::{Document, Request};
 
-/// The pause after a refused attempt.
 const PAUSE: Duration = Duration::from_millis(1);
-/// The time limit, which is long as three JVMs may start at once on a busy machine.
+/// Generous, because three JVMs may start concurrently on a busy machine.
 const LIMIT: Duration = Duration::from_secs(240);
 
-/// Sends the write from a thread of its own, as the caller is busy starting the servers.
+/// Retries the write on a separate thread while the caller starts the servers.
 pub struct StartClock {
     tries: JoinHandle<anyhow::Result<Duration>>,
 }
 
 impl StartClock {
-    /// Starts the clock. Must be called right before the servers are started.
+    /// Starts the timer. Call immediately before starting the servers.
     pub fn start(addr: SocketAddr, write: Request) -> Self {
         let since = Instant::now();
         let tries = thread::spawn(move || {
@@ -37,17 +36,14 @@ impl StartClock {
         Self { tries }
     }
 
-    /// Waits for the acknowledgement; returns the milliseconds.
-    ///
-    /// # Errors
-    /// If no write was acknowledged.
+    /// Waits for the write to be acknowledged and returns the elapsed time in milliseconds.
     pub fn acknowledged(self) -> anyhow::Result<f64> {
-        let took = self.tries.join().map_err(|_| anyhow!("the first writes panicked")).and_then(|took| took);
-        Ok(took.context("the start")?.as_secs_f64() * 1e3)
+        let took = self.tries.join().map_err(|_| anyhow!("probe thread panicked")).and_then(|took| took);
+        Ok(took.context("startup failed")?.as_secs_f64() * 1e3)
     }
 }
 
-/// The instance for the first write. The caller cancels it afterwards.
+/// The instance registered by the first write. The caller deregisters it afterward.
 pub fn first_instance() -> Document {
     Document::new("START", "first").lease_secs(3600)
 }

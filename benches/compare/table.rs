@@ -1,4 +1,4 @@
-//! Writes the results as Markdown.
+//! Formats the results as Markdown.
 
 use std::fmt::Write;
 
@@ -51,7 +51,7 @@ fn how(settings: &Settings) -> String {
     )
 }
 
-/// Writes a row for each figure that was measured.
+/// Writes one row per measured metric.
 fn table(text: &mut String, columns: &[Server], cell: impl Fn(Measure, Server) -> Option<String>) {
     let titles: Vec<&str> = columns.iter().map(|server| server.title()).collect();
     let _ = writeln!(text, "| what | {} |", titles.join(" | "));

@@ -1,4 +1,4 @@
-//! All results.
+//! The complete results of the growth benchmark.
 
 use serde::Serialize;
 
@@ -10,6 +10,6 @@ pub struct Growth {
     pub rounds: u32,
     pub secs: u32,
     pub machine: Machine,
-    /// The medians, sorted by size.
+    /// Median results, sorted by registry size.
     pub sizes: Vec<Size>,
 }

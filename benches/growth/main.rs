@@ -1,12 +1,12 @@
-//! Measures how the costs grow with the registry: three nodes with 1,000 to 300,000 instances, 100 in each application.
+//! Measures how costs scale with registry size: three nodes, 1,000 to 300,000 instances, 100 per application.
 //!
-//! `cargo bench --bench growth` measures each size in turn, three times, and writes a table of the medians and a plot
-//! to `target/growth`, and the table also to standard output. The nodes' data is there too.
+//! `cargo bench --bench growth` measures every size once per round. It prints a table of medians to stdout
+//! and saves it, with a plot, to `target/growth`, which also holds the node data.
 //!
-//! - `GROWTH_SIZES`: the numbers of instances; by default `1000,10000,100000,300000`.
-//! - `GROWTH_ROUNDS`: the number of rounds; by default 3.
-//! - `GROWTH_SECS`: the measured time of a load in seconds; by default 5.
-//! - `NODE_BINARY`: the program that nodes run, as for `compare`.
+//! - `GROWTH_SIZES`: instance counts (default `1000,10000,100000,300000`).
+//! - `GROWTH_ROUNDS`: number of rounds (default 3).
+//! - `GROWTH_SECS`: measurement duration per load, in seconds (default 5).
+//! - `NODE_BINARY`: the binary for the nodes, as in `compare`.
 
 #[path = "../common/mod.rs"]
 mod common;
@@ -29,7 +29,7 @@ const SIZES: [u32; 4] = [1_000, 10_000, 100_000, 300_000];
 
 fn main() -> ExitCode {
     if !is_bench() {
-        eprintln!("growth measures only when it is called by cargo bench");
+        eprintln!("skipping growth: run it with `cargo bench`");
         return ExitCode::SUCCESS;
     }
     match measure() {
@@ -44,7 +44,7 @@ fn main() -> ExitCode {
 fn measure() -> anyhow::Result<()> {
     let (rounds, secs) = (number("GROWTH_ROUNDS", 3)?, number("GROWTH_SECS", 5)?);
     let mut sizes = list("GROWTH_SIZES")?.unwrap_or_else(|| SIZES.to_vec());
-    ensure!(!sizes.is_empty() && !sizes.contains(&0), "GROWTH_SIZES must have numbers from 1 on");
+    ensure!(!sizes.is_empty() && !sizes.contains(&0), "GROWTH_SIZES must list positive integers");
     sizes.sort_unstable();
     let output = Output::new("growth")?;
     let machine = Machine::look(output.path())?;
@@ -61,8 +61,8 @@ fn measure() -> anyhow::Result<()> {
     let table = table::markdown(&growth);
     print!("{table}");
     output.write("growth.md", &table)?;
-    output.write("growth.svg", plot::svg(&growth.sizes).context("the plot")?)?;
+    output.write("growth.svg", plot::svg(&growth.sizes).context("failed to render the plot")?)?;
     output.write("growth.json", serde_json::to_vec(&growth)?)?;
-    eprintln!("written to {}", output.path().display());
+    eprintln!("results written to {}", output.path().display());
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! Plots the results over the number of instances.
+//! Plots the results against the instance count.
 
 use std::ops::Range;
 
@@ -14,13 +14,13 @@ use super::size::Size;
 const SIZE: (u32, u32) = (880, 1_000);
 const FIGURE_SIZE: u32 = 13;
 const PANEL_MARGIN: u32 = 14;
-/// The vertical positions of a panel's title and of the line with the curves' names.
+/// Vertical offsets of a panel's title and legend.
 const TITLE_TOP: i32 = 12;
 const NAMES_TOP: i32 = 34;
 const HEAD_HEIGHT: u32 = 48;
-/// The space between two names, in pixels.
+/// Gap between legend entries, in pixels.
 const NAMES_GAP: i32 = 20;
-/// The space above the highest point.
+/// Factor by which the y-axis extends above the highest point.
 const HEADROOM: f64 = 1.2;
 /// The distance of a label from its point, in pixels.
 const LABEL_DISTANCE: i32 = 7;
@@ -30,7 +30,7 @@ const ORANGE: RGBColor = RGBColor(207, 104, 12);
 
 struct Panel {
     title: &'static str,
-    /// Whether the vertical axis is logarithmic, like the horizontal one.
+    /// Whether the y-axis is logarithmic. The x-axis always is.
     log: bool,
     curves: Vec<Curve>,
 }
@@ -38,7 +38,7 @@ struct Panel {
 struct Curve {
     name: &'static str,
     colour: RGBColor,
-    /// The position of its labels, on the side away from the other curve.
+    /// Anchor of the value labels, chosen to face away from the other curve.
     figures: VPos,
     value: fn(&Size) -> f64,
 }
@@ -60,8 +60,6 @@ impl Curve {
 type Chart<'a, Y> = ChartContext<'a, SVGBackend<'a>, Cartesian2d<LogCoord<f64>, Y>>;
 type Area<'a> = DrawingArea<SVGBackend<'a>, Shift>;
 
-/// # Errors
-/// If plotters fails.
 pub fn svg(sizes: &[Size]) -> anyhow::Result<String> {
     let mut text = String::new();
     {
@@ -182,7 +180,7 @@ impl Panel {
     }
 }
 
-/// The powers of ten around these two values.
+/// Returns the range between the powers of ten that enclose `min` and `max`.
 fn whole_decades(least: f64, most: f64) -> Range<f64> {
     10_f64.powf(least.log10().floor())..10_f64.powf((most * HEADROOM).log10().ceil())
 }

@@ -1,4 +1,4 @@
-//! Measures a node's processor time for reads of the whole registry by one client.
+//! Measures a node's CPU time for full registry fetches by a single client.
 
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
@@ -21,16 +21,13 @@ pub struct Cost {
 }
 
 const ANSWER_LIMIT: Duration = Duration::from_secs(30);
-/// Enough reads for the coarse unit of processor times not to matter.
+/// Enough iterations to make the coarse resolution of CPU time negligible.
 const CHANGES: u32 = 200;
 
-/// The cost of a read while nothing changes.
-///
-/// # Errors
-/// If a request fails.
+/// Measures the cost of a full fetch while the registry is unchanged.
 pub fn reads(asked: Asked, time: Duration) -> anyhow::Result<Cost> {
     let mut client = Client::open(asked)?;
-    // The first read is not counted, as it creates the page that all readers share.
+    // Exclude the first fetch, which builds the shared cached page.
     client.read_all()?;
     let (before, since) = (cpu(asked.pid)?, Instant::now());
     let (mut count, mut bytes) = (0, 0);
@@ -41,10 +38,7 @@ pub fn reads(asked: Asked, time: Duration) -> anyhow::Result<Cost> {
     Cost::of(cpu(asked.pid)? - before, bytes, count)
 }
 
-/// The cost of changing one instance of an application of 100 and reading everything afterwards.
-///
-/// # Errors
-/// If a request fails.
+/// Measures the cost of changing one instance in a 100-instance application, followed by a full fetch.
 pub fn reads_of_changes(asked: Asked) -> anyhow::Result<Cost> {
     let mut client = Client::open(asked)?;
     client.change(0)?;
@@ -68,7 +62,7 @@ impl Client {
         Ok(Self { addr: asked.addr, connection: Connection::open(asked.addr, ANSWER_LIMIT)? })
     }
 
-    /// Reads everything; returns the length of the body.
+    /// Fetches the full registry and returns the body length.
     fn read_all(&mut self) -> anyhow::Result<usize> {
         self.send(&Request::get("/eureka/apps").accept_json().header("Accept-Encoding", "gzip"))
     }
@@ -82,7 +76,7 @@ impl Client {
         self.connection.send(&request.bytes(self.addr))?;
         let response = self.connection.receive(request.method())?;
         let (method, path, status) = (request.method(), request.path(), response.status);
-        ensure!((200..300).contains(&status), "{method} {path} answers {status}");
+        ensure!((200..300).contains(&status), "{method} {path} returned {status}");
         Ok(response.body.len())
     }
 }

@@ -1,4 +1,4 @@
-//! The figures of a cluster with a certain number of instances.
+//! Measures a cluster at one registry size.
 
 use std::net::SocketAddr;
 use std::thread;
@@ -18,25 +18,23 @@ pub struct Size {
     pub registrations_per_second: f64,
     pub registration_p99_ms: f64,
     pub fetches_per_second: f64,
-    /// The size of the whole registry, compressed.
+    /// Size of the compressed full registry response.
     pub answer_mb: f64,
-    /// The node's processor time for a read while nothing changes.
+    /// Node CPU time for a full fetch while the registry is unchanged.
     pub fetch_cpu_us: f64,
-    /// The node's processor time for a change and a read after it.
+    /// Node CPU time for one change followed by a full fetch.
     pub change_and_fetch_cpu_us: f64,
-    /// The memory of the largest node.
+    /// Largest RSS among the nodes.
     pub rss_mib: f64,
-    /// The time until all three nodes are ready after all were killed.
+    /// Time for all three nodes to become ready after being killed.
     pub restart_ms: f64,
 }
 
 const CONNECTIONS: u32 = 64;
-/// The pause until the state is stored, every 5 s, and the memory for that and for registering is freed.
+/// Time for the state to be persisted (every 5 s) and for transient allocations to be freed.
 const SETTLING: Duration = Duration::from_secs(12);
 
 impl Size {
-    /// # Errors
-    /// If a figure cannot be measured.
     pub fn measure(instances: u32, secs: u32, output: &Output) -> anyhow::Result<Self> {
         let mut cluster = Cluster::start_in(output.data("nodes"), 3, |_| ());
         let addrs = cluster.addrs();
@@ -66,7 +64,7 @@ impl Size {
         })
     }
 
-    /// The median of each figure; `None` without rounds.
+    /// Returns the median of each metric, or `None` if `rounds` is empty.
     pub fn median(rounds: &[Self]) -> Option<Self> {
         let of = |figure: fn(&Self) -> f64| median(&rounds.iter().map(figure).collect::<Vec<_>>());
         Some(Self {
@@ -84,21 +82,21 @@ impl Size {
         })
     }
 
-    /// The processor time for a change: that for a change and a read, minus that for a read.
+    /// CPU time attributable to a change: change plus fetch, minus a cached fetch.
     pub fn change_cpu_us(&self) -> f64 {
         self.change_and_fetch_cpu_us - self.fetch_cpu_us
     }
 }
 
-/// Runs a load. `rs-registry bench` first registers the instances again, which takes time; a workload that reads
-/// everything needs only one of them.
+/// Runs a load. `rs-registry bench` first re-registers the instances, which is slow, so full-fetch workloads
+/// pass just one.
 fn load(workload: &'static str, addrs: &[SocketAddr], instances: u32, secs: u32) -> anyhow::Result<Figures> {
     let load =
         Load::new(workload, addrs).option("--instances", instances).option("--connections", CONNECTIONS);
     load.option("--duration-secs", secs).option("--warm-up-secs", 2).flag("--keep").run()
 }
 
-/// Kills and restarts all nodes; returns the milliseconds until they are ready.
+/// Kills and restarts all nodes, and returns the time until they are ready, in milliseconds.
 fn restart(cluster: &mut Cluster) -> f64 {
     cluster.nodes.iter_mut().for_each(|node| node.kill());
     let since = Instant::now();

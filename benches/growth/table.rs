@@ -1,4 +1,4 @@
-//! Writes the results as Markdown.
+//! Formats the results as Markdown.
 
 use std::fmt::Write;
 
@@ -6,7 +6,7 @@ use super::common::grouped;
 use super::growth::Growth;
 use super::size::Size;
 
-/// A row: its title, and its figure for a size.
+/// A row title and the accessor for its metric.
 type Row = (&'static str, fn(&Size) -> f64);
 
 const ROWS: [Row; 12] = [

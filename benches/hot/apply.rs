@@ -1,4 +1,4 @@
-//! Applies log entries: decodes them and updates the registry, the stored state, the deadlines and the view.
+//! Benchmarks applying log entries: decoding, then updating the registry, state store, deadlines and view.
 
 use std::time::Instant;
 

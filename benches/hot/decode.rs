@@ -1,4 +1,4 @@
-//! Decodes requests into commands, and log entries back into commands.
+//! Benchmarks decoding requests and log entries into commands.
 
 use std::hint::black_box;
 

@@ -1,4 +1,4 @@
-//! Encodes applications, and creates the page of all applications after a change.
+//! Benchmarks encoding an application and rebuilding the full registry page after a change.
 
 use std::hint::black_box;
 use std::time::Instant;

@@ -1,4 +1,4 @@
-//! Appends a batch of renewals to the log, with and without waiting for its `fdatasync`.
+//! Benchmarks appending a batch of renewals to the log, with and without waiting for `fdatasync`.
 
 use std::io;
 use std::path::Path;
@@ -18,7 +18,7 @@ use crate::cases::{BATCH, Entry, Node};
 
 type Flushed = OneshotReceiverOf<TypeConfig, io::Result<()>>;
 
-/// The number of appends after which the log is purged.
+/// Number of appends between log purges.
 const KEPT: u64 = 10_000;
 
 struct Log {
@@ -47,7 +47,7 @@ impl Log {
         self.runtime.block_on(flushed).unwrap().unwrap();
     }
 
-    /// Appends a batch as the next entry; returns the time until it is written and until it is on disk.
+    /// Appends `batch` as the next entry. Returns the time until it is written and until it is durable.
     fn append_again(&mut self, batch: &Entry) -> (Duration, Duration) {
         if self.last > 0 && self.last.is_multiple_of(KEPT) {
             let purged = LogId::new_term_index(1, self.last);

@@ -1,4 +1,4 @@
-//! Measures the operations that every read and write uses: decoding, applying, encoding and the log.
+//! Microbenchmarks for the hot path: decoding, applying, encoding and log appends.
 //!
 //! `cargo bench --bench hot`
 

@@ -1,5 +1,5 @@
-//! Counts the instructions of the operations that `hot` measures. The number is the same on a busy machine as on an
-//! idle one. `benches/instructions/run.sh` runs it. A number at the end of a name is the number of repetitions.
+//! Counts instructions for the operations that `hot` times. The counts are independent of machine load.
+//! Run with `benches/instructions/run.sh`. A numeric suffix in a benchmark name is its repetition count.
 
 #[path = "../cases/mod.rs"]
 mod cases;
@@ -17,12 +17,12 @@ use rs_registry::registry::{AppName, Registration};
 use rs_registry::view::{Bulk, Page};
 
 const INSTANCES: usize = 10_000;
-/// Enough instances for the fill of hash tables and the state of the heap not to matter.
+/// Enough entries to average out hash table occupancy and heap state.
 const ENTRIES: usize = 31;
 
 type Next = fn(&mut Node, usize) -> Entry;
 
-/// A node that has applied one entry of this kind, and the next ones.
+/// Returns a node warmed up with one entry of this kind, and the entries to measure.
 fn next(next: Next) -> (Node, Vec<Entry>) {
     let mut node = Node::with(INSTANCES);
     let first = next(&mut node, BATCH);
@@ -74,7 +74,7 @@ fn encode(format: WireFormat, application: (AppName, Vec<Registration>)) -> Vec<
     app_fragment(format, &application)
 }
 
-/// A registry after a change, whose page was made before it.
+/// Returns a registry whose cached page was invalidated by one change.
 fn changed(gzip: bool) -> Shown {
     let mut shown = Shown::with(INSTANCES);
     shown.view().bulk(Bulk::Full, WireFormat::Json, gzip);

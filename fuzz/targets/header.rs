@@ -1,4 +1,4 @@
-//! Fuzzes the headers that choose formats, such as `Accept`.
+//! Fuzzes the content negotiation headers, such as `Accept`.
 
 #![no_main]
 

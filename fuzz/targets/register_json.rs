@@ -1,4 +1,4 @@
-//! Fuzzes the body of a registration in JSON.
+//! Fuzzes JSON registration bodies.
 
 #![no_main]
 

@@ -1,4 +1,4 @@
-//! Fuzzes the body of a registration in XML.
+//! Fuzzes XML registration bodies.
 
 #![no_main]
 

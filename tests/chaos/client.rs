@@ -1,5 +1,5 @@
-//! An HTTP client that behaves like Eureka's: it keeps connections open, has a time-out for each request, and turns
-//! to the next node at once when a request fails.
+//! An HTTP client that behaves like Eureka's: keep-alive connections, a per-request timeout, and immediate
+//! failover to the next node.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use hyper_util::rt::TokioExecutor;
 
 use super::harness::Request;
 
-/// The number of idle connections that are kept open to a node.
+/// Maximum idle connections per node.
 const IDLE_CONNECTIONS: usize = 64;
 
 #[derive(Clone)]
@@ -30,14 +30,12 @@ pub struct Answer {
 }
 
 impl Client {
-    /// A client with this time-out for a whole answer.
+    /// Creates a client whose timeout covers the whole response, including the body.
     pub fn new(limit: Duration) -> Self {
         let mut pool = Pool::builder(TokioExecutor::new());
         Self { pool: pool.pool_max_idle_per_host(IDLE_CONNECTIONS).build_http(), limit }
     }
 
-    /// # Errors
-    /// The reason why there is no answer: the connection failed or the request timed out.
     pub async fn send(&self, addr: SocketAddr, request: &Request) -> Result<Answer, String> {
         let mut builder = hyper::Request::builder()
             .method(request.method())
@@ -59,11 +57,8 @@ impl Client {
             .unwrap_or_else(|_| Err("no answer in time".to_owned()))
     }
 
-    /// Tries each node once, beginning at the index `at`, until one answers with something other than a 5xx. `at` is
-    /// then the index of that node.
-    ///
-    /// # Errors
-    /// The answer or error of each node.
+    /// Tries each node once, starting at index `node_index`, until one returns a non-5xx response. Leaves
+    /// `node_index` at that node. On failure, the error lists each node's status or error.
     pub async fn send_to_any(
         &self,
         addrs: &[SocketAddr],

@@ -1,4 +1,4 @@
-//! A node's wall clock jumps an hour ahead or back while it runs, by libfaketime.
+//! Uses libfaketime to step a running node's wall clock forward or backward by an hour.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -13,11 +13,11 @@ use super::trial::{NODES, Trial};
 const LIBRARIES: &str = "/usr/lib";
 const LIBRARY: &str = "faketime/libfaketimeMT.so.1";
 const HOUR_MS: i64 = 60 * 60 * 1000;
-/// The allowed error of a shown time. Every jump is far longer.
+/// Tolerance for reported timestamps; much smaller than any jump.
 const TOLERANCE_MS: i64 = 10 * 60 * 1000;
-/// The pause between two registrations whose times are compared.
+/// Delay between the two registrations whose timestamps are compared.
 const MOMENT: Duration = Duration::from_millis(1500);
-/// Allows for rounding. Well below the 150 ms by which slewing shortens a [`MOMENT`].
+/// Allows for rounding. Well below the 150 ms by which slewing shortens [`SAMPLE_INTERVAL`].
 const SLEW_TOLERANCE_MS: i64 = 20;
 
 #[test]
@@ -48,7 +48,7 @@ fn the_leader_s_clock_jumps_back_and_ahead() {
 fn a_follower_s_clock_jumps_before_it_leads() {
     let name = "wall clock of a follower, which then leads";
     let (mut trial, clocks) = start(name);
-    // The clock of the next leader is ahead, and that of the one after it is behind the log.
+    // The first new leader's clock is ahead of log time; the second one's is behind it.
     for hours in [1, -1] {
         trial.fault(|trial| {
             let leader = trial.cluster.leader();
@@ -111,7 +111,7 @@ fn the_default_last_dirty_timestamp_is_not_in_the_future_after_a_forward_jump() 
     let (cluster, clocks) = single_node(&[]);
     jump_forward_and_back(&cluster, &clocks);
     let instance = register_probe(&cluster);
-    let dirty_ms: i64 = instance["lastDirtyTimestamp"].as_str().expect("a string").parse().expect("a time");
+    let dirty_ms: i64 = instance["lastDirtyTimestamp"].as_str().expect("a string").parse().expect("millis");
     assert!((dirty_ms - true_ms()).abs() < TOLERANCE_MS, "{instance}");
 }
 
@@ -124,7 +124,7 @@ fn single_node(flags: &[&str]) -> (Cluster, Clocks) {
         clocks.install(&library, 0, &mut specs[0]);
         specs[0].extra_flags.extend(flags.iter().map(|flag| (*flag).to_owned()));
     });
-    // The cluster gets its id after the storage format has been raised.
+    // The cluster ID is assigned only after the storage format upgrade.
     until("the cluster has an id", || {
         let status = Request::get("/api/cluster").expect(cluster.addrs()[0]).value();
         if status["cluster_id"].is_string() { Ok(()) } else { Err(status.to_string()) }
@@ -139,7 +139,7 @@ fn jump_forward_and_back(cluster: &Cluster, clocks: &Clocks) {
     clocks.set(0, 0);
 }
 
-/// The clocks of all nodes. Each is a file that libfaketime reads whenever the node asks for the time.
+/// Fake wall clocks, one file per node. libfaketime rereads the file on every clock call.
 struct Clocks {
     // Dropping this deletes the files.
     dir: tempfile::TempDir,
@@ -150,7 +150,7 @@ impl Clocks {
         dir.join(format!("clock-{place}"))
     }
 
-    /// Makes a node read its wall clock from the file with this index.
+    /// Configures a node to read its wall clock from the clock file at `index`.
     fn install(&self, library: &Path, index: usize, spec: &mut NodeSpec) {
         let variables = [
             ("LD_PRELOAD", library.display().to_string()),
@@ -162,12 +162,12 @@ impl Clocks {
         spec.environment.extend(variables.map(|(name, value)| (name.to_owned(), value)));
     }
 
-    /// Sets the clock of the node with this index to the true time plus `hours`.
+    /// Sets a node's clock to the real time plus `hours`.
     fn set(&self, place: usize, hours: i64) {
-        // The file is replaced by renaming, as the node must not read a half-written one.
+        // Replace the file atomically so that the node never reads a partial write.
         let next = self.dir.path().join("next");
-        fs::write(&next, format!("{hours:+}h\n")).expect("a temporary file");
-        fs::rename(next, Self::file(self.dir.path(), place)).expect("a temporary file");
+        fs::write(&next, format!("{hours:+}h\n")).expect("write the clock file");
+        fs::rename(next, Self::file(self.dir.path(), place)).expect("replace the clock file");
     }
 }
 
@@ -190,7 +190,7 @@ fn library() -> Option<PathBuf> {
     candidates.into_iter().find(|candidate| candidate.exists())
 }
 
-/// Checks that the times that clients see are this many hours ahead.
+/// Asserts that client-visible timestamps are `hours` ahead of the real time.
 fn assert_ahead(trial: &mut Trial, hours: i64) {
     let ahead_ms = registered_ms(&trial.cluster) - true_ms();
     let wanted_ms = hours * HOUR_MS;
@@ -211,12 +211,12 @@ fn assert_slewed(cluster: &Cluster) {
     assert!(expected.contains(&advanced_ms), "log time advanced by {advanced_ms} ms, expected {expected:?}");
 }
 
-/// Registers an instance and returns its registration time as clients see it.
+/// Registers an instance and returns its client-visible registration timestamp.
 fn registered_ms(cluster: &Cluster) -> i64 {
-    register_probe(cluster)["leaseInfo"]["registrationTimestamp"].as_i64().expect("a time")
+    register_probe(cluster)["leaseInfo"]["registrationTimestamp"].as_i64().expect("a timestamp")
 }
 
-/// Registers an instance without a `lastDirtyTimestamp`, and returns it as clients see it.
+/// Registers an instance without a `lastDirtyTimestamp` and reads it back.
 fn register_probe(cluster: &Cluster) -> Value {
     let document = Document::new("CLOCK", "i-1");
     let addrs = cluster.addrs();
@@ -230,7 +230,7 @@ fn register_probe(cluster: &Cluster) -> Value {
             assert_eq!(document.cancel().expect(*addr).status, 200);
             return Ok(shown["instance"].take());
         }
-        Err("no node registers it".to_owned())
+        Err("no node accepted the registration".to_owned())
     })
 }
 

@@ -1,9 +1,9 @@
-//! Clients at all nodes write and read the same few instances while nodes are killed, paused, cut off and restarted.
-//! The answers must be linearizable.
+//! Linearizability test: clients on all nodes read and write the same few instances while nodes are killed,
+//! paused, partitioned and restarted.
 //!
-//! Each round has one fault and new instances, so that the history of each instance is short enough to be checked.
-//! Plain reads are not used, as they may be stale. `CHAOS_ROUNDS` sets the number of rounds; with
-//! `CHAOS_MINUTES`, rounds continue for at least that long.
+//! Each round injects one fault and uses fresh instances, which keeps each history short enough to check.
+//! Only linearizable reads are used, since default reads may be stale. `CHAOS_ROUNDS` sets the number of
+//! rounds and `CHAOS_MINUTES` the minimum run time.
 
 mod client;
 mod history;
@@ -38,12 +38,12 @@ use super::trial::NODES;
 const NAME: &str = "contended";
 /// Enough to inject every fault twice.
 const DEFAULT_ROUNDS: u64 = 2 * Fault::ALL.len() as u64;
-/// The number of clients. The last one only reads.
+/// The last client on each node is read-only.
 const CLIENTS_PER_NODE: u64 = 4;
 const INSTANCES: usize = 4;
-/// How long clients continue after a fault, so that they see its consequences.
+/// How long clients keep running after a fault heals, so that they observe its effects.
 const AFTERMATH: Duration = Duration::from_secs(1);
-/// The number of earlier operations that are printed before an answer that cannot be explained.
+/// Number of preceding operations printed with a non-linearizable response.
 const TOLD: usize = 40;
 
 #[test]
@@ -68,7 +68,7 @@ fn env_number(name: &str) -> Option<u64> {
 
 struct Contest {
     seed: u64,
-    // Dropped before the nodes that it uses.
+    // Declared before `cluster` so that the clients stop before the nodes.
     runtime: Runtime,
     cluster: Cluster,
     network: Network,
@@ -110,13 +110,13 @@ impl Contest {
                 self.runtime.spawn(run)
             })
             .collect();
-        let injection = self.faults.next().expect("faults without end");
+        let injection = self.faults.next().expect("the fault schedule is infinite");
         self.nemesis.inject(injection, &mut self.cluster, &self.network, &self.history);
         self.cluster.leader();
         sleep(AFTERMATH);
         stop.store(true, Ordering::Relaxed);
         for client in clients {
-            self.runtime.block_on(client).expect("the client ends without a panic");
+            self.runtime.block_on(client).expect("client task panicked");
         }
         self.read_everywhere(&ids);
         self.judge();
@@ -128,14 +128,14 @@ impl Contest {
         Client { number, node: node.id, session: Session::new(node.http), history: self.history.clone() }
     }
 
-    /// Reads the final instances at every node, as part of the round's history.
+    /// Reads the final state of each instance from every node and adds the reads to the round's history.
     fn read_everywhere(&self, ids: &[String]) {
         for number in NODES * CLIENTS_PER_NODE..NODES * (CLIENTS_PER_NODE + 1) {
             let mut reader = self.client(number);
             for id in ids {
-                until(&format!("node {} shows {id}", reader.node), || {
+                until(&format!("node {} serves a read of {id}", reader.node), || {
                     let answer = self.runtime.block_on(reader.operate(id, Task::patient(Action::Read)));
-                    answer.ok_or_else(|| "no answer".to_owned())
+                    answer.ok_or_else(|| "no response".to_owned())
                 });
             }
         }
@@ -149,8 +149,8 @@ impl Contest {
                 Verdict::Linearizable => self.tally.judged(&operations, begin.elapsed()),
                 Verdict::NotLinearizable => self.refuse(&id, &done, &operations),
                 Verdict::GaveUp => panic!(
-                    "{id}: whether these {} operations are linearizable was not found out in {:?}: fewer of \
-                     them on one instance, or more instances, make it possible",
+                    "{id}: linearizability check of {} operations gave up after {:?}; use more instances \
+                     or fewer operations per instance",
                     operations.len(),
                     begin.elapsed()
                 ),
@@ -160,15 +160,15 @@ impl Contest {
 
     fn refuse(&self, id: &str, done: &[Done], operations: &[Operation]) -> ! {
         let lines: Vec<String> =
-            done.iter().map(|done| serde_json::to_string(done).expect("plain values")).collect();
+            done.iter().map(|done| serde_json::to_string(done).expect("serialize the entry")).collect();
         let file: PathBuf = self.cluster.scratch("not-linearizable.jsonl");
         fs::write(&file, lines.join("\n")).unwrap_or_else(|error| panic!("{}: {error}", file.display()));
         let Some(first) = first_unexplained(operations) else {
-            panic!("{id} is not linearizable; its history is {}", file.display());
+            panic!("{id} is not linearizable; see the history in {}", file.display());
         };
         let before = &lines[first.saturating_sub(TOLD)..first];
         panic!(
-            "{id} is not linearizable; its history is {}. No order explains the answer to\n{}\nafter\n{}",
+            "{id} is not linearizable; see the history in {}. No valid ordering for\n{}\nafter\n{}",
             file.display(),
             lines[first],
             before.join("\n")
@@ -180,7 +180,7 @@ impl Contest {
         let addrs = self.cluster.addrs();
         let shown = applications(addrs[0]);
         for addr in &addrs {
-            assert_eq!(applications(*addr), shown, "{addr} and {} show different registries", addrs[0]);
+            assert_eq!(applications(*addr), shown, "{addr} and {} serve different registries", addrs[0]);
         }
         let injected = self.nemesis.injected.iter().map(|(fault, count)| format!("{count} {fault:?}"));
         let injected: Vec<String> = injected.collect();

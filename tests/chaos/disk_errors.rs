@@ -1,4 +1,4 @@
-//! System calls of one part of a node's storage fail: of its log, its snapshots or its stored state.
+//! Injects system call errors into one storage component of a node: the log, snapshots or persisted state.
 
 use std::path::Path;
 use std::{fs, thread};
@@ -22,7 +22,7 @@ fn the_log_of_a_follower_cannot_be_synced() {
     fail_log("failed sync of a follower's log", Which::Follower, "fdatasync", 100, usize::MAX);
 }
 
-/// The `fsync` of the directory fails when the log begins a new file, after 2 MiB.
+/// Fails the directory `fsync` when the log rotates to a new file, which happens every 2 MiB.
 #[test]
 #[ignore = "takes minutes: tests/chaos/run.sh"]
 fn the_log_of_the_leader_gets_no_next_file() {
@@ -43,18 +43,18 @@ fn fail_log(name: &str, which: Which, calls: &str, bytes: usize, ids: usize) {
     let trace = cluster.scratch("strace");
     let registering = Registering::start(&cluster.addrs(), bytes, ids);
     registering.wait_for(10, addr);
-    let fault = Strace::attach(pid, calls, "error=EIO", trace).expect("what could be traced before");
+    let fault = Strace::attach(pid, calls, "error=EIO", trace).expect("attach strace");
     assert_withdrawn(&cluster, place, &registering, FAILED);
-    // After a failed sync the node must not try again: the kernel may have dropped the data.
+    // A failed sync must not be retried: the kernel may have dropped the dirty pages.
     let traced = fault.detach();
     let failed = traced.lines().filter(|line| line.contains("EIO")).count();
-    assert_eq!(failed, 1, "it went on after a failure: {traced}");
+    assert_eq!(failed, 1, "node continued after a failed sync: {traced}");
     assert_restart_helps(&mut cluster, place);
     registering.wait_for(10, addr);
     registering.finish(name, &mut cluster, addr);
 }
 
-/// Otherwise the next process would read the unsynced data and take it for synced.
+/// Otherwise the restarted process would read the unsynced entries and treat them as durable.
 #[test]
 #[ignore = "takes minutes: tests/chaos/run.sh"]
 fn entries_that_could_not_be_synced_are_gone_after_a_restart() {
@@ -66,11 +66,11 @@ fn entries_that_could_not_be_synced_are_gone_after_a_restart() {
     let log = cluster.nodes[0].spec.data_dir.join("log");
     let before = settled_bytes(&log);
     let fault = Strace::attach(pid, "fdatasync", "error=EIO", cluster.scratch("strace"));
-    let fault = fault.expect("what could be traced before");
+    let fault = fault.expect("attach strace");
     assert_eq!(Document::new("DISK", "lost").register().expect(addr).status, 503);
     drop(fault.detach());
-    // The commit index after the last entry is not synced either.
-    assert!(bytes_in(&log) <= before, "{} bytes, of which {before} were there before", bytes_in(&log));
+    // The log may shrink: the commit index that follows the last entry is not synced either.
+    assert!(bytes_in(&log) <= before, "log grew to {} bytes from {before}", bytes_in(&log));
     let mut cluster = cluster;
     cluster.nodes[0].restart();
     assert_eq!(Document::new("DISK", "kept").read().expect(addr).status, 200);
@@ -91,8 +91,8 @@ fn settled_bytes(log: &Path) -> u64 {
 
 fn bytes_in(dir: &Path) -> u64 {
     fs::read_dir(dir)
-        .expect("a directory")
-        .map(|file| file.expect("a file").metadata().expect("a file").len())
+        .expect("read the directory")
+        .map(|file| file.expect("a directory entry").metadata().expect("file metadata").len())
         .sum()
 }
 
@@ -112,7 +112,7 @@ fn no_snapshot_can_be_written() {
                 let names = fs::read_dir(node.spec.data_dir.join("snapshot")).expect("a directory").flatten();
                 let left: Vec<_> =
                     names.map(|file| file.file_name()).filter(|name| name == "writing").collect();
-                assert!(left.is_empty(), "{left:?} is left of a snapshot");
+                assert!(left.is_empty(), "partial snapshot was not removed: {left:?}");
             }
         },
     );
@@ -133,7 +133,7 @@ fn the_state_cannot_be_written() {
     );
 }
 
-/// Makes another part than the log fail at the leader and at a follower. Both must keep working.
+/// Fails a component other than the log on the leader and on one follower. Both must stay available.
 fn fail_other_part(
     name: &str,
     calls: &str,
@@ -146,11 +146,11 @@ fn fail_other_part(
     let mut cluster = Cluster::start_with(3, flags);
     let places = [cluster.leader(), cluster.follower()];
     let addrs = cluster.addrs();
-    let term = cluster.nodes[places[0]].view().expect("a view").term;
+    let term = cluster.nodes[places[0]].view().expect("node status").term;
     let faults = places.map(|place| {
         let trace = cluster.scratch(&format!("strace-{place}"));
         Strace::attach(cluster.nodes[place].pid(), calls, "error=ENOSPC", trace)
-            .expect("what could be traced before")
+            .expect("attach strace")
     });
     let registering = Registering::start(&addrs, 100, usize::MAX);
     for place in places {
@@ -162,14 +162,14 @@ fn fail_other_part(
         let log = cluster.nodes[place].log();
         let reports =
             log.lines().filter(|line| line.contains("cannot be written") || line.contains("can be written"));
-        assert_eq!(reports.count(), 1, "not exactly one line in the log: {log}");
-        assert_eq!(cluster.nodes[place].view().expect("a view").term, term, "an election");
+        assert_eq!(reports.count(), 1, "expected the failure to be logged exactly once: {log}");
+        assert_eq!(cluster.nodes[place].view().expect("node status").term, term, "unexpected election");
     }
     faults.into_iter().for_each(|fault| drop(fault.detach()));
     look(&cluster);
     if part == "snapshot" {
         for place in places {
-            until("the snapshot is written by itself", || {
+            until("the snapshot is retried automatically", || {
                 let view = cluster.nodes[place].view()?;
                 (view.snapshot_index > Some(0)).then_some(()).ok_or_else(|| format!("{view:?}"))
             });

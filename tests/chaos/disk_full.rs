@@ -1,4 +1,4 @@
-//! Full disks. Each node has a small file system of its own, which the test fills up.
+//! Disk-full faults. Each node runs on its own small file system, which the test fills.
 
 use std::fs::{self, File};
 use std::io::Write;
@@ -38,10 +38,10 @@ fn fill_up(name: &str, which: Which) {
     assert_withdrawn(&cluster, place, &registering, &format!("the log cannot be written: {NO_SPACE}"));
     assert_withdrawn(&cluster, place, &registering, "log); free space, then restart this node");
 
-    // A restart on the full disk either fails with an error that says so, or the node reports it at `/readyz`.
+    // Restarted on a full disk, the node must either exit with ENOSPC or report it on `/readyz`.
     cluster.nodes[place].kill();
     cluster.nodes[place].start();
-    until("it says again that there is no space", || {
+    until("the restarted node reports the full disk", || {
         if !cluster.nodes[place].is_running() {
             let log = cluster.nodes[place].log();
             let last = log.lines().last().unwrap_or_default();
@@ -74,7 +74,7 @@ fn a_follower_has_no_space_for_the_snapshot_of_the_leader() {
             .set("metadata", json!({"pad": "x".repeat(BYTES)}));
         assert_eq!(document.register().expect(leader_addr).status, 204);
     }
-    until("the leader has purged what the follower missed", || {
+    until("the leader has purged the entries that the follower missed", || {
         let view = cluster.nodes[leader].view()?;
         (view.purged_index > before).then_some(()).ok_or_else(|| format!("{view:?}"))
     });
@@ -82,7 +82,7 @@ fn a_follower_has_no_space_for_the_snapshot_of_the_leader() {
     cluster.nodes[place].start();
     until_unready(addr, &format!("catching up with the leader; no snapshot can be written: {NO_SPACE}"));
     let snapshots = cluster.nodes[place].spec.data_dir.join("snapshot");
-    until("what was received in part takes no space", || {
+    until("the partial snapshot is removed", || {
         let left: Vec<_> =
             fs::read_dir(&snapshots).expect("a directory").flatten().map(|it| it.path()).collect();
         left.is_empty().then_some(()).ok_or_else(|| format!("{left:?}"))
@@ -93,7 +93,7 @@ fn a_follower_has_no_space_for_the_snapshot_of_the_leader() {
     assert_eq!(applications(addr)["LARGE"].len(), INSTANCES);
 }
 
-/// A file system in memory, deleted when this is dropped. It has room for the registrations of a minute at any speed.
+/// A tmpfs that is unmounted on drop. Large enough for a minute of registrations at any rate.
 struct SmallDisk(TempDir);
 
 impl SmallDisk {
@@ -107,14 +107,14 @@ impl SmallDisk {
     /// Fills the disk until at most `free` bytes are free.
     fn fill(&self, free: usize) {
         let filler = self.filler();
-        let mut file = File::create(&filler).expect("a file");
+        let mut file = File::create(&filler).expect("create the filler file");
         while file.write_all(&[b'x'; 4096]).is_ok() {}
-        let length = file.metadata().expect("a file").len();
-        file.set_len(length.saturating_sub(free as u64)).expect("a shorter file");
+        let length = file.metadata().expect("filler file metadata").len();
+        file.set_len(length.saturating_sub(free as u64)).expect("truncate the filler file");
     }
 
     fn free(&self) {
-        fs::remove_file(self.filler()).expect("a filled disk");
+        fs::remove_file(self.filler()).expect("remove the filler file");
     }
 
     fn filler(&self) -> PathBuf {
@@ -124,7 +124,7 @@ impl SmallDisk {
 
 impl Drop for SmallDisk {
     fn drop(&mut self) {
-        // A lazy unmount, as the nodes may still run if a test has failed.
+        // Unmount lazily: the nodes may still be running if the test failed.
         let umount = Command::new("umount").arg("--lazy").arg(self.0.path()).stderr(Stdio::null()).status();
         assert!(umount.is_ok_and(|status| status.success()) || std::thread::panicking(), "umount");
     }
@@ -134,7 +134,7 @@ fn small_disks() -> Vec<SmallDisk> {
     (0..3).map(|_| SmallDisk::mount().expect("this test needs permission to mount a tmpfs")).collect()
 }
 
-/// Starts three nodes, each on one of these disks.
+/// Starts a three-node cluster with one node on each disk.
 fn start(disks: &[SmallDisk], flags: &[&str]) -> Cluster {
     Cluster::start_prepared(3, |specs| {
         for (spec, disk) in specs.iter_mut().zip(disks) {

@@ -31,7 +31,7 @@ fn the_disks_of_all_nodes_stall() {
     stall(name, |trial| (0..trial.cluster.nodes.len()).collect(), assert_nothing_is_written);
 }
 
-/// Stalls the disks of the nodes with these indexes, and calls `look` meanwhile.
+/// Stalls the disks of the nodes that `targets` selects, and runs `check` during the stall.
 fn stall(name: &str, places: impl FnOnce(&mut Trial) -> Vec<usize>, look: impl FnOnce(&mut Trial)) {
     Strace::require(SYNCS, &delay());
     let mut trial = Trial::start(name);
@@ -42,7 +42,7 @@ fn stall(name: &str, places: impl FnOnce(&mut Trial) -> Vec<usize>, look: impl F
             .map(|place| {
                 let trace = trial.cluster.scratch(&format!("strace-{place}"));
                 let pid = trial.cluster.nodes[*place].pid();
-                Strace::attach(pid, SYNCS, &delay(), trace).expect("what could be traced before")
+                Strace::attach(pid, SYNCS, &delay(), trace).expect("attach strace")
             })
             .collect();
         look(trial);
@@ -55,7 +55,7 @@ fn stall(name: &str, places: impl FnOnce(&mut Trial) -> Vec<usize>, look: impl F
 fn assert_nothing_is_written(trial: &mut Trial) {
     let renewal = trial.live_document().renew();
     for addr in trial.cluster.addrs() {
-        assert_eq!(renewal.expect(addr).status, 503, "a renewal at {addr} while no disk writes");
+        assert_eq!(renewal.expect(addr).status, 503, "renewal at {addr} while all disks are stalled");
     }
 }
 
@@ -63,13 +63,10 @@ fn delay() -> String {
     format!("delay_enter={}s", STALL.as_secs())
 }
 
-/// Ends the stall and checks that it delayed at least one call.
-///
-/// # Panics
-/// If it delayed no call.
+/// Ends the stall and asserts that it delayed at least one system call.
 fn end(stall: Strace) {
-    // strace writes a call when it begins; if there is none, nothing has waited.
+    // strace logs a call on entry, so an empty trace means that nothing was delayed.
     let traced = stall.detach();
     let began = SYNCS.split(',').any(|call| traced.contains(&format!("{call}(")));
-    assert!(began, "no call to the disk was held up: {traced}");
+    assert!(began, "no sync call was delayed: {traced}");
 }

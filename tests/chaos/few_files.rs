@@ -1,4 +1,4 @@
-//! A node reaches its limit of open files and can open neither files nor connections for a while.
+//! File descriptor exhaustion: a node temporarily cannot open files or connections.
 
 use std::thread::sleep;
 use std::time::Duration;
@@ -10,10 +10,10 @@ use super::registering::Registering;
 use super::withdrawn::Which;
 
 const LASTS: Duration = Duration::from_secs(6);
-/// Bytes of metadata in each instance. The log then begins a new file of 2 MiB several times a second.
+/// Metadata size per instance. Large enough that the log rotates its 2 MiB files several times per second.
 const BYTES: usize = 50_000;
 const IDS: usize = 20;
-/// The number of registrations at each node before and after the fault.
+/// Registrations to wait for on each node, before and after the fault.
 const SOME: usize = 20;
 
 #[test]
@@ -41,7 +41,7 @@ fn open_no_files(name: &str, places: impl FnOnce(&mut Cluster) -> Vec<usize>) {
     let registering = Registering::start(&addrs, BYTES, IDS);
     addrs.iter().for_each(|addr| registering.wait_for(SOME, *addr));
     let limited = places.iter().map(|place| {
-        let pid = Pid::from_raw(cluster.nodes[*place].pid().cast_signed()).expect("a process");
+        let pid = Pid::from_raw(cluster.nodes[*place].pid().cast_signed()).expect("a valid PID");
         (pid, set_limit(pid, |limit| Rlimit { current: Some(3), ..limit }))
     });
     let limited: Vec<(Pid, Rlimit)> = limited.collect();
@@ -56,14 +56,14 @@ fn open_no_files(name: &str, places: impl FnOnce(&mut Cluster) -> Vec<usize>) {
     registering.finish(name, &mut cluster, addrs[places[0]]);
 }
 
-/// Changes the limit of open files of a process and returns the earlier one.
+/// Changes a process's open file limit and returns the previous one.
 fn set_limit(pid: Pid, change: impl FnOnce(Rlimit) -> Rlimit) -> Rlimit {
     let unlimited = Rlimit { current: None, maximum: None };
     let before = limit_of(pid).unwrap_or(unlimited);
-    prlimit(Some(pid), Resource::Nofile, change(before)).expect("a limit of a process of ours")
+    prlimit(Some(pid), Resource::Nofile, change(before)).expect("set the node's open file limit")
 }
 
-/// Reads the limit from `/proc`, as `prlimit` returns it only when it sets another.
+/// Reads the limit from `/proc`, because `prlimit` returns it only when setting a new one.
 fn limit_of(pid: Pid) -> Option<Rlimit> {
     let limits = std::fs::read_to_string(format!("/proc/{}/limits", pid.as_raw_nonzero())).ok()?;
     let line = limits.lines().find_map(|line| line.strip_prefix("Max open files"))?;

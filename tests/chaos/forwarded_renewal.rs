@@ -1,5 +1,5 @@
-//! Renewals at a follower that lags behind. It does not know the instances yet, but must answer as the leader's log
-//! decides.
+//! Renewals sent to a lagging follower. The follower has not seen the instances yet, but its responses must
+//! match the leader's log.
 
 use std::net::SocketAddr;
 use std::thread;
@@ -10,10 +10,10 @@ use super::trial::Trial;
 
 const ROUNDS: usize = 2;
 const RENEWALS: usize = 20;
-/// Longer than these tests, as the load does not renew these leases.
+/// Outlasts these tests, because the load does not renew these leases.
 const LEASE_SECS: u32 = 300;
 const PATIENCE: Duration = Duration::from_secs(30);
-/// The time-out of a client, which then turns to another node.
+/// How long a client waits before it fails over to another node.
 const TIME_OUT: Duration = Duration::from_millis(300);
 
 #[test]
@@ -26,13 +26,13 @@ fn a_follower_that_is_behind_never_says_404_by_itself() {
             let Paused { follower, behind, other, mut connections } = Paused::new(trial, PATIENCE);
             register(&documents, other);
             for (document, connection) in documents.iter().zip(&mut connections) {
-                connection.send(&document.renew().bytes(behind)).expect("the kernel takes it");
+                connection.send(&document.renew().bytes(behind)).expect("the kernel buffers the request");
             }
             trial.cluster.nodes[follower].resume();
             for (document, connection) in documents.iter().zip(&mut connections) {
                 let answer =
                     connection.receive("PUT").unwrap_or_else(|error| panic!("{document:?}: {error}"));
-                assert_eq!(answer.status, 200, "{} at a follower that is behind", document.id);
+                assert_eq!(answer.status, 200, "renewal of {} on a lagging follower", document.id);
             }
         });
         cancel(&documents, trial.cluster.addrs()[0]);
@@ -51,17 +51,17 @@ fn a_client_that_turns_to_another_node_gets_the_right_answer_there() {
             let Paused { follower, behind, other, mut connections } = Paused::new(trial, TIME_OUT);
             register(&documents, other);
             for (document, connection) in documents.iter().zip(&mut connections) {
-                connection.send(&document.renew().bytes(behind)).expect("the kernel takes it");
+                connection.send(&document.renew().bytes(behind)).expect("the kernel buffers the request");
             }
             for connection in &mut connections {
-                connection.receive("PUT").expect_err("a paused node does not answer");
+                connection.receive("PUT").expect_err("a paused node must not respond");
             }
             assert_status(200, renewed.iter().map(Document::renew), other);
             cancel(cancelled, other);
             assert_status(404, cancelled.iter().map(Document::renew), other);
             trial.cluster.nodes[follower].resume();
         });
-        // The requests that the follower forwarded late neither restored nor ended an instance.
+        // The renewals that the follower forwarded late must not resurrect or remove any instance.
         for addr in trial.cluster.addrs() {
             assert_status(200, renewed.iter().map(Document::renew), addr);
             assert_status(404, cancelled.iter().map(Document::renew), addr);
@@ -77,11 +77,10 @@ fn documents(name: &str) -> Vec<Document> {
     (0..RENEWALS).map(document).collect()
 }
 
-/// A frozen follower, with connections that were opened before.
+/// A paused follower and connections that were opened before it was paused.
 struct Paused {
     follower: usize,
     behind: SocketAddr,
-    /// The leader's address.
     other: SocketAddr,
     connections: Vec<Connection>,
 }
@@ -91,10 +90,10 @@ impl Paused {
         let (leader, follower) = (trial.cluster.leader(), trial.cluster.follower());
         let addrs = trial.cluster.addrs();
         let (behind, other) = (addrs[follower], addrs[leader]);
-        let open = |_| Connection::open(behind, limit).expect("a running node");
+        let open = |_| Connection::open(behind, limit).expect("connect to the follower");
         let connections = (0..RENEWALS).map(open).collect();
         trial.cluster.nodes[follower].pause();
-        // The follower first applies everything that it has received, so that it lacks only later writes.
+        // Let the follower apply everything it has received, so that it lacks only later writes.
         thread::sleep(TIME_OUT);
         Self { follower, behind, other, connections }
     }

@@ -1,4 +1,4 @@
-//! Nodes are killed with `kill -9`.
+//! Crash faults: kills nodes with SIGKILL.
 
 use super::trial::Trial;
 

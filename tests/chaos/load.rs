@@ -1,4 +1,4 @@
-//! The load of a trial: clients that register their instances once and then keep renewing them.
+//! Background load for a trial: clients that register their instances once and then keep renewing them.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -17,10 +17,9 @@ use super::{LEASE, LEASE_SECS};
 pub const LEASES: usize = 1000;
 const APPS: usize = 10;
 const RENEWAL_INTERVAL: Duration = Duration::from_millis(LEASE.as_millis() as u64 / 3);
-/// The time-out of a renewal. It is shorter than the lease, so that the client of a hung node has time for another
-/// node.
+/// Renewal timeout. Shorter than the lease, so that a client of a hung node has time to fail over.
 const CLIENT_LIMIT: Duration = Duration::from_secs(1);
-/// The pause after a renewal failed at every node.
+/// Backoff after a request has failed on every node.
 const PAUSE: Duration = Duration::from_millis(250);
 const PULSE: Duration = Duration::from_millis(20);
 
@@ -53,7 +52,7 @@ impl Load {
         Self { shared }
     }
 
-    /// The number of instances that were not renewed since this time.
+    /// Counts the instances that have not been renewed since `since`.
     pub fn unrenewed_since(&self, since: std::time::Instant) -> usize {
         let since_ms = millis(Instant::from_std(since) - self.shared.start);
         let renewed_ms = self.shared.renewed_ms.iter();
@@ -61,7 +60,7 @@ impl Load {
     }
 }
 
-/// The instance with this number among the [`LEASES`] that are renewed.
+/// Returns the document for instance `number` of the [`LEASES`] renewed instances.
 pub fn document(number: usize) -> Document {
     Document::new(&format!("LIVE-{}", number % APPS), &format!("live-{number}")).lease_secs(LEASE_SECS)
 }
@@ -75,13 +74,13 @@ async fn live(shared: Arc<Shared>, number: usize, phase: Duration, mut node: usi
         due += RENEWAL_INTERVAL;
         sleep_until(due).await;
         shared.renew(&document, number, &mut node).await;
-        // Renewals that were missed while no node answered are not repeated.
+        // Skip the renewals that were missed while the cluster was unavailable.
         due = due.max(Instant::now() - RENEWAL_INTERVAL);
     }
 }
 
 impl Shared {
-    /// Registers with as many attempts as necessary. The measurement begins when all instances are registered.
+    /// Retries until the registration succeeds. Measurement starts only once all instances are registered.
     async fn register(&self, document: &Document, node: &mut usize) {
         let request = document.register();
         while !self.client.send_to_any(&self.addrs, node, &request).await.is_ok_and(|it| it.status == 204) {
@@ -106,8 +105,8 @@ impl Shared {
                     return self.record.violated(
                         Kind::Renewal,
                         &format!(
-                            "{addr} answers {id} with {status}, {ago_ms} ms after a 200 and {passes} passes over \
-                             all nodes in vain, the last of them: {last_failure:?}"
+                            "{addr} returned {status} for {id}, {ago_ms} ms after a 200 and {passes} failed \
+                             passes over all nodes; last failure: {last_failure:?}"
                         ),
                     );
                 }
@@ -121,7 +120,7 @@ impl Shared {
     }
 }
 
-/// Records the delays of this runtime: a client that the machine delayed beyond its lease loses it rightly.
+/// Records this runtime's scheduling delay. A client stalled past its lease by the host expires legitimately.
 async fn feel_pulse(record: Arc<Record>) {
     loop {
         let due = Instant::now() + PULSE;

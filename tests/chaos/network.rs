@@ -1,8 +1,8 @@
-//! A network whose links can be cut without an error at either end. Each node runs in a network namespace; a bridge
-//! connects them and the clients.
+//! A network whose links can be cut without either end seeing an error. Each node runs in its own network
+//! namespace, and a bridge connects the nodes and the clients.
 //!
-//! To cut a direction, the sender gets an unused hardware address for the receiver: its packets are sent and reach
-//! nobody. Connections stay open, as when a switch fails.
+//! To cut one direction, the sender's neighbor entry for the receiver is pointed at an unused MAC address,
+//! which blackholes the packets. Connections stay open, as they do when a switch fails.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::process;
@@ -15,14 +15,14 @@ use super::trial::NODES;
 const NOBODY: &str = "02:00:00:00:00:ff";
 const HTTP_PORT: u16 = 8761;
 const PEER_PORT: u16 = 9761;
-/// The last part of the clients' address; the nodes have the first ones.
+/// Last octet of the clients' address. Nodes are numbered from 1.
 const CLIENTS: u8 = 254;
 const INTERFACE: &str = "eth0";
 
-/// The number of the next network, as tests run at the same time.
+/// Gives each network a unique number, because tests run concurrently.
 static NEXT: AtomicU8 = AtomicU8::new(0);
 
-/// The network. Dropping it removes the namespaces and cuts off their processes.
+/// A bridge with one namespace per node. Dropping it deletes the namespaces and disconnects their processes.
 pub struct Network {
     number: u8,
 }
@@ -52,7 +52,7 @@ impl Network {
         Ok(network)
     }
 
-    /// Puts nodes that are not started yet into their namespaces.
+    /// Assigns nodes to their namespaces. Call this before starting them.
     pub fn place(&self, specs: &mut [NodeSpec]) {
         let peers: Vec<String> = (0..specs.len())
             .map(|place| format!("{}={}", specs[place].id, SocketAddr::new(self.node(place), PEER_PORT)))
@@ -61,7 +61,7 @@ impl Network {
             spec.http = SocketAddr::new(self.node(place), HTTP_PORT);
             spec.peer = SocketAddr::new(self.node(place), PEER_PORT);
             spec.initial_cluster = peers.join(",");
-            // The addresses are not on loopback, for which a node would require authentication.
+            // Nodes require authentication by default on non-loopback addresses.
             spec.extra_flags.push("--insecure".to_owned());
             spec.wrapper = ["ip", "netns", "exec", &self.namespace(place)].map(str::to_owned).to_vec();
         }
@@ -71,25 +71,25 @@ impl Network {
     pub fn cut(&self, from: usize, to: usize) {
         let to = self.node(to).to_string();
         let neighbour = ["neigh", "replace", &to, "lladdr", NOBODY, "dev", INTERFACE, "nud", "permanent"];
-        self.inside(from, &neighbour).expect("a cut");
+        self.inside(from, &neighbour).expect("cut the link");
     }
 
     /// Undoes [`Network::cut`].
     pub fn heal(&self, from: usize, to: usize) {
         let to = self.node(to).to_string();
-        self.inside(from, &["neigh", "del", &to, "dev", INTERFACE]).expect("an end of the cut");
+        self.inside(from, &["neigh", "del", &to, "dev", INTERFACE]).expect("heal the link");
     }
 
     fn inside(&self, place: usize, words: &[&str]) -> Result<(), String> {
         ip(&[&["-n", &self.namespace(place)], words].concat())
     }
 
-    // Linux allows 15 characters in the names of links.
+    // Linux limits interface names to 15 characters.
     fn bridge(&self) -> String {
         format!("c{}-{}", process::id(), self.number)
     }
 
-    /// The name of the outer end of a node's link.
+    /// The name of the host end of a node's veth pair.
     fn link(&self, place: usize) -> String {
         format!("{}-{place}", self.bridge())
     }
@@ -99,10 +99,10 @@ impl Network {
     }
 
     fn node(&self, place: usize) -> IpAddr {
-        self.addr(u8::try_from(place + 1).expect("few nodes"))
+        self.addr(u8::try_from(place + 1).expect("the node index fits in one octet"))
     }
 
-    /// An address of the network's own subnet, within 198.18.0.0/15, which is reserved for network benchmarks.
+    /// An address in this network's subnet of 198.18.0.0/15, the range reserved for benchmarking.
     fn addr(&self, host: u8) -> IpAddr {
         IpAddr::V4(Ipv4Addr::new(198, 18, self.number, host))
     }
@@ -110,9 +110,9 @@ impl Network {
 
 impl Drop for Network {
     fn drop(&mut self) {
-        // Some parts are missing if the network could not be built completely.
+        // Ignore errors: some resources do not exist if setup failed partway.
         for place in 0..NODES as usize {
-            // Deleting a namespace removes its links only some time later.
+            // Delete the link explicitly, because namespace deletion removes it only asynchronously.
             let _ = ip(&["link", "del", &self.link(place)]);
             let _ = ip(&["netns", "del", &self.namespace(place)]);
         }

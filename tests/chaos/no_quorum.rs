@@ -1,4 +1,5 @@
-//! The last of three nodes answers reads and says how old they are, refuses writes, and expires no lease.
+//! Quorum loss: the surviving node serves reads and reports their staleness, rejects writes, and expires no
+//! leases.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -7,7 +8,7 @@ use super::LEASE;
 use super::harness::{Document, Request, Response, until};
 use super::trial::Trial;
 
-/// Well above the time in which a node must refuse a write.
+/// Well above the time within which a node must reject a write.
 const HANGS_AFTER: Duration = Duration::from_secs(15);
 
 #[test]
@@ -24,7 +25,7 @@ fn leases_outlast_the_loss_of_the_quorum() {
             assert_writes_are_refused(&trial.live_document(), addr);
             trial.hold(LEASE * 2);
             let after = until_out_of_touch(addr);
-            assert!(after >= before + LEASE * 2, "out of touch for {before:?}, and later for {after:?}");
+            assert!(after >= before + LEASE * 2, "last contact only went from {before:?} to {after:?}");
             others.iter().for_each(|place| trial.cluster.nodes[*place].start());
             others.iter().for_each(|place| trial.cluster.nodes[*place].wait_ready());
         });
@@ -32,9 +33,9 @@ fn leases_outlast_the_loss_of_the_quorum() {
     trial.finish();
 }
 
-/// Waits until the node answers a read without knowing a leader; returns how long ago its last contact was.
+/// Waits until the node serves a read with no known leader. Returns the time since its last leader contact.
 fn until_out_of_touch(addr: SocketAddr) -> Duration {
-    until("a read that knows no leader", || {
+    until("a read reports no known leader", || {
         let read = Request::get("/eureka/apps").expect(addr);
         assert_eq!(read.status, 200);
         match read.header("x-registry-known-leader") {
@@ -46,10 +47,10 @@ fn until_out_of_touch(addr: SocketAddr) -> Duration {
 
 fn last_contact(read: &Response) -> Duration {
     let millis = read.header("x-registry-last-contact").and_then(|millis| millis.parse().ok());
-    Duration::from_millis(millis.unwrap_or_else(|| panic!("when was the last contact? {read:?}")))
+    Duration::from_millis(millis.unwrap_or_else(|| panic!("missing x-registry-last-contact: {read:?}")))
 }
 
-/// Checks that renewals are refused. Registering or cancelling a live instance would disturb the load.
+/// Asserts that writes are rejected. Avoids registering or canceling `live`, which would disturb the load.
 fn assert_writes_are_refused(live: &Document, addr: SocketAddr) {
     let unknown = Document::new("UNKNOWN", "i-1");
     let writes = [

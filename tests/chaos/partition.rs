@@ -1,4 +1,4 @@
-//! The leader is cut off from the other nodes but not from clients: in both directions, and in each one alone.
+//! Partitions the leader from its peers but not from clients, both symmetrically and in each direction.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use super::LEASE;
 use super::network::Network;
 use super::trial::{NODES, Trial};
 
-/// Longer than a node may take for its answer.
+/// Longer than a node may take to respond.
 const PATIENCE: Duration = Duration::from_secs(15);
 
 #[test]
@@ -42,7 +42,7 @@ fn cut_off(name: &str, outgoing: bool, incoming: bool) {
         trial.until_another_leads(leader);
         let renewal = trial.live_document().renew().read_timeout(PATIENCE);
         let refused = renewal.expect(trial.cluster.addrs()[leader]);
-        assert_eq!(refused.status, 503, "a renewal at the node that is cut off");
+        assert_eq!(refused.status, 503, "renewal on the partitioned leader");
         assert_eq!(refused.header("retry-after"), Some("1"));
         trial.until_renewed();
         trial.hold(LEASE * 2);

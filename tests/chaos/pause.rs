@@ -1,4 +1,4 @@
-//! Processes are frozen by SIGSTOP and continue after SIGCONT, like a paused virtual machine.
+//! Freezes nodes with SIGSTOP and resumes them with SIGCONT, simulating a paused virtual machine.
 
 use std::thread::sleep;
 use std::time::{Duration, Instant};
@@ -21,7 +21,7 @@ fn a_paused_leader() {
     trial.finish();
 }
 
-/// A single node misses no other one's messages: it notices only by its clock that it was frozen.
+/// A single node has no peer messages to miss, so it can detect the pause only from its clock.
 #[test]
 #[ignore = "takes minutes: tests/chaos/run.sh"]
 fn the_only_node_paused() {
@@ -50,7 +50,7 @@ fn all_nodes_paused_at_once() {
     trial.finish();
 }
 
-/// On an overloaded machine a node runs only for short moments, and each time finds its clock further ahead.
+/// Simulates an overloaded host: the node runs in short bursts and sees its clock jump between them.
 #[test]
 #[ignore = "takes minutes: tests/chaos/run.sh"]
 fn the_only_node_starved() {

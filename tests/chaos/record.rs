@@ -1,4 +1,4 @@
-//! Collects the violations and figures that the load and the readers report.
+//! Collects the violations and statistics reported by the load and the readers.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -7,9 +7,9 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// The number of violations of each kind that a failed test prints. One fault can cause thousands.
+/// Maximum violations of each kind to print. One fault can cause thousands.
 const TOLD: usize = 8;
-/// How long a failed test continues, so that the clients find out whether their leases are lost.
+/// How long a failed test keeps running, so that clients can discover whether they lost their leases.
 const AFTERMATH: Duration = Duration::from_secs(2);
 
 pub struct Record {
@@ -21,7 +21,7 @@ pub struct Record {
     longest_delay: Longest,
 }
 
-/// The longest of several durations, and the time at which it ended.
+/// The maximum observed duration and the time at which it ended.
 #[derive(Default)]
 struct Longest(Mutex<(Duration, Duration)>);
 
@@ -41,7 +41,7 @@ impl fmt::Display for Longest {
     }
 }
 
-/// The request that showed a violation.
+/// The type of request that exposed a violation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Kind {
     Renewal,
@@ -61,13 +61,12 @@ impl Record {
         }
     }
 
-    /// Records a violation.
     pub fn violated(&self, kind: Kind, what: &str) {
         let text = format!("{:.2} s: {what}", self.start.elapsed().as_secs_f32());
         self.violations().entry(kind).or_default().push(text);
     }
 
-    /// Records a successful renewal and the time that it took.
+    /// Records a successful renewal and its latency.
     pub fn renewed(&self, waited: Duration) {
         self.longest_wait.take(waited, self.start.elapsed());
         self.renewals.fetch_add(1, Ordering::Relaxed);
@@ -77,7 +76,7 @@ impl Record {
         self.reads.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Records a delay of the load itself, caused by the busy machine.
+    /// Records a scheduling delay of the load generator, caused by a busy host.
     pub fn delayed(&self, delay: Duration) {
         self.longest_delay.take(delay, self.start.elapsed());
     }
@@ -90,8 +89,6 @@ impl Record {
         self.reads.load(Ordering::Relaxed)
     }
 
-    /// # Panics
-    /// If there is a violation.
     pub fn assert_unviolated(&self) {
         if self.violations().is_empty() {
             return;
@@ -100,12 +97,12 @@ impl Record {
         let mut text = String::new();
         for (kind, violations) in self.violations().iter() {
             let first = violations[..violations.len().min(TOLD)].join("\n");
-            text.push_str(&format!("\n{kind:?}: {} violations, the first:\n{first}", violations.len()));
+            text.push_str(&format!("\n{kind:?}: {} violations, starting with:\n{first}", violations.len()));
         }
-        panic!("{}, and there are{text}", self.waits());
+        panic!("{}; violations:{text}", self.waits());
     }
 
-    /// The longest waits, which show whether the cluster or the machine was slow.
+    /// Formats the maximum latency and scheduling delay, which show whether the cluster or the host was slow.
     pub fn waits(&self) -> String {
         format!(
             "longest wait for a renewal {}, longest delay of the load itself {}",

@@ -1,4 +1,4 @@
-//! Clients that register one instance after the other, one client at each node, and remember the acknowledged ones.
+//! Registration load: one client per node registers instances sequentially and tracks the acknowledged ones.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -12,9 +12,9 @@ use serde_json::json;
 use super::harness::{Cluster, Document, applications, until};
 
 const APP: &str = "DISK";
-/// Longer than any test, as these leases are not renewed.
+/// Outlasts any test, because these leases are never renewed.
 const LEASE_SECS: u32 = 3_600;
-/// The pause of a client after its node refused an instance.
+/// Backoff after a failed registration.
 const PAUSE: Duration = Duration::from_millis(10);
 
 #[derive(Default)]
@@ -31,8 +31,7 @@ pub struct Registering {
 }
 
 impl Registering {
-    /// Starts the clients. Each instance has `bytes` of metadata. Each client uses `ids` different ids, and then
-    /// registers them again.
+    /// Starts the clients. Each instance has `bytes` of metadata, and each client cycles through `ids` IDs.
     pub fn start(addrs: &[SocketAddr], bytes: usize, ids: usize) -> Self {
         let stop = Arc::new(AtomicBool::new(false));
         let acknowledged: BTreeMap<_, Arc<Mutex<Acknowledged>>> =
@@ -52,13 +51,13 @@ impl Registering {
         Self { stop, acknowledged, clients }
     }
 
-    /// Waits until a node has acknowledged this many more registrations.
+    /// Waits until the node has acknowledged `additional` more registrations.
     pub fn wait_for(&self, more: usize, addr: SocketAddr) {
         let count = || lock(&self.acknowledged[&addr]).ids.len();
         let begin = count();
-        until(&format!("{more} registrations more at {addr}"), || match count() - begin {
+        until(&format!("{addr} acknowledges {more} more registrations"), || match count() - begin {
             enough if enough >= more => Ok(()),
-            few => Err(format!("{few} more")),
+            few => Err(format!("only {few} so far")),
         });
     }
 
@@ -67,13 +66,13 @@ impl Registering {
         lock(&self.acknowledged[&addr]).ids.len()
     }
 
-    /// Stops the clients and checks that every node has all acknowledged instances and the same state. Prints their
-    /// number and the longest time without an acknowledgement at a node other than `apart`.
+    /// Stops the clients and asserts that all nodes have identical state and every acknowledged instance.
+    /// Prints the instance count and the longest gap between acknowledgments on nodes other than `faulty`.
     pub fn finish(mut self, name: &str, cluster: &mut Cluster, apart: SocketAddr) {
         self.stop.store(true, Ordering::Relaxed);
         std::mem::take(&mut self.clients)
             .into_iter()
-            .for_each(|client| client.join().expect("a client ends"));
+            .for_each(|client| client.join().expect("client thread panicked"));
         cluster.assert_states_equal();
         let (mut count, mut longest) = (0, Duration::ZERO);
         for addr in cluster.addrs() {
@@ -81,7 +80,7 @@ impl Registering {
             for (at, acknowledged) in &self.acknowledged {
                 let acknowledged = lock(acknowledged);
                 let lost = acknowledged.ids.iter().filter(|id| !registered[APP].contains_key(*id)).count();
-                assert_eq!(lost, 0, "lost at {addr} of {} acknowledged by {at}", acknowledged.ids.len());
+                assert_eq!(lost, 0, "{addr} lost some of {} writes acked by {at}", acknowledged.ids.len());
                 count += acknowledged.ids.len();
                 if *at != apart {
                     longest = longest.max(acknowledged.longest_gap);
@@ -98,7 +97,7 @@ impl Registering {
 
 impl Drop for Registering {
     fn drop(&mut self) {
-        // Stops the clients also when a test panics.
+        // Stop the clients even if the test panics.
         self.stop.store(true, Ordering::Relaxed);
     }
 }
@@ -115,7 +114,7 @@ fn register(addr: SocketAddr, id: &str, bytes: usize, acknowledged: &Mutex<Ackno
             acknowledged.ids.push(id.to_owned());
         }
         Ok(response) => {
-            assert_eq!(response.status, 503, "a register is answered 204 or 503");
+            assert_eq!(response.status, 503, "a registration must return 204 or 503");
             thread::sleep(PAUSE);
         }
         Err(_) => thread::sleep(PAUSE),

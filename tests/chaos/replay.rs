@@ -1,10 +1,10 @@
-//! The seed of a run, and the directory that is kept if it fails.
+//! Support for reproducing a run: its seed, and a directory that is retained on failure.
 
 use std::fs;
 
 use super::harness::Directory;
 
-/// The seed in `SEED`, or a new one.
+/// Returns the seed from the `SEED` environment variable, or a random one.
 pub fn seed() -> u64 {
     match std::env::var("SEED") {
         Ok(seed) => seed.parse().unwrap_or_else(|error| panic!("SEED={seed}: {error}")),
@@ -12,7 +12,7 @@ pub fn seed() -> u64 {
     }
 }
 
-/// The directory `target/chaos/NAME-SEED` for the nodes' logs and data. It is kept if the test fails.
+/// Creates `target/chaos/NAME-SEED` for the nodes' logs and data. It is retained if the test fails.
 pub fn directory(name: &str, seed: u64) -> Directory {
     let words = name.split(|letter: char| !letter.is_ascii_alphanumeric());
     let words: Vec<&str> = words.filter(|word| !word.is_empty()).collect();

@@ -1,4 +1,4 @@
-//! All nodes are restarted one after the other by SIGTERM, and no client's operation fails.
+//! A rolling restart with SIGTERM must not fail any client operation.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use super::trial::Trial;
 
 const ROUNDS: usize = 2;
 const CLIENTS: usize = 8;
-/// Longer than a node may take for its answer.
+/// Longer than a node may take to respond.
 const LIMIT: Duration = Duration::from_secs(10);
 const BETWEEN_OPERATIONS: Duration = Duration::from_millis(20);
 
@@ -38,7 +38,7 @@ fn no_operation_fails_through_a_rolling_restart() {
     trial.finish();
 }
 
-/// Clients that use every kind of operation. Each operation may try every node once.
+/// Clients that exercise every kind of operation. Each operation may try every node once.
 struct Operations {
     runtime: tokio::runtime::Runtime,
     stop: Arc<AtomicBool>,
@@ -70,7 +70,7 @@ impl Operations {
     fn finish(self) {
         self.stop.store(true, Ordering::Relaxed);
         for client in self.clients {
-            self.runtime.block_on(client).expect("a client ends");
+            self.runtime.block_on(client).expect("client task panicked");
         }
         self.record.assert_unviolated();
         println!("chaos: rolling restart by SIGTERM: {} operations", self.done.load(Ordering::Relaxed));
@@ -89,7 +89,7 @@ struct OperationClient {
 impl OperationClient {
     async fn run_until(mut self, stop: Arc<AtomicBool>) {
         let path = self.document.path();
-        // If an answer is lost, the client repeats a cancellation that was already done, and gets a 404.
+        // If a response is lost, the client retries a cancel that was already applied and gets a 404.
         let life: [(Request, &[u16]); 6] = [
             (self.document.register(), &[204]),
             (self.document.renew(), &[200]),

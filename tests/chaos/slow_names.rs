@@ -1,4 +1,4 @@
-//! The leader is killed while the nodes' names are resolved slowly or not at all.
+//! Kills the leader while DNS lookups of peer names are slow or hang.
 
 use std::fs;
 use std::path::Path;
@@ -30,7 +30,7 @@ fn look_up_in(name: &str, slow_ms: u64) {
     let path = |path: &Path| path.display().to_string();
     run(&["cc", "-shared", "-fPIC", "-o", &path(&library), SOURCE, "-ldl"])
         .expect("this test needs a C compiler");
-    let take = |ms: u64| fs::write(&look_up_ms, ms.to_string()).expect("a file");
+    let take = |ms: u64| fs::write(&look_up_ms, ms.to_string()).expect("write the delay file");
     take(0);
     let mut trial = Trial::start_prepared(name, NODES, |specs| {
         for spec in specs.iter_mut() {
@@ -44,7 +44,7 @@ fn look_up_in(name: &str, slow_ms: u64) {
         trial.cluster.nodes[leader].kill();
         let killed = Instant::now();
         trial.until_another_leads(leader);
-        assert!(killed.elapsed() < NEW_LEADER_WITHIN, "a new leader took {:?}", killed.elapsed());
+        assert!(killed.elapsed() < NEW_LEADER_WITHIN, "leader election took {:?}", killed.elapsed());
         trial.until_renewed();
         take(0);
         trial.cluster.nodes[leader].start();
@@ -53,14 +53,14 @@ fn look_up_in(name: &str, slow_ms: u64) {
     trial.finish();
 }
 
-/// Replaces all peer addresses of a node by names, which `library` resolves.
+/// Replaces a node's peer addresses with host names, which the preloaded `library` resolves.
 fn call_by_name(spec: &mut NodeSpec, library: &Path, look_up_ms: &Path) {
     let path = |path: &Path| path.display().to_string();
     spec.environment.push(("LD_PRELOAD".to_owned(), path(library)));
     spec.environment.push(("LOOK_UP_MS".to_owned(), path(look_up_ms)));
     let (addr, name) = (spec.peer.to_string(), format!("localhost:{}", spec.peer.port()));
     spec.initial_cluster = spec.initial_cluster.replace("127.0.0.1:", "localhost:");
-    // The flag for its own address is the harness's.
+    // The harness generates the node's own address flag, so the wrapper script below rewrites it.
     spec.environment.push(("RS_REGISTRY_PEER_LISTEN_ADDR".to_owned(), addr.clone()));
     let script = format!("exec \"${{@/#{addr}/{name}}}\"");
     spec.wrapper = ["bash", "-c", &script, "node"].map(str::to_owned).to_vec();

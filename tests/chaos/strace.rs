@@ -1,4 +1,4 @@
-//! Delays or fails the system calls of a process, by strace.
+//! Uses strace to delay or fail a process's system calls.
 
 use std::fs;
 use std::path::PathBuf;
@@ -15,11 +15,8 @@ pub struct Strace {
 }
 
 impl Strace {
-    /// Injects a fault such as `error=EIO` (see strace's `--inject`) into some system calls of a process, such as
-    /// `fsync,fdatasync`. Returns when every thread is traced. The calls are written to the file `trace`.
-    ///
-    /// # Errors
-    /// The reason why strace cannot attach.
+    /// Injects `fault` (such as `error=EIO`; see strace's `--inject`) into `syscalls` (such as
+    /// `fsync,fdatasync`). Returns once every thread is traced. The calls are logged to the file `trace`.
     pub fn attach(pid: u32, calls: &str, fault: &str, trace: PathBuf) -> Result<Self, String> {
         let strace = Command::new("strace")
             .args(["--follow-forks", "--attach", &pid.to_string()])
@@ -31,8 +28,8 @@ impl Strace {
             .stderr(Stdio::null())
             .spawn();
         let mut strace = strace.map_err(|error| format!("strace: {error}"))?;
-        until("strace holds the process, or ends", || {
-            if let Some(status) = strace.try_wait().expect("a child") {
+        until("strace attaches or exits", || {
+            if let Some(status) = strace.try_wait().expect("poll strace") {
                 return Ok(Err(format!("strace cannot attach: {status}")));
             }
             is_traced(pid).then_some(Ok(())).ok_or_else(|| "neither".to_owned())
@@ -55,12 +52,12 @@ impl Strace {
         ended.map(drop)
     }
 
-    /// Ends the fault, also for calls that are delayed now; returns the trace.
+    /// Ends the fault, releasing any calls that are currently delayed, and returns the trace.
     pub fn detach(mut self) -> String {
         let traced = fs::read_to_string(&self.trace).unwrap_or_default();
-        kill_process(Pid::from_child(&self.strace), Signal::TERM).expect("strace runs");
-        until("strace lets go of the process", || {
-            self.strace.try_wait().expect("a child").ok_or_else(|| "it still holds it".to_owned())
+        kill_process(Pid::from_child(&self.strace), Signal::TERM).expect("signal strace");
+        until("strace detaches", || {
+            self.strace.try_wait().expect("poll strace").ok_or_else(|| "still attached".to_owned())
         });
         traced
     }

@@ -1,4 +1,4 @@
-//! A trial: a cluster under load, the faults that a test injects, and the checks.
+//! Runs a chaos trial: keeps a cluster under load, injects the test's faults, and checks the invariants.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -17,12 +17,12 @@ use super::watch::{self, Registered};
 use super::{LEASE, LEASE_SECS};
 
 pub const NODES: u64 = 3;
-/// The number of instances that are registered before each fault and never renewed.
+/// Instances registered before each fault and never renewed.
 const DEAD_PER_FAULT: usize = 5;
 
 pub struct Trial {
     name: String,
-    // Dropped before the nodes that it uses.
+    // Declared before `cluster` so that the clients stop before the nodes.
     runtime: Runtime,
     pub cluster: Cluster,
     rng: StdRng,
@@ -38,15 +38,15 @@ impl Trial {
         Self::start_prepared(name, NODES, |_| {})
     }
 
-    /// [`Trial::start`] with a cluster of another size.
+    /// Like [`Trial::start`], with a custom cluster size.
     pub fn start_sized(name: &str, size: u64) -> Self {
         Self::start_prepared(name, size, |_| {})
     }
 
-    /// [`Trial::start`] with specs that `prepare` may change first.
+    /// Like [`Trial::start`], but lets `prepare` modify the node specs first.
     pub fn start_prepared(name: &str, size: u64, prepare: impl FnOnce(&mut [NodeSpec])) -> Self {
         let seed = seed();
-        // The line begins with a line end, as the test runner has printed the test's name without one.
+        // Start with a newline, because the test runner prints the test name without one.
         println!("\nchaos: {name}: SEED={seed}");
         let cluster = Cluster::start_in(replay::directory(name, seed), size, |specs| {
             for spec in specs.iter_mut() {
@@ -68,8 +68,8 @@ impl Trial {
         Self { name: name.to_owned(), runtime, cluster, rng, load, record, registered, dead, faults }
     }
 
-    /// Registers a few instances that are never renewed, and calls `inject` at a random moment. Then waits until every
-    /// client has renewed its lease and the dead instances are gone from every node.
+    /// Registers a few instances that are never renewed and calls `inject` after a random delay. Then waits
+    /// until every client has renewed its lease and the dead instances have expired on every node.
     pub fn fault<T>(&mut self, inject: impl FnOnce(&mut Self) -> T) -> T {
         thread::sleep(LEASE.mul_f32(self.rng.random::<f32>() / 4.0));
         self.register_dead();
@@ -79,7 +79,7 @@ impl Trial {
         injected
     }
 
-    /// Keeps the fault and the load going for this long.
+    /// Holds the current fault for `duration` while the load continues.
     pub fn hold(&self, duration: Duration) {
         thread::sleep(duration);
         self.record.assert_unviolated();
@@ -90,29 +90,26 @@ impl Trial {
         until_renewed(&self.load, &self.record, Instant::now());
     }
 
-    /// Waits until a running node other than `old` leads; returns its index.
+    /// Waits until a node other than `old` is the leader, and returns its index.
     pub fn until_another_leads(&mut self, old: usize) -> usize {
         let nodes = &self.cluster.nodes;
-        until("another node leads", || {
+        until("a new leader is elected", || {
             let leads = |place: &usize| nodes[*place].view().is_ok_and(|view| view.leads());
             let others = (0..nodes.len()).filter(|place| *place != old);
-            others.into_iter().find(leads).ok_or_else(|| "none does".to_owned())
+            others.into_iter().find(leads).ok_or_else(|| "no new leader".to_owned())
         })
     }
 
-    /// An instance of the load, which its client keeps renewing.
+    /// Picks a random instance that the load keeps renewing.
     pub fn live_document(&mut self) -> Document {
         load::document(self.rng.random_range(0..LEASES))
     }
 
-    /// Checks everything that was observed, and prints a summary.
-    ///
-    /// # Panics
-    /// If a lease of the load was lost at any node at any time, or the nodes have different states.
+    /// Asserts that no node ever lost a live lease and that all nodes have the same state. Prints a summary.
     pub fn finish(mut self) {
         for addr in self.cluster.addrs() {
             let shown = self.shown(addr);
-            assert!(shown == *self.registered, "{addr} does not show what was registered first: {shown:?}");
+            assert!(shown == *self.registered, "{addr} differs from the initial registrations: {shown:?}");
         }
         self.record.assert_unviolated();
         self.runtime.shutdown_background();
@@ -132,7 +129,7 @@ impl Trial {
 
     fn shown(&self, addr: SocketAddr) -> Registered {
         let response = Request::get("/eureka/apps").accept_json().expect(addr);
-        watch::registered(&response.body, |id| self.registered.contains_key(id)).expect("a registry")
+        watch::registered(&response.body, |id| self.registered.contains_key(id)).expect("a valid body")
     }
 
     fn register_dead(&mut self) {
@@ -150,11 +147,11 @@ impl Trial {
         self.until_renewed();
         for document in self.dead.drain(..) {
             for addr in self.cluster.addrs() {
-                until(&format!("{} ends at {addr}", document.id), || {
+                until(&format!("{} expires at {addr}", document.id), || {
                     self.record.assert_unviolated();
                     match document.read().send(addr).map_err(|error| error.to_string())?.status {
                         404 => Ok(()),
-                        status => Err(format!("answered {status}")),
+                        status => Err(format!("got status {status}")),
                     }
                 });
             }
@@ -168,19 +165,19 @@ fn until_renewed(load: &Load, record: &Record, since: Instant) {
         record.assert_unviolated();
         match load.unrenewed_since(since) {
             0 => Ok(()),
-            unrenewed => Err(format!("{unrenewed} have not")),
+            unrenewed => Err(format!("{unrenewed} not renewed")),
         }
     });
 }
 
 fn first_registered(addr: SocketAddr) -> Registered {
     let response = Request::get("/eureka/apps?consistency=linearizable").accept_json().expect(addr);
-    let registered = watch::registered(&response.body, |_| true).expect("a registry");
+    let registered = watch::registered(&response.body, |_| true).expect("a valid body");
     assert_eq!(registered.len(), LEASES);
     registered
 }
 
-/// Formats a number with commas between thousands.
+/// Formats a number with thousands separators.
 pub fn grouped(number: u64) -> String {
     let digits = number.to_string();
     let mut grouped = String::new();

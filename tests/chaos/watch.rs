@@ -1,4 +1,4 @@
-//! Reads at every node all the time. No live instance may be missing, expired or registered again.
+//! Continuously polls every node and checks that no live instance is missing, expired or re-registered.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -15,10 +15,10 @@ use super::record::{Kind, Record};
 const INTERVAL: Duration = Duration::from_millis(300);
 const LIMIT: Duration = Duration::from_secs(2);
 
-/// The registration times of instances, by id.
+/// Registration timestamps by instance ID.
 pub type Registered = BTreeMap<String, u64>;
 
-/// Starts reading at every node, on the current runtime.
+/// Spawns one reader per node on the current runtime.
 pub fn start(addrs: &[SocketAddr], registered: &Arc<Registered>, record: &Arc<Record>) {
     for addr in addrs {
         let watch = Watch {
@@ -31,7 +31,7 @@ pub fn start(addrs: &[SocketAddr], registered: &Arc<Registered>, record: &Arc<Re
     }
 }
 
-/// The instances in a body of `/eureka/apps` whose id `wanted` accepts.
+/// Parses an `/eureka/apps` response body and returns the instances whose ID matches `filter`.
 pub fn registered(body: &[u8], wanted: impl Fn(&str) -> bool) -> Result<Registered, String> {
     let body: Value = serde_json::from_slice(body).map_err(|error| error.to_string())?;
     let mut registered = Registered::new();
@@ -71,7 +71,7 @@ impl Watch {
         }
     }
 
-    /// The answer, if the node can be reached and its page has changed since the last read.
+    /// Sends a conditional GET. Returns `None` if the node is unreachable or the resource is unchanged.
     async fn read(&self, path: &str, etag: &mut Option<String>) -> Option<Answer> {
         let mut request = Request::get(path).accept_json();
         if let Some(etag) = etag {
@@ -82,7 +82,7 @@ impl Watch {
         match answer.status {
             304 => return None,
             200 => etag.clone_from(&answer.etag),
-            status => self.violated(&format!("GET {path} answers {status}")),
+            status => self.violated(&format!("GET {path} returned {status}")),
         }
         Some(answer)
     }
@@ -94,7 +94,7 @@ impl Watch {
                 for (id, first) in self.registered.iter() {
                     match shown.get(id) {
                         Some(since) if since == first => {}
-                        Some(_) => self.violated(&format!("{id} was lost and is registered again")),
+                        Some(_) => self.violated(&format!("{id} was lost and re-registered")),
                         None => self.violated(&format!("{id} is missing")),
                     }
                 }
@@ -110,7 +110,7 @@ impl Watch {
         let deleted = instances(&body).filter(|instance| instance["actionType"] == "DELETED");
         let ids: BTreeSet<&str> = deleted.filter_map(|instance| instance["instanceId"].as_str()).collect();
         for id in ids.into_iter().filter(|id| self.registered.contains_key(*id)) {
-            self.violated(&format!("the delta says that {id} is gone"));
+            self.violated(&format!("the delta reports {id} as deleted"));
         }
     }
 

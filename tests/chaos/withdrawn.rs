@@ -1,4 +1,4 @@
-//! Checks of a node that has withdrawn from Raft because its log cannot be written.
+//! Assertions for a node that has withdrawn from Raft because it cannot write its log.
 
 use std::net::SocketAddr;
 use std::thread;
@@ -7,9 +7,9 @@ use std::time::Duration;
 use super::harness::{Cluster, Document, Request, until};
 use super::registering::Registering;
 
-/// How long the others are watched: several election time-outs.
+/// How long to observe the remaining nodes: several election timeouts.
 const WATCHED: Duration = Duration::from_secs(2);
-/// The number of registrations at each of the other nodes, before and after the node has withdrawn.
+/// Registrations to wait for on each remaining node.
 const SOME: usize = 20;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -27,8 +27,8 @@ impl Which {
     }
 }
 
-/// Waits until a node has withdrawn and reports this reason. Then checks that it still answers reads and refuses
-/// writes, and that the others keep working.
+/// Waits until a node has withdrawn and reports `reason`. Then asserts that it still serves reads, that it
+/// rejects writes, and that the other nodes stay available.
 pub fn assert_withdrawn(cluster: &Cluster, place: usize, registering: &Registering, reason: &str) {
     let addr = cluster.addrs()[place];
     until_unready(addr, reason);
@@ -41,7 +41,7 @@ pub fn assert_withdrawn(cluster: &Cluster, place: usize, registering: &Registeri
     let log = cluster.nodes[place].log();
     let is_reported =
         |line: &&str| line.contains("\"ERROR\"") && line.contains(reason) && line.contains("rs_registry");
-    assert!(log.lines().any(|line| is_reported(&line)), "no line in its log says {reason}: {log}");
+    assert!(log.lines().any(|line| is_reported(&line)), "no error log line contains {reason}: {log}");
 
     let read = Request::get("/eureka/apps").accept_json().expect(addr);
     assert_eq!((read.status, read.header("x-registry-known-leader")), (200, Some("false")));
@@ -49,10 +49,10 @@ pub fn assert_withdrawn(cluster: &Cluster, place: usize, registering: &Registeri
     assert_unavailable(&Document::new("DISK", "refused").register(), addr);
     assert_others_go_on(cluster, place, registering);
     let lines = cluster.nodes[place].log().lines().count() - log.lines().count();
-    assert!(lines < 10, "it wrote {lines} more lines to its log");
+    assert!(lines < 10, "the withdrawn node logged {lines} more lines");
 }
 
-/// Checks that the other nodes keep their leader and acknowledge writes.
+/// Asserts that the other nodes retain their leader and acknowledge writes.
 fn assert_others_go_on(cluster: &Cluster, place: usize, registering: &Registering) {
     let others: Vec<usize> = (0..cluster.nodes.len()).filter(|other| *other != place).collect();
     let terms = || -> Result<Vec<u64>, String> {
@@ -66,13 +66,13 @@ fn assert_others_go_on(cluster: &Cluster, place: usize, registering: &Registerin
             Err(format!("{views:?}"))
         }
     };
-    let before = until("the others have a leader", terms);
+    let before = until("the remaining nodes agree on a leader", terms);
     for other in &others {
         registering.wait_for(SOME, cluster.addrs()[*other]);
     }
     let acknowledged = registering.count(cluster.addrs()[place]);
     thread::sleep(WATCHED);
-    assert_eq!(terms().expect("the others still have a leader"), before, "an election among the others");
+    assert_eq!(terms().expect("the remaining nodes still have a leader"), before, "unexpected election");
     assert_eq!(
         registering.count(cluster.addrs()[place]),
         acknowledged,
@@ -80,7 +80,7 @@ fn assert_others_go_on(cluster: &Cluster, place: usize, registering: &Registerin
     );
 }
 
-/// Checks that a node needs a restart once its log can be written again, and restarts it.
+/// Asserts that the node stays unready after its disk recovers, and that a restart brings it back.
 pub fn assert_restart_helps(cluster: &mut Cluster, place: usize) {
     let addr = cluster.addrs()[place];
     assert_eq!(Request::get("/readyz").expect(addr).status, 503, "the node recovered without a restart");
@@ -93,9 +93,9 @@ pub fn assert_restart_helps(cluster: &mut Cluster, place: usize) {
     }
 }
 
-/// Waits until `/readyz` answers 503 with this reason.
+/// Waits until `/readyz` returns 503 with `reason`.
 pub fn until_unready(addr: SocketAddr, reason: &str) {
-    until(&format!("/readyz of {addr} says {reason}"), || {
+    until(&format!("/readyz of {addr} reports {reason}"), || {
         let ready = Request::get("/readyz").send(addr).map_err(|error| error.to_string())?;
         if ready.status == 503 && ready.text().contains(reason) {
             Ok(())
@@ -105,9 +105,9 @@ pub fn until_unready(addr: SocketAddr, reason: &str) {
     });
 }
 
-/// Waits until `/readyz` answers 200 and reports this reason for a part, or no failed part at all.
+/// Waits until `/readyz` returns 200 and reports `reason` for `part`, or no failure if `reason` is `None`.
 pub fn until_ready_but(addr: SocketAddr, part: &str, reason: Option<&str>) {
-    until(&format!("/readyz of {addr} says {reason:?} and is ready"), || {
+    until(&format!("/readyz of {addr} returns 200 and reports {reason:?}"), || {
         let ready = Request::get("/readyz").send(addr).map_err(|error| error.to_string())?;
         let (status, text) = (ready.status, ready.text());
         if status == 200 && reason.map_or(text == "ready\n", |reason| text.contains(reason)) {

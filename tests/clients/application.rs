@@ -1,28 +1,27 @@
-//! A process that uses a client library, and is controlled by lines on its stdin.
+//! Drives a process that embeds a client library, using a line protocol on stdin and stdout.
 //!
-//! It has five arguments: its application name, its instance id, its VIP address, the service URLs of all nodes
-//! separated by commas, and its metadata as a JSON object of strings. It registers itself as 127.0.0.1:8080 with that
-//! VIP address, and with the same followed by `-secure` as the secure one. Its lease lasts four seconds and is
-//! renewed every second; `LEASE_SECS` and `RENEWAL_SECS` in its environment change that. If the library keeps a copy
-//! of the registry, it is fetched every second, or every `FETCH_SECS`; py_eureka_client fetches when it renews.
-//! `IP_ADDRESS` replaces the registered address. The process prints `ready` once it has registered, and then answers
-//! each line with one line:
+//! The process takes five arguments: application name, instance ID, VIP address, comma-separated service URLs
+//! of all nodes, and metadata as a JSON object of strings. It registers as 127.0.0.1:8080 (override the
+//! address with `IP_ADDRESS`); its secure VIP is the VIP with a `-secure` suffix. It renews a four-second
+//! lease every second (`LEASE_SECS`, `RENEWAL_SECS`). A library that caches the registry fetches it every
+//! second (`FETCH_SECS`), except py_eureka_client, which fetches on each renewal. The process prints `ready`
+//! once registered, then replies to each command with one line:
 //!
-//! | line | answer |
+//! | command | reply |
 //! | --- | --- |
-//! | `see APP` | the ids of that application's `UP` instances in the client's own registry, as a JSON list |
-//! | `metadata APP ID` | the metadata of one of them, as a JSON object |
-//! | `hash` | the hashcode that the client computes of its own registry, as a JSON string |
-//! | `fetches` | `{"full": N, "delta": N}`: how often it has read the whole registry and the delta |
-//! | `read all`, `read delta` | the ids that the client's call for that returns, as a JSON list |
-//! | `read app APP`, `read vip VIP`, `read svip VIP` | the same |
-//! | `read instance APP ID` | the same |
-//! | `call SERVICE COUNT` | the number of calls that each instance answered, and the errors of the others |
-//! | `status STATUS` | `done`, after it has given its own instance that status |
-//! | `override STATUS`, `remove-override` | `done`, after it has overridden the status of its own instance, or removed that |
-//! | `stop` | `stopped`, after it has unregistered; then it ends |
+//! | `see APP` | IDs of the application's `UP` instances in the client's cache, as a JSON list |
+//! | `metadata APP ID` | that instance's metadata, as a JSON object |
+//! | `hash` | the hash code that the client computes over its cache, as a JSON string |
+//! | `fetches` | `{"full": N, "delta": N}`: the number of full and delta fetches so far |
+//! | `read all`, `read delta` | IDs returned by the corresponding library call, as a JSON list |
+//! | `read app APP`, `read vip VIP`, `read svip VIP` | as above |
+//! | `read instance APP ID` | as above |
+//! | `call SERVICE COUNT` | the number of calls served by each instance, and the errors of failed calls |
+//! | `status STATUS` | `done`, after setting the status of its own instance |
+//! | `override STATUS`, `remove-override` | `done`, after setting or removing its own status override |
+//! | `stop` | `stopped`, after deregistering; the process then exits |
 //!
-//! Names in lines are percent-encoded. If a call fails, the answer is `failed:` and the reason.
+//! Command arguments are percent-encoded. If a call fails, the reply is `failed:` followed by the reason.
 
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader, Write};
@@ -37,12 +36,12 @@ use serde::de::DeserializeOwned;
 
 use super::harness::until;
 
-/// The time limit for the start, which is longer than for an answer, as a JVM starts slowly on a busy machine.
+/// Longer than the reply timeout because a JVM starts slowly on a busy machine.
 const START_LIMIT: Duration = Duration::from_secs(300);
 const ANSWER_LIMIT: Duration = Duration::from_secs(60);
 const LOG_TAIL_LINES: usize = 80;
 
-/// The process. It is killed when this is dropped. If the test failed, its stderr is printed.
+/// A client process. Killed on drop; its stderr is printed if the test failed.
 pub struct Application {
     child: Child,
     stdin: ChildStdin,
@@ -59,7 +58,7 @@ impl Application {
         let stdin = child.stdin.take().expect("a piped stdin");
         let stdout = child.stdout.take().expect("a piped stdout");
         let (sender, lines) = mpsc::channel();
-        // This thread ends with the child's stdout.
+        // The thread exits when the child closes its stdout.
         thread::spawn(move || {
             for line in BufReader::new(stdout).lines().map_while(Result::ok) {
                 if sender.send(line).is_err() {
@@ -72,36 +71,30 @@ impl Application {
         application
     }
 
-    /// Sends a command with these names and returns the answer.
-    ///
-    /// # Errors
-    /// The application's error.
+    /// Sends a command and parses its JSON reply.
     pub fn ask<T: DeserializeOwned>(&mut self, command: &str, names: &[&str]) -> Result<T, String> {
         let answer = self.answer_to(command, names)?;
         serde_json::from_str(&answer)
-            .map_err(|error| format!("{command} {names:?} is answered {answer}: {error}"))
+            .map_err(|error| format!("invalid reply {answer} to {command} {names:?}: {error}"))
     }
 
-    /// Sends a command whose answer is `done`.
-    ///
-    /// # Errors
-    /// The application's error.
+    /// Sends a command and expects the reply `done`.
     pub fn execute(&mut self, command: &str, names: &[&str]) -> Result<(), String> {
         match self.answer_to(command, names)?.as_str() {
             "done" => Ok(()),
-            answer => Err(format!("{command} {names:?} is answered {answer}")),
+            answer => Err(format!("unexpected reply {answer} to {command} {names:?}")),
         }
     }
 
-    /// Stops the process properly, so that it cancels its registration.
+    /// Shuts the process down gracefully so that it deregisters.
     pub fn stop(mut self) {
         assert_eq!(self.answer_to("stop", &[]), Ok("stopped".to_owned()));
-        let status = until("the client ends", || match self.child.try_wait() {
+        let status = until("the client exits", || match self.child.try_wait() {
             Ok(Some(status)) => Ok(status),
-            Ok(None) => Err("it still runs".to_owned()),
+            Ok(None) => Err("still running".to_owned()),
             Err(error) => panic!("cannot wait for the client: {error}"),
         });
-        assert!(status.success(), "the client ends with {status}");
+        assert!(status.success(), "client exited with {status}");
     }
 
     fn answer_to(&mut self, command: &str, names: &[&str]) -> Result<String, String> {
@@ -120,13 +113,13 @@ impl Application {
     }
 
     fn hear(&self, limit: Duration) -> String {
-        self.lines.recv_timeout(limit).unwrap_or_else(|error| panic!("the client does not answer: {error}"))
+        self.lines.recv_timeout(limit).unwrap_or_else(|error| panic!("no reply from the client: {error}"))
     }
 }
 
 impl Drop for Application {
     fn drop(&mut self) {
-        // An error means that the process has already ended.
+        // Fails only if the process has already exited.
         let _ = self.child.kill();
         let _ = self.child.wait();
         if thread::panicking() {

@@ -1,4 +1,4 @@
-//! How long a change takes to an unmodified Spring client that fetches every second and lets itself be held.
+//! Measures change propagation latency to unmodified Spring clients that long-poll with a 1 s fetch interval.
 
 use std::net::SocketAddr;
 use std::thread;
@@ -14,16 +14,16 @@ use super::program::{DEFAULT_OF_BOOT_3, DEFAULT_OF_BOOT_4, java};
 
 const CHANGES: usize = 100;
 const SEED: u64 = 1;
-/// A hold, and the client's pause after it. A change at a random moment falls into one of them.
+/// One long poll plus the client's delay before the next. Changes are spread randomly over this cycle.
 const CYCLE: Duration = Duration::from_millis(1900);
 const LOOK_INTERVAL: Duration = Duration::from_millis(4);
 const LOOKS: usize = 100;
 
-/// Far above what is measured, as the machine may be busy.
+/// Far above typical results, to tolerate a busy machine.
 const MEAN_LIMIT: Duration = Duration::from_secs(3);
 const LONGEST_LIMIT: Duration = Duration::from_secs(20);
 
-/// Far below the hundred holds that a change usually ends.
+/// Far below the roughly 100 long polls that changes typically complete in one run.
 const MIN_ENDED_HOLDS: f64 = 20.0;
 
 #[test]
@@ -35,7 +35,7 @@ fn spring_learns_of_changes_within_a_second() {
     for change in 0..CHANGES {
         if change == CHANGES / 2 {
             run.kill_node_of_client();
-            // The clients turn to another node, which is over when they know of this change.
+            // Unmeasured: the clients have failed over once they see this change.
             run.change();
         }
         thread::sleep(CYCLE.mul_f64(rng.random()));
@@ -43,22 +43,22 @@ fn spring_learns_of_changes_within_a_second() {
     }
 
     delays.sort_unstable();
-    let mean = delays.iter().sum::<Duration>() / u32::try_from(delays.len()).expect("some hundred");
+    let mean = delays.iter().sum::<Duration>() / u32::try_from(delays.len()).expect("count fits in u32");
     let longest = delays[delays.len() - 1];
-    println!("{CHANGES} changes at two clients: {mean:.2?} on average, {longest:.2?} at most");
+    println!("{CHANGES} changes, two clients: mean {mean:.2?}, max {longest:.2?}");
     assert!(mean < MEAN_LIMIT && longest < LONGEST_LIMIT, "{delays:?}");
     let ended_holds: f64 = run
         .running()
         .into_iter()
         .map(|addr| Samples::scrape(addr).value("rs_registry_holds_total{end=\"change\"}"))
         .sum();
-    assert!(ended_holds > MIN_ENDED_HOLDS, "only {ended_holds} holds were ended by a change");
+    assert!(ended_holds > MIN_ENDED_HOLDS, "only {ended_holds} long polls were completed by a change");
 }
 
 struct Run {
     cluster: Cluster,
     clients: Vec<Application>,
-    /// The instance that is registered and cancelled by turns.
+    /// The instance that is alternately registered and deregistered.
     instance: Document,
     is_registered: bool,
     changes: usize,
@@ -84,7 +84,7 @@ impl Run {
         nodes.filter_map(|node| node.is_running().then_some(node.spec.http)).collect()
     }
 
-    /// Changes something at one of the nodes, and returns how long each client took to have it in its registry.
+    /// Makes a change through one node and returns how long each client took to see it.
     fn change(&mut self) -> Vec<Duration> {
         let running = self.running();
         let addr = running[self.changes % running.len()];
@@ -92,7 +92,7 @@ impl Run {
         let request = if self.is_registered { self.instance.cancel() } else { self.instance.register() };
         let start = Instant::now();
         until("the change is accepted", || match request.send(addr) {
-            // 404 if the answer to an earlier attempt to cancel was lost.
+            // A retried deregistration gets 404 if the earlier response was lost.
             Ok(answer) if answer.status < 300 || (self.is_registered && answer.status == 404) => Ok(()),
             other => Err(format!("{other:?}")),
         });
@@ -100,8 +100,8 @@ impl Run {
 
         let wanted = if self.is_registered { vec![self.instance.id.clone()] } else { Vec::new() };
         let mut delays = vec![None; self.clients.len()];
-        until("the clients know of the change", || {
-            // Looks more often than `until` does.
+        until("the clients see the change", || {
+            // Poll faster than `until` does, for better resolution.
             for _ in 0..LOOKS {
                 for (client, delay) in self.clients.iter_mut().zip(&mut delays) {
                     if delay.is_none() && client.ask::<Vec<String>>("see", &[&self.instance.app])? == wanted {
@@ -120,6 +120,6 @@ impl Run {
     fn kill_node_of_client(&mut self) {
         let url: String = self.clients[0].ask("node", &[]).unwrap_or_else(|error| panic!("{error}"));
         let place = self.cluster.addrs().iter().position(|addr| url.contains(&addr.to_string()));
-        self.cluster.nodes[place.unwrap_or_else(|| panic!("no node is at {url}"))].kill();
+        self.cluster.nodes[place.unwrap_or_else(|| panic!("no node matches {url}"))].kill();
     }
 }

@@ -1,30 +1,29 @@
-//! Describes a client library and its abilities for the common scenario.
+//! Describes a client library's capabilities for the shared failover scenario.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// A client library, and the calls that it offers.
+/// A client library and the operations it supports.
 pub struct Client {
-    /// The program that uses it, without the common arguments.
+    /// The command that runs the library's test driver, without the common arguments.
     pub command: Command,
-    /// The ids of the two instances of one application that the scenario starts: as unusual as the library can send
-    /// in a path.
+    /// IDs of the two provider instances, using the most unusual characters the library can send in a path.
     pub ids: [&'static str; 2],
-    /// The reads that the library offers beside its own copy of the registry.
+    /// Direct reads that the library supports in addition to its registry cache.
     pub reads: &'static [Read],
-    /// The statuses other than `UP` that the library can give its own instance.
+    /// Statuses other than `UP` that the library can set on its own instance.
     pub statuses: &'static [&'static str],
-    /// Whether it updates its registry by deltas and compares the hashcode.
+    /// Whether the library updates its cache from deltas and verifies the hash code.
     pub keeps_by_deltas: bool,
-    /// Whether it can override its own status, and says with each renewal which registration it renews.
+    /// Whether the library can override its own status and sends `lastDirtyTimestamp` with renewals.
     pub overrides: bool,
     /// Converts a metadata key to the form that the library returns.
     pub key_shown: fn(&str) -> String,
-    /// The ids of unusual instances that the library itself cannot list. The client's module gives the reason.
+    /// IDs of edge-case instances that the library cannot list. Each client's module explains why.
     pub overlooks: &'static [&'static str],
 }
 
-/// A read that some clients offer.
+/// A direct read operation that some clients support.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Read {
     All,
@@ -35,14 +34,14 @@ pub enum Read {
     SecureVip,
 }
 
-/// For clients that return metadata keys as they were registered.
+/// Key mapping for clients that return metadata keys unchanged.
 #[allow(dead_code)]
 pub fn as_registered(key: &str) -> String {
     key.to_owned()
 }
 
-/// For clients that return metadata keys as XML element names. Only clients on the JVM decode them. Supports only the
-/// keys of the scenario.
+/// Key mapping for clients that return metadata keys as escaped XML element names (only JVM clients decode
+/// them). Handles only the keys used in the scenario.
 pub fn as_in_xml(key: &str) -> String {
     let coded = key.replace('_', "__").replace('$', "_-").replace(' ', "_.0020").replace(':', "_.003a");
     match coded.chars().next() {
@@ -51,17 +50,14 @@ pub fn as_in_xml(key: &str) -> String {
     }
 }
 
-/// The directory or file with this name that `run.sh` fetches or builds.
-///
-/// # Panics
-/// If it is missing.
+/// Returns the path of an artifact that `run.sh` downloads or builds. Panics if it is missing.
 pub fn built(name: &str) -> PathBuf {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("target/clients").join(name);
     assert!(path.exists(), "{} is missing; run tests/clients/run.sh", path.display());
     path
 }
 
-/// The path of a file beside this one.
+/// Returns the path of a file in `tests/clients`.
 pub fn source(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/clients").join(name)
 }

@@ -1,5 +1,5 @@
-//! The instances of a service are replaced one by one while applications with unmodified clients call it all the time:
-//! the new instance starts, and the old one is drained and stopped at once. No call may fail.
+//! Rolling deployment under continuous load from unmodified clients. Each new instance starts, then the old
+//! one is drained and immediately stopped. No call may fail.
 
 pub mod service;
 
@@ -14,20 +14,20 @@ use super::netflix;
 use super::program::{DEFAULT_OF_BOOT_3, DEFAULT_OF_BOOT_4, java, javascript, python};
 use service::{APP, Service};
 
-/// Longer than any drain here.
+/// Longer than any drain in these tests.
 const DRAIN_LIMIT: Duration = Duration::from_secs(180);
 
-/// How the callers learn of changes, and how long their caches keep old ones.
+/// Controls how quickly callers discover changes and how long they cache stale instances.
 struct Callers {
-    /// Between the base URL's prefix and the resource.
+    /// URL options, inserted between the base path and the resource.
     options: &'static str,
-    /// py_eureka_client fetches when it renews its lease.
+    /// Also used as the renewal interval, because py_eureka_client fetches on renewal.
     fetch_secs: u32,
     load_balancer: &'static str,
     settle: &'static str,
 }
 
-/// The default settings of every client. Spring Cloud LoadBalancer caches instances for 35 s.
+/// Default client settings. Spring Cloud LoadBalancer caches instances for 35 s.
 const BY_DEFAULT: Callers = Callers {
     options: "",
     fetch_secs: 30,
@@ -67,8 +67,8 @@ impl Callers {
         let as_caller = ["-Dspring.profiles.active=caller", self.load_balancer];
         let spring: &'static [&'static str] = &["RestTemplate", APP, "1"];
         let other: &'static [&'static str] = &[APP, "1"];
-        // Each has an address of its own, as on machines of their own. Python's client can read from the first only, and
-        // is known by that; those on the JVM are known by their cookies.
+        // Each caller gets its own IP address, as if on a separate host. The Python client can only send from
+        // the first address and is identified by it; JVM clients are identified by their cookies.
         let programs = [
             ("py_eureka_client", python(), other),
             ("Spring Boot 3.5", java("boot-3", DEFAULT_OF_BOOT_3, &as_caller), spring),
@@ -103,18 +103,18 @@ impl Callers {
 /// How an old instance is drained.
 #[derive(Debug, Clone, Copy)]
 enum Way {
-    /// By `rs-registry drain`.
+    /// With `rs-registry drain`.
     Command,
-    /// By the request that `curl` sends in a `preStop` hook.
+    /// With the HTTP request that `curl` sends from a `preStop` hook.
     Url,
-    /// By `rs-registry run`, after SIGTERM.
+    /// By sending SIGTERM to `rs-registry run`.
     Signal,
 }
 
 const WAYS: [Way; 3] = [Way::Command, Way::Url, Way::Signal];
 
 struct Run {
-    // Fields are dropped in this order: the callers end before what they call.
+    // Drop order matters: the callers must stop before the services they call.
     load: Load,
     old: Vec<(Way, Service)>,
     new: Vec<Service>,
@@ -128,7 +128,7 @@ impl Run {
         let start = |way: Way| {
             let flags: &[&str] = match way {
                 Way::Signal => &["--settle", callers.settle],
-                // The test drains it.
+                // The test drains these explicitly.
                 Way::Command | Way::Url => &["--no-drain"],
             };
             let id = format!("old-{way:?}").to_lowercase();
@@ -139,7 +139,7 @@ impl Run {
         Self { load, old, new: Vec::new(), cluster, settle: callers.settle }
     }
 
-    /// Prints how long each old instance took to leave.
+    /// Replaces every old instance and prints how long each took to drain and stop.
     fn replace_all(&mut self) {
         self.load.until_all_use(&self.old.iter().map(|(_, old)| old.id.clone()).collect::<Vec<_>>());
         for (way, old) in std::mem::take(&mut self.old) {
@@ -149,7 +149,7 @@ impl Run {
             let start = Instant::now();
             self.drain(way, &old);
             old.stop();
-            println!("{way:?}: the old instance has left after {:.2?}", start.elapsed());
+            println!("{way:?}: old instance stopped after {:.2?}", start.elapsed());
         }
         self.load.until_all_use(&self.new.iter().map(|new| new.id.clone()).collect::<Vec<_>>());
     }

@@ -1,6 +1,6 @@
-//! fargo (Go). It uses XML by default and does not decode metadata keys in XML. It keeps no registry, but polls
-//! applications one by one. It puts ids into paths without encoding them, so `%`, `#`, `?` and `/` have their meaning
-//! in URLs. It chooses a random URL for each call and does not try another one.
+//! Tests fargo (Go). It defaults to XML and does not decode XML metadata keys. It has no registry cache and
+//! polls applications individually. It does not escape IDs in paths, so `%`, `#`, `?` and `/` act as URL
+//! syntax. It picks a random URL for each call and does not fail over.
 
 use super::client::{Client, Read, as_in_xml, as_registered};
 use super::program::fargo;

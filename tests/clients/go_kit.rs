@@ -1,7 +1,8 @@
-//! go-kit's sd/eureka, which uses fargo: a Registrar that renews a lease and an Instancer that polls one application.
+//! Tests go-kit's fargo-based sd/eureka: a Registrar renews a lease and an Instancer polls one application.
 //!
-//! It has a test of its own, as it shows instances as `host:port` and with any status. It calls a random URL once in
-//! each interval. With one of three nodes dead every third renewal fails, so a lease must last for several.
+//! It cannot use the shared scenario because it reports instances as `host:port`, regardless of status. It
+//! calls one random URL per interval, so with one of three nodes down a third of its renewals fail, and a
+//! lease must span several intervals.
 
 use std::net::SocketAddr;
 use std::process::Command;
@@ -19,7 +20,7 @@ const SECOND: &str = "127.0.0.1:8081";
 const CONSUMER: &str = "SHOP";
 const CONSUMER_ID: &str = "127.0.0.1:8090";
 
-/// Longer than an application's lease, so that an instance that is no longer renewed is gone afterwards.
+/// Longer than the lease duration, so an instance that stops renewing expires within this period.
 const WATCH: Duration = Duration::from_secs(12);
 
 #[test]
@@ -36,12 +37,12 @@ fn go_kit_lives_through_failover() {
     for place in 0..3 {
         cluster.nodes[place].kill();
         let survivor = cluster.nodes[(place + 1) % 3].spec.http;
-        // If its registration fails, it is registered only with the first renewal.
+        // If the initial registration fails, the first renewal registers the instance.
         let another = start(&cluster, PROVIDER, SECOND);
         until_sees(&mut consumer, PROVIDER, &[FIRST, SECOND]);
         assert_stay(survivor, &[(PROVIDER, FIRST), (PROVIDER, SECOND), (CONSUMER, CONSUMER_ID)]);
         odd_instances::renew(survivor);
-        // It tries to cancel only once. If that fails, its lease must expire.
+        // The client tries to deregister only once. If that fails, the lease must expire.
         another.stop();
         until_sees(&mut consumer, PROVIDER, &[FIRST]);
         cluster.nodes[place].start();
@@ -53,16 +54,16 @@ fn go_kit_lives_through_failover() {
     assert_eq!(
         lost.cancel().expect(addr).status,
         200,
-        "an end of the lease that its client knows nothing of"
+        "deregistering the instance without its client's knowledge"
     );
-    until("the client registers anew", || shown(addr, PROVIDER, FIRST));
+    until("the client re-registers", || shown(addr, PROVIDER, FIRST));
     provider.stop();
-    until("the consumer is told that nobody is left", || match see(&mut consumer, PROVIDER) {
+    until("the consumer sees no providers", || match see(&mut consumer, PROVIDER) {
         Err(reason) if reason.contains("not found") => Ok(()),
         other => Err(format!("{other:?}")),
     });
     consumer.stop();
-    until("the consumer is gone", || match registry_view::ids(addr, &format!("/apps/{CONSUMER}")) {
+    until("the consumer is unlisted", || match registry_view::ids(addr, &format!("/apps/{CONSUMER}")) {
         Err(reason) if reason.ends_with("404") => Ok(()),
         other => Err(format!("{other:?}")),
     });
@@ -70,7 +71,7 @@ fn go_kit_lives_through_failover() {
 }
 
 fn start(cluster: &Cluster, app: &str, id: &str) -> Application {
-    let (_, port) = id.split_once(':').unwrap_or_else(|| panic!("a port in {id}"));
+    let (_, port) = id.split_once(':').unwrap_or_else(|| panic!("no port in {id}"));
     let urls: Vec<String> = cluster.addrs().iter().map(|addr| format!("http://{addr}/eureka")).collect();
     let mut command = Command::new(built("go/gokit"));
     command.args([app, port, &urls.join(",")]);

@@ -1,7 +1,8 @@
-//! A node that hangs like a frozen machine: it accepts connections and never answers.
+//! Tests clients against a frozen node, which accepts connections but never responds.
 //!
-//! By default some clients wait for it longer than their lease lasts. Here they use the timeouts that
-//! `docs/clients.md` recommends, with JHipster's renewal interval. All clients share one cluster, as they mostly wait.
+//! With default timeouts, some clients wait longer than their lease lasts. This test uses the timeouts
+//! recommended in `docs/clients.md` and JHipster's renewal interval. The clients are mostly idle, so they
+//! share one cluster.
 
 use std::process::Command;
 use std::thread;
@@ -19,11 +20,11 @@ const MANUAL: &str = include_str!("../../docs/clients.md");
 /// Netflix's client cancels a heartbeat after this interval, even if it has not tried every node.
 const RENEWAL_SECS: u32 = 5;
 const LEASE_SECS: u32 = 15;
-/// How long a node hangs: a client that waits for it loses its lease.
+/// Long enough that a client blocked on the frozen node loses its lease.
 const FREEZE: Duration = Duration::from_secs(LEASE_SECS as u64 + 1);
 const LOOK_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Spring's transports with a time-out, and the prefix of its settings.
+/// Spring transports that support timeouts, with the prefix of their timeout properties.
 const SPRING: [(&str, Transport, &str); 3] = [
     ("boot-3", DEFAULT_OF_BOOT_3, "eureka.client.rest-template-timeout"),
     ("boot-3", REST_CLIENT, "eureka.client.restclient.timeout"),
@@ -53,7 +54,7 @@ fn clients_keep_their_leases_while_a_node_hangs() {
         .env("FETCH_SECS", RENEWAL_SECS.to_string());
     applications.push(("JS".to_owned(), start(&cluster, "JS", node_js)));
 
-    // Each client chooses its own node, so every node hangs once.
+    // Each client picks its own node, so freeze every node in turn.
     for place in 0..3 {
         cluster.nodes[place].pause();
         let others = [(place + 1) % 3, (place + 2) % 3].map(|other| cluster.nodes[other].spec.http);
@@ -61,7 +62,7 @@ fn clients_keep_their_leases_while_a_node_hangs() {
         // eureka-js-client merges instances with the same host name and port.
         let newcomer =
             Document::new("LATE", &late).set("hostName", json!(late)).set("vipAddress", json!("late-vip"));
-        until("a newcomer is registered", || match newcomer.register().send(others[0]) {
+        until("a new instance is registered", || match newcomer.register().send(others[0]) {
             Ok(answer) if answer.status == 204 => Ok(()),
             other => Err(format!("{other:?}")),
         });
@@ -86,10 +87,10 @@ fn clients_keep_their_leases_while_a_node_hangs() {
     }
 }
 
-/// The number that follows `prefix` in the manual.
+/// Returns the number that follows `prefix` in the manual.
 fn recommended_ms(prefix: &str) -> &'static str {
     let (_, rest) = MANUAL.split_once(prefix).unwrap_or_else(|| panic!("docs/clients.md lacks {prefix}"));
-    rest.split_whitespace().next().expect("a value")
+    rest.split_whitespace().next().expect("a value should follow the prefix")
 }
 
 fn start(cluster: &Cluster, app: &str, mut command: Command) -> Application {

@@ -1,6 +1,6 @@
-//! eureka-js-client (JavaScript). It has its own copy of the registry, but no other reads and no call to change a
-//! status. It puts ids into paths without encoding them: `%`, `#`, `?` and `/` have their meaning in URLs, `\` counts
-//! as `/`, and characters outside ASCII are lost. It does not compare the hashcode after deltas.
+//! Tests eureka-js-client (JavaScript). It caches the registry but has no direct reads and cannot change its
+//! status. It does not escape IDs in paths: `%`, `#`, `?` and `/` act as URL syntax, `\` is treated as `/`,
+//! and non-ASCII characters are lost. It does not verify the hash code after applying deltas.
 
 use super::client::{Client, as_registered};
 use super::program::javascript;

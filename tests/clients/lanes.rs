@@ -1,5 +1,5 @@
-//! Unmodified clients call the instance of their lane, and the one of everybody while the lane has none. Nobody else ever calls
-//! the lane's.
+//! Unmodified clients in a lane call that lane's instance, and fall back to the baseline instance when the
+//! lane has none. Clients outside the lane never call the lane's instance.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -16,7 +16,7 @@ use super::program::{DEFAULT_OF_BOOT_4, fargo, java, javascript, python};
 
 const APP: &str = "stock";
 const LANE: &str = "lane-pr-512/";
-/// Longer than a drain here.
+/// Longer than any drain in these tests.
 const DRAIN_LIMIT: Duration = Duration::from_secs(180);
 
 fn start(cluster: &Cluster, id: &str, host: Ipv4Addr, options: &str, mut command: Command) -> Application {
@@ -27,13 +27,13 @@ fn start(cluster: &Cluster, id: &str, host: Ipv4Addr, options: &str, mut command
         .env("RENEWAL_SECS", "1")
         .env("LEASE_SECS", "90")
         .env("IP_ADDRESS", host.to_string())
-        // Of Spring, which would otherwise take any port.
+        // Spring would otherwise pick an arbitrary port.
         .env("SERVER_PORT", free_addr().port().to_string())
         .args([id, id, id, &urls.join(","), "{}"]);
     Application::start(&mut command, cluster.scratch(&format!("{id}.log")))
 }
 
-/// Callers with these options in their URLs, each at an address of its own.
+/// Starts callers with `options` in their service URLs, each on its own IP address.
 fn callers(cluster: &Cluster, options: &str, first_host: u8) -> Vec<Caller> {
     let spring = ["-Dspring.profiles.active=caller", "-Dspring.cloud.loadbalancer.cache.enabled=false"];
     let by_spring: &'static [&'static str] = &["RestTemplate", APP, "1"];
@@ -64,7 +64,7 @@ fn a_lane_calls_its_own_instance_and_nobody_else_does() {
     let everybodys = Service::start(&cluster, "everybodys", Ipv4Addr::new(127, 0, 2, 1), &["--no-drain"]);
     let baseline = Load::start(callers(&cluster, "", 1));
     let lane = Load::start(callers(&cluster, LANE, 11));
-    // A client in Go only asks, so it tells what it is given.
+    // The Go client makes no service calls, so check the instances it discovers instead.
     let mut go = start(&cluster, "shop-21", Ipv4Addr::new(127, 0, 0, 21), LANE, fargo("json"));
     let mut until_go_sees = |id: &str| {
         until_within(DRAIN_LIMIT, &format!("fargo sees {id}"), || {
@@ -91,9 +91,9 @@ fn a_lane_calls_its_own_instance_and_nobody_else_does() {
     baseline.assert_only(&ids(&everybodys));
 }
 
-/// The number of a client's reads of everything.
+/// Returns how many full registry fetches the client has made.
 fn full_fetches(application: &mut Application) -> u64 {
-    let fetches: BTreeMap<String, u64> = application.ask("fetches", &[]).expect("the numbers of fetches");
+    let fetches: BTreeMap<String, u64> = application.ask("fetches", &[]).expect("fetch counts");
     fetches["full"]
 }
 
@@ -118,32 +118,32 @@ fn java_clients_learn_of_lanes_from_the_delta_alone() {
         for (client, wanted) in clients.iter_mut().zip(wanted) {
             until(what, || match client.ask::<Vec<String>>("see", &["STOCK"])? {
                 seen if seen == wanted => Ok(()),
-                seen => Err(format!("{seen:?}, not {wanted:?}")),
+                seen => Err(format!("got {seen:?}, expected {wanted:?}")),
             });
         }
         clients.each_mut().map(full_fetches)
     };
     let (own_id, laptop_id): (&[&str], &[&str]) = (&["own"], &["laptop"]);
-    let before = until_seen("the beginning", [own_id; 3]);
+    let before = until_seen("clients see the baseline instance", [own_id; 3]);
     let path = format!("/eureka/{LANE}apps/STOCK");
     let status = |status: &str| Request::put(&format!("{path}/laptop/status?value={status}"));
     for _ in 0..3 {
         send(Request::post(&path).json(laptop.json()));
         until_seen("the lane has an instance", [own_id, laptop_id, own_id]);
         send(status("DOWN"));
-        until_seen("it is down", [own_id; 3]);
+        until_seen("the lane's instance is down", [own_id; 3]);
         send(status("UP"));
         send(own.cancel());
-        until_seen("only the lane has one", [&[], laptop_id, laptop_id]);
+        until_seen("only the lane has an instance", [&[], laptop_id, laptop_id]);
         send(own.register());
-        until_seen("both have one", [own_id, laptop_id, own_id]);
+        until_seen("the lane and the baseline have an instance", [own_id, laptop_id, own_id]);
         send(Request::delete(&format!("{path}/laptop")));
-        let after = until_seen("the lane has none", [own_id; 3]);
-        assert_eq!(before, after, "a client has read everything");
+        let after = until_seen("the lane is empty", [own_id; 3]);
+        assert_eq!(before, after, "a client fell back to a full fetch");
     }
 }
 
-/// Spring Cloud Gateway with the routes of `gateway/src/main/resources/application.yaml`. It is killed when this is dropped.
+/// Spring Cloud Gateway with the routes in `gateway/src/main/resources/application.yaml`. Killed on drop.
 struct Gateway {
     process: Child,
     addr: SocketAddr,
@@ -152,7 +152,7 @@ struct Gateway {
 impl Gateway {
     fn start(cluster: &Cluster) -> Self {
         let addr = free_addr();
-        let log = File::create(cluster.scratch("gateway.log")).expect("a log");
+        let log = File::create(cluster.scratch("gateway.log")).expect("failed to create the log file");
         let url = format!("http://{}/eureka/with-lanes/", cluster.addrs()[0]);
         let process = Command::new("java")
             .args(["-Xmx128m", "-XX:TieredStopAtLevel=1", "-jar"])
@@ -164,10 +164,10 @@ impl Gateway {
             .stdout(log)
             .stderr(Stdio::null())
             .spawn();
-        Self { process: process.expect("java starts"), addr }
+        Self { process: process.expect("failed to start java"), addr }
     }
 
-    /// The id of the instance that answers a request for this lane.
+    /// Returns the ID of the instance that serves a request for `lane`.
     fn answer(&self, lane: &str) -> Result<String, String> {
         let answer = Request::get("/stock/who").header("X-Lane", lane).send(self.addr);
         match answer {
@@ -177,7 +177,7 @@ impl Gateway {
     }
 
     fn until_answered_by(&self, lane: &str, id: &str) {
-        until_within(DRAIN_LIMIT, &format!("{id} answers {lane:?}"), || match self.answer(lane)? {
+        until_within(DRAIN_LIMIT, &format!("{id} serves {lane:?}"), || match self.answer(lane)? {
             answer if answer == id => Ok(()),
             answer => Err(answer),
         });
@@ -186,7 +186,7 @@ impl Gateway {
 
 impl Drop for Gateway {
     fn drop(&mut self) {
-        // An error means that it has already ended.
+        // Fails only if the process has already exited.
         let _ = self.process.kill();
         let _ = self.process.wait();
     }

@@ -1,4 +1,4 @@
-//! Applications that call a service all the time, at the instances that their client library gives them.
+//! Generates continuous calls to a service from applications that discover it through their client library.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -11,13 +11,13 @@ use serde::Deserialize;
 use super::application::Application;
 use super::harness::until;
 
-/// The pause between two calls of an application: short enough to notice an instance that is gone for a moment.
+/// Delay between an application's calls: short enough to catch an instance that is briefly unavailable.
 const PAUSE: Duration = Duration::from_millis(70);
 
-/// The results of several calls, as applications answer `call`.
+/// Aggregated call results, in the format of the reply to `call`.
 #[derive(Debug, Clone, Default, PartialEq, Deserialize)]
 pub struct Calls {
-    /// How many calls each instance answered.
+    /// Number of calls served by each instance.
     pub answers: BTreeMap<String, u32>,
     pub failures: Vec<String>,
 }
@@ -39,11 +39,11 @@ impl Calls {
 pub struct Caller {
     pub name: &'static str,
     pub application: Application,
-    /// The arguments of `call` in the lines that it is sent.
+    /// Arguments for the `call` command.
     pub call: &'static [&'static str],
 }
 
-/// Callers at work. They end when this is dropped.
+/// A set of running callers, stopped on drop.
 pub struct Load {
     callers: Vec<(&'static str, Arc<Mutex<Calls>>)>,
     is_over: Arc<AtomicBool>,
@@ -74,7 +74,7 @@ impl Load {
         self.calls().iter().map(|(_, calls)| calls.count()).sum()
     }
 
-    /// Waits until each of these instances has answered each application.
+    /// Waits until every application has called each of these instances successfully.
     pub fn until_all_use(&self, ids: &[String]) {
         until(&format!("each application calls {ids:?}"), || {
             let lacks = |calls: &Calls| ids.iter().any(|id| !calls.answers.contains_key(id));
@@ -114,7 +114,7 @@ impl Load {
         assert!(calls.iter().all(|(_, calls)| calls.failures.is_empty()), "{calls:#?}");
     }
 
-    /// The calls of each application until now.
+    /// Returns each application's call results so far.
     fn calls(&self) -> Vec<(&'static str, Calls)> {
         let read = |calls: &Mutex<Calls>| calls.lock().unwrap_or_else(PoisonError::into_inner).clone();
         self.callers.iter().map(|(name, calls)| (*name, read(calls))).collect()
@@ -125,7 +125,7 @@ impl Drop for Load {
     fn drop(&mut self) {
         self.is_over.store(true, Ordering::Relaxed);
         for thread in self.threads.drain(..) {
-            // A panic in it has been printed, and the test finds the calls missing.
+            // A panic has already been printed, and the missing calls fail the test.
             let _ = thread.join();
         }
     }

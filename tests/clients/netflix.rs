@@ -1,11 +1,11 @@
-//! Netflix's own client from Maven Central: 1.10.18 with Jersey 1, 1.10.15 with Jersey 2 and 2.0.6 with Jersey 3.
+//! Tests Netflix's client from Maven Central: 1.10.18 (Jersey 1), 1.10.15 (Jersey 2) and 2.0.6 (Jersey 3).
 //!
-//! The programs work around these errors of the client, or the tests avoid them:
-//! - It encodes a path after putting it together. An id with `/` or `;`, or with a `%` before two hexadecimal digits,
-//!   becomes another one for any server; a client with Jersey 2 or 3 cannot send one with `{` or `}`.
-//! - A decorator of its calls turns `getSecureVip` into `getVip`.
-//! - It has codecs for XML, but no setting to use them.
-//! - 2.0.6 asks for `[compact]` instead of `compact`.
+//! The test drivers work around these client bugs, or the tests avoid them:
+//! - It escapes a path only after assembling it. An ID containing `/`, `;` or `%` plus two hex digits reaches
+//!   any server as a different ID. With Jersey 2 or 3, it cannot send an ID containing `{` or `}`.
+//! - One of its call decorators turns `getSecureVip` into `getVip`.
+//! - It has XML codecs but no setting to enable them.
+//! - 2.0.6 requests `[compact]` instead of `compact`.
 
 mod calls;
 mod entity;
@@ -19,9 +19,9 @@ use super::scenario::live_through_failover;
 
 /// A version of the client.
 struct Library {
-    /// The module of `netflix/pom.xml` with this version.
+    /// The module in `netflix/pom.xml` that builds this version.
     module: &'static str,
-    /// An id with all characters that it can send in a path.
+    /// An ID containing every special character that this version can send in a path.
     id: &'static str,
 }
 
@@ -39,7 +39,7 @@ impl Library {
             .args(["-Xmx128m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp"])
             .arg(format!("{0}/client.jar:{0}/lib/*", module.display()))
             .arg(main_class)
-            // The encoding in which the JVM reads its arguments.
+            // The JVM decodes its arguments according to the locale.
             .env("LC_ALL", "C.UTF-8");
         command
     }
@@ -58,7 +58,7 @@ impl Library {
     }
 }
 
-/// An application with the first version.
+/// Returns the command for an application that uses the Jersey 1 client.
 pub fn application() -> Command {
     JERSEY_1.program("client.Application")
 }

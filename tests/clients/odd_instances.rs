@@ -1,4 +1,4 @@
-//! Unusual instances that every client must be able to read together with those that it looks for.
+//! Edge-case instances that every client must be able to parse alongside the ones it needs.
 
 use std::net::SocketAddr;
 
@@ -6,10 +6,10 @@ use serde_json::{Value, json};
 
 use super::harness::Document;
 
-/// Their application, which is registered in lower case.
+/// The application of the edge-case instances. It is registered in lowercase.
 pub const APP: &str = "ODD";
 
-/// One of several VIP addresses of one of them. All except the one without a lease also have the application's name.
+/// One of several VIPs of one instance. Every instance with lease info also has the app name as a VIP.
 pub const VIP: &str = "odd-alternative";
 
 const OTHER_STATUSES: [&str; 4] = ["DOWN", "OUT_OF_SERVICE", "STARTING", "UNKNOWN"];
@@ -17,7 +17,7 @@ const OTHER_STATUSES: [&str; 4] = ["DOWN", "OUT_OF_SERVICE", "STARTING", "UNKNOW
 /// A lease that outlasts every test.
 const LEASE_SECS: u32 = 3_600;
 
-/// Registers all of them at a node.
+/// Registers all edge-case instances with a node.
 pub fn register(addr: SocketAddr) {
     for document in all() {
         let response = document.register().expect(addr);
@@ -25,17 +25,17 @@ pub fn register(addr: SocketAddr) {
     }
 }
 
-/// The sorted ids of those that are `UP`.
+/// Returns the sorted IDs of the `UP` instances.
 pub fn up_ids() -> Vec<String> {
     let mut ids: Vec<String> = up().into_iter().map(|document| document.id).collect();
     ids.sort();
     ids
 }
 
-/// The sorted `host:port` of all of them, whatever their status.
+/// Returns the sorted `host:port` of every instance, regardless of status.
 pub fn addresses() -> Vec<String> {
     let address = |document: Document| {
-        let document: Value = serde_json::from_str(&document.json()).expect("a document");
+        let document: Value = serde_json::from_str(&document.json()).expect("valid JSON");
         let (ip, port) = (&document["instance"]["ipAddr"], &document["instance"]["port"]["$"]);
         format!("{ip}:{port}").replace('"', "")
     };
@@ -44,12 +44,12 @@ pub fn addresses() -> Vec<String> {
     addresses
 }
 
-/// Renews the instance without a lease duration, whose default lease is shorter than a test.
+/// Renews the instance that has no lease duration. The default lease is shorter than a test run.
 pub fn renew(addr: SocketAddr) {
     assert_eq!(
         without_lease().renew().expect(addr).status,
         200,
-        "renewal of the instance without a lease duration"
+        "renewing the instance that has no lease duration"
     );
 }
 

@@ -1,10 +1,10 @@
-//! The programs that use client libraries, without the common arguments.
+//! Commands that run each client library's test driver, without the common arguments.
 
 use std::process::Command;
 
 use super::client::{built, source};
 
-/// An HTTP client of Spring that the Eureka client can use.
+/// A Spring HTTP client that the Eureka client can use as its transport.
 #[derive(Clone, Copy)]
 pub struct Transport {
     pub name: &'static str,
@@ -12,7 +12,7 @@ pub struct Transport {
     pub settings: &'static [&'static str],
 }
 
-/// The default transport of each line of Boot.
+/// The default transport of each Spring Boot release line.
 pub const DEFAULT_OF_BOOT_3: Transport = Transport { name: "RestTemplate", settings: &[] };
 pub const DEFAULT_OF_BOOT_4: Transport = Transport { name: "RestClient", settings: &[] };
 
@@ -23,26 +23,26 @@ pub fn python() -> Command {
     command
 }
 
-/// eureka-js-client, in the mode `full` or `delta`.
+/// eureka-js-client, in `full` or `delta` mode.
 pub fn javascript(mode: &str) -> Command {
     let mut command = Command::new("node");
     command.env("NODE_PATH", built("javascript/node_modules")).arg(source("javascript/client.js")).arg(mode);
     command
 }
 
-/// fargo, speaking `xml` or `json`.
+/// fargo, using `xml` or `json`.
 pub fn fargo(format: &str) -> Command {
     let mut command = Command::new(built("go/fargo"));
     command.arg(format);
     command
 }
 
-/// Spring Cloud's client on a line of Boot, with additional system properties.
+/// Spring Cloud's client on the given Spring Boot release line, with extra system properties.
 pub fn java(line: &str, transport: Transport, settings: &[&str]) -> Command {
     let mut command = Command::new("java");
-    // Java decodes the arguments, which have names and metadata, by the locale.
+    // Java decodes its arguments, which include non-ASCII names and metadata, according to the locale.
     command.env("LC_ALL", "C.UTF-8");
-    // Warnings of the JVM must not go to stdout, which is for answers.
+    // Keep JVM warnings off stdout, which carries the replies.
     command.args(["-Xmx128m", "-XX:TieredStopAtLevel=1", "-Xlog:disable", "-Xlog:all=warning:stderr"]);
     let application = built(&format!("spring/{line}/application"));
     command.arg(format!("-XX:SharedArchiveFile={}", application.join("classes.jsa").display()));

@@ -1,8 +1,8 @@
-//! Prometheus' discovery of targets. The one for Eureka polls one server for all instances as XML, and the one by HTTP gets
-//! the same targets from `/api/prometheus`.
+//! Tests Prometheus service discovery. Eureka SD polls one server for all instances as XML; HTTP SD gets the
+//! same targets from `/api/prometheus`.
 //!
-//! The first has a test of its own, as it registers nothing and knows only one server: the other nodes, and so the leader, are
-//! killed, and the server that it uses keeps running.
+//! Eureka SD cannot use the shared scenario because it registers nothing and knows only one server. Its test
+//! keeps that server running and kills the other nodes, including the leader.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -21,7 +21,7 @@ type Target = BTreeMap<String, String>;
 
 const INSTANCE: &str = "__meta_eureka_app_instance_";
 
-/// The number of reads that show that it keeps reading.
+/// Number of refreshes that prove discovery is still running.
 const READS: u64 = 3;
 
 #[derive(Debug, Deserialize)]
@@ -42,7 +42,7 @@ fn prometheus_lives_through_failover() {
     let mut prometheus = start(&cluster, "eureka", &config);
     until_discovers_all(&mut prometheus, addr);
     let problems = prometheus.ask::<Vec<String>>("lint", &[&format!("http://{addr}/metrics")]);
-    assert_eq!(problems, Ok(Vec::new()), "problems with the node's own metrics");
+    assert_eq!(problems, Ok(Vec::new()), "lint errors in the node's metrics");
 
     let orders = Document::new("ORDERS", "orders-1").lease_secs(3_600);
     assert_eq!(orders.register().expect(addr).status, 204);
@@ -70,7 +70,7 @@ fn prometheus_lives_through_failover() {
     assert_stay(&mut prometheus, &changed);
 
     assert_eq!(orders.cancel().expect(cluster.nodes[leader].spec.http).status, 200);
-    until("what has left disappears", || match label(&discovered(&mut prometheus)?.1, &orders, "status") {
+    until("the target is removed", || match label(&discovered(&mut prometheus)?.1, &orders, "status") {
         None => Ok(()),
         Some(status) => Err(status),
     });
@@ -91,7 +91,7 @@ fn the_discovery_by_http_finds_the_same_targets() {
     let url = url.replace("node1:8761", &addr.to_string());
     let mut prometheus = start(&cluster, "http", &format!("url: {url}\nrefresh_interval: 1s\n"));
     let status = format!("{INSTANCE}status");
-    until("Prometheus discovers what is UP", || {
+    until("Prometheus discovers the UP instances", || {
         let Discovered { targets, .. } = prometheus.ask("targets", &[])?;
         let without_url = |mut target: Target| {
             assert_eq!(target.remove("__meta_url").as_ref(), Some(&url));
@@ -105,29 +105,29 @@ fn the_discovery_by_http_finds_the_same_targets() {
     prometheus.stop();
 }
 
-/// Starts the discovery of this kind with its configuration.
+/// Starts the given kind of service discovery with `config`.
 fn start(cluster: &Cluster, kind: &str, config: &str) -> Application {
     let mut command = Command::new(built("go/prometheus"));
     command.args([kind, config]);
     Application::start(&mut command, cluster.scratch("prometheus.log"))
 }
 
-/// The number of reads so far, and the targets that it found last.
+/// Returns the refresh count and the most recently discovered targets.
 fn discovered(prometheus: &mut Application) -> Result<(u64, BTreeSet<Target>), String> {
     let Discovered { refreshes, targets } = prometheus.ask("targets", &[])?;
     Ok((refreshes, targets.into_iter().map(with_plain_metadata).collect()))
 }
 
-/// Waits until it has found all instances with the right labels; returns them.
+/// Waits until Prometheus has discovered every instance with the correct labels, and returns the targets.
 fn until_discovers_all(prometheus: &mut Application, addr: SocketAddr) -> BTreeSet<Target> {
-    until("Prometheus discovers what the node shows", || {
+    until("the discovered targets match the node's registry", || {
         let (_, found) = discovered(prometheus)?;
         let wanted = shown(addr);
         if found == wanted && !wanted.is_empty() {
             Ok(found)
         } else {
             Err(format!(
-                "missing: {:?}; too much: {:?}",
+                "missing: {:?}; unexpected: {:?}",
                 wanted.difference(&found).collect::<Vec<_>>(),
                 found.difference(&wanted).collect::<Vec<_>>(),
             ))
@@ -135,14 +135,14 @@ fn until_discovers_all(prometheus: &mut Application, addr: SocketAddr) -> BTreeS
     })
 }
 
-/// Checks that no target is missing in several reads.
+/// Asserts that the targets stay unchanged over several refreshes.
 fn assert_stay(prometheus: &mut Application, wanted: &BTreeSet<Target>) {
     let mut now = || discovered(prometheus).unwrap_or_else(|error| panic!("{error}"));
     let (before, _) = now();
-    until("Prometheus has read the registry some times more", || {
+    until("Prometheus has refreshed several more times", || {
         let (refreshes, found) = now();
-        assert_eq!(&found, wanted, "after {refreshes} reads, watched from {before} on");
-        if refreshes >= before + READS { Ok(()) } else { Err(format!("{refreshes} reads")) }
+        assert_eq!(&found, wanted, "at refresh {refreshes}, observing since refresh {before}");
+        if refreshes >= before + READS { Ok(()) } else { Err(format!("{refreshes} refreshes")) }
     });
 }
 
@@ -151,7 +151,7 @@ fn label(targets: &BTreeSet<Target>, document: &Document, name: &str) -> Option<
     target.get(&format!("{INSTANCE}{name}")).cloned()
 }
 
-/// Prometheus does not decode escapes in metadata.
+/// Unescapes XML entities in metadata labels, which Prometheus leaves escaped.
 fn with_plain_metadata(mut target: Target) -> Target {
     for (name, value) in &mut target {
         if name.contains("_metadata_") {
@@ -162,7 +162,7 @@ fn with_plain_metadata(mut target: Target) -> Target {
     target
 }
 
-/// The targets that Prometheus must make of a node's registry.
+/// Returns the targets that Prometheus should derive from a node's registry.
 fn shown(addr: SocketAddr) -> BTreeSet<Target> {
     let instances = |(app, instances): (String, BTreeMap<String, Value>)| {
         instances.into_values().map(move |instance| target(&app, &instance))

@@ -1,4 +1,4 @@
-//! py_eureka_client (Python), which reads XML and does not decode metadata keys.
+//! Tests py_eureka_client (Python), which reads XML and does not decode metadata keys.
 
 use super::client::{Client, Read, as_in_xml};
 use super::program::python;

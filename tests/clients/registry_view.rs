@@ -1,4 +1,4 @@
-//! Reads a node's registry, for comparison with the clients' answers.
+//! Reads a node's registry for comparison with what the clients report.
 
 use std::net::SocketAddr;
 
@@ -6,10 +6,7 @@ use serde_json::Value;
 
 use super::harness::Request;
 
-/// The sorted ids of all instances in a node's answer at this path below `/eureka`.
-///
-/// # Errors
-/// If the node does not answer 200.
+/// Returns the sorted IDs of all instances at `/eureka{path}`. Fails unless the node responds with 200.
 pub fn ids(addr: SocketAddr, path: &str) -> Result<Vec<String>, String> {
     let mut ids = Vec::new();
     collect_ids(&read(addr, path)?, &mut ids);
@@ -34,7 +31,7 @@ fn read(addr: SocketAddr, path: &str) -> Result<Value, String> {
     let response = request.send(addr).map_err(|error| format!("{path} at {addr}: {error}"))?;
     match response.status {
         200 => Ok(response.value()),
-        status => Err(format!("{path} at {addr} answers {status}")),
+        status => Err(format!("{path} at {addr} returned {status}")),
     }
 }
 

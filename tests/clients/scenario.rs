@@ -1,4 +1,4 @@
-//! The scenario that every client must pass.
+//! The failover scenario that every client library must pass.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -13,16 +13,16 @@ use super::client::{Client, Read};
 use super::harness::{Cluster, Document, Node, until};
 use super::{odd_instances, registry_view};
 
-/// Longer than an application's lease, so that an instance that is no longer renewed is gone afterwards.
+/// Longer than the lease duration, so an instance that stops renewing expires within this period.
 const WATCH: Duration = Duration::from_secs(6);
 
 const PROVIDER: &str = "ORDERS";
 const CONSUMER: &str = "SHOP";
 const CONSUMER_ID: &str = "shop-1";
 
-/// Two applications find each other while each node in turn is killed and restarted, so that each client loses the
-/// node that it uses. After every kill all calls of the client must work again, and no lease may be lost. In the end
-/// both applications cancel their registrations.
+/// Two applications discover each other while every node is killed and restarted in turn, so each client
+/// loses its connected node at some point. After each kill, all client calls must recover and no lease may
+/// expire. Finally, both applications deregister.
 pub fn live_through_failover(client: Client) {
     let mut run = Run { cluster: Cluster::start(3), client };
     odd_instances::register(run.addr(0));
@@ -63,7 +63,7 @@ pub fn live_through_failover(client: Client) {
     run.cluster.assert_states_equal();
 }
 
-/// The applications' metadata, unless their library does not support any.
+/// The metadata that the applications register, if their library supports it.
 fn metadata() -> Map<String, Value> {
     let metadata = json!({"zone": "a", "odd key_$": "ż <&> \"it's\"", "9lives": "cat", "a:b": "colon"});
     let Value::Object(metadata) = metadata else { unreachable!("an object literal") };
@@ -74,7 +74,7 @@ fn vip(app: &str) -> String {
     format!("{}-vip", app.to_lowercase())
 }
 
-/// The number of a client's reads of the whole registry and of the delta.
+/// A client's full and delta fetch counts.
 #[derive(Debug, Deserialize)]
 struct Fetches {
     full: u64,
@@ -91,7 +91,7 @@ impl Run {
         self.cluster.nodes[place].spec.http
     }
 
-    /// Starts an application whose list of URLs begins with this node.
+    /// Starts an application whose service URL list begins with `first_node`.
     fn start(&self, app: &str, id: &str, first_node: usize) -> Application {
         let template = &self.client.command;
         let mut command = Command::new(template.get_program());
@@ -126,7 +126,7 @@ impl Run {
             self.until_read(*read, consumer, addr);
         }
         self.until_seen(consumer, &[id]);
-        // In another order each time: only the last one may count.
+        // Rotate the order each time: only the last status may take effect.
         let statuses = self.client.statuses;
         for status in statuses.iter().cycle().skip(place).take(statuses.len()) {
             self.change_status(provider, status, addr);
@@ -153,26 +153,26 @@ impl Run {
             Read::Vip => (vec!["vip", &vip], format!("/vips/{vip}")),
             Read::SecureVip => (vec!["svip", &secure_vip], format!("/svips/{secure_vip}")),
         };
-        until(&format!("the client reads what a node shows: {read:?}"), || {
+        until(&format!("the client's read matches the node: {read:?}"), || {
             let shown = registry_view::ids(addr, &path)?;
             let mut read: Vec<String> = consumer.ask("read", &names)?;
             read.sort();
             if read == shown && !read.is_empty() {
                 Ok(())
             } else {
-                Err(format!("{read:?} instead of {shown:?}"))
+                Err(format!("got {read:?}, expected {shown:?}"))
             }
         });
     }
 
     fn change_status(&self, provider: &mut Application, status: &str, addr: SocketAddr) {
-        until(&format!("the client takes the status {status}"), || provider.execute("status", &[status]));
+        until(&format!("the client sets status {status}"), || provider.execute("status", &[status]));
         self.until_has("status", &json!(status), addr);
     }
 
-    /// Waits until a node shows this member of the provider's instance.
+    /// Waits until the node reports `value` for field `name` of the provider instance.
     fn until_has(&self, name: &str, value: &Value, addr: SocketAddr) {
-        until(&format!("the instance has the {name} {value}"), || {
+        until(&format!("the instance's {name} is {value}"), || {
             let instance = self.provider_at(addr)?;
             if instance[name] == *value { Ok(()) } else { Err(instance[name].to_string()) }
         });
@@ -186,20 +186,20 @@ impl Run {
     fn until_seen(&self, consumer: &mut Application, wanted: &[&str]) {
         let mut wanted = wanted.to_vec();
         wanted.sort_unstable();
-        until("the consumer sees what is registered", || {
+        until("the consumer sees the registered providers", || {
             let mut seen: Vec<String> = consumer.ask("see", &[PROVIDER])?;
             seen.sort();
-            if seen == wanted { Ok(()) } else { Err(format!("{seen:?} instead of {wanted:?}")) }
+            if seen == wanted { Ok(()) } else { Err(format!("got {seen:?}, expected {wanted:?}")) }
         });
     }
 
     fn until_sees_odd_instances(&self, consumer: &mut Application) {
         let mut wanted = odd_instances::up_ids();
         wanted.retain(|id| !self.client.overlooks.contains(&id.as_str()));
-        until("the consumer sees the odd instances", || {
+        until("the consumer sees the edge-case instances", || {
             let mut seen: Vec<String> = consumer.ask("see", &[odd_instances::APP])?;
             seen.sort();
-            if seen == wanted { Ok(()) } else { Err(format!("{seen:?} instead of {wanted:?}")) }
+            if seen == wanted { Ok(()) } else { Err(format!("got {seen:?}, expected {wanted:?}")) }
         });
     }
 
@@ -218,20 +218,20 @@ impl Run {
         }
     }
 
-    /// Checks that a client whose instance was cancelled by somebody else registers it again.
+    /// Checks that a client re-registers after a third party deregisters its instance.
     fn assert_comes_back(&self, consumer: &mut Application, id: &str) {
         let document = Document::new(PROVIDER, id);
-        // Reads at the node that answered, as another one might show the old lease a moment longer.
+        // Read from the node that handled the write: another node might briefly serve the old lease.
         let addr = self.addr(0);
-        assert_eq!(document.cancel().expect(addr).status, 200, "the end of {id}");
-        until("the client registers anew", || match status(&document, addr) {
+        assert_eq!(document.cancel().expect(addr).status, 200, "deregistering {id}");
+        until("the client re-registers", || match status(&document, addr) {
             200 => Ok(()),
             other => Err(other.to_string()),
         });
         self.until_seen(consumer, &[id]);
     }
 
-    /// Checks that an instance is called again once its client has removed the override that it had set.
+    /// Checks that an instance is discoverable again after its client removes its own override.
     fn assert_override_ends(&self, provider: &mut Application, consumer: &mut Application) {
         if !self.client.overrides {
             return;
@@ -245,7 +245,7 @@ impl Run {
         self.until_seen(consumer, &[self.client.ids[0]]);
     }
 
-    /// Checks that a client registers again if an older registration of its own has arrived after the newer one.
+    /// Checks that a client re-registers if a stale registration arrives after its current one.
     fn assert_late_registration_is_corrected(&self, consumer: &mut Application) {
         if !self.client.overrides {
             return;
@@ -253,9 +253,9 @@ impl Run {
         let addr = self.addr(0);
         let right = self.provider_at(addr).unwrap_or_else(|error| panic!("{error}"));
         let registered_ms = right["lastDirtyTimestamp"].as_str().and_then(|text| text.parse::<i64>().ok());
-        let earlier = json!((registered_ms.expect("a time") - 40).to_string());
+        let earlier = json!((registered_ms.expect("a numeric lastDirtyTimestamp") - 40).to_string());
         let mut late = Document::new(PROVIDER, self.client.ids[0]);
-        for (name, value) in right.as_object().expect("an instance") {
+        for (name, value) in right.as_object().expect("an instance object") {
             late = late.set(name, value.clone());
         }
         let late = late.set("lastDirtyTimestamp", earlier).set("status", json!("STARTING"));
@@ -266,31 +266,31 @@ impl Run {
         self.until_seen(consumer, &[self.client.ids[0]]);
     }
 
-    /// Checks that a VIP address without instances gives an empty result and not an error.
+    /// Checks that a VIP with no instances yields an empty result rather than an error.
     fn until_vip_is_empty(&self, consumer: &mut Application) {
         if !self.client.reads.contains(&Read::Vip) {
             return;
         }
-        until("the client reads a VIP address that nobody has", || {
+        until("the client reads an empty VIP", || {
             let read: Vec<String> = consumer.ask("read", &["vip", &vip(PROVIDER)])?;
             if read.is_empty() { Ok(()) } else { Err(format!("{read:?}")) }
         });
     }
 
-    /// Checks that the client follows changes by deltas alone, and then has the same hashcode as the server.
+    /// Checks that the client tracks changes through deltas alone and ends up with the server's hash code.
     fn assert_hash_after_deltas(&self, provider: &mut Application, consumer: &mut Application) {
         if !self.client.keeps_by_deltas {
             return;
         }
         let mut equal_hashes = |what: &str, since: &Fetches| {
-            until(&format!("{what}, and the client's own hash equals the server's"), || {
+            until(&format!("{what}, and the client's hash matches the server's"), || {
                 let own: String = consumer.ask("hash", &[])?;
                 let fetches: Fetches = consumer.ask("fetches", &[])?;
                 let expected = registry_view::hash(self.addr(0))?;
                 if own == expected && fetches.delta >= since.delta + 3 {
                     Ok(fetches)
                 } else {
-                    Err(format!("{own} instead of {expected} with {fetches:?}, before: {since:?}"))
+                    Err(format!("got {own}, expected {expected}; fetches: {fetches:?}, before: {since:?}"))
                 }
             })
         };
@@ -298,22 +298,22 @@ impl Run {
             let ip = json!(format!("10.2.3.{number}"));
             Document::new("ONLY", &format!("only-{number}")).set("ipAddr", ip)
         });
-        // Python's client fetches everything when there is a new application.
+        // The Python client does a full fetch whenever a new application appears.
         assert_eq!(only.register().expect(self.addr(0)).status, 204);
-        let before = equal_hashes("all nodes are back", &Fetches { full: 0, delta: 0 });
+        let before = equal_hashes("all nodes have restarted", &Fetches { full: 0, delta: 0 });
         for status in self.client.statuses {
             self.change_status(provider, status, self.addr(0));
         }
         let document = Document::new(CONSUMER, "shop-later");
         assert_eq!(document.register().expect(self.addr(1)).status, 204);
-        let after = equal_hashes("something has changed", &before);
-        // The client finds both changes of this application in one delta.
+        let after = equal_hashes("an instance was added", &before);
+        // The client receives both changes to this application in one delta.
         assert_eq!(only.cancel().expect(self.addr(2)).status, 200);
         assert_eq!(replacement.register().expect(self.addr(2)).status, 204);
         assert_eq!(document.cancel().expect(self.addr(2)).status, 200);
         let last =
-            equal_hashes("something has gone, and the only instance of an application was replaced", &after);
-        assert_eq!(before.full, last.full, "the whole registry was fetched although deltas are enough");
+            equal_hashes("an instance was removed and an application's only instance was replaced", &after);
+        assert_eq!(before.full, last.full, "the client did a full fetch although deltas suffice");
         if !self.client.statuses.is_empty() {
             self.change_status(provider, "UP", self.addr(0));
         }
@@ -324,14 +324,14 @@ impl Run {
         let running =
             self.cluster.nodes.iter_mut().filter_map(|node| node.is_running().then_some(node.spec.http));
         for addr in running.collect::<Vec<_>>() {
-            until(&format!("{id} is gone from {addr}"), || match status(&document, addr) {
+            until(&format!("{id} is removed from {addr}"), || match status(&document, addr) {
                 404 => Ok(()),
                 other => Err(other.to_string()),
             });
         }
     }
 
-    /// Checks for some time that none of these instances is missing at any running node.
+    /// Asserts that every running node lists these instances throughout the observation period.
     fn assert_stay(&mut self, instances: &[(&str, &str)]) {
         let start = Instant::now();
         while start.elapsed() < WATCH {

@@ -1,7 +1,7 @@
-//! Spring Cloud's client, which is Netflix's with Spring's own transports and JSON: on Boot 3.5 with Cloud 2025.0,
-//! and on Boot 4.1 with Cloud 2025.1.
+//! Tests Spring Cloud's client (Netflix's client with Spring's transports and JSON codec) on Boot 3.5 with
+//! Cloud 2025.0 and on Boot 4.1 with Cloud 2025.1.
 //!
-//! Jersey is not tested as a transport: only the server's starter sets it up, not the client's.
+//! The Jersey transport is not tested because only the server starter configures it.
 
 mod calls;
 
@@ -12,7 +12,7 @@ use super::scenario::live_through_failover;
 pub const REST_CLIENT: Transport =
     Transport { name: "RestClient", settings: &["-Deureka.client.restclient.enabled=true"] };
 
-/// The transport of reactive applications.
+/// The transport used by reactive applications.
 const WEB_CLIENT: Transport = Transport {
     name: "WebClient",
     settings: &["-Deureka.client.webclient.enabled=true", "-Dspring.main.web-application-type=reactive"],
@@ -51,14 +51,14 @@ fn spring_boot_4_with_web_client_lives_through_failover() {
 fn client(line: &str, transport: Transport) -> Client {
     Client {
         command: java(line, transport, &[]),
-        // RestClient does not encode the path when it reads an instance, so this id must need no encoding.
+        // RestClient does not escape the path when reading an instance, so the first ID must be URL-safe.
         ids: ["127.0.0.1:orders:8080", "test#1.[3.?]!"],
         reads: &[Read::All, Read::Delta, Read::Application, Read::Instance, Read::Vip, Read::SecureVip],
         statuses: &["OUT_OF_SERVICE", "STARTING"],
         keeps_by_deltas: true,
         overrides: true,
         key_shown: as_registered,
-        // This instance has no VIP address, by which alone Spring finds instances.
+        // Spring looks up instances only by VIP address, and this one has none.
         overlooks: &["odd-no-lease-info"],
     }
 }

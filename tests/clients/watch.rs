@@ -1,4 +1,4 @@
-//! Clients that follow changes by server-sent events: curl with the command of the manual, and Python's httpx-sse.
+//! Tests server-sent event subscribers: the curl command from the manual, and Python's httpx-sse.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader};
@@ -11,12 +11,11 @@ use super::application::Application;
 use super::client::{built, source};
 use super::harness::{Cluster, Document, applications, until};
 
-/// A process that is killed when this is dropped.
 struct Killed(Child);
 
 impl Drop for Killed {
     fn drop(&mut self) {
-        // An error means that it has ended.
+        // Fails only if the process has already exited.
         let _ = self.0.kill();
         let _ = self.0.wait();
     }
@@ -35,7 +34,7 @@ fn curl_follows_changes_by_the_command_of_the_manual() {
     let command = command.replace("node1:8761", &addr.to_string());
     let command = format!("exec {command} --silent --noproxy '*'");
     let child = Command::new("sh").args(["-c", &command]).stdout(Stdio::piped()).spawn();
-    let mut curl = Killed(child.expect("curl starts"));
+    let mut curl = Killed(child.expect("failed to start curl"));
     let lines = BufReader::new(curl.0.stdout.take().expect("a piped stdout")).lines();
     let mut lines = lines.map(|line| line.expect("UTF-8"));
     let mut next = |name: &str| {
@@ -73,18 +72,18 @@ fn httpx_sse_misses_nothing_while_its_nodes_are_killed() {
     register("a", 0);
     let mut client = Application::start(&mut command, cluster.scratch("watch.log"));
     let until_current = |client: &mut Application, at: usize| {
-        until("the client knows what the node shows", || {
+        until("the client's state matches the node's", || {
             let shown = applications(addrs[at]).into_iter().flat_map(|(app, instances)| {
                 let status = |it: &Value| it["status"].as_str().expect("a status").to_owned();
                 instances.into_iter().map(move |(id, it)| (format!("{app}/{id}"), status(&it)))
             });
             let (shown, seen) = (shown.collect::<BTreeMap<_, _>>(), client.ask::<Seen>("see", &[])?);
-            if seen.statuses == shown { Ok(()) } else { Err(format!("{seen:?}, not {shown:?}")) }
+            if seen.statuses == shown { Ok(()) } else { Err(format!("got {seen:?}, expected {shown:?}")) }
         })
     };
     until_current(&mut client, 0);
     for killed in 0..3 {
-        // The client is at this node or has not come back to it yet.
+        // The client is either connected to this node or has not yet cycled back to it.
         cluster.nodes[killed].kill();
         let other = (killed + 1) % 3;
         register(&format!("while-{killed}-is-away"), other);

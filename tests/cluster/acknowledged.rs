@@ -1,4 +1,4 @@
-//! No acknowledged registration is lost when leaders are killed, and all nodes have the same registry.
+//! Acknowledged registrations survive repeated leader kills, and all nodes converge on the same registry.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -10,9 +10,9 @@ use super::harness::{Applications, Cluster, Document, Node, applications, until}
 
 const CLIENTS: usize = 6;
 const LEADER_KILLS: usize = 4;
-/// Log entries that are written at least between two kills. Several writes may share an entry.
+/// Minimum number of log entries written between kills. Several writes may share an entry.
 const ENTRIES_BETWEEN_KILLS: u64 = 50;
-/// Longer than the test, as these leases are not renewed.
+/// Outlasts the test, because these leases are never renewed.
 const LEASE_SECS: u32 = 3_600;
 
 #[test]
@@ -28,7 +28,7 @@ fn no_acknowledged_registration_is_lost_while_leaders_are_killed() {
                 scope.spawn(move || register_until(stop, client, addrs))
             })
             .collect();
-        // Stops the clients also when this thread panics.
+        // Stops the clients even if this thread panics.
         let stop_clients = StopOnDrop(&stop);
         for _ in 0..LEADER_KILLS {
             let leader = cluster.leader();
@@ -40,7 +40,7 @@ fn no_acknowledged_registration_is_lost_while_leaders_are_killed() {
             cluster.nodes[leader].wait_ready();
         }
         drop(stop_clients);
-        let writes = clients.into_iter().flat_map(|client| client.join().expect("a client ends"));
+        let writes = clients.into_iter().flat_map(|client| client.join().expect("client panicked"));
         writes.collect::<BTreeSet<(String, String)>>()
     });
     println!("{} registrations were acknowledged over {LEADER_KILLS} killed leaders", acknowledged.len());
@@ -58,7 +58,7 @@ fn no_acknowledged_registration_is_lost_while_leaders_are_killed() {
     assert_all_hold(&mut cluster, &acknowledged);
 }
 
-/// Registers instances at all nodes in turn until `stop` is set; returns those that were acknowledged with 204.
+/// Registers instances round-robin across the nodes until `stop` is set. Returns the acknowledged ones.
 fn register_until(stop: &AtomicBool, client: usize, addrs: &[SocketAddr]) -> Vec<(String, String)> {
     let mut acknowledged = Vec::new();
     for number in 0.. {
@@ -70,7 +70,7 @@ fn register_until(stop: &AtomicBool, client: usize, addrs: &[SocketAddr]) -> Vec
         let addr = addrs[(client + number) % addrs.len()];
         match document.register().send(addr) {
             Ok(response) if response.status == 204 => acknowledged.push((document.app, document.id)),
-            Ok(response) => assert_eq!(response.status, 503, "a register is answered 204 or 503"),
+            Ok(response) => assert_eq!(response.status, 503, "registration must return 204 or 503"),
             // The node is dead; the test restarts it.
             Err(_) => thread::yield_now(),
         }
@@ -81,7 +81,7 @@ fn register_until(stop: &AtomicBool, client: usize, addrs: &[SocketAddr]) -> Vec
 /// Waits until this node has applied [`ENTRIES_BETWEEN_KILLS`] more entries.
 fn wait_for_writes(node: &Node) {
     let applied = || node.view().map(|view| view.applied_index.unwrap_or_default());
-    let before = until("the node answers /api/cluster", applied);
+    let before = until("the node responds to /api/cluster", applied);
     until("clients make progress", || match applied()? - before {
         more if more >= ENTRIES_BETWEEN_KILLS => Ok(()),
         more => Err(format!("{more} more entries")),
@@ -96,7 +96,7 @@ fn assert_all_hold(cluster: &mut Cluster, acknowledged: &BTreeSet<(String, Strin
             .iter()
             .filter(|(app, id)| !registry.get(app).is_some_and(|instances| instances.contains_key(id)))
             .collect();
-        assert!(lost.is_empty(), "node {node} lacks {} of {}: {lost:?}", lost.len(), acknowledged.len());
+        assert!(lost.is_empty(), "node {node} lost {} of {}: {lost:?}", lost.len(), acknowledged.len());
         assert!(*registry == registries[0], "node {node} and node 1 have different registries");
     }
 }

@@ -1,4 +1,4 @@
-//! The paths of Spring Boot's actuator, for probes that are set up for them.
+//! Spring Boot Actuator endpoints, provided for compatibility with existing probes.
 
 use serde_json::{Value, json};
 
@@ -9,7 +9,7 @@ fn every_link_of_the_actuator_leads_somewhere() {
     let cluster = Cluster::start(1);
     let addr = cluster.addrs()[0];
     let index = Request::get("/actuator").expect(addr).value();
-    let links = index["_links"].as_object().unwrap_or_else(|| panic!("links in {index}"));
+    let links = index["_links"].as_object().unwrap_or_else(|| panic!("no links in {index}"));
     assert_eq!(links.keys().collect::<Vec<_>>(), ["health", "health-path", "info", "self"]);
     for link in links.values().filter(|link| link["templated"] == false) {
         let href = link["href"].as_str().unwrap_or_default();

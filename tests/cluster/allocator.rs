@@ -1,18 +1,19 @@
-//! The program has the settings of `src/allocator_settings.c`. One that is linked without them works too, but takes more memory.
+//! Checks that the settings in `src/allocator_settings.c` are linked in. Without them the binary still works,
+//! but uses more memory.
 
 use std::fs;
 use std::process::Command;
 
 use super::harness::{Cluster, SERVER};
 
-/// glibc reserves so much address space for each further arena, and uses part of it.
+/// Address space that glibc reserves for each additional arena. Only part of it is in use.
 const ARENA_BYTES: u64 = 64 << 20;
 
-/// What jemalloc says of its settings; nothing if the program has glibc's allocator.
+/// Returns jemalloc's statistics dump, which is empty if the binary uses glibc's allocator.
 fn jemallocs_settings() -> String {
     let mut version = Command::new(SERVER.as_str());
     version.arg("--version").env("_RJEM_MALLOC_CONF", "stats_print:true");
-    String::from_utf8_lossy(&version.output().expect("the program runs").stderr).into_owned()
+    String::from_utf8_lossy(&version.output().expect("run binary").stderr).into_owned()
 }
 
 #[test]
@@ -35,12 +36,12 @@ fn all_threads_of_a_node_share_one_arena() {
         further_arenas(cluster.nodes[0].pid())
     };
     assert_eq!(arenas_with(&[]), 0);
-    assert_ne!(arenas_with(&[("GLIBC_TUNABLES", "glibc.malloc.arena_max=8")]), 0, "people can change it");
+    assert_ne!(arenas_with(&[("GLIBC_TUNABLES", "glibc.malloc.arena_max=8")]), 0, "tunable was ignored");
 }
 
-/// The number of areas of [`ARENA_BYTES`] that begin with memory in use.
+/// Counts the [`ARENA_BYTES`]-sized regions that start with a mapping in use.
 fn further_arenas(pid: u32) -> usize {
-    let maps = fs::read_to_string(format!("/proc/{pid}/maps")).expect("the process runs");
+    let maps = fs::read_to_string(format!("/proc/{pid}/maps")).expect("read memory maps");
     let areas: Vec<(u64, u64)> = maps.lines().filter_map(area).collect();
     let is_arena = |pair: &&[(u64, u64)]| {
         let (used, reserved) = (pair[0], pair[1]);
@@ -49,7 +50,7 @@ fn further_arenas(pid: u32) -> usize {
     areas.windows(2).filter(is_arena).count()
 }
 
-/// Where an area begins and ends.
+/// Parses the start and end address from a line of `/proc/<pid>/maps`.
 fn area(line: &str) -> Option<(u64, u64)> {
     let (begin, end) = line.split_once(' ')?.0.split_once('-')?;
     Some((u64::from_str_radix(begin, 16).ok()?, u64::from_str_radix(end, 16).ok()?))

@@ -1,4 +1,4 @@
-//! Backups of a running cluster, and new clusters that are restored from them.
+//! Backing up a running cluster and restoring the backup into a new one.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -20,7 +20,7 @@ fn document(app: &str, id: &str) -> Document {
     Document::new(app, id).lease_secs(600)
 }
 
-/// Registers an instance and repeats the request after a 503, as a client does.
+/// Registers an instance, retrying on 503 like a real client.
 fn register(addr: SocketAddr, app: &str, id: &str) {
     until(&format!("{app} {id} is registered"), || match document(app, id).register().expect(addr).status {
         204 => Ok(()),
@@ -28,7 +28,7 @@ fn register(addr: SocketAddr, app: &str, id: &str) {
     });
 }
 
-/// A cluster restored from a file, of nodes with these ids.
+/// A cluster restored from a backup file.
 struct Restored {
     nodes: Vec<Node>,
     _dir: Directory,
@@ -64,7 +64,7 @@ impl Restored {
     }
 
     fn leader(&self) -> usize {
-        until("a restored node leads", || {
+        until("the restored cluster has a leader", || {
             let leads = |node: &Node| node.view().is_ok_and(|view| view.leads());
             self.nodes.iter().position(leads).ok_or_else(|| "none".to_owned())
         })
@@ -89,7 +89,7 @@ fn overrides(addr: SocketAddr) -> serde_json::Value {
     Request::get("/serverinfo/statusoverrides").expect(addr).value()
 }
 
-/// A backup contains every write that was acknowledged before it began, and does not interrupt writes.
+/// A backup contains every write acknowledged before it started, and does not block writes.
 #[test]
 fn acknowledged_writes_are_in_the_backup_and_in_every_cluster_restored_from_it() {
     let mut cluster = Cluster::start_with(3, &["--snapshot-entries", "100"]);
@@ -98,7 +98,7 @@ fn acknowledged_writes_are_in_the_backup_and_in_every_cluster_restored_from_it()
         register(addrs[number % 3], "BEFORE", &format!("i-{number}"));
     }
     let out_of_service = format!("{}/status?value=OUT_OF_SERVICE", document("BEFORE", "i-7").path());
-    until("an override", || match Request::put(&out_of_service).expect(addrs[1]).status {
+    until("the override is set", || match Request::put(&out_of_service).expect(addrs[1]).status {
         200 => Ok(()),
         status => Err(format!("{status}")),
     });
@@ -109,7 +109,7 @@ fn acknowledged_writes_are_in_the_backup_and_in_every_cluster_restored_from_it()
     let (stop, written) = (AtomicBool::new(false), AtomicUsize::new(0));
     let (acknowledged, output, after) = thread::scope(|scope| {
         let writer = scope.spawn(|| {
-            // The limit is never reached before the test ends, and stops the thread if the test panics.
+            // The bound is only reached if the test panics; it keeps the thread from running forever.
             for number in 0..5000 {
                 if stop.load(Ordering::Acquire) {
                     break;
@@ -118,17 +118,17 @@ fn acknowledged_writes_are_in_the_backup_and_in_every_cluster_restored_from_it()
                 written.store(number + 1, Ordering::Release);
             }
         });
-        until("some were written", || {
+        until("the writer has started", || {
             (written.load(Ordering::Acquire) > 5).then_some(()).ok_or("few".into())
         });
         let acknowledged = written.load(Ordering::Acquire);
         let output = run_ok(&["backup", "--out", text(&file), "--urls", &url]);
         let after = written.load(Ordering::Acquire);
-        until("it goes on", || {
+        until("writes continue after the backup", || {
             (written.load(Ordering::Acquire) > after + 5).then_some(()).ok_or("few".into())
         });
         stop.store(true, Ordering::Release);
-        writer.join().expect("a writer that was always served");
+        writer.join().expect("writer panicked");
         (acknowledged, output, after)
     });
     assert!(output.contains("cluster \"rs-registry\"") && output.contains("sha256"), "{output}");
@@ -136,7 +136,7 @@ fn acknowledged_writes_are_in_the_backup_and_in_every_cluster_restored_from_it()
     assert!(run_err(&["backup", "--out", text(&file), "--urls", &url]).contains("--force"));
     let before = applications(addrs[0])["BEFORE"].clone();
     let set = overrides(addrs[0]);
-    let old_index = cluster.settled()[0].last_log_index.expect("an index");
+    let old_index = cluster.settled()[0].last_log_index.expect("last log index");
     for node in &mut cluster.nodes {
         node.kill();
     }
@@ -150,7 +150,7 @@ fn acknowledged_writes_are_in_the_backup_and_in_every_cluster_restored_from_it()
             assert!((0..acknowledged).all(|number| meanwhile.contains_key(&format!("i-{number}"))));
             assert!(meanwhile.len() <= after + 1, "{} of {after}", meanwhile.len());
             assert_eq!(overrides(node.spec.http), set);
-            // The index continues far above the old cluster's, so that no ETag of the two clusters is ever the same.
+            // The index restarts far above the old cluster's, so ETags of the two clusters never collide.
             let index: u64 = applied(node.spec.http);
             assert!(index > old_index + 1_000_000_000, "{index} after {old_index}");
         }
@@ -161,25 +161,25 @@ fn acknowledged_writes_are_in_the_backup_and_in_every_cluster_restored_from_it()
 
 fn applied(addr: SocketAddr) -> u64 {
     let response = Request::get("/eureka/apps").accept_json().expect(addr);
-    response.header("x-registry-index").and_then(|index| index.parse().ok()).expect("an index")
+    response.header("x-registry-index").and_then(|index| index.parse().ok()).expect("index header")
 }
 
-/// Checks that the restored cluster accepts writes and renewals, also after the leader's death, and keeps them in a
+/// Checks that the restored cluster accepts writes and renewals, and that writes survive a leader failure and
 /// restart.
 fn assert_it_goes_on(restored: &mut Restored) {
     let size = restored.nodes.len();
     let leader = restored.leader();
     let addr = restored.nodes[leader].spec.http;
-    until("a renewal", || match document("BEFORE", "i-0").renew().expect(addr).status {
+    until("a renewal succeeds", || match document("BEFORE", "i-0").renew().expect(addr).status {
         200 => Ok(()),
-        503 => Err("not decided".to_owned()),
-        status => panic!("a renewal of what was restored: {status}"),
+        503 => Err("unavailable".to_owned()),
+        status => panic!("renewing a restored instance returned {status}"),
     });
     register(restored.nodes[0].spec.http, "AFTER", "first");
     restored.nodes[leader].kill();
     if size > 1 {
         let other = restored.nodes[(leader + 1) % size].spec.http;
-        until("a write after the leader's death", || {
+        until("a write succeeds after failover", || {
             match document("AFTER", "second").register().send(other) {
                 Ok(response) if response.status == 204 => Ok(()),
                 answer => Err(format!("{answer:?}")),
@@ -190,13 +190,13 @@ fn assert_it_goes_on(restored: &mut Restored) {
     restored.nodes[leader].wait_ready();
     for node in &restored.nodes {
         let read = Request::get("/eureka/apps?consistency=linearizable");
-        until("a quorum", || match read.expect(node.spec.http).status {
+        until("a linearizable read succeeds", || match read.expect(node.spec.http).status {
             200 => Ok(()),
             status => Err(format!("{status}")),
         });
         assert_eq!(applications(node.spec.http)["AFTER"].len(), size.min(2));
     }
-    until("all hold the same", || {
+    until("state hashes match", || {
         let views: Result<Vec<_>, _> = restored.nodes.iter().map(Node::view).collect();
         let views = views?;
         let same = views.iter().all(|view| view.state_hash == views[0].state_hash);
@@ -204,20 +204,20 @@ fn assert_it_goes_on(restored: &mut Restored) {
     });
 }
 
-/// Checks that refused restores name their reason and leave no data directory that a node could start with.
+/// Checks that a rejected restore reports the reason and leaves no usable data directory behind.
 fn assert_refusals(cluster: &Cluster, file: &Path) {
     let mut spec = cluster.nodes[0].spec.clone();
     let fresh = cluster.scratch("refused");
     spec.data_dir.clone_from(&fresh);
-    let whole = fs::read(file).expect("the backup");
+    let whole = fs::read(file).expect("read backup");
     let damaged = cluster.scratch("damaged");
     for length in [0, 9, 60, whole.len() / 2, whole.len() - 1] {
-        fs::write(&damaged, &whole[..length]).expect("to write");
+        fs::write(&damaged, &whole[..length]).expect("write truncated backup");
         run_err(&arguments(&damaged, &spec, "restored"));
     }
     let mut flipped = whole.clone();
     flipped[whole.len() / 3] ^= 1;
-    fs::write(&damaged, flipped).expect("to write");
+    fs::write(&damaged, flipped).expect("write corrupt backup");
     assert!(run_err(&arguments(&damaged, &spec, "restored")).contains("is damaged"));
     assert!(run_err(&arguments(file, &spec, "rs-registry")).contains("--same-name"));
     assert!(run_err(&arguments(file, &spec, "a name")).contains("--cluster-name"));

@@ -1,4 +1,4 @@
-//! `rs-registry bench` against a cluster: each workload gets correct answers and cancels its instances in the end.
+//! Runs `rs-registry bench` against a cluster. Each workload must succeed and deregister its instances.
 
 use std::net::SocketAddr;
 use std::process::{Command, Output};
@@ -29,7 +29,7 @@ fn each_workload_finds_what_it_asks_for_and_leaves_nothing() {
         ("paced", vec!["--renew-secs", "1", "--fetch-secs", "1"]),
     ];
     for (workload, options) in workloads {
-        let output = bench(&addrs, workload, &options).output().expect("bench runs");
+        let output = bench(&addrs, workload, &options).output().expect("run bench");
         let report = report(workload, &output);
         assert_eq!(report["workload"], workload);
         for figures in report["results"].as_array().expect("results") {
@@ -37,7 +37,7 @@ fn each_workload_finds_what_it_asks_for_and_leaves_nothing() {
             assert!(figures["p50_ms"].as_f64() <= figures["max_ms"].as_f64(), "{report}");
         }
         assert_eq!((&report["errors"], &report["cleanup"]["left"]), (&0.into(), &0.into()), "{report}");
-        let cancelled = report["cleanup"]["cancelled"].as_u64().expect("a number");
+        let cancelled = report["cleanup"]["cancelled"].as_u64().expect("cleanup count");
         match workload {
             "visible" => assert!(cancelled > INSTANCES as u64, "{report}"),
             _ => assert_eq!(cancelled, INSTANCES as u64, "{report}"),
@@ -53,10 +53,10 @@ fn each_workload_finds_what_it_asks_for_and_leaves_nothing() {
 fn instances_stay_with_keep_and_a_later_run_cancels_them() {
     let cluster = Cluster::start(1);
     let addrs = cluster.addrs();
-    let report = report("renew", &bench(&addrs, "renew", &["--keep"]).output().expect("bench runs"));
+    let report = report("renew", &bench(&addrs, "renew", &["--keep"]).output().expect("run bench"));
     assert_eq!(report["cleanup"], Value::Null);
     assert_eq!(instances(addrs[0]), INSTANCES);
-    let output = bench(&addrs, "fetch", &[]).output().expect("bench runs");
+    let output = bench(&addrs, "fetch", &[]).output().expect("run bench");
     assert!(output.status.success(), "{output:?}");
     until_empty(&addrs);
 }
@@ -66,14 +66,14 @@ fn an_interrupted_run_leaves_nothing() {
     let cluster = Cluster::start(3);
     let addrs = cluster.addrs();
     let mut running =
-        bench(&addrs, "visible", &["--rate", "100", "--duration-secs", "60"]).spawn().expect("bench starts");
+        bench(&addrs, "visible", &["--rate", "100", "--duration-secs", "60"]).spawn().expect("spawn bench");
     until("new instances are registered", || match instances(addrs[0]) {
         seen if seen > INSTANCES => Ok(()),
         seen => Err(format!("{seen} instances")),
     });
-    let pid = Pid::from_raw(running.id().cast_signed()).expect("a pid");
-    kill_process(pid, Signal::INT).expect("a signal");
-    let status = running.wait().expect("bench ends");
+    let pid = Pid::from_raw(running.id().cast_signed()).expect("valid pid");
+    kill_process(pid, Signal::INT).expect("send SIGINT");
+    let status = running.wait().expect("wait for bench");
     assert_eq!(status.code(), Some(1));
     until_empty(&addrs);
 }
@@ -82,18 +82,18 @@ fn an_interrupted_run_leaves_nothing() {
 fn errors_are_counted_and_fail_the_run() {
     let mut cluster = Cluster::start(1);
     let addrs = cluster.addrs();
-    let run = |options: &[&str]| bench(&addrs, "renew", options).output().expect("bench runs");
+    let run = |options: &[&str]| bench(&addrs, "renew", options).output().expect("run bench");
     let killing = |cluster: &mut Cluster, options: &[&str]| {
         thread::scope(|scope| {
             let output = scope.spawn(|| run(options));
-            until("all is registered, and the load begins", || match instances(addrs[0]) {
+            until("all instances are registered", || match instances(addrs[0]) {
                 INSTANCES => Ok(()),
                 seen => Err(format!("{seen} instances")),
             });
             cluster.nodes[0].kill();
             thread::sleep(Duration::from_millis(500));
             cluster.nodes[0].start();
-            output.join().expect("bench ends")
+            output.join().expect("bench thread panicked")
         })
     };
     let output = killing(&mut cluster, &["--duration-secs", "4", "--warm-up-secs", "0"]);
@@ -107,7 +107,7 @@ fn errors_are_counted_and_fail_the_run() {
     assert_eq!(output.status.code(), Some(0), "{output:?}");
 }
 
-/// A run of one second on few connections that reports as JSON, unless `options` change that.
+/// Builds a one-second run with few connections and JSON output. `options` override the defaults.
 fn bench(addrs: &[SocketAddr], workload: &str, options: &[&str]) -> Command {
     let urls: Vec<String> = addrs.iter().map(|addr| format!("http://{addr}/eureka")).collect();
     let mut command = Command::new(env!("CARGO_BIN_EXE_rs-registry"));
@@ -128,7 +128,7 @@ fn bench(addrs: &[SocketAddr], workload: &str, options: &[&str]) -> Command {
 
 fn report(workload: &str, output: &Output) -> Value {
     assert!(output.status.success(), "{workload}: {output:?}");
-    // Fails if standard output has more than one JSON object.
+    // Fails if stdout contains more than one JSON object.
     serde_json::from_slice(&output.stdout).unwrap_or_else(|error| panic!("{workload}: {error}: {output:?}"))
 }
 
@@ -136,7 +136,7 @@ fn instances(addr: SocketAddr) -> usize {
     applications(addr).values().map(|instances| instances.len()).sum()
 }
 
-/// Waits until all nodes are empty. Followers apply the last cancellations a moment later.
+/// Waits until all nodes are empty. Followers apply the last deregistrations slightly after the leader.
 fn until_empty(addrs: &[SocketAddr]) {
     for addr in addrs {
         until("nothing is left", || {

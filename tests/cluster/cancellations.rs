@@ -1,4 +1,4 @@
-//! Clients send a cancellation only once, so a node repeats it for them if the leader does not decide it.
+//! Clients never retry a deregistration, so the node retries for them if the leader fails to commit it.
 
 use super::harness::{Cluster, Document, Request, until};
 
@@ -7,7 +7,7 @@ fn a_cancellation_is_repeated_at_the_next_leader_if_the_first_one_hangs() {
     let mut cluster = Cluster::start(3);
     let (leader, follower) = (cluster.leader(), cluster.follower());
     let addr = cluster.addrs()[follower];
-    until("the cluster writes the format that has such a command", || {
+    until("the cluster is on format 2 or later", || {
         match &Request::get("/api/cluster").expect(addr).value()["format"] {
             format if format.as_u64() >= Some(2) => Ok(()),
             format => Err(format.to_string()),
@@ -15,7 +15,7 @@ fn a_cancellation_is_repeated_at_the_next_leader_if_the_first_one_hangs() {
     });
     let document = Document::new("CANCELLED", "i-1").lease_secs(3_600);
     assert_eq!(document.register().expect(addr).status, 204);
-    // The paused leader receives the forwarded cancellation and never decides it.
+    // The paused leader receives the forwarded deregistration but never commits it.
     cluster.nodes[leader].pause();
     assert_eq!(document.cancel().expect(addr).status, 200);
     assert_eq!(document.read().expect(addr).status, 404);

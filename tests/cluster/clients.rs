@@ -1,8 +1,8 @@
-//! Clients that run beside a test.
+//! Helpers for background client threads.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// Sets a flag when it is dropped, also by a panic, so that the client threads always stop.
+/// Sets a stop flag on drop, so client threads exit even if the test panics.
 pub struct StopOnDrop<'a>(pub &'a AtomicBool);
 
 impl Drop for StopOnDrop<'_> {

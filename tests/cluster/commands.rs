@@ -1,4 +1,4 @@
-//! Commands of `rs-registry` with and without a running cluster.
+//! CLI subcommands, with and without a running cluster.
 
 use std::process::Output;
 
@@ -12,8 +12,8 @@ fn instances_are_shown_taken_out_of_service_and_cancelled() {
     let urls = format!("http://127.0.0.1:1,http://{addr}");
     let status_of = || {
         let table = run_ok(&["get", "ORDERS", "--urls", &urls]);
-        let line = table.lines().nth(1).expect("a line of the instance").to_owned();
-        line.split("  ").map(str::trim).filter(|cell| !cell.is_empty()).nth(2).expect("a status").to_owned()
+        let line = table.lines().nth(1).expect("instance row").to_owned();
+        line.split("  ").map(str::trim).filter(|cell| !cell.is_empty()).nth(2).expect("status").to_owned()
     };
     assert_eq!(status_of(), "UP");
     run_ok(&["put-status", "orders", "host:orders 1", "out-of-service", "--urls", &urls]);
@@ -25,13 +25,13 @@ fn instances_are_shown_taken_out_of_service_and_cancelled() {
     let overrides = Request::get("/serverinfo/statusoverrides").expect(addr).value();
     assert_eq!(overrides, serde_json::json!({}));
     run_ok(&["delete", "orders", "host:orders 1", "--urls", &urls]);
-    assert_eq!(run_ok(&["get", "--urls", &urls]).lines().count(), 1, "the head alone");
+    assert_eq!(run_ok(&["get", "--urls", &urls]).lines().count(), 1, "expected only the header");
     assert!(run_err(&["get", "orders", "--urls", &urls]).contains("there is no application orders"));
     assert!(run_err(&["delete", "orders", "host:orders 1", "--urls", &urls]).contains("there is no"));
     assert!(run_err(&["get", "--urls", "http://127.0.0.1:1"]).contains("cannot reach 127.0.0.1:1"));
 }
 
-/// A machine is out for maintenance while its application is restarted, and while all nodes lose their power.
+/// Simulates host maintenance during which the application restarts and all nodes lose power.
 #[test]
 fn an_operators_override_outlives_restarts_of_the_instance_and_of_all_nodes() {
     let mut cluster = Cluster::start(3);
@@ -63,16 +63,16 @@ fn an_operators_override_outlives_restarts_of_the_instance_and_of_all_nodes() {
     assert_eq!(register(&cluster), "OUT_OF_SERVICE");
     run_ok(&["put-status", "ORDERS", "orders-1", "remove", "--urls", &urls]);
     assert_eq!(register(&cluster), "UP");
-    assert_eq!(run_ok(&["get", "overrides", "ORDERS", "--urls", &urls]).lines().count(), 1, "the head alone");
+    assert_eq!(run_ok(&["get", "overrides", "ORDERS", "--urls", &urls]).lines().count(), 1, "header only");
 }
 
 #[test]
 fn health_is_an_exit_code() {
     let mut cluster = Cluster::start(2);
     let url = format!("http://{}", cluster.nodes[0].spec.http);
-    // On a busy machine either state may last only for a moment.
+    // Under load, either state may be transient.
     let health = |code| {
-        until("health says so", || {
+        until("health exits with the expected code", || {
             let Output { status, stdout, stderr } = run(&["health", "--urls", &url]);
             let output = String::from_utf8([stdout, stderr].concat()).expect("UTF-8");
             if status.code() == Some(code) { Ok(output) } else { Err(output) }
@@ -93,7 +93,7 @@ fn settings_are_shown_with_their_sources() {
     let needed = ["--node-id=1", "--data-dir=data", &http, &peer, &cluster];
     let check: Vec<&str> = ["config", "check"].into_iter().chain(needed).collect();
     let shown = run_ok(&check);
-    let line = |key: &str| shown.lines().find(|line| line.starts_with(key)).expect("a line").to_owned();
+    let line = |key: &str| shown.lines().find(|line| line.starts_with(key)).expect("setting").to_owned();
     assert!(line("node_id").ends_with("flag --node-id"), "{shown}");
     assert!(line("lease_tick_ms").contains("250"), "{shown}");
     assert!(shown.ends_with("a node can start with these settings\n"), "{shown}");
@@ -115,7 +115,7 @@ fn shell_completions_and_man_pages_are_generated() {
     let cluster = Cluster::start(1);
     let dir = cluster.scratch("man");
     run_ok(&["man", dir.to_str().expect("UTF-8")]);
-    let page = std::fs::read_to_string(dir.join("rs-registry-serve.1")).expect("a page");
+    let page = std::fs::read_to_string(dir.join("rs-registry-serve.1")).expect("read man page");
     assert!(page.contains("initial\\-cluster"), "{page}");
 }
 
@@ -129,17 +129,17 @@ fn wait_healthy_fails_for_a_member_that_just_died_or_lost_its_disk() {
     for urls in [&one_url, &all] {
         assert!(run_ok(&["cluster", "wait-healthy", "--urls", urls]).contains("3 voters"));
     }
-    // The leader still counts the dead node as present for a second.
+    // The leader still considers the dead node reachable for one second.
     cluster.nodes[follower].kill();
     let id = cluster.nodes[follower].spec.id;
     for urls in [&one_url, &all] {
         let reason = run_err(&["cluster", "wait-healthy", "--timeout-secs", "3", "--urls", urls]);
         assert!(reason.contains(&format!("node {id}")), "{reason}");
     }
-    // A node with an empty disk answers the leader at once, but has no data.
+    // A node with an empty disk responds to the leader immediately, but has no data.
     let data_dir = cluster.nodes[follower].spec.data_dir.clone();
-    std::fs::remove_dir_all(&data_dir).expect("to remove the data");
-    std::fs::create_dir(&data_dir).expect("an empty directory");
+    std::fs::remove_dir_all(&data_dir).expect("remove data directory");
+    std::fs::create_dir(&data_dir).expect("create data directory");
     cluster.nodes[follower].start();
     let waited = run(&["cluster", "wait-healthy", "--timeout-secs", "15", "--urls", &one_url]);
     if waited.status.success() {
@@ -183,7 +183,7 @@ fn commands_report_a_missing_quorum_and_the_way_out() {
     for part in ["Why there is no leader:", &bring_back, "Status of each node:", &lost_url] {
         assert!(status.contains(part), "{part:?} in {status}");
     }
-    // Scripts read the status in any case; those that ask for a verdict get one.
+    // By default `status` succeeds regardless of health; scripts opt in with `--exit-code`.
     let verdict = run(&["cluster", "status", "--exit-code", "--json", "--urls", &url]);
     assert_eq!(verdict.status.code(), Some(3), "{verdict:?}");
     let status = Request::get("/api/cluster").expect(cluster.nodes[kept].spec.http).value();
@@ -191,10 +191,10 @@ fn commands_report_a_missing_quorum_and_the_way_out() {
     let readiness = Request::get("/readyz").expect(cluster.nodes[kept].spec.http);
     assert_eq!(readiness.status, 503);
     assert!(readiness.text().contains(&bring_back), "{}", readiness.text());
-    until("the log has the reason", || match cluster.nodes[kept].log().matches(&bring_back).count() {
+    until("the reason is logged", || match cluster.nodes[kept].log().matches(&bring_back).count() {
         0 => Err("not yet".to_owned()),
         times => {
-            assert_eq!(times, 1, "the reason is repeated");
+            assert_eq!(times, 1, "reason was logged more than once");
             Ok(())
         }
     });

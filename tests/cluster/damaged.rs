@@ -1,4 +1,4 @@
-//! A damaged stored state or snapshot is put aside, and the node recovers without it.
+//! A corrupt state store or snapshot is quarantined, and the node recovers without it.
 
 use std::fs;
 
@@ -12,27 +12,27 @@ fn a_damaged_state_and_a_damaged_snapshot_are_put_aside() {
     let addr = cluster.addrs()[place];
     for number in 0..250 {
         let document = Document::new("DAMAGED", &format!("i-{}", number % 50));
-        until("it is registered", || match document.register().expect(addr).status {
+        until("the instance is registered", || match document.register().expect(addr).status {
             204 => Ok(()),
-            status => Err(format!("answered {status}")),
+            status => Err(format!("status {status}")),
         });
     }
     cluster.settled();
     assert!(cluster.nodes[place].terminate().success());
     let dir = cluster.nodes[place].spec.data_dir.clone();
     for file in ["state/conf", "snapshot/current"] {
-        let mut bytes = fs::read(dir.join(file)).expect("what was stored at the stop");
+        let mut bytes = fs::read(dir.join(file)).expect("read file written at shutdown");
         bytes.iter_mut().for_each(|byte| *byte ^= 0xff);
-        fs::write(dir.join(file), bytes).expect("a damaged file");
+        fs::write(dir.join(file), bytes).expect("write corrupt file");
     }
     cluster.nodes[place].start();
     cluster.nodes[place].wait_ready();
     for aside in ["state.damaged", "snapshot/damaged"] {
-        assert!(dir.join(aside).exists(), "{aside} is not there");
+        assert!(dir.join(aside).exists(), "{aside} is missing");
     }
     let log = cluster.nodes[place].log();
     for warning in ["the stored state is put aside", "the snapshot is not used and put aside"] {
-        assert!(log.contains(warning), "no line says that {warning}");
+        assert!(log.contains(warning), "missing log line: {warning}");
     }
     cluster.assert_states_equal();
     assert_eq!(applications(addr)["DAMAGED"].len(), 50);

@@ -1,4 +1,4 @@
-//! Runs the commands of `docs/drain.md` as the page has them, but for the hosts and the time for callers' caches.
+//! Runs the commands in `docs/drain.md` verbatim, except for the hosts and the settle time.
 
 use std::fs;
 use std::path::Path;
@@ -8,22 +8,22 @@ use super::harness::{Cluster, Document, SERVER};
 
 const PAGE: &str = include_str!("../../docs/drain.md");
 
-/// The code blocks of the page.
+/// Returns the fenced code blocks in the page.
 fn code() -> impl Iterator<Item = &'static str> {
     PAGE.split("```").skip(1).step_by(2)
 }
 
-/// Runs a script that may use `rs-registry`, and returns its output.
+/// Runs a script with `rs-registry` on the `PATH` and returns its stdout.
 fn shell(cluster: &Cluster, script: &str) -> String {
-    let path = std::env::var("PATH").expect("a path");
-    let program = Path::new(&*SERVER).parent().expect("a directory");
+    let path = std::env::var("PATH").expect("PATH is set");
+    let program = Path::new(&*SERVER).parent().expect("binary directory");
     let output = Command::new("sh")
         .args(["-c", script])
         .env("PATH", format!("{}:{path}", program.display()))
         .env("RS_REGISTRY_URLS", url(cluster))
         .env("POD_NAME", "orders-1")
         .output()
-        .expect("a shell");
+        .expect("run sh");
     assert!(output.status.success(), "{script}\n{}", String::from_utf8_lossy(&output.stderr));
     String::from_utf8(output.stdout).expect("UTF-8")
 }
@@ -32,10 +32,10 @@ fn url(cluster: &Cluster) -> String {
     format!("http://{}", cluster.nodes[0].spec.http)
 }
 
-/// The command with this cluster in place of the one on the page.
+/// Replaces the example URL in `command` with the test cluster's.
 fn here(cluster: &Cluster, command: &str) -> String {
-    let begin = command.find("http://").expect("a URL");
-    let end = command.find(":8761").expect("the port of a node") + ":8761".len();
+    let begin = command.find("http://").expect("command contains a URL");
+    let end = command.find(":8761").expect("URL has the default port") + ":8761".len();
     [&command[..begin], &url(cluster), &command[end..]].concat()
 }
 
@@ -46,7 +46,7 @@ fn each_request_of_the_page_drains_an_instance() {
     let instance = Document::new("ORDERS", "orders-1");
     let mut count = 0;
     for block in code() {
-        // The request is the last thing in its block.
+        // The request is the last command in its block.
         let Some(begin) = block.rfind("curl ").or_else(|| block.rfind("curl, ")) else { continue };
         let words = block[begin..].split_whitespace().filter(|word| *word != "\\");
         let mut command = words.collect::<Vec<_>>().join(" ");
@@ -62,14 +62,14 @@ fn each_request_of_the_page_drains_an_instance() {
         assert_eq!(status, "OUT_OF_SERVICE", "{command}");
         count += 1;
     }
-    assert_eq!(count, 4, "requests on the page");
+    assert_eq!(count, 4, "unexpected number of documented requests");
 }
 
 #[test]
 fn the_startup_probe_of_the_page_passes_once_the_instance_is_registered() {
     let cluster = Cluster::start(1);
-    let (_, probe) = PAGE.split_once("command: [sh, -c, '").expect("the probe");
-    let probe = here(&cluster, probe.split('\'').next().expect("its end"));
+    let (_, probe) = PAGE.split_once("command: [sh, -c, '").expect("documented probe");
+    let probe = here(&cluster, probe.split('\'').next().expect("probe command"));
     assert_eq!(shell(&cluster, &format!("{probe} || echo failed")), "failed\n");
     let instance = Document::new("ORDERS", "orders-1");
     assert_eq!(instance.register().expect(cluster.nodes[0].spec.http).status, 204);
@@ -83,14 +83,14 @@ fn the_script_stops_the_old_instance_once_it_is_out_of_service() {
         let registered = Document::new("ORDERS", id).register().expect(cluster.nodes[0].spec.http);
         assert_eq!(registered.status, 204);
     }
-    let script = code().find(|block| block.contains("ssh old-host")).expect("the script");
+    let script = code().find(|block| block.contains("ssh old-host")).expect("documented script");
     let script =
         script.trim_start_matches("sh\n").replace("rs-registry drain ", "rs-registry drain --settle 0s ");
     assert!(script.contains("--settle"));
-    // In place of ssh, this notes the command and the status of the old instance.
+    // Stub out ssh to record each command with the old instance's status at that time.
     let log = cluster.scratch("ssh.log");
     let status = "$(rs-registry get ORDERS old-host-orders | grep -o 'UP\\|OUT_OF_SERVICE')";
     shell(&cluster, &format!("ssh() {{ echo \"$*: {status}\" >>{}; }}\n{script}", log.display()));
     let wanted = "new-host systemctl start orders: UP\nold-host systemctl stop orders: OUT_OF_SERVICE\n";
-    assert_eq!(fs::read_to_string(log).expect("the log"), wanted);
+    assert_eq!(fs::read_to_string(log).expect("read ssh log"), wanted);
 }

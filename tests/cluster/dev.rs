@@ -1,4 +1,4 @@
-//! Runs `rs-registry dev`, and what it tells people to try.
+//! Runs `rs-registry dev` and the example commands that it prints.
 
 use std::io::{BufRead, BufReader};
 use std::process::{Child, Command, Stdio};
@@ -12,14 +12,14 @@ use super::harness::{SERVER, free_addr, run_ok};
 
 const NODES: u16 = 3;
 const START_LIMIT: Duration = Duration::from_secs(60);
-/// Drains of `docs/drain.md` wait for a second. A busy machine may need one more for the rest.
+/// The drains in `docs/drain.md` take one second. Allow another second of overhead under load.
 const PROMISED: Duration = Duration::from_secs(2);
 const BROWSER: &str = "Mozilla/5.0 (X11; Linux x86_64; rv:128.0) Gecko/20100101 Firefox/128.0";
 
 struct Dev {
     process: Child,
     first_port: u16,
-    /// The commands to try.
+    /// The example commands printed at startup.
     commands: Vec<String>,
 }
 
@@ -31,16 +31,16 @@ impl Dev {
             .args(["dev", "--ephemeral", "--http-port", &ports[0], "--peer-port", &ports[1]])
             .stdout(Stdio::piped())
             .spawn()
-            .expect("dev starts");
-        let output = BufReader::new(process.stdout.take().expect("its output"));
+            .expect("spawn dev");
+        let output = BufReader::new(process.stdout.take().expect("piped stdout"));
         let (send, lines) = mpsc::channel();
-        // Reads on until the end, so that the nodes can always write.
+        // Drain stdout until EOF so the nodes never block on a full pipe.
         thread::spawn(move || output.lines().map_while(Result::ok).for_each(|line| drop(send.send(line))));
         let until = Instant::now() + START_LIMIT;
         let next = || lines.recv_timeout(until.saturating_duration_since(Instant::now()));
         let shown = std::iter::from_fn(|| next().ok()).take_while(|line| !line.contains("# kill the leader"));
         let commands: Vec<String> = shown.filter(|line| line.starts_with("curl ")).collect();
-        assert_eq!(commands.len(), 2, "commands to try: {commands:?}");
+        assert_eq!(commands.len(), 2, "example commands: {commands:?}");
         Self { process, first_port, commands }
     }
 }
@@ -52,7 +52,7 @@ impl Drop for Dev {
     }
 }
 
-/// The first of so many ports in a row.
+/// Returns the first of `count` consecutive free ports.
 fn free_ports(count: u16) -> u16 {
     let mut row: Vec<u16> = Vec::new();
     while row.len() < count.into() {
@@ -66,7 +66,7 @@ fn free_ports(count: u16) -> u16 {
 }
 
 fn shell(command: &str) -> String {
-    let output = Command::new("sh").args(["-c", command]).output().expect("a shell");
+    let output = Command::new("sh").args(["-c", command]).output().expect("run sh");
     assert!(output.status.success(), "{command}: {}", String::from_utf8_lossy(&output.stderr));
     String::from_utf8(output.stdout).expect("UTF-8")
 }

@@ -1,5 +1,5 @@
-//! Nodes compare their state hashes. A node that a majority of independent replicas outvotes stops and is rebuilt;
-//! without such a majority, nothing is destroyed.
+//! State divergence detection. A node whose state hash is outvoted by a majority of independent replicas
+//! stops and is rebuilt. Without such a majority, no state is discarded.
 
 use std::fs;
 
@@ -12,7 +12,7 @@ use super::repair::{
     SHORT_LOG, make_leader, wait_for_log_line, wait_healthy, wait_unhealthy, write_past_purge,
 };
 
-/// At least the number of log entries between two comparisons.
+/// At least the number of log entries between two hash comparisons.
 const WRITES: usize = 256;
 
 #[test]
@@ -46,9 +46,9 @@ fn a_node_that_deviates_stops_and_is_rebuilt(flags: &[&str]) {
     make_deviate(&cluster.nodes[deviant].spec.data_dir);
     cluster.nodes[deviant].start();
 
-    // No write is needed: idle nodes are compared at their applied index.
-    let status = until("the node that deviates stops", || {
-        cluster.nodes[deviant].exited().ok_or_else(|| "it runs".to_owned())
+    // No write is needed: idle nodes compare hashes at their applied index.
+    let status = until("the diverged node exits", || {
+        cluster.nodes[deviant].exited().ok_or_else(|| "still running".to_owned())
     });
     assert_eq!(status.code(), Some(1));
     let log = cluster.nodes[deviant].log();
@@ -62,7 +62,7 @@ fn a_node_that_deviates_stops_and_is_rebuilt(flags: &[&str]) {
     cluster.assert_states_equal();
     let before = compared(cluster.addrs()[deviant]).0;
     write(&mut cluster, WRITES);
-    until("it is compared again, and the same", || match compared(cluster.addrs()[deviant]) {
+    until("the next comparison matches", || match compared(cluster.addrs()[deviant]) {
         (index, differing) if index > before && differing == 0 => Ok(()),
         other => Err(format!("{other:?}")),
     });
@@ -85,7 +85,7 @@ fn disputed_cluster() -> Cluster {
     make_leader(&mut cluster, CORRUPT);
     write_past_purge(&cluster.nodes[CORRUPT]);
     wait_for_log_line(&cluster.nodes[HEALTHY], "no majority of independent replicas");
-    // The leader has purged what this node lacks, so it installs the corrupt snapshot.
+    // The leader has purged the entries this node is missing, so the node installs the corrupt snapshot.
     cluster.nodes[ABSENT].start();
     cluster.nodes[ABSENT].wait_ready();
     cluster
@@ -95,7 +95,7 @@ fn is_corrupt(node: &Node) -> bool {
     applications(node.spec.http)["DEVIATION"]["i-7"]["status"] == "OUT_OF_SERVICE"
 }
 
-/// Waits until the healthy node has compared itself with both others, which is when it could be outvoted.
+/// Waits until the healthy node has compared hashes with both peers, at which point it could be outvoted.
 fn wait_for_dispute_with_both(cluster: &Cluster) {
     let path = cluster.nodes[HEALTHY].spec.data_dir.join("snapshot/provenance");
     until("the healthy node has recorded both disputes", || {
@@ -117,7 +117,7 @@ fn a_copy_of_a_corrupt_state_does_not_outvote_the_healthy_node() {
     // The operator chooses the healthy node, as troubleshooting.md describes.
     for index in [CORRUPT, ABSENT] {
         cluster.nodes[index].terminate();
-        fs::write(cluster.nodes[index].spec.data_dir.join("DISTRUSTED"), "").expect("a marker");
+        fs::write(cluster.nodes[index].spec.data_dir.join("DISTRUSTED"), "").expect("write marker");
     }
     for index in [CORRUPT, ABSENT] {
         cluster.nodes[index].start();
@@ -127,7 +127,7 @@ fn a_copy_of_a_corrupt_state_does_not_outvote_the_healthy_node() {
     assert!(!cluster.nodes.iter().any(is_corrupt));
     for node in [&cluster.nodes[CORRUPT], &cluster.nodes[ABSENT]] {
         until("the copies are confirmed", || {
-            let text = fs::read_to_string(node.spec.data_dir.join("snapshot/provenance")).expect("a file");
+            let text = fs::read_to_string(node.spec.data_dir.join("snapshot/provenance")).expect("read");
             text.contains("\"copied_at\":null").then_some(()).ok_or(text)
         });
     }
@@ -142,7 +142,7 @@ fn a_disputed_state_is_not_overwritten_by_a_snapshot_even_after_a_restart() {
     for index in [CORRUPT, ABSENT] {
         write_past_purge(&cluster.nodes[index]);
     }
-    // Without their checkpoints, only the healthy node's own record shows the dispute.
+    // Restarting discards their checkpoints, so only the healthy node's record shows the dispute.
     for index in [CORRUPT, ABSENT] {
         cluster.nodes[index].restart();
     }
@@ -153,7 +153,7 @@ fn a_disputed_state_is_not_overwritten_by_a_snapshot_even_after_a_restart() {
     wait_for_log_line(&cluster.nodes[leader], "may be the only correct one");
 }
 
-/// Writes this many log entries, one after the other. On a busy machine the leader may change meanwhile.
+/// Writes `writes` log entries sequentially. Retries, because the leader may change under load.
 fn write(cluster: &mut Cluster, writes: usize) {
     let leader = cluster.leader();
     let addr = cluster.addrs()[leader];
@@ -166,7 +166,7 @@ fn write(cluster: &mut Cluster, writes: usize) {
     }
 }
 
-/// The log index up to which a node has compared its state, and the number of nodes whose state differs.
+/// Returns the last log index that the node compared, and the number of peers whose state differs.
 fn compared(addr: std::net::SocketAddr) -> (u64, usize) {
     let view = Request::get("/api/cluster").expect(addr).value();
     let index = view["state_compared_index"].as_u64().unwrap_or_else(|| panic!("no index: {view}"));
@@ -175,20 +175,20 @@ fn compared(addr: std::net::SocketAddr) -> (u64, usize) {
 
 /// Replaces the stored state of a stopped node with a valid one that does not match the log.
 fn make_deviate(data_dir: &std::path::Path) {
-    let store = until("the state can be opened", || {
+    let store = until("the state store opens", || {
         StateStore::open(&data_dir.join("state"), StorageFormats::THIS).map_err(|error| error.to_string())
     });
-    let (mut header, snapshot) = store.load().expect("a state").expect("a stored state");
-    let mut registry = Registry::from_snapshot(snapshot).expect("a whole state");
+    let (mut header, snapshot) = store.load().expect("load state").expect("state exists");
+    let mut registry = Registry::from_snapshot(snapshot).expect("valid snapshot");
     let key =
-        Key::new(AppName::parse("DEVIATION").expect("a name"), InstanceId::parse("i-7").expect("an id"));
+        Key::new(AppName::parse("DEVIATION").expect("app name"), InstanceId::parse("i-7").expect("ID"));
     registry.set_status(&key, Status::OutOfService, None, false, Origin::Client, &mut Vec::new());
     header.sequence = registry.sequence();
     header.state_hash = registry.state_hash().value();
     header.delta_entries = registry.delta().entries().len() as u64;
-    store.replace(&header, &registry.snapshot()).expect("a stored state");
-    store.sync().expect("a synced state");
-    // The node starts with the newer of the stored state and the snapshot, so both are changed.
+    store.replace(&header, &registry.snapshot()).expect("replace state");
+    store.sync().expect("sync state");
+    // The node loads the newer of the stored state and the snapshot, so modify both.
     let snapshots = SnapshotDir::open(&data_dir.join("snapshot"), StorageFormats::THIS).expect("snapshots");
-    snapshots.write(&header, &registry.snapshot()).expect("a snapshot");
+    snapshots.write(&header, &registry.snapshot()).expect("write snapshot");
 }

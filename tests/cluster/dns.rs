@@ -1,4 +1,4 @@
-//! Each node answers DNS questions from its own copy of the registry, by UDP and TCP.
+//! Every node serves DNS queries over UDP and TCP from its local copy of the registry.
 
 use std::io::{self, Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream, UdpSocket};
@@ -16,7 +16,7 @@ const PATIENCE: Option<Duration> = Some(Duration::from_secs(2));
 
 fn question(name: &str) -> Vec<u8> {
     let mut builder = MessageBuilder::new_vec().question();
-    builder.push((Name::<Vec<u8>>::from_str(name).expect("a name"), Rtype::A)).expect("room");
+    builder.push((Name::<Vec<u8>>::from_str(name).expect("valid name"), Rtype::A)).expect("add question");
     builder.finish()
 }
 
@@ -34,7 +34,7 @@ fn by_udp(server: SocketAddr, question: &[u8]) -> io::Result<Vec<u8>> {
 fn by_tcp(server: SocketAddr, question: &[u8]) -> io::Result<Vec<u8>> {
     let mut stream = TcpStream::connect(server)?;
     stream.set_read_timeout(PATIENCE)?;
-    let length = u16::try_from(question.len()).expect("a short question");
+    let length = u16::try_from(question.len()).expect("query length fits in u16");
     stream.write_all(&[&length.to_be_bytes(), question].concat())?;
     let mut length = [0; 2];
     stream.read_exact(&mut length)?;
@@ -43,11 +43,11 @@ fn by_tcp(server: SocketAddr, question: &[u8]) -> io::Result<Vec<u8>> {
     Ok(answer)
 }
 
-/// The addresses in an answer, sorted.
+/// Returns the sorted addresses in the answer section of a response.
 fn addresses(answer: &[u8]) -> Vec<Ipv4Addr> {
-    let message = Message::from_slice(answer).expect("a message");
+    let message = Message::from_slice(answer).expect("valid DNS message");
     let records = message.answer().expect("answers").limit_to::<A>();
-    let mut addresses: Vec<Ipv4Addr> = records.map(|it| it.expect("a record").data().addr()).collect();
+    let mut addresses: Vec<Ipv4Addr> = records.map(|it| it.expect("A record").data().addr()).collect();
     addresses.sort();
     addresses
 }
@@ -68,7 +68,7 @@ fn instances_that_share_an_address_are_all_resolved() {
     for document in [&old, &other, &pod("BILLING", "billing-1", "10.1.0.7")] {
         assert_eq!(document.register().expect(http).status, 204);
     }
-    let found = addresses(&by_udp(dns, &question("orders.eureka.internal")).expect("an answer"));
+    let found = addresses(&by_udp(dns, &question("orders.eureka.internal")).expect("response"));
     assert_eq!(found, [Ipv4Addr::new(10, 1, 0, 7), Ipv4Addr::new(10, 1, 0, 8)]);
 }
 
@@ -89,7 +89,7 @@ fn every_node_answers_also_without_a_quorum() {
     }
     let question = question("orders.eureka.internal");
     let has_both = |server| {
-        until("both instances are in the answer", || {
+        until("both instances resolve", || {
             for ask in [by_udp, by_tcp] {
                 let found = addresses(&ask(server, &question).map_err(|error| error.to_string())?);
                 if found != registered {
@@ -120,12 +120,12 @@ fn a_restarted_node_does_not_answer_from_the_state_that_it_had_when_it_stopped()
     assert_eq!(instance(gone).register().expect(http[2]).status, 204);
     let question = question("orders.eureka.internal");
     let ask = || by_udp(dns, &question).map_err(|error| error.to_string());
-    let rcode = |answer: &[u8]| Message::from_slice(answer).expect("a message").header().rcode();
-    assert_eq!(addresses(&ask().expect("an answer")), [gone]);
+    let rcode = |answer: &[u8]| Message::from_slice(answer).expect("valid DNS message").header().rcode();
+    assert_eq!(addresses(&ask().expect("response")), [gone]);
 
-    // It stores its state, and so has one at once when it starts again.
+    // A graceful shutdown persists the state, so it is available immediately after the restart.
     cluster.nodes[2].terminate();
-    until("the others go on", || match instance(new).register().send(http[0]) {
+    until("the remaining nodes accept writes", || match instance(new).register().send(http[0]) {
         Ok(answer) if answer.status == 204 => Ok(()),
         other => Err(format!("{other:?}")),
     });
@@ -133,13 +133,13 @@ fn a_restarted_node_does_not_answer_from_the_state_that_it_had_when_it_stopped()
     cluster.nodes[0].kill();
     cluster.nodes[1].kill();
     cluster.nodes[2].start();
-    let first = until("it answers again", ask);
+    let first = until("the restarted node responds", ask);
     assert_eq!(rcode(&first), Rcode::SERVFAIL, "{:?}", addresses(&first));
     assert_eq!(Request::get("/api/prometheus").expect(http[2]).status, 503);
 
     cluster.nodes[0].start();
     cluster.nodes[1].start();
-    let answer = until("it has caught up", || match ask()? {
+    let answer = until("the node has caught up", || match ask()? {
         answer if rcode(&answer) == Rcode::SERVFAIL => Err("not yet".to_owned()),
         answer => Ok(answer),
     });
@@ -154,15 +154,15 @@ fn what_is_no_question_does_no_harm() {
     let http = cluster.addrs()[0];
     assert_eq!(Document::new("ORDERS", "one").register().expect(http).status, 204);
     let good = question("orders.eureka.internal");
-    assert!(by_udp(dns, &good[..12]).expect("a header").len() <= 12);
+    assert!(by_udp(dns, &good[..12]).expect("header-only response").len() <= 12);
     let mut answer = good.clone();
     answer[2] |= 0x80;
     for silent in [&b"GET /"[..], &answer] {
-        assert_eq!(by_udp(dns, silent).expect_err("no answer").kind(), io::ErrorKind::WouldBlock);
+        assert_eq!(by_udp(dns, silent).expect_err("no response").kind(), io::ErrorKind::WouldBlock);
         assert_eq!(
-            by_tcp(dns, silent).expect_err("a closed connection").kind(),
+            by_tcp(dns, silent).expect_err("connection closed").kind(),
             io::ErrorKind::UnexpectedEof
         );
     }
-    assert_eq!(addresses(&by_udp(dns, &good).expect("an answer")), [Ipv4Addr::new(10, 2, 2, 2)]);
+    assert_eq!(addresses(&by_udp(dns, &good).expect("response")), [Ipv4Addr::new(10, 2, 2, 2)]);
 }

@@ -1,4 +1,4 @@
-//! Drains end when each reader was sent the change, whatever happens meanwhile.
+//! A drain completes once every reader has received the status change.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -10,10 +10,10 @@ use serde_json::json;
 
 use super::harness::{Cluster, Connection, Document, Request, Response, run_err, run_ok, until};
 
-/// Longer than any drain of these tests takes.
+/// Exceeds the duration of any drain in these tests.
 const LIMIT: Duration = Duration::from_secs(60);
 
-/// The requests by which a client reads.
+/// Describes how a client library fetches the registry.
 #[derive(Clone, Copy)]
 pub struct Client {
     pub agent: &'static str,
@@ -21,7 +21,7 @@ pub struct Client {
     pub sends_cookies: bool,
 }
 
-/// A client that reads again and again. It stays with a node until that fails.
+/// A client that polls the registry. It sticks to one node and fails over on errors.
 pub struct Reader {
     stops: Arc<AtomicBool>,
     knows: Arc<AtomicBool>,
@@ -30,7 +30,7 @@ pub struct Reader {
 }
 
 impl Reader {
-    /// One that reads the delta, and sends no cookies.
+    /// Starts a reader that polls the delta without cookies.
     pub fn start(addrs: &[SocketAddr], every: Duration) -> Self {
         let client = Client { agent: "a caller", path: "/eureka/apps/delta", sends_cookies: false };
         Self::start_as(client, addrs, every)
@@ -68,12 +68,12 @@ impl Reader {
         Self { stops, knows, reads, reading: Some(reading) }
     }
 
-    /// The number of answers that it has received.
+    /// Returns the number of responses received.
     pub fn reads(&self) -> usize {
         self.reads.load(Ordering::Relaxed)
     }
 
-    /// Whether the last answer had an instance that is out of service.
+    /// Whether the last response contained an `OUT_OF_SERVICE` instance.
     pub fn knows(&self) -> bool {
         self.knows.load(Ordering::Relaxed)
     }
@@ -85,7 +85,7 @@ impl Reader {
     fn end(&mut self) {
         self.stops.store(true, Ordering::Relaxed);
         if let Some(reading) = self.reading.take() {
-            reading.join().expect("the reader ends");
+            reading.join().expect("reader panicked");
         }
     }
 }
@@ -102,17 +102,17 @@ pub fn drain(document: &Document, parameters: &str) -> Request {
 }
 
 pub fn status(document: &Document, addr: SocketAddr) -> String {
-    document.read().expect(addr).value()["instance"]["status"].as_str().expect("a status").to_owned()
+    document.read().expect(addr).value()["instance"]["status"].as_str().expect("status").to_owned()
 }
 
-/// Registers two instances, and one at the address of the tests' readers.
+/// Registers two `ORDERS` instances and a caller at the readers' address. Returns the first instance.
 pub fn register(addr: SocketAddr) -> Document {
     let caller = Document::new("BILLING", "b-1").set("ipAddr", json!("127.0.0.1"));
     let orders = ["o-1", "o-2"].map(|id| Document::new("ORDERS", id));
     for document in orders.iter().chain([&caller]) {
         assert_eq!(document.register().expect(addr).status, 204);
     }
-    orders.into_iter().next().expect("an instance")
+    orders.into_iter().next().expect("first instance")
 }
 
 #[test]
@@ -122,16 +122,16 @@ fn a_drain_waits_for_readers_and_ends_with_the_next_registration() {
     let (url, old) = (format!("http://{addr}"), register(addr));
 
     let reader = Reader::start(&[addr], Duration::from_secs(2));
-    // It has to be known as a reader.
+    // Give the node time to recognize the client as a reader.
     thread::sleep(Duration::from_secs(5));
     let drained = drain(&old, "&settle=0s&timeout=20s").expect(addr);
     assert_eq!((drained.status, &drained.value()["state"]), (200, &json!("drained")), "{}", drained.text());
     assert!(reader.knows());
     assert_eq!(status(&old, addr), "OUT_OF_SERVICE");
     assert_eq!(old.register().expect(addr).status, 204);
-    assert_eq!(status(&old, addr), "UP", "the next process is in service");
+    assert_eq!(status(&old, addr), "UP", "re-registration should clear the drain");
 
-    // The reader freezes. It is named, and blocks no drain for long.
+    // The reader freezes. The response names it, and it only delays drains for a bounded time.
     reader.stop();
     let late = drain(&old, "&settle=0s&timeout=0s").expect(addr);
     assert_eq!(late.status, 504, "{}", late.text());
@@ -168,17 +168,17 @@ fn a_drain_whose_client_has_gone_is_over() {
     });
     assert_eq!(old.register().expect(addr).status, 204);
     assert_eq!(status(&old, addr), "UP");
-    let mut connection = Connection::open(addr, LIMIT).expect("a connection");
-    connection.send(&drain(&old, "&settle=50s").bytes(addr)).expect("to send");
-    until("it is out of service", || {
+    let mut connection = Connection::open(addr, LIMIT).expect("connect");
+    connection.send(&drain(&old, "&settle=50s").bytes(addr)).expect("send request");
+    until("the instance is out of service", || {
         let status = status(&old, addr);
         if status == "OUT_OF_SERVICE" { Ok(()) } else { Err(status) }
     });
     thread::sleep(Duration::from_millis(500));
     assert_eq!(old.register().expect(addr).status, 204);
-    assert_eq!(status(&old, addr), "OUT_OF_SERVICE", "its drain is not over");
+    assert_eq!(status(&old, addr), "OUT_OF_SERVICE", "drain should still be active");
     drop(connection);
-    until("the next process is in service", || {
+    until("re-registration clears the drain", || {
         assert_eq!(old.register().expect(addr).status, 204);
         let status = status(&old, addr);
         if status == "UP" { Ok(()) } else { Err(status) }
@@ -199,12 +199,12 @@ fn a_drain_goes_on_when_its_node_dies_and_is_refused_without_a_quorum() {
     let urls = format!("http://{},http://{}", addrs[place], addrs[left]);
     let draining =
         thread::spawn(move || run_ok(&["drain", "ORDERS", "o-1", "--settle", "2s", "--urls", &urls]));
-    until("it is out of service", || {
+    until("the instance is out of service", || {
         let status = status(&old, addrs[read]);
         if status == "OUT_OF_SERVICE" { Ok(()) } else { Err(status) }
     });
     cluster.nodes[place].kill();
-    let drained = draining.join().expect("it is drained");
+    let drained = draining.join().expect("drain failed");
     assert!(drained.contains("no caller uses it any more"), "{drained}");
     assert!(reader.knows());
     reader.stop();
@@ -219,7 +219,7 @@ fn a_drain_goes_on_when_its_node_dies_and_is_refused_without_a_quorum() {
 fn a_drain_takes_one_interval_of_its_callers_and_half_a_second() {
     const INTERVAL: Duration = Duration::from_secs(2);
     const PROMISED: Duration = Duration::from_millis(2500);
-    // What clients of each language send.
+    // Request patterns of real Java, Python and Node.js clients.
     const CLIENTS: [Client; 5] = [
         Client { agent: "Java/17.0.15", path: "/eureka/apps/delta", sends_cookies: true },
         Client { agent: "Python-urllib/3.11", path: "/eureka/apps/", sends_cookies: false },
@@ -230,37 +230,37 @@ fn a_drain_takes_one_interval_of_its_callers_and_half_a_second() {
     let cluster = Cluster::start(3);
     let addrs = cluster.addrs();
     let old = register(addrs[0]);
-    // Everything runs on this machine.
+    // All callers share the loopback address.
     for id in ["c-1", "c-2", "c-3"] {
         let document = Document::new("CART", id).set("ipAddr", json!("127.0.0.1"));
         assert_eq!(document.register().expect(addrs[0]).status, 204);
     }
     let start = |client: &Client| {
-        // Not all at the same time.
+        // Stagger the readers.
         thread::sleep(INTERVAL / 11);
         Reader::start_as(*client, &[addrs[2]], INTERVAL)
     };
     let readers: Vec<Reader> = CLIENTS.iter().map(start).collect();
-    until("all have read four times", || {
+    until("every reader has polled four times", || {
         let reads: Vec<usize> = readers.iter().map(Reader::reads).collect();
         if reads.iter().all(|reads| *reads > 3) { Ok(()) } else { Err(format!("{reads:?}")) }
     });
     let mut took = Vec::new();
     for reader in &readers {
         assert_eq!(old.register().expect(addrs[0]).status, 204);
-        until("they have the instance again", || {
+        until("all readers see the instance as UP", || {
             if readers.iter().any(Reader::knows) { Err(String::new()) } else { Ok(()) }
         });
-        // It has just read, so that the drain waits for a whole interval.
+        // Start right after a poll, so the drain has to wait a full interval.
         let reads = reader.reads();
-        until("it reads", || if reader.reads() > reads { Ok(()) } else { Err(String::new()) });
+        until("the next poll", || if reader.reads() > reads { Ok(()) } else { Err(String::new()) });
         let begin = Instant::now();
         let drained = drain(&old, "&settle=0s&timeout=20s").expect(addrs[1]);
         took.push(begin.elapsed());
         assert_eq!(drained.status, 200, "{}", drained.text());
         assert!(readers.iter().all(Reader::knows), "{took:?}");
     }
-    // The machine may be busy for a moment.
+    // Check the median, to tolerate load spikes.
     took.sort_unstable();
     assert!(took[took.len() / 2] <= PROMISED && took[took.len() - 1] <= 2 * PROMISED, "{took:?}");
 }

@@ -1,4 +1,4 @@
-//! Drains while callers freeze, nodes die and clients go away.
+//! Drains under faults: frozen callers, node failures and client disconnects.
 
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
@@ -11,12 +11,12 @@ use serde_json::json;
 use super::drain::{Reader, drain, register, status};
 use super::harness::{Cluster, Connection, Document, Request, SERVER, run_ok, until};
 
-/// The time that a busy machine may need beyond the time that a test waits for.
+/// Extra time allowed on a loaded machine.
 const SLACK: Duration = Duration::from_secs(6);
 
-/// The only reader, as soon as its interval is known and `is_wanted`.
+/// Waits until the poll interval of the only reader is known and satisfies `predicate`, and returns it.
 fn known_reader(cluster: &Cluster, is_wanted: impl Fn(Duration) -> bool) -> Duration {
-    until("the reader is known", || {
+    until("the reader's interval is known", || {
         let answer = Request::get("/api/readers").expect(cluster.nodes[0].spec.http).value();
         let interval = answer["readers"][0]["interval_ms"].as_u64().map(Duration::from_millis);
         interval.filter(|interval| is_wanted(*interval)).ok_or_else(|| answer.to_string())
@@ -24,7 +24,7 @@ fn known_reader(cluster: &Cluster, is_wanted: impl Fn(Duration) -> bool) -> Dura
 }
 
 fn until_out_of_service(document: &Document, cluster: &Cluster, place: usize) {
-    until("it is out of service", || match status(document, cluster.nodes[place].spec.http) {
+    until("the instance is out of service", || match status(document, cluster.nodes[place].spec.http) {
         status if status == "OUT_OF_SERVICE" => Ok(()),
         status => Err(status),
     });
@@ -54,12 +54,12 @@ fn a_drain_waits_for_both_of_two_callers_behind_one_address() {
     let neighbour = Document::new("CART", "c-1").set("ipAddr", json!("127.0.0.1"));
     assert_eq!(neighbour.register().expect(addr).status, 204);
     let first = Reader::start(&[addr], INTERVAL);
-    until("the first has read", || if first.reads() > 0 { Ok(()) } else { Err(String::new()) });
-    // They take turns, so that one has a change long before the other.
+    until("the first reader polls", || if first.reads() > 0 { Ok(()) } else { Err(String::new()) });
+    // Stagger the readers so that one sees a change long before the other.
     thread::sleep(INTERVAL / 4);
     let second = Reader::start(&[addr], INTERVAL);
-    until("the second has read twice", || if second.reads() > 1 { Ok(()) } else { Err(String::new()) });
-    // While it is taken for one reader, its interval is a part of theirs.
+    until("the second reader polls twice", || if second.reads() > 1 { Ok(()) } else { Err(String::new()) });
+    // While the two are mistaken for one reader, the estimated interval is too short.
     known_reader(&cluster, |interval| interval > INTERVAL * 7 / 8);
     let drained = drain(&old, "&settle=0s&timeout=60s").expect(addr);
     assert_eq!(drained.status, 200, "{}", drained.text());
@@ -74,22 +74,22 @@ fn the_readers_of_a_node_that_dies_learn_of_a_drain_elsewhere() {
     let dies = cluster.follower();
     let (asked, left) = ((dies + 1) % 3, (dies + 2) % 3);
     let reader = Reader::start(&[addrs[dies], addrs[left]], Duration::from_secs(3));
-    until("the node knows its reader", || {
+    until("the reader's interval is known", || {
         let found = Request::get("/api/readers").expect(addrs[asked]).value();
         if found["readers"][0]["interval_ms"].is_u64() { Ok(()) } else { Err(found.to_string()) }
     });
     let reads = reader.reads();
-    // It has just read when the drain begins, so that it reads again only after its node has died.
-    until("it reads again", || if reader.reads() > reads { Ok(()) } else { Err(String::new()) });
+    // Start the drain right after a poll, so the next poll comes after the reader's node has died.
+    until("the next poll", || if reader.reads() > reads { Ok(()) } else { Err(String::new()) });
     let draining = {
         let (request, addr) = (drain(&old, "&settle=0s&timeout=60s"), addrs[asked]);
         thread::spawn(move || request.expect(addr))
     };
     until_out_of_service(&old, &cluster, asked);
     cluster.nodes[dies].kill();
-    let drained = draining.join().expect("an answer");
+    let drained = draining.join().expect("drain request failed");
     assert_eq!(drained.status, 200, "{}", drained.text());
-    assert!(reader.knows(), "it reads from another node: {}", drained.text());
+    assert!(reader.knows(), "reader should have failed over: {}", drained.text());
 }
 
 #[test]
@@ -100,13 +100,13 @@ fn an_interrupted_drain_can_be_started_again() {
     let reader = Reader::start(&[addr], Duration::from_secs(3));
     known_reader(&cluster, |_| true);
 
-    // The connection of curl is lost.
-    let mut connection = Connection::open(addr, SLACK).expect("a connection");
-    connection.send(&drain(&old, "&settle=50s").bytes(addr)).expect("to send");
+    // Simulate curl losing its connection.
+    let mut connection = Connection::open(addr, SLACK).expect("connect");
+    connection.send(&drain(&old, "&settle=50s").bytes(addr)).expect("send request");
     until_out_of_service(&old, &cluster, 0);
     drop(connection);
 
-    // Somebody presses Ctrl-C.
+    // Simulate an operator pressing Ctrl-C.
     let url = format!("http://{addr}/eureka/hold-900ms/");
     let words = ["drain", "ORDERS", "o-1", "--force", "--urls", &url];
     let mut interrupted = Command::new(&*SERVER)
@@ -114,20 +114,20 @@ fn an_interrupted_drain_can_be_started_again() {
         .args(["--settle", "50s"])
         .stderr(Stdio::piped())
         .spawn()
-        .expect("drain starts");
-    let mut progress = BufReader::new(interrupted.stderr.take().expect("its standard error"));
+        .expect("spawn drain");
+    let mut progress = BufReader::new(interrupted.stderr.take().expect("piped stderr"));
     let mut line = String::new();
-    progress.read_line(&mut line).expect("its first line");
+    progress.read_line(&mut line).expect("read progress line");
     assert!(line.contains("waiting for"), "{line}");
-    kill_process(Pid::from_child(&interrupted), Signal::INT).expect("it still runs");
-    assert_eq!(interrupted.wait().expect("it ends").code(), Some(1));
+    kill_process(Pid::from_child(&interrupted), Signal::INT).expect("send SIGINT");
+    assert_eq!(interrupted.wait().expect("wait for drain").code(), Some(1));
     assert_eq!(status(&old, addr), "OUT_OF_SERVICE");
 
     let drained = run_ok(&[&words[..], &["--settle", "0s"]].concat());
     assert!(drained.contains("no caller uses it any more"), "{drained}");
     assert!(reader.knows());
     assert_eq!(old.register().expect(addr).status, 204);
-    assert_eq!(status(&old, addr), "UP", "the next process is in service");
+    assert_eq!(status(&old, addr), "UP", "re-registration should clear the drain");
 }
 
 #[test]
@@ -136,7 +136,7 @@ fn a_node_that_was_just_restarted_does_not_claim_to_know_its_readers() {
     let addr = cluster.nodes[0].spec.http;
     let old = register(addr);
     let none = drain(&old, "&settle=0s&timeout=0s").expect(addr);
-    assert_eq!(none.status, 200, "a new node never had readers: {}", none.text());
+    assert_eq!(none.status, 200, "a new node has no readers to wait for: {}", none.text());
     cluster.nodes[0].restart();
     let late = drain(&old, "&settle=0s&timeout=0s").expect(addr);
     let silent = &late.value()["silent_nodes"][0];

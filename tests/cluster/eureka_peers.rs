@@ -1,4 +1,4 @@
-//! The status and metrics of replication to and from Eureka servers.
+//! Status and metrics for replication to and from Eureka servers.
 
 use std::net::SocketAddr;
 
@@ -6,12 +6,12 @@ use serde_json::{Value, json};
 
 use super::harness::{Cluster, Document, Request, Samples, run_ok, until};
 
-/// The URL of a Eureka server that is down.
+/// URL of an unreachable Eureka server.
 const DOWN: &str = "http://127.0.0.1:1/eureka";
 
 fn peers(addr: SocketAddr) -> Vec<Value> {
     let cluster = Request::get("/api/cluster").expect(addr).value();
-    cluster["eureka_peers"].as_array().expect("a list").clone()
+    cluster["eureka_peers"].as_array().expect("peer list").clone()
 }
 
 fn batch(items: Value) -> Request {
@@ -69,7 +69,7 @@ fn cluster_status_has_a_line_for_each_eureka_server() {
     let (leader, follower) = (cluster.leader(), cluster.follower());
     assert_eq!(Document::new("TOLD", "t-1").register().expect(cluster.addrs()[follower]).status, 204);
     let urls = format!("http://{}", cluster.addrs()[follower]);
-    until("the status of a follower has what the leader knows", || {
+    until("the follower's status includes the leader's view", || {
         let status = run_ok(&["cluster", "status", "--urls", &urls]);
         let is_there = status.lines().any(|line| line.starts_with(&format!("  {DOWN}  unreachable  1 ")));
         if is_there { Ok(()) } else { Err(status) }
@@ -109,7 +109,7 @@ fn items_from_eureka_servers_are_counted_by_their_result() {
         assert_eq!(count(result), 1.0, "{result}");
     }
     cluster.nodes[1 - leader].kill();
-    until("a batch without a quorum is answered 503", || {
+    until("a batch returns 503 without a quorum", || {
         let status = batch(json!([renewal("s-1", 2_000_000_000_000)])).expect(addr).status;
         if status == 503 { Ok(()) } else { Err(status.to_string()) }
     });

@@ -1,4 +1,4 @@
-//! A node with a low limit of open files: its clients have to wait, but the log can still open files.
+//! With a low file descriptor limit, clients have to wait but the log can still open files.
 
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
@@ -7,14 +7,14 @@ use rustix::process::{Pid, Resource, Rlimit, getrlimit, prlimit, setrlimit};
 
 use super::harness::{Cluster, Connection, Document, Node, Request, Samples, until};
 
-/// The limit of open files: enough for the log, but fewer than there are clients.
+/// File descriptor limit: enough for the log, but lower than the number of clients.
 const FILES: u64 = 256;
 const IDLE_CLIENTS: usize = 280;
 const LIMIT: Duration = Duration::from_secs(10);
-/// Bytes of metadata in each instance, so that the log soon fills its files of 1 MiB.
+/// Metadata size per instance, large enough to fill the log's 1 MiB segments quickly.
 const LARGE: usize = 60_000;
 
-/// A wrapper that sets the limit of open files: `-n` sets the soft and the hard one, `-Sn` only the soft one.
+/// Builds a wrapper that sets the open file limit: `-n` sets soft and hard limits, `-Sn` only the soft limit.
 fn limited(option: &str, files: u64) -> Vec<String> {
     let script = format!("ulimit {option} {files} && exec \"$0\" \"$@\"");
     ["sh".to_owned(), "-c".to_owned(), script].into()
@@ -22,11 +22,11 @@ fn limited(option: &str, files: u64) -> Vec<String> {
 
 fn idle_clients(addr: SocketAddr) -> Vec<TcpStream> {
     let maximum = getrlimit(Resource::Nofile).maximum;
-    setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).expect("files for the clients");
-    (0..IDLE_CLIENTS).map(|_| TcpStream::connect(addr).expect("a connection")).collect()
+    setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).expect("raise file limit");
+    (0..IDLE_CLIENTS).map(|_| TcpStream::connect(addr).expect("connect")).collect()
 }
 
-/// Registers enough instances for the log to need more than one further file.
+/// Registers enough instances to make the log create several new segments.
 fn fill_log(addrs: &[SocketAddr], app: &str) {
     for number in 0..40 {
         let addr = addrs[number % addrs.len()];
@@ -40,7 +40,7 @@ fn fill_log(addrs: &[SocketAddr], app: &str) {
 }
 
 fn log_files(node: &Node) -> usize {
-    let files = std::fs::read_dir(node.spec.data_dir.join("log")).expect("a log");
+    let files = std::fs::read_dir(node.spec.data_dir.join("log")).expect("read log directory");
     files.filter(|file| file.as_ref().is_ok_and(|file| file.path().extension().is_some())).count()
 }
 
@@ -54,8 +54,8 @@ fn idle_clients_do_not_end_the_cluster() {
     let held: Vec<_> = addrs.iter().map(|addr| idle_clients(*addr)).collect();
     fill_log(&addrs, "CROWDED");
     for node in &cluster.nodes {
-        assert!(log_files(node) > 1, "the log has one file");
-        assert!(node.log().contains("raise the hard limit"), "the node does not say that it serves fewer");
+        assert!(log_files(node) > 1, "log did not create a new segment");
+        assert!(node.log().contains("raise the hard limit"), "missing connection limit warning");
     }
     drop(held);
     cluster.assert_states_equal();
@@ -65,7 +65,7 @@ fn idle_clients_do_not_end_the_cluster() {
 fn a_node_raises_its_soft_limit_of_open_files() {
     let cluster = Cluster::start_prepared(1, |specs| specs[0].wrapper = limited("-Sn", FILES));
     let samples = Samples::scrape(cluster.addrs()[0]);
-    assert!(samples.value("process_max_fds") > FILES as f64, "the soft limit stays");
+    assert!(samples.value("process_max_fds") > FILES as f64, "soft limit was not raised");
 }
 
 #[test]
@@ -75,16 +75,16 @@ fn a_node_that_can_open_no_file_keeps_running_and_reports_it() {
     let addr = cluster.addrs()[place];
     let others: Vec<_> = cluster.addrs().into_iter().filter(|other| *other != addr).collect();
     let files = log_files(&cluster.nodes[place]);
-    // This connection is opened first, as the node accepts none at the limit.
-    let mut asking = Connection::open(addr, LIMIT).expect("a connection");
+    // Connect first, because the node cannot accept connections once it is at the limit.
+    let mut asking = Connection::open(addr, LIMIT).expect("connect");
     let mut readiness = || {
-        asking.send(&Request::get("/readyz").bytes(addr)).expect("a connection that is open");
-        asking.receive("GET").expect("an answer")
+        asking.send(&Request::get("/readyz").bytes(addr)).expect("send request");
+        asking.receive("GET").expect("response")
     };
     assert_eq!(readiness().text(), "ready\n");
 
     let before = limit_files(&cluster.nodes[place], Some(1));
-    until("the node says that it can open no file", || match readiness() {
+    until("the node reports file descriptor exhaustion", || match readiness() {
         answer if answer.status == 200 && answer.text().contains("no file can be opened") => Ok(()),
         answer => Err(answer.text()),
     });
@@ -97,15 +97,15 @@ fn a_node_that_can_open_no_file_keeps_running_and_reports_it() {
         text => Err(text),
     });
     fill_log(&[addr], "AGAIN");
-    assert!(log_files(&cluster.nodes[place]) > files, "the log has no new file");
+    assert!(log_files(&cluster.nodes[place]) > files, "log did not create a new segment");
     cluster.assert_states_equal();
     cluster.nodes[place].restart();
     cluster.assert_states_equal();
 }
 
-/// Sets the soft limit of open files of a running node and returns the earlier one.
+/// Sets the soft open file limit of a running node and returns the previous value.
 fn limit_files(node: &Node, current: Option<u64>) -> Option<u64> {
-    let pid = Pid::from_raw(node.pid().cast_signed()).expect("a process");
+    let pid = Pid::from_raw(node.pid().cast_signed()).expect("valid pid");
     let maximum = getrlimit(Resource::Nofile).maximum;
-    prlimit(Some(pid), Resource::Nofile, Rlimit { current, maximum }).expect("a limit").current
+    prlimit(Some(pid), Resource::Nofile, Rlimit { current, maximum }).expect("set file limit").current
 }

@@ -1,5 +1,5 @@
-//! Members that restart with an empty or an outdated data directory must not elect a leader that lacks acknowledged
-//! writes.
+//! A member that restarts with an empty or stale data directory must not help elect a leader that is missing
+//! acknowledged writes.
 
 use std::fs;
 use std::path::Path;
@@ -19,7 +19,7 @@ fn has(node: &Node, id: &str) -> bool {
 }
 
 fn wait_until_it_says(node: &Node, text: &str) {
-    until(&format!("/readyz says {text:?}"), || {
+    until(&format!("/readyz reports {text:?}"), || {
         let ready = Request::get("/readyz").send(node.spec.http).map_err(|error| error.to_string())?;
         let reason = ready.text();
         (ready.status == 503 && reason.contains(text)).then_some(()).ok_or(reason)
@@ -27,7 +27,7 @@ fn wait_until_it_says(node: &Node, text: &str) {
 }
 
 fn wait_until_it_serves(node: &Node) {
-    until("it serves", || {
+    until("the node is live", || {
         Request::get("/livez").send(node.spec.http).map(drop).map_err(|error| error.to_string())
     });
 }
@@ -38,13 +38,13 @@ fn empty(node: &Node) {
 }
 
 fn copy(from: &Path, to: &Path) {
-    fs::create_dir_all(to).expect("a directory");
-    for entry in fs::read_dir(from).expect("to list") {
-        let entry = entry.expect("an entry");
-        if entry.file_type().expect("a type").is_dir() {
+    fs::create_dir_all(to).expect("create directory");
+    for entry in fs::read_dir(from).expect("read directory") {
+        let entry = entry.expect("directory entry");
+        if entry.file_type().expect("file type").is_dir() {
             copy(&entry.path(), &to.join(entry.file_name()))
         } else {
-            fs::copy(entry.path(), to.join(entry.file_name())).expect("to copy");
+            fs::copy(entry.path(), to.join(entry.file_name())).expect("copy file");
         }
     }
 }
@@ -104,7 +104,7 @@ fn a_member_with_an_older_disk_does_not_elect_a_node_that_lacks_its_confirmed_wr
     register(&cluster.nodes[leader], "acknowledged");
     cluster.nodes[lost].kill();
     fs::remove_dir_all(&data_dir).expect("removed");
-    fs::rename(&older, &data_dir).expect("put back");
+    fs::rename(&older, &data_dir).expect("restore stale data directory");
     cluster.nodes[lost].start();
     wait_until_it_says(&cluster.nodes[lost], "the data directory of this node holds less");
     cluster.nodes[leader].kill();

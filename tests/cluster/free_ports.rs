@@ -1,4 +1,4 @@
-//! Tests of the harness: an address from `free_addr` can be bound at once. If not, other tests would sometimes fail.
+//! Harness self-test: an address from `free_addr` must be bindable immediately, or other tests become flaky.
 
 use std::net::TcpListener;
 use std::process::Command;
@@ -11,14 +11,14 @@ use crate::harness::free_addr;
 fn an_address_is_free_while_other_threads_start_processes() {
     let done = AtomicBool::new(false);
     thread::scope(|scope| {
-        // A process that is being started has copies of all its parent's sockets for a moment.
+        // Between fork and exec, a child process holds copies of all its parent's sockets.
         scope.spawn(|| {
             while !done.load(Ordering::Relaxed) {
-                Command::new("true").status().expect("a program that does nothing");
+                Command::new("true").status().expect("run true");
             }
         });
         let taken = (0..5_000).map(|_| free_addr()).find(|addr| TcpListener::bind(addr).is_err());
         done.store(true, Ordering::Relaxed);
-        assert_eq!(taken, None, "something listens there");
+        assert_eq!(taken, None, "address already in use");
     });
 }

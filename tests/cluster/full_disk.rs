@@ -1,17 +1,17 @@
-//! A node whose log cannot grow says so in lines that the manual explains, and in no others.
+//! With a full disk, a node logs only its own documented warnings and errors, and none from dependencies.
 
 use serde_json::{Value, json};
 
 use super::harness::{Cluster, Document, until};
 
-/// Blocks of 512 bytes that a file of the node may have: twice of what its log begins with.
+/// File size limit in 512-byte blocks: twice the initial size of the log.
 const BLOCKS: u32 = 1024;
-/// Bytes of metadata in each instance.
+/// Metadata size per instance.
 const LARGE: usize = 6_000;
 
 #[test]
 fn only_lines_of_this_program_are_logged() {
-    // Without the signal, a write beyond the limit fails like one on a full disk.
+    // With SIGXFSZ ignored, a write past the limit fails as it would on a full disk.
     let script = format!("trap '' XFSZ && ulimit -f {BLOCKS} && exec \"$0\" \"$@\"");
     let cluster = Cluster::start_prepared(1, |specs| {
         specs[0].wrapper = ["sh".to_owned(), "-c".to_owned(), script].into();
@@ -28,7 +28,7 @@ fn only_lines_of_this_program_are_logged() {
             other => Err(format!("{other:?}")),
         }
     });
-    until("the node says so", || {
+    until("the write failure is logged", || {
         let log = node.log();
         if log.contains("the log cannot be written") { Ok(()) } else { Err(log) }
     });

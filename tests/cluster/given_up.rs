@@ -1,5 +1,5 @@
-//! A node is frozen, like a paused virtual machine, with requests in its sockets. Their clients give up and say something
-//! else at the next node. When the first node goes on, it must not carry out the old requests.
+//! A node freezes, like a paused VM, with unread requests in its sockets. The clients time out and send newer
+//! writes to another node. When the frozen node resumes, it must not apply the abandoned requests.
 
 use std::net::SocketAddr;
 use std::thread::{self, sleep};
@@ -10,15 +10,15 @@ use serde_json::json;
 use super::harness::{Cluster, Connection, Document, Request, Samples, until};
 
 const APP: &str = "FROZEN";
-/// How long a client waits for an answer.
+/// How long a client waits for a response.
 const PATIENCE: Duration = Duration::from_millis(400);
 
-/// An instance that is `UP` at port 8080 when its node is frozen.
+/// An instance that is `UP` on port 8080 when its node freezes.
 struct Instance {
     id: &'static str,
-    /// What its client, or the hook of its process, sends to the frozen node.
+    /// The request that the client or its shutdown hook sends to the frozen node.
     given_up: Request,
-    /// What its client registers at the next node then.
+    /// The status that the client then registers with the next node.
     status: &'static str,
     port: u64,
 }
@@ -41,16 +41,16 @@ fn instances() -> Vec<Instance> {
     ]
 }
 
-/// Sends a request and closes the connection without an answer.
+/// Sends a request and closes the connection after the read times out.
 fn give_up(request: &Request, addr: SocketAddr) {
-    let mut connection = Connection::open(addr, PATIENCE).expect("the kernel accepts it");
-    connection.send(&request.bytes(addr)).expect("the kernel takes it");
-    connection.receive(request.method()).expect_err("a frozen node does not answer");
+    let mut connection = Connection::open(addr, PATIENCE).expect("kernel accepts the connection");
+    connection.send(&request.bytes(addr)).expect("kernel buffers the request");
+    connection.receive(request.method()).expect_err("frozen node must not respond");
 }
 
-/// Waits until a node has ended all connections but the one that asks, and decided all writes.
+/// Waits until the node has no pending proposals and no connections other than the metrics scrape.
 fn until_idle(addr: SocketAddr) {
-    until("the node has nothing left to do", || {
+    until("the node is idle", || {
         let samples = Samples::scrape(addr);
         let count = |name: &str| samples.value(name) as u64;
         match (count("rs_registry_http_connections"), count("rs_registry_proposals_pending")) {
@@ -72,8 +72,8 @@ fn assert_last_word_counts(cluster: &mut Cluster, place: usize, frozen: Duration
         for Instance { id, given_up, status, port } in &instances {
             scope.spawn(move || {
                 give_up(given_up, behind);
-                // If the frozen node led, another one is elected first.
-                until("the next node takes the write", || {
+                // If the frozen node was the leader, this has to wait for an election.
+                until("the next node accepts the write", || {
                     match document(id, status, *port).register().send(next) {
                         Ok(answer) if answer.status == 204 => Ok(()),
                         other => Err(format!("{other:?}")),
@@ -89,7 +89,7 @@ fn assert_last_word_counts(cluster: &mut Cluster, place: usize, frozen: Duration
     let log = cluster.nodes[place].log();
     for Instance { id, .. } in &instances {
         let names = |line: &&str| line.contains("\"client_gone\"") && line.contains(&format!("\"{id}\""));
-        assert!(log.lines().any(|line| names(&line)), "no audit line says that the client of {id} had gone");
+        assert!(log.lines().any(|line| names(&line)), "no client_gone audit line for {id}");
     }
     for addr in addrs {
         for Instance { id, status, port, .. } in &instances {

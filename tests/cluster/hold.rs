@@ -1,4 +1,4 @@
-//! Reads of the delta that are held until something changes, and reads of some applications.
+//! The `hold-` (long-poll the delta) and `only-` (filter by application) URL options.
 
 use std::net::SocketAddr;
 use std::thread::{self, JoinHandle};
@@ -7,18 +7,18 @@ use std::time::{Duration, Instant};
 use super::harness::{Cluster, Connection, Document, Request, Response, run_ok, until};
 
 const DELTA: &str = "/eureka/hold-30s/apps/delta";
-/// Before a hold of 30 s is over. A busy machine may need some seconds for an answer.
+/// Shorter than the 30 s long poll, but generous enough for a loaded machine.
 const SOON: Duration = Duration::from_secs(25);
 
-/// A read of the delta by a client that has everything up to the given answer.
+/// Builds a conditional read from a client that is up to date as of `previous`.
 fn read_after(path: &str, former: &Response) -> Request {
-    let tag = former.header("etag").expect("an ETag");
+    let tag = former.header("etag").expect("ETag header");
     Request::get(path).accept_json().header("If-None-Match", tag).read_timeout(Duration::from_secs(60))
 }
 
-/// Sends a request until the node holds it: a node that has just started does not yet.
+/// Resends a request until it blocks. A node that has just started responds immediately.
 fn held(request: &Request, addr: SocketAddr) -> JoinHandle<(Response, Duration)> {
-    until("the request is held", || {
+    until("the long poll is pending", || {
         let (request, begin) = (request.clone(), Instant::now());
         let answer = thread::spawn(move || (request.expect(addr), begin.elapsed()));
         while !answer.is_finished() {
@@ -28,7 +28,7 @@ fn held(request: &Request, addr: SocketAddr) -> JoinHandle<(Response, Duration)>
             }
             thread::sleep(Duration::from_millis(10));
         }
-        Err("it was answered at once".to_owned())
+        Err("responded immediately".to_owned())
     })
 }
 
@@ -47,16 +47,16 @@ fn a_change_at_any_node_ends_a_hold() {
 
     let answer = held(&read_after(DELTA, &first), reader);
     assert_eq!(Document::new("HOLD", "second").register().expect(writer).status, 204);
-    let (second, took) = answer.join().expect("an answer");
+    let (second, took) = answer.join().expect("response");
     assert!(took < SOON, "{took:?}");
     assert_eq!(second.status, 200);
     let text = second.text();
-    assert!(text.contains("first") && text.contains("second"), "the whole delta: {text}");
+    assert!(text.contains("first") && text.contains("second"), "expected the full delta: {text}");
 
     let begin = Instant::now();
     let unchanged = read_after("/eureka/hold-500ms/apps/delta", &second).expect(reader);
     assert!(begin.elapsed() >= Duration::from_millis(500), "{:?}", begin.elapsed());
-    assert_eq!(unchanged.status, 304, "as without the option");
+    assert_eq!(unchanged.status, 304, "should match a plain conditional read");
 }
 
 #[test]
@@ -65,11 +65,11 @@ fn a_client_without_tags_is_held_on_the_same_connection() {
     let addr = cluster.addrs()[0];
     assert_eq!(Document::new("HOLD", "i-1").register().expect(addr).status, 204);
     let request = Request::get("/eureka/hold-700ms/apps/delta").accept_json();
-    let mut connection = Connection::open(addr, SOON).expect("a connection");
+    let mut connection = Connection::open(addr, SOON).expect("connect");
     let mut read = || {
         let begin = Instant::now();
         connection.send(&request.bytes(addr)).expect("sent");
-        (connection.receive("GET").expect("an answer"), begin.elapsed())
+        (connection.receive("GET").expect("response"), begin.elapsed())
     };
     let (first, _) = read();
     let (second, took) = read();
@@ -85,14 +85,14 @@ fn held_requests_are_released_when_the_node_stops_or_is_alone() {
     let all = |addr| Request::get("/eureka/apps").accept_json().expect(addr);
     let answer = held(&read_after(DELTA, &all(addrs[stops])), addrs[stops]);
     assert_eq!(cluster.nodes[stops].terminate().code(), Some(0));
-    let (released, took) = answer.join().expect("an answer");
+    let (released, took) = answer.join().expect("response");
     assert!(released.status == 304 && took < SOON, "{released:?} after {took:?}");
 
     let (alone, other) = ((stops + 1) % 3, (stops + 2) % 3);
     cluster.leader();
     let answer = held(&read_after(DELTA, &all(addrs[alone])), addrs[alone]);
     cluster.nodes[other].kill();
-    let (released, took) = answer.join().expect("an answer");
+    let (released, took) = answer.join().expect("response");
     assert!(released.status == 304 && took < SOON, "{released:?} after {took:?}");
 }
 
@@ -121,9 +121,9 @@ fn options_work_for_everything_that_a_client_does() {
         assert!(names.len() == 2 && !names.contains(&"OTHER"), "{path}: {names:?}");
     }
     let shown = run_ok(&["get", "--urls", &format!("http://{addr}{base}/")]);
-    assert!(shown.contains("OTHER"), "a command sees all applications: {shown}");
+    assert!(shown.contains("OTHER"), "the CLI should ignore the filter: {shown}");
     let other = Request::get(&format!("{base}/apps/OTHER")).expect(addr);
-    assert_eq!(other.status, 200, "other reads are as without the option");
+    assert_eq!(other.status, 200, "the filter should not affect other reads");
     assert_eq!(Request::get("/eureka/held-900ms/apps").expect(addr).status, 404);
     let malformed = Request::get("/eureka/hold-900/apps").expect(addr);
     assert_eq!(malformed.status, 400);
@@ -146,7 +146,7 @@ fn the_tag_of_a_selection_changes_with_its_applications_alone() {
         let changed = again();
         assert_eq!(changed.status, 200, "{path}");
         assert_eq!(Document::new("ORDERS", "i-1").cancel().expect(addr).status, 200);
-        assert_eq!(read_after(path, &changed).expect(addr).status, 200, "{path}: it is gone");
+        assert_eq!(read_after(path, &changed).expect(addr).status, 200, "{path}: after deregistration");
         register("ORDERS");
     }
 }
@@ -161,9 +161,9 @@ fn a_node_that_is_cut_off_answers_clients_that_have_read_a_newer_state() {
     };
     let cookie_of = |answer: &Response| {
         let cookie = answer.header("set-cookie").and_then(|cookie| cookie.split(';').next());
-        cookie.expect("a cookie").to_owned()
+        cookie.expect("cookie").to_owned()
     };
-    // A cluster gets its id some seconds after it was founded. The last part of the cookie stands for it.
+    // The cluster ID is assigned a few seconds after bootstrap. The last part of the cookie encodes it.
     let mut cookie = cookie_of(&Request::get("/eureka/apps").accept_json().expect(addrs[0]));
     until("the cluster has an id", || {
         cookie = cookie_of(&read(addrs[0], &cookie)?);
@@ -174,13 +174,13 @@ fn a_node_that_is_cut_off_answers_clients_that_have_read_a_newer_state() {
     let (first, second) = ((behind + 1) % 3, (behind + 2) % 3);
     assert_eq!(cluster.nodes[behind].terminate().code(), Some(0));
     assert_eq!(Document::new("NEWER", "i-1").register().expect(addrs[first]).status, 204);
-    let newer = cookie_of(&read(addrs[first], &cookie).expect("an answer"));
+    let newer = cookie_of(&read(addrs[first], &cookie).expect("response"));
     cluster.nodes[first].kill();
     cluster.nodes[second].kill();
 
-    // It lacks the instance, and cannot get it from anybody, but is all that is left.
+    // This node is missing the instance and cannot catch up, but it is the only one left.
     cluster.nodes[behind].start();
-    let older = until("the node answers", || match read(addrs[behind], &newer)? {
+    let older = until("the node responds", || match read(addrs[behind], &newer)? {
         answer if answer.status == 200 => Ok(answer),
         answer => Err(format!("{answer:?}")),
     });
@@ -201,7 +201,7 @@ fn a_client_is_known_by_its_cookie_on_any_connection() {
     let request = Request::get("/eureka/hold-700ms/apps/delta").accept_json();
     let mut answer = request.expect(addr);
     for round in 0..3 {
-        let cookie = answer.header("set-cookie").expect("a cookie").split(';').next().expect("its value");
+        let cookie = answer.header("set-cookie").expect("cookie").split(';').next().expect("cookie value");
         let begin = Instant::now();
         answer = request.clone().header("Cookie", cookie).expect(addr);
         assert!(begin.elapsed() >= Duration::from_millis(700), "round {round}: {:?}", begin.elapsed());

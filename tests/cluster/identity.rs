@@ -1,4 +1,4 @@
-//! Nodes of different clusters refuse each other, even if the clusters have the same name.
+//! Nodes of different clusters reject each other, even if the clusters have the same name.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -23,7 +23,7 @@ fn wait_for_log(node: &Node, text: &str) {
     });
 }
 
-/// Otherwise nodes 2 and 3 could elect each other and take over from node 1.
+/// If they did, nodes 2 and 3 could elect a leader and take over from node 1.
 #[test]
 fn more_nodes_in_initial_cluster_do_not_found_a_second_cluster() {
     let mut cluster = Cluster::founded_in(super::harness::Directory::temporary(), 3, |_| {});
@@ -38,13 +38,13 @@ fn more_nodes_in_initial_cluster_do_not_found_a_second_cluster() {
     cluster.nodes[0].wait_ready();
     wait_for_log(&cluster.nodes[0], "initial_cluster names nodes that are no members");
     for node in &cluster.nodes[1..] {
-        until("a new node says how it gets in", || {
+        until("the new node explains how to join", || {
             let ready = Request::get("/readyz").expect(node.spec.http);
             let text = ready.text();
             let asks_to_be_added = ready.status == 503 && text.contains("cluster add-learner");
             asks_to_be_added.then_some(()).ok_or(text)
         });
-        // An empty list would say that there is no service at all.
+        // An empty list would tell clients that no services exist.
         assert_eq!(Request::get("/eureka/apps").expect(node.spec.http).status, 503);
     }
     register(&cluster.nodes[0], "later");
@@ -79,7 +79,7 @@ fn nodes_of_two_clusters_with_swapped_addresses_refuse_each_other() {
     }
 }
 
-/// The restored node's log is longer than all others and has a later term.
+/// The restored node has the longest log and the highest term.
 #[test]
 fn a_node_restored_from_a_backup_does_not_reset_a_running_cluster() {
     let mut cluster = Cluster::start(3);

@@ -1,4 +1,4 @@
-//! An instance that registers through the URL of a lane is seen by readers of that lane alone.
+//! An instance registered through a lane's URL is visible only to readers of that lane.
 
 use std::net::SocketAddr;
 
@@ -8,7 +8,7 @@ use super::harness::{Cluster, Document, Request, run_ok};
 
 const LANE: &str = "/eureka/lane-pr-512";
 
-/// The instances that a client with this base URL sees, such as `ORDERS/o-1`.
+/// Lists the instances visible through this base URL, in the form `ORDERS/o-1`.
 fn seen(addr: SocketAddr, base: &str) -> Vec<String> {
     let page = Request::get(&format!("{base}/apps")).accept_json().expect(addr).value();
     let applications = page["applications"]["application"].as_array().expect("applications");
@@ -16,11 +16,11 @@ fn seen(addr: SocketAddr, base: &str) -> Vec<String> {
         let list = application["instance"].as_array().expect("instances");
         list.iter().map(|instance| (application["name"].clone(), instance["instanceId"].clone()))
     });
-    let text = |value: Value| value.as_str().expect("a text").to_owned();
+    let text = |value: Value| value.as_str().expect("string").to_owned();
     instances.map(|(app, id)| format!("{}/{}", text(app), text(id))).collect()
 }
 
-/// The same request as a client with the lane's URL sends it.
+/// Rewrites a path to go through the lane's URL.
 fn through_lane(path: &str) -> String {
     path.replacen("/eureka", LANE, 1)
 }
@@ -36,7 +36,7 @@ fn all_that_a_client_does_is_done_in_its_lane() {
     for document in [&own, &pay] {
         assert_eq!(document.register().expect(one).status, 204);
     }
-    // As XML and as JSON; both have the id of an instance that everybody sees.
+    // Register as XML and as JSON, reusing the ID of an instance outside the lane.
     let laptop = Document::new("Orders", "o-1").set("vipAddress", json!("orders"));
     let path = through_lane(&laptop.path());
     let register = Request::post(&through_lane(&laptop.app_path()));
@@ -61,7 +61,7 @@ fn all_that_a_client_does_is_done_in_its_lane() {
     assert!(xml.text().contains("<owner>anna</owner>") && xml.text().contains("<name>ORDERS</name>"));
     let tag = |base: &str| {
         let answer = Request::get(&format!("{base}/apps")).accept_json().expect(other);
-        answer.header("etag").expect("an ETag").to_owned()
+        answer.header("etag").expect("ETag header").to_owned()
     };
     assert!(tag(LANE).ends_with("-Json-lane-pr-512\"") && tag("/eureka").ends_with("-Json\""));
 
@@ -71,14 +71,14 @@ fn all_that_a_client_does_is_done_in_its_lane() {
     let targets = |query: &str| Request::get(&format!("/api/prometheus{query}")).expect(one).text();
     assert!(!targets("").contains("anna") && targets("?app=orders-lane-pr-512").contains("anna"));
 
-    // A drain ends the calls of the lane, and the others' go on.
+    // Draining the lane's instance does not affect the shared instance with the same ID.
     let drain = format!("{path}/status?value=OUT_OF_SERVICE&wait=readers&settle=0s&timeout=0s");
     assert!(matches!(Request::put(&drain).expect(other).status, 200 | 504));
     assert_eq!(read(&own.path())["status"], "UP");
     assert_eq!(read("/eureka/apps/ORDERS-LANE-PR-512/o-1")["status"], "OUT_OF_SERVICE");
     assert_eq!(Request::delete(&path).expect(other).status, 200);
-    assert_eq!(Request::put(&path).expect(other).status, 404, "its client registers again");
-    assert_eq!(read(&path)["metadata"]["owner"], Value::Null, "the lane uses the one of everybody");
+    assert_eq!(Request::put(&path).expect(other).status, 404, "client should have to re-register");
+    assert_eq!(read(&path)["metadata"]["owner"], Value::Null, "lane should fall back to the shared instance");
 }
 
 #[test]

@@ -1,8 +1,9 @@
-//! Runs clusters of real processes on this machine. The tests prove that the cluster keeps its promises when nodes are
-//! killed, paused, replaced or upgraded, and that commands, metrics, access control, TLS and replication work.
+//! Integration tests against clusters of real processes on localhost. They check the cluster's guarantees
+//! when nodes are killed, paused, replaced or upgraded, and cover the CLI, metrics, ACLs, TLS and
+//! replication.
 //!
-//! `cargo test --test cluster` runs all tests, `cargo test --test cluster renewals::` those of one module.
-//! When a test fails, the end of each node's log is printed.
+//! Run all tests with `cargo test --test cluster`, or one module with `cargo test --test cluster renewals::`.
+//! A failing test prints the tail of each node's log.
 
 #[path = "../harness/mod.rs"]
 mod harness;

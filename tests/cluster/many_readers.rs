@@ -1,4 +1,4 @@
-//! Ten thousand clients let themselves be held while the registry changes all the time.
+//! Load test: 10,000 clients long-poll while the registry changes continuously.
 
 use std::net::SocketAddr;
 use std::thread;
@@ -7,20 +7,20 @@ use std::time::{Duration, Instant};
 use super::harness::{Cluster, Connection, Document, ManyReaders, Request, resident_kib, until};
 
 const READERS: usize = 10_000;
-/// The nodes are not optimized here: each may answer some hundred times a second.
+/// The nodes are unoptimized builds here, so limit each to a few hundred responses per second.
 const PAUSE: Duration = Duration::from_secs(20);
 const DELTA: &str = "/eureka/hold-19s/apps/delta";
 const WRITERS: usize = 4;
 const CHANGES_PER_SEC: u32 = 100;
 const CHANGING: Duration = Duration::from_secs(30);
-/// Nine in ten changes are written within this time.
+/// Upper bound on the 90th percentile of write latency.
 const QUICK: Duration = Duration::from_secs(1);
-/// For each reader of a node, beyond what the node had before.
+/// Upper bound on a node's memory growth per reader.
 const MOST_KIB: u64 = 64;
 
-/// Changes the status of these instances in turn, and returns how long each change took.
+/// Toggles the status of these instances round-robin and returns the latency of each write.
 fn change(addr: SocketAddr, documents: &[Document]) -> Vec<Duration> {
-    let mut connection = Connection::open(addr, Duration::from_secs(15)).expect("a connection");
+    let mut connection = Connection::open(addr, Duration::from_secs(15)).expect("connect");
     let (begin, pause) = (Instant::now(), Duration::from_secs(WRITERS as u64) / CHANGES_PER_SEC);
     let mut took = Vec::new();
     for (document, due) in documents.iter().cycle().zip(0..) {
@@ -32,8 +32,8 @@ fn change(addr: SocketAddr, documents: &[Document]) -> Vec<Duration> {
         let status = if (took.len() / documents.len()).is_multiple_of(2) { "DOWN" } else { "UP" };
         let sent = Instant::now();
         let change = Request::put(&format!("{}/status?value={status}", document.path()));
-        connection.send(&change.bytes(addr)).expect("to send a change");
-        assert_eq!(connection.receive("PUT").expect("an answer").status, 200);
+        connection.send(&change.bytes(addr)).expect("send request");
+        assert_eq!(connection.receive("PUT").expect("response").status, 200);
         took.push(sent.elapsed());
     }
     took
@@ -56,7 +56,7 @@ fn ten_thousand_held_readers_get_all_of_many_changes() {
     };
     let before = memory(&cluster);
     let readers = ManyReaders::start(&addrs, READERS, DELTA, PAUSE);
-    until("all readers have begun", || readers.all_have(1));
+    until("all readers have started", || readers.all_have(1));
 
     let writers: Vec<_> = documents
         .chunks(documents.len() / WRITERS)
@@ -65,18 +65,18 @@ fn ten_thousand_held_readers_get_all_of_many_changes() {
         .map(|(documents, addr)| thread::spawn(move || change(addr, &documents)))
         .collect();
     let mut took: Vec<Duration> =
-        writers.into_iter().flat_map(|writer| writer.join().expect("a writer")).collect();
+        writers.into_iter().flat_map(|writer| writer.join().expect("writer panicked")).collect();
     took.sort_unstable();
     let slow = took[took.len() * 9 / 10];
-    assert!(slow < QUICK, "one in ten of {} changes took {slow:?} or longer", took.len());
+    assert!(slow < QUICK, "p90 latency of {} writes is {slow:?}", took.len());
 
     cluster.settled();
     let tag = Request::get("/eureka/apps").accept_json().expect(addrs[0]);
     let tag = tag.header("etag").and_then(|tag| tag.strip_prefix("W/\"")?.split_once('-')?.0.parse().ok());
-    let newest = tag.expect("the log index of the last change");
+    let newest = tag.expect("ETag contains the log index");
     until("every reader has the last change", || readers.all_have(newest));
     for (before, after) in before.into_iter().zip(memory(&cluster)) {
         let each = after.saturating_sub(before) / (READERS / addrs.len()) as u64;
-        assert!(each < MOST_KIB, "each reader takes {each} KiB: {before} KiB before, {after} KiB after");
+        assert!(each < MOST_KIB, "{each} KiB per reader: {before} KiB before, {after} KiB after");
     }
 }

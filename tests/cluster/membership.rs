@@ -1,4 +1,4 @@
-//! Adds, promotes and removes nodes of a running cluster by `rs-registry cluster` and by the HTTP API.
+//! Adding, promoting and removing members with `rs-registry cluster` and the HTTP API.
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::{TcpListener, TcpStream};
@@ -17,7 +17,7 @@ fn newcomer(cluster: &Cluster, id: u64) -> Node {
     node
 }
 
-/// A node that is not a member yet and is not started.
+/// Creates a non-member node without starting it.
 fn newcomer_with(cluster: &Cluster, id: u64, flag: &str) -> Node {
     let peer = free_addr();
     let others = cluster.nodes.iter().map(|node| format!("{}={}", node.spec.id, node.spec.peer));
@@ -34,13 +34,13 @@ fn newcomer_with(cluster: &Cluster, id: u64, flag: &str) -> Node {
     })
 }
 
-/// Runs `rs-registry cluster`: its standard output if it succeeds, else its standard error.
+/// Runs `rs-registry cluster`. Returns stdout on success and stderr on failure.
 fn cluster_command(asked: &Node, arguments: &[&str]) -> Result<String, String> {
     let output = Command::new(env!("CARGO_BIN_EXE_rs-registry"))
         .args(["cluster", "--urls", &format!("http://{}", asked.spec.http)])
         .args(arguments)
         .output()
-        .expect("the command runs");
+        .expect("run command");
     let text = |bytes: Vec<u8>| String::from_utf8(bytes).expect("UTF-8");
     if output.status.success() { Ok(text(output.stdout)) } else { Err(text(output.stderr)) }
 }
@@ -77,19 +77,19 @@ fn a_new_node_joins_becomes_a_voter_and_replaces_an_old_one() {
         200 => Ok(()),
         status => Err(status.to_string()),
     });
-    assert_eq!(applications(new.spec.http)["DEMO"].len(), 150, "a learner serves reads");
+    assert_eq!(applications(new.spec.http)["DEMO"].len(), 150, "learner should serve reads");
     register(&new, "at-the-learner");
 
-    let table = cluster_command(&new, &["status"]).expect("a status");
+    let table = cluster_command(&new, &["status"]).expect("status");
     assert!(table.contains("3 voters (quorum 2), 1 learner"), "{table}");
     cluster_command(&new, &["promote", "4"]).expect("promoted");
     assert_eq!(members(&cluster.nodes[0], "voters"), [1, 2, 3, 4]);
 
-    let leader = leader_id(&cluster.nodes[follower]).expect("a leader");
-    let refused = cluster_command(&new, &["remove", &leader.to_string()]).expect_err("it leads");
+    let leader = leader_id(&cluster.nodes[follower]).expect("leader");
+    let refused = cluster_command(&new, &["remove", &leader.to_string()]).expect_err("node is the leader");
     assert!(refused.contains("transfer-leader"), "{refused}");
-    // On a busy machine the successor may not win its first election.
-    until("node 4 leads", || {
+    // Under load the transferee may lose its first election.
+    until("node 4 is the leader", || {
         cluster_command(&new, &["transfer-leader", "4"])?;
         match leader_id(&new) {
             Some(4) => Ok(()),
@@ -97,7 +97,7 @@ fn a_new_node_joins_becomes_a_voter_and_replaces_an_old_one() {
         }
     });
     cluster_command(&cluster.nodes[follower], &["remove", &leader.to_string()]).expect("removed");
-    let removed = cluster.nodes.iter().position(|node| node.spec.id == leader).expect("a place");
+    let removed = cluster.nodes.iter().position(|node| node.spec.id == leader).expect("node index");
     cluster.nodes[removed].kill();
     cluster.nodes.remove(removed);
     cluster.nodes.push(new);
@@ -107,7 +107,7 @@ fn a_new_node_joins_becomes_a_voter_and_replaces_an_old_one() {
     register(&cluster.nodes[0], "after-all");
     cluster.assert_states_equal();
 
-    // The new node counts for the quorum: the cluster works without one of the old ones.
+    // The new node counts toward the quorum, so the cluster survives losing an original member.
     cluster.nodes[0].kill();
     cluster.leader();
     register(&cluster.nodes[2], "with-two-of-three");
@@ -123,12 +123,12 @@ fn the_highest_id_can_be_used_again_after_its_node_was_removed() {
         register(asked, id);
         until("the node is added", || cluster_command(asked, &["add-learner", &member]));
         cluster_command(asked, &["wait-healthy"]).expect("healthy");
-        until("the node votes", || cluster_command(asked, &["promote", "4"]));
+        until("the node is promoted", || cluster_command(asked, &["promote", "4"]));
         assert_eq!(applications(node.spec.http)["DEMO"].len(), if id == "first" { 1 } else { 2 });
         if id == "first" {
             until("the node is removed", || cluster_command(asked, &["remove", "4"]));
             node.kill();
-            std::fs::remove_dir_all(&node.spec.data_dir).expect("an empty disk");
+            std::fs::remove_dir_all(&node.spec.data_dir).expect("wipe data directory");
             node.start();
         }
     }
@@ -141,11 +141,11 @@ fn the_highest_id_can_be_used_again_after_its_node_was_removed() {
 fn nodes_join_by_themselves_and_a_founder_that_lost_its_disk_recovers() {
     let mut cluster = Cluster::start(3);
     register(&cluster.nodes[0], "first");
-    // The leader admits nodes in the order of their ids, so node 5 waits for node 4.
+    // The leader admits nodes in ID order, so node 5 waits for node 4.
     let [mut fourth, mut fifth] = [4, 5].map(|id| newcomer_with(&cluster, id, "--auto-join"));
     fifth.spec.initial_cluster += &format!(",4={}", fourth.spec.peer);
     fifth.start();
-    until("node 5 says that it waits", || {
+    until("node 5 reports that it is waiting", || {
         let answer = Request::get("/readyz").send(fifth.spec.http).map_err(|error| error.to_string())?;
         let message = answer.text();
         let waits = message.contains("start node 4") && !message.contains("add-learner");
@@ -156,32 +156,32 @@ fn nodes_join_by_themselves_and_a_founder_that_lost_its_disk_recovers() {
     fifth.wait_ready();
     // A learner that lost its disk is still a member.
     fourth.kill();
-    std::fs::remove_dir_all(&fourth.spec.data_dir).expect("an empty disk");
+    std::fs::remove_dir_all(&fourth.spec.data_dir).expect("wipe data directory");
     fourth.start();
     fourth.wait_ready();
     cluster.nodes.extend([fourth, fifth]);
     for id in [4, 5] {
-        until("the node votes", || cluster_command(&cluster.nodes[0], &["promote", &id.to_string()]));
+        until("the node is a voter", || cluster_command(&cluster.nodes[0], &["promote", &id.to_string()]));
     }
-    // Its settings name only the three founders, and two of them are not a majority of the five voters.
+    // Its configuration lists only the three initial members, and two of them are not a majority of five.
     let founder = &mut cluster.nodes[0];
     founder.kill();
-    std::fs::remove_dir_all(&founder.spec.data_dir).expect("an empty disk");
+    std::fs::remove_dir_all(&founder.spec.data_dir).expect("wipe data directory");
     founder.start();
     founder.wait_ready();
     cluster.assert_states_equal();
 
-    // A member that was removed stays out when it is started again.
+    // A removed member does not rejoin after a restart.
     until("node 5 is removed", || {
         let asked = &cluster.nodes[0];
-        // This node may have become the leader when the last one lost its disk.
+        // Node 5 may have become the leader when the previous leader lost its disk.
         cluster_command(asked, &["transfer-leader", "2"])?;
         cluster_command(asked, &["remove", "5"])
     });
     let mut removed = cluster.nodes.pop().expect("node 5");
     removed.terminate();
     removed.start();
-    until("it says that it was removed", || {
+    until("the node reports that it was removed", || {
         let answer = Request::get("/readyz").send(removed.spec.http).map_err(|error| error.to_string())?;
         let message = answer.text();
         message.contains("was removed").then_some(()).ok_or(message)
@@ -196,37 +196,37 @@ fn changes_that_would_lose_the_quorum_are_refused() {
     let followers: Vec<usize> = (0..3).filter(|place| *place != leader).collect();
     let ids: Vec<String> = cluster.nodes.iter().map(|node| node.spec.id.to_string()).collect();
     let nobody = cluster_command(&cluster.nodes[leader], &["add-learner", &format!("4={}", free_addr())]);
-    let nobody = nobody.expect_err("nobody is there");
+    let nobody = nobody.expect_err("nothing is listening");
     assert!(nobody.contains("start it with --join first"), "{nobody}");
     let late = cluster_command(&cluster.nodes[leader], &["add-learner", &format!("1={}", free_addr())]);
-    assert!(late.expect_err("id 1 is taken").contains("is a member already"));
+    assert!(late.expect_err("ID 1 is taken").contains("is a member already"));
 
     cluster.nodes[followers[0]].kill();
     let missing = format!("node {} has not answered", ids[followers[0]]);
-    until("the refusal says that a node is down", || {
+    until("wait-healthy reports the unreachable node", || {
         match cluster_command(&cluster.nodes[leader], &["wait-healthy", "--timeout-secs", "1"]) {
             Err(reason) if reason.contains(&missing) => Ok(()),
             other => Err(format!("{other:?}")),
         }
     });
     let refused = cluster_command(&cluster.nodes[followers[1]], &["remove", &ids[followers[1]]]);
-    let refused = refused.expect_err("it would be the end of the quorum");
+    let refused = refused.expect_err("removal would lose the quorum");
     assert!(refused.contains("1 of 2 voters answering, and a quorum is 2"), "{refused}");
-    assert_eq!(members(&cluster.nodes[leader], "voters").len(), 3, "nothing was changed");
+    assert_eq!(members(&cluster.nodes[leader], "voters").len(), 3, "membership should be unchanged");
 
-    // The node that is down may be removed: of the remaining two both answer.
+    // The dead node can be removed, because both remaining voters are reachable.
     cluster_command(&cluster.nodes[followers[1]], &["remove", &ids[followers[0]]]).expect("removed");
     assert_eq!(members(&cluster.nodes[leader], "voters").len(), 2);
     register(&cluster.nodes[leader], "a");
 
     cluster.nodes[followers[1]].kill();
-    until("nobody is left to lead", || match cluster_command(&cluster.nodes[leader], &["transfer-leader"]) {
+    until("the transfer is rejected", || match cluster_command(&cluster.nodes[leader], &["transfer-leader"]) {
         Err(reason) if reason.contains("no other voter") || reason.contains("no quorum") => Ok(()),
         other => Err(format!("{other:?}")),
     });
 }
 
-/// The client disconnects while the new voters have no quorum yet.
+/// The client disconnects while the new configuration has no quorum yet.
 #[test]
 fn a_change_of_members_continues_when_its_client_disconnects() {
     let mut cluster = Cluster::start(3);
@@ -240,15 +240,15 @@ fn a_change_of_members_continues_when_its_client_disconnects() {
 
     let request = "POST /api/cluster/members/4/promote HTTP/1.1\r\nHost: node\r\nContent-Type: application/json\r\n\
                    Content-Length: 2\r\n\r\n{}";
-    // On a busy machine a node may seem to be down, and the change is refused.
-    until("a client leaves while the change is under way", || {
+    // Under load a node may appear to be down, in which case the change is rejected.
+    until("the client disconnects during the change", || {
         cluster_command(asked, &["wait-healthy"])?;
         let leads = |node: &Node| node.view().is_ok_and(|view| view.leads());
         let leader = cluster.nodes.iter().position(leads).ok_or("no leader")?;
         let asked = &cluster.nodes[leader];
         let paused = [&cluster.nodes[(leader + 1) % 3], &new];
         paused.iter().for_each(|node| node.pause());
-        let mut client = TcpStream::connect(asked.spec.http).expect("a connection");
+        let mut client = TcpStream::connect(asked.spec.http).expect("connect");
         client.write_all(request.as_bytes()).expect("sent");
         sleep(Duration::from_millis(100));
         let status = Request::get("/api/cluster").expect(asked.spec.http).value();
@@ -258,7 +258,7 @@ fn a_change_of_members_continues_when_its_client_disconnects() {
         let change = json!({"from": [1, 2, 3], "to": [1, 2, 3, 4]});
         if status["membership_change"] == change { Ok(()) } else { Err(status.to_string()) }
     });
-    until("the new node votes, and the change is over", || {
+    until("the promotion completes", || {
         let status = Request::get("/api/cluster").expect(asked.spec.http).value();
         let is_over = status["voters"] == json!([1, 2, 3, 4]) && status.get("membership_change").is_none();
         if is_over { Ok(()) } else { Err(status.to_string()) }
@@ -270,7 +270,7 @@ fn a_transfer_to_a_frozen_node_fails_and_names_the_winner() {
     let mut cluster = Cluster::start(3);
     // The request goes to the leader first, and then through a follower.
     for offset in [0, 1] {
-        // Retries if the leader notices the frozen node first, or is elected again.
+        // Retry if the leader detects the frozen node first, or is reelected.
         until("the third node wins the election", || {
             cluster_command(&cluster.nodes[0], &["wait-healthy"])?;
             let leader = cluster.leader();
@@ -291,21 +291,21 @@ fn a_transfer_to_a_frozen_node_fails_and_names_the_winner() {
 
 #[test]
 fn a_response_from_another_server_is_not_reported_as_success() {
-    let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
-    let url = format!("http://{}", listener.local_addr().expect("an address"));
+    let listener = TcpListener::bind("127.0.0.1:0").expect("bind");
+    let url = format!("http://{}", listener.local_addr().expect("local address"));
     let server = thread::spawn(move || {
-        let (stream, _) = listener.accept().expect("a connection");
+        let (stream, _) = listener.accept().expect("accept");
         BufReader::new(&stream).lines().map_while(Result::ok).find(String::is_empty);
-        (&stream).write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 5\r\n\r\nlogin").expect("to respond");
+        (&stream).write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 5\r\n\r\nlogin").expect("write response");
     });
     let error = run_err(&["cluster", "--urls", &url, "remove", "2"]);
     assert!(error.contains("did not confirm the change"), "{error}");
-    server.join().expect("the server responds");
+    server.join().expect("server panicked");
 }
 
 fn known_at(asked: &Node, id: u64) -> String {
     let status = Request::get("/api/cluster").expect(asked.spec.http).value();
-    status["nodes"][id.to_string()]["peer_addr"].as_str().expect("an address").to_owned()
+    status["nodes"][id.to_string()]["peer_addr"].as_str().expect("peer address").to_owned()
 }
 
 #[test]
@@ -316,13 +316,13 @@ fn a_member_gets_another_address_while_the_others_run() {
     let port = cluster.nodes[follower].spec.peer.port();
     let by_name = format!("localhost:{port}");
     let set = |addr: &str| cluster_command(&cluster.nodes[asked], &["set-address", &format!("{id}={addr}")]);
-    assert!(set(&free_addr().to_string()).expect_err("nobody is there").contains("--peer-addr first"));
-    let taken = set(&cluster.nodes[asked].spec.peer.to_string()).expect_err("another one is there");
+    assert!(set(&free_addr().to_string()).expect_err("nothing is listening").contains("--peer-addr first"));
+    let taken = set(&cluster.nodes[asked].spec.peer.to_string()).expect_err("address is taken");
     assert!(taken.contains("is a member at"), "{taken}");
     assert!(set(&by_name).expect("set").contains("is reached at localhost"));
     assert_eq!(known_at(&cluster.nodes[asked], id), by_name);
 
-    // A node that starts with another address reports it to the leader; no command is needed.
+    // A node that starts with a new address reports it to the leader; no command is needed.
     let moved = &mut cluster.nodes[follower];
     moved.terminate();
     let old = std::mem::replace(&mut moved.spec.peer, free_addr());
@@ -365,6 +365,6 @@ fn the_members_api_accepts_only_json_which_html_forms_cannot_send() {
         assert!(message["error"].is_string(), "{message}");
     }
     assert_eq!(Request::delete("/api/cluster/members/x").expect(addr).status, 400);
-    assert_eq!(Request::delete("/api/cluster/members/1").expect(addr).status, 409, "the only voter");
+    assert_eq!(Request::delete("/api/cluster/members/1").expect(addr).status, 409, "last voter");
     assert_eq!(Request::get(members).expect(addr).status, 405);
 }

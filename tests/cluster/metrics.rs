@@ -1,4 +1,4 @@
-//! The metrics count what a cluster does.
+//! Prometheus metrics reflect cluster activity.
 
 use std::net::SocketAddr;
 
@@ -8,7 +8,7 @@ fn get(path: &str, addr: SocketAddr) -> u16 {
     Request::get(path).accept_json().expect(addr).status
 }
 
-/// Waits until a node's metrics meet a condition.
+/// Waits until a node's metrics satisfy `predicate`.
 fn until_metrics(addr: SocketAddr, what: &str, is_wanted: impl Fn(&Samples) -> bool) -> Samples {
     until(what, || {
         let samples = Samples::scrape(addr);
@@ -33,7 +33,7 @@ fn every_node_counts_what_the_cluster_applies() {
     assert_eq!(Document::new("COUNTED", "brief").lease_secs(1).register().expect(addrs[0]).status, 204);
 
     for addr in addrs {
-        let values = until_metrics(addr, "the lease of a second has run out", |values| {
+        let values = until_metrics(addr, "the one-second lease has expired", |values| {
             values.value("rs_registry_expirations_total") == 1.0
         });
         assert_eq!(values.value("rs_registry_registrations_total"), 4.0);
@@ -42,7 +42,7 @@ fn every_node_counts_what_the_cluster_applies() {
         assert_eq!(values.value("rs_registry_instances{status=\"UP\"}"), 1.0);
         assert_eq!(values.value("rs_registry_instances{status=\"OUT_OF_SERVICE\"}"), 1.0);
         assert_eq!(values.sum("rs_registry_instances"), 2.0);
-        // One entry for each instance.
+        // One entry per instance.
         assert_eq!(values.value("rs_registry_delta_entries"), 4.0);
         assert_eq!(values.value("rs_registry_ready"), 1.0);
     }
@@ -61,7 +61,7 @@ fn batches_syncs_and_heartbeats_are_timed_where_they_happen() {
         .filter(|id| *id != leader + 1)
         .map(|peer| format!("rs_registry_peer_round_trip_seconds_count{{peer=\"{peer}\"}}"))
         .collect();
-    let leads = until_metrics(addrs[leader], "both peers have answered heartbeats", |values| {
+    let leads = until_metrics(addrs[leader], "both peers have responded to heartbeats", |values| {
         heartbeats.iter().all(|peer| values.value(peer) > 0.0)
     });
     assert!(leads.value("rs_registry_commit_seconds_count") >= 2.0, "{leads:#?}");
@@ -107,7 +107,7 @@ fn requests_and_pages_are_counted_at_the_node_that_was_asked() {
     assert_eq!(answered("register", 204), 1.0);
     assert_eq!(answered("instance", 404), 1.0);
     assert_eq!(answered("metrics", 405), 1.0);
-    // This connection, and perhaps some that the node has not noticed to be closed.
+    // This connection, plus any that the node has not yet noticed are closed.
     assert!((1.0..=3.0).contains(&values.value("rs_registry_http_connections")), "{values:#?}");
     for name in ["process_cpu_seconds_total", "process_resident_memory_bytes", "process_open_fds"] {
         assert!(values.value(name) > 0.0, "{name}");
@@ -130,9 +130,9 @@ fn the_death_of_the_leader_and_writes_without_a_quorum_are_counted() {
     assert!(after.value("rs_registry_term") > before.value("rs_registry_term"), "{after:#?}");
 
     let last = cluster.leader();
-    let other = (0..3).find(|place| ![leader, last].contains(place)).expect("a third");
+    let other = (0..3).find(|place| ![leader, last].contains(place)).expect("third node");
     cluster.nodes[other].kill();
-    until_metrics(addrs[last], "it is known that there is no quorum", |values| {
+    until_metrics(addrs[last], "quorum loss is reported", |values| {
         values.value("rs_registry_has_leader") == 0.0 && values.value("rs_registry_ready") == 0.0
     });
     assert_eq!(Document::new("LOST", "i-1").register().expect(addrs[last]).status, 503);

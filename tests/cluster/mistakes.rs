@@ -1,4 +1,4 @@
-//! What people get wrong, and what they are told: names of other tools, misspelt instances, URLs without `/eureka`.
+//! Hints for common user errors: other tools' subcommands, misspelled instances and URLs without `/eureka`.
 
 use std::io;
 use std::process::{Command, Stdio};
@@ -18,11 +18,11 @@ fn a_client_with_a_wrong_url_is_logged_once_with_the_right_one() {
         let register = Request::post(path).header("Content-Type", "application/json").body("{}");
         assert_eq!(register.expect(addr).status, status, "{path}");
     }
-    until("the log has the right URL", || {
+    until("the correct URL is logged", || {
         let log = node.log();
         if log.contains(&right) { Ok(()) } else { Err(log) }
     });
-    assert_eq!(node.log().matches(&right).count(), 1, "one line for each address");
+    assert_eq!(node.log().matches(&right).count(), 1, "expected one line per client address");
 }
 
 #[test]
@@ -41,7 +41,7 @@ fn the_instance_that_was_meant_is_named() {
         let wanted = "there is no application DEMOO; did you mean DEMO?";
         assert!(complaint.contains(wanted), "{verb:?}: {complaint}");
     }
-    // Whoever repeats a removal whose answer was lost need not care.
+    // Removal is idempotent, so it is safe to retry after a lost response.
     let removed = run_ok(&["cluster", "remove", "9", "--urls", &urls]);
     assert!(removed.contains("node 9 is no member; the members are node 1"), "{removed}");
 }
@@ -54,7 +54,7 @@ fn words_of_other_tools_lead_to_the_right_command() {
     assert!(errors.contains("'rs-registry cluster status'"), "{errors}");
 }
 
-/// As with `rs-registry … | head -1`.
+/// Simulates `rs-registry … | head -1`.
 #[test]
 fn a_reader_that_has_seen_enough_is_no_error() {
     let settings =
@@ -62,11 +62,11 @@ fn a_reader_that_has_seen_enough_is_no_error() {
     for (cluster, code) in
         [("--initial-cluster=1=127.0.0.1:9761", 0), ("--initial-cluster=2=127.0.0.1:9761", 1)]
     {
-        let (reader, writer) = io::pipe().expect("a pipe");
+        let (reader, writer) = io::pipe().expect("create pipe");
         drop(reader);
         let mut command = Command::new(env!("CARGO_BIN_EXE_rs-registry"));
         command.args(["config", "check", "--settings-only"]).args(settings).arg(cluster);
-        let output = command.stdout(Stdio::from(writer)).output().expect("the command runs");
+        let output = command.stdout(Stdio::from(writer)).output().expect("run command");
         let errors = String::from_utf8_lossy(&output.stderr);
         assert_eq!(output.status.code(), Some(code), "{errors}");
         assert!(!errors.contains("pipe") && errors.is_empty() == (code == 0), "{errors}");

@@ -1,11 +1,11 @@
-//! Without a quorum, nodes answer reads and say how old they are, and refuse writes quickly.
+//! Without a quorum, nodes serve reads marked as stale and reject writes quickly.
 
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::harness::{Cluster, Document, Request, applications, until};
 
-/// Well above the time in which a node must refuse a write.
+/// Well above the time within which a node must reject a write.
 const HANGS_AFTER: Duration = Duration::from_secs(10);
 
 #[test]
@@ -22,7 +22,7 @@ fn one_of_three_nodes_answers_reads_and_refuses_writes() {
 
     assert_writes_are_refused(&document, addr);
     assert_eq!(applications(addr), before);
-    until("the node says that it knows no leader", || {
+    until("the node reports no known leader", || {
         let read = Request::get("/eureka/apps").expect(addr);
         match read.header("x-registry-known-leader") {
             Some("false") => Ok(()),
@@ -42,8 +42,8 @@ fn one_of_three_nodes_answers_reads_and_refuses_writes() {
     ] {
         let strong = Request::get(&format!("{read}?consistency=linearizable"));
         let strong = strong.accept_json().read_timeout(HANGS_AFTER).expect(addr);
-        assert_eq!(strong.status, 503, "a linearizable {read}");
-        assert_eq!(strong.header("retry-after"), Some("1"), "a linearizable {read}");
+        assert_eq!(strong.status, 503, "linearizable {read}");
+        assert_eq!(strong.header("retry-after"), Some("1"), "linearizable {read}");
     }
 
     for other in others {
@@ -65,7 +65,7 @@ fn a_leader_without_followers_refuses_writes_and_later_agrees_with_the_others() 
     assert_eq!(kept.register().expect(addr).status, 204);
     let others: Vec<usize> = (0..3).filter(|other| *other != place).collect();
     others.iter().for_each(|other| cluster.nodes[*other].kill());
-    // The write is in this leader's log: it may still be committed, or not.
+    // The write is in this leader's log, so it may or may not be committed later.
     assert_refused(&Document::new("ALONE", "undecided").register(), addr);
     assert_eq!(kept.read().expect(addr).status, 200);
 

@@ -1,4 +1,4 @@
-//! A follower that is frozen while the leader purges its log, like a paused virtual machine.
+//! A follower freezes, like a paused VM, while the leader purges its log.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::harness::{Cluster, Document};
 
-/// Longer than the leader's time-out for an append.
+/// Longer than the leader's append timeout.
 const PAUSE: Duration = Duration::from_millis(2500);
 const PAUSES: usize = 4;
 const WRITERS: usize = 6;
@@ -26,7 +26,7 @@ fn a_follower_that_was_frozen_while_the_log_was_purged_catches_up() {
                 let documents =
                     (0..).map(|number| Document::new("PAUSED", &format!("{writer}-{}", number % 20)));
                 for document in documents.take_while(|_| !done.load(Ordering::Relaxed)) {
-                    // On a busy machine the leader may change and some writes fail; most of them still fill the log.
+                    // Under load some writes fail on a leader change, but enough succeed to fill the log.
                     drop(document.register().send(addr));
                 }
             });

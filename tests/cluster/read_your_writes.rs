@@ -1,4 +1,4 @@
-//! A node that acknowledged a write shows it in its own next read, whoever leads.
+//! Read-your-writes: a node's next read reflects any write it acknowledged, whether or not it is the leader.
 
 use serde_json::json;
 
@@ -17,7 +17,7 @@ fn a_follower_shows_what_it_acknowledged() {
         assert_eq!(document.register().expect(addr).status, 204, "round {round}");
         assert_eq!(document.read().expect(addr).status, 200, "round {round}");
         let list = Request::get("/eureka/apps/RYW").accept_json().expect(addr).text();
-        assert!(list.contains(&format!("\"{}\"", document.id)), "the list in round {round}");
+        assert!(list.contains(&format!("\"{}\"", document.id)), "not listed in round {round}");
         let down = Request::put(&format!("{}/status?value=DOWN", document.path()));
         assert_eq!(down.expect(addr).status, 200, "round {round}");
         assert_eq!(document.read().expect(addr).value()["instance"]["status"], "DOWN", "round {round}");

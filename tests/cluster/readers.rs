@@ -1,4 +1,4 @@
-//! Nodes know the clients that read the registry, and up to which change each was sent it.
+//! Nodes track which clients read the registry and the last change delivered to each.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::harness::{Cluster, Document, Request, run_ok, until};
 
-/// Reads everything as a client with this cookie, which is empty at first. Returns the cookie that it has then.
+/// Fetches the full registry with this cookie (empty on the first call) and returns the updated cookie.
 fn fetch(addr: SocketAddr, cookie: &str) -> String {
     let request = Request::get("/eureka/apps").accept_json().header("User-Agent", "test");
     let request = if cookie.is_empty() { request } else { request.header("Cookie", cookie) };
@@ -38,7 +38,7 @@ fn every_node_knows_who_was_not_sent_a_change_yet() {
     let answer = down.expect(addrs[1]);
     assert_eq!(answer.status, 200);
     let views = cluster.settled();
-    let index = views[0].applied_index.expect("an applied entry");
+    let index = views[0].applied_index.expect("applied index");
     for addr in &addrs {
         let behind = readers(*addr, &format!("?behind={index}"));
         assert_eq!(behind.len(), 1, "{behind:?}");
@@ -47,8 +47,8 @@ fn every_node_knows_who_was_not_sent_a_change_yet() {
 
     fetch(addrs[0], &cookie);
     for addr in &addrs {
-        // The client has the last byte a moment before the node knows.
-        until("nobody is behind", || match readers(*addr, &format!("?behind={index}")) {
+        // The client receives the last byte slightly before the node records the delivery.
+        until("no reader is behind", || match readers(*addr, &format!("?behind={index}")) {
             behind if behind.is_empty() => Ok(()),
             behind => Err(format!("{behind:?}")),
         });
@@ -65,7 +65,7 @@ fn a_node_that_does_not_answer_is_named() {
     let mut cluster = Cluster::start(3);
     cluster.settled();
     let addrs = cluster.addrs();
-    // The nodes send each other the longest interval of their readers every five seconds.
+    // Nodes exchange their readers' maximum poll interval every five seconds.
     let mut cookie = String::new();
     for _ in 0..8 {
         cookie = fetch(addrs[2], &cookie);
@@ -87,7 +87,7 @@ fn clients_that_read_one_application_are_found_by_its_name() {
     let cluster = Cluster::start(1);
     let addr = cluster.addrs()[0];
     assert_eq!(Document::new("ORDERS", "o-1").register().expect(addr).status, 204);
-    let found = until("its interval is known", || {
+    let found = until("the reader's interval is known", || {
         let read = Request::get("/eureka/apps/orders").header("User-Agent", "gateway");
         assert_eq!(read.expect(addr).status, 200);
         std::thread::sleep(Duration::from_secs(1));

@@ -1,4 +1,4 @@
-//! `rs-registry recover` for clusters without a quorum: a majority is lost, or every address has changed.
+//! `rs-registry recover` after permanent quorum loss: a majority is gone, or every address has changed.
 
 use super::harness::{
     Cluster, Document, Node, NodeSpec, Request, applications, free_addr, run_err, run_ok, until,
@@ -42,7 +42,7 @@ fn the_last_node_continues_alone_and_new_nodes_join_it() {
     left.wait_ready();
     assert_eq!(applications(left.spec.http)["DEMO"].len(), 30);
     register(left, "alone");
-    // Lost nodes that come back belong to the old cluster, which has another id.
+    // The cluster gets a new ID, so lost nodes that return cannot rejoin it.
     assert!(former.is_string() && id(left).is_string() && id(left) != former, "{former}");
 
     let peer = free_addr();

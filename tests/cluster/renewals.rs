@@ -1,4 +1,4 @@
-//! A renewed lease survives the deaths of leaders; one that is not renewed expires on every node.
+//! A renewed lease survives leader failures; an abandoned lease expires on every node.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -11,7 +11,7 @@ use super::harness::{Cluster, Document, applications, until};
 const LEASE_SECS: u32 = 3;
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(1);
 const CLIENTS: usize = 12;
-/// The time-out of a client, which then renews at the next node.
+/// After this timeout, a client fails over to the next node.
 const CLIENT_TIMEOUT: Duration = Duration::from_millis(700);
 const LEADER_KILLS: usize = 2;
 
@@ -42,20 +42,19 @@ fn a_renewed_lease_survives_leader_deaths_and_an_abandoned_one_expires_everywher
         }
         drop(stop_clients);
         for client in clients {
-            let refused = client.join().expect("a client ends");
-            assert_eq!(refused, 0, "a renewal of a live lease was answered 404");
+            let refused = client.join().expect("client panicked");
+            assert_eq!(refused, 0, "renewal of an active lease returned 404");
         }
     });
 }
 
-/// Renews once a second and turns to the next node when one fails, as clients do. Returns the number of renewals that
-/// were answered 404.
+/// Renews once per second and fails over on errors, like a real client. Returns the number of 404 responses.
 fn renew_until(stop: &AtomicBool, document: &Document, first: usize, addrs: &[SocketAddr]) -> usize {
     let mut at = first;
     let mut refused = 0;
     let mut due = Instant::now() + RENEWAL_INTERVAL;
     while !stop.load(Ordering::Relaxed) {
-        // A client's pause between two renewals, not a wait for a condition.
+        // This sleep is the client's renewal interval, not a wait for a condition.
         thread::sleep(due.saturating_duration_since(Instant::now()).min(Duration::from_millis(50)));
         if Instant::now() < due {
             continue;
@@ -73,7 +72,7 @@ fn renew_until(stop: &AtomicBool, document: &Document, first: usize, addrs: &[So
 }
 
 fn assert_ends_everywhere(cluster: &mut Cluster, document: &Document) {
-    until("an abandoned lease ends on every node", || {
+    until("the abandoned lease expires on every node", || {
         for node in &mut cluster.nodes {
             if node.is_running() && document.read().send(node.spec.http).map_or(0, |read| read.status) != 404
             {

@@ -1,8 +1,8 @@
-//! A new node replaces one whose disk is lost (`--replaces`).
+//! Replacing a member that lost its disk with a new node (`--replaces`).
 
 use super::harness::{Cluster, Document, Node, NodeSpec, applications, free_addr, until};
 
-/// The spec of a new node that replaces a member of a cluster of three.
+/// Builds the spec for a node that replaces a member of a three-node cluster.
 fn replacement(cluster: &Cluster, id: u64, replaces: u64) -> NodeSpec {
     let peer = free_addr();
     let others = cluster.nodes.iter().filter(|node| ![id, replaces].contains(&node.spec.id));
@@ -36,14 +36,14 @@ fn a_lost_node_is_replaced_and_the_new_one_counts_for_the_quorum() {
     cluster.nodes[lost].kill();
     let mut new = Node::spawn(replacement(&cluster, 4, lost_id));
     new.wait_ready();
-    until("the new node votes and the lost one does not", || {
+    until("the new node has replaced the lost one as a voter", || {
         let text = super::harness::Request::get("/api/cluster").expect(new.spec.http).value();
         let voters: Vec<u64> = serde_json::from_value(text["voters"].clone()).expect("ids");
         let is_so = voters.contains(&4) && !voters.contains(&lost_id) && voters.len() == 3;
         is_so.then_some(()).ok_or(format!("{text}"))
     });
 
-    // Without one of the two old nodes, the other one and the new one are the quorum.
+    // With one of the two original nodes down, the quorum depends on the new node.
     cluster.nodes.remove(lost);
     cluster.nodes.push(new);
     cluster.nodes[0].kill();
@@ -56,7 +56,7 @@ fn a_lost_node_is_replaced_and_the_new_one_counts_for_the_quorum() {
     let shown = applications(cluster.nodes[2].spec.http);
     assert_eq!(shown["DEMO"].len(), 152);
 
-    // For later starts the flag is not needed, and does no harm.
+    // On later starts the flag is optional and has no effect.
     for flags in [Vec::new(), vec!["--replaces".to_owned(), lost_id.to_string()]] {
         cluster.nodes[2].kill();
         cluster.nodes[2].spec.extra_flags = flags;
@@ -70,13 +70,13 @@ fn a_lost_node_is_replaced_and_the_new_one_counts_for_the_quorum() {
 fn a_node_that_answers_is_not_replaced() {
     let mut cluster = Cluster::start(3);
     let new = Node::spawn(replacement(&cluster, 4, 3));
-    until("the new node says why it is not taken", || {
+    until("the new node logs why it was rejected", || {
         let log = new.log();
         log.contains("node 3 is not lost, it answers").then_some(()).ok_or(log)
     });
-    until("/readyz says the same", || {
+    until("/readyz reports the same reason", || {
         let text = super::harness::Request::get("/readyz").expect(new.spec.http).text();
-        // Nobody has to add the node.
+        // The message must not ask the operator to add the node.
         let is_so = text.contains("node 3 is not lost, it answers") && !text.contains("add-learner");
         is_so.then_some(()).ok_or(text)
     });

@@ -1,4 +1,4 @@
-//! A restart keeps the registry, including all timestamps.
+//! The registry, including all timestamps, survives restarts.
 
 use super::harness::{Cluster, Document, Request, applications, until};
 
@@ -25,18 +25,18 @@ fn a_cluster_keeps_its_registry_over_the_restart_of_each_node_and_of_all() {
     for place in 0..cluster.nodes.len() {
         cluster.nodes[place].restart();
         cluster.assert_states_equal();
-        assert_eq!(applications(cluster.addrs()[place]), before, "after the restart of node {}", place + 1);
+        assert_eq!(applications(cluster.addrs()[place]), before, "after restarting node {}", place + 1);
     }
     cluster.nodes.iter_mut().for_each(|node| node.kill());
     cluster.nodes.iter_mut().for_each(|node| node.start());
     cluster.nodes.iter_mut().for_each(|node| node.wait_ready());
     cluster.assert_states_equal();
     for addr in cluster.addrs() {
-        assert_eq!(applications(addr), before, "at {addr} after the restart of all");
+        assert_eq!(applications(addr), before, "at {addr} after restarting all nodes");
     }
 }
 
-/// The shortest election timeout where there must be an election before that.
+/// Minimum election timeout for tests that expect an election before it elapses.
 const SHORTEST_MS: &str = "10000";
 
 fn start_with_long_timeouts() -> Cluster {
@@ -48,7 +48,7 @@ fn start_with_long_timeouts() -> Cluster {
 fn assert_elected_early(cluster: &mut Cluster) {
     let leader = cluster.leader();
     let log = cluster.nodes[leader].log();
-    let (_, silence) = log.rsplit_once("heard nothing from a leader for ").expect("an election");
+    let (_, silence) = log.rsplit_once("heard nothing from a leader for ").expect("election log line");
     let silence_ms: u64 = silence.split(' ').next().and_then(|ms| ms.parse().ok()).expect("milliseconds");
     assert!(silence_ms < SHORTEST_MS.parse().expect("milliseconds"), "{silence_ms}");
 }
@@ -69,7 +69,7 @@ fn a_leader_whose_process_ends_is_replaced_without_an_election_timeout() {
     cluster.nodes[leader].kill();
     let left = cluster.addrs()[(leader + 1) % 3];
     let document = Document::new("AFTER", "a-1");
-    until("the others take writes", || match document.register().expect(left).status {
+    until("the remaining nodes accept writes", || match document.register().expect(left).status {
         204 => Ok(()),
         status => Err(status.to_string()),
     });
@@ -77,7 +77,7 @@ fn a_leader_whose_process_ends_is_replaced_without_an_election_timeout() {
     assert_elected_early(&mut cluster);
 }
 
-/// Writes each kind of command to the log: registers, renews, overrides and cancels.
+/// Writes every kind of command to the log: register, renew, override and deregister.
 fn change_everything(cluster: &Cluster) {
     for (number, addr) in cluster.addrs().iter().cycle().take(12).enumerate() {
         let document = Document::new(&format!("RESTART-{}", number % 3), &format!("i-{number}"));

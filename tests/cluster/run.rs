@@ -1,4 +1,4 @@
-//! `rs-registry run`: a command is registered, drained and cancelled, whatever happens to it or to the registry.
+//! `rs-registry run` registers, drains and deregisters its child, even if the child or the registry fails.
 
 use std::env;
 use std::fs::{self, File};
@@ -17,37 +17,37 @@ use serde_json::Value;
 
 use super::harness::{Cluster, Document, Request, SERVER, free_addr, until};
 
-/// The variable that names the file by which a test controls its command.
+/// Environment variable holding the path of the file through which a test controls the service.
 const CONTROL: &str = "TEST_SERVICE_CONTROL";
 
-/// The command of these tests: answers each request with the status in its file, and ends with the exit code there if it
-/// is `exit CODE`.
+/// The service that these tests wrap. It responds to every request with the status in its control file, or
+/// exits if the file contains `exit CODE`.
 #[test]
 #[ignore = "the other tests run it as their command"]
 fn as_a_service() {
     let (Some(control), Ok(port)) = (env::var_os(CONTROL), env::var("PORT")) else { return };
     let parent = parent_id();
     thread::spawn(move || {
-        // A test that fails leaves nothing behind.
+        // Exit with the parent, so a failing test does not leak this process.
         while parent_id() == parent {
             thread::sleep(Duration::from_millis(100));
         }
         process::exit(1);
     });
-    let listener = TcpListener::bind(format!("127.0.0.1:{port}")).expect("the port of the service");
+    let listener = TcpListener::bind(format!("127.0.0.1:{port}")).expect("bind service port");
     for stream in listener.incoming() {
-        let word = fs::read_to_string(&control).expect("the file of the test");
+        let word = fs::read_to_string(&control).expect("read control file");
         if let Some(code) = word.strip_prefix("exit ") {
-            process::exit(code.parse().expect("an exit code"));
+            process::exit(code.parse().expect("valid exit code"));
         }
-        let mut stream = stream.expect("a connection");
-        // A check may have gone already.
+        let mut stream = stream.expect("accept");
+        // The health checker may already have disconnected.
         let _ = stream.read(&mut [0; 1024]);
         let _ = stream.write_all(format!("HTTP/1.1 {word}\r\ncontent-length: 0\r\n\r\n").as_bytes());
     }
 }
 
-/// `rs-registry run` with a service.
+/// A running `rs-registry run` process.
 pub struct Run {
     id: String,
     port: u16,
@@ -71,7 +71,7 @@ impl Run {
         Self::start_by("", cluster, id, port, flags, command)
     }
 
-    /// `path` is that of the nodes' URLs.
+    /// `path` is appended to each node's URL.
     fn start_by(
         path: &str,
         cluster: &Cluster,
@@ -84,9 +84,9 @@ impl Run {
         let number = STARTED.fetch_add(1, Ordering::Relaxed);
         let (control, log) =
             (cluster.scratch(&format!("{number}.control")), cluster.scratch(&format!("{number}.log")));
-        fs::write(&control, "200 OK").expect("to write the file of the service");
-        // Nothing listens at the first.
-        let nodes = ["127.0.0.1:1".parse().expect("an address")].into_iter().chain(cluster.addrs());
+        fs::write(&control, "200 OK").expect("write control file");
+        // The first URL is unreachable, to exercise failover.
+        let nodes = ["127.0.0.1:1".parse().expect("valid address")].into_iter().chain(cluster.addrs());
         let urls: Vec<String> = nodes.map(|addr: SocketAddr| format!("http://{addr}{path}")).collect();
         let mut run = Command::new(&*SERVER);
         run.args(["run", "--app", "orders", "--id", id, "--port", &port.to_string()])
@@ -97,16 +97,16 @@ impl Run {
             .env(CONTROL, &control)
             .stdin(Stdio::null())
             .stdout(Stdio::null())
-            .stderr(File::create(&log).expect("a log"));
-        Self { id: id.to_owned(), port, child: run.spawn().expect("run starts"), control, log }
+            .stderr(File::create(&log).expect("create log file"));
+        Self { id: id.to_owned(), port, child: run.spawn().expect("spawn run"), control, log }
     }
 
     fn control(&self, word: &str) {
-        fs::write(&self.control, word).expect("to write the file of the service");
+        fs::write(&self.control, word).expect("write control file");
     }
 
     fn signal(&self, signal: Signal) {
-        kill_process(Pid::from_child(&self.child), signal).expect("run still runs");
+        kill_process(Pid::from_child(&self.child), signal).expect("send signal");
     }
 
     pub fn log(&self) -> String {
@@ -114,15 +114,15 @@ impl Run {
     }
 
     pub fn wait_for_line(&self, words: &str) {
-        until(&format!("run says: {words}"), || match self.log() {
+        until(&format!("run logs: {words}"), || match self.log() {
             log if log.contains(words) => Ok(()),
             log => Err(log),
         });
     }
 
     fn exit_code(&mut self) -> Option<i32> {
-        until("run ends", || {
-            let ended = self.child.try_wait().expect("to wait for run");
+        until("run exits", || {
+            let ended = self.child.try_wait().expect("wait for run");
             ended.map(|status| status.code()).ok_or_else(|| self.log())
         })
     }
@@ -138,10 +138,10 @@ impl Drop for Run {
     }
 }
 
-/// The command that runs [`as_a_service`].
+/// Returns the command line that runs [`as_a_service`].
 fn service() -> Vec<String> {
-    let service = env::current_exe().expect("the test's own executable");
-    let service = service.to_str().expect("a path in UTF-8");
+    let service = env::current_exe().expect("test executable path");
+    let service = service.to_str().expect("UTF-8 path");
     [service, "--exact", "run::as_a_service", "--ignored", "--nocapture"].map(str::to_owned).into()
 }
 
@@ -163,14 +163,14 @@ fn a_command_is_registered_and_leaves_in_order() {
     let flags = ["--zone", "eu-1a", "--settle", "500ms", "--drain-timeout", "1s"];
     let mut run = Run::start(&cluster, "i-1", &flags);
     wait_for_status(&cluster, &run, "UP");
-    let registered = instance(&cluster, "i-1").expect("an instance");
+    let registered = instance(&cluster, "i-1").expect("instance is registered");
     assert_eq!((&registered["ipAddr"], &registered["vipAddress"]), (&"127.0.0.1".into(), &"orders".into()));
     assert_eq!(registered["metadata"]["zone"], "eu-1a");
 
     run.signal(Signal::TERM);
     let begin = Instant::now();
     wait_for_status(&cluster, &run, "OUT_OF_SERVICE");
-    // Killed by SIGTERM, which it does not handle.
+    // 143: the service does not handle SIGTERM.
     assert_eq!(run.exit_code(), Some(143));
     assert!(begin.elapsed() > Duration::from_millis(500), "{}", run.log());
     assert_eq!(instance(&cluster, "i-1"), None);
@@ -187,7 +187,7 @@ fn a_command_is_in_the_lane_of_its_urls() {
     let port = free_addr().port();
     let mut run = Run::start_by("/eureka/lane-a/", &cluster, "i-1", port, &["--no-drain"], &command);
     let in_lane = Document::new("ORDERS-LANE-A", "i-1");
-    until("it is registered in the lane", || match in_lane.read().expect(addr) {
+    until("the instance is registered in the lane", || match in_lane.read().expect(addr) {
         answer if answer.status == 200 => Ok(()),
         _ => Err(run.log()),
     });
@@ -196,10 +196,10 @@ fn a_command_is_in_the_lane_of_its_urls() {
     assert_eq!([in_lane, everybodys].map(|document| document.read().expect(addr).status), [404, 200]);
 }
 
-/// Calls the instances of `ORDERS` without a pause, and reads the registry each second.
+/// Calls the `ORDERS` instances continuously and refreshes its registry cache every second.
 struct Caller {
     stop: Arc<AtomicBool>,
-    /// Returns the numbers of good and of failed calls.
+    /// Yields the number of successful and failed calls.
     calling: JoinHandle<(usize, usize)>,
 }
 
@@ -232,11 +232,11 @@ impl Caller {
 
     fn stop(self) -> (usize, usize) {
         self.stop.store(true, Ordering::Relaxed);
-        self.calling.join().expect("the caller")
+        self.calling.join().expect("caller panicked")
     }
 }
 
-/// The instances of `ORDERS` that are `UP`.
+/// Returns the addresses of the `ORDERS` instances that are `UP`.
 fn addresses(registry: SocketAddr) -> Vec<SocketAddr> {
     let read =
         Request::get("/eureka/apps").accept_json().header("User-Agent", "caller").expect(registry).value();
@@ -245,13 +245,13 @@ fn addresses(registry: SocketAddr) -> Vec<SocketAddr> {
         applications.flat_map(|application| application["instance"].as_array().into_iter().flatten());
     let up = instances.filter(|instance| instance["status"] == "UP");
     let port = |instance: &Value| instance["port"]["$"].as_u64().and_then(|port| u16::try_from(port).ok());
-    up.map(|instance| SocketAddr::from(([127, 0, 0, 1], port(instance).expect("a port")))).collect()
+    up.map(|instance| SocketAddr::from(([127, 0, 0, 1], port(instance).expect("port")))).collect()
 }
 
 #[test]
 fn a_command_is_replaced_without_a_failed_call() {
     let cluster = Cluster::start(1);
-    // Shorter than the pause between two reads of the caller.
+    // The settle time is shorter than the caller's poll interval.
     let flags = ["--settle", "300ms", "--drain-timeout", "60s"];
     let mut old = Run::start(&cluster, "i-1", &flags);
     wait_for_status(&cluster, &old, "UP");
@@ -263,7 +263,7 @@ fn a_command_is_replaced_without_a_failed_call() {
     assert_eq!(old.exit_code(), Some(143));
     thread::sleep(Duration::from_millis(1500));
     let (good, failed) = caller.stop();
-    assert!(good > 100 && failed == 0, "{failed} calls failed, and {good} did not:\n{}", old.log());
+    assert!(good > 100 && failed == 0, "{failed} calls failed, {good} succeeded:\n{}", old.log());
 }
 
 #[test]
@@ -284,9 +284,9 @@ fn a_command_runs_without_a_registry_and_its_crash_is_cancelled() {
     assert_eq!(instance(&cluster, "i-1"), None);
 }
 
-/// What the registry knows of an instance, but for renewals.
+/// Returns the registered instance with its renewal timestamp cleared.
 fn registration(cluster: &Cluster, id: &str) -> Value {
-    let mut instance = instance(cluster, id).expect("an instance");
+    let mut instance = instance(cluster, id).expect("instance is registered");
     instance["leaseInfo"]["lastRenewalTimestamp"] = Value::Null;
     instance
 }
@@ -299,7 +299,7 @@ fn a_command_that_is_started_twice_is_not_cancelled() {
     let registered = registration(&cluster, "i-1");
     for check in [&[][..], &["--check", "/health"]] {
         let mut second = Run::start_at(&cluster, "i-1", first.port, check);
-        // Its service cannot bind.
+        // The second service panics because the port is in use.
         assert_eq!(second.exit_code(), Some(101));
         let log = second.log();
         assert!(log.contains(&format!("port {} is taken by process ", first.port)), "{log}");
@@ -311,8 +311,8 @@ fn a_command_that_is_started_twice_is_not_cancelled() {
 #[test]
 fn a_port_that_was_taken_before_is_not_registered() {
     let cluster = Cluster::start(1);
-    let holder = TcpListener::bind("127.0.0.1:0").expect("a port");
-    let port = holder.local_addr().expect("an address").port();
+    let holder = TcpListener::bind("127.0.0.1:0").expect("bind");
+    let port = holder.local_addr().expect("local address").port();
     let mut run = Run::start_at(&cluster, "i-1", port, &[]);
     assert_eq!(run.exit_code(), Some(101));
     let log = run.log();
@@ -323,7 +323,7 @@ fn a_port_that_was_taken_before_is_not_registered() {
 #[test]
 fn a_check_that_another_process_answers_registers_nothing() {
     let cluster = Cluster::start(1);
-    // The port is free when this one is started, and the other one is faster.
+    // The port is free when the slow service starts, but the fast one binds it first.
     let port = free_addr().port();
     let check = format!("http://127.0.0.1:{port}/health");
     let slow = Run::start_command(&cluster, "i-slow", port, &[], &["sleep", "300"]);
@@ -347,7 +347,7 @@ fn of_two_commands_with_one_id_the_later_one_keeps_its_lease() {
         ["--check", "/health", "--check-interval", "100ms", "--settle", "0s", "--drain-timeout", "0s"];
     let [mut told, mut untold] = [(); 2].map(|()| {
         let run = Run::start(&cluster, "i-1", &flags);
-        until("it has registered", || match instance(&cluster, "i-1") {
+        until("the instance is registered", || match instance(&cluster, "i-1") {
             Some(instance) if instance["port"]["$"] == run.port => Ok(()),
             other => Err(format!("{other:?}\n{}", run.log())),
         });
@@ -360,7 +360,7 @@ fn of_two_commands_with_one_id_the_later_one_keeps_its_lease() {
 
     told.control("503 Busy");
     told.wait_for_line(&format!("127.0.0.1:{} has registered with the same id", last.port));
-    // The other has not renewed its lease since, so it finds out when it drains.
+    // The other process has not renewed since, so it only detects the conflict when it drains.
     for run in [&mut told, &mut untold] {
         run.signal(Signal::TERM);
         assert_eq!(run.exit_code(), Some(143), "{}", run.log());
@@ -375,14 +375,14 @@ fn a_command_that_is_started_again_after_a_crash_takes_over_its_lease() {
     wait_for_status(&cluster, &run, "UP");
     let path = format!("{}/status?value=OUT_OF_SERVICE", Document::new("ORDERS", "i-1").path());
     for port in [run.port, free_addr().port()] {
-        // This was meant for the process that crashes.
+        // This override applies to the process that is about to crash, not to its successor.
         assert_eq!(Request::put(&path).expect(cluster.nodes[0].spec.http).status, 200);
         run.signal(Signal::KILL);
-        until("its service has ended too", || {
+        until("the orphaned service has exited", || {
             TcpListener::bind(("127.0.0.1", run.port)).map(drop).map_err(|error| error.to_string())
         });
         run = Run::start_at(&cluster, "i-1", port, &[]);
-        until("it is registered again", || match instance(&cluster, "i-1") {
+        until("the instance is registered again", || match instance(&cluster, "i-1") {
             Some(instance) if instance["status"] == "UP" && instance["port"]["$"] == port => Ok(()),
             other => Err(format!("{other:?}\n{}", run.log())),
         });
@@ -401,7 +401,7 @@ fn a_command_that_cannot_be_started_has_the_exit_code_of_shells() {
 #[test]
 #[ignore = "needs permission to create user and PID namespaces: .ci/run"]
 fn as_process_1_it_collects_orphans() {
-    // The subshell leaves its sleep behind, which process 1 inherits.
+    // The subshell orphans its sleep, which PID 1 inherits.
     let script = "(sleep 0.2 &); sleep 1; grep -l '^State:.Z' /proc/[0-9]*/status | wc -l";
     let output = Command::new("unshare")
         .args(["--user", "--map-root-user", "--pid", "--fork", "--mount-proc", "--kill-child"])

@@ -1,4 +1,5 @@
-//! Self-preservation: if many leases of an application stop being renewed together, they are kept for a while.
+//! Self-preservation: when many of an application's leases become overdue together, they are temporarily held
+//! instead of expired.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -15,7 +16,7 @@ use super::harness::{Cluster, Document, Request, Samples, applications, until};
 const LEASE_SECS: u32 = 3;
 const CLIENT_TIMEOUT: Duration = Duration::from_millis(700);
 
-/// Clients of one application that can stop renewing.
+/// The clients of one application. Each can be made to stop renewing.
 struct Clients {
     documents: Vec<Document>,
     silent: Vec<AtomicBool>,
@@ -33,8 +34,8 @@ impl Clients {
         Self { documents, silent, stop: AtomicBool::new(false) }
     }
 
-    /// Renews all instances that are not silent, several times in a lease's duration. A renewal goes to the next node
-    /// when one fails. None may be answered 404.
+    /// Renews every unmuted instance several times per lease duration, failing over on errors. No renewal may
+    /// return 404.
     fn renew_until_stopped(&self, addrs: &[SocketAddr]) {
         while !self.stop.load(Ordering::Relaxed) {
             for (document, silent) in self.documents.iter().zip(&self.silent) {
@@ -46,9 +47,9 @@ impl Clients {
                     response.map_or(0, |response| response.status)
                 };
                 let answered = addrs.iter().map(status).find(|status| [200, 404].contains(status));
-                assert_ne!(answered, Some(404), "a renewal of a live lease: {}", document.id);
+                assert_ne!(answered, Some(404), "active lease was lost: {}", document.id);
             }
-            // The clients' pause between two renewals, not a wait for a condition.
+            // This sleep is the clients' renewal interval, not a wait for a condition.
             thread::sleep(Duration::from_millis(300));
         }
     }
@@ -67,20 +68,20 @@ fn with_clients(cluster: &mut Cluster, all: &[&Clients], test: impl FnOnce(&mut 
         test(cluster);
         drop(stop);
         for clients in renewing {
-            clients.join().expect("clients end");
+            clients.join().expect("client panicked");
         }
     });
 }
 
-/// The scopes in which a node reports that self-preservation is in force.
+/// Returns the scopes in which the node reports self-preservation as active.
 fn in_force(addr: SocketAddr) -> Vec<Value> {
     let scope_in_force = Request::get("/api/cluster").expect(addr).value();
     let in_force = scope_in_force["self_preservation"]["in_force"].as_array();
-    in_force.unwrap_or_else(|| panic!("a list in {scope_in_force}")).clone()
+    in_force.unwrap_or_else(|| panic!("no scope list in {scope_in_force}")).clone()
 }
 
 fn until_in_force(addr: SocketAddr, scope: &str, held: usize) -> Value {
-    until("self-preservation is in force and holds the silent leases", || {
+    until("self-preservation is holding the overdue leases", || {
         let scope_in_force = in_force(addr);
         match scope_in_force
             .iter()
@@ -93,7 +94,7 @@ fn until_in_force(addr: SocketAddr, scope: &str, held: usize) -> Value {
 }
 
 fn until_nothing_in_force(addr: SocketAddr) {
-    until("self-preservation has ended", || match in_force(addr) {
+    until("self-preservation is inactive", || match in_force(addr) {
         scope_in_force if scope_in_force.is_empty() => Ok(()),
         scope_in_force => Err(format!("{scope_in_force:?}")),
     });
@@ -140,7 +141,7 @@ fn a_crashed_fifth_of_an_application_is_kept_for_a_while_and_then_expires() {
         }
         let left: BTreeSet<String> = orders.documents[4..].iter().map(|client| client.id.clone()).collect();
         for addr in &addrs {
-            until("the crashed ones are gone and nobody else", || match ids(*addr, "ORDERS") {
+            until("only the crashed instances have expired", || match ids(*addr, "ORDERS") {
                 found if found == left => Ok(()),
                 found => Err(format!("{found:?}")),
             });
@@ -168,7 +169,7 @@ fn no_lease_expires_while_all_clients_are_cut_off_even_if_the_leader_dies() {
         let leader = cluster.leader();
         cluster.nodes[leader].kill();
         let successor = cluster.leader();
-        // Longer than the leases that the new leader grants, plus the time to expire them.
+        // Wait longer than the leases granted by the new leader, plus the time needed to expire them.
         let lease = Duration::from_secs(u64::from(LEASE_SECS));
         thread::sleep(lease + lease);
         until_in_force(addrs[successor], "cluster", 10);
@@ -181,7 +182,7 @@ fn no_lease_expires_while_all_clients_are_cut_off_even_if_the_leader_dies() {
             until_nothing_in_force(*addr);
         }
     });
-    // The same leases as at the start, not new ones.
+    // The original leases survived; none was re-created.
     let at_end: Vec<_> = addrs.iter().map(|addr| registrations(*addr)).collect();
     assert_eq!(at_end, at_start);
     cluster.assert_states_equal();
@@ -196,7 +197,7 @@ fn a_small_application_that_crashes_expires() {
     with_clients(&mut cluster, &[&others, &small], |_| {
         small.silence(0..5, true);
         for addr in &addrs {
-            until("the crashed ones are gone", || match ids(*addr, "SMALL") {
+            until("the crashed instances have expired", || match ids(*addr, "SMALL") {
                 found if found.is_empty() => Ok(()),
                 found => {
                     assert!(in_force(*addr).is_empty(), "{:?}", in_force(*addr));
@@ -216,7 +217,7 @@ fn all_silent_leases_expire_when_it_is_switched_off() {
     let orders = Clients::register("ORDERS", 20, &addrs);
     with_clients(&mut cluster, &[&orders], |_| {
         orders.silence(0..20, true);
-        until("all are gone", || match ids(addrs[1], "ORDERS") {
+        until("all instances have expired", || match ids(addrs[1], "ORDERS") {
             found if found.is_empty() => Ok(()),
             found => {
                 assert!(in_force(addrs[1]).is_empty(), "{:?}", in_force(addrs[1]));
@@ -228,7 +229,7 @@ fn all_silent_leases_expire_when_it_is_switched_off() {
     assert_eq!(scope_in_force["self_preservation"]["enabled"], false);
 }
 
-/// The registration time of each instance at a node.
+/// Returns each instance's registration timestamp.
 fn registrations(addr: SocketAddr) -> Vec<(String, String, Value)> {
     let all = applications(addr).into_iter();
     let instances = all.flat_map(|(app, instances)| {

@@ -1,4 +1,5 @@
-//! Two clusters that replicate to each other as lanes: callers use the other site while nobody is up at home.
+//! Two clusters replicate to each other as lanes. Callers fail over to the remote site while no local
+//! instance is up.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -11,30 +12,30 @@ use serde_json::Value;
 
 use super::harness::{Cluster, Directory, Document, Request, until};
 
-/// Founds a cluster of this size whose nodes are not started yet.
+/// Configures a cluster without starting its nodes.
 fn founded(size: u64) -> Cluster {
     Cluster::founded_in(Directory::temporary(), size, |_| {})
 }
 
-/// Has the nodes of one cluster replicate to the other, where they are the lane `lane`.
+/// Configures `from` to replicate into the lane `lane` of `to`.
 fn replicate(from: &mut Cluster, to: &Cluster, lane: &str) {
     let urls: Vec<String> =
         to.addrs().iter().map(|addr| format!("\"http://{addr}/eureka/lane-{lane}/\"")).collect();
     let config = from.scratch("config.toml");
-    fs::write(&config, format!("[[eureka_peer]]\nurls = [{}]\n", urls.join(", "))).expect("to write");
+    fs::write(&config, format!("[[eureka_peer]]\nurls = [{}]\n", urls.join(", "))).expect("write config");
     for node in &mut from.nodes {
         node.spec.extra_flags = vec!["--config".to_owned(), config.display().to_string()];
     }
 }
 
-/// The ids of the instances of ORDERS that are `UP` for a client with this base URL.
+/// Returns the IDs of the `ORDERS` instances that a client with this base URL sees as `UP`.
 fn orders(addr: SocketAddr, base: &str) -> Vec<String> {
     let answer = Request::get(&format!("{base}/apps")).accept_json().expect(addr).value();
     let applications = answer["applications"]["application"].as_array().expect("applications").clone();
     let orders = applications.into_iter().find(|application| application["name"] == "ORDERS");
     let instances = orders.map(|orders| orders["instance"].clone()).unwrap_or_default();
     let up = |instance: &Value| {
-        (instance["status"] == "UP").then(|| instance["instanceId"].as_str().expect("an id").to_owned())
+        (instance["status"] == "UP").then(|| instance["instanceId"].as_str().expect("ID").to_owned())
     };
     instances.as_array().into_iter().flatten().filter_map(up).collect()
 }
@@ -46,7 +47,7 @@ fn until_orders(addr: SocketAddr, base: &str, wanted: &[&str]) {
     });
 }
 
-/// A caller that always needs somebody to call.
+/// A caller that asserts that at least one instance is always available.
 struct Caller {
     is_over: Arc<AtomicBool>,
     calls: Arc<AtomicUsize>,
@@ -59,7 +60,7 @@ impl Caller {
         let (ends, counts) = (is_over.clone(), calls.clone());
         let calling = thread::spawn(move || {
             while !ends.load(Ordering::Relaxed) {
-                assert!(!orders(addr, "/eureka/else-us").is_empty(), "a call fails");
+                assert!(!orders(addr, "/eureka/else-us").is_empty(), "no instance available");
                 counts.fetch_add(1, Ordering::Relaxed);
                 thread::sleep(Duration::from_millis(20));
             }
@@ -69,7 +70,7 @@ impl Caller {
 
     fn stop(self) {
         self.is_over.store(true, Ordering::Relaxed);
-        self.calling.join().expect("no call fails");
+        self.calling.join().expect("caller panicked");
         assert!(self.calls.load(Ordering::Relaxed) > 10);
     }
 }
@@ -97,7 +98,7 @@ fn callers_change_sides_and_come_back_while_nodes_and_a_whole_site_are_lost() {
     assert_eq!(home.register().expect(here).status, 204);
     until_orders(here, "/eureka/else-us", &["home"]);
 
-    // The first URL leads nowhere now, so the next one is used.
+    // The first URL is now unreachable, so replication fails over to the next one.
     us.nodes[0].kill();
     let second = document("second", "10.1.0.2");
     assert_eq!(second.register().expect(here).status, 204);
@@ -106,12 +107,12 @@ fn callers_change_sides_and_come_back_while_nodes_and_a_whole_site_are_lost() {
     us.nodes.iter_mut().skip(1).for_each(|node| node.kill());
     assert_eq!(second.cancel().expect(here).status, 200);
     assert_eq!(orders(here, "/eureka/else-us"), ["home"]);
-    assert_eq!(orders(here, "/eureka/lane-us"), ["away"], "a cut link looks the same");
+    assert_eq!(orders(here, "/eureka/lane-us"), ["away"], "site loss should look like a partition");
     us.start_nodes();
     until_orders(there[2], "/eureka/lane-eu", &["home"]);
     caller.stop();
 
-    // Neither sends the other's instances back.
+    // Neither site replicates the other's instances back.
     for addr in [here, there[0]] {
         let all = Request::get("/eureka/with-lanes/apps").accept_json().expect(addr).text();
         assert!(!all.contains("-LANE-EU-LANE-") && !all.contains("-LANE-US-LANE-"), "{all}");

@@ -1,4 +1,4 @@
-//! A follower that was down until the others purged the log entries that it lacks gets a snapshot.
+//! A follower catches up from a snapshot if the entries it missed have been purged.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -6,16 +6,16 @@ use std::thread::{self, Scope, ScopedJoinHandle};
 
 use super::harness::{Cluster, Document, applications, until};
 
-/// Far more log entries than a leader with the flags below keeps.
+/// Far more log entries than the leader retains with the flags below.
 const WRITES: usize = 500;
-/// The number of instances that each client at the other nodes writes and reads.
+/// Number of instances that each background client writes and reads.
 const INSTANCES_PER_CLIENT: usize = 10;
 
 #[test]
 fn a_follower_that_lacks_purged_entries_catches_up_by_a_snapshot_while_the_others_serve() {
     let mut cluster = Cluster::start_with(3, &["--snapshot-entries", "100", "--snapshot-keep-entries", "20"]);
     let follower = cluster.follower();
-    let before = cluster.settled()[follower].last_log_index.expect("an index");
+    let before = cluster.settled()[follower].last_log_index.expect("last log index");
     cluster.nodes[follower].kill();
     let leader = cluster.leader();
     let addr = cluster.addrs()[leader];
@@ -23,9 +23,9 @@ fn a_follower_that_lacks_purged_entries_catches_up_by_a_snapshot_while_the_other
         let document = Document::new("SNAPSHOT", &format!("i-{}", number % 100));
         assert_eq!(document.register().expect(addr).status, 204, "write {number}");
     }
-    // Afterwards no node's log has the entries that the follower lacks.
+    // Once both have purged, no log contains the entries that the follower needs.
     let others: Vec<usize> = (0..3).filter(|place| *place != follower).collect();
-    until("both others have purged what the follower missed", || {
+    until("both peers have purged the missed entries", || {
         for place in &others {
             let view = cluster.nodes[*place].view()?;
             if view.purged_index <= Some(before + 1) {
@@ -44,20 +44,20 @@ fn a_follower_that_lacks_purged_entries_catches_up_by_a_snapshot_while_the_other
         node.start();
         node.wait_ready();
         caught_up.store(true, Ordering::Relaxed);
-        clients.into_iter().map(|client| client.join().expect("a client that was always served")).collect()
+        clients.into_iter().map(|client| client.join().expect("client panicked")).collect()
     });
-    assert!(served.iter().all(|rounds| *rounds > 0), "a client was not served at all: {served:?}");
+    assert!(served.iter().all(|rounds| *rounds > 0), "a client made no progress: {served:?}");
 
     cluster.assert_states_equal();
-    let caught_up = cluster.nodes[follower].view().expect("a view");
+    let caught_up = cluster.nodes[follower].view().expect("cluster view");
     assert!(caught_up.snapshot_index > Some(before), "no snapshot was installed: {caught_up:?}");
-    assert!(caught_up.purged_index > Some(before), "its log has no gap: {caught_up:?}");
+    assert!(caught_up.purged_index > Some(before), "log was not purged: {caught_up:?}");
     let registries: Vec<_> = cluster.addrs().into_iter().map(applications).collect();
     assert_eq!(registries[follower]["SNAPSHOT"].len(), 100);
     for place in others {
         assert!(
             registries[follower].contains_key(&app_of(place)),
-            "what node {} was sent meanwhile",
+            "missing concurrent writes to node {}",
             place + 1
         );
     }
@@ -69,10 +69,8 @@ fn a_follower_that_lacks_purged_entries_catches_up_by_a_snapshot_while_the_other
     assert!(applications(cluster.addrs()[follower]) == registries[0], "after a restart");
 }
 
-/// Registers, reads and renews at one node until `done`; returns the number of rounds.
-///
-/// # Panics
-/// In its thread, if a request gets an unexpected answer.
+/// Spawns a thread that registers, reads and renews at one node until `done` is set. It yields the number of
+/// rounds, and panics on an unexpected response.
 fn client<'scope>(
     scope: &'scope Scope<'scope, '_>,
     addr: SocketAddr,

@@ -1,4 +1,4 @@
-//! A node that cannot start says why in one line and exits with 1.
+//! A node that cannot start prints a one-line error and exits with status 1.
 
 use std::fs;
 use std::net::TcpListener;
@@ -9,8 +9,8 @@ use super::harness::{Cluster, NodeSpec, free_addr};
 #[test]
 fn the_http_port_is_in_use() {
     let (cluster, mut spec) = fresh();
-    let taken = TcpListener::bind(free_addr()).expect("a free port");
-    spec.http = taken.local_addr().expect("a bound port");
+    let taken = TcpListener::bind(free_addr()).expect("bind");
+    spec.http = taken.local_addr().expect("local address");
     assert_refuses(&spec, &spec.http.to_string());
     drop(cluster);
 }
@@ -18,8 +18,8 @@ fn the_http_port_is_in_use() {
 #[test]
 fn the_peer_port_is_in_use() {
     let (cluster, mut spec) = fresh();
-    let taken = TcpListener::bind(free_addr()).expect("a free port");
-    spec.peer = taken.local_addr().expect("a bound port");
+    let taken = TcpListener::bind(free_addr()).expect("bind");
+    spec.peer = taken.local_addr().expect("local address");
     spec.initial_cluster = format!("{}={}", spec.id, spec.peer);
     assert_refuses(&spec, &spec.peer.to_string());
     drop(cluster);
@@ -29,7 +29,7 @@ fn the_peer_port_is_in_use() {
 fn the_data_directory_is_a_file() {
     let (cluster, mut spec) = fresh();
     spec.data_dir = cluster.scratch("a-file");
-    fs::write(&spec.data_dir, "not a directory").expect("a file");
+    fs::write(&spec.data_dir, "not a directory").expect("write file");
     assert_refuses(&spec, "a-file");
 }
 
@@ -61,7 +61,7 @@ fn the_cluster_lacks_the_node() {
     drop(cluster);
 }
 
-/// A running node, and the spec of another one that does not conflict with it.
+/// Starts a node and returns it with the spec of a second, non-conflicting node.
 fn fresh() -> (Cluster, NodeSpec) {
     let cluster = Cluster::start(1);
     let peer = free_addr();
@@ -70,7 +70,7 @@ fn fresh() -> (Cluster, NodeSpec) {
         peer,
         data_dir: cluster.scratch("fresh"),
         initial_cluster: format!("1={peer}"),
-        // Without the log, stderr has only the error that is printed in any case.
+        // With logging off, stderr contains only the fatal error.
         extra_flags: vec!["--log-filter".to_owned(), "off".to_owned()],
         ..cluster.nodes[0].spec.clone()
     };
@@ -82,24 +82,24 @@ fn assert_refuses(spec: &NodeSpec, named: &str) {
     let errors = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.code(), Some(1), "{}: {errors}", output.status);
     let reported: Vec<&str> = errors.lines().filter(|line| !line.trim().is_empty()).collect();
-    assert_eq!(reported.len(), 1, "one line is wanted on stderr: {reported:#?}");
-    assert!(reported[0].contains(named), "{named} is not named in {}", reported[0]);
+    assert_eq!(reported.len(), 1, "expected one line on stderr: {reported:#?}");
+    assert!(reported[0].contains(named), "{named} not found in {}", reported[0]);
 }
 
-/// Runs a server that must end by itself. If it does not, it is killed.
+/// Runs a server that is expected to exit, and kills it if it does not.
 fn run(spec: &NodeSpec) -> Output {
     let child =
         spec.command().stdout(std::process::Stdio::null()).stderr(std::process::Stdio::piped()).spawn();
-    let mut child = child.expect("the server's process");
+    let mut child = child.expect("spawn server");
     let ended = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
-        super::harness::until("a server that cannot start ends", || {
-            child.try_wait().expect("a child").ok_or_else(|| "it runs".to_owned())
+        super::harness::until("the server exits", || {
+            child.try_wait().expect("poll child").ok_or_else(|| "still running".to_owned())
         })
     }));
     if ended.is_err() {
-        child.kill().expect("a running child");
+        child.kill().expect("kill server");
     }
-    let output = child.wait_with_output().expect("the child's output");
-    assert!(ended.is_ok(), "the server goes on running: {}", String::from_utf8_lossy(&output.stderr));
+    let output = child.wait_with_output().expect("read server output");
+    assert!(ended.is_ok(), "server did not exit: {}", String::from_utf8_lossy(&output.stderr));
     output
 }

@@ -1,4 +1,4 @@
-//! SIGTERM stops a node cleanly. A leader first transfers its leadership.
+//! Graceful shutdown on SIGTERM. A leader transfers leadership first.
 
 use super::harness::{Cluster, Document, until};
 

@@ -10,7 +10,7 @@ const PATIENCE: Duration = Duration::from_secs(60);
 struct Manager(UnixDatagram);
 
 impl Manager {
-    /// Reads notifications until one has this line.
+    /// Reads notifications until a line starts with `prefix`.
     fn expect(&self, wanted: &str) {
         let mut received = Vec::new();
         while !received.iter().any(|line: &String| line.starts_with(wanted)) {
@@ -26,8 +26,8 @@ impl Manager {
 fn systemd_is_notified_of_readiness_status_watchdog_and_stop() {
     let mut cluster = Cluster::start(2);
     let path = cluster.scratch("notify");
-    let manager = Manager(UnixDatagram::bind(&path).expect("a socket"));
-    manager.0.set_read_timeout(Some(PATIENCE)).expect("a bound to waiting");
+    let manager = Manager(UnixDatagram::bind(&path).expect("bind notify socket"));
+    manager.0.set_read_timeout(Some(PATIENCE)).expect("set read timeout");
     for node in &mut cluster.nodes {
         node.kill();
     }
@@ -35,7 +35,7 @@ fn systemd_is_notified_of_readiness_status_watchdog_and_stop() {
     cluster.nodes[0].spec.environment =
         supervised.map(|(name, value)| (name.to_owned(), value)).into_iter().collect();
 
-    // Sent without a quorum: systemd may wait for this before it starts the next node.
+    // READY must not depend on a quorum, because systemd may wait for it before starting the next node.
     cluster.nodes[0].start();
     manager.expect("READY=1");
     manager.expect("WATCHDOG=1");

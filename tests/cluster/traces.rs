@@ -23,10 +23,10 @@ use super::harness::{Cluster, Document, Request, Samples, free_addr, until};
 
 const TRACE: &str = "4bf92f3577b34da6a3ce929d0e0e4736";
 const CALLER: &str = "00f067aa0ba902b7";
-/// A lease that outlasts the test.
+/// A one-in-N sampling rate so low that only explicitly sampled requests are traced.
 const SELDOM: &str = "1000000000";
 
-/// A collector that keeps all spans, each with the node that sent it.
+/// An OTLP collector that stores every span with the node that exported it.
 #[derive(Clone, Default)]
 struct Collector(Arc<Mutex<Vec<(String, Span)>>>);
 
@@ -48,7 +48,7 @@ impl TraceService for Collector {
 impl Collector {
     /// Starts the collector. It listens until the runtime is dropped.
     fn start() -> (Self, SocketAddr, Runtime) {
-        let runtime = Runtime::new().expect("a runtime");
+        let runtime = Runtime::new().expect("build runtime");
         let (collector, addr) = (Self::default(), free_addr());
         let service = TraceServiceServer::new(collector.clone());
         runtime.spawn(Server::builder().add_service(service).serve(addr));
@@ -59,9 +59,9 @@ impl Collector {
         self.0.lock().expect("spans").iter().filter(|(_, span)| span.name == name).cloned().collect()
     }
 
-    /// Waits for the only span with this name.
+    /// Waits for a span with this name and asserts that there is exactly one.
     fn until_named(&self, name: &str) -> (String, Span) {
-        let mut found = until(&format!("a span of {name}"), || match self.named(name) {
+        let mut found = until(&format!("a {name} span is exported"), || match self.named(name) {
             none if none.is_empty() => Err(format!("{:#?}", self.0.lock().expect("spans"))),
             found => Ok(found),
         });
@@ -136,11 +136,11 @@ fn the_span_of_a_failed_write_has_an_error() {
     cluster.nodes[2].kill();
     assert_eq!(traced(Document::new("TRACED", "i-1").register(), true).expect(addrs[0]).status, 503);
     let (_, register) = collector.until_named("register");
-    let status = register.status.expect("a status");
+    let status = register.status.expect("span status");
     assert_eq!(status.code, StatusCode::Error as i32);
 }
 
-/// Renews until this many spans are dropped. Every renewal must succeed.
+/// Renews until more than `spans` spans have been dropped. Every renewal must succeed.
 fn renew_until_dropped(addr: SocketAddr, spans: f64) {
     let document = Document::new("TRACED", "i-1");
     assert_eq!(traced(document.register(), true).expect(addr).status, 204);
@@ -158,7 +158,7 @@ fn renew_until_dropped(addr: SocketAddr, spans: f64) {
 #[test]
 fn a_collector_that_refuses_spans_delays_no_request_and_is_logged_once() {
     let mut cluster = cluster(&format!("http://{}", free_addr()), 1);
-    // More spans than are sent at once, so that sending fails twice.
+    // More than one export batch, so the export fails twice.
     renew_until_dropped(cluster.addrs()[0], 512.0);
     let log = cluster.nodes[0].log();
     assert_eq!(log.matches("traces cannot be sent").count(), 1, "{log}");
@@ -167,8 +167,8 @@ fn a_collector_that_refuses_spans_delays_no_request_and_is_logged_once() {
 
 #[test]
 fn a_collector_that_hangs_delays_no_request() {
-    let silent = TcpListener::bind("127.0.0.1:0").expect("a port");
-    let mut cluster = cluster(&format!("http://{}", silent.local_addr().expect("its address")), 1);
+    let silent = TcpListener::bind("127.0.0.1:0").expect("bind");
+    let mut cluster = cluster(&format!("http://{}", silent.local_addr().expect("local address")), 1);
     renew_until_dropped(cluster.addrs()[0], 0.0);
     assert!(cluster.nodes[0].terminate().success());
 }

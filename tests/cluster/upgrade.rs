@@ -1,5 +1,5 @@
-//! Nodes of this program work together with those of a future one that knows a newer storage format. This program
-//! refuses data in the newer format.
+//! Forward compatibility: this version interoperates with a future one that supports a newer storage format,
+//! but rejects data written in that format.
 
 use std::fs;
 use std::path::Path;
@@ -9,11 +9,11 @@ use rs_registry::cluster::StorageFormats;
 
 use super::harness::{Cluster, Document, Node, NodeSpec, Program, Request, applications, free_addr, until};
 
-/// Runs as the program of [`Program::Next`] nodes.
+/// Entry point for [`Program::Next`] nodes.
 #[test]
 #[ignore = "runs as a node's program, started by other tests"]
 fn as_the_next_program() {
-    let words = std::env::var("NEXT_PROGRAM_WORDS").expect("a command line");
+    let words = std::env::var("NEXT_PROGRAM_WORDS").expect("command line variable is set");
     let words: Vec<std::ffi::OsString> = serde_json::from_str::<Vec<String>>(&words)
         .expect("words")
         .into_iter()
@@ -24,18 +24,18 @@ fn as_the_next_program() {
 }
 
 fn format(node: &Node) -> u64 {
-    Request::get("/api/cluster").expect(node.spec.http).value()["format"].as_u64().expect("a format")
+    Request::get("/api/cluster").expect(node.spec.http).value()["format"].as_u64().expect("format")
 }
 
-/// Registers an instance, with repetitions as the leader may be restarting.
+/// Registers an instance, retrying because the leader may be restarting.
 fn register(node: &Node, id: &str) {
-    until("a registration", || match Document::new("DEMO", id).register().expect(node.spec.http).status {
+    until("the write succeeds", || match Document::new("DEMO", id).register().expect(node.spec.http).status {
         204 => Ok(()),
         status => Err(status.to_string()),
     });
 }
 
-/// Stops a node with SIGTERM and starts it again with another program.
+/// Stops a node with SIGTERM and restarts it with a different binary.
 fn replace_program(cluster: &mut Cluster, place: usize, program: Program) {
     let node = &mut cluster.nodes[place];
     assert!(node.terminate().success(), "{}", node.log());
@@ -45,13 +45,13 @@ fn replace_program(cluster: &mut Cluster, place: usize, program: Program) {
 }
 
 fn copy(from: &Path, to: &Path) {
-    fs::create_dir_all(to).expect("a directory");
-    for entry in fs::read_dir(from).expect("to list") {
-        let entry = entry.expect("an entry");
-        if entry.file_type().expect("a type").is_dir() {
+    fs::create_dir_all(to).expect("create directory");
+    for entry in fs::read_dir(from).expect("read directory") {
+        let entry = entry.expect("directory entry");
+        if entry.file_type().expect("file type").is_dir() {
             copy(&entry.path(), &to.join(entry.file_name()))
         } else {
-            fs::copy(entry.path(), to.join(entry.file_name())).expect("to copy");
+            fs::copy(entry.path(), to.join(entry.file_name())).expect("copy file");
         }
     }
 }
@@ -68,9 +68,9 @@ fn programs_are_replaced_one_by_one_and_the_format_is_raised_when_all_know_it() 
         register(&cluster.nodes[place], &format!("at-{place}"));
         register(&cluster.nodes[last], &format!("while-{place}-is-new"));
     }
-    // A node with the new program leads, and going back to the old program is still possible.
+    // Rollback is still possible while the leader runs the new version.
     replace_program(&mut cluster, last, Program::Built);
-    assert!(cluster.leader() != last, "the old one was started last");
+    assert!(cluster.leader() != last, "restarted node should not be the leader");
     register(&cluster.nodes[last], "mixed");
     cluster.assert_states_equal();
     assert!(cluster.nodes.iter().all(|node| format(node) == this));
@@ -81,7 +81,7 @@ fn programs_are_replaced_one_by_one_and_the_format_is_raised_when_all_know_it() 
     cluster.nodes[last].spec.program = Program::Next;
     cluster.nodes[last].start();
     cluster.nodes[last].wait_ready();
-    until("all write the next format", || {
+    until("all nodes use the next format", || {
         let formats: Vec<u64> = cluster.nodes.iter().map(format).collect();
         (formats == [this + 1; 3]).then_some(()).ok_or(format!("{formats:?}"))
     });
@@ -91,22 +91,22 @@ fn programs_are_replaced_one_by_one_and_the_format_is_raised_when_all_know_it() 
     cluster.assert_states_equal();
     assert_eq!(applications(cluster.nodes[last].spec.http)["DEMO"].len(), 15);
 
-    // Now there is no way back: the old program refuses the data directory.
+    // Rollback is no longer possible: the old version rejects the data directory.
     assert!(cluster.nodes[last].terminate().success());
     let refused = start_old(&mut cluster.nodes[last]);
     assert!(refused.contains(&format!("what is in it is of format {}", this + 1)), "{refused}");
     assert!(refused.contains("start the newer program"), "{refused}");
 
-    // With an older copy of its directory it refuses what the other nodes send.
+    // Given an older copy of its data directory, it rejects the entries that its peers send.
     fs::remove_dir_all(&data_dir).expect("removed");
-    fs::rename(&kept, &data_dir).expect("put back");
-    // The leader remembers how much of the log this node had, and would refuse a node that has less.
+    fs::rename(&kept, &data_dir).expect("restore data directory");
+    // Restart the peers: the leader remembers this node's log position and would reject a shorter log.
     let others = (0..3).filter(|place| *place != last);
     others.clone().for_each(|place| cluster.nodes[place].kill());
     others.clone().for_each(|place| cluster.nodes[place].start());
     others.for_each(|place| cluster.nodes[place].wait_ready());
     cluster.nodes[last].start();
-    until("it says that it is outdated", || {
+    until("the node reports that it needs an upgrade", || {
         let ready = Request::get("/readyz").send(cluster.nodes[last].spec.http);
         let ready = ready.map_err(|error| error.to_string())?;
         let text = ready.text();
@@ -118,16 +118,16 @@ fn programs_are_replaced_one_by_one_and_the_format_is_raised_when_all_know_it() 
     cluster.nodes[last].wait_ready();
     cluster.assert_states_equal();
 
-    // A node with the old program cannot join either.
+    // A node running the old version cannot join either.
     assert_old_newcomer_is_refused(&cluster);
 }
 
-/// Starts a node with the old program, which must fail; returns its error.
+/// Starts a node with the old version, which must fail, and returns its error output.
 fn start_old(node: &mut Node) -> String {
     node.spec.program = Program::Built;
     let before = node.log().len();
     node.start();
-    until("the old program ends", || node.exited().ok_or_else(|| "it runs".to_owned()).map(drop));
+    until("the old version exits", || node.exited().ok_or_else(|| "still running".to_owned()).map(drop));
     let message = node.log()[before..].to_owned();
     node.kill();
     message
@@ -149,7 +149,7 @@ fn assert_old_newcomer_is_refused(cluster: &Cluster) {
     });
     until("the new node listens", || new.log().contains("serving").then_some(()).ok_or(new.log()));
     let member = serde_json::json!({"node_id": 4, "peer_addr": peer.to_string()});
-    until("the old program is refused", || {
+    until("the old version is rejected", || {
         let answer = Request::post("/api/cluster/members").json(member.to_string()).expect(spec.http);
         let text = answer.text();
         let refused = answer.status == 409 && text.contains("start the newer program");

@@ -1,4 +1,5 @@
-//! `/api/watch` at real nodes: a watcher that is cut off, paused, moved or left alone by a whole cluster misses nothing.
+//! `/api/watch` against real nodes. A watcher misses no events across disconnects, pauses, failover and full
+//! cluster restarts.
 
 use std::collections::BTreeMap;
 use std::io::{ErrorKind, Read, Write};
@@ -9,10 +10,10 @@ use serde_json::{Value, json};
 
 use super::harness::{Cluster, Document, Request, applications, until};
 
-/// The status of each instance by its application and id.
+/// Instance statuses, keyed by application and instance ID.
 type Known = BTreeMap<(String, String), String>;
 
-/// A client as browsers are: it keeps the id of the last event, and the state that the events make.
+/// An `EventSource`-style client that tracks the last event ID and the state built from the events.
 struct Watcher {
     query: &'static str,
     stream: Option<TcpStream>,
@@ -42,8 +43,8 @@ impl Watcher {
 
     fn connect(&mut self, addr: SocketAddr) -> Result<(), String> {
         let mut stream = TcpStream::connect(addr).map_err(|error| error.to_string())?;
-        stream.set_read_timeout(Some(Duration::from_millis(50))).expect("a time-out");
-        // The connection ends with the stream.
+        stream.set_read_timeout(Some(Duration::from_millis(50))).expect("set read timeout");
+        // Close the connection when the stream ends.
         let mut request = Request::get(&format!("/api/watch?{}", self.query))
             .header("Accept", "text/event-stream")
             .header("Connection", "close");
@@ -56,7 +57,7 @@ impl Watcher {
         Ok(())
     }
 
-    /// Reads what has arrived. `false` at the end of the stream.
+    /// Processes any available data. Returns `false` at the end of the stream.
     fn read(&mut self) -> bool {
         let Some(stream) = &mut self.stream else { return false };
         let mut piece = [0; 64 * 1024];
@@ -66,7 +67,7 @@ impl Watcher {
             Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => {}
             Err(_) => self.stream = None,
         }
-        // Each event is a chunk of its own, so that the sizes of chunks are lines between them.
+        // Each event is its own chunk, so chunk sizes only appear on lines between events.
         while let Some(end) = self.heard.windows(2).position(|end| end == b"\n\n") {
             let event = self.heard.drain(..end + 2).collect::<Vec<u8>>();
             self.take(&String::from_utf8(event).expect("UTF-8"));
@@ -93,15 +94,15 @@ impl Watcher {
             }
             "bookmark" => self.bookmarks += 1,
             "end" => assert_eq!(data["position"].as_str(), self.last_id.as_deref()),
-            other => panic!("an unknown event {other}"),
+            other => panic!("unknown event {other}"),
         }
     }
 
     fn put(&mut self, instance: &Value) {
-        self.known.insert(names(instance), instance["status"].as_str().expect("a status").to_owned());
+        self.known.insert(names(instance), instance["status"].as_str().expect("status").to_owned());
     }
 
-    /// Reads until it knows what the node shows, and connects again where it is cut off.
+    /// Reads until the watcher's state matches the node's, reconnecting as needed.
     fn until_current(&mut self, addr: SocketAddr, what: &str) {
         until(what, || {
             if !self.read() {
@@ -113,7 +114,7 @@ impl Watcher {
     }
 }
 
-/// The log index in a position.
+/// Extracts the log index from a watch position.
 fn index(position: &str) -> Option<u64> {
     position.split(['-', '.']).next().and_then(|index| index.parse().ok())
 }
@@ -125,7 +126,7 @@ fn names(instance: &Value) -> (String, String) {
 
 fn shown_up(addr: SocketAddr) -> Known {
     let instances = |(app, instances): (String, BTreeMap<String, Value>)| {
-        let status = |instance: &Value| instance["status"].as_str().expect("a status").to_owned();
+        let status = |instance: &Value| instance["status"].as_str().expect("status").to_owned();
         instances.into_iter().map(move |(id, instance)| ((app.clone(), id), status(&instance)))
     };
     applications(addr).into_iter().flat_map(instances).filter(|(_, status)| status == "UP").collect()
@@ -146,35 +147,35 @@ fn a_watcher_that_comes_and_goes_misses_nothing() {
     register(addrs[0], "ORDERS", "a", "UP");
     register(addrs[0], "ORDERS", "b", "DOWN");
     let mut watcher = Watcher::new("status=up");
-    watcher.until_current(addrs[0], "it has the state");
+    watcher.until_current(addrs[0], "the initial state arrives");
 
     register(addrs[1], "ORDERS", "b", "UP");
     register(addrs[1], "ORDERS", "a", "DOWN");
-    watcher.until_current(addrs[0], "it follows, also out of its filter");
+    watcher.until_current(addrs[0], "instances enter and leave the filter");
 
     watcher.stream = None;
     register(addrs[2], "ORDERS", "a", "UP");
     Document::new("ORDERS", "b").cancel().expect(addrs[2]);
-    watcher.until_current(addrs[1], "it goes on at another node");
+    watcher.until_current(addrs[1], "the watch resumes on another node");
 
     cluster.nodes[1].pause();
     for number in 0..50 {
         register(addrs[0], "BILLING", &format!("i-{number}"), "UP");
     }
     cluster.nodes[1].resume();
-    watcher.until_current(addrs[1], "its node was paused");
+    watcher.until_current(addrs[1], "the watcher catches up after a pause");
 
     cluster.nodes[1].kill();
     register(addrs[0], "BILLING", "i-7", "DOWN");
-    watcher.until_current(addrs[2], "its node was killed");
-    assert_eq!(watcher.resets, 0, "it could go on each time");
+    watcher.until_current(addrs[2], "the watcher catches up after failover");
+    assert_eq!(watcher.resets, 0, "watch should resume without a reset");
 
     cluster.nodes.iter_mut().for_each(|node| node.kill());
     cluster.start_nodes();
     register(addrs[0], "BILLING", "i-8", "DOWN");
-    watcher.until_current(addrs[0], "the whole cluster was restarted");
+    watcher.until_current(addrs[0], "the watcher catches up after a full restart");
     register(addrs[0], "ORDERS", "c", "UP");
-    watcher.until_current(addrs[0], "it follows again");
+    watcher.until_current(addrs[0], "new events arrive");
 }
 
 #[test]
@@ -183,13 +184,13 @@ fn a_client_that_lost_the_connection_during_a_snapshot_gets_the_whole_state() {
     let addr = cluster.addrs()[0];
     ["a", "b", "c"].iter().for_each(|id| register(addr, "ORDERS", id, "UP"));
     let mut watcher = Watcher::new("");
-    watcher.until_current(addr, "it has the state");
-    let id_during_the_snapshot = watcher.first_id.take().expect("an id before the snapshot");
-    let left = watcher.known.pop_first().expect("an instance");
+    watcher.until_current(addr, "the initial state arrives");
+    let id_during_the_snapshot = watcher.first_id.take().expect("event ID before the snapshot");
+    let left = watcher.known.pop_first().expect("at least one instance");
     watcher.known = Known::from([left]);
     (watcher.stream, watcher.last_id) = (None, Some(id_during_the_snapshot));
     Document::new("ORDERS", "a").cancel().expect(addr);
-    watcher.until_current(addr, "it has the rest, and forgot what has left");
+    watcher.until_current(addr, "the partial snapshot is replaced");
 }
 
 #[test]
@@ -200,11 +201,11 @@ fn a_position_that_the_cluster_never_had_gets_a_reset() {
     let mut watcher = Watcher::new("app=orders");
     watcher.known.insert(("ORDERS".to_owned(), "of the former cluster".to_owned()), "UP".to_owned());
     watcher.last_id = Some("999999999-1".to_owned());
-    watcher.until_current(addr, "it begins anew");
+    watcher.until_current(addr, "the watch is reset");
     assert_eq!(watcher.resets, 1);
     let readers = Request::get("/api/readers").expect(addr).value();
-    let index = readers["readers"][0]["index"].as_u64().expect("an index");
-    assert!(index < 999_999_998, "it has not been sent what it says: {readers}");
+    let index = readers["readers"][0]["index"].as_u64().expect("index");
+    assert!(index < 999_999_998, "claimed position should not be trusted: {readers}");
 }
 
 #[test]
@@ -212,11 +213,11 @@ fn a_position_of_another_cluster_gets_a_reset() {
     let cluster = Cluster::start(1);
     let addr = cluster.addrs()[0];
     register(addr, "ORDERS", "a", "UP");
-    let marked = until("positions have the mark of the cluster", || {
-        let position = poll(addr, "")["position"].as_str().expect("a position").to_owned();
+    let marked = until("positions include the cluster ID", || {
+        let position = poll(addr, "")["position"].as_str().expect("position").to_owned();
         if position.contains('.') { Ok(position) } else { Err(position) }
     });
-    let plain = marked.split('.').next().expect("a part");
+    let plain = marked.split('.').next().expect("position without cluster ID");
     for (position, is_reset) in [(&*marked, false), (plain, false), (&format!("{plain}.1234567"), true)] {
         let answer = poll(addr, &format!("wait=100ms&position={position}"));
         assert_eq!(answer["reset"], json!(is_reset), "{position}");
@@ -230,17 +231,17 @@ fn watchers_do_not_stay_at_a_node_that_learns_of_no_changes() {
     let (left, addr) = ((leader + 1) % 3, addrs[(leader + 1) % 3]);
     register(addr, "ORDERS", "a", "UP");
     let mut watcher = Watcher::new("");
-    watcher.until_current(addr, "it has the state");
+    watcher.until_current(addr, "the initial state arrives");
     (0..3).filter(|place| *place != left).for_each(|place| cluster.nodes[place].kill());
 
-    until("its quiet stream ends", || if watcher.read() { Err("it goes on".to_owned()) } else { Ok(()) });
-    // This node may have the newest state that there is, so it shows that to anybody.
+    until("the stream closes", || if watcher.read() { Err("still open".to_owned()) } else { Ok(()) });
+    // This node may have the newest state available, so it serves that to new watchers.
     let mut new = Watcher::new("");
-    new.until_current(addr, "a new one gets the state without a quorum");
-    // It does not set back a watcher that knows more from another node.
-    let known = watcher.last_id.as_deref().and_then(index).expect("an index");
+    new.until_current(addr, "a new watcher gets the state without a quorum");
+    // It must not roll back a watcher that has seen a newer state on another node.
+    let known = watcher.last_id.as_deref().and_then(index).expect("index");
     watcher.last_id = Some(format!("{}-1", known + 1000));
-    watcher.connect(addr).expect("a connection");
+    watcher.connect(addr).expect("connect");
     while watcher.read() {}
     assert_eq!((watcher.resets, watcher.known.len()), (0, 1));
     let query = format!("/api/watch?position={}", known + 1000);
@@ -252,8 +253,8 @@ fn streams_end_when_the_node_stops_and_say_when_to_come_back() {
     let mut cluster = Cluster::start(1);
     let addr = cluster.addrs()[0];
     let mut watcher = Watcher::new("");
-    watcher.until_current(addr, "it watches");
-    until("it has the end of the snapshot", || {
+    watcher.until_current(addr, "the watch is established");
+    until("the snapshot is complete", || {
         watcher.read();
         watcher.last_id.clone().ok_or_else(|| "nothing".to_owned())
     });
@@ -278,7 +279,7 @@ fn a_long_poll_returns_with_changes_of_its_own_application() {
     register(addr, "ORDERS", "a", "UP");
     let first = poll(addr, "app=orders");
     assert_eq!((&first["reset"], &first["events"][0]["instance"]["id"]), (&json!(true), &json!("a")));
-    let position = first["position"].as_str().expect("a position").to_owned();
+    let position = first["position"].as_str().expect("position").to_owned();
 
     let waiting = std::thread::spawn({
         let query = format!("app=ORDERS&wait=10s&position={position}");
@@ -286,20 +287,20 @@ fn a_long_poll_returns_with_changes_of_its_own_application() {
     });
     register(addr, "BILLING", "b", "UP");
     std::thread::sleep(Duration::from_millis(300));
-    assert!(!waiting.is_finished(), "another application woke it");
+    assert!(!waiting.is_finished(), "long poll was woken by another application");
     let changed = Instant::now();
     Document::new("ORDERS", "a").cancel().expect(addr);
-    let (answer, at) = waiting.join().expect("an answer");
+    let (answer, at) = waiting.join().expect("response");
     assert!(at - changed < Duration::from_secs(5));
     assert_eq!(answer["events"], json!([{"event": "delete", "app": "ORDERS", "id": "a"}]));
     assert_eq!(answer["reset"], json!(false));
 
-    // A quiet application's position moves on, so that it does not fall out of the history.
-    let next = answer["position"].as_str().expect("a position");
+    // The position advances even without matching events, so it stays within the retained history.
+    let next = answer["position"].as_str().expect("position");
     register(addr, "BILLING", "c", "UP");
     let quiet = poll(addr, &format!("app=ORDERS&wait=100ms&position={next}"));
     assert_eq!(quiet["events"], json!([]));
-    assert!(index(quiet["position"].as_str().expect("a position")) > index(next), "{quiet} after {next}");
+    assert!(index(quiet["position"].as_str().expect("position")) > index(next), "{quiet} after {next}");
 
     let wrong = Request::get("/api/watch?application=ORDERS").expect(addr);
     assert_eq!(wrong.status, 400);
@@ -313,9 +314,9 @@ fn a_watcher_is_a_reader_that_drains_wait_for() {
     register(addr, "ORDERS", "a", "UP");
     register(addr, "ORDERS", "b", "UP");
     let mut watcher = Watcher::new("app=orders");
-    watcher.until_current(addr, "it watches");
+    watcher.until_current(addr, "the watch is established");
     let readers = || Request::get("/api/readers").expect(addr).value();
-    until("it is listed with what it has", || {
+    until("the watcher is listed with its position", || {
         watcher.read();
         let readers = readers();
         let reader = &readers["readers"][0];
@@ -324,7 +325,7 @@ fn a_watcher_is_a_reader_that_drains_wait_for() {
     });
     register(addr, "BILLING", "c", "UP");
     let last = Request::get("/eureka/apps").accept_json().expect(addr);
-    let index = last.header("x-registry-index").expect("an index").to_owned();
+    let index = last.header("x-registry-index").expect("index header").to_owned();
     let behind = Request::get(&format!("/api/readers?behind={index}")).expect(addr).value();
-    assert_eq!(behind["total"], json!(0), "a change that it does not see need not be sent: {behind}");
+    assert_eq!(behind["total"], json!(0), "filtered changes should not count as lag: {behind}");
 }

@@ -1,4 +1,4 @@
-//! The manual's table of metrics lists exactly the metrics that a node has.
+//! The metrics table in the manual lists exactly the metrics that a node exports.
 
 #[path = "../watching/documented.rs"]
 mod documented;
@@ -12,7 +12,7 @@ fn every_metric_is_documented_and_nothing_else_is() {
     let cluster = Cluster::start_with(1, &["--eureka-peer", "http://127.0.0.1:1"]);
     let mut served = Samples::scrape(cluster.addrs()[0]).names().clone();
     let documented = documented();
-    // These are missing if there is no limit or no TLS.
+    // These are only exported with a file limit or with TLS.
     for conditional in ["process_max_fds", "rs_registry_certificate_end_time_seconds"] {
         if documented.contains(conditional) {
             served.insert(conditional.to_owned());

@@ -1,4 +1,4 @@
-//! Webhooks of real nodes, with a server of the test's own.
+//! Webhook delivery from real nodes to a local test server.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use super::harness::{Cluster, Document, until};
 
-/// A server that accepts everything but the first requests, to which it answers with a long page.
+/// A webhook endpoint that fails its first requests with a large 503 page and accepts the rest.
 pub struct Receiver {
     pub addr: SocketAddr,
     pub requests: Arc<Mutex<Vec<(String, Value)>>>,
@@ -19,39 +19,39 @@ pub struct Receiver {
 
 impl Receiver {
     pub fn start(refused: usize) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
-        let (addr, requests) = (listener.local_addr().expect("an address"), Arc::default());
+        let listener = TcpListener::bind("127.0.0.1:0").expect("bind");
+        let (addr, requests) = (listener.local_addr().expect("local address"), Arc::default());
         let received: Arc<Mutex<Vec<(String, Value)>>> = Arc::clone(&requests);
         thread::spawn(move || {
             for (number, stream) in listener.incoming().enumerate() {
-                let (head, body) = receive(stream.as_ref().expect("a connection"));
+                let (head, body) = receive(stream.as_ref().expect("accept"));
                 let (status, page) = if number < refused {
                     ("503 Service Unavailable", "sorry ".repeat(20_000))
                 } else {
                     ("204 No Content", String::new())
                 };
                 if number >= refused {
-                    received.lock().expect("the list").push((head, body));
+                    received.lock().expect("lock poisoned").push((head, body));
                 }
                 let head = format!(
                     "HTTP/1.1 {status}\r\nContent-Length: {}\r\nConnection: close\r\n\r\n",
                     page.len()
                 );
                 let answer = head + &page;
-                // The node may be killed meanwhile.
-                drop(stream.expect("a connection").write_all(answer.as_bytes()));
+                // The node may have been killed in the meantime.
+                drop(stream.expect("accept").write_all(answer.as_bytes()));
             }
         });
         Self { addr, requests }
     }
 
-    /// The texts of all events, each once, in the order of their first arrival.
+    /// Returns the event texts, deduplicated, in order of first arrival.
     pub fn texts(&self) -> Vec<String> {
-        let requests = self.requests.lock().expect("the list");
+        let requests = self.requests.lock().expect("lock poisoned");
         let mut ids = BTreeSet::new();
         let events = requests.iter().flat_map(|(_, body)| body["events"].as_array().expect("events").clone());
         let new = events.filter(|event| ids.insert(event["id"].to_string()));
-        new.map(|event| event["text"].as_str().expect("a text").to_owned()).collect()
+        new.map(|event| event["text"].as_str().expect("event text").to_owned()).collect()
     }
 }
 
@@ -76,12 +76,12 @@ pub fn receive(mut stream: &TcpStream) -> (String, Value) {
 #[test]
 fn a_webhook_gets_every_event_in_order_also_from_the_next_leader() {
     let receiver = Receiver::start(1);
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::tempdir().expect("create temp dir");
     let (secret, config) = (dir.path().join("secret"), dir.path().join("webhooks.toml"));
-    fs::write(&secret, "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw\n").expect("a file");
+    fs::write(&secret, "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw\n").expect("write secret");
     let url = format!("http://{}/hooks/T0?key=1", receiver.addr);
     let table = format!("[[webhook]]\nurl = \"{url}\"\nsecret_file = \"{}\"\n", secret.display());
-    fs::write(&config, table).expect("a file");
+    fs::write(&config, table).expect("write config");
     let mut cluster = Cluster::start_with(3, &["--config", &config.display().to_string()]);
     let leader = cluster.leader();
     let addr = cluster.addrs()[(leader + 1) % 3];
@@ -90,14 +90,14 @@ fn a_webhook_gets_every_event_in_order_also_from_the_next_leader() {
     assert_eq!(one.register().expect(addr).status, 204);
     assert_eq!(two.register().expect(addr).status, 204);
     let wait_for = |last: &str| {
-        until("the webhook has the last event", || match receiver.texts() {
+        until("the last event is delivered", || match receiver.texts() {
             texts if texts.last().is_some_and(|text| text == last) => Ok(texts),
             texts => Err(format!("{texts:?}")),
         })
     };
     wait_for("ORDERS/b is UP");
     {
-        let requests = receiver.requests.lock().expect("the list");
+        let requests = receiver.requests.lock().expect("lock poisoned");
         let head = &requests[0].0;
         assert!(head.starts_with("post /hooks/t0?key=1 "), "{head}");
         for header in ["webhook-id: ", "webhook-timestamp: ", "webhook-signature: v1,"] {
@@ -105,7 +105,7 @@ fn a_webhook_gets_every_event_in_order_also_from_the_next_leader() {
         }
     }
     cluster.nodes[leader].kill();
-    until("an instance is cancelled", || match one.cancel().send(addr) {
+    until("the instance is deregistered", || match one.cancel().send(addr) {
         Ok(answer) if matches!(answer.status, 200 | 404) => Ok(()),
         other => Err(format!("{other:?}")),
     });
@@ -121,24 +121,24 @@ fn a_webhook_gets_every_event_in_order_also_from_the_next_leader() {
     assert_eq!(texts, all);
 }
 
-/// Chats refuse what they do not know, and are only told what their people care for.
+/// Chat services reject unknown fields, so the payload contains only the text.
 #[test]
 fn a_chat_gets_the_text_alone_of_the_applications_that_it_wants() {
     let chat = Receiver::start(0);
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::tempdir().expect("create temp dir");
     let config = dir.path().join("webhooks.toml");
     let table = format!(
         "[[webhook]]\nurl = \"http://{}/\"\nformat = \"Text\"\napplications = [\"bill*\"]\n",
         chat.addr
     );
-    fs::write(&config, table).expect("a file");
+    fs::write(&config, table).expect("write config");
     let cluster = Cluster::start_with(1, &["--config", &config.display().to_string()]);
     for (app, id) in [("ORDERS", "a"), ("BILLING", "b")] {
         assert_eq!(Document::new(app, id).register().expect(cluster.addrs()[0]).status, 204);
     }
     let expected = json!({"text": "BILLING/b is UP"});
-    until("the chat has the text", || {
-        let requests = chat.requests.lock().expect("the list");
+    until("the message is delivered", || {
+        let requests = chat.requests.lock().expect("lock poisoned");
         let bodies: Vec<&Value> = requests.iter().map(|(_, body)| body).collect();
         if bodies == [&expected] { Ok(()) } else { Err(format!("{bodies:?}")) }
     });

@@ -1,4 +1,4 @@
-//! Drains wait until gRPC programs have confirmed the change.
+//! xDS streams. A drain waits until gRPC clients have acknowledged the change.
 
 use std::io;
 use std::net::SocketAddr;
@@ -28,7 +28,7 @@ use super::harness::{Cluster, Document, until};
 const ENDPOINTS: &str = "type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment";
 const LIMIT: Duration = Duration::from_secs(60);
 
-/// A client that asks for the endpoints of one name, and confirms them only when it is told to.
+/// An ADS client that subscribes to the endpoints of one resource and only acknowledges on request.
 pub struct Client {
     runtime: Runtime,
     name: &'static str,
@@ -37,7 +37,7 @@ pub struct Client {
     responses: Streaming<DiscoveryResponse>,
 }
 
-/// How a client reaches a node.
+/// TLS and authorization settings for connecting to a node.
 #[derive(Debug, Clone, Default)]
 pub struct Access {
     pub tls: Option<Arc<ClientConfig>>,
@@ -46,11 +46,11 @@ pub struct Access {
 
 impl Client {
     pub fn open(addr: SocketAddr, name: &'static str, access: &Access) -> Result<Self, Status> {
-        let runtime = Runtime::new().expect("a runtime");
+        let runtime = Runtime::new().expect("build runtime");
         let (requests, received) = mpsc::unbounded_channel();
         let node = Node { id: "billing-1".to_owned(), user_agent_name: "gRPC".to_owned(), ..Node::default() };
         let first = DiscoveryRequest { node: Some(node), ..request(name, "") };
-        requests.send(first).expect("the other end is there");
+        requests.send(first).expect("receiver is alive");
         let received = stream::unfold(received, |mut received: mpsc::UnboundedReceiver<_>| async {
             received.recv().await.map(|request| (request, received))
         });
@@ -68,17 +68,17 @@ impl Client {
         Ok(Self { runtime, name, channel, requests, responses: responses.into_inner() })
     }
 
-    /// Opens a second stream on the same connection, or on a new one if the node ends that. Returns why it is refused.
+    /// Opens a second stream, reconnecting if the node closed the connection. Returns the error code, if any.
     fn refusal_of_another(&self) -> Option<Code> {
         let mut client = AggregatedDiscoveryServiceClient::new(self.channel.clone());
         let opened = client.stream_aggregated_resources(stream::pending());
         self.runtime.block_on(opened).err().map(|status| status.code())
     }
 
-    /// The ports of the endpoints in the next response, and its number.
+    /// Returns the endpoint ports and the nonce of the next response.
     pub fn next(&mut self) -> Result<(Vec<u32>, String), Status> {
         let next = async { timeout(LIMIT, self.responses.message()).await };
-        let response = self.runtime.block_on(next).expect("a response in time")?.expect("a response");
+        let response = self.runtime.block_on(next).expect("response timed out")?.expect("stream ended");
         let found = response.resources.iter().map(|found| ClusterLoadAssignment::decode(&*found.value));
         let ports = found.flat_map(|assignment| {
             let localities = assignment.expect("endpoints").endpoints;
@@ -103,9 +103,9 @@ fn request(name: &str, nonce: &str) -> DiscoveryRequest {
 }
 
 async fn connect(addr: SocketAddr, tls: Option<Arc<ClientConfig>>) -> Channel {
-    let endpoint = Endpoint::from_shared(format!("http://{addr}")).expect("an address");
+    let endpoint = Endpoint::from_shared(format!("http://{addr}")).expect("valid URI");
     let Some(tls) = tls else {
-        return endpoint.connect().await.expect("a connection");
+        return endpoint.connect().await.expect("connect");
     };
     let connector = service_fn(move |_: Uri| {
         let tls = TlsConnector::from(tls.clone());
@@ -114,7 +114,7 @@ async fn connect(addr: SocketAddr, tls: Option<Arc<ClientConfig>>) -> Channel {
             Ok::<_, io::Error>(TokioIo::new(tls.connect(ServerName::from(addr.ip()), stream).await?))
         }
     });
-    endpoint.connect_with_connector(connector).await.expect("a connection")
+    endpoint.connect_with_connector(connector).await.expect("connect")
 }
 
 fn instance(app: &str, id: &str, port: u16) -> Document {
@@ -130,9 +130,9 @@ fn a_drain_waits_until_a_grpc_program_has_confirmed_it() {
     for document in [&old, &new, &instance("BILLING", "b-1", 8003)] {
         assert_eq!(document.register().expect(addrs[0]).status, 204);
     }
-    let mut caller = Client::open(addrs[1], "orders", &Access::default()).expect("a stream");
+    let mut caller = Client::open(addrs[1], "orders", &Access::default()).expect("open stream");
     let mut nonce = String::new();
-    // It may ask before this node has both.
+    // The client may subscribe before this node has both instances.
     while let Ok((ports, number)) = caller.next() {
         caller.confirm(&number);
         nonce = number;
@@ -140,8 +140,8 @@ fn a_drain_waits_until_a_grpc_program_has_confirmed_it() {
             break;
         }
     }
-    // One that calls others does not count, though it confirms nothing.
-    let mut other = Client::open(addrs[2], "billing", &Access::default()).expect("a stream");
+    // A client of another service does not block the drain, even though it never acknowledges.
+    let mut other = Client::open(addrs[2], "billing", &Access::default()).expect("open stream");
     other.next().expect("endpoints");
 
     let late = drain(&old, "&settle=0s&timeout=2s").expect(addrs[0]);
@@ -150,19 +150,19 @@ fn a_drain_waits_until_a_grpc_program_has_confirmed_it() {
     assert_eq!(behind.as_array().map(Vec::len), Some(1), "{behind}");
     assert_eq!(behind[0]["name"], "127.0.0.1 (gRPC billing-1)", "{behind}");
 
-    let (_, number) = caller.next().expect("the change");
+    let (_, number) = caller.next().expect("endpoint update");
     assert_ne!(number, nonce);
     caller.confirm(&number);
     let drained = drain(&old, "&settle=0s&timeout=20s").expect(addrs[0]);
     assert_eq!(drained.status, 200, "{}", drained.text());
 }
 
-/// Programs in Python, C++, Ruby and PHP have a stream for each service that they call, all on one connection.
+/// Python, C++, Ruby and PHP clients open one stream per service, all on a single connection.
 #[test]
 fn a_program_may_call_many_services() {
     const STREAMS: usize = 40;
     let cluster = Cluster::start(1);
-    let first = Client::open(cluster.addrs()[0], "orders", &Access::default()).expect("a stream");
+    let first = Client::open(cluster.addrs()[0], "orders", &Access::default()).expect("open stream");
     let answers = (0..STREAMS).map(|n| {
         let mut client = AggregatedDiscoveryServiceClient::new(first.channel.clone());
         async move {
@@ -173,7 +173,7 @@ fn a_program_may_call_many_services() {
         }
     });
     let answers = first.runtime.block_on(async { timeout(LIMIT, join_all(answers)).await });
-    let answers = answers.expect("all answers in time");
+    let answers = answers.expect("responses timed out");
     assert!(answers.into_iter().all(|answer| answer.is_ok_and(|(_, has_come)| has_come)));
 }
 
@@ -182,11 +182,11 @@ fn a_node_without_places_sends_grpc_programs_to_others() {
     let cluster = Cluster::start_with(1, &["--max-xds-streams=1"]);
     let addr = cluster.addrs()[0];
     let open = || Client::open(addr, "orders", &Access::default());
-    let mut first = open().expect("a stream");
-    assert!(first.next().expect("an answer").0.is_empty());
+    let mut first = open().expect("open stream");
+    assert!(first.next().expect("response").0.is_empty());
     assert_eq!(first.refusal_of_another(), Some(Code::ResourceExhausted));
-    // It would ask this node for ever if it could go on by the same connection, or come back by a new one.
-    until("the end of the connection", || match first.refusal_of_another() {
+    // The client would retry this node forever if it could reuse the connection or open a new one.
+    until("the connection is closed", || match first.refusal_of_another() {
         Some(code) if code != Code::ResourceExhausted => Ok(()),
         other => Err(format!("{other:?}")),
     });
@@ -194,7 +194,7 @@ fn a_node_without_places_sends_grpc_programs_to_others() {
 
     assert_eq!(instance("ORDERS", "o-1", 8001).register().expect(addr).status, 204);
     first.confirm("1");
-    assert_eq!(first.next().expect("the stream goes on").0, [8001]);
+    assert_eq!(first.next().expect("existing stream stays open").0, [8001]);
     drop(first);
-    until("a place", || open().map(drop).map_err(|status| status.to_string()));
+    until("a stream slot is free", || open().map(drop).map_err(|status| status.to_string()));
 }

@@ -1,4 +1,4 @@
-//! Generates the requests' actions.
+//! Proptest strategies for the action that each request performs.
 
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -50,7 +50,7 @@ pub enum Action {
     },
 }
 
-/// The query parameters `lastDirtyTimestamp` and `status`. Servers ignore the latter.
+/// The `lastDirtyTimestamp` and `status` query parameters. Servers ignore `status`.
 #[derive(Debug, Clone)]
 pub struct Changed {
     pub dirty: Option<Dirty>,
@@ -60,7 +60,7 @@ pub struct Changed {
 #[derive(Debug, Clone)]
 pub enum Dirty {
     Number(i64),
-    /// A text that is not a number.
+    /// A non-numeric value.
     Word(&'static str),
 }
 
@@ -69,7 +69,7 @@ pub enum BodyForm {
     Json,
     Xml,
     JsonWithCharset,
-    /// Without `{"instance":…}` around it.
+    /// Without the `{"instance":…}` envelope.
     JsonUnwrapped,
     JsonPacked,
     JsonAsText,
@@ -78,10 +78,10 @@ pub enum BodyForm {
     CutOff,
 }
 
-/// One replicated change.
+/// One item of a replication batch.
 #[derive(Debug, Clone)]
 pub struct Item {
-    /// The index of its target in the sequence.
+    /// Index of the item's target in the sequence.
     pub about: usize,
     pub spelling: Spelling,
     pub action: &'static str,
@@ -104,7 +104,7 @@ pub enum Place {
 }
 
 impl Place {
-    /// Whether the answer is a single instance.
+    /// Whether the response is a single instance.
     pub fn is_instance(self) -> bool {
         matches!(self, Place::Instance | Place::InstanceById)
     }
@@ -125,7 +125,7 @@ pub fn actions() -> impl Strategy<Value = Action> {
 }
 
 fn registrations() -> impl Strategy<Value = Action> {
-    // After a registration older than the last one the servers differ, and the sequence ends early. So these are rare.
+    // Keep stale registrations rare: they make the servers diverge, which ends the sequence early.
     let latest = proptest::bool::weighted(0.85);
     (documents(), body_forms(), replicated(), latest).prop_map(|(document, body, replicated, latest)| {
         let document = if latest && !replicated { document.latest() } else { document };
@@ -194,7 +194,7 @@ fn body_forms() -> impl Strategy<Value = BodyForm> {
         24 => Just(BodyForm::Json),
         12 => Just(BodyForm::Xml),
         6 => Just(BodyForm::JsonWithCharset),
-        // Valid forms are rare here.
+        // The remaining forms are mostly invalid.
         2 => Just(BodyForm::JsonUnwrapped),
         4 => select(vec![
             BodyForm::JsonPacked,

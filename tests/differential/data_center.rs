@@ -1,4 +1,4 @@
-//! Generates `dataCenterInfo` as clients write it, valid or not.
+//! Generates valid and invalid `dataCenterInfo` values as clients send them.
 
 use proptest::prelude::*;
 use proptest::sample::select;
@@ -13,18 +13,18 @@ const AMAZON_CLASS: &str = "com.netflix.appinfo.AmazonInfo";
 #[derive(Debug, Clone)]
 pub struct DataCenter {
     form: Form,
-    /// Amazon's metadata.
+    /// Amazon instance metadata.
     pairs: Vec<(&'static str, Scalar)>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Form {
     MyOwn,
-    /// The form of fargo.
+    /// The form that fargo sends.
     MyOwnOfItsClass,
     Netflix,
     Amazon,
-    /// The class decides, and the name is something else.
+    /// The Amazon class with a different name. The class takes precedence.
     AmazonMisnamed,
     AmazonWithoutMetadata,
     MetadataBeforeName,
@@ -41,17 +41,17 @@ impl DataCenter {
         Self { form: Form::MyOwn, pairs: Vec::new() }
     }
 
-    /// Whether a Eureka server refuses it in JSON, at least if other members follow.
+    /// Whether a Eureka server rejects this in JSON, at least when other fields follow.
     pub fn needs_lenience(&self) -> bool {
         matches!(self.form, Form::MetadataBeforeName | Form::Classless)
     }
 
-    /// Whether a Eureka server that reads it as JSON loses the member after it.
+    /// Whether a Eureka server that parses this as JSON drops the next field.
     pub fn derails(&self, target: Target) -> bool {
         self.form(target) == Form::AmazonWithoutMetadata
     }
 
-    /// Whether it is valid in JSON.
+    /// Whether this is valid in JSON.
     pub fn is_readable(&self) -> bool {
         !matches!(
             self.form,
@@ -119,7 +119,7 @@ impl DataCenter {
         format!("<dataCenterInfo{class}>{}</dataCenterInfo>", children.concat())
     }
 
-    /// The form, which is Amazon's if the target has its id there.
+    /// Returns the effective form: `Amazon` if the target stores its ID in the Amazon metadata.
     fn form(&self, target: Target) -> Form {
         if target.amazon_id().is_some() { Form::Amazon } else { self.form }
     }
@@ -153,7 +153,7 @@ pub fn data_centers() -> impl Strategy<Value = DataCenter> {
         select(vec!["ami-id", "availability-zone", "public-hostname", "local-ipv4", "vpc-id", "x_y z"]);
     let pair = (keys, texts());
     (form, proptest::collection::btree_map(pair.0, pair.1, 0..4)).prop_map(|(form, pairs)| {
-        // Empty metadata is left out: a node accepts it, and that server refuses it.
+        // Skip empty metadata, which rs-registry accepts and Eureka rejects.
         let form = if form == Form::WithMetadata && pairs.is_empty() { Form::MyOwn } else { form };
         DataCenter { form, pairs: pairs.into_iter().collect() }
     })

@@ -1,4 +1,4 @@
-//! Generates instances as clients write them, valid or not, in JSON and XML.
+//! Generates valid and invalid instance documents in JSON and XML, as clients send them.
 
 use proptest::prelude::*;
 
@@ -7,18 +7,18 @@ use super::member::{Member, members};
 use super::target::{Spelling, Target, spellings};
 use super::text::quoted;
 
-/// An instance to register, without its names, which come from the target.
+/// An instance to register. Its identifying fields come from the target.
 #[derive(Debug, Clone)]
 pub struct Document {
     spoilt: Option<Spoilt>,
     app: Spelling,
     data_center: DataCenter,
     members: Vec<Member>,
-    /// The number of members before the names.
+    /// Number of optional fields that precede the identifying fields.
     before: usize,
 }
 
-/// An error in one of the required members.
+/// A defect in one of the required fields.
 #[derive(Debug, Clone)]
 enum Spoilt {
     Without(&'static str),
@@ -27,11 +27,11 @@ enum Spoilt {
     OtherApp,
 }
 
-/// The members of a document, by name, each as JSON or XML text.
+/// A document's fields as pairs of name and JSON or XML text.
 type Rendered = Vec<(String, String)>;
 
 impl Document {
-    /// The instance as a JSON object, without `{"instance":…}` around it.
+    /// Renders the instance as a JSON object, without the `{"instance":…}` envelope.
     pub fn json(&self, target: Target) -> String {
         let names = self.names(target).into_iter().map(|(name, value)| {
             let value = value.map_or_else(|| "null".to_owned(), |value| quoted(&value));
@@ -52,7 +52,7 @@ impl Document {
         format!("{{{}}}", members.join(","))
     }
 
-    /// The instance as the root element of an XML document.
+    /// Renders the instance as an XML root element.
     pub fn xml(&self, target: Target) -> String {
         let mut rendered = Rendered::new();
         for (name, value) in self.names(target) {
@@ -70,7 +70,7 @@ impl Document {
         format!("<instance>{elements}</instance>")
     }
 
-    /// Whether only a lenient server accepts it.
+    /// Whether only a lenient parser accepts this document.
     pub fn needs_lenience(&self) -> bool {
         self.data_center.needs_lenience() || self.members.iter().any(Member::needs_lenience)
     }
@@ -79,7 +79,7 @@ impl Document {
         self.members.iter().any(Member::names_a_port)
     }
 
-    /// Whether it is registered under its target's id.
+    /// Whether the document registers under its target's ID.
     pub fn names_its_target(&self, target: Target, in_xml: bool) -> bool {
         let spoilt = match self.spoilt {
             Some(Spoilt::Without(name) | Spoilt::Empty(name) | Spoilt::Null(name)) => name == "instanceId",
@@ -89,40 +89,40 @@ impl Document {
         !spoilt && !unheard
     }
 
-    /// Whether a server that reads it as JSON finds an instance, valid or not.
+    /// Whether the JSON parses as an instance, even an invalid one.
     pub fn is_readable(&self) -> bool {
         self.data_center.is_readable()
             && !matches!(self.spoilt, Some(Spoilt::Without("app") | Spoilt::Null("app")))
     }
 
-    /// Whether a Eureka server that reads it as JSON loses one of its members.
+    /// Whether a Eureka server that parses this as JSON drops one of its fields.
     pub fn derails(&self, target: Target) -> bool {
         self.data_center.derails(target)
     }
 
-    /// Its `lastDirtyTimestamp`; `None` if it has none, which counts as now.
+    /// Returns `lastDirtyTimestamp`, or `None` if absent, which servers treat as the current time.
     pub fn dirty_ms(&self) -> Option<i64> {
         self.members.iter().find_map(Member::dirty_ms)
     }
 
-    /// Its status as it is written.
+    /// Returns the status as written, defaulting to `UP`.
     pub fn status(&self) -> String {
         self.members.iter().find_map(|member| member.word("status")).unwrap_or_else(|| "UP".to_owned())
     }
 
-    /// Its override as it is written; `UNKNOWN` for none.
+    /// Returns the overridden status as written, defaulting to `UNKNOWN`.
     pub fn overridden_status(&self, target: Target) -> String {
         let word = self.kept(target).find_map(|member| member.word("overriddenStatus"));
         word.unwrap_or_else(|| "UNKNOWN".to_owned())
     }
 
-    /// The same document with the latest possible `lastDirtyTimestamp`.
+    /// Sets `lastDirtyTimestamp` to the latest generated value.
     pub fn latest(mut self) -> Self {
         self.members.iter_mut().for_each(Member::date_latest);
         self
     }
 
-    /// The same document without errors, except those that a lenient server accepts.
+    /// Removes all defects except those that a lenient parser accepts.
     pub fn sound(mut self) -> Self {
         self.spoilt = None;
         if !self.data_center.needs_lenience() {
@@ -131,7 +131,7 @@ impl Document {
         self
     }
 
-    /// The same document without members that only a lenient server accepts.
+    /// Removes the fields that only a lenient parser accepts.
     pub fn strict(mut self) -> Self {
         self.members.retain(|member| !member.needs_lenience());
         if self.data_center.needs_lenience() {
@@ -167,12 +167,12 @@ impl Document {
         names
     }
 
-    /// The members, without overrides if the target may have none.
+    /// Returns the optional fields, omitting overrides if the target must not have one.
     fn kept(&self, target: Target) -> impl Iterator<Item = &Member> {
         self.members.iter().filter(move |member| target.may_be_overridden() || !member.overrides())
     }
 
-    /// Orders the members: each name once, with some members before the required ones and some after.
+    /// Places the optional fields around the required ones and drops duplicate names.
     fn ordered(&self, names: Rendered, mut more: Rendered) -> Rendered {
         let after = more.split_off(self.before.min(more.len()));
         let mut ordered = Rendered::new();
@@ -197,7 +197,7 @@ pub fn documents() -> impl Strategy<Value = Document> {
     (spoilt, spellings(), data_centers(), members(), 0..8usize).prop_map(
         |(spoilt, app, data_center, members, before)| {
             let document = Document { spoilt, app, data_center, members, before };
-            // With another error, the servers would report that one instead.
+            // Remove other defects, which the servers would report instead.
             if document.needs_lenience() { document.sound() } else { document }
         },
     )

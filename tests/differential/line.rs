@@ -17,7 +17,7 @@ impl Line {
         Self { addr, connection: None }
     }
 
-    /// Closes the connection, so that the next request opens a new one. The server may have closed it after a pause.
+    /// Drops the connection so that the next request reconnects. The server may have closed it while idle.
     pub fn hang_up(&mut self) {
         self.connection = None;
     }
@@ -27,24 +27,20 @@ impl Line {
         self.receive(request)
     }
 
-    /// # Panics
-    /// If no connection can be opened. An error while sending is left to [`Line::receive`], as a server may answer
-    /// before it has read a body that it refuses.
+    /// Sends a request, panicking if it cannot connect. Write errors are left for `receive` to surface,
+    /// because a server may reject a request before reading its body.
     pub fn send(&mut self, request: &Request) {
         let addr = self.addr;
-        let open = || Connection::open(addr, LIMIT).unwrap_or_else(|error| panic!("to {addr}: {error}"));
+        let open = || Connection::open(addr, LIMIT).unwrap_or_else(|error| panic!("connect {addr}: {error}"));
         let _ = self.connection.get_or_insert_with(open).send(&request.bytes(addr));
     }
 
-    /// Reads the answer to the last request.
-    ///
-    /// # Panics
-    /// If there is none.
+    /// Reads the response to the last request, panicking if there is none.
     pub fn receive(&mut self, request: &Request) -> Response {
-        let connection = self.connection.as_mut().expect("a request was sent");
+        let connection = self.connection.as_mut().expect("receive called before send");
         let response = connection
             .receive(request.method())
-            .unwrap_or_else(|error| panic!("{} answers {request:?} with {error}", self.addr));
+            .unwrap_or_else(|error| panic!("no response from {} to {request:?}: {error}", self.addr));
         if response.header("connection").is_some_and(|value| value.eq_ignore_ascii_case("close")) {
             self.hang_up();
         }

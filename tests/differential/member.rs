@@ -1,4 +1,4 @@
-//! Generates the optional members of a document, valid or not.
+//! Generates valid and invalid optional fields of an instance document.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,7 +8,7 @@ use proptest::sample::select;
 use super::target::Target;
 use super::text::{Scalar, element_name, quoted, status_words, text, texts};
 
-/// The `lastDirtyTimestamp` of documents is around this time, in milliseconds.
+/// Base value for generated `lastDirtyTimestamp` fields, in epoch milliseconds.
 pub const DIRTY_MS: i64 = 1_700_000_000_000;
 const LATEST: i64 = 5;
 
@@ -16,15 +16,15 @@ const LATEST: i64 = 5;
 pub enum Member {
     Scalar(&'static str, Scalar),
     Port(&'static str, Port),
-    /// `None` for null.
+    /// `None` renders as null.
     Lease(Option<BTreeMap<&'static str, Scalar>>),
-    /// `None` for null.
+    /// `None` renders as null.
     Metadata(Option<BTreeMap<String, Scalar>>),
-    /// A member that no server knows, as JSON. XML has one too.
+    /// A field that neither server recognizes, with its JSON value. XML uses a fixed value.
     Unknown(&'static str),
 }
 
-/// A port's number and whether it is enabled. Either may be missing.
+/// A port number and its enabled flag. Either may be missing.
 #[derive(Debug, Clone)]
 pub struct Port {
     number: Option<Scalar>,
@@ -37,9 +37,9 @@ enum PortForm {
     Usual,
     SwitchFirst,
     Null,
-    /// Only the number.
+    /// A bare number instead of an object.
     Bare,
-    /// The members `port` and `enabled` instead of `$` and `@enabled`.
+    /// The keys `port` and `enabled` instead of `$` and `@enabled`.
     OtherNames,
 }
 
@@ -57,13 +57,13 @@ impl Member {
         matches!(self, Member::Port(_, port) if port.json() != "null")
     }
 
-    /// The time. Every server treats a text that is not a number as 0.
+    /// Returns the value if this is `lastDirtyTimestamp`. Both servers treat non-numeric text as 0.
     pub fn dirty_ms(&self) -> Option<i64> {
         let Member::Scalar("lastDirtyTimestamp", value) = self else { return None };
         value.xml().map(|text| text.parse().unwrap_or(0))
     }
 
-    /// The text of a status or an override; `None` for other members.
+    /// Returns the text of this field if it is the scalar called `name`, ignoring case.
     pub fn word(&self, name: &str) -> Option<String> {
         let Member::Scalar(own, value) = self else { return None };
         own.eq_ignore_ascii_case(name).then(|| value.xml().unwrap_or_default())
@@ -79,7 +79,7 @@ impl Member {
         self.name().eq_ignore_ascii_case("overriddenStatus")
     }
 
-    /// Whether a Eureka server refuses it in JSON.
+    /// Whether a Eureka server rejects this field in JSON.
     pub fn needs_lenience(&self) -> bool {
         match self {
             Member::Port(_, port) => matches!(port.form, PortForm::Bare | PortForm::OtherNames),
@@ -88,7 +88,7 @@ impl Member {
         }
     }
 
-    /// The value in JSON.
+    /// Renders the value as JSON.
     pub fn json(&self, target: Target) -> String {
         match self {
             Member::Scalar(_, value) => value.json(),
@@ -100,7 +100,7 @@ impl Member {
         }
     }
 
-    /// The element in XML; empty if there is none.
+    /// Renders the XML element, or an empty string if the field is omitted.
     pub fn xml(&self) -> String {
         let name = self.name();
         match self {
@@ -166,7 +166,7 @@ fn element(name: &str, attributes: &str, content: Option<String>) -> String {
     content.map_or_else(String::new, |content| format!("<{name}{attributes}>{content}</{name}>"))
 }
 
-/// Members with different names, so that each one is really sent.
+/// Generates fields with distinct names, so that none is dropped as a duplicate.
 pub fn members() -> impl Strategy<Value = Vec<Member>> {
     let dirty = dirty_times().prop_map(|time| Member::Scalar("lastDirtyTimestamp", time));
     let members = (proptest::option::weighted(0.8, dirty), proptest::collection::vec(member(), 0..8));
@@ -194,7 +194,8 @@ fn member() -> impl Strategy<Value = Member> {
     ]
 }
 
-/// A few times, so that older, equal and newer ones occur together. Most are newer than those of documents.
+/// Draws from a small set of timestamps so that older, equal and newer values all occur. Most are newer than
+/// those in documents.
 pub fn dirty_numbers() -> impl Strategy<Value = i64> {
     prop_oneof![16 => (0..=LATEST).prop_map(|more| DIRTY_MS + more), 1 => select(vec![0, -1])]
 }
@@ -231,7 +232,7 @@ fn ports() -> impl Strategy<Value = Port> {
         .prop_map(|(number, enabled, form)| Port { number, enabled, form })
 }
 
-/// Leases that neither expire during a sequence nor exceed 32 bits in milliseconds.
+/// Generates leases that neither expire during a sequence nor overflow 32 bits in milliseconds.
 fn leases() -> impl Strategy<Value = Option<BTreeMap<&'static str, Scalar>>> {
     let name = select(vec![
         "renewalIntervalInSecs",
@@ -263,7 +264,7 @@ fn metadata() -> impl Strategy<Value = Option<BTreeMap<String, Scalar>>> {
     proptest::option::weighted(0.95, pairs)
 }
 
-/// Keys without a colon: a document with an undeclared namespace has no meaning that could be compared.
+/// Generates keys without colons: XML with an undeclared namespace prefix cannot be normalized.
 pub fn metadata_keys() -> impl Strategy<Value = String> {
     let usual = select(vec!["k", "zone", "management.port", "a_b"]);
     let odd = vec!["$x", "a b", "9lives", "żółw", "a/b<c>", "__", "_-", "😀", "-", "name"];
@@ -271,7 +272,7 @@ pub fn metadata_keys() -> impl Strategy<Value = String> {
     prop_oneof![12 => usual, 3 => select(odd), 2 => special].prop_map(str::to_owned)
 }
 
-/// Members by which instances are found.
+/// Generates the VIP fields used to look up instances.
 fn addresses() -> impl Strategy<Value = (&'static str, Scalar)> {
     (select(vec!["vipAddress", "secureVipAddress"]), vip_lists().prop_map(text))
 }
@@ -283,7 +284,7 @@ fn vip_lists() -> impl Strategy<Value = &'static str> {
     ]
 }
 
-/// Names that occur in [`addresses`].
+/// Generates VIP names to query, mostly ones that [`addresses`] produces.
 pub fn vip_names() -> impl Strategy<Value = &'static str> {
     prop_oneof![4 => select(vec!["v1", "v2"]), 1 => select(vec!["V1", " v2", "ż ó", "v1,v2", "none"])]
 }

@@ -1,4 +1,4 @@
-//! Sends sequences to both servers and compares the answers step by step.
+//! Replays request sequences against both servers and compares the responses step by step.
 
 use std::fmt;
 
@@ -17,17 +17,17 @@ pub struct Players {
     subject: Subject,
 }
 
-/// Counts the requests, and how often each rule was needed.
+/// Counts of requests and rule applications.
 #[derive(Debug, Default)]
 pub struct Tally {
     pub sequences: usize,
     pub steps: usize,
     pub equal: usize,
-    /// How often each of [`differences::RULES`] changed the expected answer.
+    /// How often each of [`differences::RULES`] changed the expected response.
     pub uses: [usize; differences::RULES.len()],
 }
 
-/// The step at which the answers differed, and the steps before.
+/// The step at which the responses differed, with the preceding steps.
 #[derive(Debug)]
 pub struct Failure {
     node: usize,
@@ -36,18 +36,18 @@ pub struct Failure {
     answers: [String; 2],
 }
 
-/// A step and the status of both answers.
+/// A step and both response statuses.
 #[derive(Debug)]
 struct Played {
     step: Step,
     statuses: [u16; 2],
 }
 
-/// The result of comparing the answers to a step.
+/// The result of comparing the responses to one step.
 struct Compared {
     used: Vec<usize>,
     differences: Vec<String>,
-    /// By a listed difference the servers have different instances from now on.
+    /// Whether a known difference has made the registries diverge.
     parted: bool,
     answers: [Response; 2],
 }
@@ -64,10 +64,8 @@ impl Players {
         self.subject.cluster().assert_states_equal();
     }
 
-    /// Sends a whole sequence to empty servers, and then reads everything.
-    ///
-    /// # Errors
-    /// The first step with an unexpected answer.
+    /// Resets both servers, replays a sequence and then reads everything back. Fails at the first unexpected
+    /// response.
     pub fn play(&mut self, sequence: &Sequence, tally: &mut Tally) -> Result<(), Failure> {
         self.reference.line().hang_up();
         self.reference.forget();
@@ -130,9 +128,9 @@ impl Players {
     }
 }
 
-/// The meaning of an answer whose body `prune` may change first.
+/// Normalizes a response, applying `prune` to its parsed body first.
 pub fn meaning_of(response: &Response, asked: &Asked<'_>, prune: impl FnOnce(Value) -> Value) -> Value {
-    // The Eureka server labels an empty body as gzip, although it is not compressed.
+    // Eureka labels an empty body as gzip without compressing it.
     let body = match response.body.as_slice() {
         [] => Vec::new(),
         _ => response.decoded().unwrap_or_else(|error| panic!("{}: {error}", asked.path)),
@@ -175,15 +173,15 @@ impl fmt::Display for Played {
 
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(f, "to the Eureka server and to node {}:", self.node % 3 + 1)?;
+        writeln!(f, "requests sent to Eureka and node {}:", self.node % 3 + 1)?;
         for (at, step) in self.played.iter().enumerate() {
             write!(f, "--- {}\n{step}", at + 1)?;
         }
-        writeln!(f, "--- differences of the last, after those that are listed")?;
+        writeln!(f, "--- unexpected differences in the last step")?;
         for line in &self.differences {
             writeln!(f, "{line}")?;
         }
-        writeln!(f, "--- the Eureka server answers {}", self.answers[0])?;
-        writeln!(f, "--- the node answers {}", self.answers[1])
+        writeln!(f, "--- Eureka response: {}", self.answers[0])?;
+        writeln!(f, "--- node response: {}", self.answers[1])
     }
 }

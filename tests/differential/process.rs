@@ -1,4 +1,4 @@
-//! The process of the Eureka server.
+//! Manages the Eureka server process.
 
 use std::fs::{self, File};
 use std::path::PathBuf;
@@ -7,7 +7,7 @@ use std::thread;
 
 const LOG_TAIL_LINES: usize = 40;
 
-/// A process that is killed when this is dropped. If the test failed, its log is printed.
+/// A child process that is killed on drop. Its log is printed if the test failed.
 pub struct Process {
     child: Child,
     log_file: PathBuf,
@@ -17,7 +17,7 @@ impl Process {
     pub fn start(command: &mut Command, log_file: PathBuf) -> Self {
         let log = File::create(&log_file).unwrap_or_else(|error| panic!("{}: {error}", log_file.display()));
         let errors =
-            log.try_clone().unwrap_or_else(|error| panic!("cannot duplicate the log's handle: {error}"));
+            log.try_clone().unwrap_or_else(|error| panic!("failed to duplicate the log handle: {error}"));
         let spawned = command.stdin(Stdio::null()).stdout(log).stderr(errors).spawn();
         let child = spawned.unwrap_or_else(|error| panic!("{command:?}: {error}"));
         Self { child, log_file }
@@ -26,7 +26,7 @@ impl Process {
 
 impl Drop for Process {
     fn drop(&mut self) {
-        // An error means that the process has already ended.
+        // Fails only if the process has already exited.
         let _ = self.child.kill();
         let _ = self.child.wait();
         if thread::panicking() {

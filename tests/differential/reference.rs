@@ -1,4 +1,4 @@
-//! Spring Cloud's Eureka server, whose answers are the reference.
+//! The reference implementation: Spring Cloud's Eureka server.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -9,7 +9,7 @@ use super::harness::{Request, Response, free_addr, until_within};
 use super::line::Line;
 use super::process::Process;
 
-/// The time limit for the start, which is long as the machine may be busy.
+/// Generous, because the machine may be busy.
 const START_LIMIT: Duration = Duration::from_secs(300);
 
 pub struct Reference {
@@ -19,15 +19,13 @@ pub struct Reference {
 }
 
 impl Reference {
-    /// Starts the server of `tests/differential/server` and waits until it answers.
-    ///
-    /// # Panics
-    /// If the variable with the jar's path is not set, or the server does not start.
+    /// Starts the server in `tests/differential/server` and waits until it is ready. Panics if
+    /// `EUREKA_TEST_SERVER_JAR` is unset.
     pub fn start(log_file: PathBuf) -> Self {
         Self::start_with(log_file, &[])
     }
 
-    /// [`Reference::start`] with Spring properties that override the server's own.
+    /// Like `start`, with additional Spring properties that override the server's defaults.
     pub fn start_with(log_file: PathBuf, properties: &[&str]) -> Self {
         const JAR: &str = "EUREKA_TEST_SERVER_JAR";
         let jar =
@@ -43,7 +41,7 @@ impl Reference {
         ]);
         command.args(properties);
         let process = Process::start(&mut command, log_file);
-        until_within(START_LIMIT, "the Eureka server answers", || {
+        until_within(START_LIMIT, "the Eureka server is ready", || {
             match Request::get("/eureka/apps").send(addr) {
                 Ok(response) if response.status == 200 => Ok(()),
                 other => Err(format!("{other:?}")),
@@ -55,7 +53,7 @@ impl Reference {
     /// Resets the server to an empty registry.
     pub fn forget(&mut self) {
         let response = self.ask(&Request::post("/forget"));
-        assert_eq!(response.status, 200, "the Eureka server cannot be reset");
+        assert_eq!(response.status, 200, "failed to reset the Eureka server");
     }
 
     pub fn ask(&mut self, request: &Request) -> Response {

@@ -12,10 +12,10 @@ use super::differences::{RULES, Rule};
 use super::play::{Failure, Players, Tally};
 use super::sequence::{Sequence, sequences};
 
-/// The default number of sequences, enough for each listed difference to occur many times.
+/// Enough sequences for every known difference to occur many times.
 const DEFAULT_SEQUENCES: u64 = 600;
 
-/// The most attempts to shorten a failing sequence.
+/// Maximum number of attempts to shrink a failing sequence.
 const MAX_SHRINKS: usize = 2_000;
 
 #[test]
@@ -34,13 +34,13 @@ fn random_sequences_are_answered_alike() {
         }
     }
     players.assert_states_equal();
-    // println! would be hidden if the test passes.
+    // The test harness would capture `println!` output on success.
     let took = start.elapsed().as_secs();
     writeln!(io::stdout(), "differential: seed {first_seed}, {took} s, {}", summary(&tally))
-        .expect("a stdout");
+        .expect("failed to write to stdout");
     if sequences >= DEFAULT_SEQUENCES {
         let stale: Vec<&str> = unused(&tally);
-        assert!(stale.is_empty(), "listed differences that no step has (stale difference): {stale:#?}");
+        assert!(stale.is_empty(), "stale difference rules that never applied: {stale:#?}");
     }
 }
 
@@ -54,10 +54,10 @@ fn tree(seed: u64) -> impl ValueTree<Value = Sequence> {
     bytes[..8].copy_from_slice(&seed.to_le_bytes());
     let rng = TestRng::from_seed(RngAlgorithm::ChaCha, &bytes);
     let mut runner = TestRunner::new_with_rng(Config::default(), rng);
-    sequences().new_tree(&mut runner).unwrap_or_else(|reason| panic!("no sequence of seed {seed}: {reason}"))
+    sequences().new_tree(&mut runner).unwrap_or_else(|reason| panic!("no sequence for seed {seed}: {reason}"))
 }
 
-/// The failure of the shortest sequence that still fails.
+/// Shrinks the sequence and returns the failure of the smallest one that still fails.
 fn shrink(
     players: &mut Players,
     tree: &mut impl ValueTree<Value = Sequence>,
@@ -84,7 +84,7 @@ fn summary(tally: &Tally) -> String {
         steps - equal
     );
     for (Rule { reason, .. }, uses) in RULES.iter().zip(uses) {
-        write!(text, "\n{uses:>8} {reason}").expect("a String takes every write");
+        write!(text, "\n{uses:>8} {reason}").expect("writing to a String cannot fail");
     }
     text
 }

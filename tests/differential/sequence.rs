@@ -7,16 +7,16 @@ use super::action::{Action, Dirty, Item, Place, actions};
 use super::step::{JSON, Manner, Step, XML};
 use super::target::{Spelling, Target, spellings, targets};
 
-/// Requests to one node about a few instances.
+/// A sequence of requests to one node, operating on a few instances.
 #[derive(Debug, Clone)]
 pub struct Sequence {
-    /// The index of the node, modulo the number of nodes.
+    /// Node index, taken modulo the cluster size.
     pub node: usize,
     targets: Vec<Target>,
     steps: Vec<Drawn>,
 }
 
-/// A generated step. Its target is an index, modulo the number of targets.
+/// A generated step whose target is still an index, taken modulo the number of targets.
 #[derive(Debug, Clone)]
 struct Drawn {
     about: usize,
@@ -29,7 +29,7 @@ impl Sequence {
         self.steps.iter().map(|drawn| drawn.resolve(&self.targets)).collect()
     }
 
-    /// The final reads of everything.
+    /// Returns the final steps, which read back the entire registry.
     pub fn closing_steps(&self) -> Vec<Step> {
         let mut steps = Vec::new();
         let mut read = |target: Target, place: Place, manner: Manner| {
@@ -67,7 +67,7 @@ impl Drawn {
             for item in items {
                 let target = targets[item.about % targets.len()];
                 of_items.push(target);
-                // An item that is answered differently by a listed difference gets a batch of its own.
+                // Items that trigger a known difference are allowed only in single-item batches.
                 if !alone && item.action == "DeleteStatusOverride" {
                     item.dirty = item.dirty.or(Some(0));
                 }
@@ -83,14 +83,14 @@ impl Drawn {
         }
         let mut manner = self.manner.clone();
         if matches!(action, Action::Batch { .. } | Action::BrokenBatch { .. }) {
-            // Servers send each other no other requests.
+            // Peers always request JSON.
             manner.accept = JSON.accept;
         }
         Step { target, action, manner, targets: of_items }
     }
 }
 
-/// Replaces an action that this target does not allow.
+/// Replaces an action that is not valid for this target with one that is.
 fn playable(action: Action, target: Target, about: usize) -> Action {
     let by_path = !matches!(
         action,
@@ -120,7 +120,7 @@ fn without_override(action: &'static str) -> &'static str {
     }
 }
 
-/// The change as an item of a batch.
+/// Converts an action to a replication batch item.
 fn in_batch(action: Action, about: usize) -> Item {
     let (name, status, changed) = match action {
         Action::Cancel { .. } => ("Cancel", None, None),

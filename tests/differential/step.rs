@@ -1,4 +1,4 @@
-//! Turns the steps of a sequence into HTTP requests.
+//! Converts the steps of a sequence to HTTP requests.
 
 use std::io::Write;
 
@@ -10,7 +10,7 @@ use super::harness::Request;
 use super::target::{Spelling, Target};
 use super::text::{encode, quoted};
 
-/// One request.
+/// One request in a sequence.
 #[derive(Debug, Clone)]
 pub struct Step {
     pub target: Target,
@@ -20,7 +20,7 @@ pub struct Step {
     pub targets: Vec<Target>,
 }
 
-/// The headers and other options that any request may have.
+/// Headers and other options that apply to any request.
 #[derive(Debug, Clone)]
 pub struct Manner {
     pub accept: Option<&'static str>,
@@ -160,8 +160,8 @@ impl BodyForm {
             BodyForm::JsonUnwrapped => json.into_bytes(),
             BodyForm::JsonPacked => {
                 let mut packed = GzEncoder::new(Vec::new(), Compression::fast());
-                packed.write_all(&wrapped()).expect("a Vec takes every write");
-                packed.finish().expect("a Vec takes every write")
+                packed.write_all(&wrapped()).expect("writing to a Vec cannot fail");
+                packed.finish().expect("writing to a Vec cannot fail")
             }
             BodyForm::Null => b"null".to_vec(),
             BodyForm::CutOff => json.into_bytes()[..10].to_vec(),

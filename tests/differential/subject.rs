@@ -1,4 +1,4 @@
-//! The cluster that is tested. Its instances are cancelled before each sequence.
+//! The cluster under test. All instances are deregistered before each sequence.
 
 use std::collections::HashSet;
 
@@ -15,12 +15,11 @@ pub struct Subject {
     left_over: HashSet<Entry>,
 }
 
-/// Identifies a change of an instance: application, id, host name, and time.
+/// Identifies a delta entry by application, ID, host name and update time.
 #[derive(Debug, PartialEq, Eq, Hash)]
 struct Entry([String; 4]);
 
-/// Long election time-outs: on a busy machine an election would otherwise cause a 503, which the Eureka server never
-/// has.
+/// Long timeouts, so that a busy machine does not trigger an election and a 503, which Eureka never returns.
 const PATIENT: [&str; 4] = [
     "--election-timeout-min-ms=5000",
     "--election-timeout-max-ms=8000",
@@ -39,7 +38,7 @@ impl Subject {
         &mut self.cluster
     }
 
-    /// Cancels all instances and chooses a node, modulo the number of nodes.
+    /// Selects a node (modulo the cluster size) and deregisters all instances.
     pub fn begin(&mut self, node: usize) {
         self.node = node % self.lines.len();
         self.line().hang_up();
@@ -53,12 +52,12 @@ impl Subject {
         self.left_over = instances(&delta).map(Entry::of).collect();
     }
 
-    /// The connection to the node of this sequence.
+    /// Returns the connection to the current sequence's node.
     pub fn line(&mut self) -> &mut Line {
         &mut self.lines[self.node]
     }
 
-    /// Removes the changes of earlier sequences from a delta.
+    /// Removes entries left by earlier sequences from a delta.
     pub fn without_left_overs(&self, mut delta: Value, in_xml: bool) -> Value {
         let listed = delta.pointer_mut("/applications/application").and_then(Value::as_array_mut);
         if let Some(applications) = listed {
@@ -68,7 +67,7 @@ impl Subject {
                 }
             }
             applications.retain(|application| application["instance"] != json!([]));
-            // XML leaves out an empty list. In JSON it is present and empty.
+            // XML omits an empty list; JSON includes it.
             if applications.is_empty() && !self.left_over.is_empty() && in_xml {
                 delta["applications"].as_object_mut().map(|members| members.remove("application"));
             }
@@ -85,7 +84,7 @@ impl Subject {
 
 impl Entry {
     fn of(instance: &Value) -> Self {
-        // Normalizes the texts, as XML replaces some characters.
+        // Normalize the characters that XML output replaces.
         let text = |instance, path| text(instance, path).replace(['\u{1}', '\u{ffff}'], "\u{fffd}");
         let at = instance["lastUpdatedTimestamp"].as_i64().map(|millis| millis.to_string());
         Self([
@@ -106,7 +105,7 @@ fn text(instance: &Value, path: &str) -> String {
     instance.pointer(path).and_then(Value::as_str).unwrap_or_default().to_owned()
 }
 
-/// The id under which an instance is registered.
+/// Returns the ID under which an instance is registered.
 fn id_of(instance: &Value) -> String {
     let names = ["/instanceId", "/dataCenterInfo/metadata/instance-id", "/hostName"];
     let ids = names.into_iter().map(|name| text(instance, name));

@@ -1,14 +1,14 @@
-//! Generates the instances that requests are about. There are only a few, so that requests affect each other.
+//! Generates the instances that requests operate on. The set is small so that requests interact.
 
 use proptest::collection::vec;
 use proptest::prelude::*;
 
 use super::text::encode;
 
-/// The applications' names in documents. Paths also use other cases.
+/// Application names as they appear in documents. Paths also use other letter cases.
 pub const APPS: [&str; 3] = ["ORDERS", "mixed-ż", "A_b $1"];
 
-/// An instance and the source of its id.
+/// An instance and the source of its ID.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Target {
     app: usize,
@@ -17,22 +17,22 @@ pub struct Target {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Naming {
-    /// The `instanceId`.
+    /// A simple `instanceId`.
     Plain,
     Usual,
     Odd,
     Blanks,
-    /// An `instanceId` that Tomcat refuses in paths.
+    /// An `instanceId` that Tomcat rejects in paths.
     Slash,
     /// The same `instanceId` in every application.
     Shared,
-    /// The `hostName`, as there is no `instanceId`.
+    /// No `instanceId`, so the ID is the `hostName`.
     Host,
-    /// The `hostName`, as the `instanceId` is empty.
+    /// An empty `instanceId`, so the ID is the `hostName`.
     EmptyId,
     /// Amazon's `instance-id`.
     Amazon,
-    /// The `instanceId` in the metadata, as Spring's first clients have it; in JSON only.
+    /// An `instanceId` in the metadata, as early Spring clients send it. JSON only.
     Metadata,
 }
 
@@ -41,7 +41,7 @@ impl Target {
         APPS[self.app]
     }
 
-    /// The `instanceId` of its documents.
+    /// Returns the top-level `instanceId` field, if any.
     pub fn instance_id(self) -> Option<String> {
         let app = self.app;
         Some(match self.naming {
@@ -56,46 +56,46 @@ impl Target {
         })
     }
 
-    /// The `instanceId` in the metadata of its documents.
+    /// Returns the `instanceId` metadata entry, if any.
     pub fn id_in_metadata(self) -> Option<&'static str> {
         (self.naming == Naming::Metadata).then_some("angel")
     }
 
-    /// The `instance-id` in Amazon's metadata of its documents.
+    /// Returns the `instance-id` in the Amazon metadata, if any.
     pub fn amazon_id(self) -> Option<String> {
         (self.naming == Naming::Amazon).then(|| format!("i-0{}", self.app))
     }
 
-    /// The host name. Each instance has a different one, as it may become the id.
+    /// Returns the host name, which is unique per instance because it may serve as the ID.
     pub fn host_name(self) -> String {
         format!("{:?}-{}.local", self.naming, self.app).to_lowercase()
     }
 
-    /// The id under which it is registered.
+    /// Returns the ID under which the instance is registered.
     pub fn id(self) -> String {
         let from_metadata = || self.id_in_metadata().map(|id| format!("{}:{id}", self.host_name()));
         let own = self.instance_id().filter(|id| !id.is_empty());
         own.or_else(|| self.amazon_id()).or_else(from_metadata).unwrap_or_else(|| self.host_name())
     }
 
-    /// Whether paths may contain its id: Tomcat answers 400 to any path with `%2F` or `%5C`.
+    /// Whether the ID can appear in a path. Tomcat returns 400 for any path containing `%2F` or `%5C`.
     pub fn fits_a_path(self) -> bool {
         self.naming != Naming::Slash
     }
 
-    /// Whether no other instance shares its override. A Eureka server stores overrides by id alone, so that an
-    /// instance of another application with the same id would get it too.
+    /// Whether an override would affect only this instance. Eureka keys overrides by ID alone, so an instance
+    /// with the same ID in another application would also get it.
     pub fn may_be_overridden(self) -> bool {
         self.naming != Naming::Shared
     }
 
-    /// The segments `{app}/{id}`, with the application in this case.
+    /// Returns the `{app}/{id}` path segments, with the application name in the given letter case.
     pub fn segments(self, spelling: Spelling) -> String {
         format!("{}/{}", spelling.segment(self.app()), encode(&self.id()))
     }
 }
 
-/// The case of an application's name in a path.
+/// The letter case of an application name in a path.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Spelling {
     AsIs,
@@ -117,7 +117,7 @@ impl Spelling {
     }
 }
 
-/// The instances of one sequence. Sometimes two have the same id.
+/// Generates the instances for one sequence. Occasionally two share an ID.
 pub fn targets() -> impl Strategy<Value = Vec<Target>> {
     let shared = |app| Target { app, naming: Naming::Shared };
     let with_shared = vec(target(), 0..3).prop_map(move |mut targets| {

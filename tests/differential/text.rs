@@ -3,11 +3,11 @@
 use proptest::prelude::*;
 use proptest::sample::select;
 
-/// A scalar of a document.
+/// A scalar value in a document.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Scalar {
     Text(String),
-    /// A number, a boolean or null as JSON writes it. XML has the same text.
+    /// An unquoted JSON literal: a number, boolean or null. XML uses the same text.
     Bare(&'static str),
 }
 
@@ -19,7 +19,7 @@ impl Scalar {
         }
     }
 
-    /// The text in XML; `None` for null, which XML expresses by leaving out the element.
+    /// Returns the XML text, or `None` for null, which XML represents by omitting the element.
     pub fn xml(&self) -> Option<String> {
         match self {
             Scalar::Text(text) => Some(escaped(text)),
@@ -33,17 +33,17 @@ pub fn text(text: &str) -> Scalar {
     Scalar::Text(text.to_owned())
 }
 
-/// A JSON string.
+/// Encodes `text` as a JSON string.
 pub fn quoted(text: &str) -> String {
     serde_json::Value::from(text).to_string()
 }
 
-/// Escapes a text for XML. Characters that XML cannot contain become a reference or stay unchanged.
+/// Escapes text for XML. Illegal characters become character references or are left unchanged.
 fn escaped(text: &str) -> String {
     quick_xml::escape::escape(text).replace('\u{1}', "&#x1;")
 }
 
-/// The element name of a metadata key, as XStream encodes it.
+/// Encodes a metadata key as an XML element name, as XStream does.
 pub fn element_name(key: &str) -> String {
     let mut name = String::new();
     for character in key.chars() {
@@ -61,12 +61,12 @@ pub fn element_name(key: &str) -> String {
     name
 }
 
-/// Percent-encodes a segment of a path, or a name or value of a query.
+/// Percent-encodes a path segment or query component.
 pub fn encode(text: &str) -> String {
     percent_encoding::utf8_percent_encode(text, percent_encoding::NON_ALPHANUMERIC).to_string()
 }
 
-/// A status, or a word that servers treat as one.
+/// Generates valid statuses.
 pub fn statuses() -> impl Strategy<Value = &'static str> {
     prop_oneof![
         4 => Just("UP"),
@@ -77,12 +77,12 @@ pub fn statuses() -> impl Strategy<Value = &'static str> {
     ]
 }
 
-/// [`statuses`], and words that are never a status.
+/// Generates [`statuses`] and, occasionally, invalid values.
 pub fn status_words() -> impl Strategy<Value = &'static str> {
     prop_oneof![12 => statuses(), 1 => select(vec!["FOO", ""])]
 }
 
-/// Any text that a client may put in a member.
+/// Generates arbitrary field values that a client might send.
 pub fn texts() -> impl Strategy<Value = Scalar> {
     let odd =
         vec!["", " x ", "żółw ☃ 𝄞", "<a & \"b\">'", "tab\tand\nline", "\u{1}", "\u{ffff}", "na", "unknown"];

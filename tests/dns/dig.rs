@@ -1,4 +1,4 @@
-//! `dig` reads each kind of answer without a complaint.
+//! Checks that `dig` parses every kind of response without warnings.
 
 use std::net::SocketAddr;
 use std::process::Command;
@@ -8,7 +8,7 @@ use serde_json::json;
 use super::harness::{Document, Samples, until};
 use super::{node, register};
 
-/// Everything that `dig` prints for these words.
+/// Runs `dig` with space-separated arguments and returns its output.
 pub fn dig(server: SocketAddr, words: &str) -> String {
     let server = [format!("@{}", server.ip()), format!("-p{}", server.port())];
     let output =
@@ -21,7 +21,7 @@ pub fn dig(server: SocketAddr, words: &str) -> String {
     text
 }
 
-/// The lines of `dig +short`, sorted.
+/// Returns the sorted output lines of `dig +short`.
 pub fn short(server: SocketAddr, words: &str) -> Vec<String> {
     let mut lines: Vec<String> = dig(server, &format!("+short {words}")).lines().map(str::to_owned).collect();
     lines.sort();
@@ -74,7 +74,7 @@ fn dig_reads_each_kind_of_answer() {
         let text = dig(dns, words);
         assert!(text.contains(status), "{status}: {text}");
     }
-    until("the questions are counted", || {
+    until("the queries are counted in the metrics", || {
         let counted = Samples::scrape(http);
         let refused = counted.value("rs_registry_dns_questions_total{type=\"A\",result=\"refused\"}");
         if refused >= 1.0 { Ok(()) } else { Err(refused.to_string()) }

@@ -1,4 +1,4 @@
-//! A program that runs until it is dropped.
+//! Runs a third-party process for the duration of a test.
 
 use std::ffi::OsStr;
 use std::fs::File;
@@ -14,14 +14,14 @@ pub struct Program {
 }
 
 impl Program {
-    /// Starts the program in a directory of its own, with `config` in the file `config`.
+    /// Starts the process in a temporary directory, with `config` written to a file named `config`.
     pub fn start(name: &'static str, arguments: &[&str], config: &str) -> Self {
         let dir = Directory::temporary();
-        let log = File::create(dir.path().join("log")).expect("a log");
-        fs::write(dir.path().join("config"), config).expect("a config file");
+        let log = File::create(dir.path().join("log")).expect("failed to create the log file");
+        fs::write(dir.path().join("config"), config).expect("failed to write the config file");
         let mut command = Command::new(name);
         command.args(arguments.iter().map(OsStr::new)).current_dir(dir.path()).env("HOME", dir.path());
-        command.stdin(Stdio::null()).stdout(log.try_clone().expect("a handle")).stderr(log);
+        command.stdin(Stdio::null()).stdout(log.try_clone().expect("failed to clone the log")).stderr(log);
         let child = command.spawn().unwrap_or_else(|error| panic!("{name}: {error}; use tests/dns/run.sh"));
         Self { name, child, dir }
     }
@@ -29,7 +29,7 @@ impl Program {
 
 impl Drop for Program {
     fn drop(&mut self) {
-        // An error means that it has ended.
+        // Fails only if the process has already exited.
         let _ = self.child.kill();
         let _ = self.child.wait();
         if thread::panicking() {

@@ -1,4 +1,4 @@
-//! Proxies call the instances that are `UP`, and stop to call one that has left.
+//! Checks that proxies route to `UP` instances and stop routing to deregistered ones.
 
 use std::net::SocketAddr;
 use std::thread;
@@ -9,13 +9,13 @@ use super::program::Program;
 use super::server::Server;
 use super::{node, register};
 
-/// How long after an instance has left it may still be called.
+/// How long an instance may still receive requests after it deregisters.
 const LAST_CALL: Duration = Duration::from_millis(1500);
 
-/// More than the 10 that fit into 512 bytes.
+/// More than the 10 records that fit in a 512-byte response.
 const INSTANCES: usize = 14;
 
-/// `start` starts a proxy at the first address that finds the instances of `ORDERS` by the name server at the second.
+/// `start(listen, dns)` must start a proxy on `listen` that discovers `ORDERS` through the DNS server `dns`.
 fn follows_the_registry(start: impl FnOnce(SocketAddr, SocketAddr) -> Program) {
     let (cluster, dns) = node(&[]);
     let servers: Vec<Server> = (0..INSTANCES).map(|_| Server::start()).collect();
@@ -30,20 +30,20 @@ fn follows_the_registry(start: impl FnOnce(SocketAddr, SocketAddr) -> Program) {
     until("every instance is called", || {
         let answer = call()?;
         let uncalled = servers.iter().filter(|server| server.last_call().is_none()).count();
-        if uncalled == 0 { Ok(()) } else { Err(format!("{uncalled} are not; {}", answer.status)) }
+        if uncalled == 0 { Ok(()) } else { Err(format!("{uncalled} not called; status {}", answer.status)) }
     });
 
     assert_eq!(instances[0].cancel().expect(cluster.addrs()[0]).status, 200);
     let left = Instant::now();
     while left.elapsed() < LAST_CALL * 2 {
-        assert_eq!(call().map(|answer| answer.status), Ok(200), "the instance itself still answers");
+        assert_eq!(call().map(|answer| answer.status), Ok(200), "the deregistered instance is still serving");
         thread::sleep(Duration::from_millis(2));
     }
     let last_call = servers[0].last_call().expect("a call").saturating_duration_since(left);
-    println!("last call {last_call:?} after the instance had left");
+    println!("last call {last_call:?} after deregistration");
     assert!(last_call < LAST_CALL, "{last_call:?}");
     let others = servers[1..].iter().filter_map(Server::last_call).filter(|call| *call > left);
-    assert_eq!(others.count(), INSTANCES - 1, "the others are called");
+    assert_eq!(others.count(), INSTANCES - 1, "all remaining instances should receive requests");
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Resolvers forward the domain to a node, as the manual has it.
+//! Checks that resolvers configured as in the manual forward the registry's domain to a node.
 
 use std::net::SocketAddr;
 
@@ -7,7 +7,7 @@ use super::harness::{free_addr, until};
 use super::program::Program;
 use super::{node, register};
 
-/// `start` starts a resolver at the first address that asks the second one.
+/// `start(listen, dns)` must start a resolver on `listen` that forwards to `dns`.
 fn forwards(start: impl FnOnce(SocketAddr, SocketAddr) -> Program) {
     let (cluster, dns) = node(&[]);
     for number in 1..=40 {
@@ -15,7 +15,7 @@ fn forwards(start: impl FnOnce(SocketAddr, SocketAddr) -> Program) {
     }
     let resolver = free_addr();
     let _program = start(resolver, dns);
-    until("the resolver answers", || match short(resolver, "orders.eureka.internal A").len() {
+    until("the resolver returns all addresses", || match short(resolver, "orders.eureka.internal A").len() {
         40 => Ok(()),
         other => Err(format!("{other} addresses")),
     });
@@ -27,7 +27,7 @@ fn forwards(start: impl FnOnce(SocketAddr, SocketAddr) -> Program) {
     let late = register(&cluster, "LATE", "1", ([10, 0, 1, 1], 8000).into());
     assert_eq!(short(resolver, "late.eureka.internal A"), ["10.0.1.1"]);
     assert_eq!(late.cancel().expect(cluster.addrs()[0]).status, 200);
-    until("the resolver forgets what has left", || match short(resolver, "late.eureka.internal A") {
+    until("the deregistered instance stops resolving", || match short(resolver, "late.eureka.internal A") {
         none if none.is_empty() => Ok(()),
         some => Err(format!("{some:?}")),
     });
@@ -40,7 +40,7 @@ fn unbound() {
         let manual = include_str!("../../docs/dns.md");
         let section = manual.split("```unbound\n").nth(1).and_then(|rest| rest.split("```").next());
         let section = section.expect("a config in the manual").replace("127.0.0.1@8600", &at(dns));
-        // All else goes to the node too, which refuses it, so that nothing leaves this machine.
+        // Forward all other queries to the node too, which refuses them, so that none leaves this machine.
         let config = format!(
             "{section}\nserver:\n  interface: {}\n  do-daemonize: no\n  username: \"\"\n  chroot: \"\"\n  directory: \".\"\n  \
              pidfile: \"\"\n  use-syslog: no\nremote-control:\n  control-enable: no\nforward-zone:\n  name: \".\"\n  \

@@ -1,4 +1,4 @@
-//! An HTTP server that knows when it was called last.
+//! A stub HTTP server that records the time of its last request.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// A server on a port of its own. Its thread ends with the process.
+/// A server on an ephemeral port. Its thread runs until the process exits.
 pub struct Server {
     pub addr: SocketAddr,
     last_call: Arc<Mutex<Option<Instant>>>,
@@ -14,15 +14,15 @@ pub struct Server {
 
 impl Server {
     pub fn start() -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
-        let addr = listener.local_addr().expect("an address");
+        let listener = TcpListener::bind("127.0.0.1:0").expect("failed to bind");
+        let addr = listener.local_addr().expect("failed to get the local address");
         let last_call = Arc::new(Mutex::new(None));
         let called = last_call.clone();
         thread::spawn(move || {
             for stream in listener.incoming().flatten() {
-                // Clients may end a connection at any moment.
+                // Clients may disconnect at any time.
                 if answer(stream).is_ok() {
-                    *called.lock().expect("a lock") = Some(Instant::now());
+                    *called.lock().expect("lock poisoned") = Some(Instant::now());
                 }
             }
         });
@@ -30,7 +30,7 @@ impl Server {
     }
 
     pub fn last_call(&self) -> Option<Instant> {
-        *self.last_call.lock().expect("a lock")
+        *self.last_call.lock().expect("lock poisoned")
     }
 }
 

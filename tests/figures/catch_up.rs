@@ -1,6 +1,6 @@
-//! A follower is down until the others have purged the log entries that it lacks. Measures the time from its start
-//! until it is ready, and the latency at the other nodes meanwhile. `FIGURES_ENTRIES` sets the number of entries that
-//! it misses and `FIGURES_INSTANCES` that of instances.
+//! Measures follower catch-up from a snapshot: the time from start to ready, and the latency on the other
+//! nodes meanwhile. The follower stays down until the others have purged the entries it lacks.
+//! `FIGURES_ENTRIES` sets the number of missed entries and `FIGURES_INSTANCES` the number of instances.
 
 use std::fs;
 use std::thread;
@@ -14,14 +14,13 @@ use super::load::{Job, Load};
 
 /// A lease that outlasts the measurement.
 const LEASE_SECS: u32 = 24 * 3600;
-/// The number of connections. With few of them, most writes get log entries of their own.
+/// Few connections, so that most writes are not batched and get their own log entry.
 const WRITING: usize = 4;
-/// The interval between two checks of the log.
 const POLL: Duration = Duration::from_millis(200);
-/// The clients of the other two nodes while the follower catches up, and the pause between two writes of each.
+/// Clients on the other two nodes during catch-up. Each writes once per [`WRITE_INTERVAL`].
 const SERVED: usize = 32;
 const INTERVAL: Duration = Duration::from_millis(20);
-/// How long these clients run alone for comparison, and the pause before that.
+/// Duration of both the warm-up and the baseline measurement.
 const BEFORE: Duration = Duration::from_secs(10);
 
 #[test]
@@ -92,12 +91,12 @@ fn catch_up() {
         alone.failed,
         meanwhile.failed
     );
-    let view = cluster.nodes[follower].view().expect("a view of the follower");
-    assert!(view.purged_index > Some(before), "it caught up without a snapshot: {view:?}");
+    let view = cluster.nodes[follower].view().expect("follower status");
+    assert!(view.purged_index > Some(before), "follower caught up without a snapshot: {view:?}");
     cluster.assert_states_equal();
 }
 
 fn last_index(cluster: &Cluster, place: usize) -> u64 {
     let view = cluster.nodes[place].view().unwrap_or_else(|error| panic!("{error}"));
-    view.last_log_index.expect("an index")
+    view.last_log_index.expect("a last log index")
 }

@@ -1,5 +1,5 @@
-//! The memory and disk space of nodes while instances come and go, others are renewed and registered again, and clients
-//! read all of them. `FIGURES_MINUTES` sets the duration, an hour by default.
+//! Measures node memory and disk usage under churn: some instances come and go, others are renewed and
+//! re-registered, and clients fetch the full registry. `FIGURES_MINUTES` sets the duration (default 60).
 
 use std::net::SocketAddr;
 use std::thread;
@@ -15,18 +15,18 @@ use super::load::{Job, Load, spread};
 
 const STAYING: usize = 10_000;
 const STAYING_LEASE_SECS: u32 = 90;
-/// The number of connections for each kind of write. Each uses one node.
+/// Connections per kind of write. Each is pinned to one node.
 const WRITING: usize = 9;
 const RENEWALS_PER_SEC: f64 = 400.0;
 const REGISTRATIONS_PER_SEC: f64 = 156.0;
-/// Instances that are registered and cancelled a while later. Their ids are never used again.
+/// Rate of short-lived instances, which register and later deregister. Their IDs are never reused.
 const PASSING_PER_SEC: f64 = 44.0;
 const PASSING_STAY: Duration = Duration::from_secs(45);
-/// Instances that are registered and then expire. Self-preservation may keep those of one application, for ten
-/// minutes, but they are too few to be kept for the whole registry.
+/// Rate of instances that register and then expire. Self-preservation may hold one application's instances
+/// for ten minutes, but they are too few to trigger it for the whole registry.
 const SILENT_PER_SEC: f64 = 2.0;
 const SILENT_LEASE_SECS: u32 = 45;
-/// The interval between two full reads at each node, which are compressed every other time.
+/// Interval between full fetches on each node. Every other fetch is compressed.
 const READ_INTERVAL: Duration = Duration::from_millis(2_500);
 const LOOKS: u32 = 12;
 
@@ -58,7 +58,7 @@ fn churn() {
     let lost = failed.into_iter().find(|reason| reason.contains("404"));
     assert_eq!(lost, None, "a live lease was lost");
     let held = Samples::scrape(addrs[0]).value("rs_registry_self_preservation_in_force{application=\"\"}");
-    assert_eq!(held, 0.0, "self-preservation keeps expired instances, so the figures are not those of churn");
+    assert_eq!(held, 0.0, "self-preservation is holding expired instances, which invalidates the results");
     cluster.assert_states_equal();
 }
 
@@ -91,7 +91,7 @@ fn loads(
     ]
 }
 
-/// The number of instances for the whole duration, so that none is used twice.
+/// The number of instances needed to sustain the rate for the whole run without reusing an ID.
 fn in_all(per_sec: f64, minutes: u32) -> usize {
     (per_sec * 60.0 * f64::from(minutes + 1)).ceil() as usize
 }

@@ -1,5 +1,5 @@
-//! A client with one keep-alive connection. It uses little processor time, as it shares the machine with the measured
-//! nodes.
+//! A client with a single keep-alive connection. It is light on CPU because it shares the machine with the
+//! nodes under test.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -17,7 +17,7 @@ use super::harness::Document;
 /// Longer than a node may take for a write.
 const LIMIT: Duration = Duration::from_secs(5);
 
-/// A request that is sent repeatedly, to any node.
+/// A reusable request that can be sent to any node.
 #[derive(Debug, Clone)]
 pub struct Call {
     method: Method,
@@ -31,7 +31,7 @@ impl Call {
         Self { method: Method::GET, path: path.to_owned(), body: Bytes::new(), compressed: false }
     }
 
-    /// Asks for a compressed answer.
+    /// Requests a gzip-compressed response.
     pub fn compressed(self) -> Self {
         Self { compressed: true, ..self }
     }
@@ -64,7 +64,7 @@ pub struct Answer {
     pub body: Bytes,
 }
 
-/// A client that connects when necessary, and again after an error.
+/// A client that connects lazily and reconnects after an error.
 pub struct Client {
     addr: SocketAddr,
     open: Option<SendRequest<Full<Bytes>>>,
@@ -79,13 +79,12 @@ impl Client {
         self.addr
     }
 
-    /// # Errors
-    /// If there is no complete answer within five seconds. The connection is then closed.
+    /// Sends a request. Closes the connection if no complete response arrives within [`REQUEST_TIMEOUT`].
     pub async fn send(&mut self, call: &Call) -> Result<Answer, String> {
         self.send_if_changed(call, None).await
     }
 
-    /// [`Client::send`] with the `ETag` of an earlier answer.
+    /// Like [`Client::send`], but conditional on the `ETag` of an earlier response.
     pub async fn send_if_changed(&mut self, call: &Call, known: Option<&str>) -> Result<Answer, String> {
         let mut sender = match self.open.take() {
             Some(sender) => sender,
@@ -99,7 +98,7 @@ impl Client {
             Ok::<_, String>(Answer { status: head.status.as_u16(), headers: head.headers, body })
         };
         let answer = timeout(LIMIT, exchange).await.map_err(|late| late.to_string())??;
-        // A node that is stopping closes the connection after its last answer; then a new one is made.
+        // A node that is shutting down closes the connection after its last response; reconnect next time.
         if sender.ready().await.is_ok() {
             self.open = Some(sender);
         }
@@ -128,7 +127,7 @@ async fn connect(addr: SocketAddr) -> Result<SendRequest<Full<Bytes>>, String> {
     stream.set_nodelay(true).map_err(|error| error.to_string())?;
     let (sender, connection) = handshake(TokioIo::new(stream)).await.map_err(|error| error.to_string())?;
     tokio::spawn(async move {
-        // The error is ignored here, as the sender gets it too.
+        // The sender sees the same error.
         drop(connection.await);
     });
     Ok(sender)

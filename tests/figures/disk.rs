@@ -1,5 +1,5 @@
-//! The disk space that the nodes use during renewals at full speed. `FIGURES_RENEWALS` sets the number of renewals and
-//! `FIGURES_INSTANCES` that of instances.
+//! Measures disk usage under renewals at maximum throughput. `FIGURES_RENEWALS` sets the number of renewals
+//! and `FIGURES_INSTANCES` the number of instances.
 
 use std::fs;
 use std::thread;
@@ -13,7 +13,7 @@ use super::load::{Job, Load};
 /// A lease that outlasts the measurement.
 const LEASE_SECS: u32 = 24 * 3600;
 const CONNECTIONS: usize = 64;
-/// The interval between two measurements. Log files are deleted as soon as a snapshot covers them.
+/// Short enough to catch the peak: log files are deleted as soon as a snapshot covers them.
 const LOOK: Duration = Duration::from_millis(500);
 
 #[test]

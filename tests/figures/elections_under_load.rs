@@ -1,4 +1,4 @@
-//! Full load for some minutes. Counts the elections, which happen if a node takes a busy leader for dead.
+//! Counts spurious elections under sustained full load, which occur if a busy leader is mistaken for dead.
 //! `FIGURES_MINUTES` sets the duration.
 
 use std::collections::BTreeSet;
@@ -21,7 +21,7 @@ const LEASE_SECS: u32 = 90;
 const RENEWING: usize = 64;
 const REGISTERING: usize = 12;
 const REGISTER_INTERVAL: Duration = Duration::from_millis(120);
-/// The interval between two polls of a node, well below the election time-out.
+/// Well below the election timeout.
 const LOOK: Duration = Duration::from_millis(20);
 
 #[test]
@@ -85,10 +85,10 @@ fn elections_under_load() {
     cluster.assert_states_equal();
 }
 
-/// The observations at one node.
+/// What was observed on one node.
 #[derive(Default)]
 struct Seen {
-    /// Every term that was seen, with its leader.
+    /// Every observed `(term, leader)` pair.
     standings: BTreeSet<(u64, Option<u64>)>,
     last_contact: Latency,
 }
@@ -115,14 +115,14 @@ impl Watcher {
 
     fn end(self, runtime: &Runtime) -> Seen {
         drop(self.stop);
-        runtime.block_on(self.watching).unwrap_or_else(|error| panic!("watching a node: {error}"))
+        runtime.block_on(self.watching).unwrap_or_else(|error| panic!("node monitor failed: {error}"))
     }
 }
 
 impl Seen {
     async fn look(&mut self, client: &mut Client) {
         let read = client.send(&Call::get("/eureka/apps/LOAD-0/i-0")).await;
-        let read = read.unwrap_or_else(|error| panic!("a read under load: {error}"));
+        let read = read.unwrap_or_else(|error| panic!("read failed under load: {error}"));
         assert_eq!(read.status, 200, "a live lease was lost");
         let silence_ms =
             read.headers.get("x-registry-last-contact").and_then(|ms| ms.to_str().ok()?.parse().ok());

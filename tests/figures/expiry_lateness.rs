@@ -1,4 +1,4 @@
-//! A thousand leases are no longer renewed. Measures how long after its end each one is gone from every node.
+//! Measures expiry lag: how long after its deadline each of 1,000 leases is removed from every node.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -18,9 +18,9 @@ const DURATIONS_SECS: [u32; 3] = [4, 5, 6];
 const CONNECTIONS: usize = 10;
 const ROUNDS: u32 = 3;
 const ROUND: Duration = Duration::from_secs(1);
-/// The pause after an answer without changes.
+/// Delay after a 304 response.
 const POLL: Duration = Duration::from_millis(2);
-/// The time limit until all are gone: generous, as times never fail a figure.
+/// Timeout for all leases to expire. Generous, because slow timings must not fail a benchmark.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// The last renewal of a lease.
@@ -33,9 +33,9 @@ struct Renewed {
 /// The result of polling a node.
 #[derive(Default)]
 struct Seen {
-    /// The time of the first answer without each instance.
+    /// When each instance was first missing from a response.
     gone: BTreeMap<String, Instant>,
-    /// The time from sending one poll to the answer to the next one.
+    /// Time from sending one poll to receiving the response to the next.
     resolution: Latency,
 }
 
@@ -61,10 +61,10 @@ fn expiry_lateness() {
     figure.end();
 }
 
-/// Registers and renews all instances, spread evenly over time; returns the last renewal of each by id.
+/// Registers and renews all instances at an even rate. Returns each one's last renewal by instance ID.
 async fn renew_all(addrs: &[SocketAddr], documents: &[(Document, u32)]) -> BTreeMap<String, Renewed> {
     let start = Instant::now() + Duration::from_millis(100);
-    let step = ROUND / u32::try_from(documents.len()).expect("not that many leases");
+    let step = ROUND / u32::try_from(documents.len()).expect("the lease count fits in u32");
     let mut connections = JoinSet::new();
     for connection in 0..CONNECTIONS {
         let mut client = Client::new(addrs[connection % addrs.len()]);
@@ -101,7 +101,7 @@ async fn watch_all(addrs: &[SocketAddr], documents: &[(Document, u32)]) -> Vec<S
     nodes.join_all().await
 }
 
-/// Polls a node until all instances are gone.
+/// Polls a node until all instances have expired.
 async fn watch(mut client: Client, mut there: BTreeSet<String>) -> Seen {
     let call = Call::get("/eureka/apps");
     let mut seen = Seen::default();
@@ -112,7 +112,7 @@ async fn watch(mut client: Client, mut there: BTreeSet<String>) -> Seen {
         assert!(start.elapsed() < PATIENCE, "node {} still has {there:?}", client.addr());
         let sent = Instant::now();
         let answer = client.send_if_changed(&call, known.as_deref()).await;
-        let answer = answer.unwrap_or_else(|error| panic!("a read of the registry: {error}"));
+        let answer = answer.unwrap_or_else(|error| panic!("registry fetch failed: {error}"));
         let arrived = Instant::now();
         seen.resolution.record(arrived.duration_since(last_sent));
         last_sent = sent;
@@ -120,9 +120,9 @@ async fn watch(mut client: Client, mut there: BTreeSet<String>) -> Seen {
             tokio::time::sleep(POLL).await;
             continue;
         }
-        assert_eq!(answer.status, 200, "a read of the registry");
+        assert_eq!(answer.status, 200, "registry fetch");
         known = answer.headers.get("etag").and_then(|tag| tag.to_str().ok()).map(str::to_owned);
-        let shown = ids(&serde_json::from_slice(&answer.body).expect("a registry as JSON"));
+        let shown = ids(&serde_json::from_slice(&answer.body).expect("a JSON registry"));
         let gone: Vec<String> = there.difference(&shown).cloned().collect();
         for id in gone {
             there.remove(&id);
@@ -156,5 +156,5 @@ fn report(figure: &mut Figure, renewed: &BTreeMap<String, Renewed>, seen: &[Seen
         figure.row(format!("resolution of the polls at node {}", node + 1), &seen.resolution);
     }
     figure.row("leases that ended early", early.len());
-    assert!(early.is_empty(), "ended before their time: {early:?}");
+    assert!(early.is_empty(), "leases expired early: {early:?}");
 }

@@ -1,4 +1,4 @@
-//! The leader is killed. Measures the time until another node acknowledges a registration that was sent afterwards.
+//! Measures failover time: from killing the leader until another node acknowledges a new registration.
 //! `FIGURES_KILLS` sets the number of repetitions.
 
 use std::thread;
@@ -15,7 +15,7 @@ use super::probe::first_register;
 const CLIENTS: usize = 4;
 const INSTANCES_PER_CLIENT: usize = 25;
 const INTERVAL: Duration = Duration::from_millis(40);
-/// The pause between the return of a node and the next kill.
+/// Delay between a node's recovery and the next kill.
 const SETTLE: Duration = Duration::from_millis(500);
 
 #[test]

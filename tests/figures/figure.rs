@@ -1,4 +1,4 @@
-//! What all figures share: settings, the cluster, the result, and the load of the machine.
+//! Shared benchmark helpers: settings, cluster startup, the report, and resource usage.
 
 use std::env;
 use std::fmt::Display;
@@ -22,12 +22,12 @@ impl Figure {
         Self { name, load_before: machine_load(), rows: Vec::new() }
     }
 
-    /// Adds a line to the result.
+    /// Adds a row to the report.
     pub fn row(&mut self, what: impl Display, value: impl Display) {
         self.rows.push(format!("  {what:<64} {value}"));
     }
 
-    /// Prints the whole result at once, so that no other output comes between its lines.
+    /// Prints the report in a single write, so that other output cannot interleave with it.
     pub fn end(self) {
         let flags = env::var("FIGURES_FLAGS").unwrap_or_default();
         let flags = if flags.is_empty() { "defaults" } else { &flags };
@@ -48,10 +48,7 @@ pub fn cluster() -> Cluster {
     Cluster::start_with(3, &flags)
 }
 
-/// The value of an environment variable.
-///
-/// # Panics
-/// If the value cannot be parsed.
+/// Parses an environment variable, or returns `default` if it is unset. Panics on an invalid value.
 pub fn setting<T: FromStr>(name: &str, default: T) -> T {
     match env::var(name) {
         Ok(value) => value.parse().unwrap_or_else(|_| panic!("{name}={value} is not a valid number")),
@@ -59,17 +56,14 @@ pub fn setting<T: FromStr>(name: &str, default: T) -> T {
     }
 }
 
-/// Runs the clients while the test's own thread starts and kills nodes.
+/// Creates the runtime for the clients, leaving the test thread free to start and kill nodes.
 pub fn runtime() -> Runtime {
     let mut builder = tokio::runtime::Builder::new_multi_thread();
     builder.worker_threads(1).enable_all();
     builder.build().unwrap_or_else(|error| panic!("cannot start a runtime for the clients: {error}"))
 }
 
-/// The resident memory of a process.
-///
-/// # Panics
-/// If there is no such process.
+/// The resident set size of a process.
 pub fn memory_mib(pid: u32) -> u64 {
     let path = format!("/proc/{pid}/status");
     let status = fs::read_to_string(&path).unwrap_or_else(|error| panic!("{path}: {error}"));
@@ -78,7 +72,7 @@ pub fn memory_mib(pid: u32) -> u64 {
     kib.unwrap_or_else(|| panic!("no resident size in {path}")) / 1024
 }
 
-/// The disk space of all files below a directory. Files that are deleted meanwhile are not counted.
+/// The disk usage of a directory tree. Files deleted during the scan are skipped.
 pub fn disk_mib(directory: &Path) -> u64 {
     fn bytes(directory: &Path) -> u64 {
         let entries = fs::read_dir(directory).into_iter().flatten().flatten();
@@ -92,7 +86,7 @@ pub fn disk_mib(directory: &Path) -> u64 {
     bytes(directory) >> 20
 }
 
-/// The load average of the last minute: other processes make the figures worse.
+/// The one-minute load average. It is reported because other processes skew the results.
 fn machine_load() -> String {
     let load = fs::read_to_string("/proc/loadavg").unwrap_or_else(|_| "unknown".to_owned());
     load.split_whitespace().next().unwrap_or("unknown").to_owned()

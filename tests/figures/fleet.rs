@@ -12,7 +12,7 @@ use super::harness::Document;
 const INSTANCES_PER_APP: usize = 100;
 const CONNECTIONS: usize = 32;
 
-/// Creates small documents in applications of a hundred instances.
+/// Creates minimal instance documents, 100 per application.
 pub fn documents(name: &str, count: usize, lease_secs: u32) -> Vec<Document> {
     let document = |number: usize| {
         let app = format!("{name}-{}", number / INSTANCES_PER_APP);
@@ -21,7 +21,7 @@ pub fn documents(name: &str, count: usize, lease_secs: u32) -> Vec<Document> {
     (0..count).map(document).collect()
 }
 
-/// [`documents`] with the members of Spring Cloud's clients, about 1 KB each.
+/// Like [`documents`], with the fields that Spring Cloud clients send (about 1 KB each).
 pub fn spring_documents(name: &str, count: usize, lease_secs: u32) -> Vec<Document> {
     documents(name, count, lease_secs).into_iter().enumerate().map(spring).collect()
 }
@@ -46,10 +46,7 @@ fn spring((number, document): (usize, Document)) -> Document {
     )
 }
 
-/// Registers all documents over many connections to all nodes.
-///
-/// # Panics
-/// If an answer is not 204.
+/// Registers all documents concurrently across all nodes. Panics unless every response is 204.
 pub fn register(runtime: &Runtime, addrs: &[SocketAddr], documents: &[Document]) {
     let mut connections = JoinSet::new();
     for (place, share) in documents.chunks(documents.len().div_ceil(CONNECTIONS).max(1)).enumerate() {
@@ -65,7 +62,7 @@ pub fn register(runtime: &Runtime, addrs: &[SocketAddr], documents: &[Document])
     }
     runtime.block_on(async {
         while let Some(done) = connections.join_next().await {
-            done.unwrap_or_else(|error| panic!("a connection that registers: {error}"));
+            done.unwrap_or_else(|error| panic!("registration task failed: {error}"));
         }
     });
 }

@@ -1,5 +1,5 @@
-//! The leader is stopped by SIGTERM. Measures for how long no write is acknowledged, and whether clients that turn to
-//! the next node see errors. `FIGURES_STOPS` sets the number of repetitions.
+//! Measures write unavailability during a graceful shutdown of the leader, and whether clients that fail over
+//! see errors. `FIGURES_STOPS` sets the number of repetitions.
 
 use std::net::SocketAddr;
 use std::thread;
@@ -16,9 +16,9 @@ use super::load::{Job, Load};
 
 const CLIENTS_PER_NODE: usize = 2;
 const INSTANCES_PER_CLIENT: usize = 10;
-/// The pause between two writes of a client, which limits the precision of the result.
+/// Interval between a client's writes, which bounds the resolution of the result.
 const INTERVAL: Duration = Duration::from_millis(5);
-/// The pause before and after each stop.
+/// Delay before and after each shutdown.
 const SETTLE: Duration = Duration::from_millis(500);
 
 #[test]
@@ -63,7 +63,8 @@ fn graceful_stop() {
     assert!(failed.is_empty(), "{failed:?}");
 }
 
-/// Clients of these nodes that turn to the next one when a write fails. Some of their writes are registrations.
+/// Starts clients on the nodes that match `node_filter`. They mix renewals with registrations, and fail over
+/// when a write fails.
 fn clients(
     runtime: &Runtime,
     addrs: &[SocketAddr],

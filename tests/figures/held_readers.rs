@@ -1,7 +1,7 @@
-//! The cost of clients that are held while nothing changes, beside that of clients that fetch without a hold, and the cost
-//! of the list of readers. `FIGURES_READERS` sets their number, 10,000 by default.
+//! Compares the cost of long polling with plain polling on an idle registry, and measures the cost of reader
+//! tracking. `FIGURES_READERS` sets the number of clients (default 10,000).
 //!
-//! Times are processor times, so that other processes matter little. `FIGURES_SECONDS` is how long each load is watched.
+//! Costs are CPU times, so other processes have little effect. `FIGURES_SECONDS` sets each run's duration.
 
 use std::sync::Arc;
 use std::thread;
@@ -18,20 +18,20 @@ use super::harness::{
 };
 
 const INSTANCES: usize = 1000;
-/// Java's clients pause for their interval after each answer.
+/// Java clients sleep for their fetch interval after each response.
 const PAUSE: Duration = Duration::from_secs(1);
 const HELD: &str = "/eureka/hold-900ms/apps/delta";
 const FETCH: &str = "/eureka/apps/delta";
-/// Longer than any measurement, for connections without requests.
+/// Longer than any measurement, so the connections stay idle.
 const IDLE: Duration = Duration::from_secs(24 * 3600);
-/// The delta has the changes of three minutes.
+/// The delta retains changes for three minutes.
 const DELTA_REACHES: Duration = Duration::from_secs(300);
 const LISTED: u32 = 1_000_000;
 
-/// The cost of a load for all nodes together.
+/// The cost of a load, summed over all nodes.
 struct Cost {
     per_sec: f64,
-    /// Processor time for each second, in percent of one core.
+    /// CPU usage as a percentage of one core.
     percent: f64,
     kib: u64,
 }
@@ -46,10 +46,10 @@ fn kib(cluster: &Cluster) -> u64 {
     cluster.nodes.iter().map(|node| resident_kib(node.pid())).sum()
 }
 
-/// Runs these clients until each has read twice, and then measures.
+/// Starts the clients, lets each complete two reads as a warm-up, and then measures.
 fn measure(cluster: &Cluster, readers: usize, path: &str, pause: Duration) -> Cost {
     let load = ManyReaders::start(&cluster.addrs(), readers, path, pause);
-    until("all readers have begun", || load.all_have(1));
+    until("all readers have started", || load.all_have(1));
     thread::sleep(2 * PAUSE);
     let used = || cluster.nodes.iter().map(|node| processor_time(node.pid())).sum::<Duration>();
     let (begin, answers, before) = (Instant::now(), load.answers(), used());
@@ -62,7 +62,7 @@ fn measure(cluster: &Cluster, readers: usize, path: &str, pause: Duration) -> Co
     }
 }
 
-/// The processor time of noting one read in the list of readers, in microseconds.
+/// The CPU time to record one read in the reader list, in microseconds.
 fn listing_micros(readers: usize) -> f64 {
     let list = Readers::new(|| Arc::new(View::default()), false);
     let used = || {
@@ -92,7 +92,7 @@ fn held_readers() {
     let renewed = Document::new("RENEWED", "i-1");
     assert_eq!(renewed.register().expect(cluster.nodes[0].spec.http).status, 204);
     until_within(DELTA_REACHES, "the delta is empty", || {
-        // The registry's time goes on with its log.
+        // Log time advances only when entries are appended.
         assert_eq!(renewed.renew().expect(cluster.nodes[0].spec.http).status, 200);
         let delta = Request::get(FETCH).accept_json().expect(cluster.nodes[0].spec.http).text();
         if delta.contains("HELD-") { Err(format!("{} bytes", delta.len())) } else { Ok(()) }

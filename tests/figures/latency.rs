@@ -1,11 +1,11 @@
-//! Durations and their percentiles.
+//! A latency histogram that prints its percentiles.
 
 use std::fmt;
 use std::time::Duration;
 
 use hdrhistogram::Histogram;
 
-/// A histogram of microseconds with a precision of three digits.
+/// A histogram in microseconds, with three significant digits.
 #[derive(Debug, Clone)]
 pub struct Latency(Histogram<u64>);
 

@@ -1,5 +1,5 @@
-//! Clients that write repeatedly. Each uses a keep-alive connection to one node and turns to the next node when that
-//! one fails, as Eureka's clients do.
+//! A write load generator. Like a Eureka client, each client holds a keep-alive connection to one node and
+//! fails over to the next.
 
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
@@ -16,19 +16,19 @@ pub struct Load {
     pub tally: Tally,
 }
 
-/// The task of one client.
+/// One client's workload.
 pub struct Job {
-    /// The nodes, in the order in which they are tried. The client stays with the first one that answers.
+    /// The nodes in failover order. The client sticks to the first one that responds.
     pub nodes: Vec<SocketAddr>,
     /// The requests, which are sent in a cycle.
     pub calls: Vec<Call>,
-    /// The interval between the beginnings of two requests; zero to send them as fast as they are answered.
+    /// Interval between request starts. Zero sends the next request as soon as the previous one completes.
     pub interval: Duration,
-    /// The pause before the first request.
+    /// Delay before the first request.
     pub delay: Duration,
 }
 
-/// Spreads these calls over connections to all nodes, with a total of `per_sec` a second.
+/// Distributes `calls` over connections to all nodes, at a total rate of `per_sec`.
 pub fn spread(addrs: &[SocketAddr], calls: &[Call], connections: usize, per_sec: f64) -> Vec<Job> {
     let interval = Duration::from_secs_f64(connections as f64 / per_sec);
     let job = |(place, share): (usize, &[Call])| Job {
@@ -56,21 +56,21 @@ async fn run(job: Job, tally: Tally) {
     let mut due = Instant::now() + job.delay;
     for call in job.calls.iter().cycle() {
         tokio::time::sleep_until(due.into()).await;
-        // The latency of a delayed write counts from the time at which it was due.
+        // Measure latency from the scheduled time, to avoid coordinated omission.
         write(&mut nodes, call, due, &tally).await;
         due = if job.interval.is_zero() { Instant::now() } else { due + job.interval };
     }
 }
 
-/// Tries a write once at each node.
+/// Sends a write, trying each node at most once.
 async fn write(nodes: &mut [Client], call: &Call, due: Instant, tally: &Tally) {
     let mut reasons = Vec::new();
     for _ in 0..nodes.len() {
         match nodes[0].send(call).await {
             Ok(answer) if answer.status == 200 || answer.status == 204 => return tally.acknowledged(due),
-            // Every other node would answer the same.
-            Ok(answer) if answer.status == 404 => return tally.failed(format!("{call:?} answered 404")),
-            Ok(answer) => reasons.push(format!("{} answered {}", nodes[0].addr(), answer.status)),
+            // Do not fail over: every node would return the same response.
+            Ok(answer) if answer.status == 404 => return tally.failed(format!("{call:?} returned 404")),
+            Ok(answer) => reasons.push(format!("{} returned {}", nodes[0].addr(), answer.status)),
             Err(error) => reasons.push(format!("{}: {error}", nodes[0].addr())),
         }
         nodes.rotate_left(1);

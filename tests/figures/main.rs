@@ -1,9 +1,9 @@
-//! Measures a real cluster of three nodes and prints the figures. Times never fail a test, as they depend on the
-//! machine; wrong answers do. Run one figure at a time:
+//! Benchmarks against a real three-node cluster. Timings depend on the machine and never fail a test, but
+//! incorrect responses do. Run one benchmark at a time:
 //!
 //! `cargo test --profile bench --test figures -- --ignored --nocapture NAME`
 //!
-//! `FIGURES_FLAGS` sets flags for all nodes, separated by spaces. The file of each figure names its other settings.
+//! `FIGURES_FLAGS` passes space-separated flags to all nodes. Each benchmark documents its other settings.
 
 #[path = "../harness/mod.rs"]
 mod harness;

@@ -1,5 +1,6 @@
-//! Half of all leases expire at once while the other half is renewed. Measures how long that takes and how it delays
-//! the renewals. `FIGURES_LEASES` sets the number of leases and `FIGURES_RENEWALS` that of renewals per second.
+//! Expires half of all leases simultaneously while the other half is renewed. Measures how long expiry takes
+//! and its effect on renewal latency. `FIGURES_LEASES` sets the number of leases and `FIGURES_RENEWALS` the
+//! renewals per second.
 
 use std::net::SocketAddr;
 use std::thread;
@@ -15,18 +16,18 @@ use super::fleet;
 use super::harness::Document;
 use super::load::{self, Load};
 
-/// The number of connections: enough to keep the rate if a renewal takes tens of milliseconds.
+/// Enough connections to sustain the rate when a renewal takes tens of milliseconds.
 const RENEWING: usize = 128;
-/// The lease duration: long enough to register all, and for a minute of renewals before the leases expire.
+/// Long enough to register every instance and then run the baseline before the leases expire.
 const SILENT_SECS: u32 = 90;
 const LIVE_SECS: u32 = 600;
-/// The time of the comparison before the leases expire.
+/// Duration of the baseline measurement that precedes the expiry.
 const BEFORE: Duration = Duration::from_secs(60);
-/// How long before the first expiry the polling begins.
+/// How long before the first expiry to start polling.
 const AHEAD: Duration = Duration::from_secs(2);
 const BATCH: usize = 5000;
 const POLL: Duration = Duration::from_millis(5);
-/// The time limit until all are gone: generous, as times never fail a figure.
+/// Timeout for all leases to expire. Generous, because slow timings must not fail a benchmark.
 const PATIENCE: Duration = Duration::from_secs(300);
 
 #[test]
@@ -61,7 +62,7 @@ fn mass_expiry() {
     drop(load);
 
     for (node, (first, last)) in ends.iter().enumerate() {
-        assert!(*first >= earliest, "a lease ended before its time at node {}", node + 1);
+        assert!(*first >= earliest, "a lease expired early on node {}", node + 1);
         let took = last.duration_since(*first);
         let late = last.saturating_duration_since(latest);
         figure.row(
@@ -78,8 +79,8 @@ fn mass_expiry() {
     cluster.assert_states_equal();
 }
 
-/// Renews all instances in a few batches, so that they expire together. Returns the time at which the first batch was
-/// sent and the last one acknowledged.
+/// Renews all instances in a few batches so that they expire together. Returns when the first batch was sent
+/// and when the last one was acknowledged.
 fn renew_at_once(runtime: &Runtime, addr: SocketAddr, documents: &[Document]) -> (Instant, Instant) {
     let item =
         |document: &Document| json!({"appName": document.app, "id": document.id, "action": "Heartbeat"});
@@ -93,11 +94,11 @@ fn renew_at_once(runtime: &Runtime, addr: SocketAddr, documents: &[Document]) ->
         let mut client = Client::new(addr);
         for call in &calls {
             let answer =
-                client.send(call).await.unwrap_or_else(|error| panic!("a batch of renewals: {error}"));
-            assert_eq!(answer.status, 200, "a batch of renewals");
+                client.send(call).await.unwrap_or_else(|error| panic!("batch renewal failed: {error}"));
+            assert_eq!(answer.status, 200, "batch renewal");
             let answers: Value = serde_json::from_slice(&answer.body).expect("JSON");
-            let answers = answers["responseList"].as_array().expect("a list of answers");
-            assert!(answers.iter().all(|answer| answer["statusCode"] == 200), "a renewal of a live lease");
+            let answers = answers["responseList"].as_array().expect("a list of responses");
+            assert!(answers.iter().all(|answer| answer["statusCode"] == 200), "a batched renewal failed");
         }
     });
     (sent, Instant::now())
@@ -114,7 +115,7 @@ fn watch_all(runtime: &Runtime, addrs: &[SocketAddr], all: usize, stay: usize) -
     ends.into_iter().map(|(_, ends)| ends).collect()
 }
 
-/// Polls a node; returns the times at which the first instance was gone and at which only the renewed ones were left.
+/// Polls a node. Returns when the first instance expired and when only the renewed ones remained.
 async fn watch(mut client: Client, all: u64, stay: u64) -> (Instant, Instant) {
     let start = Instant::now();
     let mut first = None;
@@ -123,15 +124,15 @@ async fn watch(mut client: Client, all: u64, stay: u64) -> (Instant, Instant) {
         let answer = answer.unwrap_or_else(|error| panic!("/api/cluster: {error}"));
         let arrived = Instant::now();
         let cluster: Value = serde_json::from_slice(&answer.body).expect("/api/cluster as JSON");
-        let instances = cluster["instances"].as_u64().expect("a number of instances");
-        assert!(instances >= stay, "a live lease ended: {instances} of {stay} are left");
+        let instances = cluster["instances"].as_u64().expect("an instance count");
+        assert!(instances >= stay, "a live lease expired: {instances} of {stay} remain");
         if instances < all {
             first.get_or_insert(arrived);
         }
         if instances == stay {
             return (first.unwrap_or(arrived), arrived);
         }
-        assert!(start.elapsed() < PATIENCE, "{instances} are left, not {stay}");
+        assert!(start.elapsed() < PATIENCE, "timed out with {instances} instances, expected {stay}");
         tokio::time::sleep(POLL).await;
     }
 }

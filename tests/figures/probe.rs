@@ -1,4 +1,4 @@
-//! Finds out when a cluster accepts writes again.
+//! Detects when a cluster accepts writes again.
 
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
@@ -9,15 +9,12 @@ use tokio::task::JoinSet;
 use super::client::{Call, Client};
 use super::harness::Document;
 
-/// The pause after a failed attempt. One pending attempt at a time is enough, as a node commits batches one after the
-/// other.
+/// Delay after a failed attempt. One request in flight is enough, because batches commit sequentially.
 const RETRY: Duration = Duration::from_millis(5);
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Sends registrations to all these nodes and returns the time of the first acknowledgement.
-///
-/// # Panics
-/// If there is none within a minute.
+/// Sends a registration to every node and returns the time of the first acknowledgment. Panics after
+/// [`PROBE_TIMEOUT`].
 pub fn first_register(runtime: &Runtime, addrs: &[SocketAddr], name: &str) -> Instant {
     let document = Document::new("PROBE", name);
     let mut nodes = JoinSet::new();
@@ -26,12 +23,12 @@ pub fn first_register(runtime: &Runtime, addrs: &[SocketAddr], name: &str) -> In
     }
     runtime.block_on(async {
         let first = tokio::time::timeout(PATIENCE, nodes.join_next()).await;
-        let first = first.unwrap_or_else(|_| panic!("no register was acknowledged within {PATIENCE:?}"));
-        first.expect("at least one node").unwrap_or_else(|error| panic!("a client that registers: {error}"))
+        let first = first.unwrap_or_else(|_| panic!("no registration was acknowledged within {PATIENCE:?}"));
+        first.expect("at least one node").unwrap_or_else(|error| panic!("probe task failed: {error}"))
     })
 }
 
-/// Repeats a request until it succeeds; returns the time of the answer.
+/// Retries a request until it succeeds, and returns the time of the response.
 pub async fn acknowledged(mut client: Client, call: Call) -> Instant {
     loop {
         match client.send(&call).await {

@@ -1,5 +1,5 @@
-//! Two of three nodes are killed and restarted. Measures the time until a write is acknowledged and until all leases
-//! are renewed. `FIGURES_RETURNS` sets the number of repetitions.
+//! Measures recovery from quorum loss: kills and restarts two of three nodes, then times the first
+//! acknowledged write and the renewal of all leases. `FIGURES_RETURNS` sets the number of repetitions.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -14,7 +14,7 @@ use super::probe::{acknowledged, first_register};
 
 const LEASES: usize = 200;
 const LEASE_SECS: u32 = 90;
-/// The time without a quorum, longer than elections take.
+/// Time without a quorum; longer than an election.
 const OUTAGE: Duration = Duration::from_secs(2);
 
 #[test]
@@ -31,7 +31,7 @@ fn quorum_return() {
     let (mut writes, mut renewals) = (Latency::default(), Latency::default());
     for number in 0..returns {
         let leader = cluster.leader();
-        // Each node in turn is the one that keeps running, whether it leads or not.
+        // Rotate the surviving node, so that both leaders and followers are covered.
         let stays = (leader + number) % addrs.len();
         let killed: Vec<usize> = (0..addrs.len()).filter(|place| *place != stays).collect();
         for place in &killed {

@@ -1,5 +1,6 @@
-//! All nodes, or one, are restarted with many instances. Measures the time until each is ready and until a write is
-//! acknowledged. `FIGURES_INSTANCES` sets the number of instances and `FIGURES_RESTARTS` that of repetitions.
+//! Restarts one or all nodes with a large registry, and measures the time to readiness and to the first
+//! acknowledged write. `FIGURES_INSTANCES` sets the number of instances and `FIGURES_RESTARTS` the number of
+//! repetitions.
 
 use std::net::SocketAddr;
 use std::thread;
@@ -18,16 +19,16 @@ use super::probe::{acknowledged, first_register};
 
 /// A lease that outlasts the measurement.
 const LEASE_SECS: u32 = 3600;
-/// The rate of renewals before a node is killed, about that of as many clients.
+/// Renewal rate before a node is killed, roughly what a fleet of this size generates.
 const RENEWALS_PER_SECOND: f64 = 2000.0;
 const RENEWING: usize = 32;
-/// The pause after registering, until the state is stored.
+/// Delay after registration, to let the state be flushed to disk.
 const SETTLE: Duration = Duration::from_secs(30);
-/// The pause between restarts. It is longer than the interval at which the state is stored and not a multiple of it,
-/// so that the stored state has a different age at each kill.
+/// Longer than the state flush interval and not a multiple of it, so that the persisted state has a different
+/// age at each kill.
 const BETWEEN: Duration = Duration::from_millis(7300);
 
-/// The figures of one kind of restart.
+/// Timings for one kind of restart.
 #[derive(Default)]
 struct Restarts {
     ready: Vec<Latency>,
@@ -56,7 +57,7 @@ fn start_up() {
         thread::sleep(BETWEEN);
         drop(renewing);
         for node in &mut cluster.nodes {
-            assert_eq!(node.terminate().code(), Some(0), "a stop in order");
+            assert_eq!(node.terminate().code(), Some(0), "graceful shutdown failed");
         }
         start(&runtime, &mut cluster, &all, &mut stopped);
         if number == 0 {
@@ -87,7 +88,7 @@ fn start_up() {
     figure.end();
 }
 
-/// Starts these nodes and waits until they are ready.
+/// Starts the given nodes, waits until they are ready, and records the timings.
 fn start(runtime: &Runtime, cluster: &mut Cluster, places: &[usize], restarts: &mut Restarts) {
     let addrs = cluster.addrs();
     let started = Instant::now();

@@ -1,19 +1,19 @@
-//! Counts the results of many clients' writes.
+//! Aggregates write results across clients.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use super::latency::Latency;
 
-/// Counters that all clients share. Clones refer to the same counters.
+/// A cloneable handle to counters shared by all clients.
 #[derive(Clone)]
 pub struct Tally(Arc<Mutex<Counts>>);
 
 #[derive(Debug, Clone)]
 pub struct Counts {
-    /// The latency of acknowledged writes, including earlier attempts.
+    /// Latency of acknowledged writes, including retries.
     pub latency: Latency,
-    /// The number of attempts that were repeated at the next node.
+    /// The number of attempts retried on the next node.
     pub retried: u64,
     /// The errors of writes that no node acknowledged.
     pub failed: Vec<String>,

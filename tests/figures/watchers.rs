@@ -1,8 +1,8 @@
-//! How soon thousands of watchers learn of a change, and what that costs the nodes.
+//! Measures watch latency and its CPU cost with thousands of watchers.
 //!
-//! `WATCHERS` clients (10,000) follow one of `APPS` applications each (100), or everything with `APPS=0`, while
-//! `CHANGES` instances a second (100) change for `SECONDS` (20). The processor time is that of the nodes alone, so that it
-//! can be measured on a busy machine too; the delays cannot.
+//! `WATCHERS` clients (default 10,000) each watch one of `APPS` applications (100), or all of them if
+//! `APPS=0`, while `CHANGES` instances per second (100) change for `SECONDS` (20). CPU time covers only the
+//! nodes, so it is meaningful on a busy machine; the latencies are not.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -19,9 +19,9 @@ use super::figure::{Figure, cluster, runtime, setting};
 use super::fleet;
 use super::harness::{Request, processor_time};
 
-/// The change's time in its event.
+/// The JSON key that precedes the change's timestamp in an event.
 const TIME: &[u8] = b"\"updated_ms\":";
-/// Delays are counted up to so many milliseconds.
+/// Upper bound of the delay histogram.
 const LONGEST_MS: usize = 10_000;
 
 struct Delays {
@@ -76,9 +76,9 @@ async fn watch(addr: SocketAddr, query: String, delays: Arc<Delays>) -> std::io:
 fn watchers() {
     let (watchers, apps) = (setting("WATCHERS", 10_000_u64), setting("APPS", 100_usize));
     let (changes, seconds) = (setting("CHANGES", 100_u32), setting("SECONDS", 20_u32));
-    // Each watcher needs a file.
+    // Each watcher needs a file descriptor.
     let Rlimit { maximum, .. } = getrlimit(Resource::Nofile);
-    setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).expect("files for the watchers");
+    setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).expect("raise the open file limit");
     let mut figure = Figure::begin("watchers");
     let (cluster, runtime) = (cluster(), runtime());
     let addrs = cluster.addrs();
@@ -99,7 +99,7 @@ fn watchers() {
     while delays.watching.load(Ordering::Relaxed) < watchers {
         std::thread::sleep(Duration::from_millis(100));
         if let Some(ended) = streams.try_join_next() {
-            panic!("a stream has ended: {ended:?}");
+            panic!("a watch stream closed unexpectedly: {ended:?}");
         }
     }
     let processor = || -> Duration { cluster.nodes.iter().map(|node| processor_time(node.pid())).sum() };
@@ -116,7 +116,7 @@ fn watchers() {
             let status =
                 if (number as usize / documents.len()).is_multiple_of(2) { "OUT_OF_SERVICE" } else { "DOWN" };
             let change = Call::put(&format!("{}/status?value={status}", document.path()));
-            let answer = client.send(&change).await.expect("an answer");
+            let answer = client.send(&change).await.expect("a response");
             assert_eq!(answer.status, 200);
         }
     });

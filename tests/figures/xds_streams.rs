@@ -1,5 +1,6 @@
-//! What gRPC programs cost that get their endpoints from three nodes, each by a connection of its own, and how soon all of
-//! them have a change. `FIGURES_STREAMS` sets their number, 10,000 by default; `ulimit -n` has to allow as many files.
+//! Measures the cost of xDS clients, each on its own connection to one of three nodes, and how quickly a
+//! change reaches all of them. `FIGURES_STREAMS` sets the number of clients (default 10,000); `ulimit -n`
+//! must allow that many open files.
 
 use std::net::SocketAddr;
 use std::thread;
@@ -22,7 +23,7 @@ const TYPES: [&str; 3] = [
     "type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment",
 ];
 const CHANGES: usize = 50;
-/// How long the nodes are watched while nothing changes.
+/// How long to measure the nodes while nothing changes.
 const QUIET: Duration = Duration::from_secs(5);
 const APP: &str = "ORDERS";
 
@@ -40,7 +41,7 @@ fn xds_streams() {
     let (arrived, mut arrivals) = mpsc::unbounded_channel();
     for stream in 0..streams {
         runtime.spawn(follow(addrs[stream % addrs.len()], stream, arrived.clone()));
-        // Programs do not start all at once.
+        // Stagger the connections, since real clients do not start simultaneously.
         thread::sleep(Duration::from_micros(500));
     }
     until_all(streams, &arrivals);
@@ -60,7 +61,7 @@ fn xds_streams() {
 
     let (mut latency, begin) = (Latency::default(), used());
     for change in 0..CHANGES {
-        // Clients are not sent a second instance at one address and port.
+        // Use a distinct port: endpoints with the same address and port are deduplicated.
         let port = json!({"$": 9000 + change, "@enabled": "true"});
         let document = Document::new(APP, &format!("i-{change}")).set("port", port).lease_secs(3600);
         assert_eq!(document.register().expect(addrs[change % addrs.len()]).status, 204);
@@ -86,9 +87,9 @@ fn until_all(streams: usize, arrivals: &mpsc::UnboundedReceiver<Instant>) {
     });
 }
 
-/// Asks as gRPC does, and reports the time of each answer with endpoints.
+/// Subscribes the way a gRPC client does, and reports the arrival time of each endpoints response.
 async fn follow(addr: SocketAddr, id: usize, arrived: mpsc::UnboundedSender<Instant>) {
-    let endpoint = Endpoint::from_shared(format!("http://{addr}")).expect("an address");
+    let endpoint = Endpoint::from_shared(format!("http://{addr}")).expect("a valid URI");
     let channel = endpoint.connect().await.expect("a connection");
     let (requests, received) = mpsc::channel(TYPES.len() + 1);
     let node =

@@ -1,4 +1,4 @@
-//! The corpus: recorded requests, and the files in `corpus/`.
+//! The seed corpus: recorded requests plus the files in `corpus/`.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -12,7 +12,7 @@ use rs_registry::eureka::RequestFormat;
 use super::golden::{self, GROUPS};
 use super::properties;
 
-/// The kind of an input, which is also the name of its folder and of its target in `fuzz/`.
+/// A fuzz target. Its name is both its corpus directory and its target in `fuzz/`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
     RegisterJson,
@@ -50,7 +50,7 @@ impl Kind {
     }
 }
 
-/// All inputs of a kind by name.
+/// Returns all inputs for a target, keyed by name.
 pub fn inputs(kind: Kind) -> BTreeMap<String, Vec<u8>> {
     let mut inputs = recorded(kind);
     let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fuzz/corpus").join(kind.name());
@@ -66,7 +66,7 @@ pub fn inputs(kind: Kind) -> BTreeMap<String, Vec<u8>> {
 
 pub fn gzip(bytes: &[u8]) -> Vec<u8> {
     let mut encoder = GzEncoder::new(Vec::new(), Compression::best());
-    encoder.write_all(bytes).and_then(|()| encoder.finish()).expect("compressing in memory")
+    encoder.write_all(bytes).and_then(|()| encoder.finish()).expect("compress in memory")
 }
 
 fn recorded(kind: Kind) -> BTreeMap<String, Vec<u8>> {
@@ -76,7 +76,7 @@ fn recorded(kind: Kind) -> BTreeMap<String, Vec<u8>> {
         let replicates = step.path.contains("peerreplication");
         let json = body.first() == Some(&b'{');
         let found = match kind {
-            // Instances in recorded answers are valid registrations too.
+            // Instances in recorded responses are also valid registrations.
             Kind::RegisterJson if is_answer(&step, b"{\"instance\"") => Some(step.body.clone()),
             Kind::RegisterXml if is_answer(&step, b"<instance>") => Some(step.body.clone()),
             Kind::RegisterJson => (json && !replicates).then_some(body),
@@ -92,11 +92,11 @@ fn recorded(kind: Kind) -> BTreeMap<String, Vec<u8>> {
     inputs
 }
 
-/// A recorded request's head and body.
+/// Splits a recorded request into head and body.
 fn request(step: &golden::Step) -> (String, Vec<u8>) {
     const END: &[u8] = b"\r\n\r\n";
     let bytes = step.request_bytes();
-    let end = bytes.windows(END.len()).position(|window| window == END).expect("a head ends");
+    let end = bytes.windows(END.len()).position(|window| window == END).expect("end of headers");
     (String::from_utf8_lossy(&bytes[..end]).into_owned(), bytes[end + END.len()..].to_vec())
 }
 

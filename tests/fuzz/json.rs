@@ -1,4 +1,4 @@
-//! Generates JSON as text, so that numbers have any spelling, names any escapes, and members are repeated.
+//! Generates JSON as raw text, to cover arbitrary number formats, escaped keys and duplicate members.
 
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -30,7 +30,7 @@ pub fn batch() -> impl Strategy<Value = String> {
     vec(item, 0..4).prop_map(|items| format!("{{\"replicationList\":[{}]}}", items.join(",")))
 }
 
-/// Another server's answer to `GET apps` or `GET apps/delta`.
+/// A remote server's response to `GET apps` or `GET apps/delta`.
 pub fn applications() -> impl Strategy<Value = String> {
     let instances = prop_oneof![
         3 => vec(instance(), 0..4).prop_map(|instances| format!("[{}]", instances.join(","))),
@@ -47,12 +47,12 @@ pub fn applications() -> impl Strategy<Value = String> {
     prop_oneof![4 => application, 1 => answer]
 }
 
-/// One word of a text.
+/// Picks one of the whitespace-separated words in `text`.
 pub fn words(text: &'static str) -> impl Strategy<Value = &'static str> + Clone {
     select(text.split_whitespace().collect::<Vec<_>>())
 }
 
-/// An instance with all required members, and others that may make it invalid.
+/// An instance with all required members, plus random ones that may make it invalid.
 fn instance() -> impl Strategy<Value = String> {
     let needed = [
         r#""app":"fuzz""#.to_owned(),
@@ -97,7 +97,7 @@ fn value() -> impl Strategy<Value = String> {
     })
 }
 
-/// Any text, quoted.
+/// An arbitrary JSON string literal.
 fn text() -> impl Strategy<Value = String> {
     vec(any::<char>(), 0..6).prop_map(|text| serde_json::Value::from(String::from_iter(text)).to_string())
 }

@@ -1,8 +1,8 @@
-//! No input makes the parsers panic, and accepted input is unchanged after encoding and decoding it again
-//! ([`properties`]). The inputs are generated, or mutated from a corpus: recorded requests, unusual ones written by
-//! hand, and inputs that the coverage-guided targets in `fuzz/` once found.
+//! Checks that the parsers never panic and that accepted input survives a round trip ([`properties`]). Inputs
+//! are generated, or mutated from a corpus of recorded requests, handwritten edge cases, and inputs found by
+//! the coverage-guided targets in `fuzz/`.
 //!
-//! `cargo test --test fuzz`; `fuzz/run.sh` searches for new inputs, guided by coverage.
+//! Run with `cargo test --test fuzz`. Use `fuzz/run.sh` for coverage-guided fuzzing.
 
 mod corpus;
 #[path = "../wire/golden.rs"]
@@ -28,14 +28,14 @@ fn the_properties_hold_for_the_whole_corpus() {
         let inputs = corpus::inputs(kind);
         assert!(inputs.len() > 5, "{} inputs of {kind:?}", inputs.len());
         for (name, input) in inputs {
-            // The test harness prints the panic; this prints the input.
+            // Catch the panic to report which input caused it.
             let held = std::panic::catch_unwind(|| kind.check(&input));
             assert!(held.is_ok(), "{kind:?} {name}");
         }
     }
 }
 
-/// Most recorded registrations are valid. If all were refused, the properties would check nothing.
+/// Guards against vacuous properties: they check nothing if every registration is rejected.
 #[test]
 fn the_corpus_has_registrations_that_are_accepted() {
     use rs_registry::eureka::{RequestFormat, decode_document};
@@ -50,11 +50,11 @@ fn the_corpus_has_registrations_that_are_accepted() {
             })
         });
         let accepted = accepted.count();
-        assert!(accepted >= at_least, "{accepted} of {kind:?} are accepted");
+        assert!(accepted >= at_least, "only {accepted} {kind:?} inputs were accepted");
     }
 }
 
-/// Writes the corpus for the coverage-guided targets, which start from it.
+/// Writes the seed corpus for the coverage-guided targets.
 #[test]
 #[ignore = "writes files, for fuzz/run.sh"]
 fn write_seeds() {
@@ -69,7 +69,7 @@ fn write_seeds() {
     }
 }
 
-/// Any name, often with characters that are special in paths and queries.
+/// An arbitrary name, biased toward characters that are special in paths and queries.
 fn name() -> impl Strategy<Value = String> {
     let special =
         select(vec!["%", "%41", "%2F", "/", ";", ";a=b", "+", " ", "&", "=", "?", "#", ".", "..", "\0", "x"]);

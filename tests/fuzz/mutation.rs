@@ -1,4 +1,4 @@
-//! Mutates inputs of the corpus: changes some bytes, or combines two inputs.
+//! Mutates corpus inputs by editing bytes or splicing two inputs together.
 
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -6,7 +6,7 @@ use proptest::sample::{Index, select};
 
 use super::corpus::{Kind, inputs};
 
-/// Pieces that are special in one of the syntaxes.
+/// Tokens that are special in at least one of the input formats.
 const PIECES: [&[u8]; 58] = [
     b"\0",
     b"\"",
@@ -76,7 +76,7 @@ enum Edit {
     Repeat(Index, usize, usize),
     Insert(Index, &'static [u8]),
     Cut(Index),
-    /// Continues with the end of another input.
+    /// Replaces the tail with the tail of another input.
     Splice(Index, Index, Index),
 }
 

@@ -1,5 +1,5 @@
-//! The properties that must hold for any input, shared by the tests here and the targets in `fuzz/`. Each function
-//! takes any bytes and panics if a property does not hold.
+//! Properties that must hold for any input, shared by these tests and the targets in `fuzz/`. Each function
+//! takes arbitrary bytes and panics if a property is violated.
 
 use axum::http::Method;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
@@ -30,7 +30,7 @@ pub fn batch(body: &[u8]) {
     }
 }
 
-/// Checks another server's answer to `GET apps` or to a batch.
+/// Checks a remote server's response to `GET apps` or to a batch.
 pub fn answer(body: &[u8]) {
     let _ = decode_batch_response(body);
     let _ = decode_applications(body, |instance| match instance {
@@ -45,8 +45,8 @@ pub fn answer(body: &[u8]) {
     });
 }
 
-/// Checks that an accepted instance is unchanged after encoding and decoding it as JSON and as XML, and that other
-/// parsers read both. JSON changes a group's name to capitals, and XML replaces characters that it cannot contain.
+/// Asserts that an accepted instance round-trips through JSON and XML, and that independent parsers accept
+/// both encodings. JSON uppercases the group name, and XML replaces characters that it cannot represent.
 pub fn reads_back(accepted: Accepted) {
     let shown = registration(accepted.instance, accepted.last_dirty_ms);
     let json = written(WireFormat::Json, &shown);
@@ -55,14 +55,14 @@ pub fn reads_back(accepted: Accepted) {
     let app = instance.app.as_str();
     let mut again = read(RequestFormat::Json, &json, app).unwrap_or_else(|error| panic!("{error}: {json}"));
     if instance.instance_id.is_none() && again.instance.metadata.get("instanceId").is_some() {
-        // Only in JSON is a missing id taken from the metadata (Spring's rule for its first clients).
+        // Only JSON falls back to the metadata for a missing ID (a rule for early Spring clients).
         again.instance.instance_id = None;
     }
-    // JSON changes a group's name to capitals; one that came in XML is unchanged.
+    // JSON decoding uppercases the group name; XML decoding does not.
     let mut expected = instance.clone();
     expected.app_group_name = expected.app_group_name.map(|name| name.to_uppercase().into());
-    assert_eq!(again.instance, expected, "through {json}");
-    assert_eq!(again.last_dirty_ms, Some(shown.last_dirty_ms), "through {json}");
+    assert_eq!(again.instance, expected, "round trip through {json}");
+    assert_eq!(again.last_dirty_ms, Some(shown.last_dirty_ms), "round trip through {json}");
 
     let xml = written(WireFormat::Xml, &shown);
     roxmltree::Document::parse(&xml).unwrap_or_else(|error| panic!("{error}: {xml}"));
@@ -73,9 +73,9 @@ pub fn reads_back(accepted: Accepted) {
             assert_eq!(written(WireFormat::Xml, &again), xml);
             let other: Value =
                 serde_json::from_str(&written(WireFormat::Json, &again)).expect("checked above");
-            assert_eq!(other, carried_by_xml(tree), "through {xml}");
+            assert_eq!(other, carried_by_xml(tree), "round trip through {xml}");
         }
-        // A name may become too long, as the replacements for characters that XML lacks are longer.
+        // Replacement characters are longer than the originals, so a name may exceed its length limit.
         Err(error) => assert!(carried, "{error}: {xml}"),
     }
     compact_forms_are_well_formed(&shown);
@@ -96,7 +96,7 @@ pub fn path_and_query(bytes: &[u8]) {
         let first = pairs.iter().find(|(key, _)| key == name).map(|(_, value)| value.clone());
         assert_eq!(parameters.first(name), first, "{name} of {query:?}");
     }
-    // The results do not matter, but the functions must return.
+    // Only check that these do not panic.
     let _ = (parameters.last_dirty_ms(), parameters.status("value"));
 }
 
@@ -117,11 +117,11 @@ pub fn gzip(bytes: &[u8]) {
     const MOST: usize = 4096;
     if let Ok(Some(unpacked)) = gunzip(bytes, MOST) {
         assert!(unpacked.len() <= MOST, "{} bytes", unpacked.len());
-        assert_eq!(gunzip(bytes, unpacked.len()).expect("unpacked before"), Some(unpacked));
+        assert_eq!(gunzip(bytes, unpacked.len()).expect("decompressed above"), Some(unpacked));
     }
 }
 
-/// The registration of an accepted instance, with fixed times.
+/// Builds a registration with fixed timestamps for an accepted instance.
 fn registration(instance: Instance, last_dirty_ms: Option<i64>) -> Registration {
     Registration {
         status: instance.status,
@@ -148,7 +148,7 @@ fn registration(instance: Instance, last_dirty_ms: Option<i64>) -> Registration 
 }
 
 fn written(format: WireFormat, registration: &Registration) -> String {
-    String::from_utf8(instance_document(format, registration)).expect("what is written is UTF-8")
+    String::from_utf8(instance_document(format, registration)).expect("encoded output is UTF-8")
 }
 
 fn read(format: RequestFormat, text: &str, app: &str) -> Result<Accepted, String> {
@@ -165,11 +165,11 @@ fn compact_forms_are_well_formed(registration: &Registration) {
         &registration.instance.decode().app,
         [registration].into_iter(),
     );
-    let xml = String::from_utf8(xml).expect("what is written is UTF-8");
+    let xml = String::from_utf8(xml).expect("encoded output is UTF-8");
     roxmltree::Document::parse(&xml).unwrap_or_else(|error| panic!("{error}: {xml}"));
 }
 
-/// A text after a round trip through XML.
+/// Returns `text` as it is after an XML round trip.
 fn carry(text: &str) -> String {
     let carry = |character| match character {
         '\t' | '\n' | '\r' => character,
@@ -179,7 +179,7 @@ fn carry(text: &str) -> String {
     text.chars().map(carry).collect()
 }
 
-/// A JSON tree whose texts, but not names, have made a round trip through XML.
+/// Applies [`sanitize_for_xml`] to every string value in a JSON tree, leaving keys unchanged.
 fn carried_by_xml(tree: Value) -> Value {
     match tree {
         Value::String(text) => Value::String(carry(&text)),
@@ -191,7 +191,7 @@ fn carried_by_xml(tree: Value) -> Value {
     }
 }
 
-/// The names in a path lead back to the same target, written in the plainest way.
+/// Asserts that the canonical path built from a path's names routes to the same target.
 fn leads_to_itself(method: &Method, path: &str) {
     let target = Target::new(method, path);
     let LeadsTo::Eureka(action) = target.leads_to else { return };
@@ -203,8 +203,8 @@ fn leads_to_itself(method: &Method, path: &str) {
         EurekaAction::SecureVip => ("svips", 1),
         _ => return,
     };
-    let names = target.names(path).expect("the names of a target are UTF-8");
-    // A word such as `;a=b` has an empty name; no other path leads there.
+    let names = target.names(path).expect("path segments are UTF-8");
+    // A segment such as `;a=b` has an empty name, which has no canonical path.
     if names[..count].iter().any(|name| name.is_empty()) {
         return;
     }

@@ -1,4 +1,4 @@
-//! Generates instances in XML, with comments, CDATA and references in their texts.
+//! Generates XML instances whose text includes comments, CDATA sections and references.
 
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -8,11 +8,11 @@ use super::json::words;
 
 const TEXTS: &str = "instanceId hostName ipAddr sid app appGroupName homePageUrl vipAddress secureVipAddress \
      asgName status overriddenstatus overriddenStatus lastDirtyTimestamp unknown";
-/// Elements for which not every text is valid.
+/// Elements that do not accept arbitrary text.
 const OTHERS: &str = "port securePort countryId leaseInfo durationInSecs name metadata dataCenterInfo";
 const KEYS: &str = "a a:b xmlns xmlns:a _ __ _- _. _.003a _.d83d_.de00 _.d83d _.0000 _.fffe ż ĳ a.b-c instanceId \
      instance-id _.0040class metadata 1 a=b";
-/// Pieces that any text may contain.
+/// Fragments that are valid in any text content.
 const GOOD: [&str; 26] = [
     "a",
     " ",

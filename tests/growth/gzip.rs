@@ -1,4 +1,4 @@
-//! Compressed bodies. Their decompressed length is limited, so that the cost depends on the transferred length.
+//! Compressed bodies. The decompressed size is capped, so the cost must scale with the compressed size.
 
 use std::io::Write;
 
@@ -40,7 +40,7 @@ pub fn shapes() -> Vec<Shape> {
 
 fn packed(bytes: &[u8]) -> Vec<u8> {
     let mut encoder = GzEncoder::new(Vec::new(), Compression::best());
-    encoder.write_all(bytes).and_then(|()| encoder.finish()).expect("compressing in memory")
+    encoder.write_all(bytes).and_then(|()| encoder.finish()).expect("compress in memory")
 }
 
 fn with_flags(flags: u8) -> Vec<u8> {

@@ -1,10 +1,10 @@
-//! Registrations and batches in JSON.
+//! JSON registrations and batches.
 
 use rs_registry::eureka::{RequestFormat, decode_batch, decode_document};
 
 use super::{MOST_BODY_BYTES, Shape, filled};
 
-/// The beginning of an instance with all required members. More members may follow.
+/// An unclosed instance with all required members, to which more can be appended.
 const OPEN: &str = r#"{"instance":{"app":"a","hostName":"h","ipAddr":"i","dataCenterInfo":{"@class":"com.netflix.appinfo.InstanceInfo$DefaultDataCenterInfo","name":"MyOwn"}"#;
 const CLOSE: &str = "}}";
 
@@ -147,7 +147,7 @@ fn batches() -> Vec<Shape> {
     ]
 }
 
-/// A batch with as many copies of an item as there is room for, up to the limit of items.
+/// A batch with as many copies of `item` as fit in `length` bytes.
 fn list(length: usize, item: &str) -> Vec<u8> {
     filled(length, &format!("{{\"replicationList\":[{item}"), |_| format!(",{item}"), "]}")
 }

@@ -1,7 +1,9 @@
-//! The cost of untrusted input is linear in its length. Input of twice the length may take at most about twice the
-//! memory, whatever its shape. Inputs of 1 MiB also show quadratic work, which would take minutes or hours.
+//! Checks that the cost of parsing untrusted input is linear in its length: whatever its shape, doubling the
+//! input may at most about double the allocations. The 1 MiB inputs also expose quadratic running time,
+//! which would take minutes or hours.
 //!
-//! `cargo test --test growth`. It has an executable of its own, as it counts every allocation of the process.
+//! Run with `cargo test --test growth`. This is a separate binary because it counts every allocation in the
+//! process.
 
 mod gzip;
 mod json;
@@ -15,29 +17,29 @@ use stats_alloc::{INSTRUMENTED_SYSTEM, Region, StatsAlloc};
 #[global_allocator]
 static ALLOCATOR: &StatsAlloc<System> = &INSTRUMENTED_SYSTEM;
 
-/// The default limit of bodies.
+/// The default request body size limit.
 const MOST_BODY_BYTES: usize = 1 << 20;
-/// Long enough for constant costs not to matter.
+/// Large enough that fixed costs are negligible.
 const SHORT_BYTES: usize = 64 << 10;
-/// The largest factor for an input of twice the length. It is a little over 2, as full buffers double their size.
+/// Maximum allocation ratio when the input doubles. Slightly above 2, because buffers grow by doubling.
 const MOST_GROWTH: f64 = 2.5;
-/// Allocations up to this size are always accepted.
+/// Totals up to this size are exempt from the growth check.
 const NEGLIGIBLE_BYTES: usize = 256 << 10;
-/// The most memory that may be allocated in total for a byte of input, including freed memory.
+/// Maximum bytes allocated per input byte, including memory that is freed again.
 const MOST_BYTES_PER_BYTE: usize = 40;
 
-/// A kind of input that could cost its parser much, in any length.
+/// A family of potentially expensive inputs that can be generated at any length.
 struct Shape {
     name: &'static str,
-    /// The longest input that is read by default, in bytes.
+    /// The default size limit for this kind of input.
     most: usize,
     input: fn(usize) -> Vec<u8>,
-    /// Parses the input as part of a request; returns whether it was accepted.
+    /// Parses the input as the server would, and returns whether it was accepted.
     read: fn(&[u8]) -> bool,
     taken: bool,
 }
 
-/// The only test here, so that nothing else allocates meanwhile.
+/// Must be the only test in this binary, so that nothing else allocates concurrently.
 #[test]
 fn memory_grows_with_the_length_of_input_and_no_faster() {
     let shapes = [json::shapes(), xml::shapes(), paths::shapes(), gzip::shapes()].into_iter().flatten();
@@ -45,23 +47,23 @@ fn memory_grows_with_the_length_of_input_and_no_faster() {
     for shape in shapes {
         let (once, twice) = (shape.cost(SHORT_BYTES), shape.cost(2 * SHORT_BYTES));
         if twice > NEGLIGIBLE_BYTES && twice as f64 > once as f64 * MOST_GROWTH {
-            wrong.push(format!("{}: {once} bytes, and {twice} for twice the input", shape.name));
+            wrong.push(format!("{}: {once} bytes, but {twice} for twice the input", shape.name));
             continue;
         }
         let most = shape.cost(shape.most);
         if most > shape.most * MOST_BYTES_PER_BYTE {
-            wrong.push(format!("{}: {most} bytes for an input of {}", shape.name, shape.most));
+            wrong.push(format!("{}: {most} bytes allocated for {} input bytes", shape.name, shape.most));
         }
     }
     assert!(wrong.is_empty(), "{wrong:#?}");
 }
 
 impl Shape {
-    /// The total of bytes allocated to parse an input of this length.
+    /// Returns the total bytes allocated while parsing an input of `length` bytes.
     fn cost(&self, length: usize) -> usize {
         let input = (self.input)(length);
         let spare = length / 50 + 100;
-        assert!(input.len().abs_diff(length) < spare, "{}: {} for {length}", self.name, input.len());
+        assert!(input.len().abs_diff(length) < spare, "{}: {} bytes, not {length}", self.name, input.len());
         let region = Region::new(ALLOCATOR);
         let taken = (self.read)(&input);
         let cost = region.change().bytes_allocated;
@@ -70,7 +72,7 @@ impl Shape {
     }
 }
 
-/// An input of `before`, as many numbered copies of `piece` as there is room for, and `after`.
+/// Builds an input of up to `length` bytes: `prefix`, as many numbered pieces as fit, then `suffix`.
 fn filled(length: usize, before: &str, piece: impl Fn(usize) -> String, after: &str) -> Vec<u8> {
     let mut text = before.to_owned();
     let mut number = 0;

@@ -6,7 +6,7 @@ use rs_registry::http::{LeadsTo, Parameters, Target};
 
 use super::{Shape, filled};
 
-/// The longest head of a request.
+/// The size limit for a request head.
 const MOST_BYTES: usize = 128 << 10;
 
 pub fn shapes() -> Vec<Shape> {
@@ -16,7 +16,7 @@ pub fn shapes() -> Vec<Shape> {
 fn paths() -> Vec<Shape> {
     let shape = |name, taken, input: fn(usize) -> Vec<u8>| {
         let read = |input: &[u8]| {
-            let path = str::from_utf8(input).expect("shapes are text");
+            let path = str::from_utf8(input).expect("generated paths are UTF-8");
             let target = Target::new(&Method::GET, path);
             matches!(target.leads_to, LeadsTo::Eureka(_)) && target.names(path).is_ok()
         };

@@ -1,10 +1,10 @@
-//! Registrations in XML.
+//! XML registrations.
 
 use rs_registry::eureka::{RequestFormat, decode_document};
 
 use super::{MOST_BODY_BYTES, Shape, filled};
 
-/// The beginning of an instance with all required elements. More elements may follow.
+/// An unclosed instance with all required elements, to which more can be appended.
 const OPEN: &str = "<instance><app>a</app><hostName>h</hostName><ipAddr>i</ipAddr><dataCenterInfo><name>MyOwn</name></dataCenterInfo>";
 const CLOSE: &str = "</instance>";
 

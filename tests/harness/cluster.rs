@@ -1,4 +1,4 @@
-//! A cluster of real processes.
+//! A test cluster of real server processes.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -12,61 +12,60 @@ use super::ports::free_addr;
 
 pub struct Cluster {
     pub nodes: Vec<Node>,
-    // Dropped after the nodes, which write below it.
+    // Declared after `nodes`, so it is deleted only after they have been killed.
     dir: Directory,
 }
 
 impl Cluster {
-    /// Starts a cluster of this many nodes and waits until each is ready.
+    /// Starts a cluster of `size` nodes and waits until all are ready.
     pub fn start(size: u64) -> Self {
         Self::start_with(size, &[])
     }
 
-    /// [`Cluster::start`] with more flags, the same for each node.
+    /// Like [`Cluster::start`], passing extra flags to every node.
     pub fn start_with(size: u64, extra_flags: &[&str]) -> Self {
         let flags: Vec<String> = extra_flags.iter().map(|flag| (*flag).to_owned()).collect();
         Self::start_prepared(size, |specs| specs.iter_mut().for_each(|spec| spec.extra_flags = flags.clone()))
     }
 
-    /// [`Cluster::start`] with specs that `prepare` may change first.
+    /// Like [`Cluster::start`], letting `prepare` modify the node specs first.
     pub fn start_prepared(size: u64, prepare: impl FnOnce(&mut [NodeSpec])) -> Self {
         Self::start_in(Directory::temporary(), size, prepare)
     }
 
-    /// [`Cluster::start_prepared`] with logs and data in this directory.
+    /// Like [`Cluster::start_prepared`], with logs and data in `dir`.
     pub fn start_in(dir: Directory, size: u64, prepare: impl FnOnce(&mut [NodeSpec])) -> Self {
         let mut cluster = Self::founded_in(dir, size, prepare);
         cluster.start_nodes();
         cluster
     }
 
-    /// Prepares a cluster without starting its nodes, with logs and data in this
-    /// directory.
+    /// Configures a cluster with logs and data in `dir`, without starting its nodes.
     pub fn founded_in(dir: Directory, size: u64, prepare: impl FnOnce(&mut [NodeSpec])) -> Self {
         let mut specs = specs(dir.path(), size);
         prepare(&mut specs);
         Self { nodes: specs.into_iter().map(Node::new).collect(), dir }
     }
 
-    /// Starts all nodes and waits until each is ready. None may be running.
+    /// Starts all nodes and waits until they are ready. No node may be running already.
     pub fn start_nodes(&mut self) {
         self.nodes.iter_mut().for_each(Node::start);
         self.nodes.iter_mut().for_each(Node::wait_ready);
     }
 
-    /// The HTTP addresses of all nodes, running or not, in order of id.
+    /// Returns the HTTP addresses of all nodes, running or not, in ID order.
     pub fn addrs(&self) -> Vec<SocketAddr> {
         self.nodes.iter().map(|node| node.spec.http).collect()
     }
 
-    /// A path for a test's own file or directory, which is deleted with the cluster's.
+    /// Returns a path for a scratch file or directory that is deleted with the cluster.
     pub fn scratch(&self, name: &str) -> std::path::PathBuf {
         self.dir.path().join(name)
     }
 
-    /// Waits until one running node leads and all others follow it; returns its index in `nodes`.
+    /// Waits until all running nodes agree on a leader, and returns its index in `nodes`.
     pub fn leader(&mut self) -> usize {
-        until("one leader that all running nodes follow", || {
+        until("all running nodes agree on a leader", || {
             let views = self.running_views()?;
             let leader = views.iter().find(|(_, view)| view.leads());
             let (place, leader) = leader.ok_or_else(|| format!("no leader in {views:?}"))?;
@@ -77,15 +76,15 @@ impl Cluster {
         })
     }
 
-    /// The index in `nodes` of a running follower.
+    /// Returns the index in `nodes` of a running follower.
     pub fn follower(&mut self) -> usize {
         let leader = self.leader();
         let place = (0..self.nodes.len()).find(|place| *place != leader && self.nodes[*place].is_running());
         place.unwrap_or_else(|| panic!("no follower is running"))
     }
 
-    /// Waits until all running nodes have applied the leader's whole log, and returns their views. No write may be in
-    /// progress.
+    /// Waits until all running nodes have applied the entire log, and returns their views. No writes may be
+    /// in flight.
     pub fn settled(&mut self) -> Vec<ClusterView> {
         until("all running nodes have applied the same log", || {
             let views: Vec<ClusterView> = self.running_views()?.into_iter().map(|(_, view)| view).collect();
@@ -98,7 +97,7 @@ impl Cluster {
         })
     }
 
-    /// Waits like [`Cluster::settled`] and checks that all nodes have the same state.
+    /// Waits for [`Cluster::wait_converged`], then checks that all nodes have the same state hash.
     pub fn assert_states_equal(&mut self) {
         let views = self.settled();
         for view in &views {
@@ -117,7 +116,7 @@ impl Cluster {
     }
 }
 
-/// Specs for nodes `1..=size`, each with a directory of its own below `dir`.
+/// Builds specs for nodes `1..=size`, each with its own data directory under `dir`.
 fn specs(dir: &Path, size: u64) -> Vec<NodeSpec> {
     let addrs: Vec<(u64, SocketAddr, SocketAddr)> =
         (1..=size).map(|id| (id, free_addr(), free_addr())).collect();

@@ -13,19 +13,16 @@ use super::stream::Stream;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_HEADERS: usize = 64;
 
-/// Sends bytes on a new connection and reads one response. `method` is that of the request: it decides whether the
+/// Sends raw bytes on a new connection and reads one response. The request `method` determines whether the
 /// response has a body.
-///
-/// # Errors
-/// If the connection fails or times out, or the response is malformed or incomplete.
 pub fn exchange(addr: SocketAddr, bytes: &[u8], method: &str, limit: Duration) -> io::Result<Response> {
     exchange_on(Connection::open(addr, limit)?, bytes, method)
 }
 
-/// [`exchange`] on an open connection.
+/// Like [`exchange`], on an existing connection.
 pub(super) fn exchange_on(mut connection: Connection, bytes: &[u8], method: &str) -> io::Result<Response> {
-    // A server may answer and close before it has read a body that it refuses. The write then fails, and the response
-    // counts.
+    // A server may respond and close before reading a body that it rejects. The write then fails, but the
+    // response takes precedence.
     let written = connection.send(bytes);
     match (connection.receive(method), written) {
         (Ok(response), _) => Ok(response),
@@ -35,13 +32,12 @@ pub(super) fn exchange_on(mut connection: Connection, bytes: &[u8], method: &str
 
 pub struct Connection {
     stream: Stream,
-    /// Bytes that were read but not parsed yet.
+    /// Bytes that have been read but not yet parsed.
     buffer: Vec<u8>,
 }
 
 impl Connection {
-    /// # Errors
-    /// If the connection is not accepted within five seconds. `limit` is the time-out of each write and read.
+    /// Connects within five seconds. `timeout` applies to each subsequent read and write.
     pub fn open(addr: SocketAddr, limit: Duration) -> io::Result<Self> {
         let stream = TcpStream::connect_timeout(&addr, CONNECT_TIMEOUT)?;
         stream.set_nodelay(true)?;
@@ -50,10 +46,7 @@ impl Connection {
         Ok(Self { stream: Stream::Plain(stream), buffer: Vec::new() })
     }
 
-    /// [`Connection::open`] with TLS.
-    ///
-    /// # Errors
-    /// If the connection or the TLS handshake fails.
+    /// Like [`Connection::open`], with TLS.
     pub fn open_tls(addr: SocketAddr, limit: Duration, tls: &Arc<ClientConfig>) -> io::Result<Self> {
         let mut connection = Self::open(addr, limit)?;
         if let Stream::Plain(tcp) = connection.stream {
@@ -62,23 +55,16 @@ impl Connection {
         Ok(connection)
     }
 
-    /// # Errors
-    /// If the connection has failed.
     pub fn local_addr(&self) -> io::Result<SocketAddr> {
         self.stream.local_addr()
     }
 
-    /// # Errors
-    /// If the connection fails or times out.
     pub fn send(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.stream.write_all(bytes)?;
         self.stream.flush()
     }
 
-    /// Reads the response to a request with this method.
-    ///
-    /// # Errors
-    /// If the connection fails or times out, or the response is malformed or incomplete.
+    /// Reads the response to a request with this method, skipping any 1xx responses.
     pub fn receive(&mut self, method: &str) -> io::Result<Response> {
         loop {
             let (status, headers) = self.head()?;
@@ -180,7 +166,6 @@ impl Read for Connection {
     }
 }
 
-/// An error for malformed data.
 pub(super) fn invalid(reason: &str) -> io::Error {
     io::Error::new(ErrorKind::InvalidData, reason.to_owned())
 }

@@ -5,25 +5,25 @@ use std::time::{Duration, Instant};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// The default time limit: generous, as the machine may be busy.
+/// The default timeout, generous enough for a loaded machine.
 const DEFAULT_LIMIT: Duration = Duration::from_secs(60);
 
-/// Polls until `probe` returns a value. `what` names the condition for the error.
+/// Polls until `probe` returns `Ok`. `condition` describes it in the failure message.
 ///
 /// # Panics
-/// After a minute, with `what` and the error of the last probe.
+/// After one minute, with `condition` and the last error from `probe`.
 pub fn until<T>(what: &str, probe: impl FnMut() -> Result<T, String>) -> T {
     until_within(DEFAULT_LIMIT, what, probe)
 }
 
-/// [`until`] with another time limit.
+/// Like [`until`], with a custom timeout.
 pub fn until_within<T>(limit: Duration, what: &str, mut probe: impl FnMut() -> Result<T, String>) -> T {
     let start = Instant::now();
     loop {
         match probe() {
             Ok(value) => return value,
             Err(reason) if start.elapsed() > limit => {
-                panic!("not within {limit:?}: {what}; last seen: {reason}")
+                panic!("timed out after {limit:?} waiting until {what}; last error: {reason}")
             }
             Err(_) => thread::sleep(POLL_INTERVAL),
         }

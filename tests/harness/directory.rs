@@ -6,7 +6,7 @@ use std::thread;
 
 use tempfile::TempDir;
 
-/// A directory that is deleted when this is dropped. `KeptOnFailure` stays if the test failed.
+/// A directory that is deleted on drop. `RetainedOnFailure` is left in place if the test failed.
 pub enum Directory {
     Temporary(TempDir),
     KeptOnFailure(PathBuf),
@@ -20,11 +20,11 @@ impl Directory {
         )
     }
 
-    /// The directory `target/SUITE/NAME`, emptied.
+    /// Creates an empty directory at `target/SUITE/NAME`.
     pub fn kept_on_failure(suite: &str, name: &str) -> Self {
         let target = Path::new(env!("CARGO_TARGET_TMPDIR"))
             .parent()
-            .expect("cargo's directory for temporary files has a parent");
+            .expect("CARGO_TARGET_TMPDIR has a parent");
         let path = target.join(suite).join(name);
         if path.exists() {
             fs::remove_dir_all(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));

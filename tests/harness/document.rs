@@ -1,10 +1,10 @@
-//! Documents of instances, and the requests that clients send for them.
+//! Instance documents and the Eureka client requests that operate on them.
 
 use serde_json::{Map, Value, json};
 
 use super::http::Request;
 
-/// An instance to register, with the members that a server requires and those that a test sets.
+/// An instance to register: the required fields plus any that the test sets.
 #[derive(Debug, Clone)]
 pub struct Document {
     pub app: String,
@@ -26,7 +26,7 @@ impl Document {
                 "name": "MyOwn",
             },
         });
-        let Value::Object(fields) = fields else { unreachable!("an object literal") };
+        let Value::Object(fields) = fields else { unreachable!("literal is an object") };
         Self { app: app.to_owned(), id: id.to_owned(), fields }
     }
 
@@ -44,7 +44,7 @@ impl Document {
         json!({"instance": self.fields}).to_string()
     }
 
-    /// The minimal document as XML, without members that [`Document::set`] added.
+    /// Returns the minimal document as XML. Fields added with [`Document::set`] are not included.
     pub fn xml(&self) -> String {
         let escape = |text| quick_xml::escape::escape(text);
         format!(

@@ -1,5 +1,4 @@
-//! HTTP/1.1 requests that are sent byte for byte as a test writes them, which no HTTP library does, and their
-//! responses.
+//! A minimal HTTP/1.1 client. Unlike an HTTP library, it sends requests byte for byte as the test wrote them.
 
 use std::io::{self, Read};
 use std::net::SocketAddr;
@@ -24,11 +23,11 @@ pub struct Request {
     tls: Option<Arc<ClientConfig>>,
 }
 
-/// How a client authenticates itself and trusts the node. By default neither: no TLS and no `Authorization`.
+/// Client TLS and authentication settings. The default is plaintext with no `Authorization` header.
 #[derive(Debug, Clone, Default)]
 pub struct Credentials {
     pub tls: Option<Arc<ClientConfig>>,
-    /// The value of the header `Authorization`.
+    /// The value of the `Authorization` header.
     pub authorization: Option<String>,
 }
 
@@ -48,7 +47,7 @@ impl Request {
         &self.method
     }
 
-    /// The path with its query.
+    /// The path, including the query string.
     pub fn path(&self) -> &str {
         &self.path
     }
@@ -127,12 +126,12 @@ impl Request {
         exchange_on(connection, &self.bytes(addr), &self.method)
     }
 
-    /// Sends the request. The test fails if there is no response.
+    /// Sends the request and panics if there is no response.
     pub fn expect(&self, addr: SocketAddr) -> Response {
         self.send(addr).unwrap_or_else(|error| panic!("{} {} at {addr}: {error}", self.method, self.path))
     }
 
-    /// The request's bytes. `Host` is added, and `Content-Length` unless the test set it or `Transfer-Encoding`.
+    /// Serializes the request. Adds `Host`, and `Content-Length` unless the test set a framing header.
     pub fn bytes(&self, addr: SocketAddr) -> Vec<u8> {
         let mut head = format!("{} {} HTTP/1.1\r\nHost: {addr}\r\n", self.method, self.path);
         for (name, value) in &self.headers {
@@ -155,7 +154,7 @@ impl Request {
 pub struct Response {
     pub status: u16,
     pub(super) headers: Vec<(String, String)>,
-    /// The body without chunks, but still compressed if it was.
+    /// The body, de-chunked but not decompressed.
     pub body: Vec<u8>,
 }
 
@@ -170,7 +169,7 @@ impl Response {
         self.headers.iter().find(|(key, _)| key.eq_ignore_ascii_case(name)).map(|(_, value)| value.as_str())
     }
 
-    /// Type and subtype of the Content-Type, without parameters.
+    /// The `Content-Type` without parameters, lowercased.
     pub fn media_type(&self) -> Option<String> {
         let value = self.header("content-type")?;
         Some(value.split(';').next().unwrap_or_default().trim().to_ascii_lowercase())

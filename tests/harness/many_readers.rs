@@ -1,4 +1,4 @@
-//! Many clients that read the delta again and again. Like Java's, each keeps its connection and sends its cookie back.
+//! Load generator of delta pollers. Like the Java client, each reuses its connection and returns its cookie.
 
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
@@ -11,7 +11,7 @@ use tokio::net::TcpStream;
 use tokio::runtime::{Builder, Runtime};
 use tokio::time::sleep;
 
-/// Running readers. Dropping this stops them.
+/// A set of running readers, stopped on drop.
 pub struct ManyReaders {
     runtime: Option<Runtime>,
     shared: Arc<Shared>,
@@ -19,16 +19,16 @@ pub struct ManyReaders {
 
 struct Shared {
     path: String,
-    /// The pause after each answer.
+    /// The delay after each response.
     pause: Duration,
-    /// The log index that each reader was sent last.
+    /// The last log index that each reader received.
     indexes: Vec<AtomicU64>,
     answers: AtomicU64,
-    /// Why the first reader ended that did.
+    /// The error of the first reader that failed.
     failure: Mutex<Option<String>>,
 }
 
-/// All readers begin within this time, or within their pause if that is shorter.
+/// Reader starts are spread over this period, or over their poll interval if that is shorter.
 const BEGIN_WITHIN: Duration = Duration::from_secs(10);
 
 impl ManyReaders {
@@ -42,7 +42,7 @@ impl ManyReaders {
             failure: Mutex::default(),
         });
         let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build();
-        let runtime = runtime.expect("a runtime for the readers");
+        let runtime = runtime.expect("build runtime");
         for number in 0..count {
             let (shared, addr) = (shared.clone(), addrs[number % addrs.len()]);
             let delay = pause.min(BEGIN_WITHIN).mul_f64(number as f64 / count as f64);
@@ -57,12 +57,12 @@ impl ManyReaders {
         Self { runtime: Some(runtime), shared }
     }
 
-    /// The number of answers that all readers have received.
+    /// Returns the total number of responses received.
     pub fn answers(&self) -> u64 {
         self.shared.answers.load(Ordering::Relaxed)
     }
 
-    /// Whether all readers were sent this log index or a newer one. The error says how many were not, or why one has ended.
+    /// Checks that every reader has received at least this log index. Panics if any reader has failed.
     pub fn all_have(&self, index: u64) -> Result<(), String> {
         if let Some(failure) = &*self.shared.failure.lock().unwrap_or_else(PoisonError::into_inner) {
             panic!("{failure}");
@@ -104,12 +104,12 @@ impl Shared {
 }
 
 struct Answer {
-    /// By its `ETag`.
+    /// The log index parsed from the `ETag`.
     index: u64,
     cookie: Option<String>,
 }
 
-/// Reads an answer, and drops its body.
+/// Reads a response and discards its body.
 async fn receive(stream: &mut TcpStream) -> io::Result<Answer> {
     let mut received = Vec::with_capacity(1024);
     let (answer, left) = loop {

@@ -1,5 +1,5 @@
-//! What the suites share: [`Cluster`] and [`Node`] run real processes of the server, [`Request`] sends HTTP requests
-//! byte for byte, and [`until`] polls until a condition holds.
+//! Shared test harness: [`Cluster`] and [`Node`] run real server processes, [`Request`] sends raw HTTP
+//! requests, and [`until`] polls for a condition.
 #![allow(dead_code, unused_imports, reason = "each test binary includes the whole harness and uses its part")]
 
 mod cluster;

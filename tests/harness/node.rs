@@ -1,4 +1,4 @@
-//! One process of the server.
+//! A single server process.
 
 use std::collections::BTreeMap;
 use std::env;
@@ -17,28 +17,28 @@ use serde_json::Value;
 use super::deadline::{until, until_within};
 use super::http::{Credentials, Request};
 
-/// The program that nodes run: the one built with the tests, or another build that `NODE_BINARY` names.
+/// Path of the server binary: the one built with the tests, unless `NODE_BINARY` overrides it.
 pub static SERVER: LazyLock<String> = LazyLock::new(|| {
     env::var("NODE_BINARY").unwrap_or_else(|_| env!("CARGO_BIN_EXE_rs-registry").to_owned())
 });
-/// The program of [`Program::Released`].
+/// Path of the [`Program::Released`] binary.
 pub static RELEASED: LazyLock<String> =
     LazyLock::new(|| env::var("RELEASED_BINARY").expect("tests/upgrade/run.sh sets RELEASED_BINARY"));
 const LOG_TAIL_LINES: usize = 40;
 const STOP_LIMIT: Duration = Duration::from_secs(10);
 
-/// Which program a node runs.
+/// The binary that a node runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Program {
     Built,
     /// The release that `tests/upgrade/run.sh` is testing against.
     Released,
-    /// A stand-in for a future program with a newer storage format. It is the executable of `tests/cluster`, which runs
-    /// the test `upgrade::as_the_next_program` and takes its command line from `NEXT_PROGRAM_WORDS`.
+    /// A stand-in for a future version with a newer storage format. This is the `tests/cluster` executable
+    /// running `upgrade::as_the_next_program`, which reads its command line from `NEXT_PROGRAM_WORDS`.
     Next,
 }
 
-/// The settings of a node's process, also after restarts.
+/// A node's configuration, reused across restarts.
 #[derive(Debug, Clone)]
 pub struct NodeSpec {
     pub id: u64,
@@ -50,15 +50,15 @@ pub struct NodeSpec {
     pub initial_cluster: String,
     pub extra_flags: Vec<String>,
     pub environment: Vec<(String, String)>,
-    /// A command in front of the program that replaces itself with it, such as `ip netns exec NAME`.
+    /// A command prefix that execs the server, such as `ip netns exec NAME`.
     pub wrapper: Vec<String>,
     pub program: Program,
-    /// The credentials of the tests' own requests to this node.
+    /// The credentials that the harness uses for its own requests to this node.
     pub credentials: Credentials,
 }
 
 impl NodeSpec {
-    /// The command line. Settings in the environment of the test are removed.
+    /// Builds the server command. `RS_REGISTRY_*` and `RUST_LOG` are not inherited from the test.
     pub fn command(&self) -> Command {
         let mut command = match self.program {
             Program::Built | Program::Released => {
@@ -70,7 +70,7 @@ impl NodeSpec {
             }
             Program::Next => {
                 let this = env::current_exe()
-                    .unwrap_or_else(|error| panic!("cannot find the test's own executable: {error}"));
+                    .unwrap_or_else(|error| panic!("cannot find the test executable: {error}"));
                 let words: Vec<String> = [SERVER.clone()].into_iter().chain(self.arguments()).collect();
                 let mut command = Command::new(this);
                 command
@@ -84,7 +84,7 @@ impl NodeSpec {
                 command.env_remove(name);
             }
         }
-        // A debug build on a busy machine may take longer than Eureka's servers wait.
+        // A debug build under load can exceed the default, which is tuned to Eureka's short timeout.
         command.env("RS_REGISTRY_REPLICATION_TIMEOUT_MS", "15000");
         command.envs(self.environment.iter().map(|(name, value)| (name, value))).stdin(Stdio::null());
         command
@@ -104,7 +104,7 @@ impl NodeSpec {
     }
 }
 
-/// The members of `/api/cluster` that tests use.
+/// The fields of `/api/cluster` that tests use.
 #[derive(Debug, Clone, Deserialize)]
 pub struct ClusterView {
     pub node_id: u64,
@@ -125,26 +125,26 @@ impl ClusterView {
     }
 }
 
-/// A server process. Dropping it kills the process and, if the test failed, prints the end of its log.
+/// A server process. Dropping it kills the process and, if the test failed, prints the tail of its log.
 pub struct Node {
     pub spec: NodeSpec,
     child: Option<Child>,
 }
 
 impl Node {
-    /// A node that is not started yet.
+    /// Creates a node without starting it.
     pub fn new(spec: NodeSpec) -> Self {
         Self { spec, child: None }
     }
 
-    /// Starts the process without waiting until it is ready.
+    /// Starts the process without waiting for readiness.
     pub fn spawn(spec: NodeSpec) -> Self {
         let mut node = Self::new(spec);
         node.start();
         node
     }
 
-    /// Starts the process with the data of earlier runs, if there are any.
+    /// Starts the process, reusing any existing data directory.
     pub fn start(&mut self) {
         assert!(self.child.is_none(), "node {} is already running", self.spec.id);
         let log = File::options()
@@ -153,7 +153,7 @@ impl Node {
             .open(&self.spec.log_file)
             .unwrap_or_else(|error| panic!("{}: {error}", self.spec.log_file.display()));
         let errors =
-            log.try_clone().unwrap_or_else(|error| panic!("cannot duplicate the log's handle: {error}"));
+            log.try_clone().unwrap_or_else(|error| panic!("cannot clone the log file handle: {error}"));
         let child = self.spec.command().stdout(log).stderr(errors).spawn();
         self.child = Some(child.unwrap_or_else(|error| panic!("cannot start the server: {error}")));
     }
@@ -164,16 +164,16 @@ impl Node {
         self.wait_ready();
     }
 
-    /// Waits until `/readyz` answers 200.
+    /// Waits until `/readyz` returns 200.
     pub fn wait_ready(&mut self) {
         let id = self.spec.id;
         until(&format!("node {id} is ready"), || {
             if let Some(status) = self.exited() {
-                panic!("node {id} ended with {status} before it was ready");
+                panic!("node {id} exited with {status} before becoming ready");
             }
             match Request::get("/readyz").with(&self.spec.credentials).send(self.spec.http) {
                 Ok(response) if response.status == 200 => Ok(()),
-                Ok(response) => Err(format!("/readyz answers {}", response.status)),
+                Ok(response) => Err(format!("/readyz returned {}", response.status)),
                 Err(error) => Err(error.to_string()),
             }
         });
@@ -189,30 +189,30 @@ impl Node {
         self.child.is_some() && self.exited().is_none()
     }
 
-    /// Sends SIGKILL and waits for the end.
+    /// Sends SIGKILL and waits for the process to exit.
     pub fn kill(&mut self) {
         if let Some(mut child) = self.child.take() {
-            // An error means that the process has already ended.
+            // An error means that the process has already exited.
             let _ = child.kill();
             let _ = child.wait();
         }
     }
 
-    /// Sends SIGTERM and waits for the end.
+    /// Sends SIGTERM and waits for the process to exit.
     ///
     /// # Panics
-    /// If the process still runs after ten seconds.
+    /// If the process is still running after ten seconds.
     pub fn terminate(&mut self) -> ExitStatus {
         self.signal(Signal::TERM);
         let id = self.spec.id;
-        let status = until_within(STOP_LIMIT, &format!("node {id} ends after SIGTERM"), || {
+        let status = until_within(STOP_LIMIT, &format!("node {id} exits after SIGTERM"), || {
             self.exited().ok_or_else(|| "still running".to_owned())
         });
         self.child = None;
         status
     }
 
-    /// Sends SIGSTOP: the process is frozen and its sockets stay open.
+    /// Sends SIGSTOP, which freezes the process but leaves its sockets open.
     pub fn pause(&self) {
         self.signal(Signal::STOP);
     }
@@ -226,7 +226,7 @@ impl Node {
         let request = Request::get("/api/cluster").with(&self.spec.credentials);
         let response = request.send(self.spec.http).map_err(|error| error.to_string())?;
         if response.status != 200 {
-            return Err(format!("/api/cluster answers {}", response.status));
+            return Err(format!("/api/cluster returned {}", response.status));
         }
         let text = response.text();
         serde_json::from_str(&text).map_err(|error| format!("{error} in {text}"))
@@ -237,7 +237,7 @@ impl Node {
         fs::read_to_string(&self.spec.log_file).unwrap_or_default()
     }
 
-    /// The exit status, if the process has ended.
+    /// Returns the exit status if the process has exited.
     pub fn exited(&mut self) -> Option<ExitStatus> {
         let child = self.child.as_mut()?;
         child.try_wait().unwrap_or_else(|error| panic!("waiting for node {}: {error}", self.spec.id))
@@ -249,7 +249,7 @@ impl Node {
             .unwrap_or_else(|error| panic!("{signal:?} to node {}: {error}", self.spec.id));
     }
 
-    /// Prints whether the node crashed, was ended by the test, or still runs.
+    /// Prints whether the node crashed, was stopped by the test, or is still running.
     fn print_end(&mut self) {
         let end = match self.child.as_mut().map(Child::try_wait) {
             None => "was ended by the test".to_owned(),

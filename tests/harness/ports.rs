@@ -1,4 +1,4 @@
-//! Free ports on loopback.
+//! Allocates free loopback ports.
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -7,24 +7,23 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use tokio::net::TcpSocket;
 
-/// The ports are below the range for outgoing connections: one of those could otherwise take a node's port during a
-/// restart.
+/// Stay below the ephemeral port range, or an outgoing connection could take a node's port while it restarts.
 const FIRST_PORT: u32 = 20_000;
 const PORT_COUNT: u32 = 12_000;
 
 static NEXT: AtomicU32 = AtomicU32::new(0);
 
-/// An address that nothing listens on, and that no other call in this process returns.
+/// Returns an unused address. No other call in this process returns the same one.
 pub fn free_addr() -> SocketAddr {
     free_addr_at(Ipv4Addr::LOCALHOST)
 }
 
-/// [`free_addr`] on another loopback address.
+/// Like [`free_addr`], on another loopback address.
 pub fn free_addr_at(host: Ipv4Addr) -> SocketAddr {
     let start = process::id().wrapping_mul(97) % PORT_COUNT;
     for _ in 0..PORT_COUNT {
         let offset = (start + NEXT.fetch_add(1, Ordering::Relaxed)) % PORT_COUNT;
-        let port = u16::try_from(FIRST_PORT + offset).expect("a port below 32,000");
+        let port = u16::try_from(FIRST_PORT + offset).expect("port is below 32,000");
         let addr = SocketAddr::from((host, port));
         if is_free(addr).is_ok() {
             return addr;
@@ -33,8 +32,8 @@ pub fn free_addr_at(host: Ipv4Addr) -> SocketAddr {
     panic!("no free port between {FIRST_PORT} and {}", FIRST_PORT + PORT_COUNT);
 }
 
-/// Checks by binding a socket without listening. A process that another thread starts at this moment inherits a copy of
-/// the socket, and a copy that listens would block the address for a while.
+/// Binds without listening. A process spawned concurrently by another thread briefly inherits the socket, and
+/// an inherited listener would block the address.
 fn is_free(addr: SocketAddr) -> io::Result<()> {
     let socket = TcpSocket::new_v4()?;
     socket.set_reuseaddr(true)?;

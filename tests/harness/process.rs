@@ -1,22 +1,22 @@
-//! Processor time and memory of a process.
+//! CPU time and memory usage of a process.
 
 use std::fs;
 use std::time::Duration;
 
-/// The user and system time of all threads of a process.
+/// Returns the user and system CPU time of all threads of a process.
 ///
 /// # Panics
 /// If there is no such process.
 pub fn processor_time(pid: u32) -> Duration {
     let path = format!("/proc/{pid}/stat");
     let stat = fs::read_to_string(&path).unwrap_or_else(|error| panic!("{path}: {error}"));
-    // The program's name comes first, in parentheses, and may contain spaces.
+    // The command name comes first, in parentheses, and may contain spaces.
     let fields = stat.rsplit(')').next().unwrap_or_default().split_whitespace().skip(11).take(2);
-    let ticks: u64 = fields.map(|field| field.parse::<u64>().expect("a number of ticks")).sum();
+    let ticks: u64 = fields.map(|field| field.parse::<u64>().expect("numeric tick count")).sum();
     Duration::from_secs_f64(ticks as f64 / rustix::param::clock_ticks_per_second() as f64)
 }
 
-/// The resident memory of a process.
+/// Returns the resident set size of a process.
 ///
 /// # Panics
 /// If there is no such process.

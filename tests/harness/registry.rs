@@ -7,13 +7,13 @@ use serde_json::Value;
 
 use super::http::Request;
 
-/// The documents of all instances, by application name and instance id.
+/// Instance documents, keyed by application name and instance ID.
 pub type Applications = BTreeMap<String, BTreeMap<String, Value>>;
 
-/// The registry that a node shows at `/eureka/apps`.
+/// Fetches a node's registry from `/eureka/apps`.
 ///
 /// # Panics
-/// If the node does not answer 200 with a registry, or lists an application or instance twice.
+/// If the response is not a 200 with a valid registry, or lists an application or instance twice.
 pub fn applications(addr: SocketAddr) -> Applications {
     let response = Request::get("/eureka/apps").accept_json().expect(addr);
     assert_eq!(response.status, 200, "GET /eureka/apps at {addr}");
@@ -31,12 +31,12 @@ pub fn applications(addr: SocketAddr) -> Applications {
     all
 }
 
-/// The id under which an instance is registered: its own, else Amazon's, else its host name.
+/// Returns an instance's effective ID: `instanceId`, then the Amazon instance ID, then the host name.
 fn id_of(instance: &Value) -> String {
     let names = ["/instanceId", "/dataCenterInfo/metadata/instance-id", "/hostName"];
     let mut ids = names.iter().filter_map(|name| instance.pointer(name)?.as_str());
     let id = ids.find(|id| !id.is_empty());
-    id.unwrap_or_else(|| panic!("the instance has no id: {instance}")).to_owned()
+    id.unwrap_or_else(|| panic!("instance has no ID: {instance}")).to_owned()
 }
 
 fn list(value: &Value) -> &Vec<Value> {

@@ -8,20 +8,20 @@ use super::http::Request;
 /// The samples of one scrape of `/metrics`.
 #[derive(Debug)]
 pub struct Samples {
-    /// The values by name and labels, such as `name{label="value"}`.
+    /// Values keyed by name and labels, such as `name{label="value"}`.
     values: BTreeMap<String, f64>,
-    /// All sample names that the metrics' types allow, even if there is no sample yet.
+    /// All sample names implied by the `# TYPE` lines, including those with no samples yet.
     names: BTreeSet<String>,
 }
 
 impl Samples {
     /// # Panics
-    /// If the node does not answer with metrics.
+    /// If the response is not valid OpenMetrics text.
     pub fn scrape(addr: SocketAddr) -> Self {
         let answer = Request::get("/metrics").header("Accept", "application/openmetrics-text").expect(addr);
         assert_eq!(answer.status, 200, "GET /metrics at {addr}");
         let text = answer.text();
-        assert!(text.ends_with("# EOF\n"), "the metrics are cut off:\n{text}");
+        assert!(text.ends_with("# EOF\n"), "metrics are truncated:\n{text}");
         let lines = text.lines().filter(|line| !line.starts_with('#'));
         let value = |line: &str| {
             let (name, value) = line.rsplit_once(' ')?;
@@ -42,7 +42,7 @@ impl Samples {
         *self.values.get(sample).unwrap_or_else(|| panic!("no {sample} in {self:#?}"))
     }
 
-    /// The sum of all samples with this name, whatever their labels.
+    /// Sums all samples with this name, across all labels.
     pub fn sum(&self, name: &str) -> f64 {
         let labelled = format!("{name}{{");
         let of_name =
@@ -61,7 +61,7 @@ fn sample_names(name: &str, kind: &str) -> Vec<String> {
         "counter" => &["_total"],
         "info" => &["_info"],
         "histogram" => &["_bucket", "_count", "_sum"],
-        other => panic!("{name} has the unknown type {other}"),
+        other => panic!("{name} has unknown type {other}"),
     };
     endings.iter().map(|ending| format!("{name}{ending}")).collect()
 }

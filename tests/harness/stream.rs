@@ -14,10 +14,7 @@ pub enum Stream {
 }
 
 impl Stream {
-    /// Makes the TLS handshake on a TCP connection. The certificate must be for the server's IP address.
-    ///
-    /// # Errors
-    /// If the handshake fails or the certificate is not trusted.
+    /// Performs the TLS handshake. The server certificate must be valid for its IP address.
     pub fn secured(mut tcp: TcpStream, config: &Arc<ClientConfig>) -> io::Result<Self> {
         let name = ServerName::from(tcp.peer_addr()?.ip());
         let mut tls = ClientConnection::new(config.clone(), name).map_err(io::Error::other)?;
@@ -60,8 +57,8 @@ impl Write for Stream {
     }
 }
 
-/// Reads again if the read was interrupted. Linux does that to sockets with a time-out when the process goes on after it
-/// was stopped, as all of a paused machine are, and [`Read::read`] returns the error.
+/// Retries a read on `EINTR`. Linux interrupts reads on sockets with a timeout when a stopped process
+/// resumes, as happens on a paused machine, and [`Read::read`] does not retry.
 pub fn uninterrupted<T>(mut read: impl FnMut() -> io::Result<T>) -> io::Result<T> {
     loop {
         match read() {

@@ -1,4 +1,4 @@
-//! Checks the history of one instance.
+//! Checks the history of a single instance for linearizability.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -10,25 +10,25 @@ use super::operation::{Operation, Outcome};
 use super::search::{Instance, history};
 use super::simplify::simplified;
 
-/// The memory limit of a search, which takes seconds to reach.
+/// Memory limit for one search. Reaching it takes a few seconds.
 const MEMORY_BYTES: u64 = 512 << 20;
-/// The memory of one cached state, beside a byte for each request and answer.
+/// Fixed cost of a cached state, in addition to one byte per invocation and response.
 const OVERHEAD_BYTES: u64 = 160;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Verdict {
     Linearizable,
     NotLinearizable,
-    /// The search reached its memory limit. Only a shorter history can be checked.
+    /// The search hit its memory limit; the history is too long to check.
     GaveUp,
 }
 
-/// Checks all operations on one instance, which did not exist before.
+/// Checks the complete history of one instance, which must not exist initially.
 pub fn check(operations: &[Operation]) -> Verdict {
     check_within(MEMORY_BYTES, operations)
 }
 
-/// [`check`] with another memory limit.
+/// Like [`check`], with a custom memory limit.
 pub fn check_within(memory_bytes: u64, operations: &[Operation]) -> Verdict {
     let simplified_operations = simplified(operations);
     let entries = 2 * (simplified_operations.len() as u64 + 1);
@@ -42,13 +42,13 @@ pub fn check_within(memory_bytes: u64, operations: &[Operation]) -> Verdict {
     }
 }
 
-/// The index of the first operation whose answer no order of the earlier ones explains; `None` if the history is
-/// linearizable or a search gives up.
+/// Returns the index of the first operation whose response has no valid linearization, or `None` if the
+/// history is linearizable or the search is inconclusive.
 pub fn first_unexplained(operations: &[Operation]) -> Option<usize> {
     let mut answered: Vec<usize> =
         (0..operations.len()).filter(|place| operations[*place].answer().is_some()).collect();
     answered.sort_by_key(|place| operations[*place].returned);
-    // Each prefix of a linearizable history is linearizable too, so the first bad one can be found by bisection.
+    // Linearizability is prefix-closed, so binary search finds the first failing prefix.
     let explained =
         |place: &usize| check(&until(operations, operations[*place].returned)) == Verdict::Linearizable;
     let first = *answered.get(answered.partition_point(explained))?;
@@ -56,7 +56,7 @@ pub fn first_unexplained(operations: &[Operation]) -> Option<usize> {
     (verdict == Verdict::NotLinearizable).then_some(first)
 }
 
-/// The history as it was known at this time.
+/// Returns the history as of `time`, with operations still in flight marked as unknown.
 fn until(operations: &[Operation], time: Duration) -> Vec<Operation> {
     let begun = operations.iter().filter(|operation| operation.invoked <= time);
     begun

@@ -1,8 +1,8 @@
-//! The specification: the effect of each operation on an instance if they come one after the other. No lease expires.
+//! The sequential specification of an instance. Leases never expire in this model.
 
 use serde::Serialize;
 
-/// Identifies a registration. The client writes it into the metadata and never uses it twice.
+/// Uniquely identifies a registration. The client stores it in the instance metadata.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize)]
 pub struct Version(pub u64);
 
@@ -17,7 +17,7 @@ pub enum Status {
 impl Status {
     pub const ALL: [Self; 4] = [Self::Up, Self::Down, Self::OutOfService, Self::Unknown];
 
-    /// The word in Eureka's documents.
+    /// The status as Eureka spells it on the wire.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Up => "UP",
@@ -34,26 +34,26 @@ impl Status {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize)]
 pub enum Action {
-    /// Registers a document with the status `UP`, without an override and without `lastDirtyTimestamp`, so that it
-    /// replaces any other.
+    /// Registers with status `UP` and no override. It omits `lastDirtyTimestamp`, so it always replaces the
+    /// existing registration.
     Register(Version),
     Renew,
     Cancel,
     SetOverride(Status),
-    /// Removes the override. The status is then the client's own, which is `UP`, and not the one in the request.
+    /// Removes the override. The status reverts to the client's (`UP`), regardless of the one in the request.
     RemoveOverride(Option<Status>),
     Read,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize)]
 pub enum Answer {
-    /// The answer 200 or 204.
+    /// Status 200 or 204.
     Done,
     NotFound,
     Shown(Registered),
 }
 
-/// A registered instance, as reads show it.
+/// A registered instance as returned by a read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize)]
 pub struct Registered {
     pub version: Version,
@@ -61,14 +61,14 @@ pub struct Registered {
     pub overridden: Option<Status>,
 }
 
-/// The right answer to an action, and the instance afterwards (`None` if it does not exist).
+/// Applies an action. Returns the expected response and the resulting instance, if it exists.
 pub fn step(instance: Option<Registered>, action: Action) -> (Answer, Option<Registered>) {
     match (action, instance) {
         (Action::Register(version), former) => (Answer::Done, Some(registered(version, former))),
         (_, None) => (Answer::NotFound, None),
         (Action::Cancel, Some(_)) => (Answer::Done, None),
         (Action::Read, Some(shown)) => (Answer::Shown(shown), instance),
-        // The client must register again.
+        // A 404 makes the client re-register.
         (Action::Renew, Some(Registered { status: Status::Unknown, .. })) => (Answer::NotFound, instance),
         (Action::Renew, Some(_)) => (Answer::Done, instance),
         (Action::SetOverride(status), Some(former)) => (Answer::Done, Some(overridden(former, status))),
@@ -82,7 +82,7 @@ fn registered(version: Version, former: Option<Registered>) -> Registered {
 }
 
 fn overridden(former: Registered, status: Status) -> Registered {
-    // Setting the status that is already shown does not begin an override.
+    // Setting the current status does not create an override.
     if former.status == status { former } else { Registered { status, overridden: Some(status), ..former } }
 }
 

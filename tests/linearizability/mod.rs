@@ -1,9 +1,9 @@
-//! Checks whether the clients' operations on an instance are linearizable: each must have taken effect at one moment
-//! between its request and its answer, in one order that explains all answers. Instances are independent, so each has
-//! its own history.
+//! A linearizability checker for client operations on an instance. Each operation must appear to take effect
+//! atomically between its invocation and its response, in a total order consistent with all responses.
+//! Instances are independent, so each history is checked separately.
 //!
-//! The search is todc-utils' `WGLChecker`: the algorithm of Wing and Gong with Lowe's cache of visited states. This
-//! module adds the specification of an instance ([`instance`]) and the treatment of requests without an answer
+//! The search uses `WGLChecker` from todc-utils: the Wing and Gong algorithm with Lowe's memoization. This
+//! module adds the sequential specification ([`instance`]) and the handling of indeterminate operations
 //! ([`simplify`]).
 #![allow(dead_code, unused_imports, reason = "each test binary includes all of it and uses its part")]
 

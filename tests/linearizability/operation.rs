@@ -1,4 +1,4 @@
-//! An operation of a client and its outcome.
+//! A client operation and its outcome.
 
 use std::time::Duration;
 
@@ -6,14 +6,14 @@ use serde::{Serialize, Serializer};
 
 use super::instance::{Action, Answer};
 
-/// An operation. All clients use the same monotonic clock.
+/// One operation in a history. Timestamps come from a monotonic clock shared by all clients.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 pub struct Operation {
     pub action: Action,
-    /// The time just before its only request was sent.
+    /// Taken just before the request was sent. Requests are never retried.
     #[serde(rename = "invoked_us", serialize_with = "micros")]
     pub invoked: Duration,
-    /// The time of the answer, or of the client's time-out.
+    /// When the response arrived or the client timed out.
     #[serde(rename = "returned_us", serialize_with = "micros")]
     pub returned: Duration,
     pub outcome: Outcome,
@@ -22,9 +22,9 @@ pub struct Operation {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 pub enum Outcome {
     Answered(Answer),
-    /// There is no conclusive answer. The operation may take effect at any time after its request, or never.
+    /// Indeterminate: the operation may take effect at any time after its invocation, or never.
     Unknown,
-    /// The request was not sent, as there was no connection.
+    /// The request was not sent because the client could not connect.
     NotSent,
 }
 

@@ -1,4 +1,4 @@
-//! Adapts the specification and the history to the search of todc-utils.
+//! Adapts the specification and the history to the todc-utils checker.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -10,18 +10,18 @@ use todc_utils::specifications::Specification;
 use super::instance::{Action, Answer, Registered, step};
 use super::simplify::{Ending, Told};
 
-/// The number of steps that the search may still try. It keeps all of them in memory.
+/// The number of steps that the search may still try. This bounds its memory, since every step is cached.
 pub type Budget = Rc<Cell<u64>>;
 
 pub struct Instance;
 
-/// The state between two operations.
+/// The model state between two operations.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Moment {
     instance: Option<Registered>,
-    /// The number of open operations of each kind that have taken effect.
+    /// The number of pending operations of each kind that have taken effect.
     happened: Vec<u16>,
-    /// Whether all answered operations are done. Operations that are still open never take effect.
+    /// Set once all completed operations are linearized. Operations still pending then never take effect.
     over: bool,
 }
 
@@ -35,7 +35,7 @@ pub struct Step {
 enum What {
     Answered(Action, Answer),
     Seen(Action),
-    /// Operations of one kind are equal, so it is enough to try them in the order of their requests.
+    /// An indeterminate operation. Those of one kind are interchangeable, so only invocation order is tried.
     Open {
         action: Action,
         kind: usize,
@@ -55,7 +55,7 @@ impl Specification for Instance {
     fn apply(step: &Step, moment: &Moment) -> (bool, Moment) {
         let left = step.budget.get();
         step.budget.set(left.saturating_sub(1));
-        // When the budget is used up, no step is possible: the search ends soon without an order.
+        // Once the budget is exhausted, reject every step so that the search terminates quickly.
         let next = if left == 0 { None } else { step.what.next(moment) };
         match next {
             Some(next) => (true, next),
@@ -65,7 +65,7 @@ impl Specification for Instance {
 }
 
 impl What {
-    /// The state after this step, if it is possible at that moment.
+    /// Returns the state after this step, or `None` if the step is not valid in `state`.
     fn next(&self, moment: &Moment) -> Option<Moment> {
         match self {
             What::Answered(action, answer) => {
@@ -89,14 +89,14 @@ fn open(moment: &Moment, action: Action, kind: usize, place: u16) -> Option<Mome
     }
     next.happened.resize(next.happened.len().max(kind + 1), 0);
     next.instance = step(moment.instance, action).1;
-    // A step that changes nothing need not be tried.
+    // Prune steps that have no effect.
     let changes = next.instance != moment.instance;
     let in_order = next.happened[kind] == place;
     next.happened[kind] += 1;
     (changes && in_order).then_some(next)
 }
 
-/// The history for the search. `simplified` must be in the order of the requests.
+/// Builds the checker's history. `simplified` must be sorted by invocation time.
 pub fn history(simplified: &[Told], budget: &Budget) -> History<Step> {
     let mut events = Vec::new();
     let mut last = Duration::ZERO;
@@ -123,8 +123,8 @@ fn next_open(kinds: &mut Vec<(Action, u16)>, action: Action) -> What {
     What::Open { action, kind, place }
 }
 
-/// Sorts requests and answers by time. At the same time a request comes first, as the two operations may then have
-/// taken effect in either order.
+/// Sorts invocations and responses by time. On a tie the invocation comes first, which makes the two
+/// operations concurrent.
 fn in_order(
     operations: Vec<(Duration, usize, What, Option<Duration>)>,
     last: Duration,

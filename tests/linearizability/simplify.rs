@@ -1,5 +1,5 @@
-//! Simplifies a history. Unanswered operations make a search long, as each may have taken effect at any time or never.
-//! Fewer distinct ones make it shorter, and the result stays the same.
+//! Simplifies a history without changing the check's result. Indeterminate operations dominate the search
+//! cost, because each may take effect at any time or never, so this reduces the number of distinct ones.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -7,10 +7,9 @@ use std::time::Duration;
 use super::instance::{Action, Answer, Version};
 use super::operation::{Operation, Outcome};
 
-/// Replaces every version that no read showed.
+/// Stands in for every version that no read returned.
 const UNSEEN: Version = Version(u64::MAX);
 
-/// A simplified operation.
 #[derive(Debug, Clone, Copy)]
 pub struct Told {
     pub action: Action,
@@ -21,13 +20,13 @@ pub struct Told {
 #[derive(Debug, Clone, Copy)]
 pub enum Ending {
     Answered(Answer, Duration),
-    /// The operation took effect before this time, as a read showed it.
+    /// A read observed the operation's effect, so it took effect before this time.
     Seen(Duration),
-    /// The operation took effect at some time, or never.
+    /// The operation may take effect at any time, or never.
     Open,
 }
 
-/// Drops operations that neither change nor prove anything, and sorts the others by their requests.
+/// Drops operations that have no effect and constrain nothing, and sorts the rest by invocation time.
 pub fn simplified(operations: &[Operation]) -> Vec<Told> {
     let seen = first_seen(operations);
     let mut simplified_operations: Vec<Told> =
@@ -36,7 +35,7 @@ pub fn simplified(operations: &[Operation]) -> Vec<Told> {
     simplified_operations
 }
 
-/// The time at which each version was first shown by a read.
+/// Returns the time at which a read first returned each version.
 fn first_seen(operations: &[Operation]) -> HashMap<Version, Duration> {
     let mut seen = HashMap::new();
     for operation in operations {
@@ -58,7 +57,7 @@ fn simplify(operation: &Operation, seen: &HashMap<Version, Duration>) -> Option<
         }
         (Outcome::Unknown, Action::Read | Action::Renew) => None,
         (Outcome::Unknown, Action::Register(version)) => match seen.get(&version) {
-            // A version that was shown before its request was sent is an error, which the search finds.
+            // A version that was read before it was sent is a violation, which the search will detect.
             Some(first) => simplified_operations(action, Ending::Seen(invoked.max(*first))),
             None => simplified_operations(Action::Register(UNSEEN), Ending::Open),
         },

@@ -1,4 +1,4 @@
-//! Tests of the checker with histories that are known to be right or wrong, and with long random ones.
+//! Tests the checker against known valid and invalid histories, and against long random ones.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use super::*;
 
 const OUT: Status = Status::OutOfService;
 
-/// An operation between two times in milliseconds.
+/// An operation invoked at `from` that returned at `to`, in milliseconds.
 fn operation(action: Action, from: u64, to: u64, outcome: Outcome) -> Operation {
     let (invoked, returned) = (Duration::from_millis(from), Duration::from_millis(to));
     Operation { action, invoked, returned, outcome }
@@ -41,7 +41,7 @@ fn up(version: u64, from: u64, to: u64) -> Operation {
     shown(version, Status::Up, None, from, to)
 }
 
-/// Checks that the operation at this index is the first whose answer cannot be explained.
+/// Asserts that the history is not linearizable and that the first violation is at `index`.
 #[track_caller]
 fn assert_refused(operations: &[Operation], place: usize) {
     assert_eq!(check(operations), Verdict::NotLinearizable);
@@ -132,7 +132,7 @@ fn concurrent_operations_happen_in_any_order() {
 #[test]
 fn an_outdated_read_is_refused() {
     assert_refused(&[done(register(1), 0, 1), done(register(2), 2, 3), up(1, 4, 5)], 2);
-    // The later of two reads shows the older version.
+    // The second read returns an older version than the first.
     assert_refused(&[done(register(1), 0, 1), done(register(2), 2, 9), up(2, 3, 4), up(1, 5, 6)], 3);
     assert_refused(&[done(register(1), 0, 1), done(Action::Cancel, 2, 3), up(1, 4, 5)], 2);
 }
@@ -156,7 +156,7 @@ fn a_404_to_the_renewal_of_a_live_instance_is_refused() {
 #[test]
 fn a_cancel_that_works_twice_is_refused() {
     assert_refused(&[done(register(1), 0, 1), done(Action::Cancel, 2, 8), done(Action::Cancel, 3, 9)], 2);
-    // A second registration without an answer explains it.
+    // An indeterminate second registration makes the history valid.
     let explained = [
         done(register(1), 0, 1),
         unknown(register(2), 1, 2),
@@ -184,7 +184,7 @@ fn an_unanswered_write_that_shows_and_then_vanishes_is_refused() {
     let begin = [done(register(1), 0, 1), unknown(register(2), 2, 3)];
     assert_refused(&[begin.as_slice(), &[up(2, 4, 5), up(1, 6, 7)]].concat(), 3);
     assert_refused(&[begin.as_slice(), &[up(2, 4, 5), not_found(Action::Renew, 6, 7)]].concat(), 3);
-    // It takes effect once: when its version is gone, it does not come back.
+    // It takes effect at most once, so its version cannot reappear after a cancel.
     let back = [up(2, 4, 5), done(Action::Cancel, 6, 7), up(2, 8, 9)];
     assert_refused(&[begin.as_slice(), &back].concat(), 4);
 }
@@ -223,14 +223,14 @@ fn long_contended_histories_are_decided() {
         assert_eq!(check(&history), Verdict::Linearizable, "seed {seed}");
         let reads =
             history.iter().rposition(|operation| matches!(operation.answer(), Some(Answer::Shown(_))));
-        let read = reads.expect("one of hundreds");
+        let read = reads.expect("the history contains a successful read");
         let Outcome::Answered(Answer::Shown(registered)) = &mut history[read].outcome else { unreachable!() };
         registered.version = Version(0);
         assert_eq!(check(&history), Verdict::NotLinearizable, "seed {seed}");
     }
 }
 
-/// A random history of a correct registry, in which many requests get no answer, most of them at the same times.
+/// Generates a valid random history in which many requests time out, mostly during periodic outages.
 fn played(seed: u64, clients: u64, count: u64) -> Vec<Operation> {
     let mut rng = StdRng::seed_from_u64(seed);
     let mut free_us = vec![0; clients as usize];

@@ -1,6 +1,7 @@
-//! Storing the state again and again does not leak memory.
+//! Checks that repeatedly persisting the state does not leak memory.
 //!
-//! `cargo test --test memory`. It has an executable of its own, as it counts every allocation of the process.
+//! Run with `cargo test --test memory`. This is a separate binary because it counts every allocation in the
+//! process.
 
 use std::alloc::System;
 use std::sync::Arc;
@@ -18,10 +19,10 @@ use stats_alloc::{INSTRUMENTED_SYSTEM, StatsAlloc};
 static ALLOCATOR: &StatsAlloc<System> = &INSTRUMENTED_SYSTEM;
 
 const INSTANCES: usize = 5000;
-/// The number of rounds after which caches and buffers have their final size.
+/// Rounds needed for caches and buffers to reach their steady-state size.
 const WARM_UP_ROUNDS: u64 = 10;
 const ROUNDS: u64 = 20;
-/// The accepted growth. Pages that were replaced and never freed would take ten times as much.
+/// Leaking the replaced pages would exceed this limit tenfold.
 const MOST_GROWTH_BYTES: usize = 4 << 20;
 
 #[test]
@@ -42,7 +43,7 @@ fn storing_again_and_again_takes_no_more_memory() {
         .expect("stored");
     }
     let grown = live_bytes().saturating_sub(warm);
-    assert!(grown < MOST_GROWTH_BYTES, "{grown} bytes more after {ROUNDS} rounds");
+    assert!(grown < MOST_GROWTH_BYTES, "memory grew by {grown} bytes in {ROUNDS} rounds");
 }
 
 fn live_bytes() -> usize {
@@ -50,11 +51,11 @@ fn live_bytes() -> usize {
     stats.bytes_allocated.saturating_sub(stats.bytes_deallocated)
 }
 
-/// New registrations of all instances.
+/// Creates fresh registrations for all instances.
 fn instances(round: u64) -> Vec<(Key, Arc<Registration>)> {
-    let app = AppName::parse("memory").expect("a name");
+    let app = AppName::parse("memory").expect("a valid application name");
     let instance = |at| {
-        let id = InstanceId::parse(&format!("instance-{at}")).expect("an id");
+        let id = InstanceId::parse(&format!("instance-{at}")).expect("a valid instance ID");
         (Key::new(app.clone(), id), Arc::new(registration(&app, round)))
     };
     (0..INSTANCES).map(instance).collect()

@@ -1,4 +1,4 @@
-//! Clients move back from the cluster to a Eureka server.
+//! Tests rolling back a migration: clients move from rs-registry to a Eureka server.
 
 use std::thread::sleep;
 
@@ -43,7 +43,7 @@ impl Run {
         self.stage.story.assert_kept();
     }
 
-    /// The new server copies the `UP` instances, and gets the others by replication.
+    /// The new Eureka server copies the `UP` instances at startup and receives the rest through replication.
     fn eureka_server_joins(&mut self) {
         self.stage.start_theirs(0);
         let [_, [overridden, _], ..] = &self.services;

@@ -1,5 +1,5 @@
-//! Recording proxies between the clients and the servers. They see every answer to a client. The servers' own logs and
-//! metrics do not distinguish a client's renewal from a peer's.
+//! Recording proxies between clients and servers, which observe every response to a client. The servers' logs
+//! and metrics cannot distinguish a client's renewal from a replicated one.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use super::ledger::Ledger;
 use super::proxy::{self, Answer, Forwarder, Message, Unanswered};
 use super::story::Story;
 
-/// The observations of all proxies of a run.
+/// Observations shared by all proxies in a run.
 pub struct Traffic {
     story: Arc<Story>,
     ledger: Arc<Ledger>,
@@ -28,13 +28,13 @@ impl Traffic {
         Self { story: story.clone(), ledger: ledger.clone(), forwarder, renewals: AtomicU64::new(0) }
     }
 
-    /// The number of answered renewals.
+    /// Returns the number of renewals that got a response.
     pub fn renewals(&self) -> u64 {
         self.renewals.load(Ordering::Relaxed)
     }
 }
 
-/// A proxy to several servers, which it tries in order. Without a server it closes each connection.
+/// A proxy that tries its upstream servers in order, and closes the connection if none is reachable.
 pub struct Door {
     addr: SocketAddr,
     servers: Arc<ArcSwap<Vec<SocketAddr>>>,
@@ -59,13 +59,13 @@ impl Door {
         self.addr
     }
 
-    /// The URL for clients.
+    /// Returns the service URL for clients.
     pub fn url(&self) -> String {
         format!("http://{}/eureka/", self.addr)
     }
 }
 
-/// The lease of a renewal, with the instance's life in the ledger at that time.
+/// The lease being renewed, with the instance's incarnation at the time of the request.
 struct Lease {
     app: String,
     id: String,
@@ -94,7 +94,7 @@ impl Traffic {
         None
     }
 
-    /// The lease that a renewal with this path is about; `None` for other paths.
+    /// Returns the lease that `path` renews, or `None` if it is not a renewal path.
     fn lease(&self, path: &str) -> Option<Lease> {
         let path = path.split('?').next()?.strip_prefix("/eureka/apps/")?;
         let (app, id) = path.split_once('/').filter(|(_, id)| !id.contains('/'))?;
@@ -106,7 +106,7 @@ impl Traffic {
     fn renewed(&self, lease: &Lease, server: SocketAddr, status: StatusCode) {
         self.renewals.fetch_add(1, Ordering::Relaxed);
         let Lease { app, id, life } = lease;
-        // A client that is starting or stopping may renew an instance that is not registered.
+        // A client that is starting or stopping may legitimately renew an unregistered instance.
         let lived_on = life.is_some() && *life == self.ledger.life(app, id);
         match status {
             StatusCode::NOT_FOUND if lived_on => {

@@ -1,4 +1,4 @@
-//! Spring Cloud's Eureka server in a JVM.
+//! Runs Spring Cloud's Eureka server in a JVM.
 
 use std::fs::{self, File};
 use std::net::SocketAddr;
@@ -11,43 +11,43 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use super::harness::{Request, until_within};
 
-/// The application as which these servers register themselves.
+/// The application name under which Eureka servers register themselves.
 pub const APP: &str = "EUREKA";
 
-/// The time limit for the start, which is long as the machine may be busy.
+/// Generous, because the machine may be busy.
 const START_LIMIT: Duration = Duration::from_secs(300);
 const STOP_LIMIT: Duration = Duration::from_secs(60);
 const LOG_TAIL_LINES: usize = 60;
 
-/// A Eureka server. Dropping it kills the process and, if the test failed, prints the end of its log.
+/// A Eureka server process. Killed on drop; the tail of its log is printed if the test failed.
 pub struct EurekaServer {
     pub addr: SocketAddr,
-    /// The URLs of its peers, to which it replicates and from which it copies the registry at its start.
+    /// URLs of the peers that it replicates to and copies the registry from at startup.
     peers: Vec<String>,
-    /// More arguments of its command line.
+    /// Extra command-line arguments.
     pub settings: Vec<String>,
     log_file: PathBuf,
     child: Option<Child>,
 }
 
 impl EurekaServer {
-    /// A server that is not started yet.
+    /// Creates a server without starting it.
     pub fn new(addr: SocketAddr, peers: Vec<String>, log_file: PathBuf) -> Self {
         Self { addr, peers, settings: Vec::new(), log_file, child: None }
     }
 
-    /// Starts the process and waits until it answers.
+    /// Starts the process and waits until it is ready.
     pub fn start(&mut self) {
         let log = File::options().create(true).append(true).open(&self.log_file);
         let log = log.unwrap_or_else(|error| panic!("{}: {error}", self.log_file.display()));
         let errors =
-            log.try_clone().unwrap_or_else(|error| panic!("cannot duplicate the log's handle: {error}"));
+            log.try_clone().unwrap_or_else(|error| panic!("failed to duplicate the log handle: {error}"));
         let child = self.command().stdin(Stdio::null()).stdout(log).stderr(errors).spawn();
         self.child = Some(child.unwrap_or_else(|error| panic!("cannot start java: {error}")));
         let addr = self.addr;
-        until_within(START_LIMIT, &format!("the Eureka server at {addr} answers"), || {
+        until_within(START_LIMIT, &format!("the Eureka server at {addr} is ready"), || {
             if let Some(Ok(Some(status))) = self.child.as_mut().map(Child::try_wait) {
-                panic!("the Eureka server at {addr} ended with {status} before it was ready");
+                panic!("the Eureka server at {addr} exited with {status} before it was ready");
             }
             match Request::get("/eureka/apps").send(addr) {
                 Ok(response) if response.status == 200 => Ok(()),
@@ -60,22 +60,22 @@ impl EurekaServer {
     /// Sends SIGKILL.
     pub fn kill(&mut self) {
         if let Some(mut child) = self.child.take() {
-            // An error means that the process has already ended.
+            // Fails only if the process has already exited.
             let _ = child.kill();
             let _ = child.wait();
         }
     }
 
-    /// Sends SIGTERM and waits for the end.
+    /// Sends SIGTERM and waits for the process to exit.
     pub fn terminate(&mut self) {
-        let mut child = self.child.take().unwrap_or_else(|| panic!("no Eureka server runs at {}", self.addr));
+        let mut child = self.child.take().unwrap_or_else(|| panic!("Eureka at {} is not running", self.addr));
         kill_process(Pid::from_child(&child), Signal::TERM)
-            .unwrap_or_else(|error| panic!("SIGTERM to the Eureka server at {}: {error}", self.addr));
-        until_within(STOP_LIMIT, &format!("the Eureka server at {} ends", self.addr), || {
+            .unwrap_or_else(|error| panic!("failed to send SIGTERM to Eureka at {}: {error}", self.addr));
+        until_within(STOP_LIMIT, &format!("the Eureka server at {} exits", self.addr), || {
             match child.try_wait() {
                 Ok(Some(_)) => Ok(()),
                 Ok(None) => Err("still running".to_owned()),
-                Err(error) => panic!("the end of the Eureka server at {}: {error}", self.addr),
+                Err(error) => panic!("failed to wait for the Eureka server at {}: {error}", self.addr),
             }
         });
     }

@@ -1,4 +1,4 @@
-//! The clients: real client libraries, each in a process that keeps its instance registered until it is stopped.
+//! The client fleet: real client libraries, each in a process that keeps one instance registered.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -24,7 +24,7 @@ pub enum Library {
     FargoJson,
 }
 
-/// An instance of a service, and the client library that it uses.
+/// A service instance and the client library it uses.
 #[derive(Debug, Clone)]
 pub struct Instance {
     pub app: &'static str,
@@ -32,18 +32,17 @@ pub struct Instance {
     pub library: Library,
 }
 
-/// The URLs of one side, at which clients register.
+/// The service URLs of one side of the migration (Eureka or rs-registry).
 #[derive(Debug, Clone)]
 pub struct Side {
     pub name: &'static str,
-    /// For libraries that use one server until it fails.
+    /// For libraries that stick to one server until it fails.
     pub urls: String,
-    /// For a library that chooses a random URL for each request. With Eureka servers that works only through a proxy
-    /// that stays with one of them.
+    /// For libraries that pick a random URL per request. With Eureka servers, that requires a sticky proxy.
     pub single_url: String,
 }
 
-/// An application's name and an instance id.
+/// An application name and instance ID.
 type Key = (&'static str, String);
 
 /// The running clients.
@@ -76,7 +75,6 @@ impl Library {
 }
 
 impl Instance {
-    /// The instance of a service with this number.
     pub fn new(app: &'static str, number: u32, library: Library) -> Self {
         Self { app, id: format!("127.0.0.1:{}:{number}", app.to_lowercase()), library }
     }
@@ -97,13 +95,13 @@ impl Instance {
 }
 
 impl Fleet {
-    /// An empty fleet, whose logs will be in this directory.
+    /// Creates an empty fleet that writes client logs to `logs`.
     pub fn new(story: &Arc<Story>, ledger: &Arc<Ledger>, logs: PathBuf) -> Self {
         let (story, ledger) = (story.clone(), ledger.clone());
         Self { story, ledger, logs, running: BTreeMap::new(), started: 0 }
     }
 
-    /// Starts these clients at once and waits until each has registered.
+    /// Starts the clients concurrently and waits until each has registered.
     pub fn start(&mut self, instances: &[Instance], side: &Side) {
         let log = |number| self.logs.join(format!("client-{number}.log"));
         let numbered = instances.iter().zip(self.started..);
@@ -119,7 +117,7 @@ impl Fleet {
                     })
                 })
                 .collect();
-            threads.into_iter().map(|thread| thread.join().expect("a client that starts")).collect()
+            threads.into_iter().map(|thread| thread.join().expect("client failed to start")).collect()
         });
         for ((app, id), _) in &started {
             self.story.note(&format!("{app}/{id} has registered at {}", side.name));
@@ -128,28 +126,25 @@ impl Fleet {
         self.running.extend(started);
     }
 
-    /// Stops a client properly, so that it cancels its registration.
+    /// Shuts a client down gracefully so that it deregisters.
     pub fn stop(&mut self, instance: &Instance) {
         let application = self.running.remove(&instance.key());
-        let application = application.unwrap_or_else(|| panic!("{instance:?} does not run"));
+        let application = application.unwrap_or_else(|| panic!("{instance:?} is not running"));
         self.story.note(&format!("{}/{} is stopped", instance.app, instance.id));
         self.ledger.end(instance.app, &instance.id);
         application.stop();
     }
 
-    /// The sorted ids of an application's `UP` instances that a client sees.
-    ///
-    /// # Errors
-    /// The client's error.
+    /// Returns the sorted IDs of the `UP` instances of `app` that `observer` sees.
     pub fn seen(&mut self, by: &Instance, app: &str) -> Result<Vec<String>, String> {
         let application = self.running.get_mut(&by.key());
         let mut ids: Vec<String> =
-            application.unwrap_or_else(|| panic!("{by:?} does not run")).ask("see", &[app])?;
+            application.unwrap_or_else(|| panic!("{by:?} is not running")).ask("see", &[app])?;
         ids.sort();
         Ok(ids)
     }
 
-    /// The application and id of each running client.
+    /// Returns the application and ID of each running client.
     pub fn keys(&self) -> Vec<Key> {
         self.running.keys().cloned().collect()
     }

@@ -1,10 +1,10 @@
-//! Records which clients are alive and registered, as the test that starts and stops them knows.
+//! Ground truth for which clients are alive and registered, updated as the test starts and stops them.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-/// The live instances of one application, by id, with the number of the life. A process that is restarted with the
-/// same id has a new life.
+/// Maps the IDs of an application's live instances to their incarnation numbers. A process restarted with the
+/// same ID gets a new incarnation.
 pub type Lives = BTreeMap<String, u64>;
 
 #[derive(Default)]
@@ -37,12 +37,12 @@ impl Ledger {
         self.entries().by_app.get(app)?.get(id).copied()
     }
 
-    /// The live instances of an application.
+    /// Returns the live instances of an application.
     pub fn lives(&self, app: &str) -> Lives {
         self.entries().by_app.get(app).cloned().unwrap_or_default()
     }
 
-    /// The applications that have had a client.
+    /// Returns every application that has ever had a client.
     pub fn apps(&self) -> Vec<String> {
         self.entries().by_app.keys().cloned().collect()
     }

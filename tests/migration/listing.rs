@@ -1,4 +1,4 @@
-//! Reads a server's registry, without the parts that legitimately differ between servers.
+//! Reads a server's registry, omitting fields that legitimately differ between servers.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -8,23 +8,20 @@ use serde_json::Value;
 use super::eureka_server;
 use super::harness::Request;
 
-/// Members that each server sets itself.
+/// Fields that each server sets independently.
 const OWN: [&str; 3] = ["lastUpdatedTimestamp", "isCoordinatingDiscoveryServer", "actionType"];
 const OWN_OF_LEASE: [&str; 4] =
     ["registrationTimestamp", "lastRenewalTimestamp", "evictionTimestamp", "serviceUpTimestamp"];
 
-/// The documents of all instances, by application and id.
+/// All instance documents, keyed by application and ID.
 pub type Listing = BTreeMap<(String, String), Value>;
 
-/// Reads the registry, without the Eureka servers' own instances and the members that each server sets itself.
-///
-/// # Errors
-/// If the server does not answer with a registry.
+/// Fetches the registry, omitting the Eureka servers' own instances and server-local fields.
 pub fn listing(addr: SocketAddr) -> Result<Listing, String> {
     let response =
         Request::get("/eureka/apps").accept_json().send(addr).map_err(|error| format!("{addr}: {error}"))?;
     if response.status != 200 {
-        return Err(format!("{addr} answers {}", response.status));
+        return Err(format!("{addr} returned {}", response.status));
     }
     let body = response.value();
     let apps = body["applications"]["application"].as_array().into_iter().flatten();
@@ -37,14 +34,14 @@ pub fn listing(addr: SocketAddr) -> Result<Listing, String> {
     Ok(listing)
 }
 
-/// The listed status and override of an instance.
+/// Returns an instance's status and overridden status.
 pub fn statuses(listing: &Listing, app: &str, id: &str) -> Option<(String, String)> {
     let instance = listing.get(&(app.to_owned(), id.to_owned()))?;
     let text = |name: &str| instance[name].as_str().unwrap_or_default().to_owned();
     Some((text("status"), text("overriddenStatus")))
 }
 
-/// The differences between two listings, if there are any.
+/// Describes the first difference between two listings, if any.
 pub fn difference(one: &Listing, other: &Listing) -> Option<String> {
     let keys = one.keys().chain(other.keys());
     let mut differing = keys.filter(|key| one.get(key) != other.get(key));
@@ -52,10 +49,10 @@ pub fn difference(one: &Listing, other: &Listing) -> Option<String> {
     let key = (app.clone(), id.clone());
     let describe =
         |listing: &Listing| listing.get(&key).map_or_else(|| "nothing".to_owned(), Value::to_string);
-    Some(format!("{app}/{id} is {} here and {} there", describe(one), describe(other)))
+    Some(format!("{app}/{id} differs: {} vs. {}", describe(one), describe(other)))
 }
 
-/// One line with the status of each instance.
+/// Summarizes the status of every instance on one line.
 pub fn line(addr: SocketAddr) -> String {
     match listing(addr) {
         Err(error) => error,

@@ -1,14 +1,14 @@
-//! Moves the clients of a service to the other side one by one, as an operator does.
+//! Moves a service's clients to the other registry one at a time, as an operator would.
 //!
-//! A new instance that is started beside the old one has another id. If the old one is stopped first, the new one has
-//! the same id. In both cases the operator continues only when every server shows the change: clients of the other
-//! side do not see it earlier, and a late cancellation could end the lease of the new instance with the same id.
+//! A replacement started alongside the old instance gets a new ID; one started after the old instance stops
+//! reuses its ID. Either way, the operator waits until every server reflects each change: until then, clients
+//! on the other side cannot see it, and a late deregistration could remove the replacement with the same ID.
 
 use super::fleet::{Instance, Side};
 use super::overriding::UP;
 use super::stage::Stage;
 
-/// Moves two instances of a service, one in each way; returns the new ones.
+/// Moves a service's two instances, one with each method, and returns the replacements.
 pub fn move_both(stage: &mut Stage, service: &[Instance; 2], to: &Side) -> [Instance; 2] {
     let [first, second] = service;
     let beside = Instance { id: format!("{}-moved", first.id), ..first.clone() };

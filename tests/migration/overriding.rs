@@ -1,22 +1,22 @@
-//! Takes instances out of service and puts them back, as an operator does.
+//! Takes instances out of service and returns them to service, as an operator would.
 
 use std::net::SocketAddr;
 
 use super::fleet::Instance;
 use super::harness::{Document, Request};
 
-/// The status and override of an instance in service.
+/// The status and overridden status of an instance in service.
 pub const UP: Option<(&str, &str)> = Some(("UP", "UNKNOWN"));
 
-/// The status and override of an instance that was taken out of service.
+/// The status and overridden status of an instance taken out of service.
 pub const OVERRIDDEN: Option<(&str, &str)> = Some(("OUT_OF_SERVICE", "OUT_OF_SERVICE"));
 
 pub fn override_status(instance: &Instance, addr: SocketAddr) {
     send("PUT", instance, "OUT_OF_SERVICE", addr);
 }
 
-/// Removes the override and names the status that the instance has then. Without one it would be `UNKNOWN` at a Eureka
-/// server, which answers the next renewal with a 404 to make the client register again.
+/// Removes the override and sets the status to `UP`. Without an explicit status, Eureka would use `UNKNOWN`
+/// and reject the next renewal with 404 to force a re-registration.
 pub fn remove_override(instance: &Instance, addr: SocketAddr) {
     send("DELETE", instance, "UP", addr);
 }

@@ -1,4 +1,4 @@
-//! Tests of the prober and the proxies: they must find planted errors.
+//! Verifies that the prober and the recording proxies detect injected faults.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use super::prober::Prober;
 use super::proxy;
 use super::story::Story;
 
-/// A node, and a client that the ledger records as alive.
+/// A single node and a client that the ledger records as alive.
 struct Plant {
     node: Cluster,
     client: Document,
@@ -39,18 +39,18 @@ impl Plant {
     }
 
     fn until_violated(&self, what: &str) {
-        until(&format!("it is told that a server {what}"), || {
+        until(&format!("a violation containing \"{what}\" is reported"), || {
             let violations = self.story.violations().join("\n");
             if violations.contains(what) { Ok(()) } else { Err(violations) }
         });
     }
 
-    /// Starts a prober and waits until it has found all services.
+    /// Starts a prober and waits until it has seen every service.
     fn probed(&self) -> Prober {
         let mut prober = Prober::new(&self.story, &self.ledger);
         prober.watch("node 1".to_owned(), self.node.addrs()[0]).comes();
-        // When the second look-up begins, the results of the first are recorded.
-        until("services were looked up", || match prober.look_ups() {
+        // Once the second lookup is counted, the results of the first have been recorded.
+        until("the prober has completed a lookup", || match prober.look_ups() {
             0 | 1 => Err("not yet".to_owned()),
             _ => Ok(()),
         });

@@ -1,7 +1,7 @@
-//! Looks up every service at every server all the time, like a client that is about to call it.
+//! Continuously looks up every service on every server, as a client about to call it would.
 //!
-//! Once a server has shown a service, it must always show a live instance of it that is `UP`. Once it has listed an
-//! instance, it must list it as long as the instance lives.
+//! Invariants: once a server has listed a service, it must always list a live `UP` instance of that service.
+//! Once it has listed an instance, it must keep listing it for as long as the instance is alive.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -15,10 +15,10 @@ use super::ledger::{Ledger, Lives};
 use super::pace::LOOK_UP;
 use super::story::Story;
 
-/// The time-out of a look-up: generous, as a slow answer on a busy machine is not a gap.
+/// Generous, because a slow response on a busy machine is not an outage.
 const ANSWER_LIMIT: Duration = Duration::from_secs(20);
 
-/// The prober. Dropping it ends the look-ups.
+/// Probes servers from background threads until dropped.
 pub struct Prober {
     shared: Arc<Shared>,
     threads: Vec<JoinHandle<()>>,
@@ -31,7 +31,7 @@ struct Shared {
     ended: AtomicBool,
 }
 
-/// A server that the prober uses.
+/// A server monitored by the prober.
 pub struct Watched {
     name: String,
     addr: SocketAddr,
@@ -40,16 +40,16 @@ pub struct Watched {
 
 #[derive(Default)]
 struct State {
-    /// Whether it must answer.
+    /// Whether the server is expected to respond.
     is_there: bool,
     shown: Shown,
 }
 
-/// The services and instances that a server has shown, and must continue to show.
+/// The services and instances that a server has listed and must keep listing.
 #[derive(Default)]
 struct Shown {
     apps: BTreeSet<String>,
-    /// The life of each listed instance, by application and id.
+    /// The incarnation of each listed instance, keyed by application and ID.
     lives: BTreeMap<(String, String), u64>,
 }
 
@@ -60,7 +60,7 @@ impl Prober {
         Self { shared: Arc::new(shared), threads: Vec::new() }
     }
 
-    /// Adds a server. Look-ups begin once it is marked as running.
+    /// Adds a server. Lookups begin once it is marked as running.
     pub fn watch(&mut self, name: String, addr: SocketAddr) -> Arc<Watched> {
         let watched = Arc::new(Watched { name, addr, state: Mutex::default() });
         let (shared, of_thread) = (self.shared.clone(), watched.clone());
@@ -83,7 +83,7 @@ impl Drop for Prober {
         self.shared.ended.store(true, Ordering::Relaxed);
         for thread in self.threads.drain(..) {
             if thread.join().is_err() {
-                eprintln!("a thread that looks services up has panicked");
+                eprintln!("a prober thread panicked");
             }
         }
     }
@@ -102,7 +102,7 @@ impl Watched {
         self.state().is_there
     }
 
-    /// Marks the server as running. It must show everything that it has shown before.
+    /// Marks the server as running. It must still list everything it listed before.
     pub fn comes(&self) {
         self.state().is_there = true;
     }
@@ -112,7 +112,7 @@ impl Watched {
         *self.state() = State { is_there: true, shown: Shown::default() };
     }
 
-    /// Marks the server as stopped. Must be called before it is stopped.
+    /// Marks the server as stopped. Call this before stopping it.
     pub fn goes(&self) {
         self.state().is_there = false;
     }
@@ -134,7 +134,7 @@ impl Shared {
             let after = self.ledger.lives(&app);
             self.look_ups.fetch_add(1, Ordering::Relaxed);
             let mut state = watched.state();
-            // The server may have been stopped meanwhile.
+            // The server may have been stopped during the lookup.
             if !state.is_there {
                 return;
             }
@@ -159,8 +159,8 @@ impl Shared {
 }
 
 impl Shown {
-    /// The violations in the list of an application's instances. `before` and `after` are those alive before and
-    /// after the look-up.
+    /// Returns the invariant violations in an application's listing. `before` and `after` are the instances
+    /// that were alive before and after the lookup.
     fn faults(
         &mut self,
         app: &str,
@@ -188,7 +188,7 @@ impl Shown {
     }
 }
 
-/// The statuses of an application's instances by id.
+/// Returns the status of each of an application's instances, keyed by ID.
 fn look_up(
     connection: &mut Option<Connection>,
     addr: SocketAddr,

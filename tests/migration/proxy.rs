@@ -1,4 +1,4 @@
-//! An HTTP proxy that passes each request to a function.
+//! An HTTP proxy that delegates each request to a handler function.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -18,14 +18,14 @@ use tokio::time::timeout;
 
 use super::harness::free_addr;
 
-/// Longer than any client's time-out.
+/// Longer than any client's timeout.
 const ANSWER_LIMIT: Duration = Duration::from_secs(30);
 
-/// A complete request.
+/// A fully buffered request.
 #[derive(Clone)]
 pub struct Message {
     pub method: Method,
-    /// The path with its query.
+    /// The path and query string.
     pub path: String,
     headers: HeaderMap,
     pub body: Bytes,
@@ -37,23 +37,23 @@ pub struct Answer {
     pub body: Bytes,
 }
 
-/// The reason why a server gave no answer.
+/// Why a server returned no response.
 pub enum Unanswered {
-    /// The connection was refused, so the server did not get the request.
+    /// The connection was refused, so the server never received the request.
     NotReached,
-    /// The connection broke. The server may have executed the request.
+    /// The connection failed midway. The server may have executed the request.
     Broken(String),
 }
 
 impl Message {
-    /// A request for JSON.
+    /// Builds a GET request that accepts JSON.
     pub fn get(path: &str) -> Self {
         let headers = HeaderMap::from_iter([(ACCEPT, HeaderValue::from_static("application/json"))]);
         Self { method: Method::GET, path: path.to_owned(), headers, body: Bytes::new() }
     }
 }
 
-/// Forwards messages over keep-alive connections.
+/// Forwards requests over keep-alive connections.
 #[derive(Clone)]
 pub struct Forwarder(Client<HttpConnector, Full<Bytes>>);
 
@@ -62,8 +62,6 @@ impl Forwarder {
         Self(Client::builder(TokioExecutor::new()).build_http())
     }
 
-    /// # Errors
-    /// If the server does not answer.
     pub async fn send(&self, message: &Message, to: SocketAddr) -> Result<Answer, Unanswered> {
         let broken = |error: &dyn std::error::Error| Unanswered::Broken(error.to_string());
         let mut request = Request::new(Full::new(message.body.clone()));
@@ -80,14 +78,14 @@ impl Forwarder {
     }
 }
 
-/// The runtime for proxies.
+/// Builds the runtime on which the proxies run.
 pub fn runtime() -> Runtime {
     let runtime = runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build();
-    runtime.unwrap_or_else(|error| panic!("a runtime: {error}"))
+    runtime.unwrap_or_else(|error| panic!("failed to build the runtime: {error}"))
 }
 
-/// Starts a proxy, which runs until its runtime is shut down. If `handle` has no answer to a request, the connection is
-/// closed, as if the server died.
+/// Starts a proxy that runs until its runtime shuts down. If `handle` returns `None`, the connection is
+/// closed, as if the server had crashed.
 pub fn open<H, F>(runtime: &Handle, handle: H) -> SocketAddr
 where
     H: Fn(Message) -> F + Clone + Send + Sync + 'static,
@@ -96,7 +94,7 @@ where
     let addr = free_addr();
     let listener = runtime
         .block_on(TcpListener::bind(addr))
-        .unwrap_or_else(|error| panic!("a proxy at {addr}: {error}"));
+        .unwrap_or_else(|error| panic!("failed to bind the proxy to {addr}: {error}"));
     runtime.spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
             tokio::spawn(serve(stream, handle.clone()));
@@ -119,17 +117,17 @@ where
             headers: of_the_message(head.headers),
             body,
         };
-        let answer = handle(message).await.ok_or("nobody answers")?;
+        let answer = handle(message).await.ok_or("no upstream response")?;
         let mut response = Response::new(Full::new(answer.body));
         *response.status_mut() = answer.status;
         *response.headers_mut() = answer.headers;
         Ok::<_, String>(response)
     });
-    // An error means that the client closed the connection, or that there is no answer.
+    // Fails if the client disconnected or the handler returned no response.
     let _ = hyper::server::conn::http1::Builder::new().serve_connection(TokioIo::new(stream), service).await;
 }
 
-/// Removes the headers that belong to the connection, not to the message.
+/// Removes hop-by-hop headers.
 fn of_the_message(mut headers: HeaderMap) -> HeaderMap {
     headers.remove(CONNECTION);
     headers.remove(TRANSFER_ENCODING);

@@ -1,8 +1,8 @@
-//! A proxy in front of a node that delivers each batch of a Eureka server three times, and reads the delta after each
-//! delivery.
+//! A proxy in front of a node that delivers each Eureka replication batch three times and reads the delta
+//! after each delivery.
 //!
-//! The Eureka server gets the first answer, as it would otherwise repeat the batch itself. Its next requests to this
-//! node wait until the batch has been delivered for the last time.
+//! Eureka receives the first response, since it would otherwise retry the batch itself. Its later requests to
+//! the node are blocked until the last delivery completes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -19,10 +19,10 @@ const BATCH: &str = "/eureka/peerreplication/batch/";
 
 const DELIVERIES: u32 = 3;
 
-/// A linearizable read of the changes, so that the answer is the same at every node.
+/// A linearizable delta read, so that every node returns the same response.
 const CHANGES: &str = "/eureka/apps/delta?consistency=linearizable";
 
-/// The observations of all nodes' repeaters.
+/// State shared by the duplicating proxies of all nodes.
 pub struct Repeated {
     forwarder: Forwarder,
     seen: Mutex<Seen>,
@@ -30,9 +30,9 @@ pub struct Repeated {
 
 #[derive(Default)]
 struct Seen {
-    /// The nodes that got each action for each id, once for each delivery.
+    /// The nodes that received every delivery of each (action, instance ID) pair.
     reached: BTreeMap<(String, String), BTreeSet<SocketAddr>>,
-    /// The versions of all deltas. Each change that clients can see has a new version.
+    /// Every delta version observed. Each client-visible change produces a new version.
     versions: BTreeSet<String>,
     under_way: u32,
     last: Option<Instant>,
@@ -43,7 +43,7 @@ impl Repeated {
         Arc::new(Self { forwarder: Forwarder::new(), seen: Mutex::default() })
     }
 
-    /// Opens a repeater in front of this node.
+    /// Starts a duplicating proxy in front of `node`.
     pub fn open(self: &Arc<Self>, runtime: &Handle, node: SocketAddr) -> SocketAddr {
         let (repeated, turn) = (self.clone(), Arc::new(AsyncMutex::new(())));
         proxy::open(runtime, move |message| {
@@ -52,12 +52,13 @@ impl Repeated {
         })
     }
 
-    /// The number of different versions so far.
+    /// Returns the number of distinct delta versions observed so far.
     pub fn versions(&self) -> usize {
         self.seen().versions.len()
     }
 
-    /// The number of nodes that got this action, and the time of the last delivery (`None` during one).
+    /// Returns how many nodes received this action, and when the last delivery finished (`None` while one is
+    /// in flight).
     pub fn reached(&self, action: &str, id: &str) -> (usize, Option<Instant>) {
         let seen = self.seen();
         let key = (action.to_owned(), id.to_owned());
@@ -65,7 +66,7 @@ impl Repeated {
         (nodes, seen.last.filter(|_| seen.under_way == 0))
     }
 
-    /// Clears the record of actions.
+    /// Clears the recorded actions.
     pub fn forget(&self) {
         self.seen().reached.clear();
     }
@@ -81,11 +82,11 @@ impl Repeated {
         }
         self.seen().under_way += 1;
         let (first, answered) = oneshot::channel();
-        // In a task of its own, as the Eureka server closes the connection after 200 ms.
+        // Spawn a task, because Eureka closes the connection after 200 ms.
         tokio::spawn(async move {
             let answer = self.forwarder.send(&message, node).await;
             let is_delivered = answer.is_ok();
-            // An error means that the Eureka server no longer waits for the answer.
+            // Fails only if Eureka has stopped waiting for the response.
             let _ = first.send(answer);
             let is_repeated = is_delivered && self.repeat(&message, node).await.is_ok();
             let mut seen = self.seen();

@@ -2,7 +2,7 @@
 
 use std::io::{self, Write};
 
-/// Prints the log and the result of a run. println! would be hidden if the test passes.
+/// Prints a run's event log and result. Bypasses `println!`, which the test harness captures on success.
 pub fn report(run: &str, story: &str, what: &str) {
     writeln!(io::stdout(), "--- {run}\n{story}migration: {run}: {what}").expect("a stdout");
 }

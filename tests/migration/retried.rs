@@ -1,4 +1,4 @@
-//! A Eureka server sends its batches to every node, and each batch arrives several times. They have one effect.
+//! Replication is idempotent: a Eureka batch delivered several times to every node takes effect only once.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,10 +13,10 @@ use super::stage::HOSTS;
 use super::story::Story;
 use serde_json::json;
 
-/// Longer than a Eureka server's pause before it repeats a batch.
+/// Longer than Eureka's delay before it retries a batch.
 const QUIET: Duration = Duration::from_millis(1_500);
 
-/// A renewal interval longer than the test, as a Eureka server repeats a batch until the next renewal is due.
+/// The renewal interval outlasts the test, because Eureka retries a batch until the next renewal is due.
 const LEASE_SECS: u32 = 3_600;
 const RENEWAL_SECS: u32 = 30;
 
@@ -39,7 +39,7 @@ fn batches_that_are_repeated_at_all_nodes_have_one_effect() {
         format!("http://{repeater}/eureka/")
     });
     let mut theirs = EurekaServer::new(free_addr_at(HOSTS[0]), peers.collect(), ours.scratch("eureka.log"));
-    // The Eureka server does not register itself, as that would be an additional change.
+    // Disable self-registration, which would count as an extra change.
     theirs.settings.push("--eureka.client.register-with-eureka=false".to_owned());
     theirs.start();
     let mut run = Run { theirs, ours, repeated, story: Story::begin(), changes: 0 };
@@ -47,7 +47,7 @@ fn batches_that_are_repeated_at_all_nodes_have_one_effect() {
     let lease = json!({"renewalIntervalInSecs": RENEWAL_SECS, "durationInSecs": LEASE_SECS});
     let client = Document::new("ORDERS", "127.0.0.1:orders:1").set("leaseInfo", lease.clone());
     let client = client.set("metadata", json!({"zone": "a", "odd key_$": "ż <&>"}));
-    // At an address of its own, which it does not take from the other.
+    // Use a different IP address so that this instance does not displace the first.
     let other = Document::new("STOCK", "127.0.0.1:stock:1").set("ipAddr", json!("10.2.2.3"));
     let other = other.set("leaseInfo", lease).set("status", json!("DOWN"));
     let below = |path: &str| format!("{}{path}", client.path());
@@ -63,14 +63,14 @@ fn batches_that_are_repeated_at_all_nodes_have_one_effect() {
 }
 
 impl Run {
-    /// Makes a change at the Eureka server and checks that clients of the nodes see this number of changes.
+    /// Sends a write to Eureka and asserts that clients of the nodes observe exactly `changes` changes.
     fn does(&mut self, request: &Request, status: u16, action: &str, client: &Document, changes: usize) {
         self.story.note(&format!("{action} of {}", client.id));
         self.repeated.forget();
         let before = self.repeated.versions();
         let response = request.expect(self.theirs.addr);
-        assert_eq!(response.status, status, "{request:?} at the Eureka server");
-        until(&format!("{action} of {} has come to all nodes, and comes no more", client.id), || match self
+        assert_eq!(response.status, status, "{request:?} to the Eureka server");
+        until(&format!("{action} of {} has reached all nodes and retries stop", client.id), || match self
             .repeated
             .reached(action, &client.id)
         {
@@ -78,7 +78,7 @@ impl Run {
             reached => Err(format!("{reached:?}")),
         });
         let visible = self.repeated.versions() - before;
-        assert_eq!(visible, changes, "visible changes by {action} of {}", client.id);
+        assert_eq!(visible, changes, "visible changes after {action} of {}", client.id);
         self.changes += visible;
         let theirs = listing(self.theirs.addr).unwrap_or_else(|error| panic!("{error}"));
         for addr in self.ours.addrs() {
@@ -86,7 +86,7 @@ impl Run {
             assert_eq!(
                 difference(&theirs, &ours),
                 None,
-                "between the Eureka server and {addr} after {action}"
+                "Eureka and {addr} differ after {action}"
             );
         }
     }

@@ -1,5 +1,5 @@
-//! The environment of a migration: Eureka servers and nodes that replicate to each other, the proxies in front of
-//! them, the clients, and the prober.
+//! The migration test environment: Eureka servers and nodes that replicate to each other, plus recording
+//! proxies, clients and the prober.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
@@ -18,16 +18,16 @@ use super::prober::{Prober, Watched};
 use super::proxy;
 use super::story::Story;
 
-/// Each Eureka server has an address of its own, as it ignores peers on its own host.
+/// Each Eureka server needs its own IP address because it ignores peers on its own host.
 pub const HOSTS: [Ipv4Addr; 2] = [Ipv4Addr::new(127, 0, 0, 2), Ipv4Addr::new(127, 0, 0, 3)];
 
 const ASK_AGAIN: Duration = Duration::from_millis(200);
 
-/// The time limit for replication between the two sides on a busy machine.
+/// How long replication between the two sides may take on a busy machine.
 const SETTLE_LIMIT: Duration = Duration::from_secs(120);
 
 pub struct Stage {
-    // Fields are dropped in this order: the prober before the servers that it uses.
+    // Drop order matters: the prober must stop before the servers it probes.
     prober: Prober,
     pub fleet: Fleet,
     pub theirs: Vec<EurekaServer>,
@@ -35,7 +35,7 @@ pub struct Stage {
     pub watched_ours: Vec<Arc<Watched>>,
     watched_theirs: Vec<Arc<Watched>>,
     doors_of_theirs: Vec<Door>,
-    /// The proxy to the first running Eureka server.
+    /// Routes to the first running Eureka server.
     single_door_of_theirs: Door,
     doors_of_ours: Vec<Door>,
     single_door_of_ours: Door,
@@ -45,7 +45,7 @@ pub struct Stage {
 }
 
 impl Stage {
-    /// Prepares three nodes and this many Eureka servers without starting them.
+    /// Configures three nodes and `eureka_servers` Eureka servers without starting them.
     pub fn set(name: &str, eureka_servers: usize) -> Self {
         let runtime = proxy::runtime();
         let (story, ledger) = (Arc::new(Story::begin()), Arc::new(Ledger::default()));
@@ -57,7 +57,7 @@ impl Stage {
         let ours = Cluster::founded_in(directory, 3, |specs| {
             for spec in specs {
                 spec.environment.push(("RS_REGISTRY_EUREKA_PEER".to_owned(), urls(&their_addrs).join(",")));
-                // The default time-out, as real Eureka servers wait no longer.
+                // Use the production default, because real Eureka servers do not wait any longer.
                 spec.environment.push(("RS_REGISTRY_REPLICATION_TIMEOUT_MS".to_owned(), "150".to_owned()));
             }
         });
@@ -95,12 +95,12 @@ impl Stage {
         }
     }
 
-    /// The Eureka servers' addresses for clients.
+    /// Returns the client URLs for the Eureka servers.
     pub fn their_side(&self) -> Side {
         side("the Eureka servers", &self.doors_of_theirs, &self.single_door_of_theirs)
     }
 
-    /// The nodes' addresses for clients.
+    /// Returns the client URLs for the rs-registry nodes.
     pub fn our_side(&self) -> Side {
         side("our nodes", &self.doors_of_ours, &self.single_door_of_ours)
     }
@@ -113,8 +113,8 @@ impl Stage {
         self.story.note("our nodes are ready");
     }
 
-    /// Starts a Eureka server. Clients may use it once it shows the same registry as the others: before, it answers
-    /// 404 to clients that it does not know yet.
+    /// Starts a Eureka server and routes clients to it only once its registry has converged. Until then, it
+    /// would return 404 to clients it does not know yet.
     pub fn start_theirs(&mut self, place: usize) {
         let name = self.watched_theirs[place].name().to_owned();
         self.story.note(&format!("{name} starts"));
@@ -126,7 +126,7 @@ impl Stage {
         self.story.note(&format!("{name} shows what all others do"));
     }
 
-    /// Ends a Eureka server by `end`, which `how` describes for the log.
+    /// Stops a Eureka server with `end`. `how` describes the action in the event log.
     pub fn end_theirs(&mut self, place: usize, end: impl FnOnce(&mut EurekaServer), how: &str) {
         let watched = &self.watched_theirs[place];
         self.story.note(&format!("{} {how}", watched.name()));
@@ -142,7 +142,7 @@ impl Stage {
         self.ours.nodes[place].terminate();
     }
 
-    /// Restarts a node without Eureka servers in its settings.
+    /// Restarts a node with no Eureka peers configured.
     pub fn restart_ours_without_peers(&mut self, place: usize) {
         self.stop_ours(place);
         let node = &mut self.ours.nodes[place];
@@ -153,9 +153,9 @@ impl Stage {
         self.story.note(&format!("{} is there again, without peers", self.watched_ours[place].name()));
     }
 
-    /// Waits until all running servers have the same registry, with all live instances.
+    /// Waits until all running servers have identical registries that include every live instance.
     pub fn until_alike(&self) {
-        until_calm("all servers list the same", || {
+        until_calm("all servers have the same registry", || {
             let mut listings = Vec::new();
             for watched in self.there() {
                 listings.push((watched.name(), listing(watched.addr())?));
@@ -165,30 +165,30 @@ impl Stage {
             };
             for (name, other) in &listings[1..] {
                 if let Some(difference) = difference(one, other) {
-                    return Err(format!("here is {first}, there is {name}: {difference}"));
+                    return Err(format!("{first} vs. {name}: {difference}"));
                 }
             }
             let missing = self.fleet.keys().into_iter().find(|(app, id)| statuses(one, app, id).is_none());
-            missing.map_or(Ok(()), |(app, id)| Err(format!("nobody lists {app}/{id}")))
+            missing.map_or(Ok(()), |(app, id)| Err(format!("no server lists {app}/{id}")))
         });
     }
 
-    /// Waits until all running servers show an instance with this status and override, or do not list it (`None`).
+    /// Waits until every running server lists the instance with this status and override (`None`: unlisted).
     pub fn until_shown(&self, app: &str, id: &str, wanted: Option<(&str, &str)>) {
-        until_calm(&format!("all servers show {app}/{id} as {wanted:?}"), || {
+        until_calm(&format!("all servers report {app}/{id} as {wanted:?}"), || {
             for watched in self.there() {
                 let listing = listing(watched.addr())?;
                 let shown = statuses(&listing, app, id);
                 let shown = shown.as_ref().map(|(status, overridden)| (status.as_str(), overridden.as_str()));
                 if shown != wanted {
-                    return Err(format!("{} shows {shown:?}", watched.name()));
+                    return Err(format!("{} reports {shown:?}", watched.name()));
                 }
             }
             Ok(())
         });
     }
 
-    /// The summary of a successful run.
+    /// Summarizes a successful run.
     pub fn totals(&self) -> String {
         format!(
             "{} look-ups without a gap, {} renewals without a 404",
@@ -208,7 +208,7 @@ impl Stage {
     }
 }
 
-/// If the test failed, prints what happened and the registry of each server.
+/// Prints the event log and each server's registry if the test failed.
 impl Drop for Stage {
     fn drop(&mut self) {
         if thread::panicking() {
@@ -225,7 +225,7 @@ impl Drop for Stage {
     }
 }
 
-/// Polls less often than [`until_within`], as polling would slow down the servers that it waits for.
+/// Like [`until_within`], but polls less often to avoid slowing down the servers.
 pub fn until_calm<T>(what: &str, mut probe: impl FnMut() -> Result<T, String>) -> T {
     until_within(SETTLE_LIMIT, what, || probe().inspect_err(|_| thread::sleep(ASK_AGAIN)))
 }

@@ -1,16 +1,16 @@
-//! The log of a run: the test's actions and all violations, in order.
+//! A chronological log of a run's actions and invariant violations.
 
 use std::fmt;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-/// The most lines that are kept, as a failing run may have many violations.
+/// Caps the log, because a failing run may produce many violations.
 const MAX_LINES: usize = 400;
 
-/// The most violations that a failed run prints.
+/// Maximum number of violations that a failed run prints.
 const MAX_TOLD: usize = 10;
 
-/// A violation that is repeated within this time counts as the same one.
+/// Identical violations within this window are merged into one entry.
 const SAME_FAULT: Duration = Duration::from_secs(2);
 
 pub struct Story {
@@ -21,7 +21,7 @@ pub struct Story {
 struct Line {
     at: Duration,
     what: String,
-    /// For a violation: the last time that it was found, and how often.
+    /// For a violation, the time of its last occurrence and the number of occurrences.
     found: Option<(Duration, u32)>,
 }
 
@@ -44,7 +44,7 @@ impl Story {
         Self { begun: Instant::now(), lines: Mutex::default() }
     }
 
-    /// Logs an action or observation of the test.
+    /// Logs a test action or observation.
     pub fn note(&self, what: &str) {
         self.add(what, None);
     }
@@ -65,17 +65,15 @@ impl Story {
         self.add(what, Some((now, 1)));
     }
 
-    /// The violations, up to a limit.
+    /// Returns the first `MAX_REPORTED_VIOLATIONS` violations.
     pub fn violations(&self) -> Vec<String> {
         let lines = self.lines();
         lines.iter().filter(|line| line.found.is_some()).take(MAX_TOLD).map(Line::to_string).collect()
     }
 
-    /// # Panics
-    /// If there was a violation.
     pub fn assert_kept(&self) {
         let violations = self.violations();
-        assert!(violations.is_empty(), "the first violations:\n{}", violations.join("\n"));
+        assert!(violations.is_empty(), "invariant violations:\n{}", violations.join("\n"));
     }
 
     pub fn text(&self) -> String {

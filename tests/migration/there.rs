@@ -1,4 +1,4 @@
-//! Clients move from Eureka servers to the cluster.
+//! Tests a live migration of clients from Eureka servers to rs-registry.
 
 use std::thread::sleep;
 
@@ -12,12 +12,12 @@ use super::stage::{Stage, until_calm};
 
 struct Run {
     stage: Stage,
-    /// Spring clients. They watch the others from the Eureka servers until they move themselves.
+    /// Spring clients, which observe the others through Eureka until they are migrated themselves.
     orders: [Instance; 2],
     stock: [Instance; 2],
     shop: [Instance; 2],
     ledger: [Instance; 2],
-    /// A client that uses the cluster from the beginning.
+    /// Clients that use rs-registry from the start.
     billing: [Instance; 2],
 }
 
@@ -79,7 +79,7 @@ impl Run {
             (&orders[0], billing),
             (&orders[1], billing),
             (&shop[0], billing),
-            // eureka-js-client merges instances with the same host and port, which all others here have.
+            // eureka-js-client merges instances with the same host and port, as all other services here have.
             (&billing[0], shop),
             (&billing[1], orders),
             (&billing[1], ledger),

@@ -1,7 +1,7 @@
-//! The file system as the process saw it, and which changes certainly survive a power cut.
+//! Models the file system as the process saw it, and tracks which changes are durable.
 //!
-//! Written bytes survive once a sync of their file that began later has returned; names survive once a sync of their
-//! directory has. POSIX promises no more, although most file systems do better.
+//! A write is durable once a later sync of its file has returned, and a directory entry once a later sync of
+//! its directory has. POSIX guarantees no more than that, although most file systems do better.
 
 use std::collections::{BTreeMap, HashMap};
 use std::path::{Path, PathBuf};
@@ -14,7 +14,7 @@ pub type Inode = usize;
 pub struct Disk {
     pub inodes: Vec<Contents>,
     pub names: BTreeMap<PathBuf, Directory>,
-    /// The tree of files as the process sees it.
+    /// The file tree as the process sees it.
     seen: BTreeMap<PathBuf, Inode>,
     open: HashMap<OpenFile, Open>,
 }
@@ -41,9 +41,9 @@ pub struct Directory {
 
 pub struct Change<T> {
     pub what: T,
-    /// The place in the trace at which it was made; `None` if the call did not return.
+    /// The trace position at which the call returned, or `None` if it did not return.
     made: Option<usize>,
-    /// Whether it certainly survives a power cut.
+    /// Whether the change is guaranteed to survive a power cut.
     pub durable: bool,
 }
 
@@ -60,7 +60,7 @@ pub enum NameChange {
 }
 
 impl Disk {
-    /// The disk at this place of the trace.
+    /// Replays the trace up to `position`.
     pub fn at(operations: &[Operation], place: usize) -> Self {
         let mut disk = Self::default();
         for operation in operations.iter().filter(|operation| operation.begin < place) {
@@ -87,7 +87,7 @@ impl Disk {
                     open.position = *to;
                 }
             }
-            // A sync counts only after it has returned.
+            // A sync takes effect only once it has returned.
             Kind::Sync { file } if made.is_some() => self.sync(*file, operation.begin),
             Kind::Sync { .. } | Kind::Send { .. } => {}
             Kind::MakeDir(path) => self.name(path, NameChange::MakeDir(path.clone()), made),
@@ -113,7 +113,7 @@ impl Disk {
             None => {
                 self.inodes.push(Contents::default());
                 let inode = self.inodes.len() - 1;
-                // Files from before the trace are not the process's own, except directories.
+                // Track only files that the process created. Others are directories or predate the trace.
                 if creates {
                     self.seen.insert(path.to_owned(), inode);
                     self.name(path, NameChange::Link(path.to_owned(), inode), made);
@@ -153,8 +153,8 @@ impl Disk {
     }
 
     fn rename(&mut self, from: &Path, to: &Path, made: Option<usize>) {
-        assert_eq!(from.parent(), to.parent(), "a move to another directory");
-        let inode = self.seen.remove(from).unwrap_or_else(|| panic!("{} is renamed", from.display()));
+        assert_eq!(from.parent(), to.parent(), "cross-directory renames are not supported");
+        let inode = self.seen.remove(from).unwrap_or_else(|| panic!("rename of unknown {}", from.display()));
         self.seen.insert(to.to_owned(), inode);
         self.name(to, NameChange::Rename { from: from.to_owned(), to: to.to_owned(), inode }, made);
     }

@@ -1,4 +1,4 @@
-//! Records a process that only uses the Raft log, and cuts the power at each place of the trace.
+//! Traces a process that uses only the Raft log, and simulates a power cut at every position in the trace.
 
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
@@ -21,17 +21,17 @@ use super::outage::{self, EACH_KEPT};
 use super::script::{Contents, Script, Step};
 use super::trace::{self, Kind, OpenFile, Operation};
 
-/// The size of a log file. It is small, so that there are many.
+/// Small, so that the log rotates often.
 const FILE_BYTES: usize = 32 << 10;
 const STEPS: usize = 250;
-/// The number of times that the traced process is started. Each time it aborts in the end.
+/// How many times the traced process is started. Each run ends in an abort.
 const LIVES: usize = 3;
 /// Long enough for the last step to be written but not synced.
 const WRITTEN: Duration = Duration::from_millis(300);
-/// The largest number of steps that run at once.
+/// Maximum number of steps in flight.
 const AHEAD: usize = 4;
 
-/// The recorded operations of the process for a seed.
+/// The traced operations for one seed.
 #[derive(Clone)]
 pub struct Recording {
     seed: u64,
@@ -40,10 +40,10 @@ pub struct Recording {
     root: PathBuf,
 }
 
-/// The output of the traced process.
+/// A progress line printed by the traced process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Progress {
-    /// The log was as it is after this many steps, and the process continues from there.
+    /// The process recovered the log as of this step and resumes from there.
     Found(usize),
     Begins(usize),
     /// All steps up to this one are acknowledged.
@@ -54,8 +54,7 @@ impl Recording {
     pub fn make(seed: u64) -> Self {
         loop {
             let recording = Self::record(seed);
-            // A trace does not show whether a write that its process did not finish took effect, so it is recorded
-            // again.
+            // Retry if a write was in flight at the abort: the trace cannot show whether it took effect.
             if recording
                 .operations
                 .iter()
@@ -68,12 +67,12 @@ impl Recording {
 
     fn record(seed: u64) -> Self {
         let dir = tempfile::tempdir().expect("a directory");
-        // The canonical path, which the trace shows.
+        // strace reports canonical paths.
         let root = dir.path().canonicalize().expect("a directory").join("log");
         let traces: Vec<PathBuf> = (0..LIVES).map(|life| dir.path().join(format!("trace-{life}"))).collect();
         for (life, trace) in traces.iter().enumerate() {
             let words = trace::strace(trace);
-            let test = std::env::current_exe().expect("this test");
+            let test = std::env::current_exe().expect("path of the test binary");
             let worked = Command::new(&words[0])
                 .args(&words[1..])
                 .arg(test)
@@ -83,13 +82,13 @@ impl Recording {
                 .output()
                 .expect("strace");
             let progress = String::from_utf8_lossy(&worked.stdout);
-            assert!(progress.contains("says ends"), "life {life} of seed {seed} ended early: {progress}");
+            assert!(progress.contains("says ends"), "run {life} of seed {seed} exited early: {progress}");
         }
         let operations = trace::read(&traces);
         Self { seed, operations, script: Script::new(seed, STEPS), root }
     }
 
-    /// Removes all syncs of certain files and directories from the trace.
+    /// Removes from the trace all syncs of paths that match `filter`.
     pub fn forget_syncs(&mut self, forgotten: impl Fn(&Path) -> bool) {
         let paths = self.paths();
         self.operations.retain(|operation| match &operation.kind {
@@ -98,7 +97,7 @@ impl Recording {
         });
     }
 
-    /// Removes the syncs of certain files that a process makes at its start, before it uses what it found there.
+    /// Removes the startup syncs of matching files, which a process performs before using recovered data.
     pub fn forget_syncs_at_the_start(&mut self, forgotten: impl Fn(&Path) -> bool) {
         let paths = self.paths();
         let mut operations: Vec<Operation> = self.operations.drain(..).rev().collect();
@@ -125,10 +124,8 @@ impl Recording {
         opened.collect()
     }
 
-    /// Cuts the power at a place, with each kind of remaining data.
-    ///
-    /// # Errors
-    /// The acknowledged steps that the log lacks.
+    /// Simulates a power cut at `position` under each survival mode. Fails if the recovered log lacks an
+    /// acknowledged step.
     pub fn cut_at(&self, place: usize, opened: &AtomicUsize) -> Result<(), String> {
         let disk = Disk::at(&self.operations, place);
         let (least, most) = self.promised(place);
@@ -136,7 +133,7 @@ impl Recording {
             let mut rng = StdRng::seed_from_u64(self.seed ^ (place as u64) << 8 ^ kept as u64);
             let told = |what: &str| {
                 format!(
-                    "seed {}, power cut at {place}, {kept:?} kept; steps {least} to {most}: {what}",
+                    "seed {}, power cut at {place}, survival {kept:?}; steps {least} to {most}: {what}",
                     self.seed
                 )
             };
@@ -155,7 +152,7 @@ impl Recording {
         Ok(())
     }
 
-    /// The step after which the log is as it was found.
+    /// Finds the step in `min..=max` whose expected contents match the recovered log.
     fn step_of(&self, found: &Contents, least: usize, most: usize) -> Option<usize> {
         let Script { steps, contents } = &self.script;
         (least..=most).find(|step| {
@@ -163,11 +160,11 @@ impl Recording {
         })
     }
 
-    /// Checks that the log can be used further and opened again.
+    /// Checks that the recovered log accepts the next step and can be reopened.
     fn goes_on(&self, dir: &Path, step: usize, found: &Contents) -> Result<(), String> {
         let open = || {
             LogStore::open(dir, FILE_BYTES, StorageFormats::THIS, &Metrics::default())
-                .map_err(|error| format!("opened again: {error}"))
+                .map_err(|error| format!("reopen failed: {error}"))
         };
         let next = (*found == self.script.contents[step]).then(|| self.script.steps.get(step)).flatten();
         let runtime = runtime();
@@ -180,12 +177,12 @@ impl Recording {
         let expected = if next.is_some() { &self.script.contents[step + 1] } else { found };
         let again = runtime.block_on(contents(&mut log));
         if again != *expected {
-            return Err(format!("then found {}, not {}", brief(&again), brief(expected)));
+            return Err(format!("after reopening, found {}, expected {}", brief(&again), brief(expected)));
         }
         Ok(())
     }
 
-    /// The last acknowledged step and the last one that was begun.
+    /// Returns the last acknowledged step and the last started step as of `position`.
     fn promised(&self, place: usize) -> (usize, usize) {
         let mut promised = (0, 0);
         for operation in self.operations.iter().filter(|operation| operation.begin < place) {
@@ -213,49 +210,49 @@ fn runtime() -> Runtime {
 }
 
 async fn contents(log: &mut LogStore) -> Contents {
-    let state = log.get_log_state().await.expect("a log");
+    let state = log.get_log_state().await.expect("read the log state");
     Contents {
         purged: state.last_purged_log_id,
         last: state.last_log_id,
-        committed: log.read_committed().await.expect("a log"),
-        vote: log.read_vote().await.expect("a log"),
-        entries: log.try_get_log_entries(..).await.expect("a log"),
+        committed: log.read_committed().await.expect("read the commit index"),
+        vote: log.read_vote().await.expect("read the vote"),
+        entries: log.try_get_log_entries(..).await.expect("read the entries"),
     }
 }
 
-/// Executes a step and waits for its end.
+/// Executes a step and waits for it to complete.
 async fn take(log: &mut LogStore, step: &Step) {
     if let Some(flushed) = begin(log, step).await {
-        flushed.await.expect("an answer").expect("a disk");
+        flushed.await.expect("flush notification").expect("flush the log");
     }
 }
 
 type Flushed = OneshotReceiverOf<TypeConfig, Result<(), std::io::Error>>;
 
-/// Begins a step. An append is on disk only when the returned channel says so.
+/// Starts a step. An append is durable only once the returned receiver resolves.
 async fn begin(log: &mut LogStore, step: &Step) -> Option<Flushed> {
     match step {
         Step::Append(entries) => {
             let (flushed, done) = TypeConfig::oneshot();
-            log.append(entries.clone(), IOFlushed::signal(flushed)).await.expect("a log");
+            log.append(entries.clone(), IOFlushed::signal(flushed)).await.expect("append");
             return Some(done);
         }
-        Step::Vote(vote) => log.save_vote(vote).await.expect("a log"),
-        Step::Commit(log_id) => log.save_committed(Some(*log_id)).await.expect("a log"),
-        Step::Truncate(last) => log.truncate_after(Some(*last)).await.expect("a log"),
-        Step::Purge(upto) => log.purge(*upto).await.expect("a log"),
+        Step::Vote(vote) => log.save_vote(vote).await.expect("save the vote"),
+        Step::Commit(log_id) => log.save_committed(Some(*log_id)).await.expect("save the commit index"),
+        Step::Truncate(last) => log.truncate_after(Some(*last)).await.expect("truncate"),
+        Step::Purge(upto) => log.purge(*upto).await.expect("purge"),
     }
     None
 }
 
 fn print_progress(progress: Progress) {
-    // One write call for the whole line, which print! does not guarantee.
+    // Emit the line in a single write call, which `print!` does not guarantee.
     let line = match progress {
         Progress::Found(step) => format!("says found {step}\n"),
         Progress::Begins(step) => format!("says begins {step}\n"),
         Progress::Done(step) => format!("says done {step}\n"),
     };
-    std::io::Write::write_all(&mut std::io::stdout(), line.as_bytes()).expect("someone listens");
+    std::io::Write::write_all(&mut std::io::stdout(), line.as_bytes()).expect("write to stdout");
 }
 
 fn progress(line: &str) -> Option<Progress> {
@@ -265,11 +262,12 @@ fn progress(line: &str) -> Option<Progress> {
         "found" => Some(Progress::Found(step)),
         "begins" => Some(Progress::Begins(step)),
         "done" => Some(Progress::Done(step)),
-        other => panic!("it says {other}"),
+        other => panic!("unknown progress line: {other}"),
     }
 }
 
-/// The traced process. It continues where the last one ended, and aborts while its last step is written but not synced.
+/// Entry point of the traced process, which [`LogRecording::record`] invokes by name. Resumes where the
+/// previous run stopped, and aborts with its last step written but not synced.
 #[test]
 #[ignore = "runs as a process of its own, started by other tests"]
 fn works_on_a_log() {
@@ -277,16 +275,16 @@ fn works_on_a_log() {
     let number = |name: &str| std::env::var(name).expect("a number").parse::<u64>().expect("a number");
     let (seed, life) = (number("POWER_CUT_SEED"), number("POWER_CUT_LIFE"));
     let script = Script::new(seed, STEPS);
-    // The last step is a commit, which is written but never synced.
-    let most = STEPS * (usize::try_from(life).expect("a few") + 1) / LIVES;
+    // End on a commit, which is written but never synced.
+    let most = STEPS * (usize::try_from(life).expect("fits in usize") + 1) / LIVES;
     let is_commit = |step: &Step| matches!(step, Step::Commit(_));
     let end = script.steps[..most].iter().rposition(is_commit).expect("a commit") + 1;
     runtime().block_on(async {
         let mut log = LogStore::open(Path::new(&dir), FILE_BYTES, StorageFormats::THIS, &Metrics::default())
-            .expect("a log");
+            .expect("open the log");
         let found = contents(&mut log).await;
         let whole = script.contents.iter().rposition(|contents| *contents == found);
-        let first = whole.unwrap_or_else(|| panic!("found {}", brief(&found)));
+        let first = whole.unwrap_or_else(|| panic!("log matches no step: {}", brief(&found)));
         print_progress(Progress::Found(first));
         let mut rng = StdRng::seed_from_u64(seed + life);
         let mut ahead = Vec::new();
@@ -298,7 +296,7 @@ fn works_on_a_log() {
             let is_append = matches!(script.steps[step], Step::Append(_));
             if durable && (!is_append || waits || ahead.len() == AHEAD) {
                 for flushed in ahead.drain(..) {
-                    flushed.await.expect("an answer").expect("a disk");
+                    flushed.await.expect("flush notification").expect("flush the log");
                 }
                 print_progress(Progress::Done(step + 1));
             }

@@ -1,11 +1,12 @@
-//! After a power cut at any moment the Raft log and a node can be opened, and have everything that was acknowledged and
-//! nothing that was never written.
+//! Crash consistency tests. After a power cut at any point, the Raft log and a full node must reopen with
+//! every acknowledged write and nothing that was never written.
 //!
-//! strace records what a process writes and syncs. From the trace the tests rebuild the disk at any moment, and then
-//! what a power cut may leave of it: the unsynced data is missing, complete, cut off, or present in some sectors
-//! only.
+//! strace records a process's writes and syncs. The tests replay the trace to reconstruct the disk at any
+//! position, then derive what a power cut could leave: unsynced data may be lost, intact, truncated, or
+//! present in only some sectors.
 //!
-//! `cargo test --test power_cut -- --ignored`; `POWER_CUT_SEEDS` and `POWER_CUT_NODE_PLACES` set how much is tested.
+//! Run with `cargo test --test power_cut -- --ignored`. `POWER_CUT_SEEDS` and `POWER_CUT_NODE_PLACES` set the
+//! number of log seeds and of node crash points.
 
 #[path = "../harness/mod.rs"]
 mod harness;
@@ -28,7 +29,7 @@ use rand::seq::IndexedRandom;
 
 use log::Recording;
 
-/// The defaults of `POWER_CUT_SEEDS` and `POWER_CUT_NODE_PLACES`: as much as takes some minutes.
+/// The defaults for `POWER_CUT_SEEDS` and `POWER_CUT_NODE_PLACES` are sized to take a few minutes.
 const SEEDS: u64 = 1;
 const NODE_PLACES: u64 = 40;
 const THREADS: usize = 2;
@@ -63,7 +64,7 @@ fn a_node_has_all_acknowledged_writes_after_any_power_cut() {
     println!("power cut: node: started after {} cuts, of {} places", places.len(), all.len());
 }
 
-/// Tests the test: it must fail if some syncs are missing from the trace.
+/// Validates the test itself: it must fail when syncs are removed from the trace.
 #[test]
 #[ignore = "takes minutes: cargo test --test power_cut -- --ignored"]
 fn missing_syncs_are_found() {
@@ -81,7 +82,7 @@ fn missing_syncs_are_found() {
         let places = trace::places(&recording.operations);
         let found = places.iter().find_map(|place| recording.cut_at(*place, &AtomicUsize::new(0)).err());
         println!("power cut: {flaw}: {found:?}");
-        assert!(found.is_some(), "{flaw} is not found");
+        assert!(found.is_some(), "injected fault was not detected: {flaw}");
     }
 }
 
@@ -93,7 +94,7 @@ fn is_file(path: &Path) -> bool {
     path.extension().is_some()
 }
 
-/// The errors of a power cut at each of these places.
+/// Simulates a power cut at each position, in parallel, and collects the errors.
 fn at_each(places: &[usize], cut_at: impl Fn(usize) -> Result<(), String> + Sync) -> Vec<String> {
     let next = AtomicUsize::new(0);
     let work = || {
@@ -105,7 +106,7 @@ fn at_each(places: &[usize], cut_at: impl Fn(usize) -> Result<(), String> + Sync
     };
     thread::scope(|scope| {
         let workers: Vec<_> = (0..THREADS).map(|_| scope.spawn(work)).collect();
-        workers.into_iter().flat_map(|worker| worker.join().expect("a worker")).collect()
+        workers.into_iter().flat_map(|worker| worker.join().expect("worker panicked")).collect()
     })
 }
 

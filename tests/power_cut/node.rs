@@ -1,4 +1,4 @@
-//! Records a whole node while clients write to it, and restarts it on the files that a power cut leaves.
+//! Traces a full node while clients write to it, then restarts it from the files that a power cut leaves.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -21,11 +21,11 @@ const CLIENTS: u64 = 4;
 const WRITES: usize = 60;
 const INSTANCES: u64 = 4;
 const ANSWER_LIMIT: Duration = Duration::from_secs(15);
-/// These flags make the node write snapshots and its state all the time.
+/// Make the node write snapshots and flush its state frequently.
 const FLAGS: [&str; 6] =
     ["--snapshot-entries", "100", "--snapshot-keep-entries", "10", "--state-flush-interval-ms", "50"];
 
-/// A client's instances by id, with their registration and status.
+/// A client's instances by ID, each as (number of the registering write, status).
 type Shown = BTreeMap<String, (String, String)>;
 
 pub struct Recording {
@@ -38,7 +38,7 @@ pub struct Recording {
 struct Client {
     app: String,
     addr: SocketAddr,
-    /// The instances before the first write and after each write.
+    /// The expected instances before the first write and after each write.
     shown: Vec<Shown>,
 }
 
@@ -55,17 +55,14 @@ impl Recording {
         let clients = thread::scope(|scope| {
             let clients: Vec<_> =
                 (0..CLIENTS).map(|number| scope.spawn(move || work(http, number))).collect();
-            clients.into_iter().map(|client| client.join().expect("a client")).collect()
+            clients.into_iter().map(|client| client.join().expect("client thread panicked")).collect()
         });
         let spec = cluster.nodes[0].spec.clone();
         assert!(cluster.nodes[0].terminate().success());
         Self { operations: trace::read(&[trace]), clients, root: spec.data_dir.clone(), spec }
     }
 
-    /// Cuts the power at a place of the trace and restarts the node.
-    ///
-    /// # Errors
-    /// The acknowledged writes that the node lacks.
+    /// Simulates a power cut at `position` and restarts the node. Fails if an acknowledged write is missing.
     pub fn cut_at(&self, place: usize) -> Result<(), String> {
         let mut rng = StdRng::seed_from_u64(place as u64);
         let kept = EACH_KEPT[rng.random_range(0..EACH_KEPT.len())];
@@ -89,7 +86,7 @@ impl Recording {
             if ![acknowledged, next].iter().any(|writes| client.shown[*writes] == found) {
                 let expected = &client.shown[acknowledged];
                 return Err(format!(
-                    "power cut at {place}, {kept:?} kept: after {acknowledged} writes {} has {found:?}, not {expected:?}",
+                    "power cut at {place} ({kept:?}): after {acknowledged} writes {} has {found:?}, not {expected:?}",
                     client.app
                 ));
             }
@@ -113,7 +110,7 @@ impl Recording {
         node
     }
 
-    /// The number of the client's writes that were answered by then. A read follows each write.
+    /// Counts the client's writes acknowledged before `position`. Every second response is to a read.
     fn acknowledged(&self, client: &Client, place: usize) -> usize {
         let connection = format!("->{}]", client.addr);
         let begun = self.operations.iter().filter(|operation| operation.begin < place);
@@ -130,8 +127,8 @@ fn work(http: SocketAddr, number: u64) -> Client {
     let app = format!("APP-{number}");
     let mut connection = Connection::open(http, ANSWER_LIMIT).expect("a connection");
     let mut ask = |request: Request| {
-        connection.send(&request.bytes(http)).expect("a connection");
-        connection.receive(request.method()).expect("an answer")
+        connection.send(&request.bytes(http)).expect("send the request");
+        connection.receive(request.method()).expect("a response")
     };
     let mut shown = vec![Shown::new()];
     for write in 0..WRITES {
@@ -148,7 +145,7 @@ fn work(http: SocketAddr, number: u64) -> Client {
         assert!(matches!(answer.status, 200 | 204), "{answer:?}");
         shown.push(instances(&ask(Request::get(&document.app_path()).accept_json())));
     }
-    Client { app, addr: connection.local_addr().expect("a connection"), shown }
+    Client { app, addr: connection.local_addr().expect("the local address"), shown }
 }
 
 fn instances(response: &super::harness::Response) -> Shown {

@@ -1,4 +1,4 @@
-//! Creates the files that a power cut may leave of a disk.
+//! Materializes the files that may remain on a disk after a power cut.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fs;
@@ -9,7 +9,7 @@ use rand::rngs::StdRng;
 
 use super::disk::{Change, Disk, FileChange, Inode, NameChange};
 
-/// The bytes that a disk writes completely or not at all.
+/// The unit that a disk writes atomically.
 const SECTOR_BYTES: u64 = 512;
 
 /// How much of the unsynced data survives.
@@ -17,45 +17,45 @@ const SECTOR_BYTES: u64 = 512;
 pub enum Kept {
     Nothing,
     Everything,
-    /// The first writes to each file, the last of them cut off at a sector, and the first changes of names in each
-    /// directory.
+    /// A prefix of each file's writes, the last one torn at a sector boundary, and a prefix of each
+    /// directory's changes.
     Beginning,
-    /// Each sector as it was at some moment since the last sync, independently of the others.
+    /// Each sector independently holds its contents from some point since the last sync.
     AnySectors,
 }
 
 pub const EACH_KEPT: [Kept; 4] = [Kept::Nothing, Kept::Everything, Kept::Beginning, Kept::AnySectors];
 
-/// The directory for the remaining files. It is in memory if possible, as nothing needs to be synced there.
+/// Where to materialize the files. Prefers tmpfs, because they do not need to be durable.
 pub fn scratch() -> PathBuf {
     let memory = PathBuf::from("/dev/shm");
     if memory.is_dir() { memory } else { std::env::temp_dir() }
 }
 
-/// The files and directories below `root` after a power cut.
+/// The files and directories under `root` after a power cut.
 struct Remains {
     directories: BTreeSet<PathBuf>,
     files: BTreeMap<PathBuf, Inode>,
 }
 
-/// Writes the files that remain of `root` to the directory `to`.
+/// Writes the files under `root` that survive the power cut to the directory `to`.
 pub fn leave(disk: &Disk, kept: Kept, rng: &mut StdRng, root: &Path, to: &Path) {
     let mut remains = Remains { directories: BTreeSet::from([root.to_owned()]), files: BTreeMap::new() };
     for directory in disk.names.values() {
         let count = kept_names(&directory.changes, kept, rng);
         directory.changes[..count].iter().for_each(|change| remains.take(&change.what));
     }
-    // A name is lost if its directory is.
+    // An entry survives only if all its parent directories do.
     let exists = |path: &Path| {
         let inside = path.ancestors().skip(1).take_while(|parent| parent.starts_with(root));
         path.starts_with(root) && inside.into_iter().all(|parent| remains.directories.contains(parent))
     };
-    let below = |path: &Path| to.join(path.strip_prefix(root).expect("below it"));
+    let below = |path: &Path| to.join(path.strip_prefix(root).expect("path is under the root"));
     for path in remains.directories.iter().filter(|path| exists(path)) {
-        fs::create_dir_all(below(path)).expect("a directory");
+        fs::create_dir_all(below(path)).expect("create directory");
     }
     for (path, inode) in remains.files.iter().filter(|(path, _)| exists(path)) {
-        fs::write(below(path), contents(&disk.inodes[*inode].changes, kept, rng)).expect("a file");
+        fs::write(below(path), contents(&disk.inodes[*inode].changes, kept, rng)).expect("write file");
     }
 }
 
@@ -137,7 +137,7 @@ fn apply_beginning(file: &mut Vec<u8>, change: &FileChange, rng: &mut StdRng) {
     }
 }
 
-/// Applies to each sector, and to the length, the first few of the unsynced changes.
+/// Applies an independent random prefix of the unsynced changes to each sector and to the file length.
 fn any_sectors(file: &mut Vec<u8>, changes: &[Change<FileChange>], unsure: usize, rng: &mut StdRng) {
     let had = |rng: &mut StdRng| match rng.random_range(0..4) {
         0 => 0,
@@ -182,5 +182,5 @@ fn by_sector(at: u64, bytes: &[u8]) -> Vec<(u64, &[u8])> {
 }
 
 fn size(bytes: u64) -> usize {
-    usize::try_from(bytes).expect("a length in memory")
+    usize::try_from(bytes).expect("length fits in usize")
 }

@@ -1,4 +1,4 @@
-//! A random but valid sequence of steps on a log, and the log's expected content after each step.
+//! Generates a random valid sequence of log operations, and the expected log contents after each one.
 
 use bytes::Bytes;
 use openraft::alias::{EntryOf, LogIdOf, VoteOf};
@@ -27,7 +27,6 @@ pub enum Step {
     Purge(RaftLogId),
 }
 
-/// The content of a log.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Contents {
     pub purged: Option<RaftLogId>,
@@ -40,7 +39,7 @@ pub struct Contents {
 #[derive(Clone)]
 pub struct Script {
     pub steps: Vec<Step>,
-    /// The content before the first step and after each step.
+    /// The expected contents before the first step and after each step.
     pub contents: Vec<Contents>,
 }
 
@@ -50,7 +49,7 @@ impl Script {
         let mut script = Self { steps: Vec::new(), contents: vec![Contents::default()] };
         let mut term = 1;
         while script.steps.len() < length {
-            let before = script.contents.last().expect("the first at least");
+            let before = script.contents.last().expect("contents starts non-empty");
             let Some(step) = step(before, &mut term, &mut rng) else { continue };
             let after = before.after(&step);
             script.steps.push(step);
@@ -75,7 +74,7 @@ fn step(before: &Contents, term: &mut u64, rng: &mut StdRng) -> Option<Step> {
             Some(Step::Vote(RaftVote { leader_id, committed: rng.random() }))
         }
         1 | 2 => any(&after_commit, rng).map(Step::Commit),
-        // Truncating nothing is left out: it is acknowledged at once, even if earlier steps are not synced.
+        // Avoid no-op truncations: they are acknowledged immediately, even if earlier steps are unsynced.
         3 => any(after_commit.split_last()?.1, rng).map(Step::Truncate),
         4 => any(&upto_commit, rng).map(Step::Purge),
         _ => {
@@ -114,7 +113,7 @@ impl Contents {
         after
     }
 
-    /// Whether this content can result from an incomplete step.
+    /// Whether these contents can result from applying only part of `step` to `before`.
     pub fn is_within(&self, before: &Self, step: &Step) -> bool {
         let Step::Append(entries) = step else { return false };
         (1..entries.len()).any(|count| *self == before.after(&Step::Append(entries[..count].to_vec())))

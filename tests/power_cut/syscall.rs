@@ -1,8 +1,7 @@
-//! Parses a line of strace's output: a system call, its beginning or its end.
+//! Parses one line of strace output: a complete, unfinished or resumed system call.
 
 use std::collections::HashMap;
 
-/// The id of a thread in strace's output.
 pub type Thread = u32;
 
 #[derive(Debug, PartialEq, Eq)]
@@ -12,14 +11,14 @@ pub enum Line {
     End(Option<i64>),
 }
 
-/// A system call and its arguments, whose texts are in hexadecimal (`strace -xx`).
+/// A system call and its arguments. Strings are hex-escaped (`strace -xx`).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Call {
     pub name: String,
     args: Vec<String>,
 }
 
-/// Parses a line; `None` for signals and ends of processes.
+/// Parses a line. Returns `None` for signal and exit lines.
 pub fn parse(line: &str) -> Option<(Thread, Line)> {
     let (thread, rest) = line.split_once(' ')?;
     let thread = thread.parse().ok()?;
@@ -40,21 +39,21 @@ pub fn parse(line: &str) -> Option<(Thread, Line)> {
     Some((thread, Line::Whole(call(args), returned(rest))))
 }
 
-/// The result of a call; `None` if it failed or its process ended.
+/// Parses a call's return value. Returns `None` if the call failed or the process exited.
 fn returned(text: &str) -> Option<i64> {
     let (_, returned) = text.rsplit_once(" = ")?;
     let digits = returned.split(['<', ' ']).next()?;
     digits.parse().ok().filter(|returned| *returned >= 0)
 }
 
-/// Splits arguments at the commas outside of brackets. Texts have no commas, as they are hexadecimal.
+/// Splits arguments at top-level commas. Strings are hex-escaped, so they contain none.
 fn split(args: &str) -> Vec<String> {
     let mut parts = vec![String::new()];
     let (mut depth, mut before) = (0, ' ');
     for letter in args.chars() {
         match letter {
             '[' | '{' | '<' | '(' => depth += 1,
-            // strace writes an arrow between the two ends of a connection, which is not a bracket.
+            // The `->` between a connection's endpoints is not a closing bracket.
             '>' if before == '-' => {}
             ']' | '}' | '>' | ')' => depth -= 1,
             _ => {}
@@ -63,19 +62,19 @@ fn split(args: &str) -> Vec<String> {
         match (letter, depth) {
             (',', 0) => parts.push(String::new()),
             (' ', 0) => {}
-            _ => parts.last_mut().expect("one at least").push(letter),
+            _ => parts.last_mut().expect("parts starts non-empty").push(letter),
         }
     }
     parts
 }
 
 impl Call {
-    /// The descriptor in this argument; `None` for the working directory.
+    /// The file descriptor in argument `index`, or `None` for `AT_FDCWD`.
     pub fn fd(&self, place: usize) -> Option<i32> {
         self.args.get(place)?.split('<').next()?.parse().ok()
     }
 
-    /// The file or connection of the descriptor in this argument, as strace names it.
+    /// The path or connection that strace prints for the file descriptor in argument `index`.
     pub fn target(&self, place: usize) -> Option<String> {
         let (_, target) = self.args.get(place)?.split_once('<')?;
         Some(plain(target.strip_suffix('>')?))
@@ -109,7 +108,7 @@ fn unhex(text: &str) -> Vec<u8> {
     digits.filter_map(|digits| u8::from_str_radix(digits.get(..2)?, 16).ok()).collect()
 }
 
-/// Matches the ends of calls with their beginnings.
+/// Matches resumed calls with their unfinished lines.
 #[derive(Default)]
 pub struct Unfinished(HashMap<Thread, usize>);
 

@@ -1,4 +1,4 @@
-//! Reads a trace: the file operations of a process and its output, in order.
+//! Parses an strace log into the ordered file operations and output of a process.
 
 use std::collections::HashMap;
 use std::fs;
@@ -7,19 +7,19 @@ use std::process::Command;
 
 use super::syscall::{self, Call, Line, Unfinished};
 
-/// The system calls that change a file or a name, sync it, or send output.
+/// The system calls that modify or sync files and directories, or send output.
 const CALLS: &str = "openat,open,creat,close,fcntl,dup,dup2,dup3,lseek,write,writev,pwrite64,pwritev,pwritev2,ftruncate,truncate,\
                      fallocate,rename,renameat,renameat2,link,linkat,unlink,unlinkat,rmdir,mkdir,mkdirat,fsync,fdatasync,\
                      sendto,sendmsg";
 
-/// An open file; several descriptors may stand for it.
+/// An open file description, which several file descriptors may share.
 pub type OpenFile = usize;
 
-/// A file operation or output. `begin` and `end` are places in the order of all calls' beginnings and ends.
+/// A file operation or output. `begin` and `end` are positions in the sequence of all call entries and exits.
 #[derive(Debug, Clone)]
 pub struct Operation {
     pub begin: usize,
-    /// `None` if the process ended during the call.
+    /// `None` if the process exited during the call.
     pub end: Option<usize>,
     pub kind: Kind,
 }
@@ -61,12 +61,12 @@ pub enum Kind {
 
 #[derive(Debug, Clone, Copy)]
 pub enum At {
-    /// At the position of the open file.
+    /// At the current file offset.
     Position,
     Byte(u64),
 }
 
-/// The command in front of a program that traces it. With `-D` the started process is the program itself.
+/// The command prefix that traces a process. With `-D`, the spawned child is the tracee rather than strace.
 pub fn strace(trace: &Path) -> Vec<String> {
     let words = ["strace", "-D", "-f", "--seccomp-bpf", "-yy", "-xx", "-s", "100000000", "-e", "signal=none"];
     let mut words: Vec<String> = words.map(str::to_owned).to_vec();
@@ -74,7 +74,7 @@ pub fn strace(trace: &Path) -> Vec<String> {
     words
 }
 
-/// Every place at which an operation had just begun or ended.
+/// Returns every position just after an operation started or finished.
 pub fn places(operations: &[Operation]) -> Vec<usize> {
     let both = |operation: &Operation| [Some(operation.begin + 1), operation.end.map(|end| end + 1)];
     let mut places: Vec<usize> = operations.iter().flat_map(both).flatten().collect();
@@ -83,8 +83,7 @@ pub fn places(operations: &[Operation]) -> Vec<usize> {
     places
 }
 
-/// # Errors
-/// The reason why this machine cannot trace a process.
+/// Checks that this machine can trace a process.
 pub fn try_out() -> Result<(), String> {
     let dir = tempfile::tempdir().map_err(|error| error.to_string())?;
     let words = strace(&dir.path().join("trace"));
@@ -97,7 +96,7 @@ pub fn try_out() -> Result<(), String> {
     }
 }
 
-/// Reads the traces of several processes that ran one after the other.
+/// Reads the traces of several processes that ran sequentially.
 pub fn read(traces: &[PathBuf]) -> Vec<Operation> {
     let mut reader = Reader::default();
     for trace in traces {
@@ -111,13 +110,13 @@ pub fn read(traces: &[PathBuf]) -> Vec<Operation> {
 
 #[derive(Default)]
 struct Reader {
-    /// The number of beginnings and ends so far.
+    /// The number of call entries and exits seen so far.
     places: usize,
     operations: Vec<Operation>,
     descriptors: HashMap<i32, OpenFile>,
     open_files: usize,
     unfinished: Unfinished,
-    /// Unfinished calls. Their meaning depends on the result, such as the descriptor of an opened file.
+    /// Unfinished calls that cannot be interpreted without their result, such as the descriptor from `open`.
     pending: HashMap<usize, Call>,
 }
 
@@ -127,7 +126,7 @@ impl Reader {
         match line {
             Line::Begin(call) => {
                 self.unfinished.begin(thread, self.places);
-                // A call that its process did not finish may have taken effect.
+                // A write may take effect even if the process exits before it returns.
                 if let Some(kind) = self.written(&call, None) {
                     self.operations.push(Operation { begin: self.places, end: None, kind });
                 } else {
@@ -156,7 +155,7 @@ impl Reader {
             return;
         }
         let operation =
-            self.operations.iter_mut().rev().find(|operation| operation.begin == begin).expect("it began");
+            self.operations.iter_mut().rev().find(|operation| operation.begin == begin).expect("call entry");
         operation.end = Some(self.places);
         if let (Kind::Write { bytes, .. }, Some(returned)) = (&mut operation.kind, returned) {
             bytes.truncate(usize::try_from(returned).expect("a length"));
@@ -185,7 +184,7 @@ impl Reader {
             "unlink" | "rmdir" => Some(Kind::Remove(PathBuf::from(call.text(0)?))),
             "unlinkat" => Some(Kind::Remove(path(call, 0)?)),
             "fcntl" => None,
-            _ => self.written(call, Some(returned)).or_else(|| panic!("{call:?} is not understood")),
+            _ => self.written(call, Some(returned)).or_else(|| panic!("unsupported system call {call:?}")),
         }
     }
 
@@ -197,7 +196,7 @@ impl Reader {
         Some(Kind::Open { file, path, creates, empties, appends })
     }
 
-    /// The operation of a call whose arguments alone determine it.
+    /// Interprets a write or send call, which is determined by its arguments alone.
     fn written(&self, call: &Call, returned: Option<i64>) -> Option<Kind> {
         let at = match call.name.as_str() {
             "write" | "writev" | "sendto" | "sendmsg" => At::Position,
@@ -217,7 +216,7 @@ impl Reader {
     }
 }
 
-/// A path argument. It is relative to the directory in the argument at `place`, unless it is absolute.
+/// Resolves the path that follows the directory descriptor in argument `index`, as in `openat`.
 fn path(call: &Call, place: usize) -> Option<PathBuf> {
     Some(Path::new(&call.target(place)?).join(call.text(place + 1)?))
 }

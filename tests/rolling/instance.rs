@@ -1,4 +1,4 @@
-//! An instance of the application that is called: it registers, renews its lease and answers calls.
+//! An instance of the service under test, which registers, renews its lease and serves requests.
 
 use std::io::{self, BufRead, BufReader, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -22,16 +22,16 @@ pub struct Instance {
     port: u16,
     is_stopping: Arc<AtomicBool>,
     answering: JoinHandle<()>,
-    /// Renewals end when this is dropped.
+    /// Dropping this stops the renewals.
     renewals: Sender<()>,
     renewing: JoinHandle<()>,
 }
 
 impl Instance {
-    /// Opens a port and registers as `UP`.
+    /// Starts listening and registers as `UP`.
     pub fn start(registry: SocketAddr, service: &str, id: &str) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
-        let port = listener.local_addr().expect("an address").port();
+        let listener = TcpListener::bind("127.0.0.1:0").expect("failed to bind");
+        let port = listener.local_addr().expect("failed to get the local address").port();
         let document = Document::new(&service.to_uppercase(), id)
             .set("hostName", json!("127.0.0.1"))
             .set("ipAddr", json!("127.0.0.1"))
@@ -57,34 +57,34 @@ impl Instance {
         &self.document.id
     }
 
-    /// Does what Spring does after SIGTERM: cancels the lease and closes the port.
+    /// Mimics Spring's shutdown on SIGTERM: deregisters, then closes the port.
     pub fn stop(self) {
         drop(self.renewals);
-        self.renewing.join().expect("every renewal succeeded");
+        self.renewing.join().expect("renewal thread panicked");
         write(self.registry, &self.document.cancel());
         self.is_stopping.store(true, Ordering::Relaxed);
-        // Wakes the thread up, which waits for a call.
+        // Unblock the server thread's `accept`.
         let _ = TcpStream::connect(("127.0.0.1", self.port));
-        self.answering.join().expect("the calls were answered");
+        self.answering.join().expect("server thread panicked");
     }
 }
 
-/// Sends a write until it succeeds, as clients do: on a busy machine a cluster may be without a leader for a moment.
+/// Retries a write until it succeeds, as clients do. On a busy machine the cluster may briefly lack a leader.
 fn write(registry: SocketAddr, request: &Request) {
-    until("the registry takes a write", || match request.send(registry) {
+    until("the registry accepts the write", || match request.send(registry) {
         Ok(answer) if matches!(answer.status, 200 | 204) => Ok(()),
         other => Err(format!("{request:?}: {other:?}")),
     });
 }
 
-/// Answers each call with the instance's id, on a connection of its own.
+/// Responds to each request with the instance ID, one request per connection.
 fn answer_calls(listener: &TcpListener, id: &str, is_stopping: &AtomicBool) {
     while let Ok((stream, _)) = listener.accept() {
         if is_stopping.load(Ordering::Relaxed) {
             return;
         }
         if let Err(error) = answer(&stream, id) {
-            eprintln!("{id}: a call is not answered: {error}");
+            eprintln!("{id}: failed to serve a request: {error}");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Plots which part of each second's calls failed, as an SVG file.
+//! Renders the per-second call failure ratio as an SVG chart.
 
 use std::fmt::Write;
 
@@ -6,18 +6,18 @@ use super::timeline::{Second, Timeline};
 
 const WIDTH: f64 = 800.0;
 const MARGIN: f64 = 24.0;
-/// The space above the first panel, for the title and the legend.
+/// Height of the title and legend above the first panel.
 const HEAD: f64 = 84.0;
-/// The height of a panel with the space below it.
+/// Height of a panel, including the gap below it.
 const PANEL: f64 = 194.0;
-/// The space below the panels, for the minutes.
+/// Extra space below the panels for the time axis labels.
 const FOOT: f64 = 4.0;
-/// Within a panel: where the drains and stops are marked, and the top and bottom of the bars.
+/// Y offsets within a panel: the drain and stop markers, and the top and bottom of the bars.
 const MARKS: f64 = 56.0;
 const BARS_TOP: f64 = 66.0;
 const BARS_BOTTOM: f64 = 156.0;
 
-/// The colours follow the reader's theme. The picture has its own background, so the text can be read on any page.
+/// Colors follow the viewer's theme. An explicit background keeps the text legible on any page.
 const STYLE: &str = "\
 text{font:15px -apple-system,'Segoe UI','Noto Sans',Helvetica,Arial,sans-serif;fill:#59636e}
 .card{fill:#fff;stroke:#d1d9e0}
@@ -41,7 +41,7 @@ text.bad{fill:#ff7b72}
 .drain{stroke:#f0f6fc}
 }";
 
-/// The result in one sentence.
+/// Summarizes the result in one sentence.
 pub fn summary(timelines: &[Timeline]) -> String {
     let results: Vec<String> = timelines
         .iter()
@@ -63,8 +63,7 @@ fn failed_of_all(timeline: &Timeline) -> String {
     format!("{failed} of {}", grouped(timeline.total(|second| second.calls)))
 }
 
-/// # Panics
-/// If there is no timeline.
+/// Renders the chart. Panics if `timelines` is empty.
 pub fn svg(timelines: &[Timeline]) -> String {
     let longest = timelines.iter().map(|timeline| timeline.seconds.len()).max().expect("a timeline");
     let second_width = (WIDTH - 2.0 * MARGIN) / longest as f64;
@@ -94,7 +93,7 @@ pub fn svg(timelines: &[Timeline]) -> String {
     lines.join("\n")
 }
 
-/// Describes the picture for readers who cannot see it.
+/// Returns the chart's alt text.
 fn description(timelines: &[Timeline]) -> String {
     let sentences = timelines.iter().map(|Timeline { registry, seconds }| {
         let is_bad = |second: &Second| second.failed > 0;
@@ -109,7 +108,7 @@ fn description(timelines: &[Timeline]) -> String {
     format!("The part of each second's calls that fails. {}", sentences.join(" "))
 }
 
-/// The title and the legend.
+/// Renders the title and legend.
 fn head(timelines: &[Timeline]) -> Vec<String> {
     let (calls, seconds) = timelines.iter().fold((0, 0), |(calls, seconds), timeline| {
         (calls + timeline.total(|second| second.calls), seconds + timeline.seconds.len())
@@ -163,7 +162,7 @@ fn panel(timeline: &Timeline, second_width: f64) -> Vec<String> {
     lines
 }
 
-/// A bar for each second, as high as this part of its calls. They touch each other, so that one path draws them all.
+/// Renders one bar per second, scaled to `part` as a fraction of its calls. Adjacent bars form a single path.
 fn bars(class: &str, timeline: &Timeline, second_width: f64, part: impl Fn(&Second) -> u32) -> String {
     let mut path = format!("M0 {BARS_BOTTOM}");
     let mut last = BARS_BOTTOM;
@@ -171,7 +170,7 @@ fn bars(class: &str, timeline: &Timeline, second_width: f64, part: impl Fn(&Seco
         let share = f64::from(part(second)) / f64::from(second.calls.max(1));
         let y = BARS_BOTTOM - share * (BARS_BOTTOM - BARS_TOP);
         if y != last {
-            write!(path, "H{:.1}V{y:.1}", place as f64 * second_width).expect("a string");
+            write!(path, "H{:.1}V{y:.1}", place as f64 * second_width).expect("infallible write");
             last = y;
         }
     }
@@ -184,12 +183,12 @@ fn text(class: &str, anchor: &str, x: f64, y: f64, content: &str) -> String {
     format!("<text{class} x=\"{x:.1}\" y=\"{y}\" text-anchor=\"{anchor}\">{content}</text>")
 }
 
-/// A square before a text on this line.
+/// Renders a legend swatch for text on baseline `y`.
 fn square(class: &str, x: f64, y: f64) -> String {
     format!("<rect class=\"{class}\" x=\"{x}\" y=\"{}\" width=\"12\" height=\"12\"/>", y - 11.0)
 }
 
-/// A triangle that points down, with its middle here.
+/// Renders a downward-pointing triangle centered at `x`.
 fn triangle(x: f64, y: f64) -> String {
     format!("<path class=\"stop\" d=\"M{x:.1} {y}l-6 -10h12z\"/>")
 }
@@ -198,7 +197,7 @@ fn clock(second: usize) -> String {
     format!("{}:{:02}", second / 60, second % 60)
 }
 
-/// With commas between thousands.
+/// Formats a number with thousands separators.
 fn grouped(number: u32) -> String {
     match number {
         0..1000 => number.to_string(),

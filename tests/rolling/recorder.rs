@@ -1,4 +1,4 @@
-//! Counts what happens by the second.
+//! Aggregates events into one-second buckets.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
@@ -15,7 +15,7 @@ impl Recorder {
         Self { begin: Instant::now(), seconds: Mutex::default() }
     }
 
-    /// Changes the counts of the second with this moment.
+    /// Updates the bucket that contains `at`.
     pub fn count(&self, moment: Instant, change: impl FnOnce(&mut Second)) {
         let place = moment.duration_since(self.begin).as_secs() as usize;
         let mut seconds = self.seconds.lock().unwrap_or_else(PoisonError::into_inner);
@@ -25,7 +25,7 @@ impl Recorder {
         change(&mut seconds[place]);
     }
 
-    /// All seconds but the last, which did not last a second.
+    /// Returns all buckets except the last, which is incomplete.
     pub fn into_seconds(self) -> Vec<Second> {
         let mut seconds = self.seconds.into_inner().unwrap_or_else(PoisonError::into_inner);
         seconds.pop();

@@ -1,4 +1,4 @@
-//! The registries, each in its own processes.
+//! Starts the registries being compared, each in its own processes.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -8,17 +8,17 @@ use std::time::Duration;
 use super::harness::{Cluster, Directory, Request, free_addr, run_ok, until_within};
 use super::process::Process;
 
-/// The time limit for the start of JVMs, which is long as the machine may be busy.
+/// Generous, because JVMs start slowly on a busy machine.
 pub const START_LIMIT: Duration = Duration::from_secs(300);
 
-/// Processes are stopped before the directory with their logs is deleted.
+/// A running registry. Field order ensures that processes stop before their log directory is deleted.
 pub enum Registry {
     Eureka { addr: SocketAddr, _server: Process, directory: Directory },
     Ours(Cluster),
 }
 
 impl Registry {
-    /// A single server with its default settings.
+    /// Starts a standalone Eureka server with default settings.
     pub fn eureka() -> Self {
         let jar = Path::new(env!("CARGO_MANIFEST_DIR")).join("target/differential/server.jar");
         assert!(jar.exists(), "{} is missing; run tests/rolling/run.sh", jar.display());
@@ -26,17 +26,17 @@ impl Registry {
         let directory = Directory::kept_on_failure("rolling", "eureka");
         let mut command = Command::new("java");
         command.args(["-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-jar"]).arg(jar);
-        // The settings in the jar make a server without caches, for other tests. Here it reads none of them.
+        // Ignore the jar's bundled configuration, which disables caches for other tests.
         command.arg("--spring.config.location=optional:classpath:/none/");
         command.args(["--server.address=127.0.0.1", &format!("--server.port={}", addr.port())]);
-        // It is alone: it does not register itself, and its only peer is itself.
+        // Standalone mode: the server does not register itself and is its own only peer.
         command.args(["--eureka.client.register-with-eureka=false", "--eureka.client.fetch-registry=false"]);
         command.args([
             "--eureka.instance.hostname=127.0.0.1",
             &format!("--eureka.client.service-url.defaultZone=http://{addr}/eureka/"),
         ]);
         let server = Process::start(&mut command, directory.path().join("server.log"));
-        until_within(START_LIMIT, "the Eureka server answers", || {
+        until_within(START_LIMIT, "the Eureka server is ready", || {
             match Request::get("/eureka/apps").send(addr) {
                 Ok(response) if response.status == 200 => Ok(()),
                 other => Err(format!("{other:?}")),
@@ -64,7 +64,7 @@ impl Registry {
         }
     }
 
-    /// Whether instances are drained here.
+    /// Whether this registry supports draining instances.
     pub fn drains(&self) -> bool {
         matches!(self, Self::Ours(_))
     }

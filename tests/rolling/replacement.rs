@@ -1,4 +1,4 @@
-//! An application is deployed again: each of its instances is replaced by a new one.
+//! Performs a rolling deployment, replacing each instance of a service with a new one.
 
 use std::mem;
 use std::thread::sleep;
@@ -14,14 +14,14 @@ use super::registry::{Registry, START_LIMIT};
 pub const SERVICE: &str = "orders";
 const INSTANCES: usize = 3;
 
-/// From the start of a new instance until it is `UP`: a usual time for an application of Spring Boot.
+/// Time for a new instance to become `UP`, typical of a Spring Boot application.
 const INSTANCE_START: Duration = Duration::from_secs(20);
 
-/// The time until a change has passed all caches: of a Eureka server (30 s), of a Spring client (30 s), and of its load
-/// balancer (35 s). No call can fail later.
+/// Time for a change to propagate through every cache: the Eureka server (30 s), the Spring client (30 s) and
+/// its load balancer (35 s). No call can fail after that.
 const CACHES: Duration = Duration::from_secs(95);
 
-/// An application, and a caller that knows all its instances.
+/// A running service and a caller that has discovered all of its instances.
 pub struct Stage {
     pub registry: Registry,
     pub instances: Vec<Instance>,
@@ -32,7 +32,7 @@ impl Stage {
     pub fn set(registry: Registry) -> Self {
         let instances = (1..=INSTANCES).map(|number| start_instance(&registry, number)).collect();
         let mut caller = start_caller(&registry);
-        until_within(START_LIMIT, "the caller knows all instances", || {
+        until_within(START_LIMIT, "the caller sees all instances", || {
             let seen: Vec<String> = caller.ask("see", &[SERVICE])?;
             if seen.len() == INSTANCES { Ok(()) } else { Err(format!("{seen:?}")) }
         });
@@ -40,7 +40,7 @@ impl Stage {
     }
 }
 
-/// Replaces one instance after the other, the new one first, and waits until no caller can remember the last one.
+/// Replaces the instances one at a time, starting each new one first, then waits for all caches to expire.
 pub fn replace_all(registry: &Registry, instances: &mut [Instance], recorder: &Recorder) {
     for (place, instance) in instances.iter_mut().enumerate() {
         sleep(INSTANCE_START);
@@ -59,7 +59,7 @@ fn start_instance(registry: &Registry, number: usize) -> Instance {
     Instance::start(registry.addrs()[0], SERVICE, &format!("{SERVICE}-{number}"))
 }
 
-/// Starts a Spring application with the default settings of its Eureka client, and waits until it has registered.
+/// Starts a Spring application with default Eureka client settings and waits until it has registered.
 fn start_caller(registry: &Registry) -> Application {
     const NAME: &str = "shop";
     let settings = ["-Dspring.profiles.active=caller", "-Deureka.client.registry-fetch-interval-seconds=30"];

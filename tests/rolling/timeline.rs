@@ -1,8 +1,8 @@
-//! The events of each second of a run, and the CSV file with them.
+//! Per-second event counts for a run, and their CSV encoding.
 
 use std::fmt::Write;
 
-/// The calls of one second, and the instances that a drain began for or that were stopped in it.
+/// Counts for one second: calls, failed calls, drains started and instances stopped.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Second {
     pub calls: u32,
@@ -11,7 +11,7 @@ pub struct Second {
     pub stopped: u32,
 }
 
-/// The seconds of a run at one registry, from its first call on.
+/// The per-second counts of a run against one registry, starting at its first call.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Timeline {
     pub registry: String,
@@ -25,7 +25,7 @@ impl Timeline {
         self.seconds.iter().map(count).sum()
     }
 
-    /// The seconds in which this count is not zero.
+    /// Returns the indices of the seconds in which `count` is nonzero.
     pub fn seconds_with(&self, count: impl Fn(&Second) -> u32) -> Vec<usize> {
         let found = self.seconds.iter().enumerate().filter(|(_, second)| count(second) > 0);
         found.map(|(place, _)| place).collect()
@@ -36,24 +36,23 @@ pub fn to_csv(timelines: &[Timeline]) -> String {
     let mut csv = format!("{HEADER}\n");
     for Timeline { registry, seconds } in timelines {
         for (place, Second { calls, failed, drained, stopped }) in seconds.iter().enumerate() {
-            writeln!(csv, "{registry},{place},{calls},{failed},{drained},{stopped}").expect("a string");
+            writeln!(csv, "{registry},{place},{calls},{failed},{drained},{stopped}").expect("infallible");
         }
     }
     csv
 }
 
-/// # Panics
-/// If this is not what [`to_csv`] writes.
+/// Parses the output of [`to_csv`], panicking on any other input.
 pub fn from_csv(csv: &str) -> Vec<Timeline> {
     let mut lines = csv.lines();
-    assert_eq!(lines.next(), Some(HEADER), "the header");
+    assert_eq!(lines.next(), Some(HEADER), "unexpected CSV header");
     let mut timelines: Vec<Timeline> = Vec::new();
     for line in lines {
         let (registry, numbers) =
-            line.split_once(',').unwrap_or_else(|| panic!("a line without a comma: {line}"));
+            line.split_once(',').unwrap_or_else(|| panic!("missing comma in CSV line: {line}"));
         let numbers: Result<Vec<u32>, _> = numbers.split(',').map(str::parse).collect();
         let Ok([_, calls, failed, drained, stopped]) = numbers.as_deref() else {
-            panic!("not five numbers: {line}")
+            panic!("expected five numbers: {line}")
         };
         if timelines.last().is_none_or(|last| last.registry != registry) {
             timelines.push(Timeline { registry: registry.to_owned(), seconds: Vec::new() });

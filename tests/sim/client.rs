@@ -1,5 +1,5 @@
-//! Simulated clients. Like real ones they stay with one node, wait a second for an answer, and turn to the next node
-//! when a request fails. They report everything that they see to the rules.
+//! Simulated clients. Like real ones, they stick to one node, time out after a second, and fail over to the
+//! next node. They report everything they observe to the invariant checker.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -22,16 +22,16 @@ use super::rules::{ClientWrite, Rules, UNNOTICED};
 use super::wire::{NodeId, peer_addr};
 
 const PATIENCE: Duration = Duration::from_secs(1);
-/// The application of all instances.
+/// The application that all instances belong to.
 pub const APP: &str = "SIM";
 const MEMBERS: &str = "/api/cluster/members";
 
-/// A request to a node, and the channel for its answer.
+/// A request to a node, and the channel for its response.
 pub struct SentRequest {
     pub to: NodeId,
     pub request: Request<Body>,
     pub reply: oneshot::Sender<Answer>,
-    /// How much later than the client gives up its node learns of that, in milliseconds.
+    /// Delay between the client abandoning the request and the node noticing the disconnect.
     pub noticed_after_ms: u64,
 }
 
@@ -41,7 +41,7 @@ pub struct Client {
     duration_s: u64,
     word: Word,
     nodes: Vec<NodeId>,
-    /// The index in `nodes` of the node that it uses.
+    /// Index into `nodes` of the current node.
     at: usize,
     outbox: mpsc::UnboundedSender<SentRequest>,
     now_ms: Arc<AtomicU64>,
@@ -50,13 +50,13 @@ pub struct Client {
     rng: StdRng,
 }
 
-/// The connection of all clients to the simulation.
+/// The handles that all clients share with the simulation.
 #[derive(Clone)]
 pub struct Access {
     pub nodes: Vec<NodeId>,
     pub outbox: mpsc::UnboundedSender<SentRequest>,
     pub now_ms: Arc<AtomicU64>,
-    /// The node to which clients turn with their news; 0 for none.
+    /// The paused node that clients should send their updates to, or 0 for none.
     pub lure: Arc<AtomicU64>,
     pub rules: Rules,
 }
@@ -79,8 +79,8 @@ impl Client {
         }
     }
 
-    /// Says something new of its instance every few seconds, and at once to a node that was just frozen. If it gets no
-    /// answer, it says something else again at the next node.
+    /// Re-registers with new details every few seconds, and immediately on a node that was just paused.
+    /// After a timeout it sends different details to the next node.
     pub async fn say_news(mut self) {
         loop {
             self.word = Word { since_ms: self.epoch_ms(), ..Word::any(&mut self.rng) };
@@ -93,7 +93,7 @@ impl Client {
         }
     }
 
-    /// Turns to the node that was just frozen, if there is one.
+    /// Switches to the paused node, if there is one. Returns whether the client switched.
     fn is_lured(&mut self) -> bool {
         let to = self.lure.load(Ordering::Relaxed);
         let place = self.nodes.iter().position(|node| *node == to).filter(|place| *place != self.at);
@@ -101,7 +101,7 @@ impl Client {
         place.is_some()
     }
 
-    /// Renews for a while, crashes, and registers again long after its lease must have expired.
+    /// Renews for a while, crashes, and re-registers well after its lease must have expired.
     pub async fn crash_sometimes(mut self) {
         loop {
             self.word = Word::any(&mut self.rng);
@@ -114,7 +114,7 @@ impl Client {
         }
     }
 
-    /// Renews shortly before or after its lease expires. Either answer is right, but the state must match it.
+    /// Renews just before or after the lease expires. Either response is valid, but the state must match it.
     pub async fn renew_at_the_last_moment(mut self) {
         loop {
             self.register().await;
@@ -127,13 +127,13 @@ impl Client {
                     200 => self.rules.acknowledged(&self.id, ClientWrite::Renew, sent_ms),
                     404 if self.rules.may_be_replaced(&self.id) => break,
                     404 => break self.rules.renewal_refused(&self.id, sent_ms),
-                    status => self.rules.broken(format!("{} renews and gets {status}", self.id)),
+                    status => self.rules.broken(format!("renewal of {} returned {status}", self.id)),
                 }
             }
         }
     }
 
-    /// Cancels its lease from time to time. Afterwards no read may show it.
+    /// Periodically cancels its lease. No read may return the instance afterward.
     pub async fn cancel_sometimes(mut self) {
         loop {
             self.register().await;
@@ -145,7 +145,7 @@ impl Client {
         }
     }
 
-    /// Counts up in its metadata.
+    /// Increments a counter in its metadata.
     pub async fn count(mut self) {
         self.register().await;
         for number in 1.. {
@@ -159,7 +159,7 @@ impl Client {
         }
     }
 
-    /// Registers some dozens of times a second, which fills the log.
+    /// Registers dozens of times per second to fill the log.
     pub async fn register_repeatedly(mut self) {
         loop {
             self.register().await;
@@ -167,7 +167,7 @@ impl Client {
         }
     }
 
-    /// Sets a status override and removes it, in turn.
+    /// Alternates between setting and removing a status override.
     pub async fn override_status(mut self) {
         self.register().await;
         loop {
@@ -185,7 +185,7 @@ impl Client {
         let asked = format!("{path}/status?value={status}");
         match self.ask_until_answered(method, &asked, None).await.status {
             200 => self.rules.overridden(&self.id, status, sent_ms),
-            other => self.rules.broken(format!("{} cannot be {status}: {other}", self.id)),
+            other => self.rules.broken(format!("setting {} to {status} returned {other}", self.id)),
         }
         self.settle().await;
         self.at = self.rng.random_range(0..self.nodes.len());
@@ -195,11 +195,11 @@ impl Client {
         };
         let found = text_in(&answer.body, "/instance/status");
         if found.as_deref() != Some(status) {
-            self.rules.broken(format!("{} is to be {status} and is {found:?}, {}", self.id, answer.status));
+            self.rules.broken(format!("{}: expected {status}, got {found:?} ({})", self.id, answer.status));
         }
     }
 
-    /// Reads the count of another client by linearizable reads.
+    /// Reads another client's counter with linearizable reads.
     pub async fn read_linearizable(mut self) {
         let path = format!("/eureka/apps/{APP}/{}?consistency=linearizable", self.id);
         loop {
@@ -214,14 +214,14 @@ impl Client {
                 200 => self.rules.check_count(&self.id, node, least, counted_in(&answer.body)),
                 404 if least.is_some() => {
                     self.rules
-                        .broken(format!("node {node} does not have {} at a linearizable read", self.id));
+                        .broken(format!("linearizable read on node {node} did not find {}", self.id));
                 }
                 _ => {}
             }
         }
     }
 
-    /// Reads all instances at each node in turn. Every answer must have the clients that always renew.
+    /// Lists all instances on each node in turn. Every response must include the steadily renewing clients.
     pub async fn read_all_instances(mut self) {
         loop {
             tokio::time::sleep(Duration::from_millis(self.rng.random_range(100..600))).await;
@@ -236,7 +236,7 @@ impl Client {
         }
     }
 
-    /// An operator who adds a node and later removes it, and disconnects before the change of the voters is answered.
+    /// Acts as an operator who adds a node and later removes it, disconnecting during each voter change.
     pub async fn change_members(mut self, node: NodeId, until_ms: u64) {
         let member = json!({"node_id": node, "peer_addr": peer_addr(node)});
         while !self.rules.is_member(node) && self.now_ms() < until_ms {
@@ -257,7 +257,7 @@ impl Client {
 
     async fn ask_and_disconnect(&mut self, method: Method, path: &str, body: Option<&Value>) {
         self.at = self.rng.random_range(0..self.nodes.len());
-        // A change takes about 10 ms, half of it in the joint configuration of the old and the new voters.
+        // A membership change takes about 10 ms, half of it in joint consensus.
         let patience_ms = self.rng.random_range(2..12);
         self.rules.trace(format!("{method} {path} at node {} for {patience_ms} ms", self.nodes[self.at]));
         self.ask_for(Duration::from_millis(patience_ms), method, path, body).await;
@@ -272,7 +272,7 @@ impl Client {
         while !self.register_once().await {}
     }
 
-    /// Sends a registration to one node, and turns to the next one if it is not answered.
+    /// Sends one registration attempt, and fails over if it gets no response.
     async fn register_once(&mut self) -> bool {
         let Word { status, ip_addr, port, since_ms } = &self.word;
         let body = json!({"instance": {
@@ -289,7 +289,7 @@ impl Client {
                 return true;
             }
             Some(answer) => {
-                self.rules.broken(format!("{} cannot register: {}", self.id, answer.status));
+                self.rules.broken(format!("registration of {} returned {}", self.id, answer.status));
                 tokio::time::sleep(PATIENCE).await;
             }
             None => self.rules.registration_given_up(&self.id),
@@ -314,14 +314,14 @@ impl Client {
                 match self.ask_until_answered(Method::PUT, &path, None).await.status {
                     200 => break self.rules.acknowledged(&self.id, ClientWrite::Renew, sent_ms),
                     404 if self.rules.may_be_replaced(&self.id) => break Box::pin(self.register()).await,
-                    status => self.rules.broken(format!("{} renews and gets {status}", self.id)),
+                    status => self.rules.broken(format!("renewal of {} returned {status}", self.id)),
                 }
                 tokio::time::sleep(PATIENCE).await;
             }
         }
     }
 
-    /// Renews until no failed request can still be committed, as that could undo the next action.
+    /// Renews until no failed request can still commit, since a late commit could undo the next action.
     async fn settle(&mut self) {
         self.renew_for(Duration::from_secs(1)).await;
         while !self.rules.is_settled(&self.id) {
@@ -335,17 +335,17 @@ impl Client {
         self.rules.cancelling(&self.id);
         self.ask_until_answered(Method::DELETE, &path, None).await;
         self.rules.cancelled(&self.id, sent_ms);
-        // Reads at the node that answered, and linearizably at any node.
+        // Read from the node that acknowledged the cancel, then linearizably from a random node.
         let answer = self.ask(Method::GET, &path, None).await;
         let linearizable = format!("{path}?consistency=linearizable");
         self.at = self.rng.random_range(0..self.nodes.len());
         let other = self.ask(Method::GET, &linearizable, None).await;
         for answer in [answer, other].into_iter().flatten().filter(|answer| answer.status == 200) {
-            self.rules.broken(format!("{} is seen after it was cancelled: {}", self.id, answer.status));
+            self.rules.broken(format!("read of canceled {} returned {}", self.id, answer.status));
         }
     }
 
-    /// Sends a request to one node after the other until the answer is not a 5xx.
+    /// Retries a request across nodes until it gets a non-5xx response.
     async fn ask_until_answered(&mut self, method: Method, path: &str, body: Option<&Value>) -> Answer {
         loop {
             if let Some(answer) = self.ask_once(method.clone(), path, body).await {
@@ -354,7 +354,7 @@ impl Client {
         }
     }
 
-    /// Sends a request to one node, and turns to the next one if there is no answer or a 5xx.
+    /// Sends a request to the current node, and fails over on a timeout or 5xx.
     async fn ask_once(&mut self, method: Method, path: &str, body: Option<&Value>) -> Option<Answer> {
         let answer = self.ask(method, path, body).await.filter(|answer| answer.status < 500);
         if answer.is_none() {

@@ -1,5 +1,5 @@
-//! Checks the committed log against the simulated disks: an entry that any node has applied must be synced on a
-//! majority of them, must stay there, and must be the same on every node.
+//! Checks the committed log against the simulated disks. Any applied entry must be durable on a majority,
+//! must never be lost, and must be identical on every node.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -18,15 +18,15 @@ pub struct Committed {
     entries: BTreeMap<u64, Content>,
     /// The next log index to check for each node.
     next_to_check: BTreeMap<NodeId, u64>,
-    /// The log index up to which each disk had all committed entries synced.
+    /// For each disk, the index up to which all committed entries are synced.
     durable: BTreeMap<NodeId, u64>,
-    /// The last synced entry of each node that lost its disk. Its earlier confirmations still count for majorities.
+    /// The last synced entry of each node that lost its disk. Its earlier acks still count toward quorums.
     forgotten: BTreeMap<NodeId, LogId>,
     /// The voters of the last committed membership.
     voters: Voters,
 }
 
-/// The voters of a membership: two sets during a change (a joint configuration), each of which needs a majority.
+/// The voter sets of a membership. A joint configuration has two, and each needs a majority.
 type Voters = Vec<BTreeSet<NodeId>>;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -50,7 +50,7 @@ impl Content {
 impl Committed {
     /// Checks all nodes. Must be called after each step, before the next fault.
     pub fn check(&mut self, now_ms: u64, hosts: &[Host], rules: &Rules) {
-        // First for all nodes: an acknowledgment from a disk that was just replaced still counts toward a majority.
+        // Do this for all nodes first: an ack from a just-replaced disk still counts toward a quorum.
         hosts.iter().for_each(|host| self.check_lost(host, rules));
         for host in hosts {
             if let Some(machine) = host.machine() {
@@ -63,7 +63,7 @@ impl Committed {
                 host.machine().map(|machine| machine.last_applied()).filter(|at| *at > newest)
             {
                 rules.broken(format!(
-                    "node {} has a state of entry {applied}, which nobody committed",
+                    "node {} applied entry {applied}, which was never committed",
                     host.id
                 ));
             }
@@ -95,20 +95,20 @@ impl Committed {
             .range(from..)
             .find(|(index, content)| **index <= durable && !host.disk.has_durably(content.log_id));
         if let Some((index, _)) = lost {
-            rules.broken(format!("node {} loses the committed entry {index} from its disk", host.id));
+            rules.broken(format!("node {} lost committed entry {index} from its disk", host.id));
         }
     }
 
     fn check_applied(&mut self, now_ms: u64, host: &Host, applied: u64, hosts: &[Host], rules: &Rules) {
         let next_to_check = self.next_to_check.entry(host.id).or_default();
-        // Index 0 also stands for a node that has applied nothing.
+        // Index 0 also means that the node has applied nothing.
         if applied == 0 {
             return;
         }
         let news = *next_to_check..=applied;
         *next_to_check = (applied + 1).max(*next_to_check);
         for index in news {
-            // The entry came with a snapshot. It was checked at the node that applied it.
+            // A missing entry arrived in a snapshot, and was checked on the node that applied it.
             let Some(entry) = host.disk.entry(index) else {
                 continue;
             };
@@ -116,7 +116,7 @@ impl Committed {
             if let Some(known) = self.entries.get(&index) {
                 if *known != content {
                     rules
-                        .broken(format!("node {} applies another entry {index} than was committed", host.id));
+                        .broken(format!("node {} applied a conflicting entry at index {index}", host.id));
                 }
                 continue;
             }
@@ -130,7 +130,7 @@ impl Committed {
         }
     }
 
-    /// Checks that a majority has an entry, by the committed membership or a newer one in the log.
+    /// Checks that an entry is durable on a quorum of the committed membership or of a newer one in the log.
     fn check_majority(&self, host: &Host, log_id: LogId, hosts: &[Host], rules: &Rules) {
         let has = |other: &&Host| {
             let forgotten = self.forgotten.get(&other.id);
@@ -141,17 +141,17 @@ impl Committed {
         let counts = |voters: &Voters| !voters.is_empty() && voters.iter().all(is_majority);
         if !counts(&self.voters) && !host.disk.voters().iter().any(counts) {
             let (id, index) = (host.id, log_id.index);
-            rules.broken(format!("node {id} applies entry {index}, which only {have:?} have for good"));
+            rules.broken(format!("node {id} applied entry {index}, which is durable only on {have:?}"));
         }
     }
 }
 
-/// Records the commands of a committed entry, whose clients may now get their answers.
+/// Records the commands of a committed entry, which may now be acknowledged to their clients.
 fn record_writes(now_ms: u64, entry: &Entry, rules: &Rules) {
     let EntryPayload::Normal(batch) = &entry.payload else {
         return;
     };
-    let (_, commands) = batch.decode().expect("commands that a node could apply");
+    let (_, commands) = batch.decode().expect("an applied batch is decodable");
     for command in &commands {
         if let Command::Register { key, last_dirty_ms: Some(since_ms), .. } = command {
             rules.registered(key.id.as_str(), *since_ms);

@@ -1,13 +1,12 @@
-//! Copies and deletes a node's files beside its log, such as snapshots. The stored state is left out, as it is never
-//! synced while a process runs.
+//! Copies and deletes a node's files other than its log, such as snapshots. The persisted state is excluded,
+//! because it is never synced while the process runs.
 
 use std::fs;
 use std::path::Path;
 
-/// The prefix of directories with a stored state. The next start after a lost state uses a new one.
+/// Prefix of the persisted state directories. A node that lost its state restarts with a new directory.
 pub const STATE: &str = "state-";
 
-/// Removes all files.
 pub fn empty(dir: &Path) {
     for path in kept_in(dir) {
         let removed = if path.is_dir() { fs::remove_dir_all(&path) } else { fs::remove_file(&path) };
@@ -15,7 +14,6 @@ pub fn empty(dir: &Path) {
     }
 }
 
-/// Copies all files.
 pub fn copy(from: &Path, to: &Path) {
     fs::create_dir_all(to).unwrap_or_else(|error| panic!("{}: {error}", to.display()));
     for path in kept_in(from) {
@@ -30,6 +28,6 @@ pub fn copy(from: &Path, to: &Path) {
 
 fn kept_in(dir: &Path) -> impl Iterator<Item = std::path::PathBuf> {
     let files = fs::read_dir(dir).unwrap_or_else(|error| panic!("{}: {error}", dir.display()));
-    let files = files.map(|file| file.expect("a file"));
+    let files = files.map(|file| file.expect("a directory entry"));
     files.filter(|file| !file.file_name().to_string_lossy().starts_with(STATE)).map(|file| file.path())
 }

@@ -1,5 +1,5 @@
-//! A simulated disk for a node's Raft log. Written data can be read at once, but survives a power cut only if it was
-//! synced.
+//! A simulated disk for a node's Raft log. Writes are readable immediately, but are guaranteed to survive a
+//! power cut only once synced.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt::Debug;
@@ -20,7 +20,7 @@ pub type Entry = EntryOf<TypeConfig>;
 pub type LogId = LogIdOf<TypeConfig>;
 type Vote = VoteOf<TypeConfig>;
 
-/// A disk. It outlives the processes that use it; clones refer to the same disk.
+/// A cloneable handle to a disk, which outlives the processes that use it.
 #[derive(Clone, Default)]
 pub struct Disk(Arc<Mutex<DiskState>>);
 
@@ -30,7 +30,7 @@ struct DiskState {
     synced: Stored,
     /// Writes that are not synced yet, in order.
     written: VecDeque<Write>,
-    /// The content that a process reads: synced and unsynced writes.
+    /// What a process reads: both synced and unsynced writes.
     seen: Stored,
     stalled: bool,
     sync_ms: u64,
@@ -40,23 +40,21 @@ struct DiskState {
     truncated_from: Option<u64>,
     /// Entries that were purged since the last check.
     purged: BTreeMap<u64, Entry>,
-    /// The last synced entry of the former disk, if the disk was replaced since [`Disk::take_exchanged`] was last
-    /// called.
+    /// The previous disk's last synced entry, if it was replaced since the last [`SimDisk::take_replaced`].
     exchanged: Option<Option<LogId>>,
 }
 
-/// A fault of the disk that the rules must find.
+/// An injected disk bug that the invariant checks must detect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Flaw {
-    /// Reports entries as synced that are only written.
+    /// Acknowledges appends before they are synced.
     AnswersBeforeSync,
-    /// Never stores votes.
+    /// Never persists votes.
     ForgetsVotes,
-    /// Loses all entries after a truncation in a power cut, even synced ones.
+    /// In a power cut, loses every entry written after a truncation, even synced ones.
     LosesTailAfterTruncation,
 }
 
-/// The content of a disk.
 #[derive(Clone, Default)]
 pub struct Stored {
     entries: BTreeMap<u64, Entry>,
@@ -100,7 +98,7 @@ impl Stored {
 }
 
 impl DiskState {
-    /// Syncs a write.
+    /// Makes a write durable.
     fn keep(&mut self, write: Write) {
         if let Write::Truncate(from) = write {
             self.lose(Some(from));
@@ -124,17 +122,18 @@ impl Disk {
         disk
     }
 
-    /// Sets the duration of a sync, in milliseconds.
+    /// Sets how long each sync takes.
     pub fn set_speed(&self, sync_ms: u64) {
         self.state().sync_ms = sync_ms;
     }
 
-    /// Stalls the disk, so that no sync ends, or ends the stall.
+    /// Starts or ends a stall, during which no sync completes.
     pub fn stall(&self, stalled: bool) {
         self.state().stalled = stalled;
     }
 
-    /// Cuts the power. Of the unsynced writes, only as many of the first ones remain as `remaining` chooses.
+    /// Simulates a power cut. Given the number of unsynced writes, `surviving` returns how many of the
+    /// oldest ones survive.
     pub fn cut_power(&self, remaining: impl FnOnce(usize) -> usize) {
         let mut state = self.state();
         let kept = remaining(state.written.len());
@@ -153,27 +152,27 @@ impl Disk {
         state.seen = state.synced.clone();
     }
 
-    /// The content that would remain after a power cut.
+    /// Returns a copy of the synced contents.
     pub fn copied(&self) -> Stored {
         self.state().synced.clone()
     }
 
-    /// Replaces the disk by one with this content. No process may use it meanwhile.
+    /// Replaces the disk's contents. No process may be using the disk.
     pub fn exchange(&self, stored: Stored) {
         let mut state = self.state();
-        // Restoring a copy exchanges the disk twice, and the first one is the one that sent acknowledgments.
+        // Restoring a copy replaces the disk twice, and the first disk is the one that sent acknowledgments.
         state.exchanged = state.exchanged.max(Some(state.synced.last()));
         state.written.clear();
         state.synced = stored.clone();
         state.seen = stored;
     }
 
-    /// Whether the disk was replaced since the last call; if so, the last synced entry of the former one.
+    /// If the disk was replaced since the last call, returns the previous disk's last synced entry.
     pub fn take_exchanged(&self) -> Option<Option<LogId>> {
         self.state().exchanged.take()
     }
 
-    /// The entry at an index, including those purged since the last [`Disk::forget_purged`].
+    /// The entry at `index`, including entries purged since the last [`SimDisk::clear_purged`].
     pub fn entry(&self, index: u64) -> Option<Entry> {
         let state = self.state();
         state.seen.entries.get(&index).or_else(|| state.purged.get(&index)).cloned()
@@ -183,7 +182,7 @@ impl Disk {
         self.state().purged.clear();
     }
 
-    /// The voters of each membership in the log, oldest first, beginning with the one before the log's first entry.
+    /// The voters of each membership in the log, oldest first, starting with the one before the first entry.
     pub fn voters(&self) -> Vec<Vec<BTreeSet<NodeId>>> {
         let state = self.state();
         let entries = state.purged.values().chain(state.seen.entries.values());
@@ -213,13 +212,13 @@ impl Disk {
     }
 }
 
-/// A notification that all earlier writes are synced.
+/// A waiter to notify once all earlier writes are synced.
 enum Synced {
     Append(IOFlushed<TypeConfig>),
     Waiter(oneshot::Sender<()>),
 }
 
-/// Syncs for one process. One sync serves all requests that wait.
+/// Runs one process's sync loop. Like group commit, one sync completes all queued requests.
 async fn sync(disk: Disk, mut asked: mpsc::UnboundedReceiver<Synced>) {
     let mut waiting = Vec::new();
     while asked.recv_many(&mut waiting, usize::MAX).await > 0 {
@@ -249,7 +248,7 @@ async fn sync(disk: Disk, mut asked: mpsc::UnboundedReceiver<Synced>) {
     }
 }
 
-/// An open log of one process.
+/// One process's handle to the log.
 #[derive(Clone)]
 pub struct SimLog {
     disk: Disk,
@@ -274,7 +273,7 @@ impl SimLog {
         state.written.push_back(write);
     }
 
-    /// Refuses gaps, as the real log does.
+    /// Rejects gaps, as the real log does.
     fn refuse_gaps(&self, entries: &[Entry]) -> io::Result<()> {
         let mut last = self.disk.state().seen.last();
         for entry in entries {

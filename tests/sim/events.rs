@@ -1,5 +1,5 @@
-//! The faults that may happen in a run, in named groups. `FAULTS=usual,empty_disk` chooses groups, `FAULTS=all` all of
-//! them.
+//! The faults that a run can inject, in named groups. `FAULTS=usual,empty_disk` selects groups, and
+//! `FAULTS=all` selects all of them.
 
 /// A kind of fault and the nodes that it affects.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -7,7 +7,7 @@ pub enum Kind {
     Kill(Target),
     CutPower(Target),
     Stop(Target),
-    /// The process is frozen, and clients send it their news. They give up, and say something else at the next node.
+    /// Pauses the process while clients send it updates. They time out and send newer ones to the next node.
     StopWithRequests(Target),
     Starve(Target),
     Restart(Target),
@@ -18,35 +18,35 @@ pub enum Kind {
     SlowDisks,
     SlowNetwork,
     ShiftWallClock(Target, i64),
-    /// The process ends and restarts with an empty disk.
+    /// Restarts the process with an empty disk.
     EmptyDisk(Target),
-    /// The process restarts with its disk as it was when the fault began.
+    /// Restarts the process with its disk rolled back to the start of the fault.
     OldDisk(Target),
-    /// One follower is down while the leader and the other follower accept writes. Then the leader goes down, and the
-    /// other follower loses those writes with its disk.
+    /// One follower is down while the leader and the other follower accept writes. Then the leader goes
+    /// down and the other follower's disk loses those writes.
     LoseWrites(DataLoss),
-    /// Two members' addresses are swapped.
+    /// Swaps the addresses of two members.
     SwapMembers(Target),
-    /// The addresses of two nodes with the same id in different clusters are swapped.
+    /// Swaps the addresses of two nodes that have the same ID in different clusters.
     SwapClusters,
-    /// The process is frozen until the leader has given up its append stream and purged the log.
+    /// Pauses the process until the leader has dropped its append stream and purged the log.
     PauseAcrossPurge(Target),
-    /// During the whole run an operator changes the members and disconnects before the answers.
+    /// Throughout the run, an operator requests membership changes and disconnects before they complete.
     AbandonedMemberChange,
     Corrupt(Target, Corruption),
-    /// The leader is corrupted while a follower is down and comes to need its snapshot.
+    /// Corrupts the leader while a follower is down and falls far enough behind to need its snapshot.
     CorruptBeforeCatchUp(Corruption),
-    /// A follower's snapshot is corrupted, and then a power cut takes its stored state.
+    /// Corrupts a follower's snapshot, then loses its persisted state in a power cut.
     CorruptBeforePowerCut(Corruption),
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Corruption {
-    /// The state in memory changes, and its hash with it.
+    /// Changes the in-memory state, and with it the state hash.
     State,
-    /// One bit of the snapshot file flips.
+    /// Flips one bit in the snapshot file.
     SnapshotBit,
-    /// A record in the snapshot file changes under a valid checksum.
+    /// Changes a record in the snapshot file but leaves the checksum valid.
     SnapshotRecord,
 }
 
@@ -66,14 +66,13 @@ pub enum DataLoss {
 
 pub struct Event {
     pub name: &'static str,
-    /// Whether it is chosen if `FAULTS` is not set.
+    /// Whether the group is enabled when `FAULTS` is unset.
     pub drawn: bool,
     pub kinds: &'static [Kind],
 }
 
 const HOUR_MS: i64 = 3_600_000;
 
-/// All groups of faults.
 pub const EVENTS: &[Event] = &[
     Event { name: "usual", drawn: true, kinds: USUAL },
     Event {
@@ -153,15 +152,13 @@ const USUAL: &[Kind] = &[
     Kind::ShiftWallClock(Target::Follower, -HOUR_MS),
 ];
 
-/// The faults for runs with a planted bug. A node that deviates is outvoted only while the others keep their disks.
+/// The faults for runs with an injected bug. Excludes disk loss, because a diverged node is outvoted only if
+/// the others retain their data.
 pub fn usual() -> Vec<Kind> {
     [USUAL, GIVEN_UP_REQUESTS].concat()
 }
 
-/// The faults that `FAULTS` chooses.
-///
-/// # Panics
-/// If `FAULTS` has an unknown name.
+/// The faults selected by `FAULTS`. Panics on an unknown group name.
 pub fn wanted() -> Vec<Kind> {
     let names = std::env::var("FAULTS").ok();
     let known = EVENTS.iter().map(|event| event.name).chain(["all"]);
@@ -170,7 +167,7 @@ pub fn wanted() -> Vec<Kind> {
         .flat_map(|names| names.split(','))
         .find(|name| !known.clone().any(|known| known == *name))
     {
-        panic!("FAULTS has the unknown name {unknown:?}; known are {}", known.collect::<Vec<_>>().join(", "));
+        panic!("unknown group {unknown:?} in FAULTS; expected {}", known.collect::<Vec<_>>().join(", "));
     }
     let is_wanted = |event: &&Event| match &names {
         None => event.drawn,

@@ -1,4 +1,4 @@
-//! Plans the faults of a run by its seed, and makes them happen.
+//! Schedules a run's faults from its seed, and injects them.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -14,12 +14,12 @@ use super::host::{Host, Pace};
 use super::rules::Rules;
 use super::wire::{NEIGHBOURS, NodeId, Wire};
 
-/// The time without faults at the beginning and the end of a run, in milliseconds.
+/// Fault-free periods at the start and end of a run.
 const QUIET_BEGIN_MS: u64 = 5000;
 const QUIET_END_MS: u64 = 30_000;
-/// The longest fault, longer than any lease.
+/// Maximum fault duration; longer than any lease.
 pub const LONGEST_MS: u64 = 15_000;
-/// After this time a node with an old disk has heard from the leader that it lacks confirmed writes.
+/// Time for a node with a stale disk to learn from the leader that it lacks acknowledged writes.
 const HEARD_MS: u64 = 1000;
 /// The time a follower gets to reject a corrupt snapshot and install the rebuilt one.
 const CATCH_UP_MS: u64 = 3000;
@@ -40,24 +40,24 @@ enum State {
     Over,
 }
 
-/// The faults of a run. Sometimes two overlap.
+/// The fault schedule of a run. Faults may overlap.
 pub struct Faults {
     faults: Vec<Fault>,
     rng: StdRng,
     wire: Wire,
     rules: Rules,
-    /// The node to which clients turn with their news; 0 for none.
+    /// The paused node that clients should send their updates to, or 0 for none.
     lure: Arc<AtomicU64>,
     calm_since_ms: Option<u64>,
-    /// The node that lost its disk last, and the cluster's last applied log index at that time.
+    /// The node that most recently lost its disk, and the cluster's last applied index at that time.
     lost_disk: Option<(NodeId, u64)>,
-    /// The nodes that know what an old disk lacks, and until when no other fault begins at them.
+    /// The nodes that can detect a stale disk, and the time until which they are exempt from new faults.
     witnesses: (Vec<NodeId>, u64),
     pub corrupter: Corrupter,
 }
 
 impl Faults {
-    /// Plans faults of these kinds.
+    /// Schedules faults drawn from `kinds`.
     pub fn new(
         seed: u64,
         run_ms: u64,
@@ -94,12 +94,12 @@ impl Faults {
         }
     }
 
-    /// Whether the run has a fault of such a kind.
+    /// Whether any scheduled fault matches `predicate`.
     pub fn has(&self, such: impl Fn(Kind) -> bool) -> bool {
         self.faults.iter().any(|fault| such(fault.kind))
     }
 
-    /// The end of the last fault; `None` during a fault.
+    /// When the last fault ended, or `None` while a fault is active.
     pub fn calm_since_ms(&self) -> Option<u64> {
         self.calm_since_ms
     }
@@ -181,7 +181,7 @@ impl Faults {
         }
         let mut may_lose_disk = self.may_lose_disk(hosts);
         let applied = hosts.iter().map(Host::last_applied).max().unwrap_or(0);
-        // Nobody can find out that a disk is old while the nodes that know better are away.
+        // A stale disk is undetectable while the nodes that hold the missing writes are down.
         if let Kind::OldDisk(_) = kind {
             let knows =
                 |host: &&Host| host.is_well() && host.last_applied() == applied && !on.contains(&host.id);
@@ -199,8 +199,8 @@ impl Faults {
         self.faults[place].state = State::Over;
     }
 
-    /// Whether the node that lost data last, with its disk or to corruption, has recovered: no cluster survives two such
-    /// losses at the same time.
+    /// Whether the last node to lose data, through disk loss or corruption, has recovered. A cluster cannot
+    /// survive two concurrent losses.
     fn may_lose_disk(&self, hosts: &[Host]) -> bool {
         let has = |id, index| hosts.iter().any(|host| host.id == id && host.last_applied() >= index);
         let corrupts = |fault: &Fault| {
@@ -251,7 +251,7 @@ impl Faults {
         }
     }
 
-    /// Cuts or restores the links between a node and the others.
+    /// Cuts or heals the links between a node and its peers.
     fn set_links(&self, kind: Kind, node: NodeId, cut: bool) {
         for other in (1..=4).filter(|other| *other != node) {
             let out = !matches!(kind, Kind::Deafen(_));
@@ -268,14 +268,15 @@ impl Faults {
     }
 }
 
-/// Splits a fault into its parts if it is made of several.
+/// Expands a compound fault into its individual faults.
 fn split(kind: Kind, begin_ms: u64, end_ms: u64) -> Vec<Fault> {
     let fault =
         |kind, begin_ms, end_ms| Fault { kind, begin_ms, end_ms, on: Vec::new(), state: State::Ahead };
     let what = match kind {
         Kind::LoseWrites(what) => what,
         Kind::CorruptBeforeCatchUp(corruption) => {
-            // A corrupt state has to get into a snapshot first, whereas a corrupt snapshot would soon be replaced.
+            // Corrupt the state early so that it reaches a snapshot. Corrupt a snapshot late, or a new one
+            // would replace it.
             let corrupt_ms = if corruption == Corruption::State { begin_ms + 1 } else { end_ms - 1 };
             return vec![
                 fault(Kind::Kill(Target::Follower), begin_ms, end_ms),
@@ -295,7 +296,7 @@ fn split(kind: Kind, begin_ms: u64, end_ms: u64) -> Vec<Fault> {
         DataLoss::Everything => fault(Kind::EmptyDisk(Target::Follower), away_ms, forgotten_ms),
         DataLoss::TheLatest => fault(Kind::OldDisk(Target::Follower), begin_ms + 1, forgotten_ms),
     };
-    // Only the leader knows that the disk lacks confirmed writes, so it must be up for a moment.
+    // Only the leader can tell that a stale disk lacks acknowledged writes, so it must stay up briefly.
     let (leader_away_ms, other_back_ms) = match what {
         DataLoss::Everything => (away_ms + 1, forgotten_ms),
         DataLoss::TheLatest => (forgotten_ms + HEARD_MS, forgotten_ms + HEARD_MS + 200),
@@ -307,10 +308,10 @@ fn split(kind: Kind, begin_ms: u64, end_ms: u64) -> Vec<Fault> {
     ]
 }
 
-/// The nodes that a fault affects, without those that another fault already affects.
+/// Selects the nodes for a fault, skipping those that are already down or impaired.
 fn targets(kind: Kind, hosts: &[Host]) -> Vec<NodeId> {
     let target = match kind {
-        // These faults need other nodes: a single node cannot recover lost data or swap its address.
+        // These faults need peers: a single node cannot recover lost data or swap its address.
         Kind::EmptyDisk(_)
         | Kind::OldDisk(_)
         | Kind::Corrupt(..)

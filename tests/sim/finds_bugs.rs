@@ -1,4 +1,4 @@
-//! Checks the rules themselves: they must find each planted bug.
+//! Validates the invariant checks themselves: they must detect every injected bug.
 
 use rs_registry::planted::Bug;
 
@@ -7,8 +7,7 @@ use super::events::{Corruption, Kind};
 use super::planted_bug::PlantedBug;
 use super::world;
 
-/// The number of seeds within which each bug must be found. Some bugs show only if a power cut comes at the right
-/// moment.
+/// Each bug must be detected within this many seeds. Some surface only if a power cut hits at the right time.
 const SEEDS: u64 = 40;
 
 const BUGS: &[PlantedBug] = &[
@@ -35,7 +34,7 @@ fn the_rules_find_every_planted_bug() {
             None => not_found.push(*bug),
         }
     }
-    assert_eq!(not_found, [], "not found with {SEEDS} seeds");
+    assert_eq!(not_found, [], "bugs not detected within {SEEDS} seeds");
 }
 
 #[test]
@@ -46,7 +45,7 @@ fn the_rules_notice_a_copy_that_outvotes_the_healthy_node() {
     assert!(violation.contains("ends: state diverged"), "{violation}");
 }
 
-/// The state of one node of three deviates: that node stops, and the others keep working.
+/// When one of three nodes diverges, that node stops and the others stay available.
 #[test]
 fn a_node_that_deviates_is_stopped() {
     const DEVIANT: u64 = 2;
@@ -59,5 +58,5 @@ fn a_node_that_deviates_is_stopped() {
         stopped += run.stopped.len();
     }
     println!("in {stopped} of {SEEDS} runs a node deviated and was stopped");
-    assert!(stopped > 0, "no node was stopped for its deviation");
+    assert!(stopped > 0, "no diverged node was stopped");
 }

@@ -1,4 +1,4 @@
-//! A simulated machine: its disks, its clocks, and the node's process, which can be killed, frozen and slowed down.
+//! A simulated machine: its disks, its clocks, and a node process that can be killed, paused or throttled.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -35,9 +35,9 @@ use super::paused_runtime::paused_runtime;
 use super::planted_bug::{self, PlantedBug};
 use super::wire::{NodeId, SimConnector, Wire, id_in_cluster, peer_addr};
 
-/// The wall clock's time at the beginning of a run, in milliseconds since 1970.
+/// The wall clock at the start of a run, in milliseconds since the Unix epoch.
 pub const BEGIN_EPOCH_MS: i64 = 1_700_000_000_000;
-/// The time in which a node proposes a request although its client has closed the connection.
+/// How long a node may still propose a request after its client has disconnected.
 const NOTICED_AFTER: Duration = Duration::from_millis(5);
 
 pub struct Host {
@@ -47,25 +47,24 @@ pub struct Host {
     wire: Wire,
     config: Config,
     dir: TempDir,
-    /// The wall clock's time.
     wall_ms: Arc<AtomicI64>,
     process: Option<Process>,
-    /// A process that has no usable state and is fetching a snapshot before it can start.
+    /// A process that has no usable state and must fetch a snapshot before it can start.
     restoring: Option<(Runtime, JoinHandle<Result<NodeCore, ConsensusError>>)>,
-    /// How often the node restored its state from a peer.
+    /// The number of times the node restored its state from a peer.
     pub restores: usize,
-    /// How often the node was outvoted because of an injected corruption, and restarted.
+    /// The number of times the node was outvoted and restarted because of injected corruption.
     pub quarantines: usize,
-    /// The restart is due at the next step, so that the rules first see what the process applied last.
+    /// Defers the restart to the next step, so that the checker first sees what the process last applied.
     is_outvoted: bool,
     pace: Pace,
-    /// The time that passed while the process was frozen, in milliseconds.
+    /// Time that elapsed while the process was paused.
     behind_ms: u64,
-    /// The number of stored states that were lost in power cuts or with a disk.
+    /// The number of times the persisted state was lost to a power cut or disk loss.
     lost_states: u32,
-    /// A copy of the disk and of the files beside the log.
+    /// A backup of the log disk and the node's other files.
     copy: Option<(Stored, TempDir)>,
-    /// The deviation of its state, because of which the process ended for good.
+    /// The state divergence that permanently stopped the process.
     deviation: Option<Deviation>,
     /// Whether the node was removed from the cluster.
     retired: bool,
@@ -76,20 +75,20 @@ struct Process {
     consensus: Consensus,
     machine: StateMachine,
     site: HttpService,
-    /// `None` once the process is stopping.
+    /// `None` once shutdown has started.
     replica: Option<NodeCore>,
     stopping: Option<JoinHandle<()>>,
     runtime: Runtime,
 }
 
-/// The answer to a client's request.
+/// A fully buffered response to a client request.
 #[derive(Debug)]
 pub struct Answer {
     pub status: u16,
     pub body: Bytes,
 }
 
-/// A client's connection, as the kernel of its node knows it.
+/// A client connection as seen by the node's kernel.
 #[derive(Debug, Default)]
 pub struct Socket(AtomicBool);
 
@@ -105,13 +104,13 @@ impl ClientSocket for Socket {
     }
 }
 
-/// How much processor time a process gets.
+/// How much CPU time a process gets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Pace {
     Free,
-    /// None: the process is frozen, as by SIGSTOP.
+    /// The process does not run at all, as after SIGSTOP.
     Stopped,
-    /// Only this many milliseconds of each half second.
+    /// The process runs for this many milliseconds out of every 500.
     Starved(u64),
 }
 
@@ -149,7 +148,7 @@ impl Host {
     }
 
     pub fn start(&mut self) {
-        assert!(!self.runs(), "node {} is started twice", self.id);
+        assert!(!self.runs(), "node {} is already running", self.id);
         if self.deviation.is_some() || self.retired {
             return;
         }
@@ -160,13 +159,13 @@ impl Host {
         let (dependencies, needs_peers) = runtime.block_on(async {
             let lessor = Arc::new(Lessor::new(tick, self.config.self_preservation_settings()));
             let store = open_state(&self.dir.path().join(format!("{}{}", data_dir::STATE, self.lost_states)));
-            let stored = store.load().expect("a stored state");
+            let stored = store.load().expect("load the persisted state");
             let snapshots = SnapshotDir::open(&self.dir.path().join("snapshot"), StorageFormats::THIS)
                 .expect("snapshots");
             let machine = StateMachine::open(store, stored, snapshots, lessor.clone(), Arc::default())
-                .expect("the machine");
+                .expect("open the state machine");
             let mut log = self.disk.open();
-            let purged = log.get_log_state().await.expect("a log").last_purged_log_id;
+            let purged = log.get_log_state().await.expect("read the log state").last_purged_log_id;
             let needs_peers = purged.is_some_and(|purged| machine.last_applied() < purged.index);
             let dependencies = Dependencies {
                 log,
@@ -184,12 +183,13 @@ impl Host {
             let starting = runtime.spawn(starting);
             self.restoring = Some((runtime, starting));
         } else {
-            let replica = runtime.block_on(starting).expect("a replica");
+            let replica = runtime.block_on(starting).expect("start the node");
             self.serve_from(replica, runtime);
         }
     }
 
-    /// Lets a restoring process run for a millisecond. If no peer provides a snapshot, its supervisor restarts it.
+    /// Runs a restoring process for one millisecond. If no peer provides a snapshot, restarts it as a
+    /// supervisor would.
     fn step_restoring(&mut self) {
         let Some((runtime, _)) = &self.restoring else { return };
         self.bug.run_program_of(self.id, self.wall_ms.load(Ordering::Relaxed));
@@ -197,7 +197,7 @@ impl Host {
         let Some((runtime, started)) = self.restoring.take_if(|(_, starting)| starting.is_finished()) else {
             return;
         };
-        match runtime.block_on(started).expect("no panic") {
+        match runtime.block_on(started).expect("startup task panicked") {
             Ok(replica) => {
                 self.restores += 1;
                 self.serve_from(replica, runtime);
@@ -207,7 +207,7 @@ impl Host {
                 self.kill();
                 self.start();
             }
-            Err(error) => panic!("node {} does not start: {error}", self.id),
+            Err(error) => panic!("node {} failed to start: {error}", self.id),
         }
     }
 
@@ -241,12 +241,12 @@ impl Host {
         planted_bug::corrupt(self.machine().expect("a running node"));
     }
 
-    /// Whether the state has the injected corruption, directly or from a snapshot.
+    /// Whether the state contains the injected corruption, either directly or through a snapshot.
     pub fn has_corrupt_state(&self) -> bool {
         self.machine().is_some_and(planted_bug::is_corrupt)
     }
 
-    /// Whether the node reports a difference that no majority settles.
+    /// Whether the node reports a state mismatch that no majority resolves.
     pub fn has_dispute(&self) -> bool {
         let replica = self.process.as_ref().and_then(|process| process.replica.as_ref());
         replica.is_some_and(|replica| !replica.comparison().disputes.is_empty())
@@ -256,16 +256,16 @@ impl Host {
         self.consensus().map_or(0, |consensus| consensus.status().purged_index)
     }
 
-    /// Quarantines the state and restarts the process, which keeps its log.
+    /// Quarantines the state and restarts the process with its log intact.
     pub fn restart_without_state(&mut self) {
         self.kill();
-        storage::quarantine(self.dir.path(), "simulated").expect("a marker");
-        storage::move_quarantined(self.dir.path()).expect("the snapshot is moved aside");
+        storage::quarantine(self.dir.path(), "simulated").expect("write the quarantine marker");
+        storage::move_quarantined(self.dir.path()).expect("move the quarantined snapshot");
         self.lost_states += 1;
         self.start();
     }
 
-    /// Whether the process runs at full speed and is not stopping.
+    /// Whether the process is running at full speed and is not shutting down.
     pub fn is_well(&self) -> bool {
         self.process.as_ref().is_some_and(|process| process.replica.is_some()) && self.pace == Pace::Free
     }
@@ -275,7 +275,7 @@ impl Host {
         self.end();
     }
 
-    /// Ends the process, which is never started again.
+    /// Kills the process permanently.
     pub fn retire(&mut self) {
         if !self.retired {
             self.retired = true;
@@ -283,30 +283,30 @@ impl Host {
         }
     }
 
-    /// Cuts the power. Unsynced data is lost, except as many of the first writes to the log as `remaining` chooses.
+    /// Simulates a power cut. Unsynced data is lost, except the log writes that `surviving` selects.
     pub fn cut_power(&mut self, remaining: impl FnOnce(usize) -> usize) {
         self.wire.powerless(self.id);
         self.end();
         self.disk.cut_power(remaining);
-        // The stored state is never synced while the process runs, so the next process finds none.
+        // The persisted state is never synced while the process runs, so the next process starts without it.
         self.lost_states += 1;
     }
 
-    /// Deletes all data of the node. Its process must not run.
+    /// Deletes all of the node's data. The process must not be running.
     pub fn empty_disk(&mut self) {
         self.disk.exchange(Stored::default());
         data_dir::empty(self.dir.path());
         self.lost_states += 1;
     }
 
-    /// Makes a copy of the data that would survive a power cut.
+    /// Backs up the data that would survive a power cut.
     pub fn copy_disk(&mut self) {
         let files = tempfile::tempdir().expect("a directory");
         data_dir::copy(self.dir.path(), files.path());
         self.copy = Some((self.disk.copied(), files));
     }
 
-    /// Replaces the node's data by the last copy. Its process must not run.
+    /// Rolls the node's data back to the last backup. The process must not be running.
     pub fn restore_disk(&mut self) {
         let Some((stored, files)) = self.copy.take() else {
             return;
@@ -329,7 +329,7 @@ impl Host {
         self.behind_ms = 0;
     }
 
-    /// Begins a graceful stop of the process.
+    /// Starts a graceful shutdown.
     pub fn terminate(&mut self) {
         let Some(process) = &mut self.process else {
             return;
@@ -337,7 +337,7 @@ impl Host {
         if let Some(replica) = process.replica.take() {
             process.stopping = Some(process.runtime.spawn(async move {
                 replica.step_down(Duration::from_secs(1)).await;
-                replica.stop(Duration::from_secs(60)).await.expect("a clean stop");
+                replica.stop(Duration::from_secs(60)).await.expect("graceful shutdown");
             }));
         }
     }
@@ -350,7 +350,7 @@ impl Host {
         self.wall_ms.fetch_add(by_ms, Ordering::Relaxed);
     }
 
-    /// Lets one millisecond pass.
+    /// Advances the host by one millisecond.
     pub fn step(&mut self, now_ms: u64) {
         self.wall_ms.fetch_add(1, Ordering::Relaxed);
         if self.is_outvoted {
@@ -389,25 +389,25 @@ impl Host {
         }
     }
 
-    /// The reason why Raft ended in the running process.
+    /// The error that stopped Raft in the running process.
     pub fn failure(&self) -> Option<String> {
         let process = self.process.as_ref().filter(|process| process.replica.is_some());
         process.and_then(|process| process.consensus.failure())
     }
 
-    /// The deviation because of which the process ended.
+    /// The state divergence that stopped the process.
     pub fn deviation(&self) -> Option<&Deviation> {
         self.deviation.as_ref()
     }
 
-    /// The last log index at which the process compared its state with another node's; 0 if never.
+    /// The last log index at which the process compared its state with a peer's, or 0 if it never did.
     pub fn compared_index(&self) -> u64 {
         let replica = self.process.as_ref().and_then(|process| process.replica.as_ref());
         replica.map_or(0, |replica| replica.comparison().index)
     }
 
-    /// Lets the process answer a request. `reply` is dropped if the process does not run. If the client stops waiting, it
-    /// closes its connection. The server drops the request when it notices that, a little later.
+    /// Hands a request to the process, or drops `reply` if it is not running. If the client disconnects, the
+    /// server drops the request after [`DISCONNECT_DETECTION_DELAY`].
     pub fn serve(&self, mut request: Request<Body>, socket: Arc<Socket>, mut reply: oneshot::Sender<Answer>) {
         let Some(process) = &self.process else {
             return;
@@ -438,7 +438,7 @@ impl Host {
         self.process.as_ref().map(|process| &process.machine)
     }
 
-    /// The last applied log index; 0 if the process does not run.
+    /// The last applied log index, or 0 if the process is not running.
     pub fn last_applied(&self) -> u64 {
         self.machine().map_or(0, StateMachine::last_applied)
     }
@@ -458,17 +458,17 @@ fn config(id: NodeId, nodes: &[NodeId], dir: &Path, settings: &[(&str, String)])
     ];
     let flags =
         Flags::from_pairs(own.into_iter().chain(settings.iter().map(|(key, value)| (*key, value.as_str()))));
-    Config::load(&flags, None, []).expect("settings that fit together")
+    Config::load(&flags, None, []).expect("a valid configuration")
 }
 
-/// Opens the stored state. Sled releases its files only a moment after it was dropped, so this is repeated.
+/// Opens the state store, retrying because sled releases its files only shortly after it is dropped.
 fn open_state(dir: &Path) -> StateStore {
     const PATIENCE: Duration = Duration::from_secs(10);
     let begin = Instant::now();
     loop {
         match StateStore::open(dir, StorageFormats::THIS) {
             Ok(store) => return store,
-            Err(error) => assert!(begin.elapsed() < PATIENCE, "the state cannot be opened: {error}"),
+            Err(error) => assert!(begin.elapsed() < PATIENCE, "cannot open the state store: {error}"),
         }
         std::thread::sleep(Duration::from_millis(5));
     }
@@ -476,6 +476,6 @@ fn open_state(dir: &Path) -> StateStore {
 
 async fn whole(response: Response<Body>) -> Answer {
     let status = response.status().as_u16();
-    let body = response.into_body().collect().await.expect("a body").to_bytes();
+    let body = response.into_body().collect().await.expect("read the response body").to_bytes();
     Answer { status, body }
 }

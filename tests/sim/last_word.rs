@@ -1,4 +1,4 @@
-//! What the clients said of their instances last, and the rule that callers see this once the faults are over.
+//! Tracks what each client last registered, to check that all nodes converge on it once the faults end.
 
 use std::collections::BTreeMap;
 
@@ -9,18 +9,18 @@ use rs_registry::registry::{Key, Registration, Status};
 
 use super::host::Host;
 
-/// What a client says of its instance.
+/// The details that a client reports for its instance.
 #[derive(Debug, Clone)]
 pub struct Word {
     pub status: Status,
     pub ip_addr: String,
     pub port: i32,
-    /// When the client began to say this (`lastDirtyTimestamp`), in milliseconds since 1970.
+    /// When the client last changed these details (`lastDirtyTimestamp`), in Unix milliseconds.
     pub since_ms: i64,
 }
 
 impl Word {
-    /// An instance that is `UP` at an address that no other one has.
+    /// An `UP` instance at a random, practically unique address.
     pub fn up(rng: &mut StdRng) -> Self {
         let [a, b, c, ..] = rng.next_u64().to_le_bytes();
         let port = rng.random_range(1024..=65_535);
@@ -32,7 +32,7 @@ impl Word {
         Self { status: *statuses.choose(rng).expect("a status"), ..Self::up(rng) }
     }
 
-    /// Whether callers see this of an instance. An override hides its status.
+    /// Whether a registration has these details. The status is ignored if an override masks it.
     fn is_seen(&self, registration: &Registration) -> bool {
         let instance = registration.instance.decode();
         let has_status = registration.overridden.is_some() || registration.status == self.status;
@@ -43,11 +43,11 @@ impl Word {
 struct Said {
     key: Key,
     word: Word,
-    /// The time of the answer; `None` while there is none.
+    /// When the registration was acknowledged, or `None` if it is still pending.
     answered_ms: Option<u64>,
-    /// The longest time until the client finds out that something else is stored: two heartbeats.
+    /// Maximum time for the client to discover that different details are stored: two heartbeats.
     patience_ms: u64,
-    /// When the client began to say what was answered last.
+    /// The `lastDirtyTimestamp` of the last acknowledged registration.
     answered_since_ms: i64,
 }
 
@@ -66,12 +66,12 @@ impl LastWords {
         }
     }
 
-    /// Whether a client had got the answer to a newer word than this before it was written.
+    /// Whether a registration newer than `since_ms` has already been acknowledged.
     pub fn is_outdated(&self, id: &str, since_ms: i64) -> bool {
         self.0.get(id).is_some_and(|said| since_ms < said.answered_since_ms)
     }
 
-    /// The instances of which a node shows something else than their clients said long ago.
+    /// Describes the instances on `host` that still differ from their client's report after the grace period.
     pub fn unheard(
         &self,
         now_ms: u64,
@@ -89,7 +89,7 @@ impl LastWords {
         machine.with_registry(|registry| {
             let wrong = due.filter_map(|(id, Said { key, word, .. })| {
                 let shown = registry.get(key).filter(|registration| !word.is_seen(registration))?;
-                Some(format!("{id} said {word:?}, and node {} shows it as {:?}", host.id, shown.status))
+                Some(format!("{id} reported {word:?}, but node {} has status {:?}", host.id, shown.status))
             });
             wrong.collect()
         })

@@ -1,15 +1,15 @@
-//! Runs a whole cluster and its clients in one thread, on simulated time, network and disks, while faults happen.
-//! Everything that happens is determined by a seed, so that a failure can be repeated.
+//! Deterministic simulation: runs a whole cluster and its clients on one thread, with simulated time, network
+//! and disks, under injected faults. A seed determines the entire run, so any failure can be reproduced.
 //!
-//! Each run of two simulated minutes checks the [`rules`]: no live lease is lost, dead ones expire in time,
-//! acknowledged writes stay, linearizable reads are current, there is one leader in a term, and all nodes have the same
-//! state. [`events`] lists the faults.
+//! Each run lasts two simulated minutes and checks the invariants in [`rules`]: no live lease is lost, dead
+//! leases expire on time, acknowledged writes are durable, linearizable reads are current, each term has at
+//! most one leader, and all nodes have the same state. [`events`] lists the faults.
 //!
-//! Run it with `tests/sim/run.sh`, which builds it optimized and deterministic:
-//! - `SIM_SEEDS=1000` runs this many seeds, `SIM_HOURS=100` this many simulated hours;
-//! - `SIM_FIRST_SEED=5000` starts at that seed instead of 1;
-//! - `SEED=7` runs one seed and prints everything that happens;
-//! - `FAULTS=usual,empty_disk` chooses the kinds of faults.
+//! Run it with `tests/sim/run.sh`, which makes an optimized, deterministic build:
+//! - `SIM_SEEDS=1000` sets the number of seeds, or `SIM_HOURS=100` the total simulated time.
+//! - `SIM_FIRST_SEED=5000` sets the first seed (default 1).
+//! - `SEED=7` runs one seed and prints its full trace.
+//! - `FAULTS=usual,empty_disk` selects the fault groups.
 
 mod client;
 mod committed;
@@ -42,10 +42,10 @@ use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{fmt, registry};
 
-/// The number of seeds if no variable sets it: few, as `cargo test` runs them unoptimized.
+/// Small, because `cargo test` runs the simulation unoptimized.
 const SEEDS: u64 = 2;
 
-/// The violations that are printed for a run. The first one often causes many others.
+/// Maximum violations printed per run. The first often causes many others.
 const PRINTED_VIOLATIONS: usize = 4;
 
 #[test]
@@ -69,8 +69,8 @@ fn clusters_keep_their_promises() {
     let per_minute = simulated_s / 60.0 / begin.elapsed().as_secs_f64();
     println!("simulation: {seeds} seeds, {simulated_s} simulated seconds, {per_minute:.2} hours a minute");
     println!("simulation: {compared} nodes had compared their state with another's at the end");
-    assert_eq!(failed, Vec::<u64>::new(), "seeds that failed; SEED=<one of them> prints what happened");
-    assert!(compared > 0, "no node compared its state with another's");
+    assert_eq!(failed, Vec::<u64>::new(), "these seeds failed; rerun with SEED=<seed> to print a trace");
+    assert!(compared > 0, "no node compared its state with a peer");
 }
 
 #[test]
@@ -79,11 +79,11 @@ fn a_seed_is_the_same_run_again() {
     let seed = number("SEED").unwrap_or(1);
     let (first, second) = (world::run(seed, PlantedBug::Nothing), world::run(seed, PlantedBug::Nothing));
     let differ = first.trace.iter().zip(&second.trace).find(|(first, second)| first != second);
-    assert_eq!(differ, None, "the first difference of two runs of seed {seed}");
+    assert_eq!(differ, None, "two runs of seed {seed} diverged");
     assert_eq!(first.trace.len(), second.trace.len());
 }
 
-/// Among all the other faults, a few seeds might never reach these repair paths.
+/// Runs corruption faults alone, because a few seeds of mixed faults might never reach the repair paths.
 #[test]
 #[cfg_attr(not(tokio_unstable), ignore = "takes minutes unoptimized: tests/sim/run.sh")]
 fn corruption_is_repaired_or_raises_an_alarm() {
@@ -116,7 +116,7 @@ fn run_all(first: u64, count: u64) -> Results {
     let run = || {
         while let Some(seed) = Some(next.fetch_add(1, Ordering::Relaxed)).filter(|seed| seed - first < count)
         {
-            // A panic fails its seed, and the others still run.
+            // A panic fails only its own seed.
             let run = catch_unwind(|| world::run(seed, PlantedBug::Nothing));
             let mut results = results.lock().unwrap_or_else(PoisonError::into_inner);
             results.compared += run.as_ref().map_or(0, |run| run.compared);

@@ -2,8 +2,8 @@
 
 use tokio::runtime::{Builder, Runtime};
 
-/// A runtime whose clock stands still while a task can run. With `--cfg tokio_unstable` the seed also determines the
-/// order in which tasks are woken. Otherwise that order may differ between runs.
+/// Creates a runtime whose clock advances only when all tasks are idle. With `--cfg tokio_unstable`, the seed
+/// also determines task wake order; otherwise that order may vary between runs.
 pub fn paused_runtime(seed: u64) -> Runtime {
     let mut builder = Builder::new_current_thread();
     builder.enable_time().start_paused(true);

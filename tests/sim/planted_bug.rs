@@ -1,4 +1,4 @@
-//! Bugs that a run may have on purpose, to check that the rules find them.
+//! Bugs that can be injected into a run, to verify that the invariant checks detect them.
 
 #[cfg(feature = "planted-bugs")]
 use rs_registry::planted::{self, Bug};
@@ -11,13 +11,13 @@ use super::wire::NodeId;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PlantedBug {
     Nothing,
-    /// A bug of all disks.
+    /// A bug in every disk.
     #[cfg_attr(not(feature = "planted-bugs"), expect(dead_code, reason = "only with bugs of the program"))]
     Disk(Flaw),
-    /// A bug of the program on all nodes.
+    /// A server bug on every node.
     #[cfg(feature = "planted-bugs")]
     Program(Bug),
-    /// A bug of the program on one node.
+    /// A server bug on one node.
     #[cfg(feature = "planted-bugs")]
     ProgramOf(NodeId, Bug),
 }
@@ -30,7 +30,7 @@ impl PlantedBug {
         }
     }
 
-    /// The node whose state may deviate from the others'.
+    /// The node whose state is allowed to diverge.
     pub fn deviant(self) -> Option<NodeId> {
         match self {
             #[cfg(feature = "planted-bugs")]
@@ -39,7 +39,7 @@ impl PlantedBug {
         }
     }
 
-    /// Sets the bug and the wall clock for the program of a node, which this thread runs from now on.
+    /// Activates `node`'s bug and wall clock on this thread. Call this before running that node.
     #[cfg_attr(not(feature = "planted-bugs"), expect(unused_variables, reason = "programs are as they are"))]
     pub fn run_program_of(self, node: NodeId, clock_ms: i64) {
         #[cfg(feature = "planted-bugs")]
@@ -61,7 +61,7 @@ pub use planted::{corrupt, is_corrupt};
 
 #[cfg(not(feature = "planted-bugs"))]
 pub fn corrupt(_: &StateMachine) {
-    panic!("corrupting a state needs the feature planted-bugs: run tests/sim/run.sh");
+    panic!("state corruption requires the planted-bugs feature: run tests/sim/run.sh");
 }
 
 #[cfg(not(feature = "planted-bugs"))]

@@ -1,5 +1,5 @@
-//! The rules that must hold whatever faults happen. Clients report what they did and saw; the nodes' states are checked
-//! every few milliseconds.
+//! The invariants that must hold under any faults. Clients report what they did and observed, and node states
+//! are checked every few milliseconds.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -12,58 +12,56 @@ use super::host::Host;
 use super::last_word::{LastWords, Word};
 use super::wire::{NodeId, id_in_cluster};
 
-/// The longest time between the end of a lease and the removal of its instance.
+/// Maximum delay between a lease's expiry and the removal of its instance.
 const MOST_LATE_MS: u64 = 1000;
-/// The longest time in which a request may still be committed after its client gave it up.
+/// How long a request may still commit after its client abandoned it.
 const STILL_DECIDED_MS: u64 = 2500;
-/// Without faults, log time must advance by `MIN_LOG_TIME_ADVANCE_MS` in each such window. The margin covers slewing and
-/// an election.
+/// Without faults, log time must advance by `MIN_LOG_TIME_ADVANCE_MS` in each such window. The margin covers
+/// slewing and an election.
 const LOG_TIME_WINDOW_MS: u64 = 5000;
 const MIN_LOG_TIME_ADVANCE_MS: i64 = 2500;
 
-/// The prefix of the ids of clients that renew throughout the run, and the time from which all of them are registered.
+/// ID prefix of clients that renew throughout the run. All are registered by [`STEADY_REGISTERED_BY_MS`].
 pub const STEADY: &str = "steady";
 const ALL_STAY_FROM_MS: u64 = 5000;
-/// The prefix of the ids of clients whose nodes learn late that they have given up, as when a machine is frozen with its
-/// kernel.
+/// ID prefix of clients whose disconnects are detected late, as when a whole machine freezes.
 pub const UNNOTICED: &str = "unnoticed";
 
-/// The rules and everything that was observed. Clones refer to the same rules.
+/// A cloneable handle that records observations and checks the invariants against them.
 #[derive(Clone, Default)]
 pub struct Rules(Arc<Mutex<Observations>>);
 
 #[derive(Default)]
 struct Observations {
-    /// The longest time for which self-preservation may keep a dead instance after its lease.
+    /// Maximum time that self-preservation may hold a dead instance after its lease expires.
     hold_ms: u64,
     deviant: Option<NodeId>,
     now_ms: u64,
-    /// The end of the last fault; `None` during a fault.
+    /// When the last fault ended, or `None` while a fault is active.
     calm_since_ms: Option<u64>,
     instances: BTreeMap<String, Instance>,
     counts: BTreeMap<String, Count>,
     last_words: LastWords,
     leaders: BTreeMap<u64, NodeId>,
-    /// The highest term, its leader, and the time of its election.
+    /// The highest term, its leader, and when it was elected.
     led: Option<(u64, NodeId, u64)>,
-    /// The state hash by log index, separately for states with the injected corruption.
+    /// State hashes, keyed by log index and by whether the state has the injected corruption.
     hashes: BTreeMap<(u64, bool), u64>,
     newest: u64,
-    /// The start of the current fault-free window, and the log time then.
+    /// The start of the current fault-free window, and the log time at that point.
     log_time_window: Option<(u64, i64)>,
     present: BTreeSet<String>,
     /// The commit time of the last command of each kind for each instance.
     decided: BTreeMap<(String, ClientWrite), u64>,
-    /// The members of the cluster; empty before it is founded.
+    /// Empty until the cluster has bootstrapped.
     members: BTreeSet<NodeId>,
     left: BTreeSet<NodeId>,
-    /// The voters of the last membership: two sets during a change.
+    /// The voter sets of the latest membership: two during joint consensus.
     voters: Vec<BTreeSet<NodeId>>,
     broken: Vec<String>,
     trace: Vec<String>,
 }
 
-/// A client's write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ClientWrite {
     Register,
@@ -76,11 +74,11 @@ pub enum ClientWrite {
 struct Instance {
     key: Key,
     duration_ms: u64,
-    /// The time at which the last acknowledged renewal was sent.
+    /// When the last acknowledged renewal was sent.
     sent_ms: u64,
-    /// The time of the last request without a conclusive answer. It may still be committed.
+    /// When a request last failed indeterminately. It may still commit.
     failed_ms: Option<u64>,
-    /// The number of registrations that were given up. Each may be carried out late and replace a newer one.
+    /// The number of abandoned registrations. Each may commit late and overwrite a newer one.
     given_up: u32,
     lease: LeaseState,
 }
@@ -101,7 +99,7 @@ struct Count {
 }
 
 impl Instance {
-    /// The time from which no failed request can be committed any more; `None` if that is not known yet.
+    /// The time after which no failed request can still commit, or `None` if that is not yet known.
     fn settled_ms(&self, calm_since_ms: Option<u64>) -> Option<u64> {
         match self.failed_ms {
             None => Some(0),
@@ -111,8 +109,8 @@ impl Instance {
 }
 
 impl Rules {
-    /// Rules for a cluster whose self-preservation keeps dead instances for `hold_ms` at most. The state of the node
-    /// `deviant` may deviate.
+    /// Creates a checker for a cluster whose self-preservation holds dead instances for at most `hold_ms`.
+    /// `diverging_node` is exempt from the state consistency checks.
     pub fn new(hold_ms: u64, deviant: Option<NodeId>) -> Self {
         let rules = Self::default();
         let mut seen = rules.seen();
@@ -138,13 +136,13 @@ impl Rules {
 
     pub fn registering(&self, id: &str, duration_ms: u64, word: Word) {
         let key = Key::new(
-            AppName::parse(APP).expect("an application's name"),
-            InstanceId::parse(id).expect("an id"),
+            AppName::parse(APP).expect("a valid application name"),
+            InstanceId::parse(id).expect("a valid instance ID"),
         );
         let lease = LeaseState::Registering;
         let instance = Instance { key, duration_ms, sent_ms: 0, failed_ms: None, given_up: 0, lease };
         let mut seen = self.seen();
-        // A client renews its lease three times in its duration.
+        // Clients renew three times per lease duration, so this allows two heartbeats.
         seen.last_words.saying(id, instance.key.clone(), word, duration_ms * 2 / 3 + MOST_LATE_MS);
         seen.instances.entry(id.to_owned()).or_insert(instance).lease = LeaseState::Registering;
     }
@@ -157,17 +155,17 @@ impl Rules {
         (seen.voters, seen.members) = (voters.to_vec(), members);
     }
 
-    /// Whether the last change removed a node.
+    /// Whether the last membership change removed `node`.
     pub fn has_left(&self, node: NodeId) -> bool {
         self.seen().left.contains(&node)
     }
 
-    /// Whether a node is a voter and no change is in progress.
+    /// Whether `node` is a voter and no membership change is in progress.
     pub fn votes(&self, node: NodeId) -> bool {
         matches!(self.seen().voters.as_slice(), [voters] if voters.contains(&node))
     }
 
-    /// Whether a node is a voter, or will be one when the current change is done.
+    /// Whether `node` is a voter in the target configuration.
     pub fn is_to_vote(&self, node: NodeId) -> bool {
         self.seen().voters.last().is_some_and(|voters| voters.contains(&node))
     }
@@ -185,7 +183,7 @@ impl Rules {
     fn answered(&self, id: &str, act: ClientWrite, sent_ms: u64) {
         let decided_ms = self.seen().decided.get(&(id.to_owned(), act)).copied();
         if decided_ms.is_none_or(|decided_ms| decided_ms < sent_ms) {
-            self.broken(format!("{id} is answered to {act:?} of {sent_ms}, which was never committed"));
+            self.broken(format!("{act:?} of {id}, sent at {sent_ms}, got a response but never committed"));
         }
     }
 
@@ -215,7 +213,7 @@ impl Rules {
             )
         };
         if now_ms < end_ms {
-            self.broken(format!("{id} gets a 404 before its lease ends at {end_ms}"))
+            self.broken(format!("{id} got a 404 before its lease expired at {end_ms}"))
         } else {
             self.trace(format!("{id} comes too late"))
         }
@@ -240,17 +238,17 @@ impl Rules {
         self.answered(id, ClientWrite::Override, sent_ms);
     }
 
-    /// Records a request without a conclusive answer.
+    /// Records a request whose outcome is indeterminate.
     pub fn request_failed(&self, id: &str, now_ms: u64) {
         if let Some(instance) = self.seen().instances.get_mut(id) {
             instance.failed_ms = Some(now_ms);
         }
     }
 
-    /// Checks that no request is carried out whose client has gone, and has said something else since.
+    /// Checks that an abandoned registration does not commit after a newer one was acknowledged.
     pub fn registered(&self, id: &str, since_ms: i64) {
         if !id.starts_with(UNNOTICED) && self.seen().last_words.is_outdated(id, since_ms) {
-            self.broken(format!("{id} is registered by a request that it had given up"));
+            self.broken(format!("{id} was registered by an abandoned request"));
         }
     }
 
@@ -260,7 +258,7 @@ impl Rules {
         }
     }
 
-    /// Whether a heartbeat may get a 404 because another registration than the client's last one is stored.
+    /// Whether an abandoned registration can explain a 404 to a heartbeat. Each one explains at most one 404.
     pub fn may_be_replaced(&self, id: &str) -> bool {
         let mut seen = self.seen();
         let Some(instance) = seen.instances.get_mut(id).filter(|instance| instance.given_up > 0) else {
@@ -270,7 +268,7 @@ impl Rules {
         true
     }
 
-    /// Whether no failed request of a client can be committed any more.
+    /// Whether none of a client's failed requests can still commit.
     pub fn is_settled(&self, id: &str) -> bool {
         let seen = self.seen();
         let settled_ms = seen.instances.get(id).map(|instance| instance.settled_ms(seen.calm_since_ms));
@@ -293,20 +291,20 @@ impl Rules {
         self.seen().counts.entry(id.to_owned()).or_default().acknowledged = Some(number);
     }
 
-    /// The last number whose write was acknowledged.
+    /// The last acknowledged counter value.
     pub fn least_count(&self, id: &str) -> Option<u64> {
         self.seen().counts.get(id)?.acknowledged
     }
 
-    /// Checks a linearizable read of a count. `least` was acknowledged before the read began.
+    /// Checks a linearizable read of a counter. `min_count` was acknowledged before the read started.
     pub fn check_count(&self, id: &str, node: NodeId, least: Option<u64>, number: u64) {
         let begun = self.seen().counts.get(id).map_or(0, |count| count.begun);
         if !(least.unwrap_or(0)..=begun).contains(&number) {
-            self.broken(format!("node {node} reads {number} of {id}, not {least:?} to {begun}"));
+            self.broken(format!("node {node} read {number} for {id}, expected {least:?} to {begun}"));
         }
     }
 
-    /// Checks that an answer with all instances has the clients that always renew.
+    /// Checks that an instance listing includes every steadily renewing client.
     pub fn check_list(&self, node: NodeId, status: u16, body: &str) {
         let seen = self.seen();
         let stay = |(id, instance): &(&String, &Instance)| {
@@ -316,7 +314,7 @@ impl Rules {
         let missing = missing.map(|(id, _)| id.clone());
         drop(seen);
         if let Some(id) = missing {
-            self.broken(format!("node {node} answers {status} without {id}, which never left"));
+            self.broken(format!("node {node} returned {status} without live instance {id}"));
         }
     }
 
@@ -324,13 +322,13 @@ impl Rules {
         !self.seen().broken.is_empty()
     }
 
-    /// The violations, and the trace of everything that happened.
+    /// Returns the violations and the full trace.
     pub fn report(&self) -> (Vec<String>, Vec<String>) {
         let seen = self.seen();
         (seen.broken.clone(), seen.trace.clone())
     }
 
-    /// Whether all members, except the deviant one, have the same state.
+    /// Whether all members, except the diverging node, have the same state.
     pub fn have_one_state(&self, hosts: &[Host]) -> bool {
         let state = |host: &Host| {
             let state = host.machine()?.applied_state();
@@ -342,15 +340,14 @@ impl Rules {
         states.iter().all(|state| state.is_some() && *state == states[0])
     }
 
-    /// The checks at the end of a run, long after the last fault: every client can renew, and all nodes have the same
-    /// state.
+    /// Runs the final checks, long after the last fault: every client can renew and all nodes have converged.
     pub fn check_at_the_end(&self, hosts: &[Host]) {
         if !self.have_one_state(hosts) {
-            self.broken(format!("the nodes do not come to one state: {}", describe_states(hosts)));
+            self.broken(format!("nodes did not converge: {}", describe_states(hosts)));
         }
         let voters = self.seen().voters.clone();
         if voters.len() != 1 {
-            self.broken(format!("a change of the members is left halfway, between {voters:?}"));
+            self.broken(format!("membership change is stuck in joint configuration {voters:?}"));
         }
         let seen = self.seen();
         let kept = |instance: &&Instance| instance.lease == LeaseState::Live;
@@ -360,7 +357,7 @@ impl Rules {
         let idle: Vec<String> = idle.map(|(id, _)| id.clone()).collect();
         drop(seen);
         for id in idle {
-            self.broken(format!("{id} cannot renew, although all faults are over"));
+            self.broken(format!("{id} cannot renew although all faults have healed"));
         }
     }
 
@@ -380,14 +377,14 @@ impl Rules {
         }
     }
 
-    /// Sets the time, and the end of the last fault (`None` during a fault).
+    /// Sets the current time and when the last fault ended (`None` while a fault is active).
     pub fn set_time(&self, now_ms: u64, calm_since_ms: Option<u64>) {
         let mut seen = self.seen();
         seen.now_ms = now_ms;
         seen.calm_since_ms = calm_since_ms;
     }
 
-    /// Checks that neither the node nor its Raft has ended. No fault is a reason for that.
+    /// Checks that neither the node nor its Raft instance has stopped. No injected fault justifies that.
     fn check_process(&self, host: &Host) {
         let deviation = host.deviation().filter(|_| Some(host.id) != self.seen().deviant);
         if let Some(end) = deviation.map(ToString::to_string).or_else(|| host.failure()) {
@@ -413,7 +410,7 @@ impl Rules {
             self.trace(format!("node {} leads in term {}", host.id, status.term));
         }
         if leader != host.id {
-            self.broken(format!("nodes {leader} and {} lead in term {}", host.id, status.term));
+            self.broken(format!("nodes {leader} and {} are both leaders in term {}", host.id, status.term));
         }
     }
 
@@ -427,11 +424,11 @@ impl Rules {
         let key = (state.index, host.has_corrupt_state());
         let hash = *self.seen().hashes.entry(key).or_insert(state.state_hash);
         if hash != state.state_hash {
-            self.broken(format!("node {} has another state at index {}", host.id, state.index));
+            self.broken(format!("node {} has a different state at index {}", host.id, state.index));
         }
     }
 
-    /// Checks that instances that are gone from the newest state were cancelled or had expired.
+    /// Checks that every instance removed from the newest state was canceled or had expired.
     fn check_removals(&self, now_ms: u64, host: &Host) {
         let Some(machine) = host.machine() else {
             return;
@@ -457,14 +454,14 @@ impl Rules {
         drop(seen);
         for (id, early, end_ms) in told {
             if early {
-                self.broken(format!("{id} is gone before its lease ends at {end_ms}"))
+                self.broken(format!("{id} was removed before its lease expired at {end_ms}"))
             } else {
                 self.trace(format!("{id} is gone"))
             }
         }
     }
 
-    /// Checks that log time keeps advancing, whatever the wall clocks did before.
+    /// Checks that log time keeps advancing, regardless of earlier wall clock jumps.
     fn check_log_time(&self, now_ms: u64, hosts: &[Host], calm_since_ms: u64) {
         let mut seen = self.seen();
         let machines = hosts.iter().filter(|host| Some(host.id) != seen.deviant).filter_map(Host::machine);
@@ -484,7 +481,7 @@ impl Rules {
         }
     }
 
-    /// Checks that every node shows of each instance what its client said last.
+    /// Checks that every node has the details that each client last reported.
     fn check_last_words(&self, now_ms: u64, hosts: &[Host], calm_since_ms: u64) {
         let seen = self.seen();
         let is_live = |id: &str| seen.instances[id].lease == LeaseState::Live;
@@ -497,7 +494,7 @@ impl Rules {
         }
     }
 
-    /// Checks that dead instances are removed from every node in time, counted from the last fault or election.
+    /// Checks that every node removes dead instances on time, measured from the last fault or election.
     fn check_overdue(&self, now_ms: u64, hosts: &[Host], calm_since_ms: u64) {
         let mut late = Vec::new();
         let seen = self.seen();
@@ -518,7 +515,7 @@ impl Rules {
                     machine.with_registry(|registry| registry.get(&instance.key).is_some())
                 })
             });
-            late.extend(held.map(|host| format!("{id} died at {died_ms} and is still at node {}", host.id)));
+            late.extend(held.map(|host| format!("{id} died at {died_ms} but is still on node {}", host.id)));
         }
         drop(seen);
         for what in late {
@@ -536,7 +533,7 @@ fn describe_states(hosts: &[Host]) -> String {
             status.term,
             status.applied_index
         ),
-        None => format!("node {} does not run", host.id),
+        None => format!("node {} is not running", host.id),
     };
     hosts.iter().map(told).collect::<Vec<_>>().join(", ")
 }

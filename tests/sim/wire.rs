@@ -1,5 +1,5 @@
-//! The simulated network between the nodes: ordered streams of bytes, like TCP, with a latency. They stall while a
-//! link is cut.
+//! The simulated network between nodes: ordered, TCP-like byte streams with latency, which stall while a link
+//! is cut.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::io;
@@ -19,13 +19,13 @@ use tokio::sync::mpsc;
 use tonic::transport::server::Connected;
 use tonic::transport::{Channel, Endpoint, Error};
 
-/// The id of a node on the network, which is unique among all clusters. Its id in its cluster is [`id_in_cluster`].
+/// A node's network-wide ID, unique across clusters. See [`id_in_cluster`] for its ID within its cluster.
 pub type NodeId = u64;
 
-/// Added to the ids of the neighbouring cluster's nodes: 11 is its node 1.
+/// Added to the node IDs of the neighboring cluster, so 11 is its node 1.
 pub const NEIGHBOURS: NodeId = 10;
 
-/// The network. Clones refer to the same one.
+/// A cloneable handle to the network.
 #[derive(Clone)]
 pub struct Wire(Arc<Mutex<State>>);
 
@@ -52,7 +52,7 @@ struct Pipe {
 struct Flow {
     in_transit: VecDeque<(u64, Bytes)>,
     arrived: VecDeque<Bytes>,
-    /// How the sender ended. The reader learns it (`delivered_end`) after everything that was sent has arrived.
+    /// How the sender closed. The reader sees it (`delivered_close`) only after all sent data has arrived.
     ended: Option<End>,
     delivered_end: Option<End>,
     reader: Option<Waker>,
@@ -83,17 +83,17 @@ impl Wire {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The latency of a message that is sent now, in milliseconds.
+    /// The latency of a message sent now.
     pub fn latency_ms(&self, from: NodeId, to: NodeId) -> u64 {
         self.state().latency_ms(from, to)
     }
 
-    /// Makes every link up to this much slower.
+    /// Adds up to `by_ms` of latency to every link.
     pub fn slow_down(&self, by_ms: u64) {
         self.state().slow_ms = by_ms;
     }
 
-    /// Cuts the link from one node to another, also for new connections.
+    /// Cuts one direction of a link, for both existing and new connections.
     pub fn cut(&self, from: NodeId, to: NodeId) {
         self.state().cut.insert((from, to));
     }
@@ -102,7 +102,7 @@ impl Wire {
         self.state().cut.remove(&(from, to));
     }
 
-    /// Swaps the addresses of two nodes and breaks their connections.
+    /// Swaps the addresses of two nodes and resets their connections.
     pub fn swap(&self, one: NodeId, other: NodeId) {
         let mut state = self.state();
         state.swapped.push((one, other));
@@ -110,7 +110,7 @@ impl Wire {
         state.end_pipes(other, End::Reset);
     }
 
-    /// Undoes [`Wire::swap`].
+    /// Undoes [`SimNetwork::swap`].
     pub fn swap_back(&self, one: NodeId, other: NodeId) {
         let mut state = self.state();
         state.swapped.retain(|swapped| *swapped != (one, other));
@@ -118,7 +118,7 @@ impl Wire {
         state.end_pipes(other, End::Reset);
     }
 
-    /// The incoming connections of a node.
+    /// Returns the stream of a node's incoming connections.
     pub fn listen(&self, node: NodeId) -> impl Stream<Item = io::Result<SimStream>> + Send + 'static {
         let (sender, receiver) = mpsc::unbounded_channel();
         let mut state = self.state();
@@ -130,14 +130,14 @@ impl Wire {
         })
     }
 
-    /// Ends the connections of a killed process. Its kernel notifies the peers.
+    /// Closes a killed process's connections, as its kernel would.
     pub fn killed(&self, node: NodeId) {
         let mut state = self.state();
         state.listeners.retain(|(id, _)| *id != node);
         state.end_pipes(node, End::Closed);
     }
 
-    /// Cuts off a node without power. Its peers learn only after it is back that their connections are lost.
+    /// Disconnects a node that lost power. Its peers see their connections reset only once it is back.
     pub fn powerless(&self, node: NodeId) {
         let mut state = self.state();
         state.listeners.retain(|(id, _)| *id != node);
@@ -153,7 +153,7 @@ impl Wire {
         state.end_pipes(node, End::Reset);
     }
 
-    /// Delivers everything that is due.
+    /// Delivers all data that is due.
     pub fn deliver(&self, now_ms: u64) {
         let mut state = self.state();
         state.now_ms = now_ms;
@@ -169,8 +169,7 @@ impl Wire {
         pipes.retain(|pipe| Arc::strong_count(pipe) > 1);
     }
 
-    /// # Errors
-    /// If no process listens there.
+    /// Connects to the node at `address_of`'s address. Fails with connection refused if it is not listening.
     async fn connect(&self, from: NodeId, at: NodeId) -> io::Result<SimStream> {
         let to = self.state().node_at(at);
         let around = 2 * self.latency_ms(from, to);
@@ -197,13 +196,13 @@ impl Wire {
 }
 
 impl State {
-    /// The latency, which is the same for all messages of one millisecond, whatever their order.
+    /// The latency is constant within a millisecond, so it does not depend on the order of sends.
     fn latency_ms(&self, from: NodeId, to: NodeId) -> u64 {
         let moment = (self.now_ms << 16) ^ (from << 8) ^ to;
         StdRng::seed_from_u64(self.seed ^ moment).random_range(1..=3 + self.slow_ms)
     }
 
-    /// The node that is reached at the address of a node.
+    /// Resolves a node's address to the node that currently holds it.
     fn node_at(&self, address_of: NodeId) -> NodeId {
         self.swapped.iter().fold(address_of, |node, (one, other)| match node {
             node if node == *one => *other,
@@ -314,7 +313,7 @@ impl AsyncWrite for SimStream {
     }
 }
 
-/// Makes the outgoing connections of one node.
+/// Opens one node's outgoing connections.
 pub struct SimConnector {
     pub wire: Wire,
     pub from: NodeId,
@@ -326,7 +325,7 @@ impl std::fmt::Debug for SimConnector {
     }
 }
 
-/// The id of a node in its own cluster.
+/// A node's ID within its own cluster.
 pub fn id_in_cluster(node: NodeId) -> NodeId {
     if node > NEIGHBOURS { node - NEIGHBOURS } else { node }
 }

@@ -1,4 +1,4 @@
-//! Runs a seed: one node or three, their clients, and the faults, in steps of a millisecond.
+//! Runs one seed: a one- or three-node cluster, its clients and its faults, in one-millisecond steps.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,41 +22,40 @@ use super::rules::{Rules, STEADY, UNNOTICED};
 use super::wire::{NEIGHBOURS, NodeId, Wire};
 
 const THREE: &[NodeId] = &[1, 2, 3];
-/// A single node. It has no peers whose silence could show it that it was frozen.
+/// A single node cannot rely on missed peer messages to detect that it was paused.
 const ONE: &[NodeId] = &[1];
 /// A second cluster, which must stay separate from the first.
 const THREE_NEIGHBOURS: &[NodeId] = &[NEIGHBOURS + 1, NEIGHBOURS + 2, NEIGHBOURS + 3];
 /// A node that an operator adds and removes.
 const JOINS: NodeId = 4;
-/// The time after which the operator does not change the members any more.
+/// The operator starts no membership changes after this time.
 const LAST_CHANGE_MS: u64 = 80_000;
-/// The clients that fill the log, so that it is purged every second or two.
+/// The number of clients that fill the log, so that it is purged every second or two.
 const WRITERS: usize = 2;
-/// The clients' id on the network.
+/// The network ID shared by all clients.
 const CLIENTS: NodeId = 0;
-/// The duration of a run, in milliseconds.
+/// The simulated duration of a run.
 pub const RUN_MS: u64 = 120_000;
-/// The time in which all nodes must reach the same state at the end, in milliseconds.
+/// Time allowed for all nodes to converge at the end of a run.
 const SETTLE_MS: u64 = 1000;
-/// The interval between two checks of the rules, in milliseconds.
+/// Interval between invariant checks.
 const CHECK_EVERY_MS: u64 = 10;
-/// The longest time for which self-preservation keeps a dead instance, in milliseconds.
+/// Maximum time that self-preservation holds a dead instance.
 const LONGEST_HOLD_MS: u64 = 15_000;
 
-/// The result of a run.
 pub struct Run {
     pub broken: Vec<String>,
     pub trace: Vec<String>,
-    /// The number of nodes that had compared their state with another's at the end.
+    /// The number of nodes that had compared their state with a peer by the end of the run.
     pub compared: usize,
-    /// The nodes that ended because their state deviated.
+    /// The nodes that stopped because their state diverged.
     #[cfg_attr(not(feature = "planted-bugs"), expect(dead_code, reason = "only with bugs of the program"))]
     pub stopped: Vec<NodeId>,
-    /// How often a node was outvoted and quarantined its state.
+    /// The number of times a node was outvoted and quarantined its state.
     pub quarantines: usize,
-    /// How often a node restored its state from a peer's snapshot at startup.
+    /// The number of times a node restored its state from a peer's snapshot at startup.
     pub restores: usize,
-    /// How often the operator had to choose a state.
+    /// The number of times the operator had to choose which state to keep.
     pub interventions: usize,
 }
 
@@ -70,30 +69,29 @@ struct World {
     faults: Faults,
 }
 
-/// The nodes of a cluster, and their rules.
+/// A cluster's nodes and their invariant checks.
 struct Cluster {
     hosts: Vec<Host>,
     rules: Rules,
     committed: Committed,
 }
 
-/// Carries requests and answers between clients and nodes.
+/// Carries requests and responses between clients and nodes.
 struct ClientNetwork {
     outbox: mpsc::UnboundedReceiver<SentRequest>,
     in_transit: BTreeMap<(u64, u64), Message>,
     posted: u64,
-    /// The requests that nodes are working on.
     served: Vec<Served>,
 }
 
 struct Served {
     socket: Arc<Socket>,
-    /// The node's answer.
+    /// Receives the node's response.
     answered: oneshot::Receiver<Answer>,
-    /// The client that waits for it.
+    /// Forwards the response to the client.
     reply: oneshot::Sender<Answer>,
     noticed_after_ms: u64,
-    /// When the client gave up.
+    /// When the client abandoned the request.
     given_up_ms: Option<u64>,
 }
 
@@ -102,13 +100,13 @@ enum Message {
     Answer(Answer, oneshot::Sender<Answer>),
 }
 
-/// Runs a seed until its end, or until a rule is broken.
+/// Runs a seed to completion, or until an invariant is violated.
 pub fn run(seed: u64, bug: PlantedBug) -> Run {
     let kinds = if bug == PlantedBug::Nothing { events::wanted() } else { events::usual() };
     run_with(seed, bug, &kinds)
 }
 
-/// [`run`] with faults of these kinds only.
+/// Like [`run`], but injects only the given kinds of faults.
 pub fn run_with(seed: u64, bug: PlantedBug, kinds: &[Kind]) -> Run {
     simulate(seed);
     let mut rng = StdRng::seed_from_u64(seed);
@@ -178,8 +176,8 @@ pub fn run_with(seed: u64, bug: PlantedBug, kinds: &[Kind]) -> Run {
     Run { broken, trace, compared, stopped, quarantines, restores, interventions }
 }
 
-/// The settings of all nodes: they make and install snapshots often. With a short log that is every 100 entries, and
-/// the whole log is purged.
+/// Settings for all nodes, tuned to create and install snapshots often. With `short_log`, nodes snapshot
+/// every 100 entries and purge the whole log.
 fn settings(self_preservation: bool, short_log: bool) -> Vec<(&'static str, String)> {
     let (entries, kept) = if short_log { (100, 0) } else { (200, 50) };
     vec![
@@ -245,7 +243,7 @@ impl World {
         [&mut self.cluster].into_iter().chain(&mut self.neighbours)
     }
 
-    /// Lets the nodes reach the same state while the clients are paused.
+    /// Lets the nodes converge while the clients are paused.
     fn settle(&mut self) {
         for now_ms in RUN_MS + 1..RUN_MS + SETTLE_MS {
             if self.clusters().all(|cluster| cluster.rules.have_one_state(&cluster.hosts)) {
@@ -327,7 +325,7 @@ impl ClientNetwork {
                     let Served { reply, .. } = self.served.remove(place);
                     self.send(now_ms + wire.latency_ms(CLIENTS, CLIENTS), Message::Answer(answer, reply));
                 }
-                // The process ended, and with it the connection.
+                // The process exited, which closed the connection.
                 Err(oneshot::error::TryRecvError::Closed) => drop(self.served.remove(place)),
             }
         }

@@ -1,4 +1,4 @@
-//! Clients that use every kind of operation. Like Eureka's clients they may try every node once for each operation.
+//! Background clients that exercise every operation. Like Eureka clients, they try each node at most once.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -13,10 +13,10 @@ use super::harness::{Document, Request};
 use super::work::document;
 
 pub const CLIENTS: usize = 6;
-/// Longer than a node may take for its answer.
+/// Longer than a node's maximum response time.
 const LIMIT: Duration = Duration::from_secs(10);
 const BETWEEN_OPERATIONS: Duration = Duration::from_millis(20);
-/// The number of failures that are printed.
+/// Maximum number of failures to print.
 const SHOWN: usize = 20;
 
 pub struct Clients {
@@ -29,7 +29,7 @@ pub struct Clients {
 
 impl Clients {
     pub fn start(addrs: &[SocketAddr]) -> Self {
-        let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build().expect("a runtime");
+        let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build().expect("runtime");
         let (stop, done) = (Arc::<AtomicBool>::default(), Arc::<AtomicU64>::default());
         let failures = Arc::<Mutex<Vec<String>>>::default();
         let client = |number| OperationClient {
@@ -49,16 +49,16 @@ impl Clients {
     /// # Panics
     /// If an operation has failed.
     pub fn assert_served(&self) {
-        let failures = self.failures.lock().expect("the failures");
+        let failures = self.failures.lock().expect("lock poisoned");
         let shown = failures[..failures.len().min(SHOWN)].join("\n");
-        assert!(failures.is_empty(), "{} operations failed, the first:\n{shown}", failures.len());
+        assert!(failures.is_empty(), "{} operations failed, starting with:\n{shown}", failures.len());
     }
 
-    /// Stops the clients and checks that no operation failed; returns the number of operations.
+    /// Stops the clients, checks that no operation failed, and returns the number of operations.
     pub fn finish(mut self) -> u64 {
         self.stop.store(true, Ordering::Relaxed);
         for task in std::mem::take(&mut self.tasks) {
-            self.runtime.block_on(task).expect("a client ends");
+            self.runtime.block_on(task).expect("client panicked");
         }
         self.assert_served();
         self.done.load(Ordering::Relaxed)
@@ -71,7 +71,7 @@ struct OperationClient {
     at: usize,
     /// An instance that is registered once and then renewed.
     resident: Document,
-    /// An instance that is registered and cancelled repeatedly.
+    /// An instance that is repeatedly registered and deregistered.
     passing: Document,
     done: Arc<AtomicU64>,
     failures: Arc<Mutex<Vec<String>>>,
@@ -82,7 +82,7 @@ impl OperationClient {
         let (path, resident) = (self.passing.path(), self.resident.id.clone());
         let all = Request::get("/eureka/apps").accept_json();
         self.operate(&self.resident.register(), &[204], "").await;
-        // If an answer is lost, the client repeats a cancellation that was already done, and gets a 404.
+        // If a response is lost, the client retries a deregistration that already succeeded and gets a 404.
         let life: [(Request, &[u16], &str); 9] = [
             (self.passing.register(), &[204], ""),
             (self.passing.renew(), &[200], ""),
@@ -102,7 +102,7 @@ impl OperationClient {
         }
     }
 
-    /// Sends an operation. It fails unless a node answers with one of these statuses and a body with this text.
+    /// Sends an operation and records a failure unless the response has the expected status and text.
     async fn operate(&mut self, operation: &Request, right: &[u16], shown: &str) {
         let answer = self.http.send_to_any(&self.addrs, &mut self.at, operation).await;
         self.done.fetch_add(1, Ordering::Relaxed);
@@ -111,8 +111,8 @@ impl OperationClient {
         });
         if !is_right {
             let (method, path) = (operation.method(), operation.path());
-            let failure = format!("{method} {path} by node {}: {answer:?}", self.at + 1);
-            self.failures.lock().expect("the failures").push(failure);
+            let failure = format!("{method} {path} at node {}: {answer:?}", self.at + 1);
+            self.failures.lock().expect("lock poisoned").push(failure);
         }
     }
 }

@@ -1,12 +1,12 @@
-//! Upgrades from a release to the current tree: both versions work in one cluster, a rolling upgrade under load fails no
-//! request, and the current version opens the release's data directories and backups.
+//! Upgrade tests from each release to the current tree: mixed-version clusters work, a rolling upgrade under
+//! load fails no requests, and the current version opens the release's data directories and backups.
 //!
 //! `tests/upgrade/run.sh` builds each release and runs these tests against it; they are ignored otherwise.
 
 #[path = "../harness/mod.rs"]
 mod harness;
 
-#[expect(dead_code, reason = "no answer is asked for by its ETag here")]
+#[expect(dead_code, reason = "these tests make no conditional requests")]
 #[path = "../chaos/client.rs"]
 mod client;
 

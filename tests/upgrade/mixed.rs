@@ -1,4 +1,4 @@
-//! Nodes of both programs in one cluster, under leaders of both, until snapshots were exchanged.
+//! Mixed-version clusters, with each version acting as leader and sending snapshots to the other.
 
 use super::harness::{Cluster, Program, applications, until};
 use super::programs::{
@@ -14,19 +14,19 @@ const ROUNDS: usize = 24;
 #[ignore = "needs the released program: tests/upgrade/run.sh"]
 fn both_programs_lead_and_follow_each_other_across_snapshots() {
     let mut cluster = start_released(&[&SHORT_LOG[..], &STABLE_LEADER].concat());
-    // The released program leads nodes of both.
+    // The released version leads a mixed cluster.
     let (old, new) = (cluster.leader(), cluster.follower());
     replace_program(&mut cluster, new, Program::Built);
     assert_work_is_shared(&mut cluster, old, new, "OLD-LEADS");
-    // This program leads two of the released one.
+    // The current version leads two released nodes.
     transfer_leadership(&mut cluster, new);
     assert_work_is_shared(&mut cluster, new, old, "NEW-LEADS");
-    // This program leads nodes of both.
-    let last = (0..3).find(|place| ![old, new].contains(place)).expect("a third node");
+    // The current version leads a mixed cluster.
+    let last = (0..3).find(|place| ![old, new].contains(place)).expect("third node");
     replace_program(&mut cluster, old, Program::Built);
     transfer_leadership(&mut cluster, new);
     assert_work_is_shared(&mut cluster, new, last, "TWO-ARE-NEW");
-    // While one node still runs the release, the others can go back to it.
+    // As long as one node runs the release, the others can roll back to it.
     replace_program(&mut cluster, old, Program::Released);
     assert_work_is_shared(&mut cluster, last, old, "BACK");
 
@@ -39,8 +39,8 @@ fn both_programs_lead_and_follow_each_other_across_snapshots() {
     assert_work_is_shared(&mut cluster, new, old, "ALL-ARE-NEW");
 }
 
-/// Writes while the node `leader` leads. The node `away` is down at first and then needs the leader's snapshot. In
-/// the end all nodes must have the same state.
+/// Writes under `leader` while `lagging` is down, so that it needs a snapshot, then checks that all nodes
+/// converge.
 fn assert_work_is_shared(cluster: &mut Cluster, leader: usize, away: usize, app: &str) {
     transfer_leadership(cluster, leader);
     let missed = cluster.settled()[away].last_log_index.map(|index| index + 1);
@@ -48,7 +48,7 @@ fn assert_work_is_shared(cluster: &mut Cluster, leader: usize, away: usize, app:
     let others: Vec<usize> = (0..3).filter(|place| *place != away).collect();
     let addrs = cluster.addrs();
     work(&others.iter().map(|place| addrs[*place]).collect::<Vec<_>>(), app, ROUNDS);
-    until("the others have purged what the node missed", || {
+    until("the peers have purged the missed entries", || {
         for place in &others {
             let view = cluster.nodes[*place].view()?;
             if view.purged_index <= missed {
@@ -63,7 +63,7 @@ fn assert_work_is_shared(cluster: &mut Cluster, leader: usize, away: usize, app:
     work(&addrs, app, ROUNDS);
     assert_compared(cluster);
     cluster.assert_states_equal();
-    assert_eq!(cluster.leader(), leader, "{app}: another node leads");
+    assert_eq!(cluster.leader(), leader, "{app}: leader changed");
     let shown: Vec<_> = addrs.into_iter().map(applications).collect();
     assert!(shown[0].contains_key(app));
     assert!(shown.iter().all(|other| *other == shown[0]), "{app}: {shown:?}");

@@ -1,4 +1,4 @@
-//! Clusters whose nodes run the released program or this one.
+//! Helpers for clusters that mix the released and current versions.
 
 use serde_json::{Value, json};
 
@@ -7,7 +7,7 @@ use super::harness::{Cluster, Node, Program, Request, until};
 /// Flags for frequent snapshots and a short log.
 pub const SHORT_LOG: [&str; 4] = ["--snapshot-entries", "100", "--snapshot-keep-entries", "20"];
 
-/// Keeps a busy machine from triggering elections.
+/// Long timeouts that prevent spurious elections under load.
 pub const STABLE_LEADER: [&str; 6] = [
     "--heartbeat-interval-ms",
     "500",
@@ -17,7 +17,7 @@ pub const STABLE_LEADER: [&str; 6] = [
     "2000",
 ];
 
-/// Starts three nodes of the released program with these flags.
+/// Starts three nodes of the released version with these flags.
 pub fn start_released(flags: &[&str]) -> Cluster {
     Cluster::start_prepared(3, |specs| {
         for spec in specs {
@@ -27,7 +27,7 @@ pub fn start_released(flags: &[&str]) -> Cluster {
     })
 }
 
-/// Replaces the program of a node as `docs/upgrade.md` describes.
+/// Restarts a node with a different binary, as described in `docs/upgrade.md`.
 pub fn replace_program(cluster: &mut Cluster, place: usize, program: Program) {
     let node = &mut cluster.nodes[place];
     let ended = node.terminate();
@@ -56,12 +56,11 @@ pub fn transfer_leadership(cluster: &mut Cluster, to: usize) {
     assert_eq!(cluster.settled()[0].term, term + 1, "the transfer {versions:?} took more than one election");
 }
 
-/// Waits until the cluster has an id and uses the newest storage format of this program, and checks that all nodes
-/// have the same state.
+/// Waits until the cluster has an ID and uses the newest storage format, then checks that all states match.
 pub fn assert_upgraded(cluster: &mut Cluster) {
-    until("the cluster writes the newest format and has an id", || {
+    until("the cluster uses the newest format and has an ID", || {
         let views: Vec<Value> = cluster.nodes.iter().map(view).collect();
-        // Clusters have an id since the second format.
+        // Cluster IDs were introduced in format 2.
         let id = &views[0]["cluster_id"];
         let has_id = views[0]["format"] == 1 || id.is_string();
         let upgraded = |view: &Value| view["format"] == view["newest_format"] && view["cluster_id"] == *id;
@@ -70,11 +69,11 @@ pub fn assert_upgraded(cluster: &mut Cluster) {
     cluster.assert_states_equal();
 }
 
-/// Waits until the nodes have compared their states up to the last entry, and checks that none deviates.
+/// Waits until the nodes have compared state hashes at the latest checkpoint, and checks that none diverged.
 pub fn assert_compared(cluster: &mut Cluster) {
     let index = cluster.settled()[0].last_log_index;
     // Nodes compare their states every 128 entries.
-    let checkpoint = index.expect("an index") / 128 * 128;
+    let checkpoint = index.expect("last log index") / 128 * 128;
     until("the nodes have compared their states", || {
         let views: Vec<Value> = cluster.nodes.iter().map(view).collect();
         let compared = |view: &Value| view["state_compared_index"].as_u64() >= Some(checkpoint);

@@ -7,10 +7,10 @@ use super::clients::{CLIENTS, Clients};
 use super::harness::{Program, applications, run_ok};
 use super::programs::{SHORT_LOG, STABLE_LEADER, assert_upgraded, replace_program, start_released};
 
-/// The pause before the first node, between two nodes, and after the last one.
+/// How long the load runs before, between and after the node restarts.
 const LOAD: Duration = Duration::from_secs(1);
 
-/// A write that is merely slow on a busy machine must not count as failed.
+/// A write that is merely slow under load must not count as a failure.
 const LONG_WRITE_TIMEOUT: [&str; 2] = ["--write-timeout-ms", "8000"];
 
 /// The node that is upgraded first.

@@ -1,4 +1,4 @@
-//! This program opens the data directories and backups of the released one.
+//! The current version opens the data directories and backups of the released version.
 
 use std::net::SocketAddr;
 use std::process::Command;
@@ -12,7 +12,7 @@ use super::harness::{
 use super::programs::{SHORT_LOG, assert_upgraded, start_released};
 use super::work::work;
 
-/// Everything that clients can read of a registry.
+/// The client-visible state of a registry.
 #[derive(Debug, PartialEq)]
 struct Shown {
     applications: Applications,
@@ -30,16 +30,16 @@ fn shown(addr: SocketAddr) -> Shown {
     }
 }
 
-/// The released program lists the recent changes by time, this one lists removed instances last.
+/// Normalizes the delta order: the release sorts by time, while the current version lists removals last.
 fn in_one_order(mut recent: Value) -> Value {
     for application in recent.as_array_mut().into_iter().flatten() {
-        let instances = application["instance"].as_array_mut().expect("a list");
+        let instances = application["instance"].as_array_mut().expect("instance list");
         instances.sort_by_key(|instance| instance["instanceId"].to_string());
     }
     recent
 }
 
-/// Starts a cluster of the released program whose nodes have snapshots and newer log entries.
+/// Starts a cluster of the released version whose nodes have both snapshots and newer log entries.
 fn start_worked() -> (Cluster, Shown) {
     let mut cluster = start_released(&SHORT_LOG);
     work(&cluster.addrs(), "STORED", 45);
@@ -49,7 +49,7 @@ fn start_worked() -> (Cluster, Shown) {
     });
     let shown = shown(cluster.addrs()[0]);
     assert!(shown.applications["STORED"].len() > 10, "{shown:?}");
-    assert!(!shown.recent.as_array().expect("a list").is_empty());
+    assert!(!shown.recent.as_array().expect("application list").is_empty());
     assert!(shown.overrides.to_string().contains("OUT_OF_SERVICE"));
     (cluster, shown)
 }
@@ -80,7 +80,7 @@ fn an_outage_and_its_acknowledgment_survive_the_upgrade() {
     let addr = cluster.addrs()[0];
     assert_eq!(Document::new("VAULT", "a").lease_secs(1).register().expect(addr).status, 204);
     let body = r#"{"key": "application VAULT", "who": "Ann"}"#;
-    // Releases before format 6 remember neither.
+    // Releases before format 6 persist neither the alert nor its acknowledgment.
     let is_remembered =
         Request::get("/api/cluster").expect(addr).value()["newest_format"].as_u64() >= Some(6);
     until("the lease expires", || applications(addr).is_empty().then_some(()).ok_or(String::new()));
@@ -120,12 +120,12 @@ fn an_upgrade_can_be_taken_back_while_the_format_is_held() {
         cluster.start_nodes();
     };
     replace(&mut cluster, Program::Built, &held);
-    // Enough for the log to have files that only this program wrote.
+    // Write enough for the log to contain segments written only by the current version.
     work(&cluster.addrs(), "BETWEEN", 45);
     drop(cluster.settled());
     let before = shown(cluster.addrs()[0]);
     replace(&mut cluster, Program::Released, &[]);
-    // It serves as soon as there is a leader, and applies the last entries a moment later.
+    // A node is ready as soon as there is a leader, but applies the last entries slightly later.
     drop(cluster.settled());
     for addr in cluster.addrs() {
         assert_eq!(shown(addr), before);
@@ -141,7 +141,7 @@ fn a_backup_opens_with_everything_in_it() {
     let file = cluster.scratch("backup").to_str().expect("UTF-8").to_owned();
     let url = format!("http://{}", cluster.addrs()[1]);
     let taken = Command::new(&*RELEASED).args(["backup", "--out", &file, "--urls", &url]).output();
-    let taken = taken.expect("the released program runs");
+    let taken = taken.expect("run released binary");
     assert!(taken.status.success(), "{}", String::from_utf8_lossy(&taken.stderr));
     drop(run_ok(&["backup", "verify", &file]));
 

@@ -1,13 +1,13 @@
-//! Writes of all kinds at all nodes.
+//! A write workload that covers every operation and every node.
 
 use std::net::SocketAddr;
 
 use super::harness::{Document, Request, until};
 
-/// The number of instances of each application. Every other round leaves its instance registered.
+/// Number of instances per application. Every other round leaves its instance registered.
 const INSTANCES: usize = 40;
 
-/// Sends every kind of write this many times, each to the next node.
+/// Sends `rounds` rounds of every kind of write, round-robin across the nodes.
 pub fn work(addrs: &[SocketAddr], app: &str, rounds: usize) {
     let mut addrs = addrs.iter().cycle();
     for round in 0..rounds {
@@ -21,13 +21,13 @@ pub fn work(addrs: &[SocketAddr], app: &str, rounds: usize) {
             Request::put(&format!("{path}/status?value=OUT_OF_SERVICE")),
             Request::put(&format!("{path}/metadata?zone=z-{round}")),
         ];
-        // Some keep their override.
+        // Some instances keep their override.
         let back = (round % 3 > 0).then(|| Request::delete(&format!("{path}/status?value=UP")));
         for write in writes.into_iter().chain(back).chain(cancel) {
-            let addr = *addrs.next().expect("a node");
-            until("a write is done", || match write.expect(addr).status {
+            let addr = *addrs.next().expect("at least one node");
+            until("the write succeeds", || match write.expect(addr).status {
                 200 | 204 => Ok(()),
-                // The write was not committed in time. Clients repeat it.
+                // The write was not committed in time. Retry, as a client would.
                 503 => Err("503".to_owned()),
                 status => panic!("{} {} at {addr}: {status}", write.method(), write.path()),
             });

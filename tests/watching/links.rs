@@ -1,4 +1,4 @@
-//! Checks that everything exists that the manual refers to: pages, headings, and files of the repository.
+//! Checks that the pages, headings and repository paths referenced by the manual exist.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
 
-/// The page without its code blocks.
+/// Strips the code blocks from a page.
 fn prose(page: &str) -> String {
     let mut is_code = false;
     let lines = page.lines().filter(|line| {
@@ -17,7 +17,7 @@ fn prose(page: &str) -> String {
     lines.collect::<Vec<_>>().join("\n")
 }
 
-/// The anchors of headings, as GitHub makes them.
+/// Returns the heading anchors, following GitHub's rules.
 fn anchors(prose: &str) -> BTreeSet<String> {
     let headings = prose.lines().filter(|line| line.starts_with('#'));
     let anchor = |heading: &str| {
@@ -31,7 +31,7 @@ fn links(prose: &str) -> impl Iterator<Item = &str> {
     prose.split("](").skip(1).filter_map(|rest| rest.split_once(')')).map(|(link, _)| link)
 }
 
-/// Paths of the repository in inline code, such as `src/main.rs`.
+/// Returns the repository paths in inline code, such as `src/main.rs`.
 fn paths(prose: &str) -> impl Iterator<Item = &str> {
     let folders = ["benches/", "crates/", "deploy/", "docs/", "fuzz/", "proto/", "src/", "tests/"];
     let is_path = move |code: &&str| {
@@ -42,13 +42,13 @@ fn paths(prose: &str) -> impl Iterator<Item = &str> {
 
 #[test]
 fn links_and_paths_lead_somewhere() {
-    let root = Path::new(ROOT).canonicalize().expect("the repository");
+    let root = Path::new(ROOT).canonicalize().expect("repository root");
     let docs =
-        fs::read_dir(root.join("docs")).expect("the manual").map(|entry| entry.expect("a page").path());
+        fs::read_dir(root.join("docs")).expect("read docs").map(|entry| entry.expect("entry").path());
     let pages = docs.filter(|path| path.extension().is_some_and(|extension| extension == "md"));
     let pages = pages.chain([root.join("README.md"), root.join("SECURITY.md")]);
     let pages: BTreeMap<PathBuf, String> =
-        pages.map(|path| (path.clone(), prose(&fs::read_to_string(&path).expect("a page")))).collect();
+        pages.map(|path| (path.clone(), prose(&fs::read_to_string(&path).expect("read page")))).collect();
     let anchors: BTreeMap<&PathBuf, BTreeSet<String>> =
         pages.iter().map(|(path, text)| (path, anchors(text))).collect();
 
@@ -66,5 +66,5 @@ fn links_and_paths_lead_somewhere() {
         let name = page.strip_prefix(&root).unwrap_or(page).display();
         broken.extend(links.chain(paths).map(|target| format!("{name}: {target}")));
     }
-    assert!(broken.is_empty(), "these lead nowhere:\n{}", broken.join("\n"));
+    assert!(broken.is_empty(), "broken references:\n{}", broken.join("\n"));
 }

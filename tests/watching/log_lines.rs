@@ -1,4 +1,4 @@
-//! Checks that the tables of log lines in `docs/troubleshooting.md` have every warning and error that the program logs.
+//! Checks that `docs/troubleshooting.md` documents every warning and error that the server logs.
 
 use std::fs;
 use std::path::Path;
@@ -8,10 +8,10 @@ use proc_macro2::{Delimiter, TokenStream, TokenTree};
 const PAGE: &str = include_str!("../../docs/troubleshooting.md");
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
 const SOURCES: [&str; 4] = ["src", "crates/core/src", "crates/support/src", "crates/tools/src"];
-/// Stands for the parts that differ from line to line.
+/// Stands in for the variable parts of a log message.
 const GAP: char = '…';
 
-/// String literals of the program, with [`GAP`] for each placeholder.
+/// The string literals in the source, with each format placeholder replaced by [`WILDCARD`].
 #[derive(Default)]
 struct Texts {
     /// Messages of `warn!` and `error!`, each with its file.
@@ -25,10 +25,10 @@ impl Texts {
             return;
         }
         if path.is_dir() {
-            let entries = fs::read_dir(path).expect("a directory of the source");
-            entries.for_each(|entry| self.read(&entry.expect("an entry").path()));
+            let entries = fs::read_dir(path).expect("read source directory");
+            entries.for_each(|entry| self.read(&entry.expect("directory entry").path()));
         } else if path.extension().is_some_and(|extension| extension == "rs") {
-            let source = fs::read_to_string(path).expect("a file of the source");
+            let source = fs::read_to_string(path).expect("read source file");
             let tokens: TokenStream =
                 source.parse().unwrap_or_else(|error| panic!("{}: {error}", path.display()));
             self.collect(tokens, path);
@@ -55,9 +55,9 @@ impl Texts {
                     if mark.as_char() == '!' && (name == "warn" || name == "error") =>
                 {
                     let text = message(arguments.stream());
-                    let text = text.unwrap_or_else(|| panic!("{name}! without a text in {}", path.display()));
+                    let text = text.unwrap_or_else(|| panic!("{name}! has no message in {}", path.display()));
                     let file = path.strip_prefix(ROOT).unwrap_or(path).display();
-                    // Operators choose log lines by these, whichever crate writes them.
+                    // Operators filter by target, so it must start with `rs_registry::` in every crate.
                     let has_target = arguments.stream().to_string().starts_with("target : \"rs_registry::");
                     assert!(
                         has_target || !path.starts_with(Path::new(ROOT).join("crates")),
@@ -72,7 +72,7 @@ impl Texts {
     }
 }
 
-/// The tokens after an item, which ends with its braces or a semicolon.
+/// Skips one item, which ends with a brace group or a semicolon, and returns the remaining tokens.
 fn behind_item(tokens: &[TokenTree]) -> &[TokenTree] {
     let is_end = |token: &TokenTree| match token {
         TokenTree::Group(group) => group.delimiter() == Delimiter::Brace,
@@ -82,7 +82,7 @@ fn behind_item(tokens: &[TokenTree]) -> &[TokenTree] {
     tokens.iter().position(is_end).map_or(&[], |end| &tokens[end + 1..])
 }
 
-/// The message among the arguments of a logging macro: the first literal that is not the value of a field.
+/// Finds the message in a logging macro's arguments: the first literal that is not a field value.
 fn message(arguments: TokenStream) -> Option<String> {
     let arguments: Vec<TokenTree> = arguments.into_iter().collect();
     let mut arguments =
@@ -90,7 +90,7 @@ fn message(arguments: TokenStream) -> Option<String> {
     arguments.find_map(|argument| argument.first().and_then(text))
 }
 
-/// The value of a string literal, with [`GAP`] for each placeholder.
+/// Returns the value of a string literal, with each format placeholder replaced by [`WILDCARD`].
 fn text(token: &TokenTree) -> Option<String> {
     let TokenTree::Literal(literal) = token else {
         return None;
@@ -114,7 +114,7 @@ fn text(token: &TokenTree) -> Option<String> {
     Some(text)
 }
 
-/// Whether a row of the tables describes this text. A row may have only the beginning.
+/// Whether a table row describes this message. A row may quote only a prefix.
 fn is_for(row: &str, text: &str) -> bool {
     let beginning = row.trim_end_matches([GAP, ' ']);
     text.strip_prefix(beginning).is_some_and(|rest| !rest.starts_with(char::is_alphanumeric))
@@ -122,7 +122,7 @@ fn is_for(row: &str, text: &str) -> bool {
 
 #[test]
 fn every_warning_and_error_is_explained() {
-    let (_, section) = PAGE.split_once("\n## Log lines\n").expect("the section of log lines");
+    let (_, section) = PAGE.split_once("\n## Log lines\n").expect("log lines section");
     let section = section.split_once("\n## ").map_or(section, |(section, _)| section);
     let cells = section.lines().filter_map(|line| line.strip_prefix("| ")?.split_once(" |"));
     let rows: Vec<&str> = cells.flat_map(|(cell, _)| cell.split('`').skip(1).step_by(2)).collect();
@@ -131,12 +131,12 @@ fn every_warning_and_error_is_explained() {
     SOURCES.iter().for_each(|source| texts.read(&Path::new(ROOT).join(source)));
     assert!(texts.logged.len() > 40, "only {} lines were found", texts.logged.len());
 
-    // A message such as "{reason}" is put together elsewhere, and nothing here says by which texts.
+    // A message such as "{reason}" is built elsewhere, so its text cannot be checked here.
     let named = texts.logged.iter().filter(|(text, _)| text.chars().any(char::is_alphabetic));
     let lacking = named.filter(|(text, _)| !rows.iter().any(|row| is_for(row, text)));
     let lacking = lacking.map(|(text, file)| format!("add `{text}`, from {file}"));
     let outdated = rows.iter().filter(|row| !texts.all.iter().any(|text| is_for(row, text)));
     let outdated = outdated.map(|row| format!("remove `{row}`"));
     let changes: Vec<String> = lacking.chain(outdated).collect();
-    assert!(changes.is_empty(), "change the tables in docs/troubleshooting.md:\n{}", changes.join("\n"));
+    assert!(changes.is_empty(), "update the tables in docs/troubleshooting.md:\n{}", changes.join("\n"));
 }

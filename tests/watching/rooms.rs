@@ -1,4 +1,4 @@
-//! Checks that the rooms of the source use each other only in the direction that `docs/architecture.md` draws.
+//! Checks that dependencies between top-level modules follow the diagram in `docs/architecture.md`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -9,21 +9,21 @@ use proc_macro2::{Delimiter, TokenStream, TokenTree};
 const PAGE: &str = include_str!("../../docs/architecture.md");
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
 const SOURCES: [&str; 4] = ["src", "crates/core/src", "crates/support/src", "crates/tools/src"];
-/// The generated messages are below what converts them, so they count as a room.
+/// The generated protobuf messages sit below the conversion code, so they count as a separate module.
 const MESSAGES: &str = "encoding::message";
-/// Files for tests alone, which may use everything.
+/// Test-only files, which may depend on anything.
 const FOR_TESTS: [&str; 5] = ["tests", "arbitrary", "samples", "planted", "round_trip"];
 
 type Arrows = BTreeMap<String, BTreeSet<String>>;
 
-/// The rooms that each room uses, with the files that do so.
+/// Maps each `(from, to)` module dependency to the files that introduce it.
 fn uses() -> BTreeMap<(String, String), BTreeSet<String>> {
     let mut found = BTreeMap::new();
     let entries =
-        SOURCES.iter().flat_map(|source| fs::read_dir(Path::new(ROOT).join(source)).expect("the source"));
+        SOURCES.iter().flat_map(|source| fs::read_dir(Path::new(ROOT).join(source)).expect("read sources"));
     for entry in entries {
-        let path = entry.expect("an entry").path();
-        let room = path.file_stem().expect("a name").to_string_lossy().into_owned();
+        let path = entry.expect("directory entry").path();
+        let room = path.file_stem().expect("file name").to_string_lossy().into_owned();
         if !matches!(room.as_str(), "lib" | "main") {
             read(&path, &room, &mut found);
         }
@@ -36,16 +36,16 @@ fn read(path: &Path, room: &str, found: &mut BTreeMap<(String, String), BTreeSet
         return;
     }
     if path.is_dir() {
-        let entries = fs::read_dir(path).expect("a room");
-        entries.for_each(|entry| read(&entry.expect("an entry").path(), room, found));
+        let entries = fs::read_dir(path).expect("read module directory");
+        entries.for_each(|entry| read(&entry.expect("directory entry").path(), room, found));
     } else if path.extension().is_some_and(|extension| extension == "rs") {
-        let source = fs::read_to_string(path).expect("a file of the source");
+        let source = fs::read_to_string(path).expect("read source file");
         let tokens: TokenStream =
             source.parse().unwrap_or_else(|error| panic!("{}: {error}", path.display()));
         let mut rooms = BTreeSet::new();
         collect(tokens, &mut rooms);
         let file = path.strip_prefix(ROOT).unwrap_or(path).display().to_string();
-        // The messages use nothing, and are used as a room of their own.
+        // The generated messages have no dependencies and count as their own module.
         if file == "crates/core/src/encoding/message.rs" {
             return;
         }
@@ -55,7 +55,7 @@ fn read(path: &Path, room: &str, found: &mut BTreeMap<(String, String), BTreeSet
     }
 }
 
-/// Adds the rooms that these tokens name by `crate::`, but for items that are compiled for tests alone.
+/// Collects the modules referenced through `crate::`, skipping test-only items.
 fn collect(tokens: TokenStream, rooms: &mut BTreeSet<String>) {
     let tokens: Vec<TokenTree> = tokens.into_iter().collect();
     let mut skipped = false;
@@ -90,19 +90,20 @@ fn is_for_tests(attribute: TokenStream) -> bool {
     text == "cfg(test)" || text == "cfg(feature=\"planted-bugs\")"
 }
 
-/// The diagram's arrows, and the rooms below it that every other may use, each of which uses only those before it.
+/// Parses the diagram's edges and the base modules. Any module may use a base module, and each base module
+/// may only use those listed before it.
 fn drawn() -> (Arrows, Vec<String>) {
-    let rooms = PAGE.split("\n## Rooms\n").nth(1).expect("a section on rooms");
+    let rooms = PAGE.split("\n## Rooms\n").nth(1).expect("module section");
     let diagram = rooms.split("```mermaid\nflowchart").nth(1).and_then(|rest| rest.split("```").next());
-    let lines = diagram.expect("a diagram").lines().filter_map(|line| line.split_once("-->"));
+    let lines = diagram.expect("module diagram").lines().filter_map(|line| line.split_once("-->"));
     let list = |names: &str| names.split('&').map(|name| name.trim().to_owned()).collect::<BTreeSet<_>>();
     let arrows = lines.map(|(from, to)| (from.trim().to_owned(), list(to))).collect();
     let base =
-        rooms.lines().find(|line| line.starts_with("Every room may use")).expect("the rooms at the base");
+        rooms.lines().find(|line| line.starts_with("Every room may use")).expect("base module list");
     (arrows, base.split('`').skip(1).step_by(2).map(str::to_owned).collect())
 }
 
-/// The rooms that the arrows from `room` lead to.
+/// Returns the modules transitively reachable from `module`.
 fn reached(arrows: &Arrows, room: &str) -> BTreeSet<String> {
     let mut reached = BTreeSet::new();
     let mut next = vec![room.to_owned()];
@@ -122,7 +123,7 @@ fn rooms_use_each_other_along_the_arrows() {
     let uses = uses();
     assert!(uses.len() > 50, "{uses:?}");
     for room in arrows.keys() {
-        assert!(!reached(&arrows, room).contains(room), "the arrows lead from {room} back to it");
+        assert!(!reached(&arrows, room).contains(room), "dependency cycle through {room}");
     }
     for ((from, to), files) in &uses {
         let place = |room| base.iter().position(|other| other == room);
@@ -132,12 +133,12 @@ fn rooms_use_each_other_along_the_arrows() {
             (Some(_), None) => false,
             (None, None) => reached(&arrows, from).contains(to),
         };
-        assert!(is_allowed, "{from} uses {to}, against the arrows of docs/architecture.md: {files:?}");
+        assert!(is_allowed, "{from} uses {to}, which docs/architecture.md does not allow: {files:?}");
     }
     for (from, to) in &arrows {
         for to in to {
             let is_used = uses.contains_key(&(from.clone(), to.clone()));
-            assert!(is_used, "an arrow of docs/architecture.md that nothing needs: {from} --> {to}");
+            assert!(is_used, "unused edge in docs/architecture.md: {from} --> {to}");
         }
     }
 }

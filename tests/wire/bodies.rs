@@ -1,4 +1,4 @@
-//! Bodies: answers without one, compressed and chunked requests, and reads that show the last write.
+//! HTTP bodies: empty responses, compressed and chunked requests, and read-after-write.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -75,19 +75,18 @@ fn writes_are_answered_without_a_body_and_the_connection_stays_open() {
     }
 }
 
-/// Sends two requests on one connection and checks that the second answer begins right after the first one's head.
-/// Returns the first answer's status.
+/// Pipelines two requests and checks that the first response has no body. Returns its status.
 fn head_before_next(request: &Request, addr: SocketAddr) -> String {
     let mut bytes = request.bytes(addr);
     bytes.extend(Request::get("/livez").header("Connection", "close").bytes(addr));
-    let mut stream = TcpStream::connect(addr).expect("a connection");
-    stream.set_read_timeout(Some(Duration::from_secs(15))).expect("a time-out");
-    stream.write_all(&bytes).expect("two requests written");
+    let mut stream = TcpStream::connect(addr).expect("connect");
+    stream.set_read_timeout(Some(Duration::from_secs(15))).expect("set read timeout");
+    stream.write_all(&bytes).expect("send requests");
     let mut answers = Vec::new();
-    stream.read_to_end(&mut answers).expect("two answers read");
-    let answers = String::from_utf8(answers).expect("answers in UTF-8");
+    stream.read_to_end(&mut answers).expect("read responses");
+    let answers = String::from_utf8(answers).expect("UTF-8");
     let (first, rest) = answers.split_once("\r\n\r\n").unwrap_or_else(|| panic!("no head in {answers:?}"));
-    assert!(rest.starts_with("HTTP/1.1 200"), "a body after {first:?}: {rest:?}");
+    assert!(rest.starts_with("HTTP/1.1 200"), "unexpected body after {first:?}: {rest:?}");
     first.split(' ').nth(1).unwrap_or_default().to_owned()
 }
 

@@ -1,4 +1,4 @@
-//! HTTP connections: pipelining, early answers, errors, keep-alive, and headers without a body.
+//! HTTP connection handling: pipelining, early responses, errors, keep-alive and bodyless responses.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::framing::{chunked, gzip};
 use super::harness::{Cluster, Document, Request, exchange, uninterrupted};
 
-/// Well above the time of any answer.
+/// Well above any expected response time.
 const LIMIT: Duration = Duration::from_secs(20);
 const NEXT: &[u8] = b"GET /livez HTTP/1.1\r\nHost: n\r\nConnection: close\r\n\r\n";
 
@@ -15,17 +15,17 @@ const NEXT: &[u8] = b"GET /livez HTTP/1.1\r\nHost: n\r\nConnection: close\r\n\r\
 fn an_answer_does_not_wait_for_the_rest_of_the_next_request() {
     let cluster = Cluster::start(1);
     let mut stream = connected(cluster.addrs()[0]);
-    stream.write_all(b"GET /livez HTTP/1.1\r\nHost: n\r\n\r\nGET /liv").expect("a request and a piece");
+    stream.write_all(b"GET /livez HTTP/1.1\r\nHost: n\r\n\r\nGET /liv").expect("send 1.5 requests");
     let mut answer = Vec::new();
     while !answer.ends_with(b"ok\n") {
         let mut piece = [0; 256];
-        let read = uninterrupted(|| stream.read(&mut piece)).expect("the first answer");
-        assert!(read > 0, "closed instead of answered: {:?}", String::from_utf8_lossy(&answer));
+        let read = uninterrupted(|| stream.read(&mut piece)).expect("read first response");
+        assert!(read > 0, "closed without a full response: {:?}", String::from_utf8_lossy(&answer));
         answer.extend_from_slice(&piece[..read]);
     }
-    stream.write_all(&NEXT[8..]).expect("the rest");
+    stream.write_all(&NEXT[8..]).expect("finish second request");
     let mut rest = String::new();
-    stream.read_to_string(&mut rest).expect("the second answer");
+    stream.read_to_string(&mut rest).expect("read second response");
     assert!(rest.starts_with("HTTP/1.1 200"), "{rest}");
 }
 
@@ -68,11 +68,11 @@ fn a_client_that_keeps_sending_after_a_refusal_can_still_read_it() {
     ];
     for (head, body) in framed {
         let mut stream = connected(addr);
-        stream.write_all(head.as_bytes()).expect("a head");
-        // The client sends its whole body although the answer comes early. A reset would lose the answer.
-        stream.write_all(&body).expect("a body that is taken to its end");
+        stream.write_all(head.as_bytes()).expect("send head");
+        // The client sends its entire body despite the early response, which a TCP reset would discard.
+        stream.write_all(&body).expect("server should drain the body");
         let mut answer = String::new();
-        stream.read_to_string(&mut answer).expect("the answer, and no reset");
+        stream.read_to_string(&mut answer).expect("read response without a reset");
         assert!(answer.starts_with("HTTP/1.1 413"), "{answer}");
     }
 }
@@ -97,9 +97,9 @@ fn a_connection_stays_open_after_errors() {
     for (status, request) in refused {
         let mut stream = connected(addr);
         let bytes = [request.bytes(addr), NEXT.to_vec()].concat();
-        stream.write_all(&bytes).expect("two requests");
+        stream.write_all(&bytes).expect("send requests");
         let mut answers = String::new();
-        stream.read_to_string(&mut answers).expect("two answers");
+        stream.read_to_string(&mut answers).expect("read responses");
         assert!(answers.starts_with(&format!("HTTP/1.1 {status} ")), "{request:?}: {answers}");
         assert!(answers.contains("HTTP/1.1 200 OK\r\n"), "{request:?}: {answers}");
     }
@@ -113,7 +113,7 @@ fn a_304_has_no_body_and_no_wrong_content_length() {
         let read = |tag: &str| Request::new(method, "/eureka/apps").header("If-None-Match", tag).expect(addr);
         let known = read("\"another\"");
         assert_eq!(known.status, 200, "{method}");
-        let tag = known.header("etag").expect("a tag");
+        let tag = known.header("etag").expect("ETag header");
         let answer = read(tag);
         assert_eq!((answer.status, answer.header("etag")), (304, Some(tag)), "{method}");
         assert_eq!(answer.header("content-length"), None, "{method}");
@@ -162,8 +162,8 @@ fn content_encodings_are_case_insensitive_and_x_gzip_is_gzip() {
 }
 
 fn connected(addr: SocketAddr) -> TcpStream {
-    let stream = TcpStream::connect(addr).expect("a connection");
-    stream.set_read_timeout(Some(LIMIT)).expect("a time-out");
-    stream.set_write_timeout(Some(LIMIT)).expect("a time-out");
+    let stream = TcpStream::connect(addr).expect("connect");
+    stream.set_read_timeout(Some(LIMIT)).expect("set read timeout");
+    stream.set_write_timeout(Some(LIMIT)).expect("set write timeout");
     stream
 }

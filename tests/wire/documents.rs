@@ -1,10 +1,10 @@
-//! Hostile documents are refused quickly, and nothing of them is stored.
+//! Malicious documents are rejected quickly and never stored.
 
 use super::harness::{Cluster, Document, Request, applications};
 
 const UNREADABLE_XML: &str = "<error><message>cannot parse request body</message><reason>";
 const UNREADABLE_JSON: &str = r#"{"error": "cannot parse request body", "reason": "#;
-/// The longest answer to such a document, however long the text that the parser refused.
+/// Upper bound on the error response, regardless of the size of the rejected input.
 const MOST_ANSWER_BYTES: usize = 2_000;
 
 #[test]
@@ -70,7 +70,7 @@ fn entity_bomb() -> String {
     doctype + "]>"
 }
 
-/// A valid document with an unknown element of this depth, which would be ignored if it were flat.
+/// Adds an unknown element, nested `levels` deep, to a valid document. A flat one would be ignored.
 fn nested_xml(good: &str, levels: usize) -> String {
     let nested = format!("{}{}</instance>", "<x>".repeat(levels), "</x>".repeat(levels));
     good.replace("</instance>", &nested)

@@ -1,4 +1,4 @@
-//! The expected answer to a recorded step: the recorded one, changed by the listed differences.
+//! Computes the expected response for a recorded step by applying `differences.toml` to the recording.
 
 use std::collections::HashMap;
 use std::fs;
@@ -26,33 +26,33 @@ struct Difference {
     /// Applies only if the recorded status is one of these.
     #[serde(default)]
     where_status: Vec<u16>,
-    /// Applies only if this is the whole body so far.
+    /// Applies only if the entire body, after earlier differences, equals this.
     where_body: Option<String>,
     status: Option<u16>,
-    /// The media type; "" for none.
+    /// The media type, or "" for none.
     r#type: Option<String>,
     coding: Option<String>,
-    /// The whole body, in its format.
+    /// Replaces the entire body. Parsed according to the media type.
     body: Option<String>,
-    /// Takes the body of another recorded step, which `change` then alters.
+    /// Uses the body of another recorded step, to which `change` is then applied.
     body_of: Option<String>,
     #[serde(default)]
     change: Vec<Change>,
 }
 
-/// A difference inside a body.
+/// A difference within a body.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Change {
-    /// A path of names in the body. `*` stands for any name, and a leading `**` for any path.
+    /// A path into the body. `*` matches any key, and a leading `**` matches any prefix.
     at: String,
     /// Applies only if this value was recorded.
     from: Option<Value>,
-    /// The new value; if it is missing, the member is removed.
+    /// The new value. If absent, the field is removed.
     to: Option<Value>,
 }
 
-/// All listed differences, and how often each was used.
+/// The listed differences, with a usage count for each.
 pub struct Expected {
     differences: Vec<Difference>,
     uses: Vec<usize>,
@@ -74,7 +74,7 @@ impl Expected {
         Self { differences: file.difference, uses, recorded }
     }
 
-    /// The recorded and the expected meaning of a step's answer.
+    /// Returns the recorded and the expected response for a step, both normalized.
     pub fn of(&mut self, step: &Step) -> (Value, Value) {
         let recorded = self.recorded[&step.number].clone();
         let mut wanted = recorded.clone();
@@ -86,7 +86,7 @@ impl Expected {
         (recorded, wanted)
     }
 
-    /// The reasons of the differences that changed no step.
+    /// Returns the reasons of the differences that did not affect any step.
     pub fn unused(&self) -> Vec<&str> {
         let used = self.differences.iter().zip(&self.uses);
         used.filter(|(_, uses)| **uses == 0).map(|(difference, _)| difference.reason.as_str()).collect()
@@ -112,7 +112,7 @@ impl Difference {
         named && (self.where_status.is_empty() || self.where_status.contains(&step.status))
     }
 
-    /// Applies the difference; returns whether it changed anything.
+    /// Applies the difference and returns whether it changed anything.
     fn apply(&self, wanted: &mut Value, recorded: &HashMap<String, Value>) -> bool {
         if self.where_body.as_ref().is_some_and(|body| wanted["body"] != body.as_str()) {
             return false;
@@ -190,7 +190,7 @@ mod tests {
     use super::*;
     use crate::golden;
 
-    /// Two steps, and the expectations with only this difference.
+    /// Loads group 0000 with only this difference.
     fn with(difference: &str) -> (Vec<Step>, Expected) {
         let steps = golden::load("0000");
         let text = format!("[[difference]]\nreason = 'because'\n{difference}");

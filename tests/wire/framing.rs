@@ -1,4 +1,4 @@
-//! Encodes bodies for transport.
+//! Content and transfer encodings for request bodies.
 
 use std::io::Write;
 
@@ -7,7 +7,7 @@ use flate2::write::GzEncoder;
 
 pub fn gzip(bytes: &[u8]) -> Vec<u8> {
     let mut encoder = GzEncoder::new(Vec::new(), Compression::best());
-    encoder.write_all(bytes).and_then(|()| encoder.finish()).expect("compressing in memory")
+    encoder.write_all(bytes).and_then(|()| encoder.finish()).expect("in-memory gzip cannot fail")
 }
 
 /// Encodes a body in chunks of this size.

@@ -1,4 +1,4 @@
-//! Reads the recorded exchanges with a real Eureka server. Each file is one step.
+//! Loads the exchanges recorded from a real Eureka server. Each file is one step.
 
 use std::fs;
 use std::path::Path;
@@ -7,7 +7,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde::Deserialize;
 
-/// The recorded groups. Each was recorded with a new server.
+/// The recorded groups. Each was recorded against a fresh server.
 pub const GROUPS: [&str; 5] = ["0000", "0100", "0520", "0600", "1000"];
 
 #[derive(Debug, Deserialize)]
@@ -31,12 +31,12 @@ struct Message {
     headers: Vec<(String, String)>,
     /// The body as text, decompressed.
     body: Option<String>,
-    /// The transferred bytes, if they differ from the text.
+    /// The bytes on the wire, if they differ from the text.
     body_base64: Option<String>,
 }
 
 pub struct Step {
-    /// The name `GROUP/NNNN`, by which `differences.toml` refers to it.
+    /// The `GROUP/NNNN` identifier used in `differences.toml`.
     pub number: String,
     pub name: String,
     pub note: String,
@@ -79,11 +79,11 @@ impl Message {
     }
 }
 
-/// The steps of a group, in order.
+/// Loads the steps of a group, in order.
 pub fn load(group: &str) -> Vec<Step> {
     let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/wire/golden").join(group);
     let entries = fs::read_dir(&dir).unwrap_or_else(|error| panic!("{}: {error}", dir.display()));
-    let mut paths: Vec<_> = entries.map(|entry| entry.expect("a directory entry").path()).collect();
+    let mut paths: Vec<_> = entries.map(|entry| entry.expect("directory entry").path()).collect();
     paths.sort();
     paths.iter().map(|path| read(group, path)).collect()
 }
@@ -92,8 +92,8 @@ fn read(group: &str, path: &Path) -> Step {
     let text = fs::read_to_string(path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
     let file: File =
         serde_json::from_str(&text).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
-    let (number, name) = file.step.split_once('-').expect("a step is NNNN-name");
-    // An answer's bytes differ from its text only by gzip, which the comparison ignores.
+    let (number, name) = file.step.split_once('-').expect("step is named NNNN-name");
+    // A response's wire bytes differ from its text only by gzip, which the comparison ignores.
     let body = file.response.body.unwrap_or_default().into_bytes();
     Step {
         number: format!("{group}/{number}"),

@@ -1,4 +1,4 @@
-//! Tests of the harness's HTTP client, against servers with scripted answers.
+//! Tests for the harness's HTTP client, against servers with canned responses.
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener};
@@ -8,21 +8,21 @@ use std::time::Duration;
 use super::framing::{chunked, gzip};
 use super::harness::{Request, Response, exchange, uninterrupted};
 
-/// The client's result for these bytes as the answer to a GET.
+/// Has the client parse these bytes as the response to a GET.
 fn read(answer: Vec<u8>) -> std::io::Result<Response> {
     exchange(scripted(answer), b"GET / HTTP/1.1\r\n\r\n", "GET", Duration::from_secs(5))
 }
 
-/// A server that reads one request, answers with these bytes, and closes the connection.
+/// Starts a server that reads one request, responds with these bytes and closes the connection.
 fn scripted(answer: Vec<u8>) -> SocketAddr {
-    let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
-    let addr = listener.local_addr().expect("a bound port");
+    let listener = TcpListener::bind("127.0.0.1:0").expect("bind");
+    let addr = listener.local_addr().expect("local address");
     thread::spawn(move || {
-        let (mut stream, _) = listener.accept().expect("the client connects");
+        let (mut stream, _) = listener.accept().expect("accept");
         let mut request = [0; 1024];
-        assert!(stream.read(&mut request).expect("a request") > 0);
-        stream.write_all(&answer).expect("the client reads");
-        stream.shutdown(Shutdown::Write).expect("an open connection");
+        assert!(stream.read(&mut request).expect("read request") > 0);
+        stream.write_all(&answer).expect("write response");
+        stream.shutdown(Shutdown::Write).expect("shut down");
     });
     addr
 }
@@ -36,10 +36,10 @@ fn bodies_are_read_as_they_are_framed() {
         b"HTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nhello".to_vec(),
     ];
     for answer in framed {
-        let response = read(answer).expect("a whole response");
+        let response = read(answer).expect("complete response");
         assert_eq!((response.status, response.text().as_str()), (200, "hello"));
     }
-    let empty = read(b"HTTP/1.1 204 No Content\r\n\r\nstray".to_vec()).expect("a whole response");
+    let empty = read(b"HTTP/1.1 204 No Content\r\n\r\nstray".to_vec()).expect("complete response");
     assert!(empty.body.is_empty());
 }
 
@@ -58,7 +58,7 @@ fn half_a_response_is_an_error() {
 
 #[test]
 fn a_request_is_sent_byte_for_byte() {
-    let addr = "127.0.0.1:1".parse().expect("an address");
+    let addr = "127.0.0.1:1".parse().expect("valid address");
     let bytes = Request::put("/a b/../%2f?x").header("X-Odd", "é").body("12").bytes(addr);
     let text = "PUT /a b/../%2f?x HTTP/1.1\r\nHost: 127.0.0.1:1\r\nX-Odd: é\r\nContent-Length: 2\r\n\r\n12";
     assert_eq!(String::from_utf8(bytes).expect("text"), text);
@@ -67,5 +67,5 @@ fn a_request_is_sent_byte_for_byte() {
 #[test]
 fn an_interrupted_read_is_repeated() {
     let mut results = [Err(ErrorKind::Interrupted.into()), Ok(3)].into_iter();
-    assert_eq!(uninterrupted(|| results.next().expect("no third read")).expect("the second result"), 3);
+    assert_eq!(uninterrupted(|| results.next().expect("unexpected third read")).expect("retry"), 3);
 }

@@ -1,6 +1,6 @@
-//! A single node answers as Eureka does. [`replay`] sends the recorded requests of a real Eureka server's clients and
-//! compares the answers with the recorded ones; `differences.toml` lists the intended differences. The other modules
-//! send unusual, wrong and hostile requests.
+//! Wire compatibility with Eureka, tested on a single node. [`replay`] sends requests recorded against a real
+//! Eureka server and compares the responses; `differences.toml` lists the intended differences. The other
+//! modules send unusual, invalid and malicious requests.
 //!
 //! `cargo test --test wire`
 

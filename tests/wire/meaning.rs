@@ -1,24 +1,24 @@
-//! Reduces an answer to its meaning, which is equal for two answers that no client can distinguish: the order of
-//! lists and keys, the layout of XML and the current time do not count. One order does: whether a delta has an
-//! application's removed instances after the others, as Netflix's client needs it.
+//! Normalizes responses, so that two responses are equal if no client can tell them apart. List and key
+//! order, XML whitespace and the current time are ignored. The exception is whether a delta lists an
+//! application's removed instances last, which the Netflix client depends on.
 //!
-//! A meaning is a tree in which applications are keyed by name and instances by id, so that each value has a path
-//! such as `body/applications/application/DEMO/instance/i-1/status`.
+//! The normalized form is a tree with applications keyed by name and instances by ID, so every value has a
+//! path such as `body/applications/application/DEMO/instance/i-1/status`.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use roxmltree::{Document, Node};
 use serde_json::{Map, Value, json};
 
-/// Replaces a time that the server took from its clock.
+/// Replaces a timestamp taken from the server's clock.
 pub const CLOCK: &str = "<clock>";
-/// Replaces a time that was in the future when the answer was sent.
+/// Replaces a timestamp that was in the future when the response was sent.
 pub const LATER: &str = "<later>";
 /// Replaces the text of an error, which may differ.
 pub const REASON: &str = "<reason given>";
 /// Replaces the delta's version, which depends on the server's history.
 pub const VERSION: &str = "<version>";
-/// A member of an application in which a removed instance stands before one that is not removed.
+/// Marker key for an application that lists a removed instance before a live one.
 pub const REMOVED_FIRST: &str = "<removed first>";
 
 const CLOCK_NAMES: [&str; 6] = [
@@ -29,12 +29,12 @@ const CLOCK_NAMES: [&str; 6] = [
     "lastUpdatedTimestamp",
     "lastDirtyTimestamp",
 ];
-/// A time counts as the server's clock if it is at most this much older than the request.
+/// A timestamp is attributed to the server's clock if it precedes the request by at most this much.
 const RECENT_MS: i64 = 600_000;
-/// A time counts as future if it is more than this after the request.
+/// A timestamp counts as future if it follows the request by more than this.
 const SOON_MS: i64 = 15_000;
 
-/// The parts of an answer that are compared.
+/// The parts of a response that are compared.
 pub struct Parts<'a> {
     pub status: u16,
     pub content_type: Option<&'a str>,
@@ -50,16 +50,16 @@ pub struct Asked<'a> {
 }
 
 pub fn now_ms() -> i64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).expect("a clock past 1970");
-    i64::try_from(since.as_millis()).expect("a clock before the year 292,000,000")
+    let since = SystemTime::now().duration_since(UNIX_EPOCH).expect("clock is after the epoch");
+    i64::try_from(since.as_millis()).expect("timestamp fits in i64")
 }
 
-/// The meaning of an answer to this request.
+/// Normalizes the response to a request.
 pub fn of(parts: &Parts<'_>, asked: &Asked<'_>) -> Value {
     of_pruned(parts, asked, |tree| tree)
 }
 
-/// [`of`] with a body that `prune` may change first, while its lists are still lists and its times are not masked.
+/// Like [`normalize`], but lets `prune` modify the body before lists are keyed and timestamps are masked.
 pub fn of_pruned(parts: &Parts<'_>, asked: &Asked<'_>, prune: impl FnOnce(Value) -> Value) -> Value {
     let media_type = parts.content_type.unwrap_or_default().split(';').next().unwrap_or_default();
     let media_type = media_type.trim().to_ascii_lowercase();
@@ -73,7 +73,7 @@ pub fn of_pruned(parts: &Parts<'_>, asked: &Asked<'_>, prune: impl FnOnce(Value)
     })
 }
 
-/// The tree of a body; a text if the body is not well-formed or is not a document.
+/// Parses a body into a tree, or returns it as a string if it is malformed or not a document.
 pub fn body(status: u16, media_type: &str, bytes: &[u8]) -> Value {
     pruned_body(status, media_type, bytes, |tree| tree)
 }
@@ -92,7 +92,7 @@ fn pruned_body(status: u16, media_type: &str, bytes: &[u8], prune: impl FnOnce(V
     }
 }
 
-/// Masks the text of an error's reason, but keeps that there is one.
+/// Masks the text of an error reason, preserving whether there is one.
 fn masked_reason(media_type: &str, text: String) -> String {
     if media_type == "text/plain" && !text.is_empty() {
         return REASON.to_owned();
@@ -109,8 +109,8 @@ fn masked_reason(media_type: &str, text: String) -> String {
     text
 }
 
-/// Replaces lists of applications and instances by objects with their names and ids as keys. A list with a duplicate
-/// stays a list, which differs from every recorded tree.
+/// Converts lists of applications and instances into objects keyed by name and ID. A list with a duplicate is
+/// left as is, so it never matches a recording.
 fn by_name(value: Value) -> Value {
     match value {
         Value::Object(members) => {
@@ -137,7 +137,7 @@ fn has_removed_first(instances: &Value) -> bool {
     !instances.is_sorted_by_key(|instance| instance["actionType"] == "DELETED")
 }
 
-/// The members that may have the id under which an instance is registered.
+/// The fields that can supply an instance's ID, in order of precedence.
 const INSTANCE_IDS: [&str; 3] = ["/instanceId", "/dataCenterInfo/metadata/instance-id", "/hostName"];
 
 fn keyed_by(list: Value, names: &[&str]) -> Value {
@@ -158,7 +158,7 @@ fn mask(value: &mut Value, name: &str, asked: &Asked<'_>) {
     match value {
         Value::Object(members) => {
             for (name, member) in members {
-                // Metadata is the client's own, even if a key looks like one of Eureka's members.
+                // Metadata is client-defined, even if a key looks like a Eureka field.
                 if name != "metadata" {
                     mask(member, name, asked);
                 }
@@ -171,7 +171,7 @@ fn mask(value: &mut Value, name: &str, asked: &Asked<'_>) {
     }
 }
 
-/// Masks a time, but keeps whether it was a number or a string.
+/// Masks a timestamp, preserving whether it was a number or a string.
 fn mask_time(leaf: &mut Value, asked_at_ms: i64) {
     let (millis, quote) = match &*leaf {
         Value::Number(number) => (number.as_i64(), "number "),
@@ -192,7 +192,7 @@ fn mask_version(leaf: &mut Value) {
     }
 }
 
-/// A line for each difference between two meanings.
+/// Returns one line per difference between two normalized responses.
 pub fn differences(wanted: &Value, answered: &Value) -> Vec<String> {
     let mut lines = Vec::new();
     collect_differences("", wanted, answered, &mut lines);
@@ -219,14 +219,14 @@ fn collect_differences(path: &str, wanted: &Value, answered: &Value, lines: &mut
     }
 }
 
-/// The tree of a well-formed document.
+/// Parses XML into a tree, or returns `None` if it is malformed.
 fn parse_xml(text: &str) -> Option<Value> {
     let document = Document::parse(text).ok()?;
     let root = document.root_element();
     Some(json!({ root.tag_name().name(): element(root) }))
 }
 
-/// The tree of an element; a text if it has neither attributes nor child elements.
+/// Converts an element to a tree, or to a string if it has no attributes or child elements.
 fn element(node: Node<'_, '_>) -> Value {
     let mut members: Map<String, Value> = node
         .attributes()
@@ -256,7 +256,7 @@ fn element(node: Node<'_, '_>) -> Value {
     Value::Object(members)
 }
 
-/// Whether this child belongs to a list, even if it is the only one.
+/// Whether this child is a list item, even if it is the only one.
 fn is_listed(parent: Node<'_, '_>, child: &str) -> bool {
     matches!((parent.tag_name().name(), child), ("applications", "application") | ("application", "instance"))
 }

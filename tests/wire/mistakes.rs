@@ -1,5 +1,5 @@
-//! Requests of people, scripts and programs other than Eureka's clients. They are accepted if their meaning is clear,
-//! and otherwise refused with the reason.
+//! Requests from humans, scripts and third-party clients. They are accepted if unambiguous, and otherwise
+//! rejected with a reason.
 
 use serde_json::json;
 
@@ -8,7 +8,7 @@ use super::harness::{Cluster, Document, Request, Samples};
 const JSON: &str = "application/json";
 const XML: &str = "application/xml";
 
-/// An instance and the request that registers it, encoded by `save` and sent with this `Content-Type`.
+/// Builds an instance and its registration request, with the body produced by `encode`.
 fn saved(id: &str, content_type: &str, save: impl FnOnce(&Document) -> Vec<u8>) -> (Document, Request) {
     let document = Document::new("SAVED", id);
     let request = Request::post(&document.app_path()).header("Content-Type", content_type);
@@ -21,7 +21,7 @@ fn utf_16(text: &str) -> Vec<u8> {
 }
 
 fn latin_1(text: &str) -> Vec<u8> {
-    text.chars().map(|character| u8::try_from(character).expect("a character of latin-1")).collect()
+    text.chars().map(|character| u8::try_from(character).expect("Latin-1 character")).collect()
 }
 
 fn declared(encoding: &str, document: &Document) -> String {
@@ -114,7 +114,7 @@ fn refusals_give_their_reason() {
     assert_eq!(Request::get("/eureka/apps/WHY/i-2").expect(addr).status, 404);
 }
 
-/// A Eureka server throws away all items of a batch that is refused.
+/// A Eureka server discards every item of a rejected batch.
 #[test]
 fn an_odd_item_of_a_batch_fails_alone() {
     let cluster = Cluster::start(1);

@@ -1,4 +1,4 @@
-//! Names of applications and instances: unusual ones are returned unchanged, impossible ones are refused.
+//! Application names and instance IDs: unusual ones round-trip unchanged, and invalid ones are rejected.
 
 use std::net::SocketAddr;
 
@@ -97,7 +97,7 @@ fn application_names_are_found_in_any_case_and_ids_only_in_their_own() {
     }
 }
 
-/// Registers, reads, renews and cancels an instance, and checks that it is gone.
+/// Registers, reads, renews, updates and deregisters an instance, checking each step.
 fn live_through(document: &Document, register: &Request, addr: SocketAddr) {
     let context = format!("{} of {}", document.id, document.app);
     assert_eq!(register.expect(addr).status, 204, "register {context}");
@@ -111,8 +111,8 @@ fn live_through(document: &Document, register: &Request, addr: SocketAddr) {
     assert_eq!(read["instance"]["metadata"]["k"], "v", "{context}");
     assert_eq!(read["instance"]["status"], "DOWN", "{context}");
     assert_eq!(document.cancel().expect(addr).status, 200, "cancel {context}");
-    assert_eq!(document.read().expect(addr).status, 404, "{context} is gone");
-    assert_eq!(document.renew().expect(addr).status, 404, "{context} is gone");
+    assert_eq!(document.read().expect(addr).status, 404, "read deregistered {context}");
+    assert_eq!(document.renew().expect(addr).status, 404, "renew deregistered {context}");
 }
 
 fn assert_found(document: &Document, addr: SocketAddr) {
@@ -126,7 +126,7 @@ fn assert_found(document: &Document, addr: SocketAddr) {
     }
 }
 
-/// The application and id of every instance in a body, at any depth.
+/// Returns the application and ID of every instance in a body, at any depth.
 fn names_in_json(response: &Response) -> Vec<(String, String)> {
     fn collect(value: &Value, found: &mut Vec<(String, String)>) {
         match value {

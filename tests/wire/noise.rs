@@ -1,4 +1,4 @@
-//! Thousands of random and broken requests do not harm a node.
+//! Fuzz test: a node survives thousands of random and mutated requests.
 
 use std::io::{Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpStream};
@@ -13,7 +13,7 @@ use super::harness::{Applications, Cluster, Document, Request, applications};
 
 const THREADS: u64 = 4;
 const REQUESTS_PER_THREAD: usize = 1_000;
-/// The seed is fixed, so that a failure can be repeated.
+/// Fixed so that failures are reproducible.
 const SEED: u64 = 0x5EED;
 
 #[test]
@@ -39,7 +39,7 @@ fn random_and_mutated_requests_do_not_hurt_a_node() {
             });
         }
     });
-    assert!(cluster.nodes[0].is_running(), "the process has ended");
+    assert!(cluster.nodes[0].is_running(), "node exited");
     assert_eq!(Request::get("/livez").expect(addr).status, 200);
     assert_eq!(witness.renew().expect(addr).status, 200);
     let kept = lasting(addr);
@@ -48,8 +48,8 @@ fn random_and_mutated_requests_do_not_hurt_a_node() {
     assert_eq!(lasting(addr), kept, "the registry differs after a restart");
 }
 
-/// The registry without the parts that change by themselves: instances with a lease below a minute, which the noise may
-/// have registered, and renewal times.
+/// Returns the registry without its time-dependent parts: renewal timestamps, and any instances with a lease
+/// under one minute that the fuzzer registered.
 fn lasting(addr: SocketAddr) -> Applications {
     let mut all = applications(addr);
     for instances in all.values_mut() {
@@ -74,7 +74,7 @@ fn noise(rng: &mut StdRng, recorded: &[Vec<u8>]) -> Vec<u8> {
     bytes
 }
 
-/// Changes one place: flips a bit, changes a byte, cuts, repeats, or inserts a hostile piece.
+/// Applies one mutation: flip a bit, replace or remove a byte, truncate, duplicate, or insert a token.
 fn mutate(bytes: &mut Vec<u8>, rng: &mut StdRng) {
     const PIECES: [&[u8]; 10] = [
         b"\0",
@@ -111,17 +111,16 @@ fn mutate(bytes: &mut Vec<u8>, rng: &mut StdRng) {
     }
 }
 
-/// Sends bytes and accepts any answer, or the end of the connection. The node must not leave the connection open
-/// without an answer.
+/// Sends raw bytes and accepts any response or a closed connection. The node must not hang.
 fn send(bytes: &[u8], addr: SocketAddr) {
-    let mut stream = TcpStream::connect(addr).expect("the node accepts connections");
-    stream.set_read_timeout(Some(Duration::from_secs(20))).expect("a time-out");
-    // The node may refuse the request and close the connection before everything is written.
+    let mut stream = TcpStream::connect(addr).expect("connect");
+    stream.set_read_timeout(Some(Duration::from_secs(20))).expect("set read timeout");
+    // The node may reject the request and close the connection before everything is written.
     let _ = stream.write_all(bytes);
     let _ = stream.shutdown(Shutdown::Write);
     let mut answer = Vec::new();
     if let Err(error) = stream.read_to_end(&mut answer) {
         let hung = matches!(error.kind(), std::io::ErrorKind::WouldBlock | std::io::ErrorKind::TimedOut);
-        assert!(!hung, "no end after {:?}", String::from_utf8_lossy(bytes));
+        assert!(!hung, "connection hung after {:?}", String::from_utf8_lossy(bytes));
     }
 }

@@ -23,7 +23,7 @@ fn options_lists_the_methods_of_every_path() {
     assert_eq!(Request::new("OPTIONS", "/nothing").expect(addr).status, 404);
     // HAProxy sends this as a health check.
     let answer = exchange(addr, b"OPTIONS / HTTP/1.0\r\n\r\n", "OPTIONS", Duration::from_secs(20));
-    assert_eq!(answer.expect("an answer").status, 200);
+    assert_eq!(answer.expect("response").status, 200);
     for path in ["/readyz/", "//livez", "/actuator/health/liveness/"] {
         assert_eq!(Request::get(path).expect(addr).status, 200, "{path}");
     }

@@ -1,4 +1,4 @@
-//! Sends every recorded request to a new node and compares the meaning of the answers.
+//! Replays every recorded request against a fresh node and compares the normalized responses.
 
 use std::io::{self, Write};
 use std::thread;
@@ -13,7 +13,7 @@ use super::meaning::{self, Asked, Parts};
 
 const READ_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// A step and the meaning of the node's answer.
+/// A recorded step and the node's normalized response.
 struct Played {
     step: Step,
     answered: Value,
@@ -25,7 +25,7 @@ fn answers_as_recorded() {
     let mut expected = Expected::load(groups.iter().flatten());
     let played: Vec<Played> = thread::scope(|scope| {
         let threads: Vec<_> = groups.into_iter().map(|steps| scope.spawn(|| play(steps))).collect();
-        threads.into_iter().flat_map(|thread| thread.join().expect("a group was played")).collect()
+        threads.into_iter().flat_map(|thread| thread.join().expect("replay thread panicked")).collect()
     });
     let (mut equal, mut listed, mut wrong) = (0, 0, Vec::new());
     for Played { step, answered } in &played {
@@ -36,18 +36,18 @@ fn answers_as_recorded() {
             (false, _) => wrong.push(report(step, answered, &wanted, &recorded)),
         }
     }
-    // println! would be hidden if the test passes.
+    // Write to stdout directly, because `println!` is captured when the test passes.
     writeln!(
         io::stdout(),
         "wire replay: {} steps compared, {equal} equal, {listed} with listed differences, {} wrong",
         played.len(),
         wrong.len()
     )
-    .expect("a stdout");
+    .expect("write to stdout");
     let unused = expected.unused();
-    assert!(unused.is_empty(), "listed differences that no step has (stale difference): {unused:#?}");
+    assert!(unused.is_empty(), "listed differences that match no step (stale difference): {unused:#?}");
     assert!(wrong.is_empty(), "{} steps:\n{}", wrong.len(), wrong.join("\n"));
-    assert_eq!(played.len(), 581, "steps that were recorded");
+    assert_eq!(played.len(), 581, "unexpected number of recorded steps");
 }
 
 fn play(steps: Vec<Step>) -> Vec<Played> {
@@ -83,7 +83,7 @@ fn report(step: &Step, answered: &Value, wanted: &Value, recorded: &Value) -> St
     lines.join("\n")
 }
 
-/// Tests of the comparison: the recording is compared with itself, with one value changed.
+/// Tests the comparison itself, by comparing each recording with a copy that has one value changed.
 mod comparison {
     use super::*;
 

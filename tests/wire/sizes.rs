@@ -1,4 +1,4 @@
-//! Size limits: a body or an instance that is too large gets a 413 and leaves nothing behind.
+//! Size limits: an oversized body or instance gets a 413 and has no effect.
 
 use std::net::SocketAddr;
 
@@ -32,7 +32,7 @@ fn a_body_over_one_mebibyte_is_refused_however_it_is_framed() {
     assert_eq!(applications(addr).len(), 0);
 }
 
-/// Small pages are made in the request's task and large ones on another thread. The answers must not differ.
+/// Small responses are rendered inline and large ones on another thread. The results must be the same.
 #[test]
 fn an_application_of_any_size_is_read_whole() {
     let cluster = Cluster::start(1);
@@ -115,7 +115,7 @@ fn metadata_does_not_grow_an_instance_over_64_kib() {
     assert_eq!(document.read().expect(addr).value(), before);
 }
 
-/// A request of 640 KB whose full answer would have 480 MB.
+/// The request is 640 KB, but an unbounded response would be 480 MB.
 #[test]
 fn the_answer_to_a_batch_that_repeats_a_large_instance_is_limited() {
     const ITEMS: usize = 8_000;
@@ -126,7 +126,7 @@ fn the_answer_to_a_batch_that_repeats_a_large_instance_is_limited() {
     let batch = json!({"replicationList": vec![stale; ITEMS]}).to_string();
     for addr in cluster.addrs() {
         let post = Request::post("/eureka/peerreplication/batch/").json(batch.clone());
-        let answer = until("a batch is answered", || match post.expect(addr) {
+        let answer = until("the batch succeeds", || match post.expect(addr) {
             response if response.status == 200 => Ok(response.value()),
             response => Err(format!("{} at {addr}", response.status)),
         });
@@ -135,12 +135,12 @@ fn the_answer_to_a_batch_that_repeats_a_large_instance_is_limited() {
         assert!(items.iter().all(|item| item["statusCode"] == 409), "at {addr}");
         let stored = |item: &&Value| item["responseEntity"]["instanceId"] == "stored";
         let carried = items.iter().take_while(stored).count();
-        assert_eq!(items.iter().filter(stored).count(), carried, "the first ones have it, at {addr}");
+        assert_eq!(items.iter().filter(stored).count(), carried, "documents should come first, at {addr}");
         assert!((1..100).contains(&carried), "{carried} documents at {addr}");
     }
 }
 
-/// Java's parsers refuse longer element names, and with them the whole registry.
+/// Java's XML parsers reject longer element names, which would make the entire registry unreadable.
 #[test]
 fn a_metadata_name_over_1000_characters_in_xml_is_refused() {
     let cluster = Cluster::start(1);
@@ -159,12 +159,12 @@ fn a_metadata_name_over_1000_characters_in_xml_is_refused() {
         let response = request.expect(addr);
         assert_eq!((response.status, response.text().as_str()), (400, text), "{request:?}");
     }
-    let instance: Value = serde_json::from_str(&named("long", &too_long).json()).expect("JSON of ours");
+    let instance: Value = serde_json::from_str(&named("long", &too_long).json()).expect("valid JSON");
     let item =
         json!({"appName": "SIZES", "id": "long", "action": "Register", "instanceInfo": instance["instance"]});
     let batch = json!({"replicationList": [item]}).to_string();
     let response = Request::post("/eureka/peerreplication/batch/").json(batch).expect(addr);
-    assert_eq!(response.text(), r#"{"responseList":[{"statusCode":200}]}"#, "as any registration refused");
+    assert_eq!(response.text(), r#"{"responseList":[{"statusCode":200}]}"#, "rejected items return 200");
     assert_eq!(applications(addr), kept);
 }
 

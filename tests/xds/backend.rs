@@ -1,4 +1,4 @@
-//! Backends that answer every call with their own name, by gRPC at one port and by HTTP/1 at another.
+//! Test backends that respond to every call with their name, over gRPC on one port and HTTP/1 on another.
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
@@ -30,10 +30,10 @@ use super::samples::Issued;
 use super::status;
 
 const APP: &str = "ORDERS";
-/// How long the method `Slow` takes.
+/// Latency of the `Slow` method.
 const SLOW: Duration = Duration::from_secs(2);
 
-static RUNTIME: LazyLock<Runtime> = LazyLock::new(|| Runtime::new().expect("a runtime"));
+static RUNTIME: LazyLock<Runtime> = LazyLock::new(|| Runtime::new().expect("failed to build the runtime"));
 
 pub struct Backend {
     pub name: &'static str,
@@ -53,7 +53,7 @@ impl Backend {
         Self { name, http, grpc, document }
     }
 
-    /// Registers an instance that takes calls by TLS alone. It shows this certificate.
+    /// Starts and registers a TLS-only instance that presents the given certificate.
     pub fn register_with_tls(name: &'static str, issued: &Issued, addr: SocketAddr) {
         let listen = free_addr();
         let listener = RUNTIME.block_on(TcpListener::bind(listen)).expect("a free port");
@@ -64,7 +64,7 @@ impl Backend {
         assert_eq!(status(&secured.register(), addr), 204);
     }
 
-    /// Registers an instance whose process is gone.
+    /// Registers an instance with nothing listening on its ports, as if its process had crashed.
     pub fn register_crashed(addr: SocketAddr) -> Document {
         let metadata = json!({"zone": "a", "gRPC_port": free_addr().port().to_string()});
         let crashed = document(APP, "crashed", free_addr()).set("metadata", metadata);
@@ -80,7 +80,7 @@ impl Backend {
         status(&self.document.register(), addr)
     }
 
-    /// Registers it as an instance of another application too.
+    /// Also registers this backend under another application.
     pub fn register_as(&self, app: &str, addr: SocketAddr) -> u16 {
         let metadata = json!({"gRPC_port": self.grpc.port().to_string()});
         status(&document(app, self.name, self.http).set("metadata", metadata).register(), addr)
@@ -106,11 +106,11 @@ fn document(app: &str, name: &str, http: SocketAddr) -> Document {
         .lease_secs(600)
 }
 
-/// An instance of the same application as some client would refuse it.
+/// An instance of the same application with values that some xDS clients would reject.
 pub struct Odd {
     pub id: &'static str,
     pub address: &'static str,
-    /// Has the ports of this backend, or none.
+    /// Index of the backend whose ports to use, or `None` for port 0.
     pub of: Option<usize>,
     pub zone: &'static str,
     pub weight: &'static str,
@@ -135,7 +135,7 @@ impl Odd {
 
 async fn accept(listener: &TcpListener) -> Option<TcpStream> {
     let (stream, _) = listener.accept().await.ok()?;
-    // Else a client that confirms late what it received waits 40 ms for its first answer.
+    // Without this, delayed ACKs stall a client's first response by 40 ms.
     stream.set_nodelay(true).ok()?;
     Some(stream)
 }
@@ -150,7 +150,7 @@ async fn serve_https(listener: TcpListener, acceptor: TlsAcceptor, name: &'stati
     while let Some(stream) = accept(&listener).await {
         let acceptor = acceptor.clone();
         tokio::spawn(async move {
-            // Who does not speak TLS gets no answer.
+            // Drop connections that fail the TLS handshake.
             if let Ok(stream) = acceptor.accept(stream).await {
                 answer_http(stream, name).await;
             }
@@ -161,19 +161,19 @@ async fn serve_https(listener: TcpListener, acceptor: TlsAcceptor, name: &'stati
 async fn answer_http(stream: impl AsyncRead + AsyncWrite + Unpin, name: &'static str) {
     let service =
         service_fn(move |_| async move { Ok::<_, Infallible>(Response::new(Full::<Bytes>::from(name))) });
-    // An error means that the client has gone.
+    // Fails only if the client disconnected.
     drop(http1::Builder::new().serve_connection(TokioIo::new(stream), service).await);
 }
 
 fn acceptor(issued: &Issued) -> TlsAcceptor {
-    let cert = CertificateDer::from_pem_slice(issued.cert.as_bytes()).expect("a certificate");
-    let key = PrivateKeyDer::from_pem_slice(issued.key.as_bytes()).expect("a key");
+    let cert = CertificateDer::from_pem_slice(issued.cert.as_bytes()).expect("invalid certificate PEM");
+    let key = PrivateKeyDer::from_pem_slice(issued.key.as_bytes()).expect("invalid private key PEM");
     let config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
         .with_safe_default_protocol_versions()
-        .expect("versions of TLS")
+        .expect("default TLS versions should be supported")
         .with_no_client_auth()
         .with_single_cert(vec![cert], key);
-    TlsAcceptor::from(Arc::new(config.expect("a pair")))
+    TlsAcceptor::from(Arc::new(config.expect("certificate and key should match")))
 }
 
 async fn serve_grpc(listener: TcpListener, name: &'static str) {
@@ -191,9 +191,9 @@ async fn serve_grpc(listener: TcpListener, name: &'static str) {
 
 type Frames = stream::Iter<std::array::IntoIter<Result<Frame<Bytes>, Infallible>, 2>>;
 
-/// One message, which is the name itself.
+/// Builds a gRPC response whose single message is the raw name.
 fn grpc_answer(name: &str) -> Response<StreamBody<Frames>> {
-    let length = u32::try_from(name.len()).expect("a short name").to_be_bytes();
+    let length = u32::try_from(name.len()).expect("length fits in u32").to_be_bytes();
     let message = [&[0][..], &length, name.as_bytes()].concat();
     let trailers =
         HeaderMap::from_iter([("grpc-status".parse().expect("a name"), HeaderValue::from_static("0"))]);

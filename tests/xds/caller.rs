@@ -1,4 +1,4 @@
-//! Clients that call the backends without a pause, and what they were answered.
+//! xDS clients that call the backends continuously and record the results.
 
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader};
@@ -14,12 +14,11 @@ use rustix::process::geteuid;
 use super::harness::{Cluster, Connection, Request, free_addr};
 use super::manual;
 
-/// The pause between two calls.
 const PAUSE: Duration = Duration::from_millis(2);
 const CALL_LIMIT: Duration = Duration::from_secs(10);
 const LOG_TAIL_LINES: usize = 40;
 
-/// A call, with the time of its begin in microseconds since 1970. `answer` is the name of the backend, or begins with `failed`.
+/// A call's start time in Unix microseconds and its result: the backend's name, or `failed: ...`.
 #[derive(Debug, Clone)]
 pub struct Call {
     pub begin_us: i64,
@@ -34,7 +33,7 @@ impl Call {
 
 pub struct Caller {
     pub name: &'static str,
-    /// Where it takes calls, if it is an Envoy.
+    /// The listener address, if this is an Envoy.
     pub listen: Option<SocketAddr>,
     calls: Arc<Mutex<Vec<Call>>>,
     child: Child,
@@ -42,8 +41,8 @@ pub struct Caller {
 }
 
 pub fn now_us() -> i64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).expect("a clock after 1970");
-    i64::try_from(since.as_micros()).expect("a clock before the year 294,000")
+    let since = SystemTime::now().duration_since(UNIX_EPOCH).expect("system clock is before 1970");
+    i64::try_from(since.as_micros()).expect("timestamp fits in i64")
 }
 
 impl Caller {
@@ -79,10 +78,10 @@ impl Caller {
         Self::program(cluster, "Java", command, &bootstrap(cluster))
     }
 
-    /// Programs that ask nodes with TLS and users. gRPC for Java and Node.js knows no such credentials yet.
+    /// Starts gRPC clients that use TLS and a token. The Java and Node.js libraries do not support this yet.
     pub fn with_token(cluster: &Cluster, ca: &Path, token: &Path) -> [Self; 2] {
         let file = cluster.scratch("secured.json");
-        fs::write(&file, manual::secured_bootstrap(cluster, ca, token)).expect("a file");
+        fs::write(&file, manual::secured_bootstrap(cluster, ca, token)).expect("failed to write bootstrap");
         let programs =
             [("Python", Self::python_command(cluster)), ("Go", with_hosts(cluster, &installed("go/client")))];
         programs.map(|(name, mut command)| {
@@ -91,17 +90,17 @@ impl Caller {
         })
     }
 
-    /// A program that prints its calls.
+    /// Starts a gRPC client process that prints one line per call.
     fn program(cluster: &Cluster, name: &'static str, mut command: Command, bootstrap: &Path) -> Self {
         command.env("GRPC_XDS_BOOTSTRAP", bootstrap).stdout(Stdio::piped());
         let mut caller = Self::start(cluster, name, command);
-        let (output, calls) = (caller.child.stdout.take().expect("a pipe"), caller.calls.clone());
+        let (output, calls) = (caller.child.stdout.take().expect("piped stdout"), caller.calls.clone());
         thread::spawn(move || {
             for line in BufReader::new(output).lines().map_while(Result::ok) {
                 let words: Vec<&str> = line.splitn(3, ' ').collect();
-                // The last line of a program that was killed may be cut.
+                // A killed process may leave its last line truncated.
                 let [begin, _end, answer] = words[..] else { break };
-                let begin_us = begin.parse().expect("a time");
+                let begin_us = begin.parse().expect("invalid timestamp");
                 note(&calls, Call { begin_us, answer: answer.to_owned() });
             }
         });
@@ -114,30 +113,30 @@ impl Caller {
         Self::envoy_with(cluster, name, &config, listen)
     }
 
-    /// An Envoy that has its main stream with another server.
+    /// Starts an Envoy that does not use the registry as its ADS server.
     pub fn envoy_apart(cluster: &Cluster) -> Self {
         let listen = free_addr();
         Self::envoy_with(cluster, "Envoy apart", &manual::envoy_apart(cluster, listen), listen)
     }
 
-    /// An Envoy that trusts the authority in this file, and has this token.
+    /// Starts an Envoy that trusts the CA in `ca` and authenticates with `token`.
     pub fn secured_envoy(cluster: &Cluster, ca: &Path, token: &str) -> Self {
         let listen = free_addr();
         let config = manual::secured_envoy(cluster, listen, ca, token);
         Self::envoy_with(cluster, "Envoy", &config, listen)
     }
 
-    /// An Envoy, called by HTTP.
+    /// Starts an Envoy with the given configuration and sends it HTTP requests continuously.
     fn envoy_with(cluster: &Cluster, name: &'static str, text: &str, listen: SocketAddr) -> Self {
         let config = cluster.scratch(&format!("{name}.yaml"));
-        fs::write(&config, text).expect("a file");
+        fs::write(&config, text).expect("failed to write the Envoy config");
         let mut command = Command::new(installed("envoy"));
         command.arg("-c").arg(&config).args(["--disable-hot-restart", "--concurrency", "1", "-l", "warning"]);
         let mut caller = Self::start(cluster, name, command);
         caller.listen = Some(listen);
         let (calls, request) = (caller.calls.clone(), Request::get("/orders/1"));
         thread::spawn(move || {
-            // Its port opens once it has its clusters.
+            // Envoy opens its listener only after it has received its clusters.
             let mut connection = None;
             loop {
                 let begin_us = now_us();
@@ -154,13 +153,13 @@ impl Caller {
 
     fn start(cluster: &Cluster, name: &'static str, mut command: Command) -> Self {
         let log_file = cluster.scratch(&format!("{name}.log"));
-        let log = File::create(&log_file).expect("a file");
+        let log = File::create(&log_file).expect("failed to create the log file");
         let child = command.stdin(Stdio::null()).stderr(log).spawn();
         let child = child.unwrap_or_else(|error| panic!("cannot start {command:?}: {error}"));
         Self { name, listen: None, calls: Arc::default(), child, log_file }
     }
 
-    /// The calls that began at this time or later.
+    /// Returns the calls that started at or after `start_us`.
     pub fn calls_since(&self, begin_us: i64) -> Vec<Call> {
         let calls = self.calls.lock().unwrap_or_else(PoisonError::into_inner);
         let first = calls.partition_point(|call| call.begin_us < begin_us);
@@ -170,7 +169,7 @@ impl Caller {
 
 impl Drop for Caller {
     fn drop(&mut self) {
-        // An error means that the process has already ended.
+        // Fails only if the process has already exited.
         let _ = self.child.kill();
         let _ = self.child.wait();
         if thread::panicking() {
@@ -182,23 +181,23 @@ impl Drop for Caller {
     }
 }
 
-/// What a Python program prints that is given these arguments.
+/// Runs a Python script with these arguments and returns its stdout.
 pub fn python_prints(cluster: &Cluster, program: &str, arguments: &[String]) -> String {
     let mut command = with_hosts(cluster, &installed("python/bin/python"));
     command.arg(source(program)).args(arguments).env("GRPC_XDS_BOOTSTRAP", bootstrap(cluster));
-    let output = command.output().expect("a process");
+    let output = command.output().expect("failed to run Python");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     String::from_utf8(output.stdout).expect("text")
 }
 
-/// The file by which gRPC programs find the nodes.
+/// Writes the gRPC xDS bootstrap file and returns its path.
 fn bootstrap(cluster: &Cluster) -> PathBuf {
     let file = cluster.scratch("bootstrap.json");
-    fs::write(&file, manual::bootstrap(cluster)).expect("a file");
+    fs::write(&file, manual::bootstrap(cluster)).expect("failed to write the bootstrap file");
     file
 }
 
-/// A command that runs this program with another /etc/hosts than everybody else has.
+/// Returns a command that runs `binary` in a mount namespace with a private `/etc/hosts`.
 fn with_hosts(cluster: &Cluster, program: &Path) -> Command {
     let mut command = Command::new("unshare");
     if !geteuid().is_root() {
@@ -209,11 +208,11 @@ fn with_hosts(cluster: &Cluster, program: &Path) -> Command {
     command
 }
 
-/// A file in place of /etc/hosts, in which one name has the addresses of all nodes.
+/// Writes a hosts file that maps one DNS name to the addresses of all nodes.
 fn hosts(cluster: &Cluster) -> PathBuf {
     let hosts = cluster.scratch("hosts");
     let lines = cluster.addrs().into_iter().map(|addr| format!("{} {}\n", addr.ip(), manual::DNS_NAME));
-    fs::write(&hosts, lines.collect::<String>()).expect("a file");
+    fs::write(&hosts, lines.collect::<String>()).expect("failed to write the hosts file");
     hosts
 }
 
@@ -221,7 +220,7 @@ fn note(calls: &Mutex<Vec<Call>>, call: Call) {
     calls.lock().unwrap_or_else(PoisonError::into_inner).push(call);
 }
 
-/// One call on a connection that stays open. `None` if the port is not open.
+/// Makes one call over a persistent connection. Returns `None` if it cannot connect.
 fn call(connection: &mut Option<Connection>, request: &Request, addr: SocketAddr) -> Option<String> {
     if connection.is_none() {
         *connection = Connection::open(addr, CALL_LIMIT).ok();
@@ -238,12 +237,12 @@ fn call(connection: &mut Option<Connection>, request: &Request, addr: SocketAddr
     })
 }
 
-/// This file of `tests/xds`.
+/// Returns the path of a file in `tests/xds`.
 fn source(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/xds").join(name)
 }
 
-/// The file or directory with this name that `run.sh` installs.
+/// Returns the path of an artifact that `run.sh` installs.
 fn installed(name: &str) -> PathBuf {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("target/xds").join(name);
     assert!(path.exists(), "{} is missing; run tests/xds/run.sh", path.display());

@@ -1,4 +1,4 @@
-//! Takes the examples out of `docs/xds.md`, so that what people copy from there is what is tested.
+//! Extracts the examples from `docs/xds.md`, so that the tests run exactly what users copy.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -10,29 +10,29 @@ const PYTHON: &str = include_str!("python/client.py");
 const GO: &str = include_str!("go/main.go");
 const JAVA: &str = include_str!("java/client/Client.java");
 const NODE: &str = include_str!("node/client.js");
-/// The name in the manual that has the addresses of all nodes.
+/// The manual's DNS name that resolves to all nodes.
 pub const DNS_NAME: &str = "registry.internal";
 
-/// The blocks of code in this language.
+/// Returns the manual's code blocks in `language`.
 fn blocks(language: &str) -> Vec<&'static str> {
     let fence = format!("\n```{language}\n");
     let begins = PAGE.split(fence.as_str()).skip(1);
     begins.map(|rest| rest.split("```").next().unwrap_or_default()).collect()
 }
 
-/// The only text `old` of an example, replaced.
+/// Replaces `old`, asserting that it occurs exactly once in the example.
 fn replaced(text: &str, old: &str, new: &str) -> String {
     assert_eq!(text.matches(old).count(), 1, "{old} in docs/xds.md");
     text.replace(old, new)
 }
 
-/// The bootstrap file of a gRPC program.
+/// Returns the bootstrap file for a gRPC client.
 pub fn bootstrap(cluster: &Cluster) -> String {
     let port = cluster.addrs()[0].port();
     replaced(blocks("json")[0], &format!("{DNS_NAME}:8761"), &format!("{DNS_NAME}:{port}"))
 }
 
-/// The same for nodes with TLS and users, whose certificate is for their address.
+/// Returns the bootstrap file for nodes with TLS and authentication. Their certificate is for an IP address.
 pub fn secured_bootstrap(cluster: &Cluster, ca: &Path, token: &Path) -> String {
     let server = cluster.addrs()[0].to_string();
     let file = replaced(blocks("json")[1], &format!("dns:///{DNS_NAME}:8761"), &server);
@@ -40,7 +40,7 @@ pub fn secured_bootstrap(cluster: &Cluster, ca: &Path, token: &Path) -> String {
     replaced(&file, "/etc/xds.token", &token.display().to_string())
 }
 
-/// An Envoy's configuration, which listens at this address. With `by_differences` it also has the cluster of its own.
+/// Returns an Envoy configuration listening on `listen`. `use_delta_xds` also adds a static cluster.
 pub fn envoy(cluster: &Cluster, listen: SocketAddr, by_differences: bool) -> String {
     let examples = blocks("yaml");
     let mut config = examples[0].to_owned();
@@ -59,7 +59,7 @@ pub fn envoy(cluster: &Cluster, listen: SocketAddr, by_differences: bool) -> Str
     replaced(&config, routes, &format!("{}{routes}", examples[1]))
 }
 
-/// The configuration of an Envoy that has its main stream with another server.
+/// Returns the configuration of an Envoy that does not use the registry as its ADS server.
 pub fn envoy_apart(cluster: &Cluster, listen: SocketAddr) -> String {
     let config = envoy(cluster, listen, false);
     let (begin, rest) = config.split_once("  ads_config:\n").expect("an ads_config");
@@ -68,7 +68,7 @@ pub fn envoy_apart(cluster: &Cluster, listen: SocketAddr) -> String {
     format!("{begin}{}{rest}", blocks("yaml")[3])
 }
 
-/// The same for nodes with TLS and users.
+/// Returns the Envoy configuration for nodes with TLS and authentication.
 pub fn secured_envoy(cluster: &Cluster, listen: SocketAddr, ca: &Path, token: &str) -> String {
     let examples = blocks("yaml");
     let socket = replaced(examples[4], "/etc/envoy/registry-ca.pem", &ca.display().to_string());
@@ -79,12 +79,12 @@ pub fn secured_envoy(cluster: &Cluster, listen: SocketAddr, ca: &Path, token: &s
     replaced(&config, services, &replaced(examples[5], "edge.SECRET", token))
 }
 
-/// The programs make their channels as the manual says.
+/// Asserts that the test clients create their channels exactly as the manual shows.
 pub fn assert_channels() {
     for (language, program) in [("python", PYTHON), ("java", JAVA), ("js", NODE), ("go", GO)] {
         for line in blocks(language)[0].lines() {
             let line = line.trim().trim_start_matches("import ");
-            assert!(program.contains(line), "{line} is not in the {language} program");
+            assert!(program.contains(line), "{line} is missing from the {language} client");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! A service without instances, and a program that calls many services.
+//! xDS edge cases: empty and late services, many services per client, high concurrency and crashed instances.
 
 use std::thread;
 use std::time::Duration;
@@ -8,23 +8,23 @@ use super::caller::{self, now_us};
 use super::harness::{Document, Request, until_within};
 use super::{FAILOVER_LIMIT, IN_ZONE, Run, status};
 
-/// More than any client of the other tests calls.
+/// More services than any client in the other tests calls.
 const SERVICES: usize = 20;
-/// Without a word about it, the limit is 1,024.
+/// Exceeds the default circuit breaker limit of 1,024 concurrent requests.
 const CALLS_AT_ONCE: usize = 1200;
-/// gRPC programs wait 15 s for a name of which they hear nothing.
+/// Less than the 15 s that gRPC clients wait for a resource before treating it as nonexistent.
 const EARLY: Duration = Duration::from_secs(8);
 const CRASHED_FOR: Duration = Duration::from_secs(2);
 
 impl Run {
-    /// The service loses its last instance and comes back. Meanwhile its clients hold up no drain of another one.
+    /// The service loses all instances and recovers. Meanwhile, its clients must not block other drains.
     pub fn last_instance_goes(&mut self) {
         let begin = now_us();
         for backend in &self.backends {
             assert_eq!(backend.cancel(self.addr(0)), 200);
         }
         for caller in &self.callers {
-            until_within(FAILOVER_LIMIT, &format!("{} calls nobody", caller.name), || {
+            until_within(FAILOVER_LIMIT, &format!("all calls from {} fail", caller.name), || {
                 let calls = caller.calls_since(now_us() - 200_000);
                 let is_over = !calls.is_empty() && calls.iter().all(|call| call.has_failed());
                 if is_over { Ok(()) } else { Err(format!("{:?}", calls.last())) }
@@ -45,12 +45,12 @@ impl Run {
         self.each_calls_exactly(&near);
         self.outage = begin..now_us();
         println!(
-            "xds: all clients are back after {:?} without an instance",
+            "xds: all clients recovered after a {:?} outage",
             Duration::from_micros((now_us() - begin).unsigned_abs())
         );
     }
 
-    /// A Python program has a stream for each service that it calls, all on one connection.
+    /// The Python client opens one stream per service, all on one connection.
     pub fn many_services(&self) {
         let names: Vec<String> = (1..=SERVICES).map(|n| format!("service-{n}")).collect();
         let backend = &self.backends[0];
@@ -60,7 +60,7 @@ impl Run {
         assert_eq!(answers.split_whitespace().collect::<Vec<_>>(), [backend.name; SERVICES]);
     }
 
-    /// People write the port, as for other resolvers; and Envoys take gRPC calls too.
+    /// Targets may include a port, as with other resolvers, and Envoy also proxies gRPC calls.
     pub fn other_ways_to_call(&self) {
         let envoy = self.callers.iter().find_map(|caller| caller.listen).expect("an Envoy");
         let targets = ["xds:///service-1:8080".to_owned(), envoy.to_string()];
@@ -68,17 +68,17 @@ impl Run {
         assert_eq!(answers.split_whitespace().count(), 2, "{answers}");
     }
 
-    /// More than Envoys and gRPC programs allow of themselves.
+    /// Makes more concurrent calls than Envoy and gRPC allow by default.
     pub fn many_calls_at_once(&self) {
         let envoy = self.callers.iter().find_map(|caller| caller.listen).expect("an Envoy");
         for target in ["xds:///orders".to_owned(), envoy.to_string()] {
             let arguments = [target.clone(), CALLS_AT_ONCE.to_string()];
             let failures = caller::python_prints(&self.cluster, "python/crowd.py", &arguments);
-            assert_eq!(failures.trim(), "0", "of {CALLS_AT_ONCE} calls to {target}");
+            assert_eq!(failures.trim(), "0", "failures among {CALLS_AT_ONCE} calls to {target}");
         }
     }
 
-    /// A program that comes before the service it calls.
+    /// A client starts before the service that it calls is registered.
     pub fn a_service_comes_late(&self) {
         let (backend, addr) = (&self.backends[0], self.addr(1));
         let printed = thread::scope(|scope| {
@@ -93,8 +93,7 @@ impl Run {
         assert_eq!(answer, backend.name);
     }
 
-    /// Envoys find out for themselves that an instance cannot be reached, and call another one. That no call fails is checked at
-    /// the end.
+    /// Envoy detects an unreachable instance and retries another. The run later asserts that no call failed.
     pub fn an_instance_crashes(&self) {
         let crashed = Backend::register_crashed(self.addr(0));
         thread::sleep(CRASHED_FOR);

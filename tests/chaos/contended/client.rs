@@ -1,4 +1,4 @@
-//! A client that sends random operations on the instances to one node, one after the other.
+//! A client that sends random operations to one node, one at a time.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -13,9 +13,9 @@ use super::session::Session;
 use crate::harness::{Document, Request};
 use crate::linearizability::{Action, Answer, Operation, Outcome, Registered, Status, Version};
 
-/// The pause after a failed operation, so that a dead node is not asked in a busy loop.
+/// Backoff after a failed operation, to avoid busy-looping against a dead node.
 const BREATH: Duration = Duration::from_millis(100);
-/// Longer than a round, so that no lease expires in it.
+/// Longer than a round, so that no lease expires.
 const LEASE_SECS: u32 = 24 * 60 * 60;
 
 pub struct Client {
@@ -26,7 +26,7 @@ pub struct Client {
 }
 
 impl Client {
-    /// Operates on the instances with these ids until `stop` is set.
+    /// Runs operations on the given instances until `stop` is set.
     pub async fn run(mut self, ids: Arc<Vec<String>>, choices: Choices, stop: Arc<AtomicBool>) {
         for choice in choices {
             sleep(choice.pause).await;
@@ -39,7 +39,7 @@ impl Client {
         }
     }
 
-    /// The answer to one operation, if there was any.
+    /// Runs one operation, records it in the history, and returns its response, if any.
     pub async fn operate(&mut self, id: &str, Task { action, patience }: Task) -> Option<Answer> {
         let request = request(&Document::new("CONTENDED", id).lease_secs(LEASE_SECS), action);
         let connected = self.session.connect().await;
@@ -52,7 +52,7 @@ impl Client {
             (true, Some((status, body))) => outcome(action, status, &body).unwrap_or_else(|| {
                 let text = String::from_utf8_lossy(&body);
                 self.history
-                    .odd(&format!("node {} answers {action:?} of {id} with {status}: {text}", self.node));
+                    .odd(&format!("node {} returned {status} for {action:?} of {id}: {text}", self.node));
                 Outcome::Unknown
             }),
         };
@@ -79,7 +79,7 @@ fn request(document: &Document, action: Action) -> Request {
     }
 }
 
-/// The outcome of an answer; `None` if such an answer is never right for the action.
+/// Classifies a response. Returns `None` if the response is never valid for the action.
 fn outcome(action: Action, status: u16, body: &[u8]) -> Option<Outcome> {
     match (action, status) {
         (_, 503) => Some(Outcome::Unknown),

@@ -1,4 +1,4 @@
-//! The history of all operations, in a file and, until they are checked, in memory.
+//! The operation history. Entries are appended to a file and buffered in memory until they are checked.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -11,7 +11,7 @@ use serde::Serialize;
 
 use crate::linearizability::Operation;
 
-/// An operation and its client.
+/// An operation and the client that issued it.
 #[derive(Debug, Clone, Serialize)]
 pub struct Done {
     pub client: u64,
@@ -33,38 +33,38 @@ struct Kept {
 }
 
 impl History {
-    /// Writes a line of JSON for each operation to a file of this name.
+    /// Creates a history that writes one JSON line per operation to `path`.
     pub fn create(path: &Path) -> Self {
         let file = File::create(path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
         let kept = Kept { file, unjudged: Vec::new(), odd: Vec::new() };
         Self { start: Instant::now(), kept: Mutex::new(kept) }
     }
 
-    /// The time since the beginning, by a monotonic clock.
+    /// Monotonic time since the history was created.
     pub fn now(&self) -> Duration {
         self.start.elapsed()
     }
 
     pub fn add(&self, done: Done) {
-        let line = serde_json::to_string(&done).expect("plain values");
+        let line = serde_json::to_string(&done).expect("serialize the entry");
         let mut kept = self.kept();
-        writeln!(kept.file, "{line}").expect("the history can be written");
+        writeln!(kept.file, "{line}").expect("write the history file");
         kept.unjudged.push(done);
     }
 
-    /// Records an answer that is never right for its request.
+    /// Records a response that is never valid for its request.
     pub fn odd(&self, what: &str) {
         let line_with_time = format!("{:.3} s: {what}", self.now().as_secs_f64());
         self.kept().odd.push(line_with_time);
     }
 
-    /// Takes the operations since the last call, by instance and in the order of the requests.
+    /// Drains the operations recorded since the last call, grouped by instance and sorted by invocation time.
     ///
     /// # Panics
-    /// If there was an answer that is never right.
+    /// If an invalid response was recorded.
     pub fn take(&self) -> BTreeMap<String, Vec<Done>> {
         let mut kept = self.kept();
-        assert!(kept.odd.is_empty(), "odd answers:\n{}", kept.odd.join("\n"));
+        assert!(kept.odd.is_empty(), "invalid responses:\n{}", kept.odd.join("\n"));
         let mut instances: BTreeMap<String, Vec<Done>> = BTreeMap::new();
         for done in kept.unjudged.drain(..) {
             instances.entry(done.instance.clone()).or_default().push(done);

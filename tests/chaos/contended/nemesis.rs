@@ -1,4 +1,4 @@
-//! Injects faults into nodes and ends them.
+//! Injects and heals node and network faults.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -20,13 +20,13 @@ pub struct Nemesis {
 }
 
 impl Nemesis {
-    /// Writes a line of JSON for each fault to a file of this name.
+    /// Creates a nemesis that logs its faults to `path` as JSON lines.
     pub fn create(path: &Path) -> Self {
         let file = File::create(path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
         Self { file, injected: BTreeMap::new() }
     }
 
-    /// Waits, injects a fault, waits and ends it. Afterwards all nodes run and reach each other.
+    /// Injects a fault after its delay, holds it, and heals it. On return, all nodes are up and connected.
     pub fn inject(
         &mut self,
         injection: Injection,
@@ -62,11 +62,11 @@ impl Nemesis {
 
     fn note(&mut self, at: Duration, mut what: serde_json::Value) {
         what["at_us"] = json!(u64::try_from(at.as_micros()).unwrap_or(u64::MAX));
-        writeln!(self.file, "{what}").expect("a file that can be written");
+        writeln!(self.file, "{what}").expect("write the fault log");
     }
 }
 
-/// The indexes of the nodes that a fault affects. The leader is first if it is among them.
+/// Returns the indexes of the nodes that a fault targets. The leader, if targeted, comes first.
 fn places(fault: Fault, cluster: &mut Cluster) -> Vec<usize> {
     let (leader, follower) = (cluster.leader(), cluster.follower());
     let all = [leader].into_iter().chain((0..cluster.nodes.len()).filter(|place| *place != leader));
@@ -108,7 +108,7 @@ fn restart(cluster: &mut Cluster, places: &[usize]) {
     }
 }
 
-/// The directed links between nodes that `wanted` accepts, as pairs of indexes.
+/// Returns the directed links that match `filter`, as `(from, to)` node indexes.
 fn links(cluster: &Cluster, wanted: impl Fn(usize, usize) -> bool) -> Vec<(usize, usize)> {
     let places = 0..cluster.nodes.len();
     let ways = places.clone().flat_map(|from| places.clone().map(move |to| (from, to)));

@@ -1,4 +1,4 @@
-//! Plans the clients' operations and the faults. The seed determines all of it.
+//! Generates the client operations and the fault schedule deterministically from a seed.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -10,21 +10,21 @@ use serde::Serialize;
 
 use crate::linearizability::{Action, Status, Version};
 
-/// Longest pause of a client between two operations.
+/// Maximum delay between a client's operations.
 const PAUSE_MS: u64 = 25;
-/// The clients' time-outs. Most are longer than a node takes for its answer. One in [`IMPATIENT`] is so short that a
-/// node under a fault answers too late.
+/// The default request timeout, longer than a node takes to respond. One in [`SHORT_TIMEOUT_ONE_IN`] requests
+/// uses a timeout short enough to fire while the node is under a fault.
 const PATIENCE: Duration = Duration::from_millis(2500);
 const IMPATIENCE_MS: Range<u64> = 20..500;
 const IMPATIENT: u32 = 4;
-/// The duration of a fault: from shorter than an election to longer than the time-out of a write.
+/// Fault duration: from shorter than an election to longer than the write timeout.
 const HOLD_MS: Range<u64> = 150..3000;
-/// The time before a fault, in which clients write something.
+/// Delay before a fault, which lets clients complete some writes.
 const CALM_MS: Range<u64> = 300..1200;
 const SET: [Status; 3] = [Status::OutOfService, Status::Down, Status::Up];
 const SHOWN_AFTER: [Option<Status>; 2] = [None, Some(Status::Up)];
 
-/// A version is the client's number times this, plus a count.
+/// Keeps versions unique: a version is the client number times this, plus a counter.
 const VERSIONS: u64 = 1_000_000;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -73,7 +73,7 @@ pub struct Injection {
     pub hold: Duration,
 }
 
-/// An endless sequence of faults: all of them in a random order, then all in another.
+/// An infinite fault schedule that cycles through all faults, reshuffling for each cycle.
 pub struct Faults {
     rng: StdRng,
     deck: Vec<Fault>,
@@ -107,7 +107,7 @@ pub struct Choice {
     pub instance: usize,
 }
 
-/// An operation and its time-out.
+/// An operation and its timeout.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Task {
     pub action: Action,
@@ -120,7 +120,7 @@ impl Task {
     }
 }
 
-/// The endless choices of one client in one round. They do not depend on any answer.
+/// The infinite operation sequence of one client in one round. It does not depend on any response.
 pub struct Choices {
     rng: StdRng,
     client: u64,
@@ -132,13 +132,13 @@ pub struct Choices {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Role {
     DoesAll,
-    /// Only reads, so that it never waits for a write at a node that is cut off.
+    /// Never writes, so it is not blocked by a write on a partitioned node.
     Reads,
 }
 
 impl Choices {
     pub fn new(seed: u64, round: u64, (client, role): (u64, Role), instances: usize) -> Self {
-        // Each pair of round and client gets a different seed.
+        // Derive a distinct seed for each (round, client) pair.
         let mut rounds = StdRng::seed_from_u64(seed ^ (round << 32));
         let seed = rounds.random::<u64>() ^ client;
         Self { rng: StdRng::seed_from_u64(seed), client, role, instances, registrations: 0 }

@@ -1,5 +1,5 @@
-//! A client's connection to its node. It distinguishes requests that were certainly not sent from those that may have
-//! been, and sends each request only once.
+//! A client's connection to its node. It never retries, and it distinguishes requests that were definitely
+//! not sent from those that may have been.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -28,7 +28,7 @@ impl Session {
         Self { addr, open: None }
     }
 
-    /// Makes sure that there is an open connection; returns whether that succeeded.
+    /// Connects if necessary. Returns whether a connection is open.
     pub async fn connect(&mut self) -> bool {
         if let Some(requests) = &mut self.open
             && requests.ready().await.is_err()
@@ -41,10 +41,10 @@ impl Session {
         self.open.is_some()
     }
 
-    /// Sends a request and returns the status and body of the answer; `None` after a time-out or error, when the
-    /// request may have been executed or not.
+    /// Sends a request and returns the response status and body. Returns `None` on a timeout or error, in
+    /// which case the request may or may not have been applied.
     pub async fn exchange(&mut self, request: &Request, patience: Duration) -> Option<(u16, Bytes)> {
-        // Without an answer the connection is closed, as the late answer could be taken for that to the next request.
+        // Drop the connection on failure: a late response could be attributed to the next request.
         let mut requests = self.open.take()?;
         let request = http(self.addr, request);
         let exchange = async {
@@ -73,5 +73,5 @@ fn http(addr: SocketAddr, request: &Request) -> hyper::Request<Full<Bytes>> {
     for (name, value) in request.headers() {
         builder = builder.header(name, value);
     }
-    builder.body(Full::new(Bytes::copy_from_slice(request.content()))).expect("a request of the harness")
+    builder.body(Full::new(Bytes::copy_from_slice(request.content()))).expect("a valid request")
 }

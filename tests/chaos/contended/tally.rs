@@ -16,11 +16,11 @@ pub struct Tally {
     checking: Duration,
 }
 
-/// The kinds of outcomes.
+/// Outcome labels, indexed by [`outcome_index`].
 const KINDS: [&str; 4] = ["done", "not found", "unknown", "not sent"];
 
 impl Tally {
-    /// Adds the history of an instance, and the time that its check took.
+    /// Records an instance's checked history and how long the check took.
     pub fn judged(&mut self, operations: &[Operation], took: Duration) {
         self.instances += 1;
         self.operations += operations.len() as u64;

@@ -1,4 +1,4 @@
-//! An instance of the service that is replaced: a program without a Eureka client, under `rs-registry run`.
+//! An instance of the service being deployed: a process with no Eureka client, wrapped by `rs-registry run`.
 
 use std::fs::{self, File};
 use std::net::Ipv4Addr;
@@ -13,7 +13,7 @@ use super::super::client::{built, source};
 use super::super::harness::{Cluster, Document, Request, SERVER, free_addr_at, until, until_within};
 
 pub const APP: &str = "stock";
-/// Longer than `run` drains, waits for caches, and waits for its command.
+/// Longer than `run` needs to drain, wait out client caches and stop its child.
 const STOP_LIMIT: Duration = Duration::from_secs(180);
 
 pub struct Service {
@@ -23,12 +23,12 @@ pub struct Service {
 }
 
 impl Service {
-    /// Starts an instance at an address of its own, and waits until it is `UP` in the registry.
+    /// Starts an instance on its own IP address and waits until the registry lists it as `UP`.
     pub fn start(cluster: &Cluster, id: &str, host: Ipv4Addr, flags: &[&str]) -> Self {
         Self::start_in("", cluster, id, host, flags)
     }
 
-    /// The same with options in the URLs of the nodes.
+    /// Like `start`, but adds `options` to the node URLs.
     pub fn start_in(options: &str, cluster: &Cluster, id: &str, host: Ipv4Addr, flags: &[&str]) -> Self {
         let addr = free_addr_at(host);
         let url = |addr| format!("http://{addr}/eureka/{options}");
@@ -63,10 +63,10 @@ impl Service {
         Document::new(&APP.to_uppercase(), &self.id)
     }
 
-    /// Sends SIGTERM to `rs-registry run`, and waits until it has ended.
+    /// Sends SIGTERM to `rs-registry run` and waits for it to exit.
     pub fn stop(mut self) {
-        kill_process(Pid::from_child(&self.process), Signal::TERM).expect("the service runs");
-        until_within(STOP_LIMIT, &format!("{} ends", self.id), || match self.process.try_wait() {
+        kill_process(Pid::from_child(&self.process), Signal::TERM).expect("service should be running");
+        until_within(STOP_LIMIT, &format!("{} exits", self.id), || match self.process.try_wait() {
             Ok(Some(_)) => Ok(()),
             other => Err(format!("{other:?}\n{}", self.log())),
         });
@@ -82,7 +82,7 @@ impl Drop for Service {
         if thread::panicking() {
             eprintln!("--- {}\n{}", self.id, self.log());
         }
-        // An error means that it has already ended. Its command ends by itself a second later.
+        // Fails only if the process has already exited. Its child exits on its own a second later.
         let _ = self.process.kill();
         let _ = self.process.wait();
     }

@@ -1,22 +1,22 @@
-//! Uses the library's `EurekaHttpClient`, one call at a time.
+//! Drives the library's `EurekaHttpClient` one call at a time.
 //!
-//! Beside `stop`, the program answers these lines like an [`Application`]:
+//! The driver uses the [`Application`] line protocol. Besides `stop`, it accepts these commands:
 //!
-//! | line | what it does |
+//! | command | effect |
 //! | --- | --- |
-//! | `connect NAME ACCESS CODEC ACCEPT URLS` | creates a transport and selects it; answers `done` |
-//! | `select NAME` | selects an existing transport for the next calls; answers `done` |
-//! | `node` | answers the host and port of the last request, as a JSON string |
+//! | `connect NAME ACCESS CODEC ACCEPT URLS` | creates and selects a transport; replies `done` |
+//! | `select NAME` | selects an existing transport for subsequent calls; replies `done` |
+//! | `node` | replies with the host and port of the last request, as a JSON string |
 //! | `register DOCUMENT`, `renew DOCUMENT` | calls `register`, `sendHeartBeat` |
 //! | `override DOCUMENT STATUS`, `remove-override DOCUMENT` | calls `statusUpdate`, `deleteStatusOverride` |
 //! | `cancel APP ID` | calls `cancel` |
 //! | `all [REGION …]`, `delta [REGION …]` | calls `getApplications`, `getDelta` |
 //! | `vip VIP [REGION …]`, `svip VIP [REGION …]` | calls `getVip`, `getSecureVip` |
-//! | `app APP`, `instance APP ID`, `instance-by-id ID` | calls `getApplication`, `getInstance`, the other `getInstance` |
+//! | `app APP`, `instance APP ID`, `instance-by-id ID` | calls `getApplication` or a `getInstance` overload |
 //!
-//! The answer to each call is an [`Answer`] as JSON. Documents use Eureka's names. The program converts them to and
-//! from the library's objects by the objects' own methods, so that only the library's codecs are between a registered
-//! document and a read one.
+//! Each call replies with a JSON [`CallResult`]. Documents use Eureka's field names. The driver converts them
+//! to and from library objects with the objects' own accessors, so only the library's codecs sit between a
+//! registered document and the one read back.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -30,17 +30,17 @@ use super::super::application::Application;
 /// How a transport handles failures.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Access {
-    /// Uses one node and returns its answer.
+    /// Sends to a single node and returns its response as is.
     Direct,
-    /// Built like `DiscoveryClient`'s own: after a failure, and after most answers that are not 2xx, it tries the
-    /// next node.
+    /// Configured like `DiscoveryClient`'s transport: tries the next node after an error and after most
+    /// non-2xx responses.
     Retrying,
 }
 
 /// The formats that a transport sends and accepts.
 #[derive(Debug, Clone, Copy)]
 pub struct Form {
-    /// The library's name for its codec.
+    /// The library's name for the codec.
     pub codec: &'static str,
     pub accept: Accept,
 }
@@ -49,12 +49,12 @@ pub struct Form {
 pub enum Accept {
     Full,
     Compact,
-    /// The header that 2.0.6 sends. It is invalid, so the answer is full.
+    /// The header that 2.0.6 sends. It is invalid, so the server returns full documents.
     CompactInBrackets,
 }
 
-/// All formats that the library supports, and XML, for which it needs an additional filter. It has a codec that reads
-/// compact JSON, and none that writes it.
+/// Every format that the library supports, plus XML, which needs an extra filter. The library can read
+/// compact JSON but not write it.
 pub const FORMS: [Form; 7] = [
     Form { codec: "LegacyJacksonJson", accept: Accept::Full },
     Form { codec: "JacksonJson", accept: Accept::Full },
@@ -66,7 +66,7 @@ pub const FORMS: [Form; 7] = [
 ];
 
 impl Form {
-    /// The unique name of the transport.
+    /// Returns a unique transport name for this format.
     pub fn name(&self) -> String {
         format!("{}-{}", self.codec, self.accept.name())
     }
@@ -98,7 +98,7 @@ impl Calls {
         Self { program: Application::start(&mut program, log_file) }
     }
 
-    /// Creates a transport to these nodes, named after the form, and selects it.
+    /// Creates and selects a transport to `nodes`, named after the format.
     pub fn connect(&mut self, access: Access, form: Form, nodes: &[SocketAddr]) {
         let access = match access {
             Access::Direct => "direct",
@@ -113,15 +113,12 @@ impl Calls {
         self.program.execute("select", &[&form.name()]).unwrap_or_else(|error| panic!("{error}"));
     }
 
-    /// The node that the last request went to.
+    /// Returns the node that received the last request.
     pub fn node(&mut self) -> SocketAddr {
         self.program.ask("node", &[]).unwrap_or_else(|error| panic!("{error}"))
     }
 
-    /// Makes a call of the library.
-    ///
-    /// # Errors
-    /// The exception that the library throws.
+    /// Makes a library call. If the library throws, the exception is returned as the error.
     pub fn call(&mut self, line: &[&str]) -> Result<Answer, String> {
         self.program.ask(line[0], &line[1..])
     }

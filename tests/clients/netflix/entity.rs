@@ -7,7 +7,7 @@ use serde_json::{Map, Value, json};
 use super::super::harness::Request;
 use super::calls::{Accept, Form};
 
-/// The members that compact documents lack.
+/// Fields that compact documents omit.
 const NOT_COMPACT: [&str; 12] = [
     "overriddenStatus",
     "sid",
@@ -26,19 +26,17 @@ const NOT_COMPACT: [&str; 12] = [
 const COMPACT_AMAZON: [&str; 5] =
     ["instance-id", "public-ipv4", "public-hostname", "local-ipv4", "availability-zone"];
 
-/// Members that the library fills in itself, differently in each codec.
+/// Fields that the library populates itself, differently for each codec.
 const FILLED_IN: [&str; 5] =
     ["overriddenStatus", "sid", "countryId", "isCoordinatingDiscoveryServer", "lastDirtyTimestamp"];
 
-/// Compares an entity that the library returned with the node's full JSON at this path below `/eureka`.
-///
-/// # Errors
-/// The first difference.
+/// Compares an entity returned by the library with the node's full JSON at `/eureka{path}`. Returns the first
+/// difference as an error.
 pub fn compare(addr: SocketAddr, path: &str, form: Form, entity: &Value) -> Result<(), String> {
     let mut shown = shown(addr, path)?;
     let mut entity = entity.clone();
     for_each_document(&mut shown, &mut |document| full(document, form));
-    // A single instance is always full, whatever the client accepts.
+    // A single instance is always returned in full, regardless of what the client accepts.
     let is_single = entity.get("instanceId").is_some();
     if form.accept == Accept::Compact && !is_single {
         for_each_document(&mut shown, &mut compact);
@@ -48,11 +46,11 @@ pub fn compare(addr: SocketAddr, path: &str, form: Form, entity: &Value) -> Resu
     }
     match difference("", &shown, &entity) {
         None => Ok(()),
-        Some(difference) => Err(format!("{path} by {}: {difference}", form.name())),
+        Some(difference) => Err(format!("{path} via {}: {difference}", form.name())),
     }
 }
 
-/// Compares a registered document with the one at a node.
+/// Asserts that the node stores the document as it was registered.
 pub fn assert_kept(addr: SocketAddr, path: &str, form: Form, registered: &Value) {
     let mut kept = shown(addr, path).unwrap_or_else(|error| panic!("{error}"));
     for_each_document(&mut kept, &mut |document| {
@@ -62,21 +60,21 @@ pub fn assert_kept(addr: SocketAddr, path: &str, form: Form, registered: &Value)
             lease.retain(|name, _| registered["leaseInfo"].get(name).is_some());
         }
     });
-    assert_eq!(difference("", registered, &kept), None, "{path} at {addr} by {}", form.name());
+    assert_eq!(difference("", registered, &kept), None, "{path} at {addr} via {}", form.name());
 }
 
-/// The content of the root object of a node's answer.
+/// Fetches `path` from a node and unwraps the JSON envelope.
 fn shown(addr: SocketAddr, path: &str) -> Result<Value, String> {
     let request = Request::get(&format!("/eureka{path}")).accept_json();
     let response = request.send(addr).map_err(|error| format!("{path} at {addr}: {error}"))?;
     if response.status != 200 {
-        return Err(format!("{path} at {addr} answers {}", response.status));
+        return Err(format!("{path} at {addr} returned {}", response.status));
     }
     let Value::Object(envelope) = response.value() else { panic!("{path} at {addr}: {response:?}") };
-    envelope.into_iter().next().map(|(_, value)| value).ok_or_else(|| "an empty envelope".to_owned())
+    envelope.into_iter().next().map(|(_, value)| value).ok_or_else(|| "empty envelope".to_owned())
 }
 
-/// Calls `change` with every instance document, and replaces lists by maps, as their order does not count.
+/// Applies `change` to every instance document, and converts lists to maps because order is irrelevant.
 fn for_each_document(value: &mut Value, change: &mut dyn FnMut(&mut Map<String, Value>)) {
     match value {
         Value::Object(document) if document.contains_key("instanceId") => change(document),
@@ -88,7 +86,7 @@ fn for_each_document(value: &mut Value, change: &mut dyn FnMut(&mut Map<String, 
                 let name = member.get("instanceId").or(member.get("name")).and_then(Value::as_str);
                 let name = name.unwrap_or_else(|| panic!("neither an instance nor an application: {member}"));
                 let before = by_name.insert(name.to_owned(), member);
-                assert_eq!(before, None, "listed twice");
+                assert_eq!(before, None, "duplicate entry");
             }
             *value = Value::Object(by_name);
         }
@@ -96,9 +94,9 @@ fn for_each_document(value: &mut Value, change: &mut dyn FnMut(&mut Map<String, 
     }
 }
 
-/// Changes a node's document to the form in which the program prints the library's objects: without Java's classes,
-/// and with the only field that the library always sets. `XStreamJson` decodes metadata keys like XML element names
-/// in JSON too.
+/// Normalizes a node's document to match how the driver prints library objects: no Java class names, and a
+/// default `sid`, which the library always sets. `XStreamJson` also decodes JSON metadata keys as if they
+/// were XML element names.
 fn full(document: &mut Map<String, Value>, form: Form) {
     for name in ["dataCenterInfo", "metadata"] {
         if let Some(members) = document.get_mut(name).and_then(Value::as_object_mut) {
@@ -114,19 +112,19 @@ fn full(document: &mut Map<String, Value>, form: Form) {
     }
 }
 
-/// Jettison, which `XStreamJson` uses, treats the text `null` as empty.
+/// Jettison, which `XStreamJson` uses, reads the string `null` as an empty string.
 fn without_null(value: Value) -> Value {
     if value == "null" { json!("") } else { value }
 }
 
-/// Decodes a name that XStream encoded for XML. Supports only the names in these tests.
+/// Decodes an XML name escaped by XStream. Handles only the names used in these tests.
 fn from_xml(name: &str) -> String {
     let mut parts = name.split("_.");
     let mut decoded = parts.next().unwrap_or_default().to_owned();
     for part in parts {
         let unit = part.get(..4).and_then(|digits| u32::from_str_radix(digits, 16).ok());
         let character = unit.and_then(char::from_u32);
-        decoded.push(character.unwrap_or_else(|| panic!("{name} has an escape that XStream does not make")));
+        decoded.push(character.unwrap_or_else(|| panic!("invalid XStream escape in {name}")));
         decoded.push_str(&part[4..]);
     }
     decoded.replace("_-", "$").replace("__", "_")
@@ -154,7 +152,7 @@ fn difference(at: &str, wanted: &Value, found: &Value) -> Option<String> {
                 .find_map(|(name, wanted, found)| difference(&format!("{at}/{name}"), wanted, found))
         }
         _ if wanted == found => None,
-        _ => Some(format!("{at} is {found} instead of {wanted}")),
+        _ => Some(format!("{at}: got {found}, expected {wanted}")),
     }
 }
 

@@ -1,4 +1,4 @@
-//! Every call of the library in every form, at running nodes and after the kill of the node that it uses.
+//! Exercises every library call in every format, on a healthy cluster and after killing the connected node.
 
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value, json};
@@ -12,7 +12,7 @@ use super::registered::{APP, SECURE_VIP, VIP, with_everything, with_what_is_need
 
 const REGIONS: [&str; 2] = ["us-east-1", "eu-west-1"];
 
-/// Makes every call at each node in turn, by transports that return any answer.
+/// Makes every call in every format, rotating through the nodes, with transports that do not retry.
 pub fn in_every_form(library: &Library) {
     let cluster = Cluster::start(3);
     let addrs = cluster.addrs();
@@ -30,7 +30,7 @@ pub fn in_every_form(library: &Library) {
     calls.stop();
 }
 
-/// Makes every call after the kill of the node in use, by transports that know all nodes' addresses.
+/// Kills each node in turn while it is in use, then makes every call with transports that can fail over.
 pub fn after_every_kill(library: &Library) {
     let mut cluster = Cluster::start(3);
     let addrs = cluster.addrs();
@@ -40,12 +40,12 @@ pub fn after_every_kill(library: &Library) {
         let mut ordered = addrs.clone();
         ordered.rotate_left(place);
         for form in FORMS {
-            until(&format!("{} goes to the first node", form.name()), || {
+            until(&format!("{} connects to the first node", form.name()), || {
                 calls.connect(Access::Retrying, form, &ordered);
                 calls.call(&["cancel", APP, library.id])?;
                 match calls.node() {
                     node if node == *addr => Ok(()),
-                    other => Err(format!("{other} instead of {addr}")),
+                    other => Err(format!("got {other}, expected {addr}")),
                 }
             });
         }
@@ -55,7 +55,7 @@ pub fn after_every_kill(library: &Library) {
             let registered = with_everything(library.id);
             Run { calls: &mut calls, access: Access::Retrying, form, id: library.id, registered }
                 .every_call();
-            assert_ne!(calls.node(), *addr, "the node that {} goes to after its kill", form.name());
+            assert_ne!(calls.node(), *addr, "{} did not fail over from the killed node", form.name());
         }
         odd_instances::renew(ordered[1]);
         cluster.nodes[place].start();
@@ -69,7 +69,7 @@ fn start(library: &Library, cluster: &Cluster) -> Calls {
     Calls::start(library.program("client.Calls"), cluster.scratch("calls.log"))
 }
 
-/// All calls for one instance.
+/// Runs all calls against one instance.
 struct Run<'a> {
     calls: &'a mut Calls,
     access: Access,
@@ -110,8 +110,8 @@ impl Run<'_> {
         self.assert_read(&["delta"], "/apps/delta", "DELETED");
     }
 
-    /// Checks the answers for an instance that does not exist. For the other calls the library treats a 404 as the
-    /// failure of a node and tries the next one.
+    /// Checks the responses for an unregistered instance. Some calls are checked only in direct mode, because
+    /// the library treats their 404 as a node failure and tries the next node.
     fn assert_unknown(&mut self) {
         let id = self.id;
         self.write(404, "renew", &[]);
@@ -131,10 +131,10 @@ impl Run<'_> {
         }
     }
 
-    /// Cancels the instance. A repeated call may find it already cancelled.
+    /// Deregisters the instance. A retry may find that it is already deregistered.
     fn cancel(&mut self) {
         let mut again = self.access == Access::Retrying;
-        until("the instance is cancelled", || match self.calls.call(&["cancel", APP, self.id]) {
+        until("the instance is deregistered", || match self.calls.call(&["cancel", APP, self.id]) {
             Ok(Answer { status: 200, entity: Value::Null }) => Ok(()),
             Ok(Answer { status: 404, entity: Value::Null }) if again => Ok(()),
             other => {
@@ -168,12 +168,12 @@ impl Run<'_> {
         self.assert_read(&["svip", odd_vip], &format!("/svips/{odd_vip}"), odd_vip);
     }
 
-    /// Checks that a read returns what the asked node shows, including this text. A node that was not used before may
-    /// be a moment behind, so the read is repeated.
+    /// Asserts that a read matches the queried node's state and contains `text`. Retries, because a newly
+    /// selected node may lag briefly.
     fn assert_read(&mut self, line: &[&str], path: &str, text: &str) {
-        until(&format!("{line:?} by {} is what a node shows, with {text}", self.form.name()), || {
+        until(&format!("{line:?} via {} matches the node and contains {text}", self.form.name()), || {
             let answer = self.calls.call(line)?;
-            assert_eq!(answer.status, 200, "{line:?} by {}", self.form.name());
+            assert_eq!(answer.status, 200, "{line:?} via {}", self.form.name());
             compare(self.calls.node(), path, self.form, &answer.entity)?;
             if answer.entity.to_string().contains(text) { Ok(()) } else { Err(answer.entity.to_string()) }
         });
@@ -186,13 +186,13 @@ impl Run<'_> {
         });
     }
 
-    /// Changes the document, so that its next registration is newer.
+    /// Updates the document so that it is newer than the registered one.
     fn make_newer(&mut self) {
         self.registered["lastDirtyTimestamp"] = json!("1700000000001");
         self.registered["hostName"] = json!("newer.local");
     }
 
-    /// Makes a call with the document, whose answer has no entity.
+    /// Sends the document with `command` and expects `status` with no entity.
     fn write(&mut self, status: u16, command: &str, names: &[&str]) {
         let document = self.registered.to_string();
         let line: Vec<&str> = [command, &document].into_iter().chain(names.iter().copied()).collect();
@@ -201,12 +201,12 @@ impl Run<'_> {
 
     fn assert_answer(&mut self, status: u16, line: &[&str]) {
         let answer = self.answer(line);
-        assert_eq!(answer, Answer { status, entity: Value::Null }, "{line:?} by {}", self.form.name());
+        assert_eq!(answer, Answer { status, entity: Value::Null }, "{line:?} via {}", self.form.name());
     }
 
-    /// Makes a call, and repeats it while there is no leader: a direct call then gets a 503, and a retrying one fails.
+    /// Makes a call, retrying while there is no leader (direct transports get a 503; retrying ones fail).
     fn answer(&mut self, line: &[&str]) -> Answer {
-        until(&format!("{line:?} is answered"), || match self.calls.call(line)? {
+        until(&format!("{line:?} gets a response"), || match self.calls.call(line)? {
             Answer { status: 503, .. } => Err("503".to_owned()),
             answer => Ok(answer),
         })

@@ -1,4 +1,4 @@
-//! The documents that the library's calls register.
+//! Instance documents that the call tests register.
 
 use serde_json::{Value, json};
 
@@ -6,7 +6,7 @@ pub const APP: &str = "CALLS";
 pub const VIP: &str = "calls#vip 1";
 pub const SECURE_VIP: &str = "calls?secure%vip";
 
-/// A document with all members that an application can set, and with unusual values.
+/// Returns a document that sets every client-settable field, with edge-case values.
 pub fn with_everything(id: &str) -> Value {
     json!({
         "instanceId": id,
@@ -51,7 +51,7 @@ pub fn with_everything(id: &str) -> Value {
     })
 }
 
-/// A document with only the members that the library requires.
+/// Returns a document with only the fields that the library requires.
 pub fn with_what_is_needed(id: &str) -> Value {
     json!({
         "instanceId": id,

@@ -1,12 +1,12 @@
-//! An application calls another one by name, through Spring Cloud LoadBalancer with its default settings: it
-//! distributes the calls among the instances that the Eureka client knows, and asks the client for them every 35 s.
+//! Tests service calls by name through Spring Cloud LoadBalancer with default settings. It balances calls
+//! across the instances known to the Eureka client and refreshes that list every 35 s.
 //!
-//! The caller answers these lines in addition to those of every client:
+//! The caller accepts these commands in addition to the common ones:
 //!
-//! | line | answer |
+//! | command | reply |
 //! | --- | --- |
-//! | `call BY SERVICE COUNT` | the number of calls that each instance answered, and the errors of the others |
-//! | `node` | the URL of the node that it used for its last read of the registry, as a JSON string |
+//! | `call BY SERVICE COUNT` | the number of calls served by each instance, and the errors of failed calls |
+//! | `node` | the URL of the node used for the last registry fetch, as a JSON string |
 
 use std::process::Command;
 
@@ -24,7 +24,7 @@ const CALLERS: [&str; 2] = ["RestTemplate", "RestClient"];
 
 const CALLS: u32 = 100;
 
-/// Makes an instance register the free port that the system assigned to it.
+/// Makes an instance register its OS-assigned port.
 const AT_OWN_PORT: &str = "-Deureka.instance.non-secure-port=0";
 
 #[test]
@@ -51,7 +51,7 @@ fn spring_boot_4_shares_calls_while_its_node_is_dead() {
     share_calls("boot-4", DEFAULT_OF_BOOT_4, Nodes::Die);
 }
 
-/// Two instances share all calls. When one is stopped, the other gets all of them. No call fails.
+/// Two instances split the calls evenly. When one stops, the other receives them all. No call fails.
 fn share_calls(line: &str, transport: Transport, nodes: Nodes) {
     let cluster = Cluster::start(3);
     let [leaving_id, staying_id] = INSTANCES;
@@ -74,12 +74,12 @@ fn share_calls(line: &str, transport: Transport, nodes: Nodes) {
 
 fn start(cluster: &Cluster, name: &str, id: &str, mut command: Command) -> Application {
     let urls: Vec<String> = cluster.addrs().iter().map(|addr| format!("http://{addr}/eureka/")).collect();
-    // The VIP address of a Spring application is its name.
+    // A Spring application's VIP address is its name.
     command.args([name, id, name, &urls.join(","), "{}"]);
     Application::start(&mut command, cluster.scratch(&format!("{}.log", id.replace(':', "-"))))
 }
 
-/// Whether the node that the caller uses is killed right before the calls.
+/// Whether the caller's connected node is killed just before the calls.
 #[derive(Clone, Copy, PartialEq)]
 enum Nodes {
     Stay,
@@ -94,16 +94,16 @@ struct Run {
 
 impl Run {
     fn until_seen(&mut self, wanted: &[&str]) {
-        until("the caller's client sees who is registered", || {
+        until("the caller sees the registered instances", || {
             let mut seen: Vec<String> = self.caller.ask("see", &[SERVICE])?;
             seen.sort();
-            if seen == wanted { Ok(()) } else { Err(format!("{seen:?} instead of {wanted:?}")) }
+            if seen == wanted { Ok(()) } else { Err(format!("got {seen:?}, expected {wanted:?}")) }
         });
     }
 
-    /// Waits until the load balancer has asked the client for instances again.
+    /// Waits until the load balancer has refreshed its cache and routes only to `id`.
     fn until_turned_to(&mut self, id: &str) {
-        until("the load balancer has turned to those that are left", || {
+        until("the load balancer routes only to the remaining instance", || {
             let calls = self.call(CALLERS[0], 2)?;
             if calls == answered(&[(id, 2)]) { Ok(()) } else { Err(format!("{calls:?}")) }
         });
@@ -113,7 +113,7 @@ impl Run {
         let dead = (self.nodes == Nodes::Die).then(|| self.kill_node_of_caller());
         for by in CALLERS {
             let calls = self.call(by, CALLS).unwrap_or_else(|error| panic!("{error}"));
-            assert_eq!(calls, answered(wanted), "calls by {by}");
+            assert_eq!(calls, answered(wanted), "calls via {by}");
         }
         if let Some(place) = dead {
             self.cluster.nodes[place].start();
@@ -125,11 +125,11 @@ impl Run {
         self.caller.ask("call", &[by, SERVICE, &count.to_string()])
     }
 
-    /// Kills the node that the caller uses; returns its index.
+    /// Kills the caller's connected node and returns its index.
     fn kill_node_of_caller(&mut self) -> usize {
         let url: String = self.caller.ask("node", &[]).unwrap_or_else(|error| panic!("{error}"));
         let place = self.cluster.addrs().iter().position(|addr| url.contains(&addr.to_string()));
-        let place = place.unwrap_or_else(|| panic!("no node is at {url}"));
+        let place = place.unwrap_or_else(|| panic!("no node matches {url}"));
         self.cluster.nodes[place].kill();
         place
     }

@@ -1,4 +1,4 @@
-//! A fake Eureka server whose answers a test chooses.
+//! A fake Eureka server with scripted responses.
 
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -8,18 +8,18 @@ use std::thread;
 
 use serde_json::{Value, json};
 
-/// Chooses the bytes of a whole HTTP answer; `None` closes the connection.
+/// Returns a raw HTTP response, or `None` to close the connection.
 type Answers = Box<dyn FnMut(&Asked) -> Option<Vec<u8>> + Send>;
 
 pub struct Asked {
-    /// Method and path.
+    /// The request method and path.
     pub line: String,
-    /// The header lines in lower case.
+    /// The header lines, lowercased.
     pub headers: String,
     pub body: Vec<u8>,
 }
 
-/// The server. It runs until this is dropped.
+/// Runs until dropped.
 pub struct Fake {
     addr: SocketAddr,
     answers: Arc<Mutex<Answers>>,
@@ -28,8 +28,8 @@ pub struct Fake {
 
 impl Fake {
     pub fn start(answers: impl FnMut(&Asked) -> Option<Vec<u8>> + Send + 'static) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
-        let addr = listener.local_addr().expect("an address");
+        let listener = TcpListener::bind("127.0.0.1:0").expect("bind");
+        let addr = listener.local_addr().expect("local address");
         let answers: Arc<Mutex<Answers>> = Arc::new(Mutex::new(Box::new(answers)));
         let ended = Arc::new(AtomicBool::new(false));
         let fake = Self { addr, answers: answers.clone(), ended: ended.clone() };
@@ -46,13 +46,13 @@ impl Fake {
         fake
     }
 
-    /// A server whose registry has these instances and which has no delta.
+    /// Starts a server that lists these instances and does not support deltas.
     pub fn listing(instances: Vec<Value>) -> Self {
         Self::start(lists(instances))
     }
 
     pub fn answer(&self, answers: impl FnMut(&Asked) -> Option<Vec<u8>> + Send + 'static) {
-        *self.answers.lock().expect("no panic") = Box::new(answers);
+        *self.answers.lock().expect("lock poisoned") = Box::new(answers);
     }
 
     pub fn url(&self) -> String {
@@ -63,7 +63,7 @@ impl Fake {
 impl Drop for Fake {
     fn drop(&mut self) {
         self.ended.store(true, Ordering::Relaxed);
-        // Wakes the thread, which waits for a connection, so that it sees the flag.
+        // Unblock the accept loop so that it sees the flag.
         drop(TcpStream::connect(self.addr));
     }
 }
@@ -78,7 +78,7 @@ fn serve(stream: TcpStream, answers: &Mutex<Answers>) -> io::Result<()> {
     let mut body = vec![0; length.unwrap_or(0)];
     reader.read_exact(&mut body)?;
     let line = line.trim_end_matches(" HTTP/1.1").to_owned();
-    let answer = answers.lock().expect("no panic")(&Asked { line, headers, body });
+    let answer = answers.lock().expect("lock poisoned")(&Asked { line, headers, body });
     let mut stream = stream;
     match answer {
         Some(answer) => stream.write_all(&answer),
@@ -86,7 +86,7 @@ fn serve(stream: TcpStream, answers: &Mutex<Answers>) -> io::Result<()> {
     }
 }
 
-/// An HTTP answer with this status, headers and body.
+/// Builds a raw HTTP response.
 pub fn answer(status: u16, headers: &str, body: impl AsRef<[u8]>) -> Option<Vec<u8>> {
     let head = format!("HTTP/1.1 {status} Some\r\nconnection: close\r\n{headers}\r\n");
     Some([head.as_bytes(), body.as_ref()].concat())
@@ -100,7 +100,7 @@ pub fn lists(instances: Vec<Value>) -> impl FnMut(&Asked) -> Option<Vec<u8>> + S
     }
 }
 
-/// The JSON of a registry with its `apps__hashcode`.
+/// Serializes a full registry response, including its `apps__hashcode`.
 pub fn registry(instances: &[Value]) -> String {
     let applications: Vec<Value> =
         instances.iter().map(|instance| json!({"name": instance["app"], "instance": instance})).collect();
@@ -109,7 +109,7 @@ pub fn registry(instances: &[Value]) -> String {
         .to_string()
 }
 
-/// The JSON of a registered instance with a lease of this duration.
+/// Builds the JSON for a registered instance.
 pub fn instance(app: &str, id: &str, lease_secs: u32) -> Value {
     json!({
         "instanceId": id,

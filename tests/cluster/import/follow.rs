@@ -1,4 +1,4 @@
-//! `import --follow`, which keeps applying the source's changes.
+//! `import --follow`, which continuously applies changes from the source.
 
 use std::fs::{self, File};
 use std::net::SocketAddr;
@@ -12,7 +12,7 @@ use super::fake::{Fake, instance, lists};
 use super::{as_registered, document};
 use crate::harness::{Cluster, Request, Samples, applications, until};
 
-/// A running `import --follow`. It is killed when this is dropped.
+/// A running `import --follow` process, killed on drop.
 struct Following {
     child: Child,
     log: PathBuf,
@@ -22,33 +22,33 @@ struct Following {
 impl Following {
     /// Starts the import and waits until the first pass is done.
     fn start(from: &str, to: SocketAddr) -> Self {
-        let dir = tempfile::tempdir().expect("a directory");
+        let dir = tempfile::tempdir().expect("create temp dir");
         let log = dir.path().join("log");
-        let written = File::create(&log).expect("a file");
+        let written = File::create(&log).expect("create log file");
         let mut command = Command::new(env!("CARGO_BIN_EXE_rs-registry"));
         command.args(["import", "--from", from, "--to", &format!("http://{to}")]);
         command.args(["--follow", "--interval-secs", "1"]).stdin(Stdio::null());
-        command.stdout(written.try_clone().expect("a second handle")).stderr(written);
-        let following = Self { child: command.spawn().expect("it starts"), log, _dir: dir };
+        command.stdout(written.try_clone().expect("clone file handle")).stderr(written);
+        let following = Self { child: command.spawn().expect("spawn import"), log, _dir: dir };
         following.until_printed("instances of");
         following
     }
 
     fn printed(&self) -> String {
-        fs::read_to_string(&self.log).expect("its log")
+        fs::read_to_string(&self.log).expect("read log")
     }
 
     fn until_printed(&self, text: &str) {
-        until(&format!("it tells {text:?}"), || {
+        until(&format!("import prints {text:?}"), || {
             let printed = self.printed();
             if printed.contains(text) { Ok(()) } else { Err(printed) }
         });
     }
 
-    /// Sends SIGTERM; returns the whole output.
+    /// Sends SIGTERM and returns the complete output.
     fn end(mut self) -> String {
-        kill_process(Pid::from_child(&self.child), Signal::TERM).expect("a signal");
-        let status = self.child.wait().expect("it ends");
+        kill_process(Pid::from_child(&self.child), Signal::TERM).expect("send SIGTERM");
+        let status = self.child.wait().expect("wait for import");
         assert_eq!(status.code(), Some(0), "{}", self.printed());
         self.printed()
     }
@@ -56,7 +56,7 @@ impl Following {
 
 impl Drop for Following {
     fn drop(&mut self) {
-        // An error means that the process has already ended.
+        // An error means that the process has already exited.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
@@ -64,9 +64,9 @@ impl Drop for Following {
 
 fn until_same(here: &Cluster, source: &Cluster) {
     let shown = |cluster: &Cluster| as_registered(applications(cluster.addrs()[0]));
-    until("both show the same", || {
+    until("the registries match", || {
         let (here, there) = (shown(here), shown(source));
-        if here == there { Ok(()) } else { Err(format!("{here:?} is not {there:?}")) }
+        if here == there { Ok(()) } else { Err(format!("{here:?} != {there:?}")) }
     });
 }
 
@@ -106,7 +106,7 @@ fn changes_at_the_source_are_applied_to_the_cluster() {
     for part in
         ["1 registered\n", "1 registered, 1 of them with an override", "2 cancelled", "SIGTERM; since the"]
     {
-        assert!(printed.contains(part), "{part:?} is not in {printed}");
+        assert!(printed.contains(part), "{part:?} not found in {printed}");
     }
 }
 
@@ -116,17 +116,16 @@ fn is_here(addr: SocketAddr, id: &str) -> Result<(), String> {
     found.then_some(()).ok_or_else(|| format!("{:?}", shown.get("APP").map(|instances| instances.keys())))
 }
 
-/// Waits until both leases were renewed more often than possible in their three seconds, and checks that both still
-/// exist.
+/// Waits for enough renewals to outlast the three-second leases, then checks that both instances still exist.
 fn until_renewed(addr: SocketAddr) {
     let renewals = || Samples::scrape(addr).value("rs_registry_renewals_total");
     let before = renewals();
     until("renewals", || match renewals() - before {
         made if made >= 9.0 => Ok(()),
-        made => Err(format!("{made} were made")),
+        made => Err(format!("{made} renewals")),
     });
     for id in ["i", "j"] {
-        is_here(addr, id).expect("a lease that was renewed");
+        is_here(addr, id).expect("renewed lease should not expire");
     }
 }
 

@@ -1,4 +1,4 @@
-//! Imports from servers that are broken or malicious.
+//! Importing from broken or malicious servers.
 
 use serde_json::json;
 
@@ -30,7 +30,7 @@ fn an_answer_that_is_not_a_registry_is_reported_in_one_line() {
     for (bytes, expected) in cases {
         source.answer(move |_| bytes.clone());
         let output = run_err(&["import", "--from", &source.url(), "--to", "http://127.0.0.1:1"]);
-        assert!(output.contains(expected), "{output} instead of {expected}");
+        assert!(output.contains(expected), "expected {expected}, got {output}");
         assert_eq!(output.lines().count(), 1, "{output}");
     }
 }
@@ -79,7 +79,7 @@ fn invalid_instances_are_skipped_and_listed() {
         "  APP(ports): member \"port\" is not a port",
         "  APP(a?b): instance id contains a NUL character",
     ] {
-        assert!(output.contains(&format!("\n{line}")), "{line:?} is not in {output}");
+        assert!(output.contains(&format!("\n{line}")), "{line:?} not found in {output}");
     }
     assert_eq!(applications(here.addrs()[0])["APP"].len(), 1);
 
@@ -111,7 +111,7 @@ fn a_target_that_is_not_a_node_is_reported_in_one_line() {
         });
         let output = run_err(&["import", "--from", &source.url(), "--to", &here.url()]);
         assert!(output.contains("0 of 1 instances were written; run it again"), "{output}");
-        assert!(output.contains(expected), "{output} instead of {expected}");
+        assert!(output.contains(expected), "expected {expected}, got {output}");
     }
     let here = Fake::start(|asked| {
         if asked.line.starts_with("GET ") {

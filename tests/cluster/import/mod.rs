@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use super::harness::{Applications, Document};
 
-/// Removes the members that each server sets itself, so that registries of two servers can be compared.
+/// Clears the server-assigned fields so that registries from two servers can be compared.
 fn as_registered(mut applications: Applications) -> Applications {
     for instance in applications.values_mut().flat_map(|instances| instances.values_mut()) {
         for time in
@@ -24,7 +24,7 @@ fn as_registered(mut applications: Applications) -> Applications {
     applications
 }
 
-/// A document with a fixed `lastDirtyTimestamp`, so that it is the same at every server.
+/// Builds a document with a fixed `lastDirtyTimestamp`, so it is identical on every server.
 fn document(app: &str, id: &str) -> Document {
     Document::new(app, id).set("lastDirtyTimestamp", "1700000000000".into())
 }

@@ -1,4 +1,4 @@
-//! `import` without `--follow`, which ends after one pass.
+//! One-shot `import`, without `--follow`.
 
 use serde_json::json;
 
@@ -7,7 +7,7 @@ use super::{as_registered, document};
 use crate::harness::{Cluster, Document, Request, applications, run_err, run_ok};
 use crate::secured::people::{PASSWORD, node};
 
-/// Registers a variety of unusual instances; returns their number and how many have an override.
+/// Registers a variety of edge-case instances. Returns the total count and the count with an override.
 fn register_all(source: &Cluster) -> (usize, usize) {
     let addr = source.addrs()[0];
     let amazon = json!({
@@ -35,7 +35,7 @@ fn register_all(source: &Cluster) -> (usize, usize) {
     for id in ["out", "down-and-out"] {
         set_status(source, &Document::new("OVERRIDDEN", id), "OUT_OF_SERVICE");
     }
-    // This instance's client itself reports DOWN.
+    // This client reports DOWN underneath its override.
     assert_eq!(documents[9].register().expect(addr).status, 204);
     (documents.len() + 1, 2)
 }
@@ -75,12 +75,12 @@ fn the_whole_registry_is_copied_and_a_second_run_changes_nothing() {
 
     let tag = || {
         let answer = Request::get("/eureka/apps?consistency=linearizable").expect(addrs[0]);
-        answer.header("etag").expect("a tag").to_owned()
+        answer.header("etag").expect("ETag header").to_owned()
     };
     let before = tag();
     let output = run_ok(&import);
     assert!(output.contains(&format!("\n{count} there already, and renewed\n")), "{output}");
-    assert_eq!(tag(), before, "readers see a change");
+    assert_eq!(tag(), before, "second import changed the ETag");
 }
 
 #[test]
@@ -132,7 +132,7 @@ fn a_source_that_is_down_is_reported_and_the_others_are_imported() {
 
 #[test]
 fn source_and_cluster_may_both_require_credentials() {
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::tempdir().expect("create temp dir");
     let (source, here) =
         (node(&dir.path().join("there.toml"), &[]), node(&dir.path().join("here.toml"), &[]));
     let admin = &here.nodes[0].spec.credentials;
@@ -160,7 +160,7 @@ fn instances_whose_own_clients_use_the_cluster_are_left_unchanged() {
         "POST /eureka/peerreplication/batch/" => {
             assert!(asked.headers.contains("x-registry-import: true"), "{}", asked.headers);
             let batch: serde_json::Value = serde_json::from_slice(&asked.body).expect("JSON");
-            let items = batch["replicationList"].as_array().expect("a list");
+            let items = batch["replicationList"].as_array().expect("replication list");
             let code = |item: &serde_json::Value| if item["id"] == "ours" { 409 } else { 200 };
             let answers: Vec<_> = items.iter().map(|item| json!({"statusCode": code(item)})).collect();
             answer(200, "", json!({"responseList": answers}).to_string())

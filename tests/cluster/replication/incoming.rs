@@ -1,4 +1,4 @@
-//! Batches that Eureka servers and imports send to a cluster.
+//! Inbound replication: batches sent by Eureka servers and by `import`.
 
 use serde_json::{Value, json};
 
@@ -19,11 +19,11 @@ fn register(id: &str) -> Value {
 fn codes(request: &Request, addr: std::net::SocketAddr) -> Vec<u64> {
     let response = request.expect(addr);
     assert_eq!(response.status, 200);
-    let list = response.value()["responseList"].as_array().expect("a list").clone();
-    list.iter().map(|answer| answer["statusCode"].as_u64().expect("a code")).collect()
+    let list = response.value()["responseList"].as_array().expect("response list").clone();
+    list.iter().map(|answer| answer["statusCode"].as_u64().expect("status code")).collect()
 }
 
-/// Eureka servers wait 200 ms for an answer, far less than clients do.
+/// Eureka servers time out after 200 ms, much sooner than clients do.
 #[test]
 fn without_a_leader_eureka_servers_get_their_answer_sooner_than_clients() {
     let mut cluster =
@@ -32,7 +32,7 @@ fn without_a_leader_eureka_servers_get_their_answer_sooner_than_clients() {
     assert_eq!(document("i-1").register().expect(addrs[0]).status, 204);
     cluster.nodes[1].kill();
     cluster.nodes[2].kill();
-    // Eureka servers repeat a batch only after a 503.
+    // Eureka servers retry a batch only after a 503.
     let replication = ("x-netflix-discovery-replication", "true");
     for request in [
         batch(&[register("i-2"), item("Heartbeat", "i-1")]),
@@ -60,7 +60,7 @@ fn a_batch_that_is_repeated_at_every_node_has_one_effect() {
         assert_eq!(codes(&batch, *addr), [200, 200]);
         assert_eq!(codes(&batch, *addr), [200, 200]);
         let read = document("i-1").read().expect(*addr);
-        assert_eq!(read.header("ETag"), before.header("ETag"), "readers see no change");
+        assert_eq!(read.header("ETag"), before.header("ETag"), "retry changed the ETag");
     }
     let delta = Request::get("/eureka/apps/delta").accept_json().expect(addrs[0]).value();
     let changes = &delta["applications"]["application"][0]["instance"];
@@ -88,7 +88,7 @@ fn an_import_does_not_change_instances_of_clients_and_eureka_servers() {
     assert_eq!(codes(&import(&[register("copy"), item("Heartbeat", "copy")]), addr), [200, 200]);
     assert_eq!(codes(&import(&[item("Cancel", "copy"), item("Heartbeat", "copy")]), addr), [200, 404]);
     assert_eq!(codes(&import(&[register("copy")]), addr), [200]);
-    // When the instance's own client registers, the lease is the client's.
+    // Once the instance's own client renews, it owns the lease.
     assert_eq!(document("copy").renew().expect(addr).status, 200);
     assert_eq!(codes(&import(&[item("Cancel", "copy")]), addr), [409]);
     assert!(applications(addr).values().any(|instances| instances.contains_key("copy")));
@@ -105,7 +105,7 @@ fn an_import_gets_an_error_for_refused_items() {
     large["instanceInfo"]["metadata"] = json!({"long": "x".repeat(70_000)});
     let items = [nameless, large];
     assert_eq!(codes(&batch(&items).header("X-Registry-Import", "true"), addr), [400, 413]);
-    // A Eureka server gets no error, as it would repeat the batch.
+    // A Eureka server gets no error, because it would retry the batch.
     assert_eq!(codes(&batch(&items), addr), [200, 200]);
     assert!(applications(addr).is_empty());
 }
@@ -119,7 +119,7 @@ fn a_client_that_moved_to_the_cluster_survives_its_late_cancellation_from_a_eure
     assert_eq!(codes(&batch(&[register("i-1")]), addr), [200]);
     assert_eq!(document("i-1").register().expect(addr).status, 204);
     assert_eq!(codes(&cancel, addr), [200]);
-    assert_eq!(lists(), 200, "it has just come");
+    assert_eq!(lists(), 200, "newly migrated instance should be protected");
     // After its first renewal it is treated like any other client.
     assert_eq!(document("i-1").renew().expect(addr).status, 200);
     assert_eq!(codes(&cancel, addr), [200]);

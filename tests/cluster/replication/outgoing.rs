@@ -1,4 +1,4 @@
-//! The leader replicates the clients' changes at any node to the Eureka servers in the setting `eureka_peer`.
+//! Outbound replication: the leader forwards client writes from any node to the `eureka_peer` servers.
 
 use serde_json::{Value, json};
 
@@ -9,7 +9,7 @@ use crate::harness::{Cluster, Document, Request, until};
 const DIRTY_MS: i64 = 1_700_000_000_000;
 
 fn peers_of(server: &EurekaServer) -> Cluster {
-    // A new leader may send some changes twice, so the time-out is long enough for a busy machine to keep the leader.
+    // A new leader may resend changes, so use a long election timeout to keep the leader stable under load.
     let patient = ["--election-timeout-min-ms", "1000", "--election-timeout-max-ms", "2000"];
     Cluster::start_with(3, &[&["--eureka-peer", &server.url()][..], &patient[..]].concat())
 }
@@ -22,18 +22,18 @@ fn sent(request: &Request, addr: std::net::SocketAddr) -> u16 {
     request.expect(addr).status
 }
 
-/// Waits until every node has recorded that the server got the latest change of an instance.
+/// Waits until every node has recorded that the server received the instance's latest change.
 fn until_remembered(cluster: &Cluster, id: &str) {
     let read = document(id).read().expect(cluster.addrs()[0]).value();
     let updated = read["instance"]["lastUpdatedTimestamp"].as_str().and_then(|ms| ms.parse::<i64>().ok());
-    // Progress is recorded up to the millisecond before, as another change may have the same one.
-    let wanted = updated.expect("a time") - 1;
-    until("the cluster remembers how far the server is", || {
+    // Progress trails by one millisecond, because another change may share the same timestamp.
+    let wanted = updated.expect("timestamp") - 1;
+    until("replication progress is recorded", || {
         for addr in cluster.addrs() {
             let received =
                 Request::get("/api/cluster").expect(addr).value()["eureka_peers"][0]["told_up_to_ms"].clone();
             if received.as_i64().is_none_or(|received| received < wanted) {
-                return Err(format!("{received} at {addr}, not {wanted}"));
+                return Err(format!("{received} at {addr}, expected {wanted}"));
             }
         }
         Ok(())
@@ -80,8 +80,8 @@ fn changes_at_any_node_are_replicated_once_and_in_order() {
     assert_eq!(received[4]["instanceInfo"]["metadata"]["zone"], "a");
     assert_eq!(received[4]["instanceInfo"]["overriddenStatus"], "OUT_OF_SERVICE");
     assert_eq!(received[5]["status"], "UP");
-    let members: Vec<&str> = received[6].as_object().expect("an item").keys().map(String::as_str).collect();
-    assert_eq!(members, ["action", "appName", "id"], "nothing that is null is sent");
+    let members: Vec<&str> = received[6].as_object().expect("object").keys().map(String::as_str).collect();
+    assert_eq!(members, ["action", "appName", "id"], "null fields should be omitted");
 }
 
 #[test]
@@ -102,7 +102,7 @@ fn replicated_and_imported_changes_are_not_passed_on() {
     assert_eq!(sent(&imported, addrs[2]), 200);
     let single = document("single").register().header("x-netflix-discovery-replication", "true");
     assert_eq!(sent(&single, addrs[0]), 204);
-    // Changes are sent in order: once this later one has arrived, the earlier ones were not sent.
+    // Changes are sent in order, so once this one arrives, the earlier ones must have been skipped.
     assert_eq!(sent(&document("ours").register(), addrs[0]), 204);
     server.until_received("ours", &["Register"]);
     for id in ["theirs", "copied", "single"] {
@@ -128,9 +128,9 @@ fn a_new_leader_continues_the_replication() {
     assert_eq!(sent(&document("goes").cancel(), addrs[leader]), 200);
     assert_eq!(sent(&document("comes").register(), addrs[leader]), 204);
     // For entries that it applied as a follower, a new leader does not know the exact actions.
-    until("all nodes have applied that", || {
+    until("all nodes have applied the writes", || {
         let missing = addrs.iter().find(|addr| document("comes").read().expect(**addr).status != 200);
-        missing.map_or(Ok(()), |addr| Err(format!("not the one at {addr}")))
+        missing.map_or(Ok(()), |addr| Err(format!("missing at {addr}")))
     });
     cluster.nodes[leader].kill();
     let next = cluster.leader();
@@ -139,7 +139,7 @@ fn a_new_leader_continues_the_replication() {
     server.until_received("comes", &["DeleteStatusOverride", "Register"]);
     server.until_received("goes", &["Register", "Cancel"]);
     server.until_received("changes", &["Register", "StatusUpdate", "Register"]);
-    // The last change may be sent twice, as another one could have the same millisecond. A registration also renews.
+    // The last change may be resent, since another could share its timestamp. A registration also renews.
     until("the renewal is replicated", || match &server.actions_of("stays")[1..] {
         [.., last] if last == "Heartbeat" || last == "Register" => Ok(()),
         received => Err(format!("{received:?}")),
@@ -198,7 +198,7 @@ fn a_newer_instance_in_a_servers_answer_is_adopted() {
         answers(items, |_| json!({"statusCode": 409, "responseEntity": newer["instance"]}))
     });
     assert_eq!(sent(&document("i-1").renew(), addrs[1]), 200);
-    until("every node has what the server knows", || {
+    until("every node has the server's version", || {
         for addr in &addrs {
             let read = document("i-1").read().expect(*addr).value();
             let instance = &read["instance"];

@@ -1,4 +1,4 @@
-//! Roles of users, and the audit log.
+//! Role-based access control and the audit log.
 
 use std::fs;
 use std::io::{Read, Write};
@@ -16,7 +16,7 @@ fn status(request: Request, credentials: &Credentials, addr: SocketAddr) -> u16 
 
 #[test]
 fn roles_limit_what_users_may_do() {
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::tempdir().expect("create temp dir");
     let cluster = node(&dir.path().join("auth.toml"), &[]);
     let addr = cluster.addrs()[0];
     let document = Document::new("ROLES", "i-1");
@@ -36,7 +36,7 @@ fn roles_limit_what_users_may_do() {
 
 #[test]
 fn requests_without_valid_credentials_get_a_401() {
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::tempdir().expect("create temp dir");
     let cluster = node(&dir.path().join("auth.toml"), &[]);
     let addr = cluster.addrs()[0];
     let apps = || Request::get("/eureka/apps");
@@ -64,7 +64,7 @@ fn requests_without_valid_credentials_get_a_401() {
 
 #[test]
 fn the_registry_keeps_who_overrode_a_status_and_why() {
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::tempdir().expect("create temp dir");
     let mut cluster = node(&dir.path().join("auth.toml"), &[]);
     let addr = cluster.addrs()[0];
     let writer = basic("writer", PASSWORD);
@@ -87,7 +87,7 @@ fn the_registry_keeps_who_overrode_a_status_and_why() {
         (&json!("writer"), &json!("ticket 4711")),
         "{instance}"
     );
-    // A browser forgets a password only if it is refused.
+    // A browser only discards cached credentials when they are rejected.
     let leave = |who: &Credentials| {
         Request::get("/api/dashboard/sign-out?from=writer")
             .header("Accept", "text/html")
@@ -99,17 +99,17 @@ fn the_registry_keeps_who_overrode_a_status_and_why() {
     assert!(refused.header("www-authenticate").is_some());
     let other = leave(&basic("reader", PASSWORD));
     assert_eq!((other.status, other.header("location")), (302, Some("../../")));
-    // People who cancel the browser's question for a name see what is asked for.
+    // Users who dismiss the browser's login prompt get an explanatory page.
     let answer = Request::get("/").header("Accept", "text/html,*/*").expect(addr);
     assert_eq!(answer.status, 401);
     assert!(answer.text().contains("<h1>Who are you?</h1>"));
 }
 
-/// Programs that read only format 3 must never get the names: they would leave them out of their state.
+/// Versions limited to format 3 would drop user names from their state, so they must never receive any.
 #[test]
 fn the_log_has_names_only_if_every_program_reads_them() {
     for (flags, is_named) in [(&["--max-format", "3"][..], false), (&[], true)] {
-        let dir = tempfile::tempdir().expect("a directory");
+        let dir = tempfile::tempdir().expect("create temp dir");
         let mut cluster = node(&dir.path().join("auth.toml"), flags);
         let (addr, writer) = (cluster.addrs()[0], basic("writer", PASSWORD));
         let document = Document::new("ORDERS", "o-1");
@@ -122,15 +122,15 @@ fn the_log_has_names_only_if_every_program_reads_them() {
 
         assert!(cluster.nodes[0].terminate().success());
         let log = cluster.nodes[0].spec.data_dir.join("log");
-        let files = fs::read_dir(log).expect("a log").map(|file| fs::read(file.expect("a file").path()));
+        let files = fs::read_dir(log).expect("list log").map(|file| fs::read(file.expect("entry").path()));
         let has_reason = |file: Vec<u8>| file.windows(11).any(|bytes| bytes == b"ticket-4711");
-        assert_eq!(files.map(|file| file.expect("a file")).any(has_reason), is_named, "{flags:?}");
+        assert_eq!(files.map(|file| file.expect("read file")).any(has_reason), is_named, "{flags:?}");
     }
 }
 
 #[test]
 fn a_changed_file_of_users_takes_effect_at_once() {
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::tempdir().expect("create temp dir");
     let file = dir.path().join("auth.toml");
     let cluster = node(&file, &[]);
     let addr = cluster.addrs()[0];
@@ -138,16 +138,16 @@ fn a_changed_file_of_users_takes_effect_at_once() {
     let apps = || Request::get("/eureka/apps");
     assert_eq!(status(apps(), &old, addr), 200);
     write_file(&file, "another password");
-    until("the new password counts", || match status(apps(), &new, addr) {
+    until("the new password is accepted", || match status(apps(), &new, addr) {
         200 => Ok(()),
         other => Err(other.to_string()),
     });
-    assert_eq!(status(apps(), &old, addr), 401, "the old password is still remembered");
+    assert_eq!(status(apps(), &old, addr), 401, "old password is still cached");
 }
 
 #[test]
 fn an_emptied_auth_file_does_not_lock_out_clients() {
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::tempdir().expect("create temp dir");
     let file = dir.path().join("auth.toml");
     let mut cluster = node(&file, &[]);
     let addr = cluster.addrs()[0];
@@ -157,10 +157,10 @@ fn an_emptied_auth_file_does_not_lock_out_clients() {
             log => Err(log),
         });
     };
-    let original = fs::read_to_string(&file).expect("the auth file");
+    let original = fs::read_to_string(&file).expect("read auth file");
     let replace = |contents: &str| {
         let staged = dir.path().join("staged");
-        fs::write(&staged, contents).and_then(|()| fs::rename(&staged, &file)).expect("a replaced file");
+        fs::write(&staged, contents).and_then(|()| fs::rename(&staged, &file)).expect("replace auth file");
     };
     for (index, contents) in ["", "anonymous = \"none\"\n"].into_iter().enumerate() {
         replace(contents);
@@ -171,7 +171,7 @@ fn an_emptied_auth_file_does_not_lock_out_clients() {
             "{contents:?}"
         );
     }
-    replace(original.split("[[token]]").next().expect("the users"));
+    replace(original.split("[[token]]").next().expect("user sections"));
     wait_for_log(r#""users":3,"tokens":0"#, 1);
 
     replace("# no users\n");
@@ -185,35 +185,35 @@ fn an_emptied_auth_file_does_not_lock_out_clients() {
 
 #[test]
 fn streams_of_changes_end_with_the_rights_of_their_user() {
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::tempdir().expect("create temp dir");
     let file = dir.path().join("auth.toml");
     let cluster = node(&file, &[]);
     let addr = cluster.addrs()[0];
     let (reader, writer) = (basic("reader", PASSWORD), basic("writer", PASSWORD));
     let watch = |query: &str| {
         let request = Request::get(&format!("/api/watch?{query}")).header("Accept", "text/event-stream");
-        let mut stream = TcpStream::connect(addr).expect("a connection");
-        stream.set_read_timeout(Some(Duration::from_secs(60))).expect("a time-out");
-        stream.write_all(&request.with(&reader).bytes(addr)).expect("a sent request");
+        let mut stream = TcpStream::connect(addr).expect("connect");
+        stream.set_read_timeout(Some(Duration::from_secs(60))).expect("set read timeout");
+        stream.write_all(&request.with(&reader).bytes(addr)).expect("send request");
         hear(&mut stream, "event: end");
         stream
     };
     let (mut busy, mut quiet) = (watch("app=ORDERS"), watch("app=BILLING"));
-    let users = fs::read_to_string(&file).expect("the users");
-    fs::write(&file, users.replace("\"reader\"", "\"former\"")).expect("a written file");
-    until("the reader is unknown", || match status(Request::get("/api/watch"), &reader, addr) {
+    let users = fs::read_to_string(&file).expect("read auth file");
+    fs::write(&file, users.replace("\"reader\"", "\"former\"")).expect("write auth file");
+    until("the removed user is rejected", || match status(Request::get("/api/watch"), &reader, addr) {
         401 => Ok(()),
         other => Err(other.to_string()),
     });
     assert_eq!(status(Document::new("ORDERS", "o-1").register(), &writer, addr), 204);
-    // A chunk without bytes is the end of an answer. The quiet stream ends when its next bookmark is due.
+    // An empty chunk terminates the response. The idle stream closes when its next bookmark is due.
     for stream in [&mut busy, &mut quiet] {
         let last = hear(stream, "\r\n0\r\n\r\n");
         assert!(!last.contains("o-1") && !last.contains("bookmark"), "{last}");
     }
 }
 
-/// What is received up to a text.
+/// Reads from the stream until `delimiter` has been received.
 fn hear(stream: &mut TcpStream, last: &str) -> String {
     let mut heard = Vec::new();
     while !String::from_utf8_lossy(&heard).contains(last) {
@@ -227,7 +227,7 @@ fn hear(stream: &mut TcpStream, last: &str) -> String {
 
 #[test]
 fn every_write_is_audited_and_names_cannot_forge_lines() {
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::tempdir().expect("create temp dir");
     let cluster = node(&dir.path().join("auth.toml"), &[]);
     let addr = cluster.addrs()[0];
     let document = Document::new("AUDIT", "i-1\n{\"who\":\"admin\"}");
@@ -247,7 +247,7 @@ fn every_write_is_audited_and_names_cannot_forge_lines() {
         (Some("ci"), Some("cancel"), Some("done")),
         (Some("writer"), Some("cancel"), Some("not_found")),
     ];
-    assert_eq!(seen, wanted, "renewals have no line");
+    assert_eq!(seen, wanted, "renewals should not be audited");
     for line in &audited {
         assert_eq!((&line["app"], &line["instance"]), (&"AUDIT".into(), &document.id.as_str().into()));
         assert!(line["from"].as_str().is_some_and(|from| from.starts_with("127.0.0.1:")), "{line}");

@@ -1,4 +1,4 @@
-//! The commands that speak to nodes take the same credentials, in each form.
+//! Every subcommand that connects to a node accepts the same forms of credentials.
 
 use std::fs;
 use std::process::{Command, Output};
@@ -6,7 +6,7 @@ use std::process::{Command, Output};
 use super::people::{PASSWORD, node};
 use crate::harness::Document;
 
-/// A short run of each command that speaks to nodes.
+/// A quick invocation of each subcommand that connects to a node.
 const COMMANDS: [&str; 7] = [
     "get",
     "put-status DEMO demo-1 up",
@@ -22,18 +22,18 @@ fn run(command: &str, url: &str, options: &[(&str, &str)], variables: &[(&str, &
     let mut process = Command::new(env!("CARGO_BIN_EXE_rs-registry"));
     process.args(command.split(' ')).args([urls, url]);
     process.args(options.iter().flat_map(|(option, value)| [option, value]));
-    process.envs(variables.iter().copied()).output().expect("the command runs")
+    process.envs(variables.iter().copied()).output().expect("run command")
 }
 
 #[test]
 fn every_command_takes_a_user_a_token_and_their_files() {
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::tempdir().expect("create temp dir");
     let cluster = node(&dir.path().join("auth.toml"), &[]);
     let spec = &cluster.nodes[0].spec;
     let addr = spec.http;
     let file = |name: &str, text: &str| {
         let file = dir.path().join(name);
-        fs::write(&file, text).expect("a written file");
+        fs::write(&file, text).expect("write file");
         file.display().to_string()
     };
     let (token, password) =
@@ -44,9 +44,9 @@ fn every_command_takes_a_user_a_token_and_their_files() {
     let backup = dir.path().join("backup").display().to_string();
     for command in COMMANDS {
         let command = command.replace("--out backup", &format!("--out {backup}"));
-        // A token may write, and only admins may take a backup.
+        // The token only has the write role, and backups require admin.
         let needs_admin = command.starts_with("backup");
-        // Eureka servers that do not answer are an error of their own.
+        // `import` fails for an unrelated reason: its source is unreachable.
         let reads_elsewhere = command.starts_with("import");
         let is_let_in = |output: Output| {
             let errors = String::from_utf8_lossy(&output.stderr).into_owned();

@@ -1,4 +1,4 @@
-//! Warnings about a node's own certificates: they expire soon, are for another host, or are refused.
+//! Warnings about a node's own certificates: near expiry, host name mismatch, and remote rejection.
 
 use std::fs;
 use std::path::Path;
@@ -12,16 +12,16 @@ const LIMIT: Duration = Duration::from_secs(10);
 const DAY: Duration = Duration::from_secs(24 * 3600);
 
 fn write(files: &Files, issued: &Issued) {
-    fs::write(&files.cert, &issued.cert).expect("a written certificate");
-    fs::write(&files.key, &issued.key).expect("a written key");
+    fs::write(&files.cert, &issued.cert).expect("write certificate");
+    fs::write(&files.key, &issued.key).expect("write key");
 }
 
-/// Starts a node with this certificate for peers.
+/// Starts a node with this peer certificate.
 fn node(authority: &Authority, issued: &Issued, dir: &Path) -> Cluster {
     let files = Files { cert: dir.join("cert.pem"), key: dir.join("key.pem") };
     write(&files, issued);
     let ca_file = dir.join("ca.pem");
-    fs::write(&ca_file, authority.pem()).expect("a written authority");
+    fs::write(&ca_file, authority.pem()).expect("write CA certificate");
     Cluster::start_prepared(1, |specs| {
         specs[0].extra_flags = files.flags("--peer-tls-cert-file", "--peer-tls-key-file");
         specs[0].extra_flags.extend(["--peer-tls-ca-file".to_owned(), ca_file.display().to_string()]);
@@ -29,14 +29,14 @@ fn node(authority: &Authority, issued: &Issued, dir: &Path) -> Cluster {
 }
 
 fn until_said(node: &Node, what: &str) {
-    until(&format!("the log says {what:?}"), || {
-        if node.log().contains(what) { Ok(()) } else { Err("it does not".to_owned()) }
+    until(&format!("the log contains {what:?}"), || {
+        if node.log().contains(what) { Ok(()) } else { Err("not logged yet".to_owned()) }
     });
 }
 
 #[test]
 fn a_certificate_that_expires_soon_is_logged() {
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::tempdir().expect("create temp dir");
     let now = SystemTime::now();
     let authority = Authority::until(now + 40 * DAY);
     let cluster = node(&authority, &authority.issue_until(HOST, now + 20 * DAY), dir.path());
@@ -44,7 +44,7 @@ fn a_certificate_that_expires_soon_is_logged() {
     let days_left = |purpose: &str| {
         let end =
             samples.value(&format!("rs_registry_certificate_end_time_seconds{{purpose=\"{purpose}\"}}"));
-        let now = now.duration_since(SystemTime::UNIX_EPOCH).expect("a time after 1970");
+        let now = now.duration_since(SystemTime::UNIX_EPOCH).expect("time is after the epoch");
         ((end - now.as_secs_f64()) / DAY.as_secs_f64()).round()
     };
     assert_eq!((days_left("peers"), days_left("peers_authority")), (20.0, 40.0));
@@ -55,19 +55,19 @@ fn a_certificate_that_expires_soon_is_logged() {
 
 #[test]
 fn a_certificate_for_another_host_is_logged_at_the_start_and_when_it_is_refused() {
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::tempdir().expect("create temp dir");
     let authority = Authority::new();
     let cluster = node(&authority, &authority.issue("node1.internal"), dir.path());
     let node = &cluster.nodes[0];
     until_said(node, "other nodes will refuse this node's certificate in ");
-    assert!(node.log().contains("node1.internal"), "the log does not say whom it is for");
-    drop(Connection::open_tls(node.spec.peer, LIMIT, &trusting(&authority)).err().expect("a refusal"));
+    assert!(node.log().contains("node1.internal"), "log should name the certificate's host");
+    drop(Connection::open_tls(node.spec.peer, LIMIT, &trusting(&authority)).err().expect("TLS error"));
     until_said(node, "another node refuses this node's own certificate (peer_tls_cert_file)");
 }
 
 #[test]
 fn an_expired_certificate_that_clients_refuse_is_logged() {
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::tempdir().expect("create temp dir");
     let authority = Authority::new();
     let files = Files { cert: dir.path().join("cert.pem"), key: dir.path().join("key.pem") };
     write(&files, &authority.issue_until(HOST, SystemTime::now() + DAY));
@@ -78,6 +78,6 @@ fn an_expired_certificate_that_clients_refuse_is_logged() {
     let node = &cluster.nodes[0];
     write(&files, &authority.issue_until(HOST, SystemTime::now() - DAY));
     until_said(node, "the certificates for clients read again");
-    drop(Connection::open_tls(node.spec.http, LIMIT, &trusting(&authority)).err().expect("a refusal"));
+    drop(Connection::open_tls(node.spec.http, LIMIT, &trusting(&authority)).err().expect("TLS error"));
     until_said(node, "a client refuses this node's own certificate (tls_cert_file): it has ended");
 }

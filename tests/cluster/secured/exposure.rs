@@ -1,4 +1,4 @@
-//! Without authentication a node listens on loopback only, unless the setting `insecure` allows more.
+//! Without authentication, a node only listens on loopback unless `insecure` is set.
 
 use std::io::Read;
 use std::process::Stdio;
@@ -32,19 +32,19 @@ fn a_node_listens_beyond_loopback_with_the_setting_insecure() {
         specs[0].http.set_ip([0, 0, 0, 0].into());
         specs[0].environment = vec![("RS_REGISTRY_INSECURE".to_owned(), "true".to_owned())];
     });
-    assert!(cluster.nodes[0].log().contains("insecure is set"), "no warning");
+    assert!(cluster.nodes[0].log().contains("insecure is set"), "missing warning");
 }
 
-/// Starts a node that must refuse to run; returns its error.
+/// Starts a node that must fail at startup and returns its error message.
 fn refusal(spec: &NodeSpec) -> String {
     let child = spec.command().stdout(Stdio::null()).stderr(Stdio::piped()).spawn();
-    let mut child = child.expect("the server's process");
-    let ended = until("the server ends", || match child.try_wait().expect("a child") {
+    let mut child = child.expect("spawn server");
+    let ended = until("the server exits", || match child.try_wait().expect("poll child") {
         Some(status) => Ok(status),
-        None => Err("it runs".to_owned()),
+        None => Err("still running".to_owned()),
     });
     assert_eq!(ended.code(), Some(1), "{ended}");
     let mut message = String::new();
-    child.stderr.take().expect("a pipe").read_to_string(&mut message).expect("its last words");
+    child.stderr.take().expect("piped stderr").read_to_string(&mut message).expect("read stderr");
     message
 }

@@ -10,13 +10,12 @@ use crate::harness::{Document, Request};
 
 const GUESSERS: u64 = 8;
 const LASTS: Duration = Duration::from_secs(3);
-/// Far above the time of a renewal on a busy machine, and far below that of one that waits for all guesses to be
-/// verified.
+/// Well above normal renewal latency under load, and well below that of a renewal queued behind every guess.
 const LONGEST: Duration = Duration::from_secs(2);
 
 #[test]
 fn renewals_are_quick_during_a_flood_of_wrong_passwords() {
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::tempdir().expect("create temp dir");
     let cluster = node(&dir.path().join("auth.toml"), &[]);
     let addr = cluster.addrs()[0];
     let (document, writer) = (Document::new("FLOOD", "i-1"), basic("writer", PASSWORD));
@@ -34,7 +33,7 @@ fn renewals_are_quick_during_a_flood_of_wrong_passwords() {
                     match Request::get("/eureka/apps").with(&guess).expect(addr).status {
                         401 => {}
                         429 | 503 => drop(turned_away.fetch_add(1, Ordering::Relaxed)),
-                        other => panic!("a guess is answered {other}"),
+                        other => panic!("wrong password returned {other}"),
                     }
                 }
             });
@@ -49,5 +48,5 @@ fn renewals_are_quick_during_a_flood_of_wrong_passwords() {
     });
     let (guesses, turned_away) = (guesses.into_inner(), turned_away.into_inner());
     println!("{turned_away} of {guesses} guesses were turned away unverified");
-    assert!(turned_away > 0, "all of {guesses} guesses were verified");
+    assert!(turned_away > 0, "all {guesses} guesses were verified");
 }

@@ -1,4 +1,4 @@
-//! Users and tokens: their file, and their credentials.
+//! Helpers for auth files and client credentials.
 
 use std::fs;
 use std::path::Path;
@@ -11,7 +11,7 @@ use crate::harness::{Cluster, Credentials, NodeSpec};
 
 pub const PASSWORD: &str = "correct horse battery";
 
-/// The credentials of a client with this name and password in its URL.
+/// Builds HTTP Basic credentials.
 pub fn basic(name: &str, password: &str) -> Credentials {
     let pair = BASE64_STANDARD.encode(format!("{name}:{password}"));
     Credentials { authorization: Some(format!("Basic {pair}")), tls: None }
@@ -21,16 +21,16 @@ pub fn bearer(token: &str) -> Credentials {
     Credentials { authorization: Some(format!("Bearer {token}")), tls: None }
 }
 
-/// The output of `rs-registry hash` for a secret.
+/// Hashes a secret with `rs-registry hash`.
 pub fn hashed(secret: &str) -> String {
     let mut command = Command::new(env!("CARGO_BIN_EXE_rs-registry"));
-    let output = command.args(["hash", "--env", "SECRET"]).env("SECRET", secret).output().expect("a process");
+    let output = command.args(["hash", "--env", "SECRET"]).env("SECRET", secret).output().expect("run hash");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    String::from_utf8(output.stdout).expect("a hash").trim().to_owned()
+    String::from_utf8(output.stdout).expect("UTF-8").trim().to_owned()
 }
 
-/// Writes a file with the users `reader`, `writer` and `admin`, all with this password, and the token `ci` with the
-/// role write.
+/// Writes an auth file with the users `reader`, `writer` and `admin`, and a `ci` token with the write role.
+/// All use `password` as their secret.
 pub fn write_file(file: &Path, password: &str) {
     let hash = hashed(password);
     let users = ["reader", "writer", "admin"].map(|name| {
@@ -38,16 +38,16 @@ pub fn write_file(file: &Path, password: &str) {
         format!("[[user]]\nname = \"{name}\"\npassword_hash = \"{hash}\"\nrole = \"{role}\"\n")
     });
     let token = format!("[[token]]\nname = \"ci\"\ntoken_hash = \"{hash}\"\nrole = \"write\"\n");
-    fs::write(file, users.concat() + &token).expect("a written file");
+    fs::write(file, users.concat() + &token).expect("write auth file");
 }
 
-/// Sets a node's file of users. The harness's own requests to the node use the admin's credentials.
+/// Sets a node's auth file and makes the harness authenticate as `admin`.
 pub fn know(spec: &mut NodeSpec, file: &Path) {
     spec.extra_flags.extend(["--auth-file".to_owned(), file.display().to_string()]);
     spec.credentials.authorization = basic("admin", PASSWORD).authorization;
 }
 
-/// Starts a node with this file of users.
+/// Writes an auth file and starts a single node that uses it.
 pub fn node(file: &Path, more_flags: &[&str]) -> Cluster {
     write_file(file, PASSWORD);
     Cluster::start_prepared(1, |specs| {

@@ -1,4 +1,4 @@
-//! Users and tokens that may write only some applications.
+//! Per-application write permissions for users and tokens.
 
 use std::fs;
 use std::path::Path;
@@ -11,27 +11,27 @@ use crate::harness::{Cluster, Document, Request, run, until, until_within};
 use crate::import::fake::Fake;
 use crate::run::Run;
 
-/// Eureka's clients try again so often.
+/// The retry interval of Eureka clients.
 const INTERVAL: Duration = Duration::from_secs(30);
 
-/// The usual file of users with the token `dev`, which may write only these applications.
+/// Writes the standard auth file plus a `dev` token that can only write to `applications`.
 fn write_limited(file: &Path, hash: &str, applications: &str) {
     let new = file.with_extension("new");
     write_file(&new, PASSWORD);
     let token = format!("[[token]]\nname = \"dev\"\ntoken_hash = \"{hash}\"\nrole = \"write\"\n");
-    let text = fs::read_to_string(&new).expect("the file") + &token;
-    fs::write(&new, format!("{text}applications = {applications}\n")).expect("a written file");
-    // The node never reads a part of it.
-    fs::rename(&new, file).expect("a renamed file");
+    let text = fs::read_to_string(&new).expect("read auth file") + &token;
+    fs::write(&new, format!("{text}applications = {applications}\n")).expect("write auth file");
+    // Rename atomically, so the node never reads a partial file.
+    fs::rename(&new, file).expect("rename auth file");
 }
 
 #[test]
 fn a_refused_client_registers_within_an_interval_after_the_file_has_changed() {
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::tempdir().expect("create temp dir");
     let (file, token) = (dir.path().join("auth.toml"), dir.path().join("token"));
     let hash = hashed(PASSWORD);
     write_limited(&file, &hash, r#"["DEV-*"]"#);
-    fs::write(&token, format!("dev.{PASSWORD}\n")).expect("a written file");
+    fs::write(&token, format!("dev.{PASSWORD}\n")).expect("write token file");
     let cluster = Cluster::start_prepared(1, |specs| know(&mut specs[0], &file));
     let (node, addr) = (&cluster.nodes[0], cluster.addrs()[0]);
     let token = token.to_str().expect("UTF-8");
@@ -39,7 +39,7 @@ fn a_refused_client_registers_within_an_interval_after_the_file_has_changed() {
     client.wait_for_line("403 Forbidden: token dev may not register ORDERS; it may write DEV-*.");
 
     write_limited(&file, &hash, "[]");
-    until("the log names the line", || {
+    until("the log reports the invalid line", || {
         let log = node.log();
         let wanted = "line 21: no application is named here";
         if log.contains("users and tokens stay as they were") && log.contains(wanted) {
@@ -50,7 +50,7 @@ fn a_refused_client_registers_within_an_interval_after_the_file_has_changed() {
     });
     let dev = bearer(&format!("dev.{PASSWORD}"));
     let refused = Document::new("ORDERS", "i-2").register().with(&dev).expect(addr);
-    assert_eq!(refused.status, 403, "the old rights stay");
+    assert_eq!(refused.status, 403, "previous permissions should still apply");
 
     write_limited(&file, &hash, r#"["DEV-*", "Orders"]"#);
     until_within(INTERVAL, "the client is registered", || {
@@ -58,7 +58,7 @@ fn a_refused_client_registers_within_an_interval_after_the_file_has_changed() {
         if log.contains("registered as UP") { Ok(()) } else { Err(log) }
     });
     let warnings = node.log().matches("\"a write is refused\"").count();
-    assert_eq!(warnings, 1, "one line for all attempts");
+    assert_eq!(warnings, 1, "expected one warning for all attempts");
     let metrics = Request::get("/metrics").with(&node.spec.credentials).expect(addr).text();
     let counted = metrics.lines().find(|line| line.contains("refused_writes_total{reason=\"application\"}"));
     let count = counted.and_then(|line| line.rsplit(' ').next()?.parse::<u64>().ok());
@@ -67,16 +67,16 @@ fn a_refused_client_registers_within_an_interval_after_the_file_has_changed() {
 
 #[test]
 fn commands_show_why_a_node_refuses_them() {
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::tempdir().expect("create temp dir");
     let (file, token) = (dir.path().join("auth.toml"), dir.path().join("token"));
     write_limited(&file, &hashed(PASSWORD), "\"DEV-*\"");
-    fs::write(&token, format!("dev.{PASSWORD}\n")).expect("a written file");
+    fs::write(&token, format!("dev.{PASSWORD}\n")).expect("write token file");
     let cluster = Cluster::start_prepared(1, |specs| know(&mut specs[0], &file));
     let addr = cluster.addrs()[0];
     let writer = basic("writer", PASSWORD);
     assert_eq!(Document::new("CART", "c-1").register().with(&writer).expect(addr).status, 204);
     let listed: serde_json::Value =
-        serde_json::from_str(&Document::new("CART", "c-2").json()).expect("a document");
+        serde_json::from_str(&Document::new("CART", "c-2").json()).expect("valid JSON");
     let eureka = Fake::listing(vec![listed["instance"].clone()]);
     let (url, token) = (format!("http://{addr}"), token.to_str().expect("UTF-8"));
     let told = |command: &str| {

@@ -1,4 +1,4 @@
-//! gRPC programs with TLS and a token.
+//! xDS clients with TLS and token authentication.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use crate::xds::{Access, Client};
 
 #[test]
 fn a_grpc_program_comes_by_tls_with_a_token_until_that_is_taken_away() {
-    let (authority, dir) = (Authority::new(), tempfile::tempdir().expect("a directory"));
+    let (authority, dir) = (Authority::new(), tempfile::tempdir().expect("create temp dir"));
     let (files, users) = (Files::issued(&authority, dir.path(), "node"), dir.path().join("auth.toml"));
     write_file(&users, PASSWORD);
     let cluster = Cluster::start_prepared(1, |specs| {
@@ -26,7 +26,7 @@ fn a_grpc_program_comes_by_tls_with_a_token_until_that_is_taken_away() {
     assert_eq!(registered.status, 204);
 
     let mut tls = ClientConfig::clone(&trusting(&authority));
-    // Programs with gRPC speak nothing else.
+    // gRPC clients only offer HTTP/2.
     tls.alpn_protocols = vec![b"h2".to_vec()];
     let tls = Some(Arc::new(tls));
     let open = |authorization| Client::open(spec.http, "orders", &Access { tls: tls.clone(), authorization });
@@ -34,10 +34,10 @@ fn a_grpc_program_comes_by_tls_with_a_token_until_that_is_taken_away() {
     for wrong in [None, bearer("ci.wrong").authorization] {
         assert_eq!(open(wrong).err().map(|refusal| refusal.code()), Some(Code::Unauthenticated));
     }
-    let mut client = open(token()).expect("a stream");
+    let mut client = open(token()).expect("open stream");
     assert_eq!(client.next().expect("endpoints").0, [8080]);
 
     write_file(&users, "another password");
-    assert_eq!(client.next().expect_err("the end of the stream").code(), Code::Unavailable);
+    assert_eq!(client.next().expect_err("stream should close").code(), Code::Unavailable);
     assert_eq!(open(token()).err().map(|refusal| refusal.code()), Some(Code::Unauthenticated));
 }

@@ -1,4 +1,4 @@
-//! All security settings together: three nodes with TLS for peers and clients, and with users and tokens.
+//! All security features together: three nodes with peer TLS, client TLS, users and tokens.
 
 use super::certificates::{Files, trusting};
 use super::people::{PASSWORD, basic, bearer, know, write_file};
@@ -7,9 +7,9 @@ use crate::samples::Authority;
 
 #[test]
 fn a_secured_cluster_works_and_survives_its_leader() {
-    let (authority, dir) = (Authority::new(), tempfile::tempdir().expect("a directory"));
+    let (authority, dir) = (Authority::new(), tempfile::tempdir().expect("create temp dir"));
     let (ca_file, auth_file) = (dir.path().join("ca.pem"), dir.path().join("auth.toml"));
-    std::fs::write(&ca_file, authority.pem()).expect("a written authority");
+    std::fs::write(&ca_file, authority.pem()).expect("write CA certificate");
     write_file(&auth_file, PASSWORD);
     let tls = Some(trusting(&authority));
     let mut cluster = Cluster::start_prepared(3, |specs| {

@@ -1,4 +1,4 @@
-//! Differences in how much a client's own registration counts.
+//! Known differences in the precedence given to a client's own registration.
 
 use serde_json::Value;
 
@@ -7,7 +7,8 @@ use super::super::target::Target;
 use super::replication::{key, leave_alone};
 use super::{Case, Onward};
 
-/// The Eureka server keeps the earlier document. It is asked for it, as the new one may have a generated id.
+/// Eureka ignores a registration older than the stored one. Searches by host name, because the instance may
+/// have a generated ID.
 pub fn older_registration(case: &mut Case<'_>) -> Onward {
     let Action::Register { document, replicated: false, .. } = &case.step.action else {
         return Onward::Together;
@@ -16,7 +17,7 @@ pub fn older_registration(case: &mut Case<'_>) -> Onward {
     let target = case.step.target;
     let kept_former = |instance: &Value| {
         let stored_ms = instance["lastDirtyTimestamp"].as_str().map(str::parse::<i64>);
-        // A masked time of the server's clock is not a number. It is later than all times that clients send.
+        // A masked server timestamp is not numeric. It is later than any timestamp that clients send.
         instance["hostName"] == target.host_name()
             && stored_ms.is_some_and(|stored| stored.map_or(true, |stored_ms| stored_ms > sent_ms))
     };
@@ -26,7 +27,7 @@ pub fn older_registration(case: &mut Case<'_>) -> Onward {
     }
 }
 
-/// The Eureka server keeps the status of the former registration, and an override of the former document.
+/// On re-registration, Eureka retains the previous status and any override from the previous document.
 pub fn last_registration(case: &mut Case<'_>) -> Onward {
     let Action::Register { document, replicated: false, .. } = &case.step.action else {
         return Onward::Together;
@@ -53,7 +54,7 @@ pub fn last_registration(case: &mut Case<'_>) -> Onward {
     }
 }
 
-/// The Eureka server ignores a status that the instance has already.
+/// Eureka ignores an override that equals the instance's current status.
 pub fn status_again(case: &mut Case<'_>) -> Onward {
     let is_ignored = |case: &mut Case<'_>, target: Target, value: &str| {
         let listed = case.listed("application/json", target.app(), &target.id());

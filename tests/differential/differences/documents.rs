@@ -1,4 +1,4 @@
-//! Differences in the format of answers.
+//! Known differences in response formats.
 
 use serde_json::{Value, json};
 
@@ -6,7 +6,7 @@ use super::super::action::{Action, Place};
 use super::super::meaning::{REASON, REMOVED_FIRST};
 use super::{Case, Onward, everywhere};
 
-/// The class of empty metadata.
+/// The Java class that Eureka reports for empty metadata.
 const EMPTY_MAP: &str = "java.util.Collections$EmptyMap";
 
 pub fn label(case: &mut Case<'_>) -> Onward {

@@ -1,4 +1,4 @@
-//! Differences in which input is accepted.
+//! Known differences in input validation.
 
 use serde_json::json;
 
@@ -33,7 +33,7 @@ pub fn packed(case: &mut Case<'_>) -> Onward {
     }
 }
 
-/// Expects the success of a registration that the Eureka server refused.
+/// Expects rs-registry to accept a registration that Eureka rejected.
 fn accept(case: &mut Case<'_>) -> Onward {
     if case.status() != 400 {
         return Onward::Together;
@@ -83,7 +83,7 @@ pub fn null_body(case: &mut Case<'_>) -> Onward {
     Onward::Together
 }
 
-/// Ignores the reason in an error's body, and nothing else.
+/// Expects an additional `reason` in a parse error's body, but ignores its text.
 pub fn reason(case: &mut Case<'_>) -> Onward {
     for (said, end) in [(CANNOT_PARSE, "}"), (CANNOT_PARSE_XML, "</error>")] {
         if case.wanted["body"] == said {
@@ -109,7 +109,7 @@ pub fn error_of_charset(case: &mut Case<'_>) -> Onward {
 pub fn bad_parameter(case: &mut Case<'_>) -> Onward {
     let good = |word: &Option<&str>| word.is_none_or(is_status);
     let failed_there = case.status() == 500;
-    // That server changes the status before it checks the other parameters.
+    // Eureka applies the status change before validating the other parameters.
     let (changed, words_are_good, parted) = match &case.step.action {
         Action::Renew { changed, overridden, replicated, .. } => {
             (changed, !replicated || good(overridden), case.memory.has_adopted(case.step.target))

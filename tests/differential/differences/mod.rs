@@ -1,7 +1,7 @@
-//! All intended differences from the Eureka server, with their reasons. A node must answer what the Eureka server
-//! answers, changed by these rules in order.
+//! Every intentional difference from the Eureka server, with its rationale. A node's response must equal
+//! Eureka's response after these rules are applied in order.
 //!
-//! A rule that changes nothing in a run of normal length fails the test.
+//! A rule that never applies during a default-length run fails the test.
 
 mod client_registrations;
 mod documents;
@@ -17,31 +17,31 @@ use super::harness::{Request, Response};
 use super::meaning::{self, Asked, Parts};
 use super::step::Step;
 
-/// A step and the expected answer of the node.
+/// A step and the response expected from the node.
 pub struct Case<'a> {
     pub step: &'a Step,
     pub asked: &'a Asked<'a>,
-    /// The Eureka server's unchanged answer.
+    /// Eureka's raw response.
     pub reference: &'a Response,
-    /// The meaning of the node's answer.
+    /// The node's normalized response.
     pub answered: &'a Value,
-    /// The expected meaning: that of the Eureka server's answer, as changed by the rules so far.
+    /// The expected normalized response: Eureka's, as rewritten by the rules so far.
     pub wanted: Value,
     pub memory: &'a mut Memory,
-    /// Sends another request to the Eureka server, which must not change anything there.
+    /// Sends an additional request to Eureka. The request must not modify its state.
     pub ask: &'a mut dyn FnMut(&Request) -> Value,
 }
 
-/// What the rules need to know about earlier steps. Instances are given by application and id.
+/// State that the rules carry across steps. Instances are keyed by application and ID.
 #[derive(Debug, Default)]
 pub struct Memory {
-    /// Instances that got an override by a replicated renewal and were not registered since.
+    /// Instances that received an override through a replicated renewal and have not re-registered since.
     adopted: HashSet<(String, String)>,
-    /// Instances that another server may have replicated.
+    /// Instances that a peer may have replicated.
     from_peers: HashSet<(String, String)>,
-    /// Instances among them that their client may have registered afterwards.
+    /// The subset of `from_peers` that their client may since have registered directly.
     moved: HashSet<(String, String)>,
-    /// Instances with an override that may be of their client's document.
+    /// Instances whose override may have come from their own registration document.
     self_overridden: HashSet<(String, String)>,
 }
 
@@ -50,11 +50,11 @@ pub struct Rule {
     pub apply: fn(&mut Case<'_>) -> Onward,
 }
 
-/// Whether the sequence can go on.
+/// Whether the servers are still in sync after a step.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Onward {
     Together,
-    /// The servers have different instances from now on, so the sequence ends.
+    /// The registries now differ, so the sequence must end.
     Parted,
 }
 
@@ -68,7 +68,7 @@ pub const RULES: [Rule; 32] = [
         reason: "error pages are not part of the protocol, and a 404 with a body breaks renewals of old clients: errors have no body, except the reason of a 415",
         apply: documents::error_page,
     },
-    // ---- lenient input: refused there, harmless here
+    // ---- lenient input: rejected by Eureka, harmless to accept
     Rule {
         reason: "lenient: ports have several forms, dataCenterInfo any order and no class, and all unknown members are skipped",
         apply: input::lenient_members,
@@ -109,7 +109,7 @@ pub const RULES: [Rule; 32] = [
         reason: "an invalid status in an item is reported before the instance is looked up",
         apply: replication::bad_status,
     },
-    // ---- documents that are broken there
+    // ---- documents that Eureka gets wrong
     Rule {
         reason: "the empty metadata key is the element _ in XML; that server's is <>, which is not XML",
         apply: xml::empty_key,
@@ -142,7 +142,7 @@ pub const RULES: [Rule; 32] = [
         reason: "a delta has removed instances last within their application: Netflix's client needs it so if it does not know the application any more",
         apply: documents::removed_first,
     },
-    // ---- a client decides about its own instance
+    // ---- a client is authoritative for its own instance
     Rule {
         reason: "a client's registration counts even if its clock is behind",
         apply: client_registrations::older_registration,
@@ -180,12 +180,12 @@ pub const RULES: [Rule; 32] = [
         reason: "lenient: an override may be removed without a lastDirtyTimestamp, also in a batch",
         apply: replication::removal_without_time,
     },
-    // ---- after all changes above
+    // ---- must run after all other rules
     Rule { reason: "an error in a body is answered with the reason", apply: input::reason },
 ];
 
 impl Case<'_> {
-    /// Whether lists would be answered in JSON.
+    /// Whether the `Accept` header selects JSON for list responses.
     fn asked_in_json(&self) -> bool {
         self.step.manner.accept.is_some_and(|accept| accept.contains("json"))
     }
@@ -203,7 +203,7 @@ impl Case<'_> {
         self.wanted = json!({"status": status, "type": media_type, "coding": "", "body": body});
     }
 
-    /// The meaning of the Eureka server's answer if it had this body and type.
+    /// Normalizes Eureka's response as if it had this body and media type.
     fn reread(&self, media_type: &str, body: &str) -> Value {
         let parts = Parts {
             status: self.reference.status,
@@ -214,12 +214,12 @@ impl Case<'_> {
         meaning::of(&parts, self.asked)
     }
 
-    /// An instance in the Eureka server's list, in JSON or XML.
+    /// Looks up an instance in Eureka's full listing, fetched as `media_type`.
     fn listed(&mut self, media_type: &str, app: &str, id: &str) -> Option<Value> {
         self.all_listed(media_type, app).get(id).cloned()
     }
 
-    /// All instances of an application by id.
+    /// Returns all instances of an application in Eureka's full listing, keyed by ID.
     fn all_listed(&mut self, media_type: &str, app: &str) -> Value {
         let mut list = (self.ask)(&Request::get("/eureka/apps").header("Accept", media_type));
         if let Some(text) = list["body"].as_str() {
@@ -233,7 +233,7 @@ impl Case<'_> {
     }
 }
 
-/// Calls `change` with every object of a document except metadata.
+/// Applies `change` to every object in a document, except inside metadata.
 fn everywhere(value: &mut Value, change: &mut impl FnMut(&mut Map<String, Value>)) {
     match value {
         Value::Object(members) => {

@@ -1,4 +1,4 @@
-//! Differences in the treatment of replicated changes.
+//! Known differences in the handling of replicated changes.
 
 use serde_json::{Value, json};
 
@@ -11,7 +11,7 @@ impl Memory {
         self.adopted.contains(&key(target))
     }
 
-    /// Records a change and the status of its answer.
+    /// Records a change and its response status.
     fn learn(&mut self, change: Change, target: Target, status: u64) {
         match (change, status) {
             (Change::AdoptingRenewal, 404) => self.adopted.insert(key(target)),
@@ -21,7 +21,7 @@ impl Memory {
     }
 }
 
-/// The kinds of changes that matter here.
+/// The changes that affect tracking of adopted overrides.
 enum Change {
     AdoptingRenewal,
     Registration,
@@ -32,7 +32,7 @@ pub fn key(target: Target) -> (String, String) {
     (target.app().to_uppercase(), target.id())
 }
 
-/// Accepts the node's `ADDED` or `MODIFIED`, which clients treat alike.
+/// Accepts either `ADDED` or `MODIFIED` from the node. Clients treat them the same.
 pub fn adopted(case: &mut Case<'_>) -> Onward {
     remember(case);
     if !case.memory.adopted.is_empty() {
@@ -42,7 +42,8 @@ pub fn adopted(case: &mut Case<'_>) -> Onward {
     Onward::Together
 }
 
-/// Ignores whether the client has renewed since. If so, both servers answer the same, and the sequence ends needlessly.
+/// Does not track whether the client has renewed since. If it has, the servers agree and the sequence merely
+/// ends early.
 pub fn late_cancellation(case: &mut Case<'_>) -> Onward {
     let (target, targets) = (case.step.target, &case.step.targets);
     match &case.step.action {
@@ -72,7 +73,7 @@ pub fn late_cancellation(case: &mut Case<'_>) -> Onward {
     Onward::Together
 }
 
-/// Accepts the node's answers to the rest of a batch about an instance.
+/// Accepts whatever the node returned for the batch items on `target`, starting at index `from`.
 pub fn leave_alone(case: &mut Case<'_>, from: usize, target: Target) {
     for place in from..case.step.targets.len() {
         let path = format!("/body/responseList/{place}");
@@ -140,7 +141,7 @@ fn remember(case: &mut Case<'_>) {
                 let change = match item.action {
                     "Heartbeat" if item.overridden.is_some() => Change::AdoptingRenewal,
                     "Cancel" => Change::Cancel,
-                    // The answer is 200 whether the change was applied or not.
+                    // The response is 200 whether or not the change was applied.
                     _ => continue,
                 };
                 case.memory.learn(change, *target, code.as_u64().unwrap_or_default());
@@ -205,7 +206,7 @@ pub fn bad_status(case: &mut Case<'_>) -> Onward {
     Onward::Together
 }
 
-/// Accepts the entity of the rest of a batch; later reads check its effect.
+/// Accepts the node's entity if a later item in the batch touches the same instance. Later reads verify it.
 pub fn entity_of_its_time(case: &mut Case<'_>) -> Onward {
     let Action::Batch { items } = &case.step.action else { return Onward::Together };
     for place in 0..items.len() {

@@ -1,4 +1,4 @@
-//! Differences in XML: that server's is sometimes not well-formed.
+//! Known differences in XML. Eureka's output is sometimes not well-formed.
 
 use serde_json::{Value, json};
 
@@ -8,7 +8,7 @@ use super::super::step::{JSON, Manner};
 use super::super::target::Spelling;
 use super::{Case, Onward};
 
-/// A character in some documents that XML cannot contain.
+/// Characters in generated documents that are illegal in XML.
 const UNHOLDABLE: [char; 2] = ['\u{1}', '\u{ffff}'];
 
 pub fn empty_key(case: &mut Case<'_>) -> Onward {
@@ -29,7 +29,7 @@ pub fn unholdable(case: &mut Case<'_>) -> Onward {
     mend(case, with_references_replaced)
 }
 
-/// Whether compact XML was asked for, and nothing came.
+/// Whether the request was for compact XML and Eureka returned nothing.
 fn is_missing_compact_xml(case: &Case<'_>) -> bool {
     let manner = &case.step.manner;
     let is_compact = manner.eureka_accept.is_some_and(|accept| accept.eq_ignore_ascii_case("compact"));
@@ -38,7 +38,7 @@ fn is_missing_compact_xml(case: &Case<'_>) -> bool {
     is_compact && is_read && !case.asked_in_json() && nothing_came
 }
 
-/// Converts a compact document from JSON to the tree of its XML.
+/// Converts a compact JSON document to the equivalent normalized XML tree.
 fn as_xml(json: &Value) -> Value {
     match json {
         Value::Object(members) => {
@@ -52,7 +52,7 @@ fn as_xml(json: &Value) -> Value {
     }
 }
 
-/// Repairs XML that is not well-formed. If it still is not, the next rule tries.
+/// Applies one repair to malformed XML. Later rules fix any remaining errors.
 fn mend(case: &mut Case<'_>, mend: impl Fn(&str) -> String) -> Onward {
     if case.wanted["type"] == "application/xml"
         && let Some(text) = case.wanted["body"].as_str()
@@ -65,7 +65,7 @@ fn mend(case: &mut Case<'_>, mend: impl Fn(&str) -> String) -> Onward {
     Onward::Together
 }
 
-/// Applies all repairs to XML.
+/// Applies every XML repair.
 pub fn mended(xml: &str) -> String {
     with_references_replaced(&with_empty_keys_named(xml))
 }
@@ -87,7 +87,7 @@ pub fn status_of_version_1(case: &mut Case<'_>) -> Onward {
     }
     let truth = case.asked_again_in_json();
     let instance = &mut case.wanted["body"]["instance"];
-    // If two instances have the same id, the expected one may be the other, taken from a list.
+    // If two instances share an ID, the expected one may be the other instance, taken from a listing.
     if let status @ Value::String(_) = &truth["status"]
         && truth["app"] == instance["app"]
     {
@@ -97,7 +97,7 @@ pub fn status_of_version_1(case: &mut Case<'_>) -> Onward {
 }
 
 impl Case<'_> {
-    /// Asks the Eureka server for the same instance in JSON.
+    /// Fetches the same instance from Eureka as JSON.
     fn asked_again_in_json(&mut self) -> Value {
         let path = match self.step.action {
             Action::Read { .. } => self.step.request().path().to_owned(),

@@ -1,5 +1,5 @@
-//! Imitates the .NET client Steeltoe: the requests of its `EurekaClient` and `InstanceInfo.ToJson`, and in
-//! [`registry`] how it reads the answers. Written after Steeltoe's sources of August 2026.
+//! Emulates the Steeltoe .NET client: the requests of its `EurekaClient` and `InstanceInfo.ToJson`, and in
+//! [`registry`] its response parsing. Based on the Steeltoe sources as of August 2026.
 
 mod registry;
 
@@ -14,14 +14,14 @@ use registry::{Registry, Root, Status};
 const TRIES: usize = 3;
 
 const APP: &str = "FOOBAR";
-/// The id as `WebUtility.UrlEncode` writes it into a path: `:` is encoded, and a space would be a `+`.
+/// In paths, the ID is encoded by `WebUtility.UrlEncode`: `:` is escaped, and a space would become `+`.
 const ID: &str = "host.local:foobar:5000";
 const ID_IN_PATH: &str = "host.local%3Afoobar%3A5000";
 
-/// A client that tries the next URL when one fails, and stays with the one that works.
+/// A client that fails over to the next URL and sticks with the one that works.
 struct Steeltoe {
     urls: Vec<SocketAddr>,
-    /// The path of the URLs.
+    /// The base path of the service URLs.
     base: &'static str,
     working: usize,
     registry: Registry,
@@ -39,7 +39,7 @@ impl Steeltoe {
         Self { urls, base, working: 0, registry: Registry::default(), full_fetches: 0, dirty_ms }
     }
 
-    /// Sends a request as `ExecuteRequestAsync` does; returns the first readable 2xx answer.
+    /// Sends a request like `ExecuteRequestAsync` and returns the first 2xx response.
     fn execute(&mut self, request: &Request) -> Option<Response> {
         let request = request.clone().accept_json().header("X-Discovery-AllowRedirect", "false");
         for _ in 0..TRIES {
@@ -55,10 +55,10 @@ impl Steeltoe {
         let body = instance(status, metadata, self.dirty_ms).to_string();
         let request = Request::post(&format!("{}/apps/{APP}", self.base));
         let request = request.header("Content-Type", "application/json; charset=utf-8").body(body);
-        until("Steeltoe registers", || self.execute(&request).ok_or_else(|| "refused by all".to_owned()));
+        until("Steeltoe registers", || self.execute(&request).ok_or_else(|| "all nodes failed".to_owned()));
     }
 
-    /// Renews, and registers again if the server does not know the instance.
+    /// Renews, and re-registers if the server does not know the instance.
     fn renew(&mut self, status: &str, metadata: &Value) {
         let path = format!("{}/apps/{APP}/{ID_IN_PATH}?lastDirtyTimestamp={}", self.base, self.dirty_ms);
         if self.execute(&Request::put(&path).body("")).is_none() {
@@ -71,7 +71,7 @@ impl Steeltoe {
         let root: Root = self.read("apps");
         let hashcode = root.applications.hash.clone();
         self.registry = Registry::of(root.applications);
-        assert_eq!(Some(self.registry.hash()), hashcode, "the hash of the whole registry");
+        assert_eq!(Some(self.registry.hash()), hashcode, "hash mismatch after a full fetch");
     }
 
     fn fetch_delta(&mut self) {
@@ -86,14 +86,14 @@ impl Steeltoe {
     fn read(&mut self, path: &str) -> Root {
         let path = format!("{}/{path}", self.base);
         let response = until("Steeltoe reads", || {
-            self.execute(&Request::get(&path)).ok_or_else(|| format!("{path} is refused by all"))
+            self.execute(&Request::get(&path)).ok_or_else(|| format!("{path} failed on all nodes"))
         });
         assert_eq!(response.header("content-type"), Some("application/json"));
         let text = response.text();
         serde_json::from_str(&text).unwrap_or_else(|error| panic!("{path}: {error} in {text}"))
     }
 
-    /// Fetches deltas until its own instance has this status, or is gone (`None`).
+    /// Fetches deltas until the client's own instance has this status, or is absent (`None`).
     fn until_status(&mut self, wanted: Option<Status>) {
         until(&format!("Steeltoe sees {wanted:?}"), || {
             self.fetch_delta();
@@ -105,8 +105,8 @@ impl Steeltoe {
     }
 }
 
-/// The document of `InstanceInfo.ToJson`: no nulls, the override in its old spelling, all times except the
-/// registration's as strings, and always the default class of the data center.
+/// Mirrors `InstanceInfo.ToJson`: no nulls, the legacy spelling of the override, timestamps as strings, and
+/// always the default data center class.
 fn instance(status: &str, metadata: &Value, dirty_ms: i64) -> Value {
     json!({"instance": {
         "instanceId": ID,
@@ -176,7 +176,7 @@ fn steeltoe_survives_the_loss_of_its_node() {
     let gone = Request::delete(&format!("/eureka/apps/{APP}/{ID_IN_PATH}"));
     assert_eq!(client.execute(&gone).map(|response| response.status), Some(200));
     client.until_status(None);
-    assert_eq!(client.full_fetches, 1, "a delta did not lead to the registry that the server has");
+    assert_eq!(client.full_fetches, 1, "a delta caused a hash mismatch");
 }
 
 #[test]

@@ -1,8 +1,8 @@
-//! Steeltoe's copy of the registry: which members it reads of an answer and how strictly (`JsonApplications`,
+//! Steeltoe's local registry cache: which response fields it parses and how strictly (`JsonApplications`,
 //! `JsonInstanceInfo` and the converters in its `Transport` directory), and how it merges a delta
 //! (`ApplicationInfoCollection`).
 
-#![expect(dead_code, reason = "fields are what Steeltoe reads, whether a test looks at them or not")]
+#![expect(dead_code, reason = "the fields mirror what Steeltoe parses, even if no test reads them")]
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -11,7 +11,7 @@ use std::str::FromStr;
 use serde::de::Error;
 use serde::{Deserialize, Deserializer};
 
-/// `System.DateTime` has the years 1 to 9999. Steeltoe discards an answer with another time.
+/// `System.DateTime` covers the years 1 to 9999. Steeltoe discards a response with a timestamp outside them.
 const FIRST_MS: i64 = -62_135_596_800_000;
 const LAST_MS: i64 = 253_402_300_799_999;
 
@@ -104,7 +104,7 @@ enum Action {
     Deleted,
 }
 
-/// A boolean, also as a string.
+/// A boolean that may also be encoded as a string.
 #[derive(Debug, Clone, Copy, Deserialize)]
 #[serde(try_from = "BoolOrText")]
 struct Text(bool);
@@ -152,7 +152,7 @@ fn parsed<T: FromStr<Err: Display>, E: Error>(text: &str) -> Result<T, E> {
     text.parse().map_err(|error| E::custom(format!("{text}: {error}")))
 }
 
-/// The fetched instances, by application and id.
+/// The fetched instances, keyed by application and ID.
 #[derive(Debug, Default)]
 pub struct Registry(BTreeMap<String, BTreeMap<String, Instance>>);
 
@@ -192,7 +192,7 @@ impl Registry {
         self.0.get(app)?.get(id)
     }
 
-    /// Adds an instance, unless it lacks a member that Steeltoe requires.
+    /// Adds an instance, unless it is missing a field that Steeltoe requires.
     fn add(&mut self, app: &str, instance: Instance) {
         let needed = [&instance.app, &instance.host_name, &instance.ip_addr, &instance.data_center_info.name];
         if let (Some(id), false) = (&instance.instance_id, needed.iter().any(|text| text.trim().is_empty())) {
