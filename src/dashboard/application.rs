@@ -23,10 +23,12 @@ pub struct Application {
     counts: Counts,
     total: usize,
     cells: Vec<Cell>,
+    more_cells: usize,
     served: Vec<Served>,
     more_served: usize,
     findings: Vec<Finding>,
     metadata: Vec<Compared>,
+    more_metadata: usize,
     gone: Vec<GoneInstance>,
 }
 
@@ -77,19 +79,30 @@ pub fn application(
         is_distributed |= !is_local(&other.summary);
     }
     let (served, more_served) = names.finish();
+    let (cells, more_cells) = limited(cells(group.instances), MOST_CELLS);
+    let (metadata, more_metadata) = limited(compared(group.instances), MOST_NAMES);
     Some(Application {
         app: app.to_owned(),
         view_index: view.index(),
         now_ms: clock.now_ms,
         counts: group.counts,
         total: group.total(),
-        cells: cells(group.instances),
+        cells,
+        more_cells,
         served,
         more_served,
         findings: findings(app, group.instances, is_distributed),
-        metadata: compared(group.instances),
+        metadata,
+        more_metadata,
         gone: group.expired.iter().copied().map(GoneInstance::from).collect(),
     })
+}
+
+/// The first `limit` items, and how many were left out.
+fn limited<T>(mut items: Vec<T>, limit: usize) -> (Vec<T>, usize) {
+    let more = items.len().saturating_sub(limit);
+    items.truncate(limit);
+    (items, more)
 }
 
 /// How many instances are `UP` and how many there are, by version and zone.
@@ -102,7 +115,7 @@ fn cells(scanned: &[ScannedInstance<'_>]) -> Vec<Cell> {
             cells.entry((scanned.summary.version(), scanned.summary.zone.as_deref())).or_default();
         (*up, *total) = (*up + usize::from(scanned.health == InstanceHealth::Up), *total + 1);
     }
-    let cells = cells.into_iter().take(MOST_CELLS).map(|((version, zone), (up, total))| Cell {
+    let cells = cells.into_iter().map(|((version, zone), (up, total))| Cell {
         version: version.map(str::to_owned),
         zone: zone.map(str::to_owned),
         up,
@@ -131,11 +144,10 @@ fn compared(scanned: &[ScannedInstance<'_>]) -> Vec<Compared> {
             values.push((None, lacking));
         }
         values.sort_by_key(|(_, count)| std::cmp::Reverse(*count));
-        let more_values = values.len().saturating_sub(MOST_VALUES);
-        values.truncate(MOST_VALUES);
+        let (values, more_values) = limited(values, MOST_VALUES);
         Some(Compared { name: name.to_owned(), values, more_values })
     });
-    differing.take(MOST_NAMES).collect()
+    differing.collect()
 }
 
 #[cfg(test)]

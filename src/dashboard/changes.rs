@@ -16,7 +16,7 @@ const MAX_LIMIT: usize = 200;
 const TOGETHER_MS: i64 = 60_000;
 /// A line names so many instances and applications.
 const NAMED: usize = 20;
-const PARAMETERS: &str = "app, id, zone, who, kind, until, causes, before and limit";
+const PARAMETERS: &str = "app, id, zone, who, kind, until, causes, before or limit";
 
 /// The kinds of changes, which a query can choose.
 const KINDS: [&str; 12] = [
@@ -64,7 +64,7 @@ impl ChangesQuery {
                 "who" => query.who = Some(value.to_lowercase()),
                 "kind" if value == "gone" => query.kinds.extend(["cancelled", "expired"].map(str::to_owned)),
                 "kind" if KINDS.contains(&value.as_str()) => query.kinds.push(value),
-                "kind" => return Err(bad("kind", "a kind of change, such as taken_out or gone")),
+                "kind" => return Err(bad("kind", "an event kind, such as taken_out or gone")),
                 "until" => {
                     let until_ms = value.parse().map_err(|_| bad("until", "a time in epoch milliseconds"))?;
                     query.until_ms = Some(until_ms);

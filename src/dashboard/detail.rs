@@ -27,6 +27,9 @@ pub struct Detail {
     overridden_since_ms: Option<i64>,
     overridden_by: Option<String>,
     override_reason: Option<String>,
+    /// When a timed override is removed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    override_expires_ms: Option<i64>,
     lease: Value,
     updated_ms: i64,
     last_dirty_ms: i64,
@@ -60,6 +63,7 @@ pub fn detail(
     Some(Detail {
         now_ms: Some(clock.now_ms),
         standing: Some(clock.health(found)),
+        override_expires_ms: registration.override_origin.as_ref().and_then(|origin| origin.expires_ms),
         usual: usual(app, &registration.instance.decode()),
         history: Some(history),
         ..detail
@@ -86,6 +90,7 @@ fn described(key: &Key, registration: &Registration, owner: Option<LeaseOwner>) 
         overridden_since_ms: origin.map(|origin| origin.since_ms),
         overridden_by,
         override_reason,
+        override_expires_ms: None,
         lease: lease(registration, owner),
         updated_ms: registration.last_updated_ms,
         last_dirty_ms: registration.last_dirty_ms,
@@ -170,10 +175,10 @@ fn links(instance: &Instance) -> Vec<(&'static str, String)> {
     given.filter(|(_, url)| !url.is_empty()).collect()
 }
 
-/// The recent events of an instance, newest first. They are complete since `since_ms` of the log's clock.
-pub fn events(events: &[Noted], since_ms: i64) -> Value {
-    let events: Vec<Value> = events.iter().map(event_json).collect();
-    json!({"since_ms": since_ms, "events": events})
+/// The newest `limit` events of an instance, and how many more there are since `since_ms` of the log's clock.
+pub fn events(events: &[Noted], limit: usize, since_ms: i64) -> Value {
+    let listed: Vec<Value> = events.iter().take(limit).map(event_json).collect();
+    json!({"since_ms": since_ms, "events": listed, "more": events.len().saturating_sub(limit)})
 }
 
 fn event_json(noted: &Noted) -> Value {

@@ -81,11 +81,14 @@ pub struct Listing<'v> {
     now_ms: i64,
     total: usize,
     matched: usize,
+    /// How many more would match with `lanes=yes`. The other numbers exclude them.
+    hidden_in_lanes: usize,
     offset: usize,
     /// The number of all instances in each state, as the parameter `status` selects them.
     statuses: BTreeMap<InstanceHealth, usize>,
     /// The zones of all instances, with the number of instances in each.
     zones: Vec<(String, usize)>,
+    more_zones: usize,
     /// The applications that have an instance on the page.
     applications: BTreeMap<&'v str, Application>,
     instances: Vec<Row<'v>>,
@@ -116,6 +119,7 @@ struct Row<'v> {
     overridden_since_ms: Option<i64>,
     overridden_by: Option<String>,
     override_reason: Option<String>,
+    override_expires_ms: Option<i64>,
     /// Whether the next registration ends the override, because it is that of a finished drain.
     drained: bool,
     duration_ms: u64,
@@ -130,7 +134,14 @@ pub fn listing<'v>(view: &'v View, query: &Query, clock: LeaseClock) -> Listing<
     let mut zones: BTreeMap<String, usize> = BTreeMap::new();
     let mut statuses = BTreeMap::from(InstanceHealth::ALL.map(|standing| (standing, 0)));
     let mut found = Vec::new();
+    let mut hidden_in_lanes = 0;
     for scanned in scan(view, clock) {
+        if query.hides_lane(scanned.app)
+            && view.application(scanned.app.as_str()).is_some_and(|app| app.lane().is_some())
+        {
+            hidden_in_lanes += usize::from(query.wants(&scanned));
+            continue;
+        }
         if let Some(zone) = &scanned.summary.zone {
             count(&mut zones, zone);
         }
@@ -161,21 +172,23 @@ pub fn listing<'v>(view: &'v View, query: &Query, clock: LeaseClock) -> Listing<
     Listing {
         view_index: view.index(),
         now_ms: clock.now_ms,
-        total: view.instance_count(),
+        total: statuses.values().sum(),
         matched,
+        hidden_in_lanes,
         offset: query.offset,
         statuses,
-        zones: zones.into_iter().collect(),
+        more_zones: zones.len().saturating_sub(MAX_ZONES),
+        zones: zones.into_iter().take(MAX_ZONES).collect(),
         applications,
         instances,
     }
 }
 
-/// Counts an instance of a zone. New zones beyond [`MAX_ZONES`] are left out: somebody may give every instance its own.
+/// Allocates only for a new zone.
 fn count(zones: &mut BTreeMap<String, usize>, zone: &str) {
     if let Some(number) = zones.get_mut(zone) {
         *number += 1;
-    } else if zones.len() < MAX_ZONES {
+    } else {
         zones.insert(zone.to_owned(), 1);
     }
 }
@@ -208,6 +221,7 @@ fn row(scanned: ScannedInstance<'_>, label: String) -> Row<'_> {
         overridden_since_ms: origin.map(|origin| origin.since_ms),
         overridden_by,
         override_reason,
+        override_expires_ms: origin.and_then(|origin| origin.expires_ms),
         drained: scanned.instance.is_drained(),
         duration_ms: terms.duration_ms,
         effective_duration_ms: terms.effective_ms(),

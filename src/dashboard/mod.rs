@@ -4,6 +4,7 @@
 mod application;
 mod assets;
 mod changes;
+mod cluster_summary;
 mod detail;
 mod instance_list;
 mod override_list;
@@ -14,6 +15,7 @@ use crate::changes::event_log;
 pub use application::application;
 pub use assets::{ASSETS, Asset, script_in_page};
 pub use changes::{ChangesQuery, changes};
+pub use cluster_summary::ClusterSummary;
 pub use detail::{Detail, at_change, detail, events};
 pub use instance_list::{BadQuery, MAX_LIMIT, Query, listing};
 pub use override_list::override_list;

@@ -146,6 +146,8 @@ fn the_overview_says_what_is_wrong_and_the_changes_what_became_different() {
     }
     let overview = fetch("/api/applications?fresh=yes").value();
     // Shortly after the start another node may still be among them.
+    let mut alerts = overview["health"]["alerts"].as_array().into_iter().flatten();
+    assert!(alerts.any(|alert| alert["summary"] == "ORDERS has no healthy instances"), "{overview}");
     let mut troubles = overview["troubles"].as_array().into_iter().flatten();
     let trouble = troubles.find(|trouble| trouble["subject"] == "ORDERS");
     assert_eq!(trouble.map(|trouble| &trouble["kind"]), Some(&json!("nobody_up")), "{overview}");
@@ -164,6 +166,32 @@ fn the_overview_says_what_is_wrong_and_the_changes_what_became_different() {
     assert_eq!(changes["changes"][1]["instances"], 2);
     assert_eq!(changes["changes"][0]["fields"][0]["new"], "yes");
     assert_eq!(fetch("/api/changes?kind=other").status, 400);
+}
+
+#[test]
+fn lanes_are_listed_unless_the_query_excludes_them() {
+    let cluster = Cluster::start(1);
+    let addr = cluster.addrs()[0];
+    assert_eq!(Document::new("ORDERS", "baseline").register().expect(addr).status, 204);
+    let in_lane =
+        Request::post("/eureka/lane-pr-1/apps/ORDERS").json(Document::new("ORDERS", "laptop").json());
+    assert_eq!(in_lane.expect(addr).status, 204);
+    for (query, ids, total, hidden) in [
+        ("", json!(["baseline", "laptop"]), 2, 0),
+        ("lanes=yes", json!(["baseline", "laptop"]), 2, 0),
+        ("lanes=no", json!(["baseline"]), 1, 1),
+        ("lanes=no&q=baseline", json!(["baseline"]), 1, 0),
+        ("lanes=no&app=orders-lane-pr-1", json!(["laptop"]), 2, 0),
+    ] {
+        let list = Request::get(&format!("/api/instances?{query}")).expect(addr).value();
+        let rows = list["instances"].as_array().expect("instances");
+        let listed: Vec<&Value> = rows.iter().map(|row| &row["id"]).collect();
+        assert_eq!(
+            json!([listed, list["total"], list["statuses"]["UP"], list["hidden_in_lanes"]]),
+            json!([ids, total, total, hidden]),
+            "{query}"
+        );
+    }
 }
 
 #[test]
@@ -200,10 +228,10 @@ fn no_node_takes_a_finished_drain_for_a_forgotten_override() {
     let drained = drain(&document, "&settle=0s&timeout=20s").expect(cluster.addrs()[0]);
     assert_eq!(drained.status, 200, "{}", drained.text());
     for addr in cluster.addrs() {
-        until("the override is counted, and no trouble", || {
+        until("the override is counted, and raises no alert", || {
             let overview = Request::get("/api/applications").expect(addr).value();
-            let mut troubles = overview["troubles"].as_array().into_iter().flatten();
-            let is_told = troubles.any(|trouble| trouble["subject"] == "Overrides");
+            let mut alerts = overview["health"]["alerts"].as_array().into_iter().flatten();
+            let is_told = alerts.any(|alert| alert["kind"] == "override");
             if overview["counts"]["overridden"] == 1 && !is_told { Ok(()) } else { Err(overview.to_string()) }
         });
     }
@@ -221,6 +249,10 @@ fn events_are_sent_until_the_node_stops() {
     let tick = watching.hear("tick", 3);
     assert_eq!((&tick["state"]["instances"], &tick["state"]["cluster"]["leader_id"]), (&json!(1), &json!(1)));
     assert!(tick["rates"]["renewals"].is_number());
+    assert_eq!(
+        tick["state"]["cluster_summary"],
+        json!({"quorum_lost": false, "unavailable": {}, "fault_tolerance": 0})
+    );
     assert_eq!(tick["state"]["leases_run_since_ms"], hello["state"]["leases_run_since_ms"]);
     assert!(tick["state"]["leases_run_since_ms"].is_i64(), "{tick}");
 

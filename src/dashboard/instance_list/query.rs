@@ -2,12 +2,13 @@
 
 use super::Sort;
 use crate::health::scan::{InstanceHealth, ScannedInstance};
+use crate::registry::AppName;
 
 pub const MAX_LIMIT: usize = 200;
 const DEFAULT_LIMIT: usize = 50;
 pub(super) const MAX_TEXT_BYTES: usize = 256;
 const PARAMETERS: &str =
-    "q, app, status, zone, host, version, overridden, meta.NAME, sort, order, offset and limit";
+    "q, app, status, zone, host, version, overridden, lanes, meta.NAME, sort, order, offset or limit";
 
 /// The filters, the order and the page of a list.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -21,6 +22,7 @@ pub struct Query {
     /// A whole host name or address, in lower case.
     host: Option<String>,
     overridden: Option<bool>,
+    includes_lanes: bool,
     /// Names and values of the metadata; an empty value stands for none.
     metadata: Vec<(String, String)>,
     pub(super) sort: Sort,
@@ -40,9 +42,9 @@ enum Term {
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BadQuery {
-    #[error("there is no parameter {name:?}; there are {known}")]
+    #[error("unknown parameter {name:?}: use {known}")]
     Unknown { name: String, known: &'static str },
-    #[error("{name} has to be {wanted}")]
+    #[error("{name} must be {wanted}")]
     Value { name: &'static str, wanted: &'static str },
 }
 
@@ -55,6 +57,7 @@ impl Default for Query {
             zone: None,
             host: None,
             overridden: None,
+            includes_lanes: true,
             metadata: Vec::new(),
             sort: Sort::Application,
             is_descending: false,
@@ -98,6 +101,13 @@ impl Query {
                     _ => return Err(bad("overridden", "yes or no")),
                 }
             }
+            "lanes" => {
+                self.includes_lanes = match value.as_str() {
+                    "yes" => true,
+                    "no" => false,
+                    _ => return Err(bad("lanes", "yes or no")),
+                }
+            }
             "sort" => self.sort = Sort::parse(&value).ok_or_else(|| bad("sort", Sort::WANTED))?,
             "order" => {
                 self.is_descending = match value.as_str() {
@@ -117,6 +127,11 @@ impl Query {
             },
         }
         Ok(())
+    }
+
+    /// Whether `app` is left out if it is a lane. A lane that the query names is always listed.
+    pub(super) fn hides_lane(&self, app: &AppName) -> bool {
+        !self.includes_lanes && self.app.as_deref() != Some(app.as_str())
     }
 
     pub(super) fn wants(&self, scanned: &ScannedInstance<'_>) -> bool {

@@ -2,9 +2,9 @@ use serde_json::{Value, json};
 
 use super::query::MAX_TEXT_BYTES;
 use super::*;
-use crate::arbitrary::{key_of, plain_registration};
+use crate::arbitrary::{key_of, plain_instance, plain_registration};
 use crate::eureka::{RequestFormat, decode_document};
-use crate::registry::{Key, Origin, Registry};
+use crate::registry::{Instance, Key, Metadata, Origin, Registry};
 
 /// As clients register them.
 fn view() -> View {
@@ -138,6 +138,7 @@ fn parameters_that_mean_nothing_are_refused() {
         "page=2",
         "meta.=1",
         "overridden=1",
+        "lanes=1",
     ] {
         let parameters = form_urlencoded::parse(query.as_bytes()).into_owned();
         assert!(Query::parse(parameters).is_err(), "{query}");
@@ -147,11 +148,15 @@ fn parameters_that_mean_nothing_are_refused() {
 }
 
 #[test]
-fn zones_are_counted_up_to_a_bound() {
-    let mut zones = BTreeMap::new();
-    for zone in 0..MAX_ZONES * 2 {
-        count(&mut zones, &zone.to_string());
+fn zones_beyond_the_limit_are_counted() {
+    let mut registry = Registry::default();
+    for number in 0..MAX_ZONES + 3 {
+        let key = key_of("A", &number.to_string());
+        let metadata = Metadata::from_pairs([("zone", key.id.as_str())]);
+        let instance = Instance { metadata, ..plain_instance(&key) };
+        registry.register(key, instance.into(), None, Origin::Client, &mut Vec::new());
     }
-    count(&mut zones, "0");
-    assert_eq!((zones.len(), zones["0"]), (MAX_ZONES, 2));
+    let view = View::of(&registry, 1);
+    let listed = listing(&view, &Query::default(), LeaseClock { now_ms: 99, run_since_ms: None });
+    assert_eq!((listed.zones.len(), listed.more_zones), (MAX_ZONES, 3));
 }

@@ -53,7 +53,7 @@ pub async fn one(state: &Arc<AppState>, app: &str) -> Result<Answer, HttpError> 
     });
     Ok(match made.await {
         Ok(Some(application)) => as_json(&application),
-        Ok(None) => json_answer(StatusCode::NOT_FOUND, &json!({"error": "there is no such application"})),
+        Ok(None) => json_answer(StatusCode::NOT_FOUND, &json!({"error": "no such application"})),
         Err(_) => empty(StatusCode::INTERNAL_SERVER_ERROR),
     })
 }

@@ -1,8 +1,10 @@
 //! `GET /api/dashboard/events`: the state of the node once a second, as server-sent events.
 //!
 //! Each event is made once for all viewers. A slow viewer misses events: nothing waits for it, and nothing is kept for it.
+//! Only `permissions` is per viewer: it goes to users who are limited to some applications, whenever its content changes.
 
 use crate::http::operators::live::Latest;
+use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,9 +16,9 @@ use serde_json::{Value, json};
 use tokio::sync::{OwnedSemaphorePermit, watch};
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout_at};
 
-use crate::access::Role;
+use crate::access::{Principal, Role};
 use crate::audit::Requester;
-use crate::dashboard::{Rates, Totals};
+use crate::dashboard::{ClusterSummary, Rates, Totals};
 use crate::http::answer::{Answer, empty, text, with};
 use crate::http::operators::admin;
 use crate::http::operators::alerts::DEFAULT_LIMIT;
@@ -24,7 +26,7 @@ use crate::http::operators::dashboard::data;
 use crate::http::operators::probes;
 use crate::http::operators::troubles::Troubles;
 use crate::http::state::AppState;
-use crate::registry::Status;
+use crate::registry::{AppName, Registry, Status};
 use crate::runtime::blocking;
 
 /// Short enough that no proxy takes the connection for idle.
@@ -62,9 +64,13 @@ pub async fn watch(state: &Arc<AppState>, extensions: &Extensions) -> Answer {
         );
     };
     let latest = state.operators.live.latest.subscribe();
-    let hello = hello(state, &Requester::of(extensions), &current_state(state).await);
+    let requester = Requester::of(extensions);
+    let hello = hello(state, &requester, &current_state(state).await);
+    let limited = requester.principal.filter(|principal| principal.is_limited());
+    let permissions =
+        limited.map(|principal| PermissionWatch { state: state.clone(), principal, sent: None });
     let mut answer = text(StatusCode::OK, "text/event-stream", Bytes::new());
-    *answer.body_mut() = Body::from_stream(events(Some(hello), latest, place));
+    *answer.body_mut() = Body::from_stream(events(Some(hello), latest, permissions, place));
     let answer = with(data(answer), header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
     with(answer, X_ACCEL_BUFFERING, HeaderValue::from_static("no"))
 }
@@ -72,26 +78,73 @@ pub async fn watch(state: &Arc<AppState>, extensions: &Extensions) -> Answer {
 fn events(
     hello: Option<Bytes>,
     latest: watch::Receiver<Latest>,
+    permissions: Option<PermissionWatch>,
     place: OwnedSemaphorePermit,
 ) -> impl Stream<Item = Result<Bytes, Infallible>> {
     let until = Instant::now() + MAX_DURATION;
-    stream::unfold((hello, latest, place), move |(hello, mut latest, place)| async move {
-        if let Some(hello) = hello {
-            return Some((Ok(hello), (None, latest, place)));
+    let initial = (hello, latest, permissions, place);
+    stream::unfold(initial, move |(hello, mut latest, mut permissions, place)| async move {
+        let mut chunk = match hello {
+            Some(hello) => hello,
+            None => next_event(&mut latest, until).await?,
+        };
+        if let Some(watch) = &mut permissions {
+            chunk = watch.prepend_update(chunk).await;
         }
-        timeout_at(until, latest.changed()).await.ok()?.ok()?;
-        let latest_event = latest.borrow_and_update().clone();
-        match latest_event {
-            Latest::Event(event) => Some((Ok(event), (None, latest, place))),
-            Latest::Nothing | Latest::End => None,
-        }
+        Some((Ok(chunk), (None, latest, permissions, place)))
     })
+}
+
+async fn next_event(latest: &mut watch::Receiver<Latest>, until: Instant) -> Option<Bytes> {
+    timeout_at(until, latest.changed()).await.ok()?.ok()?;
+    match &*latest.borrow_and_update() {
+        Latest::Event(event) => Some(event.clone()),
+        Latest::Nothing | Latest::End => None,
+    }
+}
+
+/// Tracks which applications a limited user may write, so that the page does not have to match name patterns.
+struct PermissionWatch {
+    state: Arc<AppState>,
+    principal: Arc<Principal>,
+    sent: Option<Bytes>,
+}
+
+impl PermissionWatch {
+    /// The update goes first, so that the page knows the permissions for every application in `next`.
+    async fn prepend_update(&mut self, next: Bytes) -> Bytes {
+        let (state, principal) = (self.state.clone(), self.principal.clone());
+        match blocking(move || permissions(&state, &principal)).await {
+            Ok(update) if self.sent.as_ref() != Some(&update) => {
+                let chunk = [&update[..], &next[..]].concat();
+                self.sent = Some(update);
+                chunk.into()
+            }
+            _ => next,
+        }
+    }
+}
+
+/// Covers every application that can have an instance or an alert.
+fn permissions(state: &AppState, principal: &Principal) -> Bytes {
+    let machine = &state.state_machine;
+    let (view, health) = (machine.view(), machine.with_registry(Registry::health));
+    let overrides = machine.with_registry(Registry::waiting_overrides);
+    let known = view
+        .applications()
+        .map(|app| app.name().as_str())
+        .chain(health.applications.keys().map(AppName::as_str))
+        .chain(overrides.iter().map(|(key, _)| key.app.as_str()));
+    let applications: BTreeSet<&str> = known.filter(|app| principal.may_write(app)).collect();
+    // `AppState::check_alert` applies the same test to shared alerts, but it would also record a denied write.
+    event("permissions", &json!({"applications": applications, "shared_alerts": principal.may_write("*")}))
 }
 
 fn hello(state: &AppState, requester: &Requester, node_state: &Value) -> Bytes {
     // Without authentication everybody may do everything.
     let role = requester.principal.as_ref().map_or(Role::Admin, |principal| principal.role);
     let name = requester.principal.as_ref().map(|principal| principal.name.to_string());
+    let is_limited = requester.principal.as_ref().is_some_and(|principal| principal.is_limited());
     let links = state.config.dashboard_links.iter().map(|link| json!({"name": link.name, "url": link.url}));
     event(
         "hello",
@@ -99,7 +152,7 @@ fn hello(state: &AppState, requester: &Requester, node_state: &Value) -> Bytes {
             "cluster_name": state.config.cluster_name,
             "scheme": state.scheme(),
             "links": links.collect::<Vec<_>>(),
-            "viewer": {"name": name, "may_write": role >= Role::Write},
+            "viewer": {"name": name, "may_write": role >= Role::Write, "is_limited": is_limited},
             "series": state.operators.live.series(),
             "state": node_state,
         }),
@@ -113,7 +166,13 @@ async fn current_state(state: &Arc<AppState>) -> Value {
 }
 
 fn node_state(state: &AppState) -> Value {
-    let health = state.health.evaluate().list(None, DEFAULT_LIMIT);
+    let evaluation = state.health.evaluate();
+    let health = evaluation.list(None, DEFAULT_LIMIT);
+    let cluster_summary = ClusterSummary::new(
+        evaluation.alerts().map(|active| &*active.alert),
+        &state.consensus.status().voters,
+        state.consensus.knows_leader(),
+    );
     let (view, clock) = (state.state_machine.view(), state.health.lease_clock());
     let statuses =
         Status::ALL.map(|status| (status.as_str().to_owned(), view.statuses().count(status).into()));
@@ -126,6 +185,7 @@ fn node_state(state: &AppState) -> Value {
         "leases_run_since_ms": clock.run_since_ms,
         "not_ready": probes::unready(state),
         "health": health,
+        "cluster_summary": cluster_summary,
         "cluster": admin::cluster_state(state),
     });
     if let (Value::Object(fields), Value::Object(released)) =

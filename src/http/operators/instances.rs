@@ -51,9 +51,9 @@ pub async fn one(state: &Arc<AppState>, app: &str, id: &str) -> Result<Answer, H
     // On a blocking thread, since it goes through the whole log of events.
     let detail = blocking(move || {
         let (log, machine) = (state.health.event_log(), &state.state_machine);
-        let (noted, since_ms) = (log.of(&key, MOST_EVENTS), log.since_ms());
+        let (noted, since_ms) = (log.of(&key, usize::MAX), log.since_ms());
         drop(log);
-        let history = events(&noted, since_ms);
+        let history = events(&noted, MOST_EVENTS, since_ms);
         // Views do not have the lease's owner.
         let owner = machine.with_registry(|registry| registry.get(&key).map(|held| held.lease.owner));
         let found = detail(&machine.view(), &key, owner, clock, history.clone());
