@@ -5,51 +5,50 @@ import { bodyOf, drain } from "./drains.js";
 import { byId, element } from "./elements.js";
 import { count, moment, plural } from "./format.js";
 import { pathOf, requestFor, send } from "./override.js";
+import { writeDenial } from "./permissions.js";
 import { Progress } from "./progress.js";
-import { asCommand, question } from "./question.js";
+import { DURATIONS, MAX_REASON_LENGTH, asCommand, choice, question } from "./question.js";
 import { Remaining } from "./remaining.js";
 import * as writes from "./writes.js";
 
-/** In characters, of which each may have three bytes. */
-const LONGEST_REASON = 100;
 /** A question names so many instances. */
 const MOST_NAMED = 8;
 /** The first storage format in which an instance has its own status again without an override. */
 const FORMAT_WITH_OWN_STATUS = 2;
 /** The first one in which an operator's override outlives the process. */
 const FORMAT_WITH_KEPT_OVERRIDES = 5;
+const FORMAT_WITH_TIMED_OVERRIDES = 7;
 
 const KINDS = {
   out: {
     title: "Take out of service?",
     action: "Take out of service",
     done: "out of service",
-    undone: "back",
+    undone: "back in service",
     text(isOne) {
-      const [it, stays, restarts] = isOne ? ["it", "It stays", "it restarts"] : ["them", "They stay", "they restart"];
-      const end = format >= FORMAT_WITH_KEPT_OVERRIDES ? `, also if ${restarts}` : `, or ${restarts}`;
-      return `Clients stop calling ${it} when they next read the registry. ${stays} out until somebody puts ${it} back${end}.`;
+      const restart = format >= FORMAT_WITH_KEPT_OVERRIDES ? "survives a restart" : "ends with a restart";
+      return `Clients stop calling ${isOne ? "it" : "them"} after their next registry fetch. The override ${restart} of the instance.`;
     },
-    others: (number) => `${plural(number, "other is", "others are")} out of service already.`,
+    others: (number) => `${plural(number, "other is", "others are")} already out of service.`,
     /** The override that the instances then have. */
     to: "OUT_OF_SERVICE",
     command: "out-of-service",
   },
   drain: {
-    title: "Drain, to stop it?",
+    title: "Drain before shutdown?",
     action: "Drain",
     text: (isOne) =>
-      `Clients stop calling ${isOne ? "it" : "them"}. This page says which clients still have the old list, and when it is safe to stop. ${isOne ? "It" : "Each"} comes back when its next process registers.`,
+      `Clients stop calling ${isOne ? "it" : "them"}. This page shows which clients still have a stale registry, and when it is safe to stop. ${isOne ? "It" : "Each"} returns to service when a new process registers.`,
   },
   back: {
-    title: "Put back in service?",
-    action: "Put back",
-    done: "back",
+    title: "Return to service?",
+    action: "Return to service",
+    done: "back in service",
     undone: "out of service",
     text: (isOne) =>
       format >= FORMAT_WITH_OWN_STATUS
-        ? `${isOne ? "It" : "Each"} has the status again that its client last registered with, Up or not.`
-        : `${isOne ? "It" : "Each"} is shown as Unknown until its client registers again, which takes up to one renewal, 30 s as a rule.`,
+        ? `${isOne ? "It" : "Each"} reverts to the status that its client last registered with, which may not be UP.`
+        : `${isOne ? "It" : "Each"} is UNKNOWN until its client registers again, which takes up to one heartbeat interval (30 s by default).`,
     others: (number) => `${plural(number, "other has", "others have")} no override.`,
     to: null,
     command: "remove",
@@ -57,8 +56,8 @@ const KINDS = {
 };
 
 let format = 0;
-/** Why nothing can be changed; empty if that is not so. */
-let noWrite = "";
+/** The cluster's clock. */
+let nowMs = 0;
 let onWrite;
 
 /** `written` is called after each change. */
@@ -67,13 +66,9 @@ export function begin(written) {
   writes.begin(written);
 }
 
-export function setFormat(present) {
-  format = present;
-}
-
-/** Refuses to change anything, with the reason. */
-export function disable(reason) {
-  noWrite = reason;
+export function tick(state) {
+  format = state.cluster.format;
+  nowMs = state.now_ms;
 }
 
 /** The instances that a question is about; those to put back with who took them out, who may have had a reason. */
@@ -102,16 +97,17 @@ function concerned(to, instances) {
  */
 export function ask(kind, given, onDone = () => {}) {
   const { title, action, text, others: describeOthers, to } = KINDS[kind];
-  if (given.length === 0 || isRefused()) return;
+  if (given.length === 0 || isRefused(given)) return;
   const instances = concerned(to, given);
   const others = given.length - instances.length;
   const remaining = kind === "back" ? null : new Remaining(instances);
-  const reason = element("input", { maxLength: LONGEST_REASON, autocomplete: "off", id: "confirm-reason" });
+  const reason = element("input", { maxLength: MAX_REASON_LENGTH, autocomplete: "off", id: "confirm-reason" });
+  const duration = choice("confirm-duration", [["", "Until returned to service"], ...DURATIONS], "");
   const commands = new Copyable();
-  const showCommands = () => commands.show(commandsFor(kind, instances, reason.value.trim()));
+  const showCommands = () => commands.show(commandsFor(kind, instances, reason.value.trim(), duration.value));
   showCommands();
-  reason.addEventListener("input", showCommands);
-  const changes = instances.map(({ app, id }) => ({ app, id, to }));
+  for (const field of [reason, duration]) field.addEventListener("input", showCommands);
+  const changes = instances.map(({ app, id, override_expires_ms: expires }) => ({ app, id, to, undoDuration: timeLeft(expires) }));
   let failures = [];
   question({
     title,
@@ -121,7 +117,8 @@ export function ask(kind, given, onDone = () => {}) {
       instances.length > 1 ? namesOf(kind, instances) : "",
       others === 0 ? "" : element("p", { className: "quiet" }, describeOthers(others)),
       remaining?.element,
-      element("label", {}, "Reason, for the others (optional)", reason),
+      kind === "out" && format >= FORMAT_WITH_TIMED_OVERRIDES ? element("label", {}, "Duration", duration) : "",
+      element("label", {}, "Reason (optional)", reason),
       asCommand(commands),
     ],
     action,
@@ -129,7 +126,9 @@ export function ask(kind, given, onDone = () => {}) {
       const objection = await remaining?.objection();
       if (!isAsked()) return null;
       if (objection) return objection;
-      if (noWrite !== "") return noWrite;
+      const denial = writeDenial(instances);
+      if (denial !== "") return denial;
+      for (const change of changes) change.duration = duration.value;
       const { problem, failed } = await run(kind, changes, reason.value.trim(), isAsked);
       failures = failed;
       return problem;
@@ -144,22 +143,26 @@ export function ask(kind, given, onDone = () => {}) {
 
 const nameOf = ({ app, id }) => `${id} of ${app}`;
 
-/** Says why nothing can be changed, if that is so. */
-function isRefused() {
-  if (noWrite !== "" && !byId("confirm").open) new Progress().finish(noWrite);
-  return noWrite !== "";
+/** Undo restores a timed override with the time that it had left. */
+const timeLeft = (expiresMs) => (expiresMs ? `${Math.max(1, Math.ceil((expiresMs - nowMs) / 1000))}s` : "");
+
+/** Says why these instances cannot be changed, if that is so. */
+function isRefused(instances) {
+  const denial = writeDenial(instances);
+  if (denial !== "" && !byId("confirm").open) new Progress().finish(denial);
+  return denial !== "";
 }
 
 /** Asks before the lease of an instance is cancelled: one that is silent, and that self-preservation keeps. */
 export function askToRemove(instance) {
-  if (isRefused()) return;
+  if (isRefused([instance])) return;
   question({
-    title: "Remove from the registry?",
+    title: "Deregister instance?",
     about: nameOf(instance),
-    text: "Clients stop calling it when they next read the registry. If its process still runs, it registers again with its next heartbeat.",
+    text: "Clients stop calling it after their next registry fetch. If the process is still running, it registers again with its next heartbeat.",
     parts: [asCommand(new Copyable().show(`curl -X DELETE ${quoted(base() + pathOf(instance))}`))],
-    action: "Remove",
-    act: async () => noWrite || send("DELETE", pathOf(instance)),
+    action: "Deregister",
+    act: async () => writeDenial([instance]) || send("DELETE", pathOf(instance)),
     onDone: onWrite,
   });
 }
@@ -180,17 +183,17 @@ async function run(kind, changes, reason, isWanted) {
 const base = () => new URL("./", document.baseURI).href;
 
 /** The same for a shell. */
-function commandsFor(kind, instances, reason) {
+function commandsFor(kind, instances, reason, duration) {
   if (kind === "drain") {
     return `curl -N ${base()}api/drains -H 'Content-Type: application/json' -d ${quoted(bodyOf(instances, reason))}`;
   }
   const because = reason ? ` --reason ${quoted(reason)}` : "";
-  const own = instances.map(({ app, id }) => `rs-registry put-status ${quoted(app)} ${quoted(id)} ${KINDS[kind].command}${because} --urls ${base()}`);
-  return [...curls(kind, instances, reason), "# or", ...own].join("\n");
+  const own = instances.map(({ app, id }) => `rs-registry put-status ${quoted(app)} ${quoted(id)} ${KINDS[kind].command}${duration && ` --for ${duration}`}${because} --urls ${base()}`);
+  return [...curls(kind, instances, reason, duration), "# or", ...own].join("\n");
 }
 
-function curls(kind, instances, reason) {
-  const requests = instances.map((instance) => requestFor(instance, KINDS[kind].to, reason));
+function curls(kind, instances, reason, duration = "") {
+  const requests = instances.map((instance) => requestFor({ ...instance, duration }, KINDS[kind].to, reason));
   return requests.map(({ method, path }) => `curl -X ${method} ${quoted(base() + path)}`);
 }
 

@@ -14,11 +14,11 @@ const REST = 10;
 export const valueIn = (object, name) => (Object.hasOwn(object, name) ? object[name] : undefined);
 
 const REASONS = {
-  401: "401, this node does not know you any more.",
-  403: "403, your role may not see this.",
-  404: "404, there is nothing at this address.",
-  429: "429, too many requests; trying again.",
-  503: "503, the node is busy; trying again.",
+  401: "401, authentication failed.",
+  403: "403, permission denied.",
+  404: "404, not found.",
+  429: "429, too many requests; retrying.",
+  503: "503, the node is busy; retrying.",
 };
 
 /** How often the page was connected to the node. */
@@ -109,13 +109,13 @@ async function request(path, mayBeMissing) {
     if (answer.status === 404 && mayBeMissing && body !== null) return { received: body };
     return { failure: failureOf(answer.status, body) };
   } catch {
-    return { failure: { text: "the connection fails; trying again.", isPassing: true, isUnknown: false } };
+    return { failure: { text: "connection failed; retrying.", isPassing: true, isUnknown: false } };
   }
 }
 
 function failureOf(status, body) {
   const isPassing = status === 429 || status >= 500;
   const said = body?.error ? `${status}, ${body.error}.` : REASONS[status];
-  const text = said ?? `the node answered ${status}${isPassing ? "; trying again" : ""}.`;
+  const text = said ?? `the node responded with ${status}${isPassing ? "; retrying" : ""}.`;
   return { text, isPassing, isUnknown: status === 401 };
 }

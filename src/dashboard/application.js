@@ -2,14 +2,14 @@
 // reads it, and its last changes.
 
 import { linkTo, linkToInstance } from "./address.js";
+import { AlertList } from "./alerts.js";
 import { Question } from "./api.js";
 import { ChangeLines } from "./changes.js";
 import { KeyedChildren, byId, element, setText } from "./elements.js";
 import { FailureLine } from "./failure.js";
-import { count, momentNear, plural } from "./format.js";
+import { count, momentNear } from "./format.js";
 import { linksFor, toolLinks } from "./links.js";
 import * as selection from "./selection.js";
-import { TroubleLines } from "./troubles.js";
 
 const MOST_CHANGES = 3;
 const MOST_READERS = 6;
@@ -24,13 +24,21 @@ const findings = new KeyedChildren(byId("findings"), () => new Finding());
 const compared = new KeyedChildren(byId("compared"), () => new Compared());
 
 const tools = toolLinks(byId("application-links"));
-const troubles = new TroubleLines(byId("application-troubles"));
+const alerts = new AlertList(byId("application-alerts"));
+const alertsQuestion = new Question((answer) => {
+  health = answer;
+  showAlerts();
+}, () => {});
+const lanes = new KeyedChildren(byId("lanes"), () => new Lane());
+const lanesQuestion = new Question(showLanes, () => {});
 const latest = new ChangeLines(byId("application-latest"));
 const latestQuestion = new Question(({ changes }) => latest.show(changes), () => {});
 const readersQuestion = new Question(showReaders, () => {});
 
 let app = "";
 let received = null;
+/** This application's alerts. They are requested separately, because the list in the node's state is limited. */
+let health = null;
 let askedIndex = null;
 let readersAskedAt = 0;
 let node = null;
@@ -43,7 +51,7 @@ export function begin() {
 export function open(name) {
   if (app === name) return;
   app = name;
-  for (const asked of [question, latestQuestion, readersQuestion]) asked.forget();
+  for (const asked of [question, alertsQuestion, lanesQuestion, latestQuestion, readersQuestion]) asked.forget();
   byId("application").hidden = app === "";
   if (app === "") return;
   setText(byId("application-title"), app);
@@ -52,7 +60,9 @@ export function open(name) {
   empty();
   latest.show([]);
   setText(byId("application-readers"), "");
-  showTroubles();
+  health = null;
+  showAlerts();
+  showLanes({ lanes: [] });
   refresh();
   askForReaders();
 }
@@ -61,7 +71,9 @@ function empty() {
   received = null;
   byId("matrix").replaceChildren();
   for (const list of [served, findings, compared]) list.show([]);
-  setText(byId("more-served"), "");
+  for (const id of ["more-served", "more-cells", "more-metadata"]) showMore(id, 0);
+  byId("matrix-part").hidden = true;
+  byId("compared-part").hidden = true;
 }
 
 /** Called every second with the node's state. */
@@ -69,16 +81,46 @@ export function tick(state) {
   node = state;
   if (app === "") return;
   tools.show(linksFor({ app }));
-  showTroubles();
+  showAlerts();
   if (question.isDue(askedIndex !== state.view_index)) refresh();
   if (performance.now() - readersAskedAt > READERS_MS) askForReaders();
 }
 
-const showTroubles = () => troubles.show((node?.troubles ?? []).filter(({ shows }) => shows.app === app), node?.now_ms);
+const showMore = (id, more) => setText(byId(id), more > 0 ? `and ${count(more)} more` : "");
+
+function showAlerts() {
+  alerts.show(health?.alerts ?? [], node?.now_ms ?? health?.now_ms);
+  showMore("more-application-alerts", health?.more ?? 0);
+}
+
+/** Lists this application's lanes. On the page of a lane, it links back to the baseline. */
+function showLanes(answer) {
+  const all = answer.lanes.flatMap(({ name: lane, applications }) => applications.map((one) => ({ ...one, lane })));
+  const own = all.filter(({ name, registered_as: registeredAs }) => [name, registeredAs].includes(app.toUpperCase()));
+  lanes.show(own.map((one) => [one.registered_as, one]));
+  byId("lanes-part").hidden = own.length === 0;
+}
+
+class Lane {
+  #lane = element("a", {});
+  #baseline = element("a", {});
+  #health = element("span", {});
+  element = element("li", {}, this.#lane, " of ", this.#baseline, this.#health);
+
+  show({ lane, name, registered_as: registeredAs, up, instances }) {
+    setText(this.#lane, lane);
+    this.#lane.href = linkTo({ app: registeredAs });
+    setText(this.#baseline, name);
+    this.#baseline.href = linkTo({ app: name });
+    setText(this.#health, `: ${count(up)} of ${count(instances)} UP`);
+  }
+}
 
 function refresh() {
   askedIndex = node?.view_index ?? null;
   question.ask(`api/applications/${encodeURIComponent(app)}`, { mayBeMissing: true });
+  alertsQuestion.ask(`api/alerts?${new URLSearchParams({ app })}`);
+  lanesQuestion.ask("api/lanes");
   latestQuestion.ask(`api/changes?${new URLSearchParams({ app, limit: MOST_CHANGES })}`);
 }
 
@@ -91,24 +133,25 @@ function showReaders({ readers, total }) {
   const names = [...new Set(readers.map(({ name }) => name))];
   const named = names.slice(0, MOST_READERS).join(", ");
   const more = total > MOST_READERS ? ` and ${count(total - MOST_READERS)} more` : "";
-  setText(byId("application-readers"), total === 0 ? "Nobody asks for it by its name." : `${named}${more}, by its name.`);
+  setText(byId("application-readers"), total === 0 ? "No clients fetch it by name." : `Fetched by name: ${named}${more}`);
 }
 
 function receive(answer) {
   if (answer.error) {
     empty();
-    setText(byId("application-summary"), "Nobody is registered.");
+    setText(byId("application-summary"), "No instances registered");
     return;
   }
   received = answer;
   const { counts, total, gone, now_ms: now } = received;
-  const lost = gone.length === 0 ? "" : `; gone: ${gone.slice(0, 3).map(({ id, at_ms: at }) => `${id} at ${momentNear(now, at)}`).join(", ")}${gone.length > 3 ? ` and ${gone.length - 3} more` : ""}`;
-  setText(byId("application-summary"), `${count(counts.up)} of ${count(total)} up${lost}`);
+  const lost = gone.length === 0 ? "" : `; expired in the last hour: ${gone.slice(0, 3).map(({ id, at_ms: at }) => `${id} at ${momentNear(now, at)}`).join(", ")}${counts.gone > 3 ? ` and ${count(counts.gone - 3)} more` : ""}`;
+  setText(byId("application-summary"), `${count(counts.up)} of ${count(total)} healthy${lost}`);
   byId("matrix-part").hidden = received.cells.length === 0;
   drawMatrix(received.cells);
   served.show(received.served.map((one) => [`${one.by} ${one.name}`, one]));
-  const { more_served: more } = received;
-  setText(byId("more-served"), more > 0 ? `And by ${plural(more, "other name", "other names")}.` : "");
+  showMore("more-cells", received.more_cells);
+  showMore("more-served", received.more_served);
+  showMore("more-metadata", received.more_metadata);
   findings.show(received.findings.map((finding) => [finding.text, finding]));
   compared.show(received.metadata.map((one) => [one.name, one]));
   byId("compared-part").hidden = received.metadata.length === 0;
@@ -134,7 +177,7 @@ function drawMatrix(cells) {
 
 function cellButton({ version, zone, up, total }) {
   const label = `${count(up)}/${count(total)}`;
-  const button = element("button", { type: "button", className: "cell", "aria-label": `Select version ${version ?? "none"} in ${zone ?? "no zone"}: ${label} up` }, label);
+  const button = element("button", { type: "button", className: "cell", "aria-label": `Select version ${version ?? "none"} in ${zone ?? "no zone"}: ${label} healthy` }, label);
   button.dataset.share = up === 0 ? "none" : up < total ? "some" : "all";
   button.addEventListener("click", () => selection.selectMatching({ app, zone: zone ?? "", version: version ?? "" }));
   return button;
@@ -147,8 +190,8 @@ class Served {
 
   show({ by, name, called, others }) {
     setText(this.#name, name);
-    const shared = others.length === 0 ? "" : `, with those of ${others.slice(0, 3).join(", ")}`;
-    setText(this.#text, `${BY[by]}: ${called === 0 ? "nobody" : count(called)}${shared}`);
+    const shared = others.length === 0 ? "" : `, including instances of ${others.slice(0, 3).join(", ")}${others.length > 3 ? ` and ${others.length - 3} more` : ""}`;
+    setText(this.#text, `${BY[by]}: ${called === 0 ? "none" : count(called)}${shared}`);
     this.element.dataset.share = called === 0 ? "some" : "all";
   }
 }

@@ -57,7 +57,7 @@ macro_rules! script {
     };
 }
 
-pub static ASSETS: [Asset; 45] = [
+pub static ASSETS: [Asset; 47] = [
     asset!("/", "text/html; charset=utf-8", "page.html"),
     asset!("/dashboard/style.css", "text/css; charset=utf-8", "style.css"),
     asset!("/favicon.svg", "image/svg+xml", "favicon.svg"),
@@ -66,6 +66,8 @@ pub static ASSETS: [Asset; 45] = [
     script!("page.js"),
     script!("actions.js"),
     script!("address.js"),
+    script!("alert_actions.js"),
+    script!("alerts.js"),
     script!("api.js"),
     script!("application.js"),
     script!("card.js"),
@@ -91,6 +93,7 @@ pub static ASSETS: [Asset; 45] = [
     script!("nothing_found.js"),
     script!("now.js"),
     script!("override.js"),
+    script!("permissions.js"),
     script!("pinned.js"),
     script!("plots.js"),
     script!("progress.js"),
@@ -101,7 +104,6 @@ pub static ASSETS: [Asset; 45] = [
     script!("selection.js"),
     script!("sheet.js"),
     script!("stream.js"),
-    script!("troubles.js"),
     script!("writes.js"),
 ];
 

@@ -76,6 +76,6 @@ export class Card {
     this.#lease.hidden = kind === "" || kind === "late";
     this.#lease.dataset.lease = kind;
     setText(this.#lease, this.#lease.hidden ? "" : `${text} · `);
-    this.#status.title = `Changed ${span(now - this.#instance.updated_ms)} ago`;
+    this.#status.title = `Updated ${span(now - this.#instance.updated_ms)} ago`;
   }
 }

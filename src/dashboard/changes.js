@@ -13,19 +13,19 @@ const MOST_OFFERED = 1000;
 const MOST_OLDER = 2000;
 
 const KINDS = [
-  ["", "any"],
-  ["expired", "Gone"],
-  ["cancelled", "Cancelled"],
-  ["gone", "Gone or cancelled"],
+  ["", "All"],
+  ["expired", "Expired"],
+  ["cancelled", "Deregistered"],
+  ["gone", "Expired or deregistered"],
   ["registered", "Registered"],
   ["taken_out", "Taken out of service"],
-  ["put_back", "Put back"],
+  ["put_back", "Returned to service"],
   ["status", "Status"],
   ["metadata", "Metadata"],
-  ["document", "Address and others"],
+  ["document", "Address or other fields"],
   ["overridden", "Other overrides"],
   ["self_preservation", "Self-preservation"],
-  ["leader", "Leader"],
+  ["leader", "Leader changes"],
   ["node", "Nodes"],
 ];
 const FILTERS = ["app", "zone", "who", "kind", "until"];
@@ -87,24 +87,26 @@ function wordsFor(change) {
   const { kind, instances, status = [], overridden = [], fields = [] } = change;
   const many = instances > 1 ? `${count(instances)} ` : "";
   switch (kind) {
-    case "registered": return `${many || "an instance "}registered`;
-    case "cancelled": return `${many}cancelled`;
-    case "expired": return instances > 1 ? `${many}instances fell silent, and their leases ended` : "an instance fell silent, and its lease ended";
+    case "registered": return `${many}registered`;
+    case "cancelled": return `${many}deregistered`;
+    case "expired": return `${many}expired`;
     case "taken_out": return `${many}taken out of service`;
-    case "put_back": return `${many}put back: ${statusWord(status[1])}`;
+    case "put_back": return `${many}returned to service: ${statusWord(status[1])}`;
     case "overridden": return `${many}set to ${statusWord(overridden[1])}`;
     case "status": return `${many}${statusWord(status[0])} → ${statusWord(status[1])}`;
     case "metadata": return `${many}metadata ${fieldWords(fields)}`;
     case "document": return `${many}${fieldWords(fields)}`;
     case "self_preservation": {
-      if (!change.begins) return "self-preservation ends";
-      return `self-preservation begins: ${plural(change.silent, "lease", "leases")} of ${count(change.leases)} fell silent`;
+      if (!change.begins) return "self-preservation ended";
+      return `self-preservation started: ${count(change.silent)} of ${plural(change.leases, "lease", "leases")} missed heartbeats`;
     }
-    case "leader": return change.node_id === null ? "No leader is known" : `Node ${change.node_id} leads`;
-    case "node": return change.answers ? `Node ${change.node_id} is back` : `Node ${change.node_id} does not answer`;
+    case "leader": return change.node_id === null ? "No leader" : `Node ${change.node_id} became leader`;
+    case "node": return change.answers ? `Node ${change.node_id} is reachable again` : `Node ${change.node_id} is unreachable`;
     default: return kind;
   }
 }
+
+export const historyExtent = (sinceMs) => (sinceMs > 0 ? `This node’s history starts at ${moment(sinceMs)}.` : "This node has the full history.");
 
 /** Fields with their former and their new values. */
 export const fieldWords = (fields) =>
@@ -214,7 +216,7 @@ function receive({ changes, next: more, since_ms: since }) {
   }
   newest = changes;
   draw();
-  setText(byId("changes-since"), since > 0 ? `This node knows them since ${moment(since)}.` : "This node knows all of them.");
+  setText(byId("changes-since"), historyExtent(since));
 }
 
 /** Keeps the lines that new ones push out of the newest, which now end at the number `end`. */
@@ -250,6 +252,6 @@ function draw() {
   const all = [...newest, ...older];
   lines.show(all);
   byId("no-changes").hidden = all.length > 0;
-  setText(byId("no-changes"), Object.keys(query).length > 0 ? "No change has all of these properties; names have to be whole." : "Nothing became different.");
+  setText(byId("no-changes"), Object.keys(query).length > 0 ? "No events match these filters. Names must match exactly." : "No events yet.");
   byId("older-changes").hidden = next === null;
 }

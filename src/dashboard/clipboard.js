@@ -23,7 +23,7 @@ export class Copyable {
     this.#button.addEventListener("click", async () => {
       const isCopied = await copy(this.#text);
       setText(this.#button, isCopied ? "Copied" : "Selected");
-      announce(isCopied ? "Copied" : "The text is selected, and can be copied with the browser's own command.");
+      announce(isCopied ? "Copied" : "Text selected. Use your browser’s copy command.");
       setTimeout(() => setText(this.#button, "Copy"), 2000);
     });
   }
@@ -50,5 +50,5 @@ export async function copyText(text) {
   document.body.append(holder);
   const isCopied = await copy(holder);
   holder.remove();
-  announce(isCopied ? "Copied" : "Not copied");
+  announce(isCopied ? "Copied" : "Copy failed");
 }

@@ -5,7 +5,8 @@ import { KeyedChildren, byId, element, setText } from "./elements.js";
 import { count, plural, shortMomentNear, span } from "./format.js";
 
 const MOST_SCOPES = 5;
-const COLUMNS = ["Role", "Log", "Last seen", "Peers reach it at"];
+const COLUMNS = ["Role", "Log", "Last seen", "Peer address"];
+const UNAVAILABLE = { node_unreachable: "Unreachable", node_not_ready: "Not ready" };
 
 const nodes = new KeyedChildren(byId("nodes"), (id) => new NodeRow(id));
 let scheme = "http";
@@ -25,28 +26,19 @@ export function show(state) {
   showHealth(state);
 }
 
-/** Whether the node tells that nothing can be written at any node. */
-export const hasNoQuorum = ({ troubles }) => troubles.some(({ kind }) => kind === "no_quorum");
+export const hasNoQuorum = (state) => state.cluster_summary.quorum_lost;
 
-/** How many nodes work, and how many more may fail. */
-function showHealth(state) {
-  const { cluster } = state;
-  const isWithoutQuorum = hasNoQuorum(state);
-  const ids = Object.keys(cluster.nodes).map(Number);
-  // Without a quorum no node is ready, and the others only answer.
-  const working = ids.filter((id) => (isWithoutQuorum ? !isSilent(cluster.nodes[id]) : isReady(id, state)));
-  const voters = cluster.voters.filter((id) => working.includes(id));
-  const spare = voters.length - (Math.floor(cluster.voters.length / 2) + 1);
-  const left = isWithoutQuorum ? "no quorum" : spare > 0 ? `can lose ${spare}` : "can lose none";
-  setText(byId("health-text"), `${working.length} of ${plural(ids.length, "node", "nodes")}, ${left}`);
-  dots.show(ids.map((id) => [id, working.includes(id) && !isWithoutQuorum ? "good" : "bad"]));
+/** The header's node indicator. Without a leader, this node cannot tell which of its peers work. */
+function showHealth({ cluster, cluster_summary: { quorum_lost: isQuorumLost, unavailable, fault_tolerance: tolerance } }) {
+  const ids = Object.keys(cluster.nodes);
+  const available = `${ids.filter((id) => !(id in unavailable)).length} of ${plural(ids.length, "node", "nodes")}`;
+  const withoutLeader = isQuorumLost ? "Quorum lost" : "This node is not ready";
+  setText(byId("health-text"), tolerance === null ? withoutLeader : `${available} · Fault tolerance: ${tolerance}`);
+  dots.show(ids.map((id) => [id, isQuorumLost || id in unavailable ? "bad" : tolerance === null ? "unknown" : "good"]));
 }
 
-/** Whether a node answers and takes part. */
-function isReady(id, { cluster, not_ready: notReady }) {
-  const node = cluster.nodes[id];
-  return id === cluster.node_id ? notReady === null : !isSilent(node) && !node.standing?.not_ready;
-}
+/** Whether a peer last reported to this node that it is ready, so that its dashboard is worth a link. */
+const reportsReady = (node) => !isSilent(node) && !node.standing?.not_ready;
 
 const dots = new KeyedChildren(byId("dots"), () => {
   const dot = element("i", {});
@@ -64,8 +56,8 @@ export function nodeLink(id) {
 /** The words that lead to the other nodes that work and whose dashboard has a known address; none without such nodes. */
 export function lookElsewhere(state) {
   const { nodes, node_id: own } = state.cluster;
-  const ids = Object.keys(nodes).filter((id) => Number(id) !== own && isReady(Number(id), state) && dashboardOf(nodes[id]) !== null);
-  return ids.length === 0 ? [] : [...ids.flatMap((id, place) => [place > 0 ? ", " : " Look at ", nodeLink(id)]), "."];
+  const ids = Object.keys(nodes).filter((id) => Number(id) !== own && reportsReady(nodes[id]) && dashboardOf(nodes[id]) !== null);
+  return ids.length === 0 ? [] : [...ids.flatMap((id, place) => [place > 0 ? ", " : " Try ", nodeLink(id)]), "."];
 }
 
 /** Whether a node is silent: at the leader, if it does not answer the leader; elsewhere, if it does not answer this node. */
@@ -74,7 +66,7 @@ export const isSilent = (node) => (node.answers === undefined ? node.reached ===
 function summary(cluster) {
   const voters = plural(cluster.voters.length, "voter", "voters");
   const learners = cluster.learners.length > 0 ? `, ${plural(cluster.learners.length, "learner", "learners")}` : "";
-  const leader = cluster.leader_id === null ? "no leader" : `node ${cluster.leader_id} leads`;
+  const leader = cluster.leader_id === null ? "no leader" : `leader: node ${cluster.leader_id}`;
   return `${leader}, term ${cluster.term}, ${voters}${learners}, log index ${count(cluster.applied_index)}`;
 }
 
@@ -101,9 +93,9 @@ class NodeRow {
       this.#place.replaceChildren(url === null ? "" : linkToSameView(url, node.http_addr));
     }
     this.#isHere.hidden = id !== cluster.node_id;
-    const isOut = !isSilent(node) && !hasNoQuorum(state) && !isReady(id, state);
-    this.element.dataset.state = isSilent(node) || isOut ? "silent" : "";
-    const texts = [isSilent(node) ? "–" : isOut ? "Not ready" : role(id, cluster), log(id, node, cluster), answered(id, node, cluster), node.peer_addr];
+    const problem = UNAVAILABLE[state.cluster_summary.unavailable[id]] ?? (isSilent(node) ? "–" : null);
+    this.element.dataset.state = problem === null ? "" : "silent";
+    const texts = [problem ?? role(id, cluster), log(id, node, cluster), answered(id, node, cluster), node.peer_addr];
     this.#cells.forEach((cell, place) => setText(cell, texts[place]));
   }
 }
@@ -116,33 +108,33 @@ function role(id, cluster) {
 
 function log(id, node, cluster) {
   // Without a leader a node does not know what the others have written.
-  if (id === cluster.node_id) return cluster.leader_id === null ? "not known" : behind(cluster.committed_index - cluster.applied_index);
-  if (node.matched_index === undefined) return cluster.leader_id === null ? "not known" : `ask node ${cluster.leader_id}`;
-  if (node.matched_index === null) return "not known yet";
+  if (id === cluster.node_id) return cluster.leader_id === null ? "unknown" : behind(cluster.committed_index - cluster.applied_index);
+  if (node.matched_index === undefined) return cluster.leader_id === null ? "unknown" : `see node ${cluster.leader_id}`;
+  if (node.matched_index === null) return "unknown";
   return behind(cluster.last_log_index - node.matched_index);
 }
 
 const behind = (entries) => (entries > 0 ? `${plural(entries, "entry", "entries")} behind` : "up to date");
 
 function answered(id, node, cluster) {
-  if (id === cluster.node_id) return cluster.leader_id === id ? "" : `leader heard ${ago(cluster.last_contact_ms)}`;
+  if (id === cluster.node_id) return cluster.leader_id === id ? "" : `leader contact ${ago(cluster.last_contact_ms)}`;
   if (node.answered_ms_ago === undefined) {
     if (node.reached === undefined) return "";
-    return node.reached ? "answers this node" : "does not answer this node";
+    return node.reached ? "reachable from this node" : "unreachable from this node";
   }
   if (node.answered_ms_ago === null) return "never";
-  return isSilent(node) ? `silent for ${span(node.answered_ms_ago)}` : ago(node.answered_ms_ago);
+  return isSilent(node) ? `no response for ${span(node.answered_ms_ago)}` : ago(node.answered_ms_ago);
 }
 
 const ago = (ms) => (ms < 1000 ? "just now" : `${span(ms)} ago`);
 
 function preservation({ enabled, in_force: inForce, threshold_percent: percent, longest_hold_ms: longest }, now) {
-  if (!enabled) return "Self-preservation is off: every lease that runs out ends.";
+  if (!enabled) return "Self-preservation is disabled: leases always expire on time.";
   if (inForce.length > 0) {
-    const scopes = inForce.slice(0, MOST_SCOPES).map(({ reason, since_ms: since, held }) =>
-      `${reason}, since ${shortMomentNear(now, since)}; ${plural(held, "lease is", "leases are")} kept.`);
-    const more = inForce.length > MOST_SCOPES ? [`The same in ${plural(inForce.length - MOST_SCOPES, "other application", "other applications")}.`] : [];
-    return ["Self-preservation is in force:", ...scopes, ...more, `It keeps no lease for longer than ${span(longest)} after its end.`].join(" ");
+    const scopes = inForce.slice(0, MOST_SCOPES).map(({ application, site, since_ms: since, held }) =>
+      `${plural(held, "lease", "leases")} retained in ${application ?? (site ? `site ${site}` : "the registry")} since ${shortMomentNear(now, since)}`);
+    const more = inForce.length > MOST_SCOPES ? [`and ${count(inForce.length - MOST_SCOPES)} more`] : [];
+    return `Self-preservation is active: ${[...scopes, ...more].join("; ")}. A lease is retained for at most ${span(longest)} past its expiry.`;
   }
-  return `Self-preservation is on and not in force: it begins where ${percent}% of the leases fall silent together.`;
+  return `Self-preservation is enabled and inactive. It starts when more than ${percent}% of leases miss heartbeats at the same time.`;
 }

@@ -9,7 +9,7 @@ export async function compare(instances) {
   const dialog = byId("compare");
   const close = element("button", { type: "button" }, "Close");
   close.addEventListener("click", () => dialog.close());
-  const title = element("h2", { id: "compare-title" }, "Metadata that differs");
+  const title = element("h2", { id: "compare-title" }, "Metadata differences");
   const content = element("div", { className: "scroll", tabIndex: 0, role: "group", "aria-labelledby": "compare-title" }, "Loading…");
   dialog.replaceChildren(title, content, element("div", { className: "buttons" }, close));
   dialog.showModal();
@@ -24,9 +24,9 @@ export async function compare(instances) {
   const table = element("table", { className: "compared" },
     element("thead", {}, element("tr", {}, element("td", {}), ...cells("th", found.map(({ id }) => id)))),
     element("tbody", {}, ...differing.map(([name, values]) => element("tr", {}, element("th", { scope: "row" }, name), ...cells("td", values)))));
-  const same = found.length > 1 ? "Their metadata is the same." : "There is nothing to compare.";
-  const unknown = missing.length > 0 ? [element("p", { className: "failed" }, `Not answered, or not registered any more: ${missing.join(", ")}.`)] : [];
-  const left = instances.length > MOST ? [element("p", { className: "quiet" }, `The first ${MOST} of ${instances.length}.`)] : [];
+  const same = found.length > 1 ? "The metadata is identical." : "Select at least two instances to compare.";
+  const unknown = missing.length > 0 ? [element("p", { className: "failed" }, `Could not load, or no longer registered: ${missing.join(", ")}.`)] : [];
+  const left = instances.length > MOST ? [element("p", { className: "quiet" }, `and ${instances.length - MOST} more: only ${MOST} instances can be compared at a time.`)] : [];
   content.replaceChildren(differing.length > 0 ? table : same, ...unknown, ...left);
 }
 

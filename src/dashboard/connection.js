@@ -38,13 +38,13 @@ function show(state, text, title = "", rest = []) {
 export function live(state) {
   compareVersion(state.cluster.version);
   compareClocks(state);
-  if (isLost) announce("The connection is back.");
+  if (isLost) announce("Connection restored.");
   notReady = state.not_ready === null ? 0 : notReady + 1;
   const silence = state.cluster.last_contact_ms;
   const isOld = notReady >= PATIENCE_EVENTS || (notReady > 0 && silence > PATIENCE_EVENTS * 1000);
   if (isOld) {
-    age ??= silence > CONTACT_MS ? `as of ${momentNear(state.now_ms, state.now_ms - silence)}` : "older than at other nodes";
-    show("old", "old contents", `What you see is ${age}.`, lookElsewhere(state));
+    age ??= silence > CONTACT_MS ? `as of ${momentNear(state.now_ms, state.now_ms - silence)}` : "that may be stale";
+    show("old", "stale", `Showing data ${age}.`, lookElsewhere(state));
   } else {
     age = null;
     show("live", "live");
@@ -54,7 +54,7 @@ export function live(state) {
 
 function compareVersion(version) {
   ownVersion ??= version;
-  const text = `This node now runs version ${version}. This page is from version ${ownVersion}, and may show wrong things.`;
+  const text = `This node now runs version ${version}. This page is from version ${ownVersion} and may be incompatible.`;
   tell(byId("other-version"), version === ownVersion ? "" : text);
 }
 
@@ -62,7 +62,7 @@ function compareVersion(version) {
 function compareClocks({ now_ms: now, not_ready: reason }) {
   const minutes = Math.round((now - Date.now()) / MINUTE_MS);
   differing = reason === null && Math.abs(minutes) > 1 ? differing + 1 : 0;
-  const text = `The cluster’s clock is ${span(Math.abs(minutes) * MINUTE_MS)} ${minutes > 0 ? "ahead of" : "behind"} that of this computer. Times on this page are the cluster’s.`;
+  const text = `The cluster’s clock is ${span(Math.abs(minutes) * MINUTE_MS)} ${minutes > 0 ? "ahead of" : "behind"} this computer’s. This page shows cluster time.`;
   tell(byId("other-clock"), differing >= PATIENCE_EVENTS ? text : "");
 }
 
@@ -79,7 +79,7 @@ export function lost(state) {
   isLost = true;
   // Nothing is known of any node.
   setText(byId("health-text"), "Cluster");
-  const asOf = state === null ? "" : ` What you see is as of ${momentNear(Date.now(), state.now_ms)}.`;
-  const rest = [`${asOf} This page tries again every few seconds.`, ...(state === null ? [] : lookElsewhere(state))];
-  show("lost", "connection lost", "Lost the connection to this node.", rest);
+  const asOf = state === null ? "" : ` Showing data as of ${momentNear(Date.now(), state.now_ms)}.`;
+  const rest = [`${asOf} Retrying every few seconds.`, ...(state === null ? [] : lookElsewhere(state))];
+  show("lost", "connection lost", "Connection to this node lost.", rest);
 }

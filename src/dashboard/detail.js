@@ -5,10 +5,11 @@ import { byId } from "./elements.js";
 import { ask, askToRemove } from "./actions.js";
 import { leaseState } from "./lease.js";
 import { isNameable } from "./override.js";
+import { writeDenial } from "./permissions.js";
 import { Sheet } from "./sheet.js";
 
 const UNNAMEABLE = {
-  text: "a browser can ask for no instance of this name. curl can, with --path-as-is.",
+  text: "browsers cannot request an instance with this name. Use curl --path-as-is.",
   isPassing: false,
   isUnknown: false,
 };
@@ -17,7 +18,7 @@ const question = new Question(show, (failure) => sheet?.showFailure(failure));
 let key = null;
 let sheet = null;
 let received = null;
-/** Why nothing can be changed; empty if that is not so. */
+/** Why the open instance cannot be changed; empty if that is not so. */
 let noWrite = "";
 /** The log index of the registry at the last request. */
 let askedIndex = null;
@@ -58,13 +59,6 @@ function isBeside(dialog, { target, clientX: x, clientY: y }) {
   return target === dialog && (x < left || x > right || y < top || y > bottom);
 }
 
-/** Disables the actions, with the reason. */
-export function disable(reason) {
-  if (noWrite === reason) return;
-  noWrite = reason;
-  if (received) show(received);
-}
-
 /** The application and the id of the open instance, or null. */
 export const current = () => key;
 
@@ -100,6 +94,7 @@ function forget() {
 export function tick(state) {
   node = state;
   if (key === null) return;
+  if (received && noWrite !== writeDenial([{ app: key[0] }])) show(received);
   sheet.showLease(state.now_ms, node);
   if (question.isDue(askedIndex !== node.view_index)) load();
 }
@@ -125,6 +120,7 @@ async function load() {
 
 function show(answer) {
   received = answer;
+  noWrite = writeDenial([{ app: key[0] }]);
   sheet.show(received, actions(), node);
 }
 
@@ -134,15 +130,15 @@ function actions() {
   const [app, id] = key;
   const why = noWrite;
   const zone = received.facts.find(([name]) => name === "Zone")?.[1] ?? null;
-  const instance = { app, id, zone, standing: received.standing, overridden: received.overridden };
+  const instance = { app, id, zone, standing: received.standing, overridden: received.overridden, override_expires_ms: received.override_expires_ms };
   const offered = [];
   if (received.status !== "OUT_OF_SERVICE") {
-    offered.push(["Take out of service…", { why, act: () => ask("out", [instance]) }]);
-    offered.push(["Drain…", { why, act: () => ask("drain", [instance]) }]);
+    offered.push(["Take out of service", { why, act: () => ask("out", [instance]) }]);
+    offered.push(["Drain", { why, act: () => ask("drain", [instance]) }]);
   }
   // Nobody else ends its lease for a while, and its process may be dead.
   const isKept = leaseState({ ...received.lease, app }, received.now_ms, node).kind === "kept";
-  if (isKept) offered.push(["Remove…", { why, act: () => askToRemove(instance) }]);
-  if (received.overridden !== null) offered.push(["Put back…", { why, act: () => ask("back", [instance]) }]);
+  if (isKept) offered.push(["Deregister", { why, act: () => askToRemove(instance) }]);
+  if (received.overridden !== null) offered.push(["Return to service", { why, act: () => ask("back", [instance]) }]);
   return offered;
 }

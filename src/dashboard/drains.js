@@ -39,7 +39,7 @@ export async function drain(instances, reason, { isWanted, onBegin, onEnd }) {
   running += 1;
   let body = null;
   try {
-    if (await areTooMany()) return `This browser follows ${AT_ONCE} drains at once. Wait until one is over, or close its bar.`;
+    if (await areTooMany()) return `A browser can watch at most ${AT_ONCE} drains. Wait for one to finish, or close its progress bar.`;
     const { problem, changes } = await reversal(instances, isWanted);
     if (problem !== undefined) return problem;
     if (!isWanted()) return null;
@@ -48,7 +48,7 @@ export async function drain(instances, reason, { isWanted, onBegin, onEnd }) {
     body = answer.body;
     const progress = new Progress({ isKept: true });
     const what = instances.length === 1 ? instances[0].id : plural(instances.length, "instance", "instances");
-    progress.show(`${what}: asking who reads the registry…`);
+    progress.show(`${what}: checking clients…`);
     const lines = body.pipeThrough(new TextDecoderStream()).getReader();
     // The connection is free again for another drain. The instances stay out of service.
     progress.onClose(() => lines.cancel().catch(() => {}));
@@ -112,7 +112,7 @@ async function follow(reader, onLine) {
 const isRunning = ({ state }) => ["waiting", "settling"].includes(state);
 
 function show(progress, what, line) {
-  const readers = (line.behind ?? []).map(described);
+  const readers = [...(line.peers ? [line.peers.warning] : []), ...(line.behind ?? []).map(described)];
   const text = `${what}: ${stateOf(line)}`;
   if (isRunning(line)) progress.show(text, readers);
   else progress.finish(text, readers);
@@ -120,21 +120,21 @@ function show(progress, what, line) {
 
 function described({ name, agent, read_ms_ago: ago, is_connected: isConnected }) {
   const who = name.includes(agent) ? name : `${name}, ${agent}`;
-  return isConnected ? who : `${who}, read ${span(ago)} ago`;
+  return isConnected ? who : `${who}, last fetch ${span(ago)} ago`;
 }
 
 function stateOf({ state, behind_count: behind = 0, silent_nodes: silent = [], left_ms: left = 0, advice = "" }) {
   switch (state) {
     case "waiting": {
-      const nodes = silent.map(({ node_id: id }) => `node ${id} does not say who reads from it`);
-      const what = [...(behind > 0 ? [`${plural(behind, "reader still has", "readers still have")} the old list`] : []), ...nodes];
-      return what.length > 0 ? `${what.join("; ")}. ${advice}` : "asking who reads the registry…";
+      const nodes = silent.map(({ node_id: id }) => `node ${id} did not report its clients`);
+      const what = [...(behind > 0 ? [`${plural(behind, "client still has", "clients still have")} a stale registry`] : []), ...nodes];
+      return what.length > 0 ? `${what.join("; ")}. ${advice}` : "checking clients…";
     }
-    case "settling": return `all readers have the new list; ${span(left)} more for caches inside them.`;
+    case "settling": return `all clients are up to date; waiting ${span(left)} for client-side caches.`;
     case "drained": return "safe to stop.";
-    case "timed_out": return `not safe to stop yet: ${plural(behind, "reader did", "readers did")} not read the new list in time. ${advice}`;
-    case "back_in_service": return "somebody put it back into service.";
-    case "node_stops": return "this node stops. Drain again at another one.";
-    default: return "the connection was lost. It stays out of service; drain again to see who still calls it.";
+    case "timed_out": return `not safe to stop yet: ${plural(behind, "client did", "clients did")} not fetch the registry in time. ${advice}`;
+    case "back_in_service": return "returned to service.";
+    case "node_stops": return "this node is shutting down. Drain again on another node.";
+    default: return "connection lost. The override remains; drain again to see which clients are stale.";
   }
 }

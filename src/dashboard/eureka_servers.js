@@ -4,7 +4,7 @@ import { nodeLink } from "./cluster.js";
 import { KeyedChildren, byId, element, setText } from "./elements.js";
 import { count, span } from "./format.js";
 
-const COLUMNS = ["State", "Waiting", "Behind", "Last error"];
+const COLUMNS = ["State", "Queued", "Lag", "Last error"];
 
 const rows = new KeyedChildren(byId("eureka-servers-rows"), (url) => new ServerRow(url));
 let shown = "";
@@ -34,7 +34,7 @@ class ServerRow {
 }
 
 function state(server) {
-  if (!server.told_from_here) return "the leader replicates to it";
+  if (!server.told_from_here) return "replicated by the leader";
   if (server.reachable === null) return "nothing sent yet";
   return server.reachable ? "reachable" : "unreachable";
 }
@@ -47,8 +47,8 @@ function lastError(server) {
 /** The parts of the sentence that a node shows instead of the table if it does not replicate. */
 function whoReplicates(servers, cluster) {
   const names = servers.map((server) => server.url).join(", ");
-  if (cluster.leader_id === null) return ["Replication waits for a leader: ", names];
-  return ["The leader, ", nodeLink(cluster.leader_id), ", replicates to them and shows their state: ", names];
+  if (cluster.leader_id === null) return ["Replication is paused until a leader is elected: ", names];
+  return ["The leader, ", nodeLink(cluster.leader_id), ", replicates to these peers and shows their status: ", names];
 }
 
 /** Shows the parts if they changed, so that a link keeps the focus. */

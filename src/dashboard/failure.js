@@ -28,11 +28,11 @@ export class FailureLine {
       return;
     }
     const { text: reason, isUnknown, asOf = null, retry } = failure;
-    const when = asOf === null ? "from before" : `as of ${momentNear(Date.now(), asOf)}`;
-    const text = `Not answered: ${reason}${isOld ? ` What is below is ${when}.` : ""}`;
+    const when = asOf === null ? "from an earlier request" : `as of ${momentNear(Date.now(), asOf)}`;
+    const text = `Request failed: ${reason}${isOld ? ` Showing data ${when}.` : ""}`;
     if (this.#text.textContent !== text) announce(text);
     setText(this.#text, text);
-    setText(this.#again, isUnknown ? "Reload" : "Try now");
+    setText(this.#again, isUnknown ? "Reload" : "Retry");
     this.#again.hidden = retry === undefined;
   }
 }

@@ -17,11 +17,11 @@ export function firstSteps(place, isEmpty, node) {
   if (shown === all) return;
   shown = all;
   place.replaceChildren(
-    element("p", {}, "Point a Spring Cloud application to all nodes:"),
+    element("p", {}, "Point a Spring Cloud application at all nodes:"),
     new Copyable().show(`eureka.client.service-url.defaultZone=${all}`).element,
-    element("p", {}, "or register an instance by hand:"),
+    element("p", {}, "or register an instance manually:"),
     new Copyable().show(`curl -i -X POST ${here}apps/DEMO -H 'Content-Type: application/json' -d '${DEMO}'`).element,
-    element("p", { className: "quiet" }, "This page shows the first instance as soon as it is there."),
+    element("p", { className: "quiet" }, "This page updates when the first instance registers."),
   );
 }
 

@@ -23,7 +23,7 @@ const CARD_HEIGHT = 3.7;
 const NOT_UP = "DOWN,SILENT,OUT_OF_SERVICE,STARTING,UNKNOWN";
 const STANDINGS = ["SILENT", ...STATUSES];
 const SORTS = ["application", "instance", "status", "host", "zone", "version", "renewed", "changed"];
-const START = { q: "", app: "", status: "", zone: "", host: "", version: "", overridden: "", sort: "", order: "asc" };
+const START = { q: "", app: "", status: "", zone: "", host: "", version: "", overridden: "", lanes: "", sort: "", order: "asc" };
 /** The parameters that other pages of the dashboard do not have. */
 export const PARAMETERS = ["instances", "offset", ...Object.keys(START)];
 
@@ -76,6 +76,7 @@ export function begin(onQuery, onSearch) {
   byId("find").addEventListener("submit", (event) => event.preventDefault());
   byId("status").addEventListener("change", (event) => ask({ status: event.target.value }));
   byId("zone").addEventListener("change", (event) => ask({ zone: event.target.value }));
+  byId("include-lanes").addEventListener("change", (event) => ask({ lanes: event.target.checked ? "yes" : "" }));
   byId("sort").addEventListener("change", (event) => {
     const [sort, order = "asc"] = event.target.value.split(" ");
     ask({ sort, order }, { isStep: false });
@@ -84,7 +85,7 @@ export function begin(onQuery, onSearch) {
     byId("search").value = "";
     ask({ q: "", status: event.target.value });
   });
-  byId("select-all").addEventListener("click", () => selection.selectMatching(filters()));
+  byId("select-all").addEventListener("click", () => selection.selectMatching(apiFilters()));
   window.addEventListener("scroll", drawSoon, { passive: true });
   new ResizeObserver(drawSoon).observe(list);
   selection.onChange(() => cards.items().forEach((card) => card.showSelection()));
@@ -105,6 +106,9 @@ function filters() {
   return Object.fromEntries(Object.entries(wanted).filter(([, value]) => value !== ""));
 }
 
+/** The API includes lanes by default, and the page does not. */
+const apiFilters = () => ({ lanes: "no", ...filters() });
+
 export const application = () => query?.app ?? "";
 
 /** Shows the list for an address's parameters. */
@@ -121,7 +125,7 @@ export function open(given) {
 
 /** Leaves out unknown names and values: somebody may have typed the address. */
 function understood(given) {
-  const { q = "", app = "", status = "", zone = "", host = "", version = "", overridden = "", sort, order } = given;
+  const { q = "", app = "", status = "", zone = "", host = "", version = "", overridden = "", lanes, sort, order } = given;
   const standings = status.toUpperCase().split(",").filter((standing) => STANDINGS.includes(standing));
   return {
     q: q.trim().slice(0, LONGEST_SEARCH),
@@ -131,6 +135,7 @@ function understood(given) {
     host,
     version,
     overridden: ["yes", "no"].includes(overridden) ? overridden : START.overridden,
+    lanes: lanes === "yes" ? lanes : START.lanes,
     sort: SORTS.includes(sort) ? sort : START.sort,
     order: order === "desc" ? order : START.order,
     ...Object.fromEntries(Object.entries(given).filter(([name]) => isMetadata(name) && name.length > 5)),
@@ -162,8 +167,8 @@ export function connectionLost() {
 function search(text) {
   const q = text.trim();
   const isElsewhere = beginSearch();
-  const isNarrow = q !== "" && Object.keys(filters()).some((name) => name !== "q");
-  if (isNarrow) query = { ...START, sort: query.sort, order: query.order };
+  const isNarrow = q !== "" && Object.keys(filters()).some((name) => name !== "q" && name !== "lanes");
+  if (isNarrow) query = { ...START, lanes: query.lanes, sort: query.sort, order: query.order };
   ask({ q }, { isStep: isElsewhere || isNarrow });
 }
 
@@ -194,7 +199,7 @@ function update({ scrollsTo = 0 } = {}) {
 
 export function refresh() {
   const sort = query.sort || (query.app === "" ? "application" : "status");
-  return question.ask(`api/instances?${new URLSearchParams({ ...filters(), sort, order: query.order, offset, limit: LIMIT })}`);
+  return question.ask(`api/instances?${new URLSearchParams({ ...apiFilters(), sort, order: query.order, offset, limit: LIMIT })}`);
 }
 
 function showFailure(failure) {
@@ -280,13 +285,18 @@ const keyOf = ({ app, id }) => JSON.stringify([app, id]);
 
 function drawFilters() {
   const standings = STANDINGS.map((standing) => [standing, `${standingWord(standing)}${listed ? ` (${count(listed.statuses[standing])})` : ""}`]);
-  const known = [["", "any"], [NOT_UP, "Not up"], ...standings];
+  const known = [["", "All"], [NOT_UP, "Not healthy"], ...standings];
   options(byId("status"), query.status, known, () => query.status.split(",").map(standingWord).join(", "));
   const zones = (listed?.zones ?? []).map(([zone, number]) => [zone, `${shortened(zone)} (${count(number)})`]);
-  options(byId("zone"), query.zone, [["", "any"], ...zones], () => shortened(query.zone));
-  const sorts = SORTS.flatMap((sort) => [[sort, sort], [`${sort} desc`, `${sort}, reversed`]]);
+  const moreZones = listed?.more_zones > 0 ? [[null, `and ${count(listed.more_zones)} more`]] : [];
+  options(byId("zone"), query.zone, [["", "All"], ...zones, ...moreZones], () => shortened(query.zone));
+  byId("include-lanes").checked = query.lanes === "yes";
+  const inLanes = listed?.hidden_in_lanes ?? 0;
+  byId("lanes-toggle").hidden = query.lanes !== "yes" && inLanes === 0 && document.activeElement !== byId("include-lanes");
+  setText(byId("lanes-toggle").lastElementChild, `Include lanes${inLanes > 0 ? ` (${count(inLanes)})` : ""}`);
+  const sorts = SORTS.flatMap((sort) => [[sort, sort], [`${sort} desc`, `${sort}, descending`]]);
   const sort = query.sort === "" ? "" : `${query.sort}${query.order === "desc" ? " desc" : ""}`;
-  options(byId("sort"), sort, [["", query.app === "" ? "application" : "the sick first"], ...sorts]);
+  options(byId("sort"), sort, [["", query.app === "" ? "application" : "least healthy first"], ...sorts]);
   const others = Object.entries(query).filter(([name, value]) => value !== "" && (["q", "app", "host", "version", "overridden"].includes(name) || isMetadata(name)));
   narrowed.show(others.map(([name, value]) => [name, value]));
   drawOffer();
@@ -313,7 +323,7 @@ const narrowed = new KeyedChildren(byId("narrowed"), (name) => {
     element: button,
     show: (value) => {
       setText(button, `${label}${shortened(value)}${name === "q" ? "”" : ""} ×`);
-      button.setAttribute("aria-label", `Remove the filter ${name === "q" ? "search" : name.replace("meta.", "")} ${value}`);
+      button.setAttribute("aria-label", `Remove filter ${name === "q" ? "search" : name.replace("meta.", "")} ${value}`);
     },
   };
 });
@@ -326,7 +336,7 @@ function options(select, value, usual, label = () => value) {
   // An open drop-down list must not change under the pointer.
   if (select.dataset.signature !== signature && (isMissing || document.activeElement !== select)) {
     select.dataset.signature = signature;
-    select.replaceChildren(...wanted.map(([of, text]) => element("option", { value: of }, text)));
+    select.replaceChildren(...wanted.map(([of, text]) => element("option", { value: of, disabled: of === null }, text)));
   }
   select.value = value;
 }

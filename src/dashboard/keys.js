@@ -3,16 +3,16 @@
 import { byId, element } from "./elements.js";
 
 const LIST = [
-  ["/", "find; Enter opens the first, ↓ goes into the list"],
-  ["g n, g i, g c, g k", "Now, Instances, Changes, Cluster"],
-  ["j, k", "next and previous line"],
-  ["Enter", "open"],
-  ["↑, ↓", "in an open instance: the next one"],
-  ["x", "select"],
-  ["o, d, b", "take out of service, drain, put back"],
-  ["c", "copy the link to this page"],
-  ["u", "undo"],
-  ["?", "this list"],
+  ["/", "Search; Enter opens the first result, ↓ moves to the list"],
+  ["g n, g i, g c, g k", "Go to Overview, Instances, Events, Cluster"],
+  ["j, k", "Next or previous row"],
+  ["Enter", "Open"],
+  ["↑, ↓", "Previous or next instance, while one is open"],
+  ["x", "Select"],
+  ["o, d, b", "Take out of service, drain, return to service"],
+  ["c", "Copy a link to this page"],
+  ["u", "Undo"],
+  ["?", "Show keyboard shortcuts"],
 ];
 const VIEWS = { n: "#", i: "#instances", c: "#changes", k: "#cluster" };
 const CHORD_MS = 1200;
@@ -60,6 +60,6 @@ function help() {
   const close = element("button", { type: "button" }, "Close");
   close.addEventListener("click", () => dialog.close());
   const lines = LIST.map(([keys, meaning]) => element("div", {}, element("dt", {}, element("kbd", {}, keys)), element("dd", {}, meaning)));
-  dialog.replaceChildren(element("h2", { id: "help-title" }, "Keys"), element("dl", {}, ...lines), element("div", { className: "buttons" }, close));
+  dialog.replaceChildren(element("h2", { id: "help-title" }, "Keyboard shortcuts"), element("dl", {}, ...lines), element("div", { className: "buttons" }, close));
   dialog.showModal();
 }

@@ -18,7 +18,7 @@ export function leaseState({ app, renewed_ms: renewed, effective_duration_ms: du
   const runSince = node.leases_run_since_ms;
   if (node.cluster.leader_id === null || runSince === null) {
     // Elsewhere the leases may run, of which a node without a leader hears nothing.
-    const reason = hasNoQuorum(node) ? "waiting for the cluster" : "not known at this node";
+    const reason = hasNoQuorum(node) ? "expiry paused: no quorum" : "unknown on this node";
     return { ...state, kind: "paused", text: reason, sentence: `${state.sentence}, ${reason}` };
   }
   const runsFrom = Math.max(renewed, runSince);
@@ -26,15 +26,15 @@ export function leaseState({ app, renewed_ms: renewed, effective_duration_ms: du
     const isLate = now - runsFrom > overdueAfter;
     return isLate ? { ...state, kind: "late" } : state;
   }
-  const silence = `silent for ${span(age)}`;
+  const silence = `no heartbeat for ${span(age)}`;
   const { in_force: inForce, longest_hold_ms: longestHold } = node.cluster.self_preservation;
   const isOfSite = (site) => app.endsWith(`-LANE-${site.toUpperCase()}`);
   if (inForce.some(({ application, site }) => (site ? isOfSite(site) : application === null || application === app))) {
     const keptUntil = momentNear(now, runsFrom + duration + longestHold);
-    return { ...state, kind: "kept", text: `${silence}, kept until ${keptUntil}`, sentence: silence, keptUntil };
+    return { ...state, kind: "kept", text: `${silence}, retained until ${keptUntil}`, sentence: silence, keptUntil };
   }
   if (now <= runsFrom + duration) {
-    const reason = `could not renew until ${momentNear(now, runSince)}`;
+    const reason = `cluster unavailable until ${momentNear(now, runSince)}`;
     return { ...state, kind: "paused", text: reason, sentence: `${state.sentence}, ${reason}` };
   }
   return { ...state, kind: "silent", text: silence, sentence: silence };

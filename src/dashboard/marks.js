@@ -6,8 +6,8 @@ import { count, plural } from "./format.js";
 /** The states in the order in which they are shown, with the name of their number in the node's answers. */
 export const STANDINGS = [
   ["DOWN", "Down", "down"],
-  ["SILENT", "Silent", "silent"],
-  ["GONE", "Gone", "gone"],
+  ["SILENT", "Missing heartbeats", "silent"],
+  ["GONE", "Expired", "gone"],
   ["OUT_OF_SERVICE", "Out of service", "out_of_service"],
   ["STARTING", "Starting", "starting"],
   ["UNKNOWN", "Unknown", "unknown"],
@@ -17,6 +17,9 @@ export const STANDINGS = [
 const WORDS = new Map(STANDINGS.map(([standing, word]) => [standing, word]));
 
 export const standingWord = (standing) => WORDS.get(standing) ?? standing;
+
+/** The number of registered instances, which excludes expired ones. */
+export const registered = (counts) => STANDINGS.reduce((sum, [, , name]) => sum + (name === "gone" ? 0 : counts[name]), 0);
 
 /** Shows a state in an element. */
 export function showStanding(target, standing) {
@@ -29,8 +32,10 @@ export class Strip {
   #parts = new Map();
   element = element("span", { className: "strip", role: "img" });
 
-  show(counts, total) {
-    this.element.setAttribute("aria-label", `${count(counts.up)} of ${plural(total, "instance", "instances")} up`);
+  show(byState, total) {
+    // The hatched part is what the application lacks of its total, which is not the number of expired instances.
+    const counts = { ...byState, gone: total - registered(byState) };
+    this.element.setAttribute("aria-label", `${count(counts.up)} of ${plural(total, "instance", "instances")} healthy`);
     for (const [standing, , name] of STANDINGS) {
       let part = this.#parts.get(standing);
       if (!part && counts[name] > 0) {

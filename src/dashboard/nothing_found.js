@@ -7,7 +7,7 @@ import { shortMomentNear } from "./format.js";
 /** So many changes are searched for instances that are gone. */
 const SEARCHED = 200;
 /** With other filters, an instance may be missing from the list that is not gone. */
-const OF_NAMES = ["q", "app", "zone", "sort", "order"];
+const OF_NAMES = ["q", "app", "zone", "lanes", "sort", "order"];
 
 /** Shows it for the query of a list; null hides it. `clear` removes the filters. */
 export function showNothing(query, clear) {
@@ -18,12 +18,12 @@ export function showNothing(query, clear) {
   nothing.dataset.for = signature;
   if (query === null) return;
   const { q, app, zone } = query;
-  const lookedFor = q === "" ? "No instance has all of these properties." : `Nothing matches “${q}”.`;
-  const where = q === "" ? "" : " Search looks at names, hosts, addresses, VIPs, zones and metadata.";
-  const button = element("button", { type: "button" }, "Clear the filters");
+  const lookedFor = q === "" ? "No instances match these filters." : `No instances match “${q}”.`;
+  const where = q === "" ? "" : " Search covers names, hosts, addresses, VIPs, zones and metadata.";
+  const button = element("button", { type: "button" }, "Clear filters");
   button.addEventListener("click", clear);
   const of = Object.fromEntries(Object.entries({ app, zone }).filter(([, value]) => value !== ""));
-  const gone = element("a", { href: linkTo({ changes: "", ...of, kind: "gone" }) }, "See which instances are gone");
+  const gone = element("a", { href: linkTo({ changes: "", ...of, kind: "gone" }) }, "View expired and deregistered instances");
   const last = element("p", {});
   nothing.replaceChildren(element("p", {}, lookedFor + where), last, element("p", {}, button, " ", gone));
   const isByName = Object.entries(query).every(([name, value]) => value === "" || OF_NAMES.includes(name));
@@ -41,7 +41,7 @@ async function showLastGone(line, q, of) {
     if (found === undefined) return;
     const { app, id, at } = found;
     const link = element("a", { href: linkToInstance(app, id), data: { instance: JSON.stringify([app, id]) } }, id);
-    line.replaceChildren(link, ` of ${app} is gone since ${shortMomentNear(present, at)}.`);
+    line.replaceChildren(link, ` of ${app} left the registry at ${shortMomentNear(present, at)}.`);
   } catch {
     // The link to all of them is there.
   }

@@ -1,5 +1,6 @@
-// The page Now: what is wrong, the instances by state, and the applications, those in trouble first.
+// The Overview page: the headline, instance counts, alerts, and applications, least healthy first.
 
+import { AlertList, headlineOf, needsAttention, showSeverity } from "./alerts.js";
 import { Question, valueIn } from "./api.js";
 import { linkTo } from "./address.js";
 import { ChangeLines } from "./changes.js";
@@ -7,11 +8,10 @@ import { bringBack, dismiss, isDismissed } from "./dismissed.js";
 import { KeyedChildren, announce, byId, element, setText } from "./elements.js";
 import { FailureLine } from "./failure.js";
 import { firstSteps } from "./first_steps.js";
-import { count, shortened } from "./format.js";
-import { STANDINGS, Strip } from "./marks.js";
-import { TroubleLines, headline, urgent } from "./troubles.js";
+import { count, plural, shortened } from "./format.js";
+import { STANDINGS, Strip, registered } from "./marks.js";
 
-const MOST_TROUBLES = 8;
+const MAX_COLLAPSED_ALERTS = 8;
 /** Applications are drawn as somebody scrolls to them. */
 const APPLICATIONS_AT_ONCE = 60;
 const LATEST = 12;
@@ -29,9 +29,9 @@ const latestQuestion = new Question(({ changes }) => latest.show(changes), () =>
 const failureLine = new FailureLine();
 const latest = new ChangeLines(byId("latest"));
 const counts = new KeyedChildren(byId("counts"), (name) => new Count(name));
-const lines = new TroubleLines(byId("troubles"), (trouble) => {
-  dismiss(trouble, found());
-  drawTroubles();
+const lines = new AlertList(byId("alerts"), (alert) => {
+  dismiss(alert, health().alerts);
+  drawHealth();
 });
 const rows = new KeyedChildren(byId("applications-rows"), () => new ApplicationRow(), { isOneStop: true });
 
@@ -46,19 +46,19 @@ let showsAll = false;
 let rowsShown = APPLICATIONS_AT_ONCE;
 let known = new Map();
 let isShown = false;
-let onVerdict;
+let onHeadline;
 
-/** `onSentence` is called with the verdict, and with the number of troubles that need somebody. */
-export function begin(onSentence) {
-  onVerdict = onSentence;
+/** `listener` is called with the headline and the `count` of alerts that need attention. */
+export function begin(listener) {
+  onHeadline = listener;
   byId("now").firstElementChild.after(failureLine.element);
-  byId("more-troubles").addEventListener("click", () => {
+  byId("more-alerts").addEventListener("click", () => {
     showsAll = !showsAll;
     draw();
   });
   byId("bring-back").addEventListener("click", () => {
     bringBack();
-    drawTroubles();
+    drawHealth();
   });
 }
 
@@ -70,6 +70,8 @@ const endObserver = new IntersectionObserver((entries) => {
 
 /** The last overview, or null. */
 export const current = () => overview;
+
+export const hasInstances = (app) => overview?.applications.some(({ name, counts }) => name === app && registered(counts) > 0) ?? true;
 
 export function setShown(is) {
   isShown = is;
@@ -85,7 +87,7 @@ export function tick(state) {
     latestQuestion.ask(`api/changes?causes=yes&limit=${LATEST}`);
   }
   if (overview) draw();
-  else drawTroubles();
+  else drawHealth();
 }
 
 /** Asks also while the page is hidden, for its title. Only an answer that `isFresh` is sure to have the last changes. */
@@ -107,7 +109,7 @@ function receive(received) {
   draw();
 }
 
-const tellNoConnection = () => onVerdict({ level: "bad", text: "No connection" }, 1);
+const tellNoConnection = () => onHeadline({ severity: "critical", text: "Connection lost", count: 1 });
 
 function showFailure(failure) {
   // There are no events either while the page is hidden.
@@ -116,50 +118,50 @@ function showFailure(failure) {
   failureLine.show(failure, overview !== null);
 }
 
-/** All troubles, the worst first. While the page is hidden, no events come, but overviews do. */
-const found = () => (node ?? overview)?.troubles ?? [];
+/** The headline, counts and alerts all come from this one evaluation. A hidden page gets no events, but still polls the overview. */
+const health = () => (node ?? overview)?.health;
 
 function draw() {
-  drawTroubles();
+  drawHealth();
   if (!isShown) return;
-  const shown = STANDINGS.filter(([, , name]) => overview.counts[name] > 0 || name === "up");
-  const held = overview.counts.overridden;
-  counts.show([...shown.map(([, , name]) => [name, overview.counts[name]]), ...(held > 0 ? [["overridden", held]] : [])]);
   drawApplications();
   // Whoever has lost all instances has taken the first steps.
-  firstSteps(byId("first-steps"), overview.applications.length === 0, node);
+  firstSteps(byId("first-steps"), overview.applications.length === 0 && overview.instances === 0, node);
 }
 
-function drawTroubles() {
-  const all = found();
-  const troubles = all.filter((trouble) => !isDismissed(trouble));
-  const dismissed = all.length - troubles.length;
-  const { verdict } = node ?? overview ?? {};
-  if (verdict) {
-    const sentence = headline(verdict, all);
-    setText(byId("verdict"), sentence.text);
-    onVerdict(sentence, urgent(troubles).length);
-    tell(troubles);
-  }
+function drawHealth() {
+  const evaluation = health();
+  if (!evaluation) return;
+  const { alerts: all, instances, more, now_ms: now } = evaluation;
+  const alerts = all.filter((alert) => !isDismissed(alert));
+  const dismissed = all.length - alerts.length;
+  const headline = headlineOf(evaluation);
+  setText(byId("headline"), headline.text);
+  byId("headline").dataset.severity = headline.severity ?? (instances.up > 0 ? "ok" : "");
+  showSeverity(byId("headline-severity"), headline.severity);
+  onHeadline(headline);
+  announceChanges(all);
   if (!isShown) return;
-  const now = node?.now_ms ?? overview?.now_ms ?? Date.now();
-  const shown = showsAll ? troubles : troubles.slice(0, MOST_TROUBLES);
-  lines.show(shown, now);
-  const more = byId("more-troubles");
-  more.hidden = troubles.length <= MOST_TROUBLES;
-  setText(more, showsAll ? "Show fewer" : `And ${troubles.length - MOST_TROUBLES} more`);
+  const names = [...STANDINGS.map(([, , name]) => name), "overridden"].filter((name) => instances[name] > 0 || name === "up");
+  counts.show(names.map((name) => [name, instances[name]]));
+  const isCollapsed = !showsAll && alerts.length > MAX_COLLAPSED_ALERTS;
+  lines.show(isCollapsed ? alerts.slice(0, MAX_COLLAPSED_ALERTS) : alerts, now);
+  byId("more-alerts").hidden = alerts.length <= MAX_COLLAPSED_ALERTS;
+  setText(byId("more-alerts"), isCollapsed ? `and ${count(alerts.length - MAX_COLLAPSED_ALERTS + more)} more` : "Show fewer");
+  setText(byId("unlisted-alerts"), more > 0 && !isCollapsed ? `and ${count(more)} more. Open an application to see all of its alerts.` : "");
   byId("bring-back").hidden = dismissed === 0;
-  setText(byId("bring-back"), `Show ${dismissed} dismissed again`);
+  setText(byId("bring-back"), `Show ${count(dismissed)} dismissed`);
 }
 
-/** Announces which troubles begin and end, and not their numbers, which change all the time. */
-function tell(troubles) {
-  const present = new Map(urgent(troubles).map((trouble) => [trouble.key, trouble]));
-  const begun = [...present].filter(([key]) => !known.has(key)).map(([, { subject, text }]) => `${subject}: ${text}`);
-  const over = [...known].filter(([key]) => !present.has(key)).map(([, { subject }]) => `Over: ${subject}.`);
-  if (begun.length > 0) announce(begun.slice(0, 3).join(" "), { urgent: true });
-  if (over.length > 0) announce(over.slice(0, 3).join(" "));
-  known = present;
+/** Announces alerts that start or end, but not their changing numbers. A dismissed or silenced alert has not ended. */
+function announceChanges(alerts) {
+  const urgent = alerts.filter((alert) => needsAttention(alert) && !isDismissed(alert));
+  const started = urgent.filter(({ key }) => !known.has(key));
+  const ended = [...known.values()].filter(({ key }) => !alerts.some((alert) => alert.key === key));
+  const summaries = (some) => `${some.slice(0, 3).map(({ summary }) => summary).join("; ")}${some.length > 3 ? ` and ${some.length - 3} more` : ""}.`;
+  if (started.length > 0) announce(summaries(started), { urgent: true });
+  if (ended.length > 0) announce(`No longer listed: ${summaries(ended)}`);
+  known = new Map(urgent.map((alert) => [alert.key, alert]));
 }
 
 class Count {
@@ -169,7 +171,7 @@ class Count {
   constructor(name) {
     const [standing, word] = STANDINGS.find(([, , of]) => of === name) ?? ["", "Overrides"];
     const href = { overridden: "#overridden=yes", gone: "#changes&kind=expired" }[name] ?? `#status=${standing}`;
-    const mark = element("span", { className: "status", data: { status: standing } }, word);
+    const mark = element("span", { className: "status", data: { status: standing } }, name === "gone" ? `${word} (last hour)` : word);
     this.element = element("li", {}, element("a", { href, className: "chip" }, mark, " ", this.#number));
   }
 
@@ -182,8 +184,8 @@ class Count {
 function columnsOf({ zones: named, applications }) {
   const sizes = new Map(named.map((zone) => [zone, 0]));
   let elsewhere = 0;
-  for (const { zones: known, total } of applications) {
-    elsewhere += total;
+  for (const { zones: known, counts } of applications) {
+    elsewhere += registered(counts);
     for (const [zone, [, number]] of Object.entries(known)) {
       sizes.set(zone, (sizes.get(zone) ?? 0) + number);
       elsewhere -= number;
@@ -196,29 +198,31 @@ function columnsOf({ zones: named, applications }) {
   return shown.length > 0 && (!isAll || elsewhere > 0) ? [...shown, OTHERS] : shown;
 }
 
-/** An application's instances in each column: how many are up, and how many there are or were. */
-function placesOf({ zones: known, counts: { up }, total }) {
+/** An application's instances in each column: how many are up, and how many are registered. */
+function placesOf({ zones: known, counts }) {
   const places = zones.filter((zone) => zone !== OTHERS).map((zone) => valueIn(known, zone) ?? [0, 0]);
-  const rest = places.reduce(([restUp, restTotal], [upThere, there]) => [restUp - upThere, restTotal - there], [up, total]);
+  const rest = places.reduce(([restUp, restTotal], [upThere, there]) => [restUp - upThere, restTotal - there], [counts.up, registered(counts)]);
   return zones.includes(OTHERS) ? [...places, rest] : places;
 }
 
 function drawApplications() {
-  const { applications, application_count: all } = overview;
-  const sick = applications.filter(({ counts: { up }, total }) => up < total).length;
-  // Those that have lost everybody are listed too.
-  setText(byId("applications-summary"), `${count(Math.max(all, applications.length))}${sick > 0 ? `, ${sick === 1 ? "the one" : `the ${count(sick)}`} with less than all up first` : ""}`);
-  byId("applications").hidden = applications.length === 0;
+  const { applications, more_applications: more, lane_instances: inLanes } = overview;
+  const isUneven = applications.some(({ counts: { up }, total }) => up < total);
+  setText(byId("applications-summary"), `${count(applications.length + more)}${isUneven ? ", least healthy first" : ""}`);
+  byId("lane-instances").hidden = inLanes === 0;
+  setText(byId("lane-instances"), `${plural(inLanes, "instance", "instances")} in lanes not shown`);
+  byId("applications").hidden = applications.length === 0 && inLanes === 0;
   const head = byId("applications-head");
   const signature = JSON.stringify(zones);
   if (head.dataset.zones !== signature) {
     head.dataset.zones = signature;
     const cell = (text, className = "", more = {}) => element("th", { scope: "col", className, ...more }, text);
     const zoneCell = (zone) =>
-      zone === OTHERS ? cell("others", "num z", { title: "In other zones, or in none" }) : cell(shortened(zone, MOST_LETTERS), "num z", { title: zone, "aria-label": zone });
+      zone === OTHERS ? cell("Other", "num z", { title: "Other zones, or no zone" }) : cell(shortened(zone, MOST_LETTERS), "num z", { title: zone, "aria-label": zone });
     const strip = cell(element("span", { className: "hidden" }, "States"), "s");
-    head.replaceChildren(cell("Application"), cell("Up", "num"), strip, ...zones.map(zoneCell), cell("Versions", "v"));
+    head.replaceChildren(cell("Application"), cell("Healthy", "num"), strip, ...zones.map(zoneCell), cell("Versions", "v"));
   }
+  setText(byId("more-applications"), more > 0 && rowsShown >= applications.length ? `and ${count(more)} more` : "");
   rows.show(applications.slice(0, rowsShown).map((application) => [application.name, { application, signature }]));
   // An observer reports changes only, and the end may be on a tall screen still.
   endObserver.unobserve(byId("applications-end"));
@@ -235,7 +239,7 @@ class ApplicationRow {
   element = element("tr", {}, element("th", { scope: "row" }, this.#link), this.#up, element("td", { className: "s" }, this.#strip.element), this.#versions);
 
   show({ application, signature }) {
-    const { name, total, counts: { up, gone }, versions, more_versions: more } = application;
+    const { name, total, counts: { up }, versions, more_versions: more } = application;
     setText(this.#link, name);
     this.#link.href = linkTo({ app: name });
     setText(this.#up, `${count(up)}/${count(total)}`);
@@ -247,10 +251,9 @@ class ApplicationRow {
       this.#zones = zones.map(() => element("td", { className: "num z" }));
       this.#versions.before(...this.#zones);
     }
-    const isGone = up + gone === total;
-    placesOf(application).forEach((place, at) => this.#showZone(this.#zones[at], linkTo(placeOf(name, zones[at], isGone)), place));
+    placesOf(application).forEach((place, at) => this.#showZone(this.#zones[at], linkTo(zones[at] === OTHERS ? { app: name } : { app: name, zone: zones[at] }), place));
     const named = versions.map(([version, number]) => (versions.length > 1 ? `${version} ×${count(number)}` : version));
-    const text = [...named, ...(more > 0 ? [`${more} more`] : [])].join(", ");
+    const text = `${named.join(", ")}${more > 0 ? ` and ${count(more)} more` : ""}`;
     if (this.#versions.title !== text) this.#versions.title = text;
     setText(this.#versions, text);
   }
@@ -262,12 +265,6 @@ class ApplicationRow {
     if (cell.textContent !== text) cell.replaceChildren(isLink ? element("a", {}, text) : text);
     if (isLink && cell.firstChild.hash !== href) cell.firstChild.href = href;
   }
-}
-
-/** Where the instances of a column are seen that are not up. Those that are gone are in no list, but among the changes. */
-function placeOf(app, zone, isGone) {
-  const where = zone === OTHERS ? { app } : { app, zone };
-  return isGone ? { changes: "", ...where, kind: "expired" } : where;
 }
 
 const share = (up, total) => (up === 0 ? "none" : up < total ? "some" : "all");

@@ -4,32 +4,34 @@ const PATIENCE_MS = 10_000;
 const AT_ONCE = 8;
 
 const ANSWERS = {
-  400: "This node refuses the request.",
-  401: "This node does not know you any more. Load the page again.",
-  403: "Refused: your role may not change anything, or a proxy on the way sends another Host than the page's.",
-  404: "It is gone.",
-  429: "Too many requests; wait a moment.",
-  503: "It may have been written, but no leader with a quorum confirmed it in time. Look before you try again.",
+  400: "The node rejected the request.",
+  401: "Authentication failed. Reload the page.",
+  403: "Denied: you lack write permission, or a proxy changed the Host header.",
+  404: "The instance is no longer registered.",
+  429: "Too many requests. Try again shortly.",
+  503: "The write may have been applied, but no quorum confirmed it in time. Check before you retry.",
 };
 
-export const MAYBE_WRITTEN = "The node did not answer. It may have been written or not.";
+export const MAYBE_WRITTEN = "The node did not respond. The write may have been applied.";
 
 /** Why the node refuses a change. */
-export const refusal = (status) => ANSWERS[status] ?? `The node answered ${status}.`;
+export const refusal = (status) => ANSWERS[status] ?? `The node responded with ${status}.`;
 
-/** The same in the node's own words, if it says which right is missing. */
+/** The node's own explanation of a rejected request, if it gave one. */
 async function reasonOf(answer) {
-  const isText = answer.status === 403 && answer.headers.get("Content-Type")?.startsWith("text/plain");
-  const told = isText ? (await answer.text()).trim() : "";
-  return told === "" ? refusal(answer.status) : `Refused: ${told.slice(0, 300)}`;
+  const type = answer.headers.get("Content-Type") ?? "";
+  let told = "";
+  if (type.startsWith("application/json")) told = (await answer.json().catch(() => null))?.error ?? "";
+  else if (type.startsWith("text/plain") && [403, 409].includes(answer.status)) told = (await answer.text()).trim();
+  return told === "" || answer.status >= 500 ? refusal(answer.status) : `${answer.status === 403 ? "Denied" : "Rejected"}: ${told.slice(0, 300)}`;
 }
 
 /** Whether a URL can have this name in its path: `.` and `..` are removed by browsers. */
 export const isNameable = (app, id) => ![app, id].some((name) => name === "." || name === "..");
 
 /** Sends a change. Returns the problem, or null if it was made. */
-export async function send(method, path, body = null) {
-  const content = body === null ? {} : { headers: { "Content-Type": "application/json" }, body: JSON.stringify(body) };
+export async function send(method, path, body) {
+  const content = body === undefined ? {} : { headers: { "Content-Type": "application/json" }, body: JSON.stringify(body) };
   try {
     const answer = await fetch(path, { method, ...content, signal: AbortSignal.timeout(PATIENCE_MS) });
     return answer.ok ? null : await reasonOf(answer);
@@ -40,9 +42,9 @@ export async function send(method, path, body = null) {
 
 export const pathOf = ({ app, id }) => `eureka/apps/${encodeURIComponent(app)}/${encodeURIComponent(id)}`;
 
-/** The request that sets the override of an instance until somebody removes it, or removes it if `to` is null. */
+/** The request that sets the override of an instance for its `duration` or indefinitely, or removes it if `to` is null. */
 export function requestFor(instance, to, reason) {
-  const query = `${new URLSearchParams({ ...(to === null ? {} : { value: to, until: "removed" }), ...(reason ? { reason } : {}) })}`;
+  const query = `${new URLSearchParams({ ...(to === null ? {} : { value: to, until: instance.duration || "removed" }), ...(reason ? { reason } : {}) })}`;
   return { method: to === null ? "DELETE" : "PUT", path: `${pathOf(instance)}/status${query && `?${query}`}` };
 }
 
@@ -55,7 +57,7 @@ export async function presentOverride(instance) {
     const { overriddenStatus: override } = (await answer.json()).instance;
     return { override: override === "UNKNOWN" ? null : override };
   } catch {
-    return { problem: "The node did not answer. Nothing was changed." };
+    return { problem: "The node did not respond. Nothing was changed." };
   }
 }
 

@@ -2,6 +2,8 @@
 
 import * as actions from "./actions.js";
 import * as address from "./address.js";
+import { setUserName } from "./alert_actions.js";
+import * as alerts from "./alerts.js";
 import { connected } from "./api.js";
 import * as application from "./application.js";
 import * as changes from "./changes.js";
@@ -17,6 +19,7 @@ import * as instances from "./instances.js";
 import * as keys from "./keys.js";
 import { setLinks } from "./links.js";
 import * as now from "./now.js";
+import * as permissions from "./permissions.js";
 import * as pinned from "./pinned.js";
 import * as plots from "./plots.js";
 import { Progress } from "./progress.js";
@@ -25,22 +28,21 @@ import * as remaining from "./remaining.js";
 import * as replacement from "./replacement.js";
 import * as selection from "./selection.js";
 import { Stream } from "./stream.js";
-import * as troubles from "./troubles.js";
 import { undo } from "./writes.js";
 
-/** How often the page looks for troubles while it is hidden, for its title. */
+/** How often the page polls for alerts while it is hidden, for its title. */
 const HIDDEN_MS = 30_000;
-const NO_WRITE = "This needs the role write.";
-const NO_QUORUM = "Nothing can be written: there is no leader with a quorum.";
-const NO_PART = "This node knows no leader. Use the page of another one.";
-const ICONS = { warn: "dashboard/warn.svg", bad: "dashboard/bad.svg" };
+const ICONS = { warning: "dashboard/warn.svg", critical: "dashboard/bad.svg" };
 
 let view = "now";
 let clusterName = "rs-registry";
 let lastState = null;
-let mayWrite = false;
 
 function receive(name, event) {
+  if (name === "permissions") {
+    permissions.setPermissions(event);
+    return;
+  }
   if (name === "hello") {
     connected();
     greet(event);
@@ -52,8 +54,9 @@ function receive(name, event) {
   lastState = state;
   cluster.show(state);
   connection.live(state);
-  actions.setFormat(state.cluster.format);
-  disable(whyNoWrite(state));
+  permissions.setNodeState(state);
+  actions.tick(state);
+  selection.showPermissions();
   showTimeZone();
   pinned.draw();
   now.tick(state);
@@ -69,12 +72,6 @@ function receive(name, event) {
   replacement.show(state.cluster);
 }
 
-function whyNoWrite(state) {
-  if (!mayWrite) return NO_WRITE;
-  if (cluster.hasNoQuorum(state)) return NO_QUORUM;
-  return state.cluster.leader_id === null ? NO_PART : "";
-}
-
 function showTimeZone() {
   const { version, node_id: id } = lastState.cluster;
   const [present, other] = timeZones();
@@ -87,23 +84,17 @@ function greet({ cluster_name: name, scheme, viewer, links = [] }) {
   clusterName = name;
   setText(byId("cluster-name"), name);
   greetViewer(viewer);
-  mayWrite = viewer.may_write;
+  permissions.setViewer(viewer);
   setLinks(links);
   cluster.setScheme(scheme);
 }
 
-/** Disables all that changes something, with the reason; an empty one enables it again. */
-function disable(reason) {
-  for (const part of [actions, troubles, detail]) part.disable(reason);
-  selection.disable(reason, (text) => text.endsWith("…"));
-}
-
 /** Browsers forget a password only if it is refused, which this link does. Who has sent none is asked for one. */
-function greetViewer({ name, may_write: may }) {
+function greetViewer({ name, may_write: may, is_limited: isLimited }) {
   const isAnonymous = name === "anonymous";
   const who = name === null || isAnonymous ? "" : name;
-  troubles.setViewer(who);
-  setText(byId("viewer"), [who, may ? "" : "may read"].filter((part) => part !== "").join(", "));
+  setUserName(who);
+  setText(byId("viewer"), [who, !may ? "read-only" : isLimited ? "limited access" : ""].filter((part) => part !== "").join(", "));
   const signOut = byId("sign-out");
   signOut.hidden = name === null;
   signOut.href = `api/dashboard/sign-out?${new URLSearchParams({ from: name ?? "" })}`;
@@ -111,16 +102,16 @@ function greetViewer({ name, may_write: may }) {
 }
 
 /** The title and the icon say what is wrong, also while the page is in the background. */
-function showVerdict({ level, text }, number) {
-  const title = level in ICONS ? `⚠ ${text} – ${clusterName}` : clusterName;
+function showHeadline({ severity, text, count: number }) {
+  const title = severity in ICONS ? `⚠ ${text} – ${clusterName}` : clusterName;
   if (document.title !== title) document.title = title;
   const badge = byId("badge");
   badge.hidden = number === 0;
-  badge.dataset.level = level;
+  badge.dataset.severity = severity;
   setText(badge, `${number}`);
   badge.title = text;
   const icon = byId("icon");
-  const wanted = ICONS[level] ?? "favicon.svg";
+  const wanted = ICONS[severity] ?? "favicon.svg";
   if (icon.getAttribute("href") !== wanted) icon.setAttribute("href", wanted);
 }
 
@@ -201,7 +192,7 @@ async function askOnceRead(kind, reading, onDone) {
   const found = await reading;
   if (found === null || place() !== begun) return;
   if (found.length > 0) actions.ask(kind, found, onDone);
-  else new Progress().finish("No instance is left that could be changed.");
+  else new Progress().finish("No matching instances are registered.");
 }
 
 /** Where somebody is: the address, the open dialogs, and whether a search is typed. */
@@ -218,9 +209,9 @@ async function readAgain(chosen) {
 actions.begin(refresh);
 remaining.begin(() => now.current()?.applications ?? null, readAgain);
 selection.begin([
-  ["Take out…", askAbout("out")],
-  ["Drain…", askAbout("drain")],
-  ["Put back…", askAbout("back")],
+  ["Take out of service", askAbout("out"), { isWrite: true }],
+  ["Drain", askAbout("drain"), { isWrite: true }],
+  ["Return to service", askAbout("back"), { isWrite: true }],
   ["Compare", compare],
   ["Copy as curl", (chosen) => copyText(actions.curlFor(chosen))],
 ], remaining.rest);
@@ -228,11 +219,21 @@ detail.begin(address.leaveInstance, (step) => {
   const next = instances.neighbour(detail.current(), step);
   if (next) openInstance(next);
 });
-troubles.begin((kind, filters, isConcerned) => askOnceRead(kind, selection.matching(filters, isConcerned)));
-now.begin(showVerdict);
+alerts.begin({
+  changeInstances: (kind, filters, alert) => askOnceRead(kind, selection.matching({ ...filters, lanes: "no" }, isCoveredBy(alert))),
+  hasInstances: now.hasInstances,
+});
+now.begin(showHeadline);
 application.begin();
 changes.begin(address.note, now.current);
 instances.begin(noteQuery, beginSearch);
+
+/** An override alert covers neither finished drains nor zones that have their own alert. */
+function isCoveredBy(alert) {
+  if (alert.kind !== "override") return () => true;
+  const zones = lastState.health.alerts.filter(({ kind }) => kind === "zone_out_of_service").map(({ labels }) => labels.zone);
+  return ({ drained, zone }) => !drained && !zones.includes(zone);
+}
 
 function openInstance(key) {
   detail.open(key);

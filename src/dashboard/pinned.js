@@ -37,7 +37,8 @@ class Pin {
 function nameOf(address) {
   const filters = [...new URLSearchParams(address)].filter(([name]) => !["instances", "sort", "order"].includes(name));
   const words = filters.map(([name, value]) => {
-    if (name === "changes") return "Changes";
+    if (name === "changes") return "Events";
+    if (name === "lanes") return "including lanes";
     if (name === "until") return `until ${dayAndTime(Number(value))}`;
     if (name === "status") return value.split(",").map(standingWord).join(" or ");
     return ["app", "q"].includes(name) ? value : `${name.replace("meta.", "")} ${value}`;

@@ -10,11 +10,11 @@ const HEIGHT = 40;
 const FRESH = 5;
 
 const PLOTS = [
-  { name: "renewals", title: "Renewals", unit: "/s" },
+  { name: "renewals", title: "Heartbeats", unit: "/s" },
   { name: "registrations", title: "Registrations", unit: "/s" },
-  { name: "reads", title: "Reads, this node", unit: "/s" },
+  { name: "reads", title: "Reads (this node)", unit: "/s" },
   { name: "expirations", title: "Expirations", unit: "/s", isTrouble: true },
-  { name: "commit_ms", title: "Commit, mean", unit: " ms" },
+  { name: "commit_ms", title: "Mean commit latency", unit: " ms" },
 ];
 
 let series = [];
@@ -84,7 +84,7 @@ export function draw() {
     const path = curve(values, most);
     line.setAttribute("d", path.line);
     area.setAttribute("d", path.area);
-    plot.setAttribute("aria-label", `${title}: ${rate(last ?? 0)}${unit}, at most ${rate(most)}${unit} in two minutes`);
+    plot.setAttribute("aria-label", `${title}: ${rate(last ?? 0)}${unit}, peak ${rate(most)}${unit} in the last two minutes`);
   }
 }
 

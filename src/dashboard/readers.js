@@ -2,9 +2,9 @@
 
 import { Question } from "./api.js";
 import { KeyedChildren, byId, element, setText } from "./elements.js";
-import { plural, span } from "./format.js";
+import { count, plural, span } from "./format.js";
 
-const COLUMNS = ["Reads", "Every", "Last read", "Has the last change", "Node"];
+const COLUMNS = ["Fetches", "Interval", "Last fetch", "Up to date", "Node"];
 const MOST = 200;
 
 const rows = new KeyedChildren(byId("readers-rows"), () => new ReaderRow());
@@ -20,29 +20,29 @@ export function tick(state) {
 class ReaderRow {
   #name = element("strong", {});
   #cells = COLUMNS.map((label) => element("td", { data: { label } }));
-  element = element("tr", {}, element("td", { data: { label: "Reader" } }, this.#name), ...this.#cells);
+  element = element("tr", {}, element("td", { data: { label: "Client" } }, this.#name), ...this.#cells);
 
   show(reader) {
     setText(this.#name, reader.name);
-    const every = reader.interval_ms === null ? "read once" : span(reader.interval_ms);
-    const has = reader.index >= newest ? "yes" : "not yet";
+    const every = reader.interval_ms === null ? "fetched once" : span(reader.interval_ms);
+    const has = reader.index >= newest ? "yes" : "no";
     const texts = [interests(reader), every, `${span(reader.read_ms_ago)} ago`, has, `${reader.node_id}`];
     this.#cells.forEach((cell, place) => setText(cell, texts[place]));
   }
 }
 
 function interests({ reads_everything: everything, applications, vips }) {
-  return [...(everything ? ["everything"] : []), ...applications, ...vips.map((vip) => `VIP ${vip}`)].join(", ");
+  return [...(everything ? ["full registry"] : []), ...applications, ...vips.map((vip) => `VIP ${vip}`)].join(", ");
 }
 
 function show({ readers, total, unanswered }) {
   const shown = readers.slice(0, MOST);
   rows.show(shown.map((reader) => [`${reader.node_id} ${reader.id}`, reader]));
-  const more = total > shown.length ? [`the first ${shown.length} are shown`] : [];
-  const missing = unanswered.map((node) => `node ${node.node_id} does not say who reads from it`);
-  setText(byId("readers-summary"), [plural(total, "client reads", "clients read"), ...more, ...missing].join("; "));
+  const more = total > shown.length ? [`${count(shown.length)} listed and ${count(total - shown.length)} more`] : [];
+  const missing = unanswered.map((node) => `node ${node.node_id} did not report its clients`);
+  setText(byId("readers-summary"), [plural(total, "client", "clients"), ...more, ...missing].join("; "));
 }
 
 function showFailure(failure) {
-  if (failure !== null) setText(byId("readers-summary"), `Not known: ${failure.text}`);
+  if (failure !== null) setText(byId("readers-summary"), `Request failed: ${failure.text}`);
 }

@@ -25,12 +25,13 @@ const leftEmpty = (left) => left.filter(({ stay, up }) => stay === 0 && up > 0).
 export function rest(instances) {
   const left = remaining(instances).filter(({ isKnown }) => isKnown);
   const empty = leftEmpty(left);
-  if (empty.length > 0) return `${empty.join(", ")} will have nobody`;
+  if (empty.length > 0) return `${empty.join(", ")} will have no healthy instances`;
+  const more = left.length > MOST_DESCRIBED ? `; and ${count(left.length - MOST_DESCRIBED)} more` : "";
   return left.slice(0, MOST_DESCRIBED).map(({ app, stay, total, zones, emptied }) => {
     const lost = emptied.length > MOST_DESCRIBED ? [`${emptied.length} zones`] : emptied;
     const where = lost.length > 0 ? `, none in ${lost.join(" and ")}` : zones > 1 ? ` in ${zones} zones` : "";
-    return `${app} keeps ${count(stay)} of ${count(total)} up${where}`;
-  }).join("; ");
+    return `${app} keeps ${count(stay)} of ${count(total)} healthy${where}`;
+  }).join("; ") + more;
 }
 
 /** For each application of the instances: how many stay up, in how many zones, and the zones in which nobody does. */
@@ -77,8 +78,8 @@ export class Remaining {
     }
     this.#needed = empty.length === 1 ? empty[0] : `${empty.length} applications`;
     this.element.replaceChildren(
-      element("p", { className: "failed" }, `${instances.length === 1 ? "This is the last that is up. " : ""}${text}.`),
-      element("label", {}, `Type ${this.#needed} to go on`, this.#typed));
+      element("p", { className: "failed" }, `${instances.length === 1 ? "This is the last healthy instance. " : ""}${text}.`),
+      element("label", {}, `Type ${this.#needed} to confirm`, this.#typed));
   }
 
   /** Why the action must not begin yet, or null. */
@@ -86,6 +87,6 @@ export class Remaining {
     await this.#reading;
     if (this.#needed === null || this.#typed.value.trim().toUpperCase() === this.#needed.toUpperCase()) return null;
     this.#typed.focus();
-    return `Type ${this.#needed} first.`;
+    return `Type ${this.#needed} to confirm.`;
   }
 }

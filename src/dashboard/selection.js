@@ -2,6 +2,7 @@
 
 import { announce, byId, element, setText } from "./elements.js";
 import { count, plural } from "./format.js";
+import { writeDenial } from "./permissions.js";
 import { Progress } from "./progress.js";
 
 /** A drain takes so many instances. */
@@ -17,6 +18,7 @@ const selected = new Map();
 const bar = byId("selection");
 const number = element("b", {});
 const staying = element("span", {});
+const denial = element("span", { className: "note", id: "selection-denial" });
 const listeners = [];
 /** The keys of the instances in the present list. The other selected ones may have changed since they were read. */
 let listed = new Set();
@@ -24,24 +26,25 @@ let last = null;
 /** Whether the view with the instances is shown: elsewhere a selection would only be in the way. */
 let isShown = true;
 let remaining;
-let buttons = [];
+let writeButtons = [];
 
 const keyOf = ({ app, id }) => JSON.stringify([app, id]);
 
 /**
- * `actions` are pairs of a text and a function that gets the selected instances. `describeRest` says what remains of their
+ * Each of `actions` has a text, a function that gets the selected instances, and options. `describeRest` says what remains of their
  * applications without them.
  */
 export function begin(actions, describeRest) {
   remaining = describeRest;
-  buttons = actions.map(([text, act]) => {
+  const buttons = actions.map(([text, act]) => {
     const button = element("button", { type: "button" }, text);
     button.addEventListener("click", () => act(list()));
     return button;
   });
-  const close = element("button", { type: "button", className: "close", "aria-label": "Select none" }, "×");
+  writeButtons = buttons.filter((_, index) => actions[index][2]?.isWrite);
+  const close = element("button", { type: "button", className: "close", "aria-label": "Clear selection" }, "×");
   close.addEventListener("click", clear);
-  bar.append(number, staying, ...buttons, close);
+  bar.append(number, staying, ...buttons, denial, close);
 }
 
 export function setShown(is) {
@@ -57,9 +60,11 @@ export const list = () => [...selected.values()];
 export const has = (instance) => selected.has(keyOf(instance));
 export const onChange = (listener) => listeners.push(listener);
 
-/** Disables the buttons that change something, with the reason. */
-export function disable(reason, isWrite) {
-  for (const button of buttons.filter(({ textContent }) => isWrite(textContent))) {
+/** Disables the buttons that change something, with the reason, unless the viewer may change all selected instances. */
+export function showPermissions() {
+  const reason = writeDenial(list());
+  setText(denial, reason);
+  for (const button of writeButtons) {
     button.disabled = reason !== "";
     button.title = reason;
   }
@@ -136,7 +141,7 @@ async function read(queries, isWanted = () => true, most = Infinity) {
   let isClosed = false;
   const sign = setTimeout(() => {
     progress = new Progress({ isKept: true });
-    progress.show("Reading the instances…");
+    progress.show("Loading instances…");
     progress.onClose(() => { isClosed = true; });
   }, SLOW_MS);
   const found = [];
@@ -144,14 +149,14 @@ async function read(queries, isWanted = () => true, most = Infinity) {
     for (const query of queries) {
       for await (const { instances, matched } of pages(query)) {
         if (isClosed) return null;
-        if (matched > most) throw new Error(`there are more than ${count(most)}`);
+        if (matched > most) throw new Error(`more than ${count(most)} match`);
         found.push(...instances.filter(isWanted));
       }
     }
     progress?.close();
     return found;
   } catch (error) {
-    if (!isClosed) (progress ?? new Progress()).finish(`Not all instances could be read: ${error.message}. Nothing was done.`);
+    if (!isClosed) (progress ?? new Progress()).finish(`Could not load all instances: ${error.message}. Nothing was changed.`);
     return null;
   } finally {
     clearTimeout(sign);
@@ -162,7 +167,7 @@ async function* pages(filters) {
   for (let offset = 0, matched = 1; offset < matched;) {
     const query = new URLSearchParams({ ...filters, offset, limit: PAGE });
     const answer = await fetch(`api/instances?${query}`, { signal: AbortSignal.timeout(PATIENCE_MS) });
-    if (!answer.ok) throw new Error(`the node answered ${answer.status}`);
+    if (!answer.ok) throw new Error(`the node responded with ${answer.status}`);
     const page = await answer.json();
     yield page;
     ({ matched } = page);
@@ -172,6 +177,7 @@ async function* pages(filters) {
 }
 
 function changed() {
+  showPermissions();
   showBar();
   setText(number, `${count(selected.size)} selected`);
   setText(staying, selected.size > 0 ? remaining(list()) : "");

@@ -3,17 +3,17 @@
 import { valueIn } from "./api.js";
 import { KeyedChildren, element, setText, webLink } from "./elements.js";
 import { FailureLine } from "./failure.js";
-import { fieldWords } from "./changes.js";
+import { fieldWords, historyExtent } from "./changes.js";
 import { linksFor } from "./links.js";
-import { moment, momentNear, span, statusWord } from "./format.js";
+import { count, moment, momentNear, span, statusWord } from "./format.js";
 import { showStanding } from "./marks.js";
 import { LeaseMeter, leaseState } from "./lease.js";
 
 /** The owner of a lease: who renews it. */
 const KEEPERS = {
-  client: "its client, here",
-  eureka_server: "another Eureka server, where its client renews it",
-  import: "an import, until its client comes",
+  client: "its client",
+  eureka_server: "a Eureka peer that receives its heartbeats",
+  import: "an import, until its client connects",
 };
 
 export class Sheet {
@@ -26,6 +26,7 @@ export class Sheet {
   #standing = element("p", { className: "standing", hidden: true }, this.#status, " ", this.#why);
   #actionsElement = element("p", { className: "actions" });
   #actions = new KeyedChildren(this.#actionsElement, (text) => new Action(text));
+  #denial = element("p", { className: "note", id: "detail-denial" });
   #sectionsElement = element("div", {});
   #sections = new KeyedChildren(this.#sectionsElement, (title) => this.#sectionOf(title));
   #leaseSection = new Pairs("Lease");
@@ -40,7 +41,7 @@ export class Sheet {
     close.addEventListener("click", onClose);
     this.#title = element("h2", { id: "detail-title", tabIndex: -1 }, id);
     const head = element("header", {}, element("div", {}, element("p", { className: "quiet" }, app), this.#title), close);
-    this.elements = [head, this.#failure.element, this.#gone, this.#loading, this.#standing, this.#actionsElement, this.#sectionsElement];
+    this.elements = [head, this.#failure.element, this.#gone, this.#loading, this.#standing, this.#actionsElement, this.#denial, this.#sectionsElement];
   }
 
   /** Focuses the name, where reading begins, and not a button that changes something. */
@@ -59,8 +60,8 @@ export class Sheet {
     // The details of an instance that is gone stay, for whoever reads them.
     this.#shown = isGone ? { ...this.#shown, history: received.history } : received;
     this.#isGone = isGone;
-    const before = this.#shown.lease ? " What is below was so before." : "";
-    setText(this.#gone, `This instance is not registered: it was cancelled, its lease ended, or it never was.${before}`);
+    const before = this.#shown.lease ? " Its last known state is shown below." : "";
+    setText(this.#gone, `This instance is not registered: it deregistered, expired, or never existed.${before}`);
     this.#gone.hidden = !isGone;
     this.#standing.hidden = false;
     if (isGone) {
@@ -69,6 +70,7 @@ export class Sheet {
       setText(this.#why, "");
     }
     this.#actions.show(actions);
+    setText(this.#denial, actions[0]?.[1].why ?? "");
     this.showLease(received.now_ms, node);
     this.#showSections();
     if (!focused.isConnected) this.focus();
@@ -77,7 +79,7 @@ export class Sheet {
   #showSections() {
     const { lease, facts = [], links = [], metadata = [], usual = {}, history, document } = this.#shown;
     const sections = [
-      ["Last changes", historyLines(history, this.#isGone ? null : lease)],
+      ["Recent events", historyLines(history, this.#isGone ? null : lease)],
       ["Instance", facts],
       ["Links", [...linksFor(valuesOf(this.#shown)), ...links]],
       ["Metadata", compared(metadata, usual)],
@@ -99,15 +101,15 @@ export class Sheet {
     showStanding(this.#status, this.#shown.standing);
     setText(this.#why, reasonFor(this.#shown, now, state));
     this.#meter.show(state, state.sentence);
-    const keeper = KEEPERS[lease.keeper] ?? "nobody any more";
+    const keeper = KEEPERS[lease.keeper] ?? "none";
     const { effective_duration_ms: duration, renewal_interval_ms: interval, registered_ms: registered, up_since_ms: up } = lease;
     this.#leasePairs = [
-      ["Renewed", this.#meter.element],
-      ["Kept by", state.keptUntil === null ? keeper : `self-preservation, until ${state.keptUntil} at the latest`],
-      ["Ends after", `${span(duration)} without a renewal; one is due every ${span(interval)}`],
+      ["Last heartbeat", this.#meter.element],
+      ["Renewed by", state.keptUntil === null ? keeper : `self-preservation, until ${state.keptUntil} at the latest`],
+      ["Expires after", `${span(duration)} without a heartbeat; one is due every ${span(interval)}`],
       ["Registered", moment(registered)],
-      ["Came up", up === null ? "never" : moment(up)],
-      ["Changed", moment(updated)],
+      ["First UP", up === null ? "never" : moment(up)],
+      ["Updated", moment(updated)],
     ];
     this.#leaseSection.show(this.#leasePairs);
   }
@@ -173,7 +175,7 @@ class Metadata extends Pairs {
     const [own, others] = target.children;
     setText(own, value);
     others.hidden = usual === undefined;
-    setText(others, usual === undefined ? "" : ` ≠ ${usual ?? "none"}, as most of them have`);
+    setText(others, usual === undefined ? "" : ` (most instances: ${usual ?? "not set"})`);
   }
 }
 
@@ -227,7 +229,7 @@ class Document {
   }
 }
 
-const SECTIONS = { Links, Metadata, "Last changes": History, Document };
+const SECTIONS = { Links, Metadata, "Recent events": History, Document };
 
 /** What a link to another tool may need of an instance. */
 function valuesOf({ app, id, facts = [], metadata = [] }) {
@@ -247,15 +249,15 @@ function reasonFor(instance, now, leaseState) {
   if (instance.standing !== "SILENT") return originOf(instance);
   const isOver = ["silent", "kept"].includes(leaseState.kind);
   // The status before it is the first word.
-  return isOver ? leaseState.text.replace("silent ", "") : `for ${span(now - instance.lease.renewed_ms)}`;
+  return isOver ? leaseState.text.replace("no heartbeat ", "") : `for ${span(now - instance.lease.renewed_ms)}`;
 }
 
 function originOf(instance) {
-  const { now_ms: now, status, overridden, overridden_since_ms: since, overridden_by: who, override_reason: reason } = instance;
+  const { now_ms: now, status, overridden, overridden_since_ms: since, overridden_by: who, override_reason: reason, override_expires_ms: expires } = instance;
   const when = (at) => (at === null ? "" : `, since ${momentNear(now, at)}`);
-  const set = `set by ${who ?? "somebody"}${when(since)}${reason === null ? "" : `: “${reason}”`}`;
+  const set = `set by ${who ?? "an override"}${when(since)}${expires ? `, until ${momentNear(now, expires)}` : ""}${reason === null ? "" : `: “${reason}”`}`;
   if (overridden === status) return set;
-  const said = `${status === "UP" ? "" : "its client says so"}${when(changedAt(instance))}`.replace(/^, /, "");
+  const said = `${status === "UP" ? "" : "reported by the client"}${when(changedAt(instance))}`.replace(/^, /, "");
   // Nobody is sent to a process that says that it is down.
   return overridden === null ? said : `${said}; ${statusWord(overridden)} is ${set}`;
 }
@@ -271,9 +273,9 @@ function changedAt({ status, lease, history }) {
 }
 
 /** The begin of the history, then the events, each with its own key. `lease` is null if the instance is gone. */
-function historyLines({ events, since_ms: since }, lease) {
+function historyLines({ events, more, since_ms: since }, lease) {
   const lines = events.map((event) => [event.at_ms, words(event)]);
-  if (lease !== null && lease.registered_ms >= since && !events.some((event) => event.what === "registered_again")) {
+  if (more === 0 && lease !== null && lease.registered_ms >= since && !events.some((event) => event.what === "registered_again")) {
     lines.push([lease.registered_ms, "registered"]);
   }
   const times = new Map();
@@ -283,7 +285,7 @@ function historyLines({ events, since_ms: since }, lease) {
     times.set(line[0], place + 1);
     return [`${line[0]} ${place}`, line];
   });
-  const known = since > 0 ? `This node knows of changes since ${moment(since)}.` : "This node knows of every change.";
+  const known = `${more > 0 ? `and ${count(more)} more. ` : ""}${historyExtent(since)}`;
   return [known, ...keyed.reverse()];
 }
 
@@ -293,14 +295,14 @@ function words(event) {
 }
 
 function wordsOf(event) {
-  if (event.what === "expired") return "its lease ended";
-  if (event.what === "cancelled") return "cancelled";
+  if (event.what === "expired") return "lease expired";
+  if (event.what === "cancelled") return "deregistered";
   const said = event.what === "registered_again" && event.fields.length === 0 ? ["registered again"] : [];
   const [before, after] = event.status;
   if (before !== after) said.push(`${statusWord(before)} → ${statusWord(after)}`);
   const [formerOverride, override] = event.overridden;
   if (formerOverride !== override) said.push(override === null ? "override removed" : `override ${statusWord(override)}`);
   if (event.fields.length > 0) said.push(fieldWords(event.fields));
-  else if (event.is_another_document) said.push("another document");
-  return said.length > 0 ? said.join(", ") : "written again";
+  else if (event.is_another_document) said.push("registration updated");
+  return said.length > 0 ? said.join(", ") : "rewritten without changes";
 }

@@ -24,7 +24,7 @@ export class Stream {
     this.#close();
     if (document.hidden) return;
     this.#source = new EventSource("api/dashboard/events");
-    for (const name of ["hello", "tick"]) {
+    for (const name of ["hello", "tick", "permissions"]) {
       this.#source.addEventListener(name, (event) => this.#hear(name, event.data));
     }
     // The browser does not try again by itself after an answer that is not an event stream.

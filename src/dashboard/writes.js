@@ -45,7 +45,7 @@ export async function write(changes, { done, undone, reason, isWanted = () => tr
   let [changed, already, kept] = [0, 0, 0];
   await each(changes, isWanted, async (one) => {
     const { problem, former, isSo } = await change(one, reason);
-    if (former !== undefined) reversals.push({ app: one.app, id: one.id, to: former, from: one.to });
+    if (former !== undefined) reversals.push({ app: one.app, id: one.id, to: former, from: one.to, duration: one.undoDuration, undoDuration: one.duration });
     if (problem !== undefined) {
       if (!failures.has(problem)) failures.set(problem, []);
       failures.get(problem).push(one);
@@ -57,22 +57,22 @@ export async function write(changes, { done, undone, reason, isWanted = () => tr
   onWrite();
   const failed = [...failures.values()].flat();
   if (isOne && failed.length > 0) return { problem: [...failures.keys()][0], failed };
-  if (isOne && kept > 0) return { problem: "Somebody else has just changed it. Nothing was done.", failed };
+  if (isOne && kept > 0) return { problem: "Another user changed this instance in the meantime. Nothing was changed.", failed };
 
   const isCancelled = changed + already + kept + failed.length < changes.length;
   const of = isCancelled ? ` of ${count(changes.length)}` : "";
   let result = "Nothing was changed.";
-  if (isOne && changed + already > 0) result = `${changes[0].id} is ${done}${already > 0 ? " already" : ""}.`;
+  if (isOne && changed + already > 0) result = `${changes[0].id} is ${already > 0 ? "already " : ""}${done}.`;
   else if (changed > 0) result = `${count(changed)}${of} ${changed > 1 ? "are" : "is"} ${done}.`;
   else if (reversals.length > 0) result = `${count(reversals.length)}${of} may be ${done}.`;
   const others = [
-    ...(already > 0 && !isOne ? [`${plural(already, "was", "were")} ${done} already`] : []),
-    ...(kept > 0 ? [`${plural(kept, "was", "were")} changed by somebody else`] : []),
+    ...(already > 0 && !isOne ? [`${plural(already, "was", "were")} already ${done}`] : []),
+    ...(kept > 0 ? [`${plural(kept, "was", "were")} changed by another user`] : []),
   ];
   overtake(reversals);
   const end = progress ?? new Progress();
-  end.finish(`${isCancelled ? "Cancelled. " : ""}${result}`, [...reasons(failures), ...others]);
-  if (failed.length > 1) end.list("Which failed", failed.map(({ app, id }) => `${id} of ${app}`));
+  end.finish(`${isCancelled ? "Canceled. " : ""}${result}`, [...reasons(failures), ...others]);
+  if (failed.length > 1) end.list("Failed instances", failed.map(({ app, id }) => `${id} of ${app}`));
   if (isUndo && failed.length > 0) offerUndo(end, failed, { done: undone, undone: done }, { text: "Undo the rest" });
   else offerUndo(end, reversals, { done, undone }, { isUndo });
   return { problem: null, failed };
@@ -87,7 +87,7 @@ export function offerUndo(progress, changes, { done, undone }, { isUndo = false,
   const bar = { progress, changes, done, isUndo, isDrain };
   bar.act = async () => {
     progress.close();
-    const { problem } = await write(bar.changes, { done: undone, undone: done, reason: "undone", isUndo: !isUndo });
+    const { problem } = await write(bar.changes, { done: undone, undone: done, reason: "undo", isUndo: !isUndo });
     if (problem === null) return;
     const failed = new Progress();
     failed.finish(`${bar.changes[0].id} is not ${undone}: ${problem}`);

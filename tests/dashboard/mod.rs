@@ -3,6 +3,7 @@
 //! `tests/dashboard/run.sh` installs Chromium and runs these tests, which are ignored otherwise. Each test runs a
 //! script of `browser/`, whose failure fails the test.
 
+mod alerts;
 mod situations;
 
 use std::fs;
@@ -91,7 +92,7 @@ fn given(cluster: &Cluster) -> Value {
 #[test]
 #[ignore = "needs Chromium: tests/dashboard/run.sh"]
 fn people_find_what_they_look_for() {
-    let cluster = Cluster::start(3);
+    let cluster = Cluster::start_with(3, &STEADY);
     let addr = cluster.addrs()[0];
     register_services(addr);
     browse("find.js", &given(&cluster));

@@ -1,5 +1,4 @@
-//! Ten things that go wrong, each planted in a registry that is well otherwise. The first screen has to name what is
-//! concerned, and the reason.
+//! Faults injected into an otherwise working registry. The first screen must show what is affected, and why.
 
 use std::fs::{self, File};
 use std::io::Write;
@@ -33,12 +32,11 @@ fn register(addr: SocketAddr, document: &Document) {
     assert_eq!(document.register().expect(addr).status, 204);
 }
 
-/// Waits until the node tells a trouble of this kind.
-fn until_told(addr: SocketAddr, kind: &str) {
+fn wait_for_alert(addr: SocketAddr, kind: &str) {
     until(kind, || {
-        let told = Request::get("/api/applications").expect(addr).value();
-        let found = told["troubles"].as_array().into_iter().flatten().any(|trouble| trouble["kind"] == kind);
-        found.then_some(()).ok_or_else(|| told["troubles"].to_string())
+        let health = Request::get("/api/alerts").expect(addr).value();
+        let found = health["alerts"].as_array().into_iter().flatten().any(|alert| alert["kind"] == kind);
+        found.then_some(()).ok_or_else(|| health["alerts"].to_string())
     });
 }
 
@@ -61,7 +59,7 @@ fn the_first_screen_names_what_is_wrong_with_applications() {
     let half = planted(&[], |addr| {
         register(addr, &instance("PRICING", 1));
         register(addr, &instance("PRICING", 2).lease_secs(1));
-        until_told(addr, "half_up");
+        wait_for_alert(addr, "instances_expired");
     });
     let misspelt = planted(&[], |addr| {
         for (number, vip) in [(1, "mailer"), (2, "mialer"), (3, "mailer")] {
@@ -72,39 +70,39 @@ fn the_first_screen_names_what_is_wrong_with_applications() {
         register(addr, &instance("MAILER", 1));
         register(addr, &instance("MAILER", 2).set("port", json!({"$": 8080, "@enabled": "false"})));
     });
-    let flapping = planted(&[], |addr| {
-        for status in ["UP", "DOWN", "UP", "DOWN", "UP", "DOWN", "UP"] {
-            register(addr, &instance("GEO", 1).set("status", status.into()));
+    let bad_version = planted(&[], |addr| {
+        for (number, version, status) in [(1, "1.0", "UP"), (2, "2.0", "DOWN"), (3, "2.0", "DOWN")] {
+            let document = instance("GEO", number).set("metadata", json!({"version": version}));
+            register(addr, &document.set("status", status.into()));
         }
     });
     let (forgotten, age) = forgotten_override();
     let addr = |cluster: &Cluster| cluster.addrs()[0];
     let mut situations = [
+        situation("none up", addr(&nobody), &["CURRENCY has no healthy instances", "2 DOWN"]),
         situation(
-            "nobody up",
-            addr(&nobody),
-            &["CURRENCY", "Nobody is up", "2 say themselves that they are down"],
+            "half expired",
+            addr(&half),
+            &["PRICING lost 1 instance", "Expired: pricing-2", "1 still UP"],
         ),
-        situation("half gone", addr(&half), &["PRICING", "1 of 2 up", "its lease ended"]),
-        situation("VIP misspelt", addr(&misspelt), &["MAILER", "miss 1 of 3", "mialer"]),
-        situation("port off", addr(&no_port), &["MAILER", "cannot call 1 of 2", "the port is switched off"]),
-        situation("a client that flaps", addr(&flapping), &["GEO", "geo-1 went down 3 times"]),
+        situation("VIP misspelt", addr(&misspelt), &["MAILER", "1 of 3", "mialer"]),
+        situation("port off", addr(&no_port), &["MAILER", "cannot call 1 of 2", "the port is disabled"]),
+        situation("bad version", addr(&bad_version), &["GEO has 1 of 3 instances UP", "run version 2.0"]),
         situation(
             "forgotten override",
             addr(&forgotten),
-            &["Overrides", "BILLING", "held out of service", age],
+            &["BILLING has 1 status override", "billing-1", age],
         ),
     ];
-    situations[1]["asks"] = json!(["Gone for good…", "1 instance of PRICING. Its lease ended"]);
-    if age == FORGOTTEN {
-        // Not the instance that was drained: it comes back by itself.
-        situations[5]["asks"] = json!(["Put back…", "billing-1.shop.internal:8080 of BILLING."]);
-    }
+    situations[1]["asks"] =
+        json!(["Clear expired instances", "PRICING. The cluster forgets its 1 expired instance"]);
+    // Not the drained instance, which returns to service with its next registration.
+    situations[5]["asks"] = json!(["Return to service", "billing-1.shop.internal:8080 of BILLING."]);
     browse("situations.js", &json!({"situations": situations}));
 }
 
 /// The words on the first screen about an old override.
-const FORGOTTEN: &str = "Forgotten?";
+const FORGOTTEN: &str = "This may have been forgotten";
 
 /// A node with an override that was set two hours ago, and a drain that ended then, if this machine has a library that moves
 /// clocks. Else they are new.
@@ -121,14 +119,13 @@ fn forgotten_override() -> (Cluster, &'static str) {
     });
     let addr = cluster.addrs()[0];
     register_services(addr);
-    let path =
-        "/eureka/apps/BILLING/billing-1.shop.internal%3A8080/status?value=OUT_OF_SERVICE&reason=ticket+4711";
+    let path = "/eureka/apps/BILLING/billing-1.shop.internal%3A8080/status?value=OUT_OF_SERVICE";
     assert_eq!(Request::put(path).expect(addr).status, 200);
     let drain = "/eureka/apps/BILLING/billing-2.shop.internal%3A8080/status?value=OUT_OF_SERVICE&wait=readers&settle=300ms";
     assert_eq!(Request::put(drain).expect(addr).status, 200);
     if library.is_none() {
         println!("the override is new: there is no libfaketime");
-        return (cluster, "ticket 4711");
+        return (cluster, "Remove it when the work is done");
     }
     cluster.nodes[0].terminate();
     cluster.nodes[0].spec.environment.clear();
@@ -163,9 +160,9 @@ fn the_first_screen_names_a_silent_zone() {
         });
         // It ends the thread also if the test fails.
         let _over = Over(&is_over);
-        until_told(addr, "zone_lost");
+        wait_for_alert(addr, "zone_outage");
         // Their leases may have ended by the time when somebody looks.
-        let words = ["Zone eu-west-1a", "4 instances", "in 4 applications"];
+        let words = ["Zone eu-west-1a is down", "0 UP; 4 ", "Check the zone"];
         browse("situations.js", &json!({"situations": [situation("a zone silent", addr, &words)]}));
     });
 }
@@ -199,23 +196,28 @@ fn the_first_screen_names_what_is_wrong_with_nodes() {
             // The node notices it when it needs more room than its log has already.
             for number in 1..=40 {
                 let text = "x".repeat(20_000);
-                register(addr, &instance("LARGE", number).set("metadata", json!({"text": text})));
+                let document = instance("LARGE", number).set("metadata", json!({"text": text}));
+                // If that node is the leader, writes fail until another one is elected.
+                until("a registration", || match document.register().expect(addr).status {
+                    204 => Ok(()),
+                    status => Err(status.to_string()),
+                });
             }
-            until_told(addr, "not_ready");
+            wait_for_alert(addr, "node_not_ready");
             look("a full disk", &["Node 3", "No space left on device"]);
             let mut own =
-                situation("its own page", cluster.addrs()[2], &["Node 3", "This node takes no part"]);
-            own["notice"] = "What you see is ".into();
+                situation("its own page", cluster.addrs()[2], &["Node 3 is not ready", "may be stale"]);
+            own["notice"] = "Showing data ".into();
             browse("situations.js", &json!({"situations": [own]}));
         }
         None => println!("a full disk is not tested: this machine mounts none"),
     }
     cluster.nodes[2].kill();
-    until_told(addr, "node_lost");
-    look("a dead follower", &["Node 3", "does not answer", "if one more node fails, nothing can be written"]);
+    wait_for_alert(addr, "node_unreachable");
+    look("a dead follower", &["Node 3 is unreachable", "Fault tolerance: 0", "Next step: "]);
     cluster.nodes[1].kill();
-    until_told(addr, "no_quorum");
-    look("no quorum", &["Cluster", "Nothing can be written", "nodes 2 and 3 do not answer"]);
+    wait_for_alert(addr, "quorum_lost");
+    look("no quorum", &["Quorum lost: registry is read-only", "2 nodes unreachable: 2, 3"]);
 }
 
 /// A file system in memory, unmounted when this is dropped.

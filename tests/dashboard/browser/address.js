@@ -1,7 +1,7 @@
 // Links, the Back button and the page's address work as on other websites.
 
 import assert from "node:assert/strict";
-import { browse, given, go, listed, openInstance, seen, verdict } from "./browse.js";
+import { browse, given, go, listed, openInstance, seen, headline } from "./browse.js";
 
 const DOWN = "inventory-2.shop.internal:8080";
 const BILLING = [1, 2, 3].map((number) => `billing-${number}.shop.internal:8080`);
@@ -67,7 +67,7 @@ await browse(async (page) => {
   await closed(page);
   await page.goBack();
   await told(page, "");
-  await verdict(page);
+  await headline(page);
 
   // The script of an older version has opened an instance, above an entry without a state.
   await go(page, "#app=BILLING");

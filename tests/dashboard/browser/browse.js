@@ -72,17 +72,17 @@ export async function seen(page, selector, text) {
 /** From now on the page hears the node's state as `change`, a function of one expression, leaves it. */
 export const hear = (page, change) => page.evaluate(`window.changeState = ${change}`);
 
-/** A trouble as nodes tell it. */
-export const trouble = (parts) => ({
-  kind: "half_up", level: "warn", subject: parts.key, text: "", headline: "", since_ms: null, until_ms: null, who: null, reason: null, shows: {},
-  on_it: null, gone: 0, concerned: 0, ...parts,
+/** An alert as nodes send it. */
+export const alert = (fields) => ({
+  kind: "degraded", severity: "warning", labels: {}, summary: fields.key, description: "", next_step: "", since_ms: Date.now(), until_ms: null,
+  who: null, reason: null, expired: 0, affected: 0, acknowledgment: null, silence: null, ...fields,
 });
 
-/** Waits until the page says the node's own verdict, and returns it. */
-export async function verdict(page) {
+/** Waits until the page shows the node's own headline, and returns it. */
+export async function headline(page) {
   const told = await page.waitForFunction(async () => {
-    const { verdict } = await (await fetch("api/applications")).json();
-    return document.querySelector("#verdict").textContent === verdict.text && verdict.text;
+    const { headline } = await (await fetch("api/alerts")).json();
+    return document.querySelector("#headline").textContent === headline.text && headline.text;
   }, { polling: 300 });
   return told.jsonValue();
 }

@@ -24,7 +24,7 @@ await browse(async (page) => {
   await count(page, 1, AT_FIRST);
   // Nobody is gone without a cancellation.
   await go(page, "#changes&kind=expired");
-  await seen(page, "#no-changes:not([hidden])", "No change has all of these properties");
+  await seen(page, "#no-changes:not([hidden])", "No events match these filters");
   await go(page, "#changes&app=ORDERS&kind=metadata");
   await seen(page, "#changes-lines li", `→ ${AT_FIRST}`);
 

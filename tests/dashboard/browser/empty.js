@@ -1,7 +1,7 @@
 import { accessible, browse, fits, given, picture, seen } from "./browse.js";
 
 await browse(async (page) => {
-  await seen(page, "#verdict", "No instance is registered yet");
+  await seen(page, "#headline", "No instances registered");
   await seen(page, "#first-steps", "curl -i -X POST");
   const urls = given.nodes.map((node) => `${node.url}eureka/`).join(",");
   await seen(page, "#first-steps", `eureka.client.service-url.defaultZone=${urls}`);
@@ -14,6 +14,7 @@ await browse(async (page) => {
     headers: { "Content-Type": "application/json" },
     body: document.querySelector("#first-steps").textContent.match(/-d '(.*?\}\}\})'/)[1],
   }));
-  await seen(page, "#verdict", "All well: 1 instance of 1 application");
+  await seen(page, "#headline", "All instances healthy");
+  await seen(page, "#counts", "Up 1");
   await page.waitForSelector("#first-steps[hidden]");
 });

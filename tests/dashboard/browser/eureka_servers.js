@@ -42,7 +42,7 @@ try {
       assert.match(away[4], /^\d+ s ago: .*refused/);
       assert.equal(await page.$("#eureka-servers a"), null);
       await picture(page, "eureka-servers");
-      await keptBy(page, "its client, here");
+      await keptBy(page, "its client");
 
       await new Promise((ready) => refuser.listen(given.refuser.port, "127.0.0.1", ready));
       await seen(page, "#eureka-servers-rows td", "KEPT(<img src=http://127.0.0.1:1/x onerror=window.ran=1>): 500");
@@ -55,9 +55,9 @@ try {
   await browse(
     async (page) => {
       await go(page, "#");
-      await seen(page, "#verdict", "All well");
+      await seen(page, "#headline", "All instances healthy");
       await go(page, "#cluster");
-      const words = `The leader, node ${leader.id}, replicates to them and shows their state: ${given.server.url}, ${given.refuser.url}`;
+      const words = `The leader, node ${leader.id}, replicates to these peers and shows their status: ${given.server.url}, ${given.refuser.url}`;
       await seen(page, "#eureka-servers-told", words);
       assert.deepEqual(await page.$$eval("#eureka-servers a", (links) => links.map((link) => link.href)), [`${leader.url}#cluster`]);
       assert.equal(await page.$eval("#eureka-servers-scroll", (table) => table.hidden), true);
@@ -78,7 +78,7 @@ try {
 
   await browse(
     async (page) => {
-      await keptBy(page, "another Eureka server, where its client renews it");
+      await keptBy(page, "a Eureka peer that receives its heartbeats");
       assert.equal(await page.$eval("#eureka-servers", (part) => part.hidden), true);
     },
     { url: given.server.page },

@@ -8,10 +8,10 @@ const third = given.nodes.find((node) => node !== follower && node !== leader);
 
 await browse(
   async (page) => {
-    await seen(page, "#cluster-summary", `node ${leader.id} leads`);
+    await seen(page, "#cluster-summary", `leader: node ${leader.id},`);
     process.kill(leader.pid, "SIGKILL");
     await page.waitForFunction(
-      (ids) => ids.some((id) => document.querySelector("#cluster-summary").textContent.startsWith(`node ${id} leads`)),
+      (ids) => ids.some((id) => document.querySelector("#cluster-summary").textContent.startsWith(`leader: node ${id},`)),
       {},
       [follower.id, third.id],
     );

@@ -1,7 +1,7 @@
 // Looks around, lists, searches, filters and sorts instances and opens one: on a desktop, in dark mode and on a phone.
 
 import assert from "node:assert/strict";
-import { PHONE, accessible, browse, fits, go, listed, openInstance, picture, seen, shown, verdict } from "./browse.js";
+import { PHONE, accessible, browse, fits, go, listed, openInstance, picture, seen, shown, headline } from "./browse.js";
 
 const id = (app, number) => `${app}-${number}.shop.internal:8080`;
 const orders = [1, 2, 3, 4, 5, 6].map((number) => id("orders", number));
@@ -20,11 +20,11 @@ const stops = (page) =>
 
 await browse(async (page) => {
   await seen(page, "#connection", "live");
-  await seen(page, "#verdict", "INVENTORY");
+  await seen(page, "#headline", "INVENTORY");
   // A node that has just started may take no part yet, which is a line more for the keys.
-  await page.waitForFunction(() => document.querySelectorAll("#troubles li").length === 1);
-  const told = await verdict(page);
-  await seen(page, "#troubles li", "1 of 2 up. 1 says itself that it is down.");
+  await page.waitForFunction(() => document.querySelectorAll("#alerts li").length === 1);
+  const told = await headline(page);
+  await seen(page, "#alerts li", "INVENTORY has 1 of 2 instances UP 1 of 2 UP; 1 DOWN.");
   await seen(page, "#applications-rows tr:first-child", "INVENTORY");
   await seen(page, "#latest li", "registered");
   assert.equal(await page.title(), `⚠ ${told} – rs-registry`);
@@ -37,13 +37,13 @@ await browse(async (page) => {
   assert.equal(await page.evaluate(() => document.activeElement.closest("tr").rowIndex), 2);
   assert.deepEqual(await stops(page), [1, 1]);
 
-  // A trouble is dismissed, also after a reload, until somebody wants it back.
-  while (await page.$("#troubles .close")) await page.click("#troubles .close");
-  await seen(page, "#verdict", "All else is well");
+  // An alert is dismissed, also after a reload, until somebody wants it back.
+  while (await page.$("#alerts .close")) await page.click("#alerts .close");
+  await seen(page, "#headline", "16 of 18 instances healthy");
   await page.reload();
-  await seen(page, "#verdict", "All else is well");
+  await seen(page, "#headline", "16 of 18 instances healthy");
   await page.click("#bring-back");
-  assert.equal(await verdict(page), told);
+  assert.equal(await headline(page), told);
 
   // A search looks everywhere, whatever was chosen before, and Back leads to where somebody was.
   await page.click("#counts a[href='#status=DOWN']");
@@ -54,7 +54,7 @@ await browse(async (page) => {
   await page.goBack();
   await listed(page, [id("inventory", 2)]);
   await search(page, "nobody 10.20");
-  await seen(page, "#nothing", "Nothing matches “nobody 10.20”.");
+  await seen(page, "#nothing", "No instances match “nobody 10.20”.");
   await page.click("#nothing button");
   await seen(page, "#matched", "18 instances");
   await search(page, "down");
@@ -75,10 +75,10 @@ await browse(async (page) => {
 
   await go(page, "#app=BILLING");
   await listed(page, billing);
-  await seen(page, "#application-summary", "3 of 3 up");
+  await seen(page, "#application-summary", "3 of 3 healthy");
   await seen(page, "#served li", "billing by VIP: 3");
   await seen(page, "#application-latest li", "BILLING: 3 registered");
-  await seen(page, "#application-readers", "Nobody asks for it by its name.");
+  await seen(page, "#application-readers", "No clients fetch it by name.");
   await page.click("#matrix button");
   await seen(page, "#selection", "1 selected");
   await accessible(page);
@@ -88,7 +88,7 @@ await browse(async (page) => {
 
   await openInstance(page, billing[0]);
   await seen(page, "#detail dd", "4.1.0");
-  await seen(page, "#detail dd", "10 min without a renewal");
+  await seen(page, "#detail dd", "10 min without a heartbeat");
   await seen(page, "#detail .history", "registered");
   const link = await page.$eval("#detail a", (link) => [link.href, link.rel]);
   assert.deepEqual(link, [`http://${id("billing", 1)}/`, "noopener noreferrer"]);
@@ -115,7 +115,7 @@ await browse(async (page) => {
 
 await browse(
   async (page) => {
-    await seen(page, "#troubles li", "INVENTORY");
+    await seen(page, "#alerts li", "INVENTORY");
     await seen(page, "#connection", "live");
     await fits(page);
     const ground = await page.evaluate(() => getComputedStyle(document.body).backgroundColor);
@@ -145,7 +145,7 @@ await browse(
     await page.emulateMediaFeatures([{ name: "prefers-reduced-motion", value: "reduce" }]);
     const session = await page.createCDPSession();
     await session.send("Emulation.setEmulatedMedia", { features: [{ name: "forced-colors", value: "active" }] });
-    await seen(page, "#troubles li", "INVENTORY");
+    await seen(page, "#alerts li", "INVENTORY");
     await fits(page);
     const marks = await page.$$eval("#counts .status", (all) => all.map((mark) => getComputedStyle(mark, "::before").content));
     assert.equal(new Set(marks).size, marks.length, `each state has a shape of its own: ${marks}`);

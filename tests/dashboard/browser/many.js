@@ -22,7 +22,8 @@ async function busy(page) {
 }
 
 await browse(async (page) => {
-  await seen(page, "#verdict", `All well: ${given.instances.toLocaleString("en")} instances`);
+  await seen(page, "#headline", "All instances healthy");
+  await seen(page, "#counts", `Up ${given.instances.toLocaleString("en")}`);
   const now = await busy(page);
   assert.ok(now < MOST_BUSY, `Now: ${now}`);
   await go(page, "#instances");

@@ -26,30 +26,30 @@ await browse(async (page) => {
   await press(page, "ArrowDown", "Enter");
   await seen(page, "#detail .actions", "Take out of service");
 
-  await tabTo(page, "Take out of service…");
+  await tabTo(page, "Take out of service");
   await press(page, "Enter");
   await seen(page, "#confirm-text", `${ORDER} of ORDERS`);
-  await seen(page, "#confirm .rest", "ORDERS keeps 5 of 6 up in 3 zones");
+  await seen(page, "#confirm .rest", "ORDERS keeps 5 of 6 healthy in 3 zones");
   await accessible(page);
   assert.equal(await focused(page), "Cancel");
   await press(page, "Escape");
   await page.waitForSelector("#confirm:not([open])");
-  assert.equal(await focused(page), "Take out of service…");
+  assert.equal(await focused(page), "Take out of service");
 
   await press(page, "Enter");
   await page.type("#confirm-reason", "ticket 4711");
   await seen(page, "#confirm pre", "--reason 'ticket 4711'");
   await picture(page, "confirm");
   await press(page, "Enter");
-  await seen(page, "#detail .standing", "Out of service set by somebody");
+  await seen(page, "#detail .standing", "Out of service set by an override");
   await seen(page, "#detail .standing", "“ticket 4711”");
   await seen(page, "#detail .history", "Up → Out of service, override Out of service “ticket 4711”");
   await seen(page, "#rows .status", "Out of service");
   await picture(page, "out-of-service");
 
-  await tabTo(page, "Put back…");
+  await tabTo(page, "Return to service");
   await press(page, "Enter");
-  await tabTo(page, "Put back");
+  await tabTo(page, "Return to service");
   await press(page, "Enter");
   await seen(page, "#detail .history", "Out of service → Up, override removed");
   await press(page, "Escape");
@@ -59,46 +59,46 @@ await browse(async (page) => {
   await go(page, "#app=BILLING");
   await seen(page, "#matched", "3 of 18");
   await press(page, "j", "x", "j", "x");
-  await seen(page, "#selection", "BILLING keeps 1 of 3 up, none in eu-west-1b and eu-west-1c");
+  await seen(page, "#selection", "BILLING keeps 1 of 3 healthy, none in eu-west-1b and eu-west-1c");
   await press(page, "o");
   await tabTo(page, "Take out of service");
   await press(page, "Enter");
   await seen(page, "#progress", "2 are out of service.");
   await page.waitForSelector("#confirm:not([open])");
   await press(page, "u");
-  await seen(page, "#progress", "2 are back.");
+  await seen(page, "#progress", "2 are back in service.");
   // A bar says no more what is not so any more.
   await press(page, "o");
   await tabTo(page, "Take out of service");
   await press(page, "Enter");
   await seen(page, "#progress", "billing-2.shop.internal:8080 is out of service.");
-  await seen(page, "#progress", "billing-1.shop.internal:8080 is back.");
-  assert.ok(!(await page.$eval("#progress", (bars) => bars.textContent)).includes("2 are back."));
+  await seen(page, "#progress", "billing-1.shop.internal:8080 is back in service.");
+  assert.ok(!(await page.$eval("#progress", (bars) => bars.textContent)).includes("2 are back in service."));
   await page.waitForSelector("#confirm:not([open])");
   await press(page, "u");
-  await seen(page, "#progress", "billing-2.shop.internal:8080 is back.");
+  await seen(page, "#progress", "billing-2.shop.internal:8080 is back in service.");
 
   // A drain says when it is safe to stop. The last one that is up needs its name.
   await go(page, "#app=INVENTORY");
   await seen(page, "#matched", "2 of 18");
   await page.waitForFunction(() => document.querySelectorAll("#rows .status")[1]?.textContent === "Up");
   await press(page, "j", "j", "d");
-  await seen(page, "#confirm .failed", "INVENTORY will have nobody.");
+  await seen(page, "#confirm .failed", "INVENTORY will have no healthy instances.");
   await tabTo(page, "Drain");
   await press(page, "Enter");
-  await seen(page, "#confirm [role=alert]", "Type INVENTORY first.");
+  await seen(page, "#confirm [role=alert]", "Type INVENTORY to confirm.");
   await page.keyboard.type("inventory");
   await press(page, "Enter");
-  await seen(page, "#progress", "more for caches inside them");
+  await seen(page, "#progress", "for client-side caches");
   await picture(page, "drain");
   await press(page, "u");
-  await seen(page, "#progress", "inventory-1.shop.internal:8080 is back.");
+  await seen(page, "#progress", "inventory-1.shop.internal:8080 is back in service.");
 
   // Without the override the instance has the status of its client, which is not UP.
   const sick = ["INVENTORY", "inventory-2.shop.internal:8080"];
   await page.evaluate((path) => fetch(`eureka/apps/${path}/status?value=OUT_OF_SERVICE`, { method: "PUT" }), sick.join("/"));
   await go(page, `#instance=${JSON.stringify(sick)}`);
-  await seen(page, "#detail .standing", "Out of service set by somebody");
+  await seen(page, "#detail .standing", "Out of service set by an override");
   // Its client registers again, and has the last word.
   await page.evaluate(async ([app, id]) => {
     const found = await fetch(`eureka/apps/${app}/${id}`, { headers: { Accept: "application/json" } });
@@ -106,12 +106,12 @@ await browse(async (page) => {
     const body = JSON.stringify({ instance: { ...instance, status: "DOWN" } });
     await fetch(`eureka/apps/${app}`, { method: "POST", headers: { "Content-Type": "application/json" }, body });
   }, sick);
-  await seen(page, "#detail .standing", "Down its client says so");
-  await seen(page, "#detail .standing", "Out of service is set by somebody");
-  await tabTo(page, "Put back…");
+  await seen(page, "#detail .standing", "Down reported by the client");
+  await seen(page, "#detail .standing", "Out of service is set by an override");
+  await tabTo(page, "Return to service");
   await press(page, "Enter");
-  await seen(page, "#confirm-text", "the status again that its client last registered with");
-  await tabTo(page, "Put back");
+  await seen(page, "#confirm-text", "reverts to the status that its client last registered with");
+  await tabTo(page, "Return to service");
   await press(page, "Enter");
   await seen(page, "#detail .history", "override removed");
 });

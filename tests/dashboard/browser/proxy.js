@@ -48,7 +48,7 @@ try {
         await seen(page, "#detail .actions", "Take out of service");
         await page.click("#detail .actions button");
         await page.click("#confirm-yes");
-        await seen(page, "#detail .standing", "Out of service set by somebody");
+        await seen(page, "#detail .standing", "Out of service set by an override");
         await page.evaluate(() => fetch("eureka/apps/ORDERS/orders-3.shop.internal:8080/status?value=UP", { method: "DELETE" }));
         if (!address.includes("ORDERS")) return;
         assert.ok(await page.$("#other-version[hidden]"));

@@ -33,8 +33,8 @@ await browse(async (page) => {
   }
 
   async function nameIsWanted() {
-    await seen(page, "#confirm [role=alert]", "Type BILLING first.");
-    await seen(page, "#confirm .failed", "This is the last that is up. BILLING will have nobody.");
+    await seen(page, "#confirm [role=alert]", "Type BILLING to confirm.");
+    await seen(page, "#confirm .failed", "This is the last healthy instance. BILLING will have no healthy instances.");
     await picture(page, "last-one");
     await page.click("#confirm-no");
     await page.waitForSelector("#confirm:not([open])");

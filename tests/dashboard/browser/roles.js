@@ -2,6 +2,7 @@
 
 import assert from "node:assert/strict";
 import { browse, given, go, openInstance, seen } from "./browse.js";
+import { confirm, pressOnAlert } from "./registry.js";
 
 const as = (username) => ({ credentials: { username, password: given.password }, expected: ["status of 403"] });
 
@@ -22,26 +23,29 @@ await browse(async (page) => {
   await seen(page, "#application-links", "Metrics");
   assert.equal(await page.$$eval("#application-links a", (links) => links.length), 1);
   await go(page, "#");
-  await seen(page, "#troubles li", "Nobody is up. 1 is out of service.");
-  await seen(page, "#troubles li", "by writer: “ticket 4711”");
+  await seen(page, "#alerts li", "ROLES is out of service 0 of 1 UP; 1 OUT_OF_SERVICE.");
+  await seen(page, "#alerts li", "by writer: “ticket 4711”");
   await seen(page, "#latest li", "ROLES: taken out of service by writer “ticket 4711”");
-  assert.deepEqual(await page.$$eval("#troubles li:first-child .note a", (links) => links.map((link) => link.textContent)), ["Metrics", "Changes before it"]);
+  assert.deepEqual(await page.$$eval("#alerts li:first-child .note a", (links) => links.map((link) => link.textContent)), ["Metrics", "Preceding events"]);
   // The node knows who it is.
-  await page.evaluate(() => [...document.querySelectorAll("#troubles button")].find(({ textContent }) => textContent === "I’m on it").click());
-  await seen(page, "#troubles li", "writer is on it since");
+  await pressOnAlert(page, "ROLES is out of service", "Silence");
+  await page.type("#confirm-reason", "maintenance");
+  await confirm(page);
+  await seen(page, "#alerts li", "by writer: “maintenance”");
   assert.equal(await page.$eval("#sign-out", (link) => link.href), `${given.url}api/dashboard/sign-out?from=writer`);
 }, as("writer"));
 
 await browse(async (page) => {
-  await seen(page, "#viewer", "reader, may read");
-  await seen(page, "#troubles li", "writer is on it since");
-  assert.ok(await page.$("#troubles .plain[disabled][title='This needs the role write.']"));
+  await seen(page, "#viewer", "reader, read-only");
+  await seen(page, "#alerts li", "by writer: “maintenance”");
+  assert.ok(await page.$("#alerts .plain[disabled][title='Requires the write role.']"));
+  assert.equal(await page.$("#alerts button:enabled:not(.close)"), null);
   await go(page, "#instances");
   await seen(page, "#matched", "1 instance");
   await openInstance(page, "i-1");
   await seen(page, "#detail dd", "host.local");
   const buttons = await page.$$eval(".actions button", (all) => all.map((button) => [button.disabled, button.title]));
-  assert.deepEqual(buttons, [[true, "This needs the role write."]]);
+  assert.deepEqual(buttons, [[true, "Requires the write role."]]);
   const status = await page.evaluate(async () => {
     const answer = await fetch("/eureka/apps/ROLES/i-1/status", { method: "DELETE" });
     return answer.status;

@@ -9,9 +9,9 @@ const LIMIT_MS = 3000;
 /** Another process may take the processor away: then the time is not the page's. */
 const TRIES = 3;
 
-/** Whether one line of troubles has all words, and is on the screen without scrolling. */
+/** Whether one alert has all words, and is on the screen without scrolling. */
 const isOnScreen = (words) =>
-  [...document.querySelectorAll("#troubles li")].some((line) => {
+  [...document.querySelectorAll("#alerts li")].some((line) => {
     const { bottom, height } = line.getBoundingClientRect();
     return height > 0 && bottom <= innerHeight && words.every((word) => line.textContent.includes(word));
   });
@@ -28,9 +28,9 @@ async function timed(page, url, words) {
   return performance.now() - begin;
 }
 
-/** Checks what the page asks when somebody presses the button of a trouble. */
+/** Checks what the page asks when somebody presses the button of an alert. */
 async function question(page, button, text) {
-  await page.evaluate((button) => [...document.querySelectorAll("#troubles button")].find(({ textContent, hidden }) => textContent === button && !hidden).click(), button);
+  await page.evaluate((button) => [...document.querySelectorAll("#alerts button")].find(({ textContent, hidden }) => textContent === button && !hidden).click(), button);
   await seen(page, "#confirm-text", text);
 }
 

@@ -87,8 +87,8 @@ async function whoIsGoneIsNamed(page) {
   await page.keyboard.press("Escape");
   await page.waitForSelector("#detail:not([open])");
   await page.type("#search", "orders-1.");
-  await seen(page, "#nothing", "Nothing matches “orders-1.”.");
-  await seen(page, "#nothing", "orders-1.shop.internal:8080 of ORDERS is gone since ");
+  await seen(page, "#nothing", "No instances match “orders-1.”.");
+  await seen(page, "#nothing", "orders-1.shop.internal:8080 of ORDERS left the registry at ");
 }
 
 /** While nothing is committed, a plot has a gap and not the last value. */
@@ -107,31 +107,31 @@ async function aPlotHasNoValueWhereNoneIs(page) {
 async function nothingIsDueThatIsNot(page) {
   const now = 1_000_000;
   const said = (changes) =>
-    page.evaluate(async (now, { leader = 1, since = 0, app = null, age = 100, troubles = [] }) => {
+    page.evaluate(async (now, { leader = 1, since = 0, app = null, age = 100, isQuorumLost = false }) => {
       const { leaseState } = await import("./dashboard/lease.js");
       const inForce = app === null ? [] : [{ application: app }];
       const cluster = { leader_id: leader, self_preservation: { in_force: inForce, longest_hold_ms: 600_000 } };
       const lease = { app: "A", renewed_ms: now - age * 1000, effective_duration_ms: 90_000, overdue_after_ms: 60_000 };
-      const { kind, text } = leaseState(lease, now, { cluster, troubles, leases_run_since_ms: leader && since });
+      const { kind, text } = leaseState(lease, now, { cluster, cluster_summary: { quorum_lost: isQuorumLost }, leases_run_since_ms: leader && since });
       return `${kind}: ${text}`;
     }, now, changes);
   const time = (ms) => page.evaluate((ms) => new Date(ms).toLocaleTimeString("en-GB"), ms);
   assert.equal(await said({ age: 5 }), ": 5 s of 90 s");
   assert.equal(await said({ age: 70 }), "late: 70 s of 90 s");
   assert.equal(await said({ age: 70, since: now - 9000 }), ": 70 s of 90 s");
-  assert.equal(await said({ leader: null, troubles: [{ kind: "no_quorum" }] }), "paused: waiting for the cluster");
-  assert.equal(await said({ leader: null }), "paused: not known at this node");
-  assert.equal(await said({ since: now - 4000 }), `paused: could not renew until ${await time(now - 4000)}`);
-  assert.equal(await said({ app: "A" }), `kept: silent for 100 s, kept until ${await time(now - 10_000 + 600_000)}`);
-  assert.equal(await said({ app: "B" }), "silent: silent for 100 s");
-  assert.equal(await said({}), "silent: silent for 100 s");
+  assert.equal(await said({ leader: null, isQuorumLost: true }), "paused: expiry paused: no quorum");
+  assert.equal(await said({ leader: null }), "paused: unknown on this node");
+  assert.equal(await said({ since: now - 4000 }), `paused: cluster unavailable until ${await time(now - 4000)}`);
+  assert.equal(await said({ app: "A" }), `kept: no heartbeat for 100 s, retained until ${await time(now - 10_000 + 600_000)}`);
+  assert.equal(await said({ app: "B" }), "silent: no heartbeat for 100 s");
+  assert.equal(await said({}), "silent: no heartbeat for 100 s");
 }
 
 await browse(async (page) => {
   await seen(page, "#connection", "live");
   await seen(page, "#applications-rows", "ORDERS");
   await nothingIsDueThatIsNot(page);
-  await nothingMovesUnderTheReader(page, "#applications-rows a", "#troubles p span");
+  await nothingMovesUnderTheReader(page, "#applications-rows a", "#alerts .description");
   await go(page, "#cluster");
   await seen(page, "#nodes", "Leader");
   await nothingMovesUnderTheReader(page, "#nodes a", "#nodes td:last-child");

@@ -35,7 +35,7 @@ async function nowComesBackAfterARefusal(page, refuse) {
   for (const tryAgain of [() => page.click("#now .unanswered button"), () => reconnect(page)]) {
     refuse({ status: 404, of: "applications" });
     await page.evaluate(() => fetch(`eureka/apps/ORDERS/orders-1.shop.internal:8080/metadata?at=${Date.now()}`, { method: "PUT" }));
-    await seen(page, "#now .unanswered", "404, there is nothing at this address. What is below is as of ");
+    await seen(page, "#now .unanswered", "404, not found. Showing data as of ");
     refuse(null);
     await tryAgain();
     await page.waitForSelector("#now .unanswered[hidden]");
@@ -58,7 +58,7 @@ await browse(
 
     refusal = { status: 503 };
     await page.type("#search", "inventory");
-    await seen(page, "#instances .unanswered", "Not answered: 503, the node is busy; trying again.");
+    await seen(page, "#instances .unanswered", "Request failed: 503, the node is busy; retrying.");
     assert.ok(await isOld(page));
     assert.equal((await shown(page)).length, 18);
     await picture(page, "unanswered");
@@ -80,7 +80,7 @@ await browse(
     await seen(page, "#instances .unanswered", "400, zone has to be somewhere.");
     refusal = { status: 401 };
     await page.select("#status", "UP");
-    await seen(page, "#instances .unanswered", "401, this node does not know you any more.");
+    await seen(page, "#instances .unanswered", "401, authentication failed.");
     await page.waitForSelector("#instances .unanswered button:not([hidden])");
     // The page must not repeat this request, as the answer would be the same.
     const before = refused;

@@ -1,7 +1,7 @@
 // Undo takes back what an action has changed, and nothing else. Cancel stops what was not sent yet.
 
 import assert from "node:assert/strict";
-import { browse, given, go, hear, openInstance, picture, seen, trouble } from "./browse.js";
+import { alert, browse, given, go, hear, openInstance, picture, seen } from "./browse.js";
 
 const id = (app, number) => `${app}-${number}.shop.internal:8080`;
 const MANY = 20;
@@ -34,7 +34,7 @@ const isClosed = (page, dialog) => page.waitForSelector(`${dialog}:not([open])`)
 
 async function takeOut(page, one) {
   await toggle(page, [one]);
-  await click(page, "#selection", "Take out…");
+  await click(page, "#selection", "Take out of service");
   await click(page, "#confirm", "Take out of service");
   await seen(page, "#progress", `${one} is out of service.`);
   await isClosed(page, "#confirm");
@@ -47,11 +47,11 @@ async function putBackChangesOnlyOverrides(page) {
   await seen(page, "#rows .status", "Out of service");
   await page.click("#select-all");
   await seen(page, "#selection", "3 selected");
-  await click(page, "#selection", "Put back…");
+  await click(page, "#selection", "Return to service");
   await seen(page, "#confirm-text", `${held} of BILLING.`);
   await seen(page, "#confirm", "2 others have no override.");
-  await click(page, "#confirm", "Put back");
-  await seen(page, "#progress", `${held} is back.`);
+  await click(page, "#confirm", "Return to service");
+  await seen(page, "#progress", `${held} is back in service.`);
   assert.deepEqual(await overridden(page, "BILLING"), []);
   await click(page, "#progress", "Undo");
   await seen(page, "#progress", `${held} is out of service.`);
@@ -62,13 +62,13 @@ async function undoLeavesAColleaguesOverride(page) {
   await go(page, "#app=ORDERS");
   await seen(page, "#rows a", "orders-6");
   await toggle(page, [1, 2, 3].map((number) => id("orders", number)));
-  await click(page, "#selection", "Take out…");
+  await click(page, "#selection", "Take out of service");
   await colleagueTakesOut(page, "ORDERS", id("orders", 2));
   await click(page, "#confirm", "Take out of service");
-  await seen(page, "#progress", "2 are out of service.1 was out of service already");
+  await seen(page, "#progress", "2 are out of service.1 was already out of service");
   await isClosed(page, "#confirm");
   await page.keyboard.press("u");
-  await seen(page, "#progress", "2 are back.");
+  await seen(page, "#progress", "2 are back in service.");
   assert.deepEqual(await overridden(page, "ORDERS"), [id("orders", 2)]);
 }
 
@@ -80,15 +80,15 @@ async function theKeyUndoesOnceAndOnlyWhatIsShown(page, writes) {
   await page.evaluate(() => document.querySelector("#progress > :last-child .close").click());
   for (let repeated = 0; repeated < 4; repeated += 1) await page.keyboard.down("u");
   await page.keyboard.up("u");
-  await seen(page, "#progress", `${id("orders", 5)} is back.`);
+  await seen(page, "#progress", `${id("orders", 5)} is back in service.`);
   assert.deepEqual(await overridden(page, "ORDERS"), [2, 4, 6].map((number) => id("orders", number)));
 
   writes.refused = true;
   await page.keyboard.press("u");
-  await seen(page, "#progress", `${id("orders", 4)} is not back: It may have been written`);
+  await seen(page, "#progress", `${id("orders", 4)} is not back in service: The write may have been applied`);
   writes.refused = false;
   await page.keyboard.press("u");
-  await seen(page, "#progress", `${id("orders", 4)} is back.`);
+  await seen(page, "#progress", `${id("orders", 4)} is back in service.`);
   const before = writes.sent;
   await page.keyboard.press("u");
   assert.deepEqual(await overridden(page, "ORDERS"), [2, 6].map((number) => id("orders", number)));
@@ -101,7 +101,7 @@ async function cancelStopsTheRest(page, writes) {
   await page.click("#select-all");
   await seen(page, "#selection", `${MANY} selected`);
   await page.keyboard.press("o");
-  await page.type("#confirm label input", "many");
+  await page.type("#confirm .remaining input", "many");
   writes.held = [];
   const before = writes.sent;
   await click(page, "#confirm", "Take out of service");
@@ -114,14 +114,14 @@ async function cancelStopsTheRest(page, writes) {
   const held = writes.held;
   writes.held = null;
   for (const request of held) request.continue();
-  await seen(page, "#progress", `Cancelled. ${AT_ONCE} of ${MANY} are out of service.`);
+  await seen(page, "#progress", `Canceled. ${AT_ONCE} of ${MANY} are out of service.`);
   assert.equal(writes.sent - before, AT_ONCE);
   assert.ok(await page.$("#confirm[open]"));
   assert.equal((await overridden(page, "MANY")).length, AT_ONCE);
   await page.keyboard.press("Escape");
   await isClosed(page, "#confirm");
   await page.keyboard.press("u");
-  await seen(page, "#progress", `${AT_ONCE} are back.`);
+  await seen(page, "#progress", `${AT_ONCE} are back in service.`);
   assert.deepEqual(await overridden(page, "MANY"), []);
   await click(page, "#selection", "×");
 }
@@ -133,28 +133,28 @@ async function whatMayBeWrittenCanBeUndone(page, writes) {
   await seen(page, "#rows a", "orders-6");
   writes.unconfirmed = true;
   await toggle(page, [one]);
-  await click(page, "#selection", "Take out…");
+  await click(page, "#selection", "Take out of service");
   await click(page, "#confirm", "Take out of service");
-  await seen(page, "#confirm [role=alert]", "It may have been written");
+  await seen(page, "#confirm [role=alert]", "The write may have been applied");
   await click(page, "#confirm", "Take out of service");
   await seen(page, "#progress", `${one} is out of service.`);
   await isClosed(page, "#confirm");
   writes.unconfirmed = false;
   await page.keyboard.press("u");
-  await seen(page, "#progress", `${one} is back.`);
+  await seen(page, "#progress", `${one} is back in service.`);
 
   writes.unconfirmed = true;
   await toggle(page, others);
-  await click(page, "#selection", "Take out…");
+  await click(page, "#selection", "Take out of service");
   await click(page, "#confirm", "Take out of service");
-  await seen(page, "#progress", "2 may be out of service.2 failed: It may have been written");
+  await seen(page, "#progress", "2 may be out of service.2 failed: The write may have been applied");
   await seen(page, "#progress details li", `${others[1]} of ORDERS`);
   await isClosed(page, "#confirm");
   await seen(page, "#selection", "2 selected");
   assert.deepEqual(await overridden(page, "ORDERS"), [...before, ...others].sort());
   writes.unconfirmed = false;
   await page.keyboard.press("u");
-  await seen(page, "#progress", "2 are back.");
+  await seen(page, "#progress", "2 are back in service.");
   assert.deepEqual(await overridden(page, "ORDERS"), before);
   await click(page, "#selection", "×");
 }
@@ -169,9 +169,9 @@ async function whatIsNotOnTheScreenIsReadAgain(page) {
   await go(page, "#app=BILLING");
   await seen(page, "#rows a", "billing-3");
   await page.evaluate((path) => fetch(`${path}/status`, { method: "DELETE" }), `eureka/apps/INVENTORY/${both[0]}`);
-  await click(page, "#selection", "Take out…");
+  await click(page, "#selection", "Take out of service");
   await seen(page, "#confirm-text", "2 instances.");
-  await seen(page, "#confirm .failed", "INVENTORY will have nobody.");
+  await seen(page, "#confirm .failed", "INVENTORY will have no healthy instances.");
   await page.keyboard.press("Escape");
   await isClosed(page, "#confirm");
   await click(page, "#selection", "×");
@@ -179,25 +179,25 @@ async function whatIsNotOnTheScreenIsReadAgain(page) {
 
 async function aLateAnswerReplacesNoQuestion(page, reads) {
   const zone = "eu-west-1b";
-  const lost = trouble({ key: "zone", kind: "zone_lost", level: "bad", subject: `Zone ${zone}`, shows: { zone }, concerned: 7 });
-  await hear(page, `(state) => state.troubles.unshift(${JSON.stringify(lost)})`);
+  const lost = alert({ key: "zone", kind: "zone_outage", severity: "critical", summary: `Zone ${zone} is down`, labels: { zone }, affected: 7 });
+  await hear(page, `(state) => state.health.alerts.unshift(${JSON.stringify(lost)})`);
   await go(page, "#");
-  await seen(page, "#troubles li", "Zone eu-west-1b");
+  await seen(page, "#alerts li", "Zone eu-west-1b");
   reads.held = [];
-  await click(page, "#troubles", "Take the zone out…");
-  await seen(page, "#progress", "Reading the instances…");
+  await click(page, "#alerts", "Take zone out of service");
+  await seen(page, "#progress", "Loading instances…");
   await go(page, `#instance=${JSON.stringify(["ORDERS", id("orders", 1)])}`);
-  await seen(page, "#detail .actions", "Drain…");
-  await click(page, "#detail", "Take out of service…");
+  await seen(page, "#detail .actions", "Drain");
+  await click(page, "#detail", "Take out of service");
   await seen(page, "#confirm-text", `${id("orders", 1)} of ORDERS.`);
   for (const request of reads.held.splice(0)) request.continue();
   reads.held = null;
-  await page.waitForFunction(() => !document.querySelector("#progress").textContent.includes("Reading"));
+  await page.waitForFunction(() => !document.querySelector("#progress").textContent.includes("Loading"));
   await seen(page, "#confirm-text", `${id("orders", 1)} of ORDERS.`);
   await page.keyboard.press("Escape");
   await page.keyboard.press("Escape");
   await page.waitForFunction(() => !location.hash.includes("instance"));
-  await click(page, "#troubles", "Take the zone out…");
+  await click(page, "#alerts", "Take zone out of service");
   await seen(page, "#confirm-text", "7 instances.");
   await page.keyboard.press("Escape");
   await isClosed(page, "#confirm");
@@ -209,16 +209,16 @@ async function aDrainStaysInSight(page) {
   await seen(page, "#rows a", "orders-6");
   await toggle(page, [id("orders", 1)]);
   await openInstance(page, id("orders", 3));
-  await seen(page, "#detail .actions", "Drain…");
-  await click(page, "#detail", "Drain…");
+  await seen(page, "#detail .actions", "Drain");
+  await click(page, "#detail", "Drain");
   await click(page, "#confirm", "Drain");
   await isClosed(page, "#detail");
-  await seen(page, "#progress", `${id("orders", 3)}: all readers have the new list`);
+  await seen(page, "#progress", `${id("orders", 3)}: all clients are up to date`);
   await seen(page, "#selection", "1 selected");
-  await click(page, "#selection", "Take out…");
+  await click(page, "#selection", "Take out of service");
   await click(page, "#confirm", "Take out of service");
   await seen(page, "#progress", `${id("orders", 1)} is out of service.`);
-  await seen(page, "#progress", `${id("orders", 3)}: all readers have the new list`);
+  await seen(page, "#progress", `${id("orders", 3)}: all clients are up to date`);
   await page.waitForSelector("#selection[hidden]");
   await picture(page, "bars");
 }
@@ -226,23 +226,23 @@ async function aDrainStaysInSight(page) {
 /** All tabs share the browser's connections to the node, and what was dismissed. */
 async function tabsLeaveEachOtherRoom(page, browser) {
   await go(page, "#");
-  await seen(page, "#troubles li", "INVENTORY");
+  await seen(page, "#alerts li", "INVENTORY");
   const other = await browser.newPage();
   await other.goto(given.url);
-  await seen(other, "#troubles li", "INVENTORY");
+  await seen(other, "#alerts li", "INVENTORY");
   // The browser does not draw this tab now, so that nobody can click there.
-  await page.$eval("#troubles [aria-label='Dismiss INVENTORY']", (button) => button.click());
-  await other.waitForFunction(() => document.querySelector("#bring-back").textContent === "Show 1 dismissed again");
-  await click(other, "#troubles li", "×");
-  assert.equal(await other.evaluate(() => JSON.parse(localStorage.getItem("dismissed-troubles")).length), 2);
+  await page.$eval("#alerts [aria-label^='Dismiss: INVENTORY']", (button) => button.click());
+  await other.waitForFunction(() => document.querySelector("#bring-back").textContent === "Show 1 dismissed");
+  await click(other, "#alerts li", "×");
+  assert.equal(await other.evaluate(() => JSON.parse(localStorage.getItem("dismissed-alerts")).length), 2);
 
   // The first tab still follows a drain.
   await go(other, "#app=PAYMENTS");
-  for (const [number, place, text] of [[1, "#progress", "all readers have the new list"], [2, "#confirm [role=alert]", "This browser follows 2 drains at once."]]) {
+  for (const [number, place, text] of [[1, "#progress", "all clients are up to date"], [2, "#confirm [role=alert]", "A browser can watch at most 2 drains."]]) {
     await seen(other, "#rows a", `payments-${number}`);
     await openInstance(other, id("payments", number));
-    await seen(other, "#detail .actions", "Drain…");
-    await click(other, "#detail", "Drain…");
+    await seen(other, "#detail .actions", "Drain");
+    await click(other, "#detail", "Drain");
     await click(other, "#confirm", "Drain");
     await seen(other, place, text);
   }
