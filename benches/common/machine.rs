@@ -1,12 +1,11 @@
 //! Describes the benchmark host and the binary under test.
 
-use std::fmt;
 use std::fs::{self, File};
 use std::io::Write;
 use std::path::Path;
 use std::process::Command;
-use std::thread;
 use std::time::Instant;
+use std::{fmt, thread};
 
 use anyhow::Context;
 use serde::Serialize;

@@ -3,12 +3,11 @@
 //!
 //! A registration grants a lease and puts an instance-sized value; a renewal is a lease keep-alive.
 
-use std::fmt;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::thread;
 use std::time::Duration;
+use std::{fmt, thread};
 
 use anyhow::{Context, bail};
 use serde::Deserialize;

@@ -9,10 +9,9 @@ use std::sync::{Arc, PoisonError, RwLock};
 use ring::hmac;
 use subtle::ConstantTimeEq;
 
-use super::Principal;
 use super::credentials::{Credentials, Kind};
-use super::password_hash;
 use super::password_hash::SecretError;
+use super::{Principal, password_hash};
 
 /// Deliberately not `Debug`: it holds the hash of a secret.
 pub struct Account {

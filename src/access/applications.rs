@@ -40,11 +40,9 @@ impl Applications {
         let patterns: Box<[NamePattern]> =
             names.filter(|name| !name.is_empty()).filter_map(|name| name.parse().ok()).collect();
         match patterns.len() {
-            0 => Err(
-                "no applications are listed; omit this line to allow all, or use the read role to \
+            0 => Err("no applications are listed; omit this line to allow all, or use the read role to \
                  allow none"
-                    .to_owned(),
-            ),
+                .to_owned()),
             1..=MAX_PATTERNS => Ok(Self { patterns, known: RwLock::default() }),
             count => Err(format!(
                 "{count} names exceed the limit of {MAX_PATTERNS}; use * as a wildcard, as in ORDERS-*"

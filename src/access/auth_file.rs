@@ -272,11 +272,17 @@ mod tests {
                 user("eve", "read").replace("[[user]]", "[user]"),
                 "line 1: [user] is an array of tables; write [[user]]",
             ),
-            (user("eve", "read") + "anonymous = \"read\"", "line 5: anonymous is a top-level key but appears under [user]"),
+            (
+                user("eve", "read") + "anonymous = \"read\"",
+                "line 5: anonymous is a top-level key but appears under [user]",
+            ),
             ("[[user]]\nname = \"eve\"\npassword_hash = 19456".to_owned(), "must be a hash in quotes"),
             ("\n".to_owned() + &user("e ve", "read"), "line 2: user \"e ve\""),
             ("rights = \"off\"".to_owned(), "line 1: unknown variant `off`, expected `enforce` or `log`"),
-            (user("eve", "write") + "rights = \"log\"", "line 5: rights is a top-level key but appears under [user]"),
+            (
+                user("eve", "write") + "rights = \"log\"",
+                "line 5: rights is a top-level key but appears under [user]",
+            ),
         ] {
             let error = error(&text);
             assert!(error.contains(expected), "{expected}: {error}");

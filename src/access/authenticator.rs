@@ -20,8 +20,7 @@ use super::credentials::Credentials;
 use super::rate_limiter::RateLimiter;
 use super::{Principal, auth_file};
 use crate::input::{Watched, Watcher};
-use crate::runtime::blocking;
-use crate::runtime::lock;
+use crate::runtime::{blocking, lock};
 
 const MAX_VERIFICATIONS: usize = 2;
 /// Per-address rate and burst limits on verifications, which slow down password guessing.

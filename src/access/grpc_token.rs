@@ -38,7 +38,8 @@ mod tests {
     #[test]
     fn a_token_is_known_by_its_name_and_secret() {
         let token = GrpcToken::new("billing").expect("generate token");
-        let sent = Credentials::parse(format!("Bearer {}", token.text).as_bytes()).expect("parse credentials");
+        let sent =
+            Credentials::parse(format!("Bearer {}", token.text).as_bytes()).expect("parse credentials");
         assert_eq!((sent.name.as_str(), sent.secret.as_slice()), ("billing", token.secret.as_bytes()));
         assert_ne!(GrpcToken::new("billing").expect("generate token").text, token.text);
     }

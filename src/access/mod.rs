@@ -15,16 +15,15 @@ use std::fmt::{self, Display};
 use std::sync::Arc;
 
 pub use accounts::Accounts;
+use applications::Applications;
 pub use auth_file::{ANONYMOUS, check_token_name};
 pub use authenticator::{Authenticator, Refusal, Rights};
+use credentials::Kind;
 pub use grpc_token::GrpcToken;
 pub use password_hash::{SecretError, hash};
 pub use rate_limiter::RateLimiter;
 pub use refused_writes::RefusedWrite;
 pub use write_rights::{Forbidden, Write, WriteRights};
-
-use applications::Applications;
-use credentials::Kind;
 
 /// Roles in ascending order of privilege. Each role includes the ones before it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, serde::Deserialize)]

@@ -85,7 +85,10 @@ mod tests {
         let wait = limiter.check(one).unwrap_err();
         assert!(wait > Duration::ZERO && wait <= Duration::from_secs(1), "{wait:?}");
         assert!(limiter.check(other).is_ok());
-        assert!(limiter.check("::ffff:10.0.0.1".parse().unwrap()).is_err(), "IPv4-mapped address shares the bucket");
+        assert!(
+            limiter.check("::ffff:10.0.0.1".parse().unwrap()).is_err(),
+            "IPv4-mapped address shares the bucket"
+        );
     }
 
     #[test]
@@ -105,7 +108,10 @@ mod tests {
         }
         let since = Instant::now();
         let beyond = (0..30).filter(|n| limiter.check(nth((1 << 24) + n)).is_ok()).count() as u64;
-        assert!((1..=1 + since.elapsed().as_secs()).contains(&beyond), "{beyond} allowed; expected a shared bucket");
+        assert!(
+            (1..=1 + since.elapsed().as_secs()).contains(&beyond),
+            "{beyond} allowed; expected a shared bucket"
+        );
         assert_eq!(limiter.limiter.len(), MAX_ADDRESSES + 1);
     }
 }

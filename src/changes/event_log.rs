@@ -7,10 +7,10 @@ mod fields;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+pub use fields::FieldChange;
+
 use crate::changes::{ChangeFeed, Outdated, Position, Recorded, What};
 use crate::registry::{AppName, Author, Cause, InstanceId, Key, Registration, Scope, Status};
-
-pub use fields::FieldChange;
 
 /// Memory limit for all events, including their strings.
 const MAX_BYTES: usize = 4 * 1024 * 1024;

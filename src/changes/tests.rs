@@ -62,7 +62,9 @@ impl Follower {
                 let after = after.as_ref().expect("a put should carry a registration");
                 self.known.insert(key.clone(), (after.status, after.instance.clone()));
             }
-            Seen::Deleted => assert!(self.known.remove(key).is_some(), "{key} was deleted without a prior put"),
+            Seen::Deleted => {
+                assert!(self.known.remove(key).is_some(), "{key} was deleted without a prior put")
+            }
         }
     }
 }
@@ -199,7 +201,10 @@ async fn only_those_who_follow_an_application_or_its_vip_are_woken() {
     let former = Arc::new(Registration { instance: instance.into(), ..plain_registration(&key) });
     let removed = Change::Removed { key, former, cause: Cause::Expired };
     changes.record(1, &[removed], &Authors::default(), &Registry::default());
-    assert!(timeout(Duration::from_secs(60), all.changed()).await.is_err(), "woke before the entry was applied");
+    assert!(
+        timeout(Duration::from_secs(60), all.changed()).await.is_err(),
+        "woke before the entry was applied"
+    );
     applies.send_replace(1);
     all.changed().await;
     orders.changed().await;

@@ -104,7 +104,9 @@ fn take(args: &BackupArgs, out: &Path) -> anyhow::Result<()> {
     sync_dir(dir).with_context(|| format!("cannot write to {}", dir.display()))?;
     let limits = match args.consistency {
         Consistency::Linearizable => String::new(),
-        Consistency::Local => format!("contains only the local state of {from}; the cluster may have acknowledged more writes\n"),
+        Consistency::Local => format!(
+            "contains only the local state of {from}; the cluster may have acknowledged more writes\n"
+        ),
     };
     print(&format!("{}{limits}", described(out, &backup)))
 }

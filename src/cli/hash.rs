@@ -71,7 +71,10 @@ fn make_grpc_token(name: &str, file: &Path) -> anyhow::Result<()> {
     let opened = OpenOptions::new().write(true).create_new(true).mode(0o600).open(file);
     let written = opened.and_then(|mut opened| opened.write_all(token.text.as_bytes()));
     written.with_context(|| format!("cannot create {}", file.display()))?;
-    print_to_stderr(&format!("wrote the token to {}; add this to the auth file (--auth-file):", file.display()));
+    print_to_stderr(&format!(
+        "wrote the token to {}; add this to the auth file (--auth-file):",
+        file.display()
+    ));
     print(&format!("[[token]]\nname = \"{name}\"\ntoken_hash = \"{hash}\"\nrole = \"read\"\n"))
 }
 

@@ -18,10 +18,7 @@ const EXAMPLES: [(&str, &[Example]); 39] = [
     (
         "serve",
         &[
-            (
-                "run a node from a configuration file",
-                "rs-registry serve --config /etc/rs-registry/node.toml",
-            ),
+            ("run a node from a configuration file", "rs-registry serve --config /etc/rs-registry/node.toml"),
             (
                 "run a single-node cluster",
                 "rs-registry serve --node-id 1 --data-dir data --http-addr 127.0.0.1:8761 \\\n    \
@@ -40,7 +37,10 @@ const EXAMPLES: [(&str, &[Example]); 39] = [
         "cluster",
         &[
             ("show the leader and any problems", "rs-registry cluster status --urls http://node1:8761"),
-            ("wait until all members are healthy", "rs-registry cluster wait-healthy --urls http://node1:8761"),
+            (
+                "wait until all members are healthy",
+                "rs-registry cluster wait-healthy --urls http://node1:8761",
+            ),
         ],
     ),
     (
@@ -187,10 +187,7 @@ const EXAMPLES: [(&str, &[Example]); 39] = [
             "rs-registry bench paced --instances 10000 --urls http://node1:8761",
         )],
     ),
-    (
-        "bench fetch",
-        &[("measure full registry fetches", "rs-registry bench fetch --urls http://node1:8761")],
-    ),
+    ("bench fetch", &[("measure full registry fetches", "rs-registry bench fetch --urls http://node1:8761")]),
     (
         "bench register",
         &[(
@@ -198,10 +195,7 @@ const EXAMPLES: [(&str, &[Example]); 39] = [
             "rs-registry bench register --urls http://node1:8761,http://node2:8761",
         )],
     ),
-    (
-        "bench delta",
-        &[("measure delta fetches", "rs-registry bench delta --urls http://node1:8761")],
-    ),
+    ("bench delta", &[("measure delta fetches", "rs-registry bench delta --urls http://node1:8761")]),
     (
         "bench visible",
         &[(
@@ -209,7 +203,10 @@ const EXAMPLES: [(&str, &[Example]); 39] = [
             "rs-registry bench visible --urls http://node1:8761,http://node2:8761",
         )],
     ),
-    ("completions", &[("install bash completions", "rs-registry completions bash > /etc/bash_completion.d/rs-registry")]),
+    (
+        "completions",
+        &[("install bash completions", "rs-registry completions bash > /etc/bash_completion.d/rs-registry")],
+    ),
     ("man", &[("install the man pages", "rs-registry man /usr/local/share/man/man1")]),
 ];
 

@@ -44,7 +44,8 @@ impl Config {
             return Err(Violation { key: "data_dir", problem: "is empty; specify a directory".into() });
         }
         if self.peer_addr == HostPort::from(self.http_addr) {
-            let problem = format!("{} is also http_addr; clients and peers need separate ports", self.peer_addr);
+            let problem =
+                format!("{} is also http_addr; clients and peers need separate ports", self.peer_addr);
             return Err(Violation { key: "peer_addr", problem });
         }
         if let Some(lost) = self.replaces.filter(|lost| self.initial_cluster.get(lost).is_some()) {

@@ -138,7 +138,10 @@ mod tests {
     #[test]
     fn what_is_wrong_is_told_without_the_password() {
         let error = "http://a,eureka-2:secret".parse::<EurekaPeers>().unwrap_err().to_string();
-        assert!(error.starts_with("entry 2 is not a valid server URL") && !error.contains("secret"), "{error}");
+        assert!(
+            error.starts_with("entry 2 is not a valid server URL") && !error.contains("secret"),
+            "{error}"
+        );
         let twice = "http://u:secret@a/eureka,http://a/eureka/".parse::<EurekaPeers>().unwrap_err();
         assert_eq!(twice.to_string(), "entry 2: duplicate server http://a/eureka");
         let many: Vec<String> = (0..=MAX_EUREKA_PEERS).map(|number| format!("http://e{number}")).collect();

@@ -68,7 +68,10 @@ fn elections_wait_for_three_heartbeats() {
 
 #[test]
 fn each_number_has_a_range() {
-    assert_eq!(violation(|c| c.max_connections = 0), ("max_connections", "0 is out of range; must be 1 to 1000000".into()));
+    assert_eq!(
+        violation(|c| c.max_connections = 0),
+        ("max_connections", "0 is out of range; must be 1 to 1000000".into())
+    );
     assert_eq!(violation(|c| c.lease_tick_ms = 251).0, "lease_tick_ms");
     assert_eq!(violation(|c| c.heartbeat_interval_ms = u64::MAX).0, "heartbeat_interval_ms");
 }

@@ -171,7 +171,10 @@ mod tests {
             assert_eq!(webhooks.to_string(), "https://hooks.example/…");
         }
         let error = "https://a/x,hooks.example/SECRET".parse::<Webhooks>().unwrap_err().to_string();
-        assert!(error.starts_with("entry 2 is not a valid server URL") && !error.contains("SECRET"), "{error}");
+        assert!(
+            error.starts_with("entry 2 is not a valid server URL") && !error.contains("SECRET"),
+            "{error}"
+        );
         let twice = "http://a/x,http://a/x".parse::<Webhooks>().unwrap_err().to_string();
         assert_eq!(twice, "entry 2: duplicate server http://a/…");
     }

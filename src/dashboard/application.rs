@@ -5,8 +5,7 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 
 use crate::health::reachability::{Finding, Served, ServedNames, findings, is_local};
-use crate::health::scan::{Counts, ScannedApplication};
-use crate::health::scan::{InstanceHealth, LeaseClock, ScannedInstance, scan};
+use crate::health::scan::{Counts, InstanceHealth, LeaseClock, ScannedApplication, ScannedInstance, scan};
 use crate::registry::{AppName, ExpiredInstance, HealthState};
 use crate::view::{AppView, View};
 

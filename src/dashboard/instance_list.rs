@@ -8,15 +8,14 @@ mod tests;
 
 use std::collections::BTreeMap;
 
+use labels::Labels;
+pub use query::{BadQuery, MAX_LIMIT, Query};
 use serde::Serialize;
 
 use super::changes::author;
 use crate::health::scan::{InstanceHealth, LeaseClock, ScannedInstance, scan};
 use crate::registry::{AppName, InstanceId, Status};
 use crate::view::{AppView, View};
-
-use labels::Labels;
-pub use query::{BadQuery, MAX_LIMIT, Query};
 
 /// The most zones in an answer; most registries have a handful.
 const MAX_ZONES: usize = 100;

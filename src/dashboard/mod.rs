@@ -10,8 +10,6 @@ mod instance_list;
 mod override_list;
 mod rates;
 
-use crate::changes::event_log;
-
 pub use application::application;
 pub use assets::{ASSETS, Asset, script_in_page};
 pub use changes::{ChangesQuery, changes};
@@ -20,3 +18,5 @@ pub use detail::{Detail, at_change, detail, events};
 pub use instance_list::{BadQuery, MAX_LIMIT, Query, listing};
 pub use override_list::override_list;
 pub use rates::{Rates, Series, Totals};
+
+use crate::changes::event_log;

@@ -19,9 +19,7 @@ use crate::registry::{
 pub enum HttpError {
     #[error("the Accept header allows neither JSON nor XML")]
     NotAcceptable,
-    #[error(
-        "missing Content-Type; use application/json, or application/xml for an instance in XML"
-    )]
+    #[error("missing Content-Type; use application/json, or application/xml for an instance in XML")]
     NoContentType,
     #[error("{}", UnsupportedMediaType)]
     UnsupportedMediaType,

@@ -1,14 +1,15 @@
 //! Reads plain or gzipped request bodies, with a size limit.
 
-use crate::http::answer::{Answer, json as json_answer};
+use std::time::Duration;
+
 use axum::body::{Body, Bytes};
 use axum::http::{HeaderMap, HeaderValue, Request, StatusCode, header};
 use http_body_util::{BodyExt, LengthLimitError, Limited};
 use serde::de::DeserializeOwned;
 use serde_json::json;
-use std::time::Duration;
 
 use crate::eureka::{RequestFormat, request_format};
+use crate::http::answer::{Answer, json as json_answer};
 use crate::http::error::HttpError;
 use crate::http::request;
 use crate::http::state::AppState;

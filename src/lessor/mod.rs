@@ -16,6 +16,10 @@ mod tests;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use clock::LeaseClock;
+use deadlines::{Deadlines, Known, LeaseProfile};
+use expiry_pause::{ExpiryPause, PauseReason};
+use self_preservation::{Decisions, Ended, SelfPreservation};
 use tokio::time::{Instant, Interval, MissedTickBehavior};
 
 use crate::cluster::StorageFormat;
@@ -25,10 +29,6 @@ use crate::propose::Proposer;
 use crate::registry::{Cause, Change, Key, Lease, Outcome, Registration, Registry, Scope, Silence};
 use crate::runtime::lock;
 use crate::state_machine::Observer;
-use clock::LeaseClock;
-use deadlines::{Deadlines, Known, LeaseProfile};
-use expiry_pause::{ExpiryPause, PauseReason};
-use self_preservation::{Decisions, Ended, SelfPreservation};
 
 /// How often the lease clock advances. Pulses that a starved process misses are not counted.
 const PULSE: Duration = Duration::from_millis(50);

@@ -1,11 +1,10 @@
 //! Opens the data directory, keeps its marker up to date, and quarantines diverged state.
 
-use std::io;
 use std::panic::resume_unwind;
 use std::path::Path;
 use std::sync::Arc;
-use std::thread;
 use std::time::Duration;
+use std::{io, thread};
 
 use anyhow::{Context, bail};
 
@@ -19,8 +18,7 @@ use crate::state_machine::{Observer, StateMachine};
 use crate::storage::marker::{self, Marker};
 use crate::storage::{self, OutOfFiles, SnapshotDir, StateError, StateStore, StoredState, fix_hint};
 
-const NO_THREAD: &str =
-    "cannot spawn a thread to open the log; raise this user's thread limit";
+const NO_THREAD: &str = "cannot spawn a thread to open the log; raise this user's thread limit";
 
 /// The opened data directory of a node.
 pub struct DataDir {
@@ -50,7 +48,8 @@ pub fn open(config: &Config, observer: Arc<dyn Observer>, metrics: Arc<Metrics>)
     })?;
     let ((log, snapshots), (store, stored)) = (log?, state?);
     sync_dir(dir).context("cannot sync the data directory")?;
-    let machine = StateMachine::open(store, stored, snapshots, observer, metrics).context("cannot load the state")?;
+    let machine =
+        StateMachine::open(store, stored, snapshots, observer, metrics).context("cannot load the state")?;
     // The persisted state may be older than the marker.
     if let Some(id) = marked.cluster_uid {
         machine.know_cluster_id(id);

@@ -32,26 +32,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
-use tokio::net::TcpListener;
-use tokio::sync::watch;
-use tokio::task::{JoinHandle, JoinSet};
-use tonic::transport::server::TcpIncoming;
-
-use crate::config::Config;
-use crate::dir_lock::DirLock;
-use crate::dns;
-use crate::http;
-use crate::lessor::Lessor;
-use crate::metrics::Metrics;
-use crate::outgoing::Outgoing;
-use crate::outgoing::eureka_peers::EurekaPeers;
-use crate::outgoing::webhooks::Webhooks;
-use crate::raft::{Connector, Resolver};
-use crate::runtime::{WallClock, blocking};
-use crate::standing::Clients;
-use crate::tls;
-use crate::trace::{Otlp, ServiceIdentity, Traces};
-
 use data_dir::DataDir;
 #[cfg(test)]
 pub use leading_node::leading_node;
@@ -62,6 +42,23 @@ pub use preflight::{Preflight, preflight};
 pub use recover::{Recovery, StoppedNode};
 pub use restore::{RestoreTarget, restore};
 use tls_peers::TlsPeerConnector;
+use tokio::net::TcpListener;
+use tokio::sync::watch;
+use tokio::task::{JoinHandle, JoinSet};
+use tonic::transport::server::TcpIncoming;
+
+use crate::config::Config;
+use crate::dir_lock::DirLock;
+use crate::lessor::Lessor;
+use crate::metrics::Metrics;
+use crate::outgoing::Outgoing;
+use crate::outgoing::eureka_peers::EurekaPeers;
+use crate::outgoing::webhooks::Webhooks;
+use crate::raft::{Connector, Resolver};
+use crate::runtime::{WallClock, blocking};
+use crate::standing::Clients;
+use crate::trace::{Otlp, ServiceIdentity, Traces};
+use crate::{dns, http, tls};
 
 /// Runs a node until `stop` resolves, then shuts it down gracefully.
 ///

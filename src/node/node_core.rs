@@ -254,9 +254,7 @@ impl NodeCore {
         let state_machine = self.state_machine;
         let storing = blocking(move || state_machine.store_durably());
         let Ok(stored) = tokio::time::timeout(patience, storing).await else {
-            tracing::warn!(
-                "timed out persisting state; the next start will replay the log"
-            );
+            tracing::warn!("timed out persisting state; the next start will replay the log");
             return Ok(());
         };
         Ok(stored??)

@@ -153,7 +153,8 @@ mod tests {
         let client = UdpSocket::bind(any_port).await.unwrap();
         client.send_to(question, dns_addr).await.unwrap();
         let mut answer = [0; 512];
-        let (length, _) = timeout(PATIENCE, client.recv_from(&mut answer)).await.expect("DNS response").unwrap();
+        let (length, _) =
+            timeout(PATIENCE, client.recv_from(&mut answer)).await.expect("DNS response").unwrap();
         assert!(answer[..length].ends_with(&[10, 0, 0, 1]), "{:?}", &answer[..length]);
         assert!(timeout(Duration::ZERO, node.broken()).await.is_err(), "the node should still be running");
     }

@@ -65,8 +65,7 @@ mod tests {
     #[test]
     fn a_peer_addr_that_resolves_to_loopback_is_a_warning() {
         for other in ["node2", "unknown", "10.0.0.2"] {
-            let text =
-                warning("node1:9761", &format!("1=node1:9761,2={other}:9762"), &[]).expect("warning");
+            let text = warning("node1:9761", &format!("1=node1:9761,2={other}:9762"), &[]).expect("warning");
             for part in
                 ["peer_addr node1:9761", "127.0.1.1", "node 2", other, "peer_listen_addr", "0.0.0.0:9761"]
             {

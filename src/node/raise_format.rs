@@ -48,10 +48,7 @@ async fn raise_while_leading(
         let read = peers.newest_formats_of(others).await;
         let to = read_by_all(read.into_values(), highest, is_new);
         if let Some(to) = to.filter(|to| *to > machine.format()) {
-            tracing::info!(
-                format = to.number(),
-                "all members support a newer storage format; upgrading"
-            );
+            tracing::info!(format = to.number(), "all members support a newer storage format; upgrading");
             if let Err(error) = proposer.propose_all_as_leader(&raise(consensus, to)).await {
                 tracing::info!(%error, "storage format upgrade failed; will retry");
             }

@@ -93,7 +93,8 @@ impl StoppedNode {
         let (log, snapshots) = open_log(dir, formats, &metrics)?;
         let (store, stored) = open_state(&dir.join("state"), formats)?;
         let observer = Arc::new(NoObserver);
-        let machine = StateMachine::open(store, stored, snapshots, observer, metrics).context("cannot load the state")?;
+        let machine = StateMachine::open(store, stored, snapshots, observer, metrics)
+            .context("cannot load the state")?;
         let mut stopped = StoppedData::new(log, machine);
         let on_disk = stopped.on_disk().await.context("cannot read the Raft log")?;
         Ok(Self { dir: dir.to_owned(), marker, on_disk, stopped, _lock: lock })

@@ -6,8 +6,7 @@ use std::path::PathBuf;
 use anyhow::Context;
 
 use crate::cluster::StorageFormats;
-use crate::raft::seed;
-use crate::raft::{NodeId, Seeded};
+use crate::raft::{NodeId, Seeded, seed};
 use crate::storage::Backup;
 use crate::storage::marker::{self, Marker};
 

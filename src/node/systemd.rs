@@ -1,8 +1,7 @@
 //! systemd integration through `sd_notify`: readiness, status, watchdog pings and shutdown.
 
-use std::env;
-use std::io;
 use std::time::Duration;
+use std::{env, io};
 
 use sd_notify::NotifyState;
 use tokio::time::{sleep, timeout};

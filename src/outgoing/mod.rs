@@ -9,15 +9,14 @@ pub mod webhooks;
 
 use std::sync::Arc;
 
+use eureka_peers::EurekaPeers;
 use futures_util::future::BoxFuture;
+pub use progress::keep_progress;
+use webhooks::Webhooks;
 
 use crate::propose::Proposer;
 use crate::runtime::blocking;
 use crate::state_machine::StateMachine;
-use eureka_peers::EurekaPeers;
-use webhooks::Webhooks;
-
-pub use progress::keep_progress;
 
 /// An external destination for changes.
 pub trait Receiver: Send + Sync + 'static {

@@ -6,14 +6,16 @@ use std::sync::Arc;
 
 use futures_util::StreamExt;
 use futures_util::stream::BoxStream;
+pub use recipient::RecipientCheck;
 use tokio::time::Instant;
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::cluster::StorageFormat;
 use crate::encoding::{EncodedCommands, encode_outcome};
 use crate::propose::{ProposeError, Proposer};
+use crate::raft::peer::forward_response::Result as ForwardResult;
 use crate::raft::peer::peer_server::{Peer, PeerServer};
-use crate::raft::peer::{self, forward_response::Result as ForwardResult};
+use crate::raft::peer::{self};
 use crate::raft::{
     Arrivals, CallClock, Consensus, Forwarded, IncomingError, MAX_MESSAGE_BYTES, MembershipChange, Peers,
     ReceivedBytes, Sender, answer_for_readers,
@@ -22,8 +24,6 @@ use crate::readers::Readers;
 use crate::runtime::blocking;
 use crate::state_machine::{CHECKPOINT_FORM, Checkpoint, StateMachine};
 use crate::trace::Parent;
-
-pub use recipient::RecipientCheck;
 
 /// Maximum number of batches from one follower that are proposed concurrently. Followers stay well below it.
 const MAX_FORWARDED: usize = 16;

@@ -19,6 +19,12 @@ mod tests;
 use std::sync::Arc;
 use std::time::Duration;
 
+use batch_queue::BatchQueue;
+pub use batcher::Batcher;
+pub use client::{ClientConnection, ClientSocket};
+use flush_schedule::FlushSchedule;
+use retry::Retry;
+use route::Route;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 
@@ -31,13 +37,6 @@ use crate::registry::{Author, Origin, Outcome};
 use crate::runtime::WallClock;
 use crate::state_machine::StateMachine;
 use crate::trace::TraceContext;
-
-use batch_queue::BatchQueue;
-pub use batcher::Batcher;
-pub use client::{ClientConnection, ClientSocket};
-use flush_schedule::FlushSchedule;
-use retry::Retry;
-use route::Route;
 
 /// Maximum number of queued proposals. Further proposals are rejected.
 const QUEUE: usize = 16_384;

@@ -10,8 +10,7 @@ use crate::encoding::EncodedCommands;
 use crate::logging::LogThrottle;
 use crate::raft::{Consensus, ForwardError, Forwarded, Leader, Peers, WriteError, Written};
 use crate::registry::Outcome;
-use crate::runtime::WallClock;
-use crate::runtime::lock;
+use crate::runtime::{WallClock, lock};
 use crate::state_machine::{LogPosition, StateMachine};
 use crate::trace::{AttributeValue, Span, TraceContext};
 
@@ -116,11 +115,7 @@ impl Route {
         if writes > 0 {
             self.machine.metrics().proposals.failed.client_gone.inc_by(writes as u64);
             if let Some(untold) = lock(&LEFT_OUT).due() {
-                tracing::info!(
-                    writes,
-                    untold,
-                    "dropped writes from disconnected clients"
-                );
+                tracing::info!(writes, untold, "dropped writes from disconnected clients");
             }
         }
         answer(abandoned, ProposeError::ClientGone);

@@ -193,7 +193,11 @@ fn a_cancellation_is_sent_again_in_a_form_that_does_nothing_twice() {
         assert!(request.prepare_retry());
         assert_eq!((request.commands.len(), request.commands.count()), (length, 1));
     }
-    assert_eq!(request.error(ProposeError::NoQuorum), ProposeError::Unknown, "first attempt may have committed");
+    assert_eq!(
+        request.error(ProposeError::NoQuorum),
+        ProposeError::Unknown,
+        "first attempt may have committed"
+    );
     let answer = |outcome| request.answer(Written { log_index: 1, term: 1, outcomes: vec![outcome] });
     assert!(answer(Outcome::Done).is_ok());
     assert_eq!(answer(Outcome::NotFound).unwrap_err(), ProposeError::Unknown, "NotFound is ambiguous");

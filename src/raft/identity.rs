@@ -13,8 +13,7 @@ use tonic::metadata::MetadataMap;
 
 use super::runtime::Runtime;
 use super::types::RaftEntry;
-use crate::cluster::StorageFormat;
-use crate::cluster::{ClusterId, ClusterIds};
+use crate::cluster::{ClusterId, ClusterIds, StorageFormat};
 use crate::command::Command;
 use crate::runtime::lock;
 use crate::state_machine::StateMachine;

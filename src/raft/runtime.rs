@@ -11,8 +11,7 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 use super::panics::watched;
-use crate::runtime::blocking;
-use crate::runtime::next_seed;
+use crate::runtime::{blocking, next_seed};
 
 #[derive(Debug)]
 pub struct Runtime(TokioRuntime);

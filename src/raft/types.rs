@@ -9,8 +9,7 @@ use openraft::{EntryPayload, LogId, Membership, Vote};
 
 use super::runtime::Runtime;
 use crate::cluster::{StorageFormat, StorageFormats};
-use crate::encoding::message;
-use crate::encoding::{DecodeError, EncodedBatch};
+use crate::encoding::{DecodeError, EncodedBatch, message};
 use crate::registry::Outcome;
 use crate::state_machine::LogPosition;
 

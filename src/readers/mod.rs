@@ -17,19 +17,18 @@ mod tests;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+pub use followers::Following;
+use followers::{ABSENCE, Followers};
+pub use identity::{ReaderId, Requester};
+pub use info::{Interest, ReaderInfo, ReaderQuery, Selected};
+pub use keeping::{Keeps, is_tool};
+use pace::{Moment, USUAL_INTERVAL};
+use residents::{ByAddress, Residents};
+use shard::{Place, Read, Reader, Request, Shard};
 use tokio::time::Instant;
 
 use crate::runtime::lock;
 use crate::view::View;
-use followers::{ABSENCE, Followers};
-use pace::{Moment, USUAL_INTERVAL};
-use residents::{ByAddress, Residents};
-use shard::{Place, Read, Reader, Request, Shard};
-
-pub use followers::Following;
-pub use identity::{ReaderId, Requester};
-pub use info::{Interest, ReaderInfo, ReaderQuery, Selected};
-pub use keeping::{Keeps, is_tool};
 
 /// Maximum number of readers tracked per node.
 const MOST_READERS: usize = 100_000;

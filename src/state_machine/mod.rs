@@ -16,16 +16,18 @@ use std::io;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use arc_swap::ArcSwap;
+pub use checkpoints::{CHECKPOINT_FORM, Checkpoint, StateHashes};
+pub use duplicate_ids::{DuplicateId, DuplicateIds};
+pub use loading::LoadedSnapshot;
+pub use position::{EntryContent, LogPosition};
 use tokio::sync::watch;
 
 use crate::changes::{Authors, ChangeFeed};
-use crate::cluster::StorageFormat;
-use crate::cluster::{ClusterId, ClusterIds};
+use crate::cluster::{ClusterId, ClusterIds, StorageFormat};
 use crate::encoding::message::{StateHeader, StoredMembership};
 use crate::metrics::Metrics;
 use crate::registry::{Change, Outcome, Registry, Snapshot, bound_conflicts};
-use crate::runtime::blocking;
-use crate::runtime::lock;
+use crate::runtime::{blocking, lock};
 use crate::state_machine::command_counts::CommandCounts;
 use crate::state_machine::dirty::Dirty;
 use crate::state_machine::loading::newest_state;
@@ -33,11 +35,6 @@ use crate::state_machine::log_clock::LogClock;
 use crate::state_machine::state::{State, whole};
 use crate::storage::{DiskFailures, Provenance, ProvenanceFile, SnapshotDir, StateStore, StoredState};
 use crate::view::View;
-
-pub use checkpoints::{CHECKPOINT_FORM, Checkpoint, StateHashes};
-pub use duplicate_ids::{DuplicateId, DuplicateIds};
-pub use loading::LoadedSnapshot;
-pub use position::{EntryContent, LogPosition};
 
 /// Receives every change in log order. Callbacks run with the state locked, so they must be fast and must not
 /// call back into the state machine.

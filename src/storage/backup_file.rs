@@ -34,9 +34,7 @@ pub enum BackupError {
     NewerFormat(u32),
     #[error("is truncated; use another copy or backup")]
     CutShort,
-    #[error(
-        "is corrupt or truncated: SHA-256 is {found}, expected {stored}; use another copy or backup"
-    )]
+    #[error("is corrupt or truncated: SHA-256 is {found}, expected {stored}; use another copy or backup")]
     Checksum { stored: String, found: String },
     #[error("has unreadable metadata: {0}; use the version that created it or a newer one")]
     Head(String),

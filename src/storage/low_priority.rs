@@ -1,8 +1,7 @@
 //! Runs work on a low-priority thread.
 
-use std::io;
 use std::panic::resume_unwind;
-use std::thread;
+use std::{io, thread};
 
 /// At this `nice` value the thread gets about a tenth of a contended CPU.
 const NICENESS: i32 = 10;

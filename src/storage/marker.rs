@@ -12,15 +12,14 @@ use std::fs::{self, File};
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 
-use serde::{Deserialize, Serialize};
-
-use crate::cluster::{ClusterId, StorageFormat, StorageFormats};
-use crate::dir_lock::{DirLock, LOCK_NAME, create_dir, sync_dir};
-
 pub use available::check_available;
 pub use error::MarkerError;
 pub use provisioning::{Provisioning, provision};
+use serde::{Deserialize, Serialize};
 pub use stopped::claim_stopped;
+
+use crate::cluster::{ClusterId, StorageFormat, StorageFormats};
+use crate::dir_lock::{DirLock, LOCK_NAME, create_dir, sync_dir};
 
 /// The contents of the `MARKER` file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

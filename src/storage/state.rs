@@ -13,11 +13,10 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use bytes::Bytes;
 use prost::Message;
 
-use super::keys;
 use super::open_files::OutOfFiles;
-use super::state_block;
 use super::state_block::{Records, StateDecoder};
 use super::state_compression::{compress, decompress};
+use super::{keys, state_block};
 use crate::cluster::{FormatError, StorageFormat, StorageFormats};
 use crate::encoding::message::{StateHeader, StoredHeader};
 use crate::encoding::{
@@ -42,9 +41,7 @@ pub enum StateError {
     Sled { dir: PathBuf, source: sled::Error },
     #[error("the stored state in {dir} cannot be synced: {source}")]
     Sync { dir: PathBuf, source: io::Error },
-    #[error(
-        "cannot spawn a thread to write the stored state: {0}; raise this user's thread limit"
-    )]
+    #[error("cannot spawn a thread to write the stored state: {0}; raise this user's thread limit")]
     NoThread(#[source] io::Error),
     #[error("the stored state has a corrupt record: {0}")]
     Record(#[from] DecodeError),

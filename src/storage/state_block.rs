@@ -7,12 +7,11 @@ use bytes::Bytes;
 use prost::Message;
 
 use super::state::{InstanceUpdate, StateUpdate};
-use crate::encoding::message;
 use crate::encoding::message::StateBlock;
 use crate::encoding::{
     DecodeError, StoredKeys, decode_delta_entry, decode_kept_override, decode_lease, decode_turnover,
     encode_delta_entry, encode_kept_override, encode_lease, encode_registration, encode_removal,
-    encode_turnover,
+    encode_turnover, message,
 };
 use crate::registry::{
     AppName, DeltaEntry, EncodedInstance, HealthRecord, HealthState, KeptOverride, Key, Registration,

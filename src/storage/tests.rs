@@ -1,8 +1,7 @@
 //! Tests that stored data is either read back intact or rejected.
 
-use std::fs;
-use std::io;
 use std::path::Path;
+use std::{fs, io};
 
 use proptest::prelude::*;
 

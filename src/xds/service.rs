@@ -139,9 +139,12 @@ impl XdsService {
     ) -> Result<Response<Responses<P::Response>>, Status> {
         let asker = request.extensions().get::<Asker>().cloned();
         let asker = asker.ok_or_else(|| Status::internal("client address is missing from the request"))?;
-        let place = self.0.places.clone().try_acquire_owned().map_err(|_| {
-            Status::resource_exhausted("max_xds_streams limit reached on this node")
-        })?;
+        let place = self
+            .0
+            .places
+            .clone()
+            .try_acquire_owned()
+            .map_err(|_| Status::resource_exhausted("max_xds_streams limit reached on this node"))?;
         let stream = Stream::<P>::new(self.0.clone(), asker, request.into_inner(), place);
         Ok(Response::new(stream.responses()))
     }

@@ -1,9 +1,8 @@
 //! Uses libfaketime to step a running node's wall clock forward or backward by an hour.
 
-use std::fs;
 use std::path::{Path, PathBuf};
-use std::thread;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::{fs, thread};
 
 use serde_json::Value;
 

@@ -20,14 +20,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use tokio::runtime::{Builder, Runtime};
-
 use client::Client;
 use history::{Done, History};
 use nemesis::Nemesis;
 use plan::{Choices, Fault, Faults, Role, Task};
 use session::Session;
 use tally::Tally;
+use tokio::runtime::{Builder, Runtime};
 
 use super::harness::{Cluster, applications, until};
 use super::linearizability::{Action, Operation, Verdict, check, first_unexplained};

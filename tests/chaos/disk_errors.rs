@@ -149,8 +149,7 @@ fn fail_other_part(
     let term = cluster.nodes[places[0]].view().expect("node status").term;
     let faults = places.map(|place| {
         let trace = cluster.scratch(&format!("strace-{place}"));
-        Strace::attach(cluster.nodes[place].pid(), calls, "error=ENOSPC", trace)
-            .expect("attach strace")
+        Strace::attach(cluster.nodes[place].pid(), calls, "error=ENOSPC", trace).expect("attach strace")
     });
     let registering = Registering::start(&addrs, 100, usize::MAX);
     for place in places {

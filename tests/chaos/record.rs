@@ -1,11 +1,10 @@
 //! Collects the violations and statistics reported by the load and the readers.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::thread;
 use std::time::{Duration, Instant};
+use std::{fmt, thread};
 
 /// Maximum violations of each kind to print. One fault can cause thousands.
 const TOLD: usize = 8;

@@ -7,12 +7,13 @@ use std::net::Ipv4Addr;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
+use service::{APP, Service};
+
 use super::application::Application;
 use super::harness::{Cluster, Request, run_ok, until_within};
 use super::load::{Caller, Load};
 use super::netflix;
 use super::program::{DEFAULT_OF_BOOT_3, DEFAULT_OF_BOOT_4, java, javascript, python};
-use service::{APP, Service};
 
 /// Longer than any drain in these tests.
 const DRAIN_LIMIT: Duration = Duration::from_secs(180);

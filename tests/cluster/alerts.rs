@@ -1,11 +1,10 @@
 //! Alerts end to end: the API, the CLI, metrics, webhooks and permissions.
 
-use std::fs;
 use std::io::Write;
 use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::thread;
+use std::{fs, thread};
 
 use serde_json::{Value, json};
 

@@ -1,10 +1,9 @@
 //! Backing up a running cluster and restoring the backup into a new one.
 
-use std::fs;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::thread;
+use std::{fs, thread};
 
 use super::harness::{
     Cluster, Directory, Document, Node, NodeSpec, Program, Request, applications, free_addr, run_err, run_ok,

@@ -180,8 +180,7 @@ fn make_deviate(data_dir: &std::path::Path) {
     });
     let (mut header, snapshot) = store.load().expect("load state").expect("state exists");
     let mut registry = Registry::from_snapshot(snapshot).expect("valid snapshot");
-    let key =
-        Key::new(AppName::parse("DEVIATION").expect("app name"), InstanceId::parse("i-7").expect("ID"));
+    let key = Key::new(AppName::parse("DEVIATION").expect("app name"), InstanceId::parse("i-7").expect("ID"));
     registry.set_status(&key, Status::OutOfService, None, false, Origin::Client, &mut Vec::new());
     header.sequence = registry.sequence();
     header.state_hash = registry.state_hash().value();

@@ -159,10 +159,7 @@ fn what_is_no_question_does_no_harm() {
     answer[2] |= 0x80;
     for silent in [&b"GET /"[..], &answer] {
         assert_eq!(by_udp(dns, silent).expect_err("no response").kind(), io::ErrorKind::WouldBlock);
-        assert_eq!(
-            by_tcp(dns, silent).expect_err("connection closed").kind(),
-            io::ErrorKind::UnexpectedEof
-        );
+        assert_eq!(by_tcp(dns, silent).expect_err("connection closed").kind(), io::ErrorKind::UnexpectedEof);
     }
     assert_eq!(addresses(&by_udp(dns, &good).expect("response")), [Ipv4Addr::new(10, 2, 2, 2)]);
 }

@@ -42,8 +42,7 @@ fn a_client_that_reads_slowly_does_not_have_the_list_yet_and_others_get_a_newer_
     let names: BTreeSet<String> = events.iter().map(name).collect();
     assert_eq!((names.len(), events.len()), (INSTANCES, INSTANCES), "each instance should appear once");
     assert!(names.contains(r#""ORDERS"/"new""#) && !names.contains(r#""LARGE"/"0""#));
-    let next =
-        poll(addr, &format!("wait=100ms&position={}", answer["position"].as_str().expect("position")));
+    let next = poll(addr, &format!("wait=100ms&position={}", answer["position"].as_str().expect("position")));
     assert_eq!((&next["reset"], &next["events"]), (&json!(false), &json!([])), "expected no new events");
 
     slow.read_to_end(&mut Vec::new()).expect("read rest of response");

@@ -220,9 +220,11 @@ fn changes_that_would_lose_the_quorum_are_refused() {
     register(&cluster.nodes[leader], "a");
 
     cluster.nodes[followers[1]].kill();
-    until("the transfer is rejected", || match cluster_command(&cluster.nodes[leader], &["transfer-leader"]) {
-        Err(reason) if reason.contains("no other voter") || reason.contains("no quorum") => Ok(()),
-        other => Err(format!("{other:?}")),
+    until("the transfer is rejected", || {
+        match cluster_command(&cluster.nodes[leader], &["transfer-leader"]) {
+            Err(reason) if reason.contains("no other voter") || reason.contains("no quorum") => Ok(()),
+            other => Err(format!("{other:?}")),
+        }
     });
 }
 

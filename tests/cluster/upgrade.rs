@@ -29,9 +29,11 @@ fn format(node: &Node) -> u64 {
 
 /// Registers an instance, retrying because the leader may be restarting.
 fn register(node: &Node, id: &str) {
-    until("the write succeeds", || match Document::new("DEMO", id).register().expect(node.spec.http).status {
-        204 => Ok(()),
-        status => Err(status.to_string()),
+    until("the write succeeds", || {
+        match Document::new("DEMO", id).register().expect(node.spec.http).status {
+            204 => Ok(()),
+            status => Err(status.to_string()),
+        }
     });
 }
 

@@ -3,9 +3,9 @@
 #[path = "../watching/documented.rs"]
 mod documented;
 
-use super::harness::{Cluster, Samples};
-
 use documented::documented;
+
+use super::harness::{Cluster, Samples};
 
 #[test]
 fn every_metric_is_documented_and_nothing_else_is() {

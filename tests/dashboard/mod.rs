@@ -6,18 +6,17 @@
 mod alerts;
 mod situations;
 
-use std::fs;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::LazyLock;
-use std::thread;
 use std::time::Duration;
+use std::{fs, thread};
 
+use harness::{Cluster, Document, Request, free_addr};
 use serde_json::{Value, json};
 
 use crate::{harness, people};
-use harness::{Cluster, Document, Request, free_addr};
 
 /// The directory with the modules that control the browser, which `run.sh` installs. The scripts are copied there, as
 /// Node looks for modules beside the script.

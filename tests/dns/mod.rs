@@ -11,10 +11,10 @@ mod server;
 
 use std::net::SocketAddr;
 
+use harness::{Cluster, Document, free_addr};
 use serde_json::json;
 
 use crate::harness;
-use harness::{Cluster, Document, free_addr};
 
 /// A node that answers DNS questions, at the second address.
 fn node(flags: &[&str]) -> (Cluster, SocketAddr) {

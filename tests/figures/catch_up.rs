@@ -2,9 +2,8 @@
 //! nodes meanwhile. The follower stays down until the others have purged the entries it lacks.
 //! `FIGURES_ENTRIES` sets the number of missed entries and `FIGURES_INSTANCES` the number of instances.
 
-use std::fs;
-use std::thread;
 use std::time::{Duration, Instant};
+use std::{fs, thread};
 
 use super::client::Call;
 use super::figure::{Figure, cluster, memory_mib, runtime, setting};

@@ -1,9 +1,8 @@
 //! Measures disk usage under renewals at maximum throughput. `FIGURES_RENEWALS` sets the number of renewals
 //! and `FIGURES_INSTANCES` the number of instances.
 
-use std::fs;
-use std::thread;
 use std::time::{Duration, Instant};
+use std::{fs, thread};
 
 use super::client::Call;
 use super::figure::{Figure, cluster, disk_mib, runtime, setting};

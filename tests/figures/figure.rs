@@ -1,11 +1,10 @@
 //! Shared benchmark helpers: settings, cluster startup, the report, and resource usage.
 
-use std::env;
 use std::fmt::Display;
-use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::str::FromStr;
+use std::{env, fs};
 
 use tokio::runtime::Runtime;
 

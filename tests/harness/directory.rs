@@ -1,8 +1,7 @@
 //! The directory for a cluster's logs and data.
 
-use std::fs;
 use std::path::{Path, PathBuf};
-use std::thread;
+use std::{fs, thread};
 
 use tempfile::TempDir;
 
@@ -22,9 +21,8 @@ impl Directory {
 
     /// Creates an empty directory at `target/SUITE/NAME`.
     pub fn kept_on_failure(suite: &str, name: &str) -> Self {
-        let target = Path::new(env!("CARGO_TARGET_TMPDIR"))
-            .parent()
-            .expect("CARGO_TARGET_TMPDIR has a parent");
+        let target =
+            Path::new(env!("CARGO_TARGET_TMPDIR")).parent().expect("CARGO_TARGET_TMPDIR has a parent");
         let path = target.join(suite).join(name);
         if path.exists() {
             fs::remove_dir_all(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));

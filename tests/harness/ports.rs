@@ -1,9 +1,8 @@
 //! Allocates free loopback ports.
 
-use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::process;
 use std::sync::atomic::{AtomicU32, Ordering};
+use std::{io, process};
 
 use tokio::net::TcpSocket;
 

@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use serde_json::json;
+
 use super::eureka_server::EurekaServer;
 use super::harness::{Cluster, Directory, Document, Request, free_addr_at, until};
 use super::listing::{difference, listing};
@@ -11,7 +13,6 @@ use super::repeater::Repeated;
 use super::report::report;
 use super::stage::HOSTS;
 use super::story::Story;
-use serde_json::json;
 
 /// Longer than Eureka's delay before it retries a batch.
 const QUIET: Duration = Duration::from_millis(1_500);
@@ -70,12 +71,11 @@ impl Run {
         let before = self.repeated.versions();
         let response = request.expect(self.theirs.addr);
         assert_eq!(response.status, status, "{request:?} to the Eureka server");
-        until(&format!("{action} of {} has reached all nodes and retries stop", client.id), || match self
-            .repeated
-            .reached(action, &client.id)
-        {
-            (3, Some(last)) if last.elapsed() > QUIET => Ok(()),
-            reached => Err(format!("{reached:?}")),
+        until(&format!("{action} of {} has reached all nodes and retries stop", client.id), || {
+            match self.repeated.reached(action, &client.id) {
+                (3, Some(last)) if last.elapsed() > QUIET => Ok(()),
+                reached => Err(format!("{reached:?}")),
+            }
         });
         let visible = self.repeated.versions() - before;
         assert_eq!(visible, changes, "visible changes after {action} of {}", client.id);
@@ -83,11 +83,7 @@ impl Run {
         let theirs = listing(self.theirs.addr).unwrap_or_else(|error| panic!("{error}"));
         for addr in self.ours.addrs() {
             let ours = listing(addr).unwrap_or_else(|error| panic!("{error}"));
-            assert_eq!(
-                difference(&theirs, &ours),
-                None,
-                "Eureka and {addr} differ after {action}"
-            );
+            assert_eq!(difference(&theirs, &ours), None, "Eureka and {addr} differ after {action}");
         }
     }
 }

@@ -23,11 +23,10 @@ use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 
+use log::Recording;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
-
-use log::Recording;
 
 /// The defaults for `POWER_CUT_SEEDS` and `POWER_CUT_NODE_PLACES` are sized to take a few minutes.
 const SEEDS: u64 = 1;

@@ -14,17 +14,15 @@ mod registry;
 mod replacement;
 mod timeline;
 
-use std::fs;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread;
+use std::{fs, thread};
 
 use self::calls::call_until;
 use self::recorder::Recorder;
 use self::registry::Registry;
 use self::replacement::Stage;
 use self::timeline::Timeline;
-
 use crate::clients::{application, program};
 use crate::differential::process;
 use crate::harness;

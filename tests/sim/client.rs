@@ -213,8 +213,7 @@ impl Client {
             match answer.status {
                 200 => self.rules.check_count(&self.id, node, least, counted_in(&answer.body)),
                 404 if least.is_some() => {
-                    self.rules
-                        .broken(format!("linearizable read on node {node} did not find {}", self.id));
+                    self.rules.broken(format!("linearizable read on node {node} did not find {}", self.id));
                 }
                 _ => {}
             }

@@ -62,10 +62,7 @@ impl Committed {
             if let Some(applied) =
                 host.machine().map(|machine| machine.last_applied()).filter(|at| *at > newest)
             {
-                rules.broken(format!(
-                    "node {} applied entry {applied}, which was never committed",
-                    host.id
-                ));
+                rules.broken(format!("node {} applied entry {applied}, which was never committed", host.id));
             }
             let durable = self.durable.entry(host.id).or_default();
             let more = self.entries.range(*durable + 1..);
@@ -115,8 +112,7 @@ impl Committed {
             let content = Content::of(&entry);
             if let Some(known) = self.entries.get(&index) {
                 if *known != content {
-                    rules
-                        .broken(format!("node {} applied a conflicting entry at index {index}", host.id));
+                    rules.broken(format!("node {} applied a conflicting entry at index {index}", host.id));
                 }
                 continue;
             }

@@ -43,8 +43,7 @@ fn paths(prose: &str) -> impl Iterator<Item = &str> {
 #[test]
 fn links_and_paths_lead_somewhere() {
     let root = Path::new(ROOT).canonicalize().expect("repository root");
-    let docs =
-        fs::read_dir(root.join("docs")).expect("read docs").map(|entry| entry.expect("entry").path());
+    let docs = fs::read_dir(root.join("docs")).expect("read docs").map(|entry| entry.expect("entry").path());
     let pages = docs.filter(|path| path.extension().is_some_and(|extension| extension == "md"));
     let pages = pages.chain([root.join("README.md"), root.join("SECURITY.md")]);
     let pages: BTreeMap<PathBuf, String> =

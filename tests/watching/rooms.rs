@@ -98,8 +98,7 @@ fn drawn() -> (Arrows, Vec<String>) {
     let lines = diagram.expect("module diagram").lines().filter_map(|line| line.split_once("-->"));
     let list = |names: &str| names.split('&').map(|name| name.trim().to_owned()).collect::<BTreeSet<_>>();
     let arrows = lines.map(|(from, to)| (from.trim().to_owned(), list(to))).collect();
-    let base =
-        rooms.lines().find(|line| line.starts_with("Every room may use")).expect("base module list");
+    let base = rooms.lines().find(|line| line.starts_with("Every room may use")).expect("base module list");
     (arrows, base.split('`').skip(1).step_by(2).map(str::to_owned).collect())
 }
 

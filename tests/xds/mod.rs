@@ -15,12 +15,11 @@ use std::ops::Range;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use rand::seq::IndexedRandom;
-use rand::{RngExt, SeedableRng};
-
 use backend::{Backend, Odd};
 use caller::{Call, Caller, now_us};
 use harness::{Cluster, Request, Samples, free_addr, until_within};
+use rand::seq::IndexedRandom;
+use rand::{RngExt, SeedableRng};
 
 use crate::{certificates, harness, people, samples};
 

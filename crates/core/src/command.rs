@@ -3,8 +3,7 @@
 //! To add a command, add its variant, its arms in [`Command::properties`] and [`Command::apply`], and its
 //! encoding in `encoding/command.rs`. The matches are exhaustive, so the compiler flags any that you miss.
 
-use crate::cluster::ClusterId;
-use crate::cluster::StorageFormat;
+use crate::cluster::{ClusterId, StorageFormat};
 use crate::registry::{
     AlertUpdate, AppName, Change, EncodedInstance, FoundTrouble, Key, Metadata, Origin, Outcome,
     PeerProgress, Registry, Scope, Silence, Status,

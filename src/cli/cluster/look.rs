@@ -130,7 +130,9 @@ fn members<'a>(
         for (id, node) in &status.nodes {
             let answer = match (&node.standing, &node.unreached) {
                 (Some(standing), _) => Ok(standing.clone()),
-                (None, Some(reason)) => Err(format!("has not responded to node {}: {reason}", status.node_id)),
+                (None, Some(reason)) => {
+                    Err(format!("has not responded to node {}: {reason}", status.node_id))
+                }
                 (None, None) => continue,
             };
             let known = members.entry(*id).or_insert_with(|| answer.clone());

@@ -20,15 +20,14 @@ use clap::Command;
 use figment::Figment;
 use figment::value::Value;
 
-use self::layer::Layer;
-use super::Config;
-pub(super) use super::sources::setting_names::settings;
-pub(super) use super::sources::value_forms::Form;
-
 pub use self::error::ConfigError;
 pub use self::explain::Explained;
 pub use self::flags::Flags;
+use self::layer::Layer;
 pub use self::variables::{remarks, variables_of_process};
+use super::Config;
+pub(super) use super::sources::setting_names::settings;
+pub(super) use super::sources::value_forms::Form;
 
 impl Config {
     /// Loads and validates the configuration. Precedence, highest first: `flags`, `environment`, `file`,

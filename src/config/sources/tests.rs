@@ -125,7 +125,10 @@ fn windows_line_ends_of_a_file_of_variables_are_no_part_of_values() {
 fn a_setting_below_a_table_is_told_to_move() {
     let file = file("[initial_cluster]\n1 = \"node1:9761\"\nlease_tick_ms = 100\n");
     let text = error_of(&flags(&[]), Some(file.path()), &[]);
-    assert!(text.contains("line 3: lease_tick_ms is a top-level key but appears under [initial_cluster]"), "{text}");
+    assert!(
+        text.contains("line 3: lease_tick_ms is a top-level key but appears under [initial_cluster]"),
+        "{text}"
+    );
 }
 
 #[test]

@@ -39,8 +39,7 @@ const MAX_HEAD_BYTES: u32 = 16 * 1024;
 const MAX_SEND_BYTES: usize = 64 * 1024;
 /// Time allowed for delivering GOAWAY before the connection is dropped.
 const FAREWELL: Duration = Duration::from_millis(100);
-const REFUSAL: &str =
-    "this port serves HTTP/2 only for xDS (gRPC, Envoy): use HTTP/1.1 for other requests\n";
+const REFUSAL: &str = "this port serves HTTP/2 only for xDS (gRPC, Envoy): use HTTP/1.1 for other requests\n";
 
 /// State shared by all HTTP/2 connections.
 pub struct Http2Port {

@@ -1,12 +1,13 @@
 //! Marks requests that follow an idle period, such as the 30 s between Eureka renewals. Those clients
 //! tolerate 100 ms of batching delay; clients that send requests back to back do not.
 
-use crate::http::request::AfterPause;
 use std::cell::Cell;
 use std::time::{Duration, Instant};
 
 use hyper::Request;
 use hyper::service::Service;
+
+use crate::http::request::AfterPause;
 
 /// Equal to the maximum batching delay, so a delayed client keeps at least half of its request rate.
 const PAUSE: Duration = Duration::from_millis(100);

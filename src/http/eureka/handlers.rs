@@ -9,16 +9,10 @@ use axum::http::{Request, StatusCode, header};
 use crate::audit::Requester;
 use crate::http::answer::{Answer, empty, not_utf8};
 use crate::http::error::HttpError;
-use crate::http::eureka::cancel;
-use crate::http::eureka::metadata;
-use crate::http::eureka::read;
 use crate::http::eureka::read::Resource;
-use crate::http::eureka::refusals;
-use crate::http::eureka::register;
-use crate::http::eureka::renew;
-use crate::http::eureka::replication;
-use crate::http::eureka::status;
-use crate::http::eureka::status_page;
+use crate::http::eureka::{
+    cancel, metadata, read, refusals, register, renew, replication, status, status_page,
+};
 use crate::http::following::catch_up;
 use crate::http::request::{self, InstancePath, Parameters};
 use crate::http::request_body;

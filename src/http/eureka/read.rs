@@ -1,6 +1,5 @@
 //! Registry reads, served from this node's view.
 
-use crate::http::tag::{INDEX, is_known};
 use std::sync::Arc;
 
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
@@ -11,6 +10,7 @@ use crate::http::error::HttpError;
 use crate::http::request;
 use crate::http::request::{InstancePath, Parameters};
 use crate::http::state::AppState;
+use crate::http::tag::{INDEX, is_known};
 use crate::metrics::PageReads;
 use crate::raft::Freshness;
 use crate::registry::AppName;

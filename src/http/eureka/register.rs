@@ -10,10 +10,8 @@ use crate::eureka::{Accepted, WireFormat, charset, decode_document_in};
 use crate::http::answer::{Answer, empty};
 use crate::http::error::HttpError;
 use crate::http::eureka::refusals;
-use crate::http::ip_address;
-use crate::http::request;
-use crate::http::request_body;
 use crate::http::state::AppState;
+use crate::http::{ip_address, request, request_body};
 use crate::registry::{LaneName, MAX_INSTANCE_BYTES, Origin};
 
 /// `app` is the name to register under. In a lane, it differs from the name that the client sent.

@@ -9,8 +9,7 @@ use crate::command::Command;
 use crate::eureka::{WireFormat, instance_document};
 use crate::http::answer::{Answer, empty, text};
 use crate::http::error::HttpError;
-use crate::http::request::AfterPause;
-use crate::http::request::{self, InstancePath, Parameters};
+use crate::http::request::{self, AfterPause, InstancePath, Parameters};
 use crate::http::state::AppState;
 use crate::registry::{LaneName, Origin, Outcome, Status};
 

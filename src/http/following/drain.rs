@@ -7,7 +7,6 @@ mod late_answer;
 mod peer_wait;
 mod run;
 
-use crate::http::request_body;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,20 +14,20 @@ use std::time::Duration;
 use axum::body::{Body, Bytes};
 use axum::http::{HeaderValue, Request, StatusCode, header};
 use futures_util::stream;
+use run::{Drain, End, Patience, Progress};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use crate::audit::Requester;
-use crate::http::answer::HeldFor;
-use crate::http::answer::{Answer, empty, json as json_answer, text, with};
+use crate::http::answer::{Answer, HeldFor, empty, json as json_answer, text, with};
 use crate::http::error::HttpError;
 use crate::http::request::{Parameters, key, reason};
+use crate::http::request_body;
 use crate::http::state::AppState;
 use crate::input::parse_duration;
 use crate::registry::{Key, Status};
 use crate::runtime::millis;
-use run::{Drain, End, Patience, Progress};
 
 /// Spring Cloud LoadBalancer caches instances for 35 seconds.
 const USUAL_SETTLE: Duration = Duration::from_secs(40);

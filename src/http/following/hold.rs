@@ -5,16 +5,18 @@
 
 mod client;
 
-use crate::http::following::held_requests::{Form, HeldRequests};
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::http::{HeaderMap, header};
+pub use client::LastSent;
+use client::{Awaited, Client};
 use prometheus_client::metrics::gauge::Gauge;
 use tokio::time::{Instant, sleep_until};
 
 use crate::changes::{Listener, Topic};
 use crate::eureka::accepts_gzip;
+use crate::http::following::held_requests::{Form, HeldRequests};
 use crate::http::request::{self, joined};
 use crate::http::route_table::EurekaAction;
 use crate::http::routing::{LeadsTo, Target};
@@ -24,9 +26,6 @@ use crate::registry::AppName;
 use crate::runtime::blocking;
 use crate::standing::Clients;
 use crate::view::Bulk;
-
-pub use client::LastSent;
-use client::{Awaited, Client};
 
 /// Why a long poll ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

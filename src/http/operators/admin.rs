@@ -8,17 +8,15 @@ use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use crate::http::answer::{Answer, empty, json as json_answer, text};
-use crate::http::operators::eureka_peers;
 use crate::http::operators::probes::{failing, unready};
-use crate::http::operators::self_preservation;
+use crate::http::operators::{eureka_peers, self_preservation};
 use crate::http::request;
 use crate::http::request::Parameters;
 use crate::http::state::AppState;
 use crate::metrics::{self, Exposition, Gauges, Process};
 use crate::raft::{self, Role, VoterChange};
 use crate::registry::Status;
-use crate::runtime::blocking;
-use crate::runtime::millis;
+use crate::runtime::{blocking, millis};
 use crate::storage::DiskPart;
 
 /// `GET /api/cluster`. Shows the last known peer statuses. With `?ask=members`, queries the peers first,

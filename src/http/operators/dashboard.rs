@@ -4,12 +4,11 @@ use std::sync::LazyLock;
 
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 
+use crate::dashboard::{Asset, script_in_page};
+use crate::eureka::accepts_gzip;
 use crate::http::answer::{Answer, not_modified, text, with};
 use crate::http::request::joined;
 use crate::http::tag::is_known;
-
-use crate::dashboard::{Asset, script_in_page};
-use crate::eureka::accepts_gzip;
 
 /// Also enforces Trusted Types, so that scripts cannot inject strings as HTML.
 static CONTENT_SECURITY_POLICY: LazyLock<HeaderValue> = LazyLock::new(|| {

@@ -3,7 +3,6 @@
 //! Each event is made once for all viewers. A slow viewer misses events: nothing waits for it, and nothing is kept for it.
 //! Only `permissions` is per viewer: it goes to users who are limited to some applications, whenever its content changes.
 
-use crate::http::operators::live::Latest;
 use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -20,11 +19,11 @@ use crate::access::{Principal, Role};
 use crate::audit::Requester;
 use crate::dashboard::{ClusterSummary, Rates, Totals};
 use crate::http::answer::{Answer, empty, text, with};
-use crate::http::operators::admin;
 use crate::http::operators::alerts::DEFAULT_LIMIT;
 use crate::http::operators::dashboard::data;
-use crate::http::operators::probes;
+use crate::http::operators::live::Latest;
 use crate::http::operators::troubles::Troubles;
+use crate::http::operators::{admin, probes};
 use crate::http::state::AppState;
 use crate::registry::{AppName, Registry, Status};
 use crate::runtime::blocking;

@@ -10,24 +10,12 @@ use axum::http::{Request, StatusCode};
 use crate::audit::Requester;
 use crate::dashboard::ASSETS;
 use crate::http::answer::{Answer, empty, not_utf8};
-use crate::http::following::drain;
-use crate::http::following::watchers;
-use crate::http::operators::actuator;
-use crate::http::operators::admin;
+use crate::http::following::{drain, watchers};
 use crate::http::operators::alerts::{self, AlertAction};
-use crate::http::operators::applications;
-use crate::http::operators::backup;
-use crate::http::operators::dashboard;
-use crate::http::operators::events;
-use crate::http::operators::instances;
-use crate::http::operators::lanes;
-use crate::http::operators::membership;
-use crate::http::operators::overrides;
-use crate::http::operators::probes;
-use crate::http::operators::prometheus;
-use crate::http::operators::readers;
-use crate::http::operators::sign_out;
-use crate::http::operators::troubles;
+use crate::http::operators::{
+    actuator, admin, applications, backup, dashboard, events, instances, lanes, membership, overrides,
+    probes, prometheus, readers, sign_out, troubles,
+};
 use crate::http::route_table::Page;
 use crate::http::routing::Target;
 use crate::http::state::AppState;

@@ -5,8 +5,7 @@ use axum::http::StatusCode;
 use crate::http::answer::{Answer, text};
 use crate::http::request::Parameters;
 use crate::http::state::AppState;
-use crate::raft::obstacles;
-use crate::raft::{Obstacle, ObstacleKind};
+use crate::raft::{Obstacle, ObstacleKind, obstacles};
 use crate::standing::Clients;
 use crate::storage::DiskPart;
 

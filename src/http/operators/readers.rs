@@ -94,9 +94,6 @@ mod tests {
         assert_eq!(parse("behind=7&name=ORDERS"), Ok(wanted));
         assert_eq!(parse(""), Ok(ReaderQuery::default()));
         assert_eq!(parse("behind=x"), Err("behind must be a log index".to_owned()));
-        assert_eq!(
-            parse("app=A"),
-            Err("unknown parameter \"app\"; expected behind or name".to_owned())
-        );
+        assert_eq!(parse("app=A"), Err("unknown parameter \"app\"; expected behind or name".to_owned()));
     }
 }

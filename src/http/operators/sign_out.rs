@@ -4,8 +4,7 @@
 use axum::http::request::Parts;
 
 use crate::audit::Requester;
-use crate::http::answer::ask_who;
-use crate::http::answer::{Answer, redirect};
+use crate::http::answer::{Answer, ask_who, redirect};
 use crate::http::request::Parameters;
 
 /// Shown when the user cancels the login prompt.

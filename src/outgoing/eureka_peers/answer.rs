@@ -38,10 +38,9 @@ impl BatchResult {
                 _ => Self::Accepted(Vec::new()),
             },
             StatusCode::SERVICE_UNAVAILABLE => Self::Retry("peer is busy (503)".to_owned()),
-            StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => Self::Retry(format!(
-                "authentication failed ({}): check the user and password",
-                answer.status
-            )),
+            StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => {
+                Self::Retry(format!("authentication failed ({}): check the user and password", answer.status))
+            }
             StatusCode::NOT_FOUND | StatusCode::METHOD_NOT_ALLOWED => {
                 Self::Retry(format!("no Eureka server at this URL ({})", answer.status))
             }

@@ -54,7 +54,8 @@ pub fn items<'r>(entry: &'r Entry, held: Option<&'r Registration>) -> Vec<Outgoi
 mod tests {
     use super::*;
     use crate::arbitrary::{key_of, plain_registration};
-    use crate::outgoing::eureka_peers::{client_action::ClientAction, outbox::Outbox};
+    use crate::outgoing::eureka_peers::client_action::ClientAction;
+    use crate::outgoing::eureka_peers::outbox::Outbox;
     use crate::registry::Status;
 
     fn entry(client_actions: &[ClientAction]) -> Entry {

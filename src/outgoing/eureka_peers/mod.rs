@@ -14,18 +14,16 @@ mod resume;
 mod sender;
 mod status;
 
-use std::fs;
-use std::io;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard};
+use std::{fs, io};
 
-use crate::config;
-use crate::http_client::{HttpClient, HttpClientError, ServerUrl, ServerUrlError};
-use crate::input;
-use crate::runtime::lock;
 use status::{Health, Queue};
-
 pub use status::{PeerCounts, PeerStatus};
+
+use crate::http_client::{HttpClient, HttpClientError, ServerUrl, ServerUrlError};
+use crate::runtime::lock;
+use crate::{config, input};
 
 /// A Eureka peer is misconfigured. Messages include its URL, without credentials.
 #[derive(Debug, thiserror::Error)]

@@ -97,7 +97,10 @@ mod tests {
         assert_eq!(refusal(410, "", "").kind, RefusalKind::Gone);
         let refused = refusal(400, "", "{\n  \"error\": \"Unknown name \\\"cluster\\\"\"\n}");
         assert_eq!(refused.kind, RefusalKind::Body);
-        assert_eq!(refused.reason, r#"receiver returned 400 Bad Request: { "error": "Unknown name \"cluster\"" }"#);
+        assert_eq!(
+            refused.reason,
+            r#"receiver returned 400 Bad Request: { "error": "Unknown name \"cluster\"" }"#
+        );
     }
 
     #[test]

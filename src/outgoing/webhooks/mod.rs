@@ -9,14 +9,15 @@ mod resume;
 mod sender;
 mod signature;
 
-use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
-use std::slice;
 use std::sync::Arc;
 use std::sync::atomic::AtomicI64;
 use std::time::Duration;
+use std::{fs, io, slice};
 
+use format::Format;
+use message::Subscription;
+use signature::{SecretError, Secrets};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::config;
@@ -24,9 +25,6 @@ use crate::http_client::{HttpClient, HttpClientError, ServerUrl, ServerUrlError}
 use crate::input::{self, NamePattern};
 use crate::metrics::{Metrics, WebhookCounts};
 use crate::registry::WEBHOOK_PROGRESS;
-use format::Format;
-use message::Subscription;
-use signature::{SecretError, Secrets};
 
 /// Progress advances continuously and each checkpoint costs a log entry, so it is stored only this often. A
 /// new leader may redeliver up to this much.

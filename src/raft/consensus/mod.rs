@@ -21,9 +21,22 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+pub use admission::NotAdmitted;
+pub(super) use admission::{Admission, AdmissionState};
+use change_queue::ChangeQueue;
+pub(super) use change_queue::QueueError;
+use contact::Contact;
+pub(super) use contact::Listening;
+pub use errors::{ConsensusError, RestoreError};
+pub(super) use freshness::CAUGHT_UP_ENTRIES;
+pub use freshness::Freshness;
+pub use history::DivergedHistory;
+pub use leader::Leader;
 use openraft::Raft;
 use openraft::errors::{InitializeError, RaftError};
 use openraft::storage::RaftLogReader;
+pub use status::{Role, Status};
+pub use write::{WriteError, Written};
 
 use super::identity::Identity;
 use super::log::NodeLog;
@@ -37,21 +50,6 @@ use crate::metrics::Metrics;
 use crate::runtime::blocking;
 use crate::state_machine::StateMachine;
 use crate::storage::DiskFailures;
-
-use change_queue::ChangeQueue;
-use contact::Contact;
-
-pub use admission::NotAdmitted;
-pub(super) use admission::{Admission, AdmissionState};
-pub(super) use change_queue::QueueError;
-pub(super) use contact::Listening;
-pub use errors::{ConsensusError, RestoreError};
-pub(super) use freshness::CAUGHT_UP_ENTRIES;
-pub use freshness::Freshness;
-pub use history::DivergedHistory;
-pub use leader::Leader;
-pub use status::{Role, Status};
-pub use write::{WriteError, Written};
 
 pub(super) type RaftHandle = Raft<TypeConfig, StateMachine>;
 

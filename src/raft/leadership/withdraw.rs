@@ -46,10 +46,7 @@ impl Consensus {
             }
         };
         // Stale reads are still useful. Writes fail without Raft.
-        tracing::error!(
-            failure,
-            "node withdrew from the cluster; serving reads only until restarted"
-        );
+        tracing::error!(failure, "node withdrew from the cluster; serving reads only until restarted");
         self.shutdown().await;
     }
 }

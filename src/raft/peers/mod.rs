@@ -11,21 +11,19 @@ mod report;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
+use askers::Askers;
+pub use description::PeerDescription;
+pub use forwarding::ForwardError;
+use intervals::LongestInterval;
+pub use polling::PeerAnswer;
+pub use readers::{ClusterReaders, FAILOVER_TIME, USUAL_INTERVAL, answer_for_readers};
+pub use report::NodeReport;
+
 use super::identity::Identity;
 use super::rpc::peer::DescribeRequest;
 use super::transport::{Connector, ForwardStream, PeerConnection};
 use super::types::NodeId;
-
-use askers::Askers;
-use intervals::LongestInterval;
-
 use crate::runtime::lock;
-
-pub use description::PeerDescription;
-pub use forwarding::ForwardError;
-pub use polling::PeerAnswer;
-pub use readers::{ClusterReaders, FAILOVER_TIME, USUAL_INTERVAL, answer_for_readers};
-pub use report::NodeReport;
 
 pub struct Peers {
     identity: Identity,

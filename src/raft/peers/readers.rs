@@ -16,8 +16,7 @@ use crate::raft::transport::{CONNECT_TIMEOUT, PeerConnection};
 use crate::raft::types::NodeId;
 use crate::readers::{Interest, ReaderId, ReaderInfo, ReaderQuery, Readers, Selected};
 use crate::registry::{AppName, InstanceId, Key};
-use crate::runtime::blocking;
-use crate::runtime::millis;
+use crate::runtime::{blocking, millis};
 
 /// The peer scans all of its readers, and sometimes all instances.
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(1500);

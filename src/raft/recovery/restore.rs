@@ -137,7 +137,9 @@ impl Peers {
                     Err(error @ IncomingError::CorruptSnapshot(_)) => {
                         tracing::warn!(peer, %error, "rejected a corrupt snapshot from a peer");
                     }
-                    Err(error) => tracing::info!(peer, reason = %error, "peer has not provided a snapshot yet"),
+                    Err(error) => {
+                        tracing::info!(peer, reason = %error, "peer has not provided a snapshot yet")
+                    }
                 }
             }
             tokio::time::sleep(RETRY_INTERVAL).await;

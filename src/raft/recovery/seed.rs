@@ -10,8 +10,7 @@ use openraft::impls::leader_id_std::LeaderId;
 use openraft::storage::RaftLogStorage;
 use xxhash_rust::xxh3::xxh3_128;
 
-use crate::cluster::ClusterId;
-use crate::cluster::StorageFormats;
+use crate::cluster::{ClusterId, StorageFormats};
 use crate::dir_lock::sync_dir;
 use crate::encoding::encode_cluster_ids;
 use crate::encoding::message::StateHeader;

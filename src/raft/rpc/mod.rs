@@ -2,6 +2,7 @@
 
 mod consecutive;
 
+pub use consecutive::check_consecutive;
 use openraft::alias::VoteOf;
 use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, TransferLeaderError, TransferLeaderRequest,
@@ -13,10 +14,7 @@ use super::types::{
     vote_from_message, vote_to_message,
 };
 use crate::cluster::StorageFormats;
-use crate::encoding::DecodeError;
-use crate::encoding::message;
-
-pub use consecutive::check_consecutive;
+use crate::encoding::{DecodeError, message};
 
 /// Maximum size of a peer message. Must fit the largest entry, because an append holds at least one.
 pub const MAX_MESSAGE_BYTES: usize = 32 << 20;

@@ -4,13 +4,11 @@
 //! often slower than an election. If the peer has moved, the next connection uses its new address.
 
 use std::collections::HashMap;
-use std::fmt;
-use std::io;
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Context, Poll};
 use std::time::Duration;
-use std::vec;
+use std::{fmt, io, vec};
 
 use futures_util::future::BoxFuture;
 use hyper_util::client::legacy::connect::dns::Name;
@@ -18,8 +16,7 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 use tower::Service;
 
-use crate::runtime::blocking;
-use crate::runtime::lock;
+use crate::runtime::{blocking, lock};
 
 /// How long a connection waits for a name that has no cached addresses.
 const PATIENCE: Duration = Duration::from_secs(5);

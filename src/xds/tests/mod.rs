@@ -12,13 +12,13 @@ use std::sync::Arc;
 
 use proptest::prelude::*;
 use proptest::sample::select;
+use resource_type::ResourceType;
 
 use super::scope::Scope;
 use super::*;
 use crate::arbitrary::{key_of, plain_instance, plain_registration};
 use crate::registry::{AppName, Cause, Change, Lease, Metadata, Origin, Port, Registration, Status};
 use crate::view::View;
-use resource_type::ResourceType;
 
 /// Three applications, a VIP address and an unregistered name.
 const NAMES: [&str; 5] = ["A", "B", "C", "a-vip", "nobody"];

@@ -4,16 +4,15 @@
 
 mod proxy;
 
-use std::fs;
-use std::thread;
 use std::time::{Duration, Instant};
+use std::{fs, thread};
 
+use proxy::{Link, Proxy};
 use rand::RngExt;
 use rand::distr::Alphanumeric;
 use serde_json::{Value, json};
 
 use super::harness::{Cluster, Document, Request, applications, free_addr, until, until_within};
-use proxy::{Link, Proxy};
 
 const SLOW: usize = 2;
 const APP: &str = "LARGE";

@@ -5,10 +5,10 @@ mod registry;
 
 use std::net::SocketAddr;
 
+use registry::{Registry, Root, Status};
 use serde_json::{Value, json};
 
 use super::harness::{Cluster, Document, Request, Response, until};
-use registry::{Registry, Root, Status};
 
 /// The first attempt plus `EurekaServerOptions.RetryCount`.
 const TRIES: usize = 3;

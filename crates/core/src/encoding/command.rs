@@ -6,12 +6,10 @@
 use bytes::{BufMut, Bytes, BytesMut};
 use prost::Message;
 
-use super::message;
 use super::peer_progress::{decode_peer_progress, encode_peer_progress};
 use super::self_preservation::{scope, silence, silence_to_message};
-use super::{DecodeError, TraceContext, key};
-use crate::cluster::{ClusterId, ClusterIds};
-use crate::cluster::{StorageFormat, StorageFormats};
+use super::{DecodeError, TraceContext, key, message};
+use crate::cluster::{ClusterId, ClusterIds, StorageFormat, StorageFormats};
 use crate::command::{Command, RequiredFormat};
 use crate::registry::instance_message::{
     optional_status, pairs, pairs_to_message, status, status_to_message,

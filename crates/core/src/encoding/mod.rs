@@ -14,8 +14,6 @@ mod tests;
 mod trace_context;
 mod turnover;
 
-use crate::registry::{AppName, InstanceId, Key};
-
 pub use command::{EncodedBatch, EncodedCommands, decode_cluster_ids, encode_cluster_ids};
 pub use outcome::{decode_outcome, encode_outcome};
 pub use peer_progress::{decode_peer_progress, encode_peer_progress};
@@ -28,6 +26,7 @@ pub use trace_context::TraceContext;
 pub use turnover::{decode_known_trouble, decode_turnover, encode_known_trouble, encode_turnover};
 
 pub use crate::registry::DecodeError;
+use crate::registry::{AppName, InstanceId, Key};
 
 fn key(app: &str, id: &str) -> Result<Key, DecodeError> {
     Ok(Key::new(AppName::parse(app)?, InstanceId::parse(id)?))

@@ -2,9 +2,8 @@
 
 use std::sync::Arc;
 
-use super::DecodeError;
-use super::message;
 use super::state::{registration_from_message, registration_to_message};
+use super::{DecodeError, message};
 use crate::registry::Outcome;
 
 /// Encodes an outcome. A conflict omits the key, which the receiver already knows.

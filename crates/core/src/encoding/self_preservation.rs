@@ -1,7 +1,6 @@
 //! Protobuf encoding of self-preservation, shared by commands and the persisted state.
 
-use super::DecodeError;
-use super::message;
+use super::{DecodeError, message};
 use crate::registry::{AppName, LaneName, Scope, SelfPreservation, Silence};
 
 pub fn encode_self_preservation((scope, in_force): (&Scope, &SelfPreservation)) -> message::SelfPreservation {

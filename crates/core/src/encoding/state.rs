@@ -4,8 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::message;
-use super::{DecodeError, key};
+use super::{DecodeError, key, message};
 use crate::registry::instance_message::{optional_status, status, status_to_message};
 use crate::registry::{
     Action, AppName, Author, DeltaEntry, EncodedInstance, InstanceId, KeptOverride, Key, Lease, LeaseOwner,

@@ -8,10 +8,8 @@ use proptest::prelude::*;
 use proptest::sample::Index;
 use prost::Message;
 
-use super::message;
-use super::*;
-use crate::cluster::ClusterId;
-use crate::cluster::{StorageFormat, StorageFormats};
+use super::{message, *};
+use crate::cluster::{ClusterId, StorageFormat, StorageFormats};
 use crate::command::Command;
 use crate::eureka::arbitrary::{registration, text};
 use crate::registry::arbitrary::{START_MS, command, key_of};

@@ -1,7 +1,6 @@
 //! Protobuf encoding of the format 6 instance churn and alert records.
 
-use super::DecodeError;
-use super::message;
+use super::{DecodeError, message};
 use crate::registry::{AppName, Gone, InstanceId, KnownTrouble, OnIt, Turnover};
 
 pub fn encode_turnover(app: &AppName, turnover: &Turnover) -> message::Turnover {

@@ -1,11 +1,10 @@
 //! Encodes response bodies: the `applications` and `application` envelopes around instances.
 
-use crate::registry::{AppName, Registration};
-
 use super::format::WireFormat;
 use super::json::encode::{compact_instance, instance, scalar};
 use super::xml::encode as xml_encode;
 use super::xml::writer::XmlWriter;
+use crate::registry::{AppName, Registration};
 
 /// Indentation depth inside `<applications>`.
 const APPLICATION_LEVEL: usize = 1;

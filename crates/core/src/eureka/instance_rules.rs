@@ -1,14 +1,13 @@
 //! Validates a client's document and applies defaults. The checks, their order, their error messages and the
 //! defaults match the Eureka server.
 
+use super::dirty_time::{DirtyTimeOutOfRange, check_dirty_time};
+use super::document::{DeclaredDataCenter, Document};
+use super::xml::names::{MetadataNameTooLong, check_metadata_names};
 use crate::registry::{
     AppName, DEFAULT_COUNTRY_ID, DEFAULT_DURATION_SECS, DEFAULT_PORT, DEFAULT_RENEWAL_INTERVAL_SECS,
     DEFAULT_SECURE_PORT, DataCenter, Instance, InstanceId, Key, Metadata, NameError, Status, vip_names,
 };
-
-use super::dirty_time::{DirtyTimeOutOfRange, check_dirty_time};
-use super::document::{DeclaredDataCenter, Document};
-use super::xml::names::{MetadataNameTooLong, check_metadata_names};
 
 /// Maximum lease duration (24.8 days); longer durations are clamped. Eureka stores the duration as 32-bit
 /// milliseconds, so a longer lease could not be replicated to it.

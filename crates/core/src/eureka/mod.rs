@@ -37,9 +37,6 @@ mod tests;
 mod vocabulary;
 mod xml;
 
-#[cfg(test)]
-pub use tests::{arbitrary, samples};
-
 pub use decode::{decode_document, decode_document_in};
 pub use dirty_time::{DirtyTimeOutOfRange, check_dirty_time};
 pub use document::{DeclaredDataCenter, Document};
@@ -70,6 +67,8 @@ pub use replication::outgoing_batch::{
     encode_batch,
 };
 pub use status_counts::{InvalidHashcode, StatusCounts};
+#[cfg(test)]
+pub use tests::{arbitrary, samples};
 pub use xml::names::{
     MAX_ELEMENT_NAME_CHARS, MetadataNameTooLong, check_metadata_names, encode as element_name,
 };

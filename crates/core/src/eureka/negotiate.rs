@@ -9,9 +9,7 @@ pub struct NotAcceptable;
 
 /// The request body is neither JSON nor XML. The server responds with 415.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "unsupported Content-Type; send JSON as application/json, or an XML instance as application/xml"
-)]
+#[error("unsupported Content-Type; send JSON as application/json, or an XML instance as application/xml")]
 pub struct UnsupportedMediaType;
 
 /// Selects the response format from the `Accept` and `X-Eureka-Accept` headers.

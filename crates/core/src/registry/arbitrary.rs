@@ -5,8 +5,7 @@ use proptest::option;
 use proptest::prelude::*;
 use proptest::sample::select;
 
-use crate::cluster::ClusterId;
-use crate::cluster::StorageFormat;
+use crate::cluster::{ClusterId, StorageFormat};
 use crate::command::Command;
 use crate::encoding::{EncodedBatch, EncodedCommands};
 use crate::registry::{

@@ -136,7 +136,10 @@ mod tests {
             endpoint(|instance| (instance.ip_addr, instance.host_name) = (ip_addr.into(), host_name.into()))
                 .host
         };
-        assert_eq!(host("[fd00::1]", "a.example"), Host::Address("fd00::1".parse().expect("valid IP address")));
+        assert_eq!(
+            host("[fd00::1]", "a.example"),
+            Host::Address("fd00::1".parse().expect("valid IP address"))
+        );
         assert_eq!(host("a", " a.example "), Host::Name("a.example".into()));
     }
 

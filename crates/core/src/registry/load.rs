@@ -10,8 +10,7 @@ use super::state_hash::{delta_entry_hash, document_hash, registration_hash};
 use super::{
     HealthState, KeptOverride, KnownTrouble, PeerProgress, Registry, Scope, SelfPreservation, Turnover,
 };
-use crate::cluster::StorageFormat;
-use crate::cluster::{ClusterId, ClusterIds};
+use crate::cluster::{ClusterId, ClusterIds, StorageFormat};
 
 /// The full contents of a registry, sorted by key.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -46,9 +46,6 @@ mod turnover;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::cluster::ClusterIds;
-use crate::cluster::StorageFormat;
-
 pub use address::parse_address;
 pub use alert_record::{
     APPLICATION_LABEL, Acknowledgment, AlertEvent, AlertRecord, AlertSilence, AlertTransition, AlertUpdate,
@@ -81,6 +78,8 @@ pub use self_preservation::{Scope, SelfPreservation, Silence};
 pub use state_hash::StateHash;
 pub use status::{Origin, Status, effective_status};
 pub use turnover::{Gone, Turnover, replaced_after_ms};
+
+use crate::cluster::{ClusterIds, StorageFormat};
 
 /// The replicated state: instances, leases, the delta, overrides, alerts and self-preservation.
 #[derive(Debug, Clone, Default)]

@@ -18,8 +18,7 @@ use super::name::{AppName, InstanceId, Key};
 use super::peer_progress::PeerProgress;
 use super::self_preservation::{Scope, SelfPreservation};
 use super::turnover::Gone;
-use crate::cluster::StorageFormat;
-use crate::cluster::{ClusterId, ClusterIds};
+use crate::cluster::{ClusterId, ClusterIds, StorageFormat};
 use crate::encoding::message;
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

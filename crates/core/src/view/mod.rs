@@ -44,30 +44,29 @@ mod tests;
 mod update;
 mod vip;
 
-pub use application::{AppView, Named};
-pub use instance::InstanceView;
-pub use lanes::{Lanes, Layers};
-pub use members::Members;
-pub use name_index::folded;
-pub use page::{Chunks, Page};
-
 use std::borrow::Borrow;
 use std::ops::Bound;
 use std::sync::Arc;
 
-use imbl::OrdMap;
-
-use crate::eureka::{StatusCounts, WireFormat};
-use crate::registry::{AppName, Key};
+pub use application::{AppView, Named};
 use delta::Delta;
 use envelope::Envelope;
+use imbl::OrdMap;
+pub use instance::InstanceView;
 use lane_pages::LanePages;
+pub use lanes::{Lanes, Layers};
 use last_changes::LastChanges;
+pub use members::Members;
 use name_index::NameIndex;
+pub use name_index::folded;
+pub use page::{Chunks, Page};
 use per_format::PerFormat;
 use pieces::Piece;
 use renewable::Renewable;
 use vip::VipIndex;
+
+use crate::eureka::{StatusCounts, WireFormat};
+use crate::registry::{AppName, Key};
 
 /// The `versions__delta` of a full fetch, which is a constant in Eureka.
 const FULL_VERSION: &str = "1";

@@ -99,7 +99,10 @@ async fn the_status_counts_whatever_the_body_is() {
         let head = format!("HTTP/1.1 {status}\r\nconnection: close\r\ncontent-length: {length}\r\n\r\n");
         let (url, _requests) = server([head.as_bytes(), body.as_bytes()].concat()).await;
         let request = Request::new(Method::POST, &url, "/").body("application/json", "[]");
-        assert_eq!(client().status(request, PATIENCE, MAX_BYTES).await.expect("request failed").status, status);
+        assert_eq!(
+            client().status(request, PATIENCE, MAX_BYTES).await.expect("request failed").status,
+            status
+        );
     }
 }
 
@@ -143,9 +146,14 @@ async fn an_incomplete_answer_is_an_error() {
         );
     }
     let closed = TcpListener::bind("127.0.0.1:0").await.expect("bind").local_addr().expect("local address");
-    let error = get(&format!("http://u:secret@{closed}").parse().expect("valid URL")).await.expect_err("port is closed");
+    let error = get(&format!("http://u:secret@{closed}").parse().expect("valid URL"))
+        .await
+        .expect_err("port is closed");
     assert!(matches!(error, HttpClientError::Connect { .. }), "{error:?}");
-    assert_eq!(error.to_string(), format!("cannot reach {closed}; check that it is running and that the URL is correct"));
+    assert_eq!(
+        error.to_string(),
+        format!("cannot reach {closed}; check that it is running and that the URL is correct")
+    );
 }
 
 #[tokio::test]
@@ -167,8 +175,10 @@ async fn the_error_says_which_protocol_the_server_speaks() {
     std::fs::write(&file, Authority::new().pem()).expect("write CA file");
     let client = HttpClient::new(Some(&file), PATIENCE).expect("create client");
     let url: ServerUrl = format!("https://{}", url.authority()).parse().expect("valid URL");
-    let error =
-        client.send(Request::new(Method::GET, &url, "/"), PATIENCE, MAX_BYTES).await.expect_err("server has no TLS");
+    let error = client
+        .send(Request::new(Method::GET, &url, "/"), PATIENCE, MAX_BYTES)
+        .await
+        .expect_err("server has no TLS");
     assert_eq!(
         error.to_string(),
         format!("{} speaks HTTP, not HTTPS; use http:// in its URL", url.authority())
@@ -200,7 +210,8 @@ async fn a_certificate_that_has_ended_is_told_from_one_of_another_name() {
         let client = HttpClient::new(Some(&ca_file), PATIENCE).expect("create client");
         let url = url.parse().expect("valid URL");
         let request = Request::new(Method::GET, &url, "/");
-        let error = client.send(request, PATIENCE, MAX_BYTES).await.expect_err("certificate is invalid").to_string();
+        let error =
+            client.send(request, PATIENCE, MAX_BYTES).await.expect_err("certificate is invalid").to_string();
         assert!(error.starts_with("the certificate of 127.0.0.1:") && error.contains(wanted), "{error}");
     }
 }

@@ -1,9 +1,8 @@
 //! Wildcard name patterns such as `ORDERS-*`.
 
 use std::convert::Infallible;
-use std::fmt;
-use std::slice;
 use std::str::FromStr;
+use std::{fmt, slice};
 
 /// A case-insensitive pattern in which `*` matches any sequence of characters.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -66,7 +66,8 @@ impl<'f> TomlFile<'f> {
         let name_text = name.get_ref();
         let tables: Vec<&DeTable> = match value.get_ref() {
             DeValue::Table(_) if layout.repeated.contains(&&**name_text) => {
-                let problem = format!("[{name_text}] is an array of tables; write [[{name_text}]] before each entry");
+                let problem =
+                    format!("[{name_text}] is an array of tables; write [[{name_text}]] before each entry");
                 return at(name.span(), problem);
             }
             DeValue::Table(table) => vec![table],
@@ -122,8 +123,10 @@ fn lacking_quotes(line: &str) -> Option<String> {
 fn odd_character(line: &str) -> String {
     let is_odd = |c: &char| "“”„‘’«»".contains(*c) || (c.is_whitespace() && !c.is_ascii());
     let odd = line.chars().find(is_odd);
-    odd.map(|odd| format!("; replace the lookalike character U+{:04X} with its ASCII equivalent", u32::from(odd)))
-        .unwrap_or_default()
+    odd.map(|odd| {
+        format!("; replace the lookalike character U+{:04X} with its ASCII equivalent", u32::from(odd))
+    })
+    .unwrap_or_default()
 }
 
 /// Describes an encoding error. Names the line's key but not its value, which may be a password.
@@ -135,11 +138,9 @@ fn not_text(contents: &[u8], cause: NotText) -> TomlError {
     let key = written.split(|byte| *byte == b'=').next().unwrap_or_default().trim_ascii();
     let is_key =
         !key.is_empty() && key.iter().all(|byte| byte.is_ascii_alphanumeric() || b"_-".contains(byte));
-    let of = if is_key { format!("the value of {}", String::from_utf8_lossy(key)) } else { "the line".to_owned() };
-    TomlError {
-        line,
-        problem: format!("{of} has invalid UTF-8 byte 0x{byte:02X}; save the file as UTF-8"),
-    }
+    let of =
+        if is_key { format!("the value of {}", String::from_utf8_lossy(key)) } else { "the line".to_owned() };
+    TomlError { line, problem: format!("{of} has invalid UTF-8 byte 0x{byte:02X}; save the file as UTF-8") }
 }
 
 /// Deserializes a lowercase enum variant case-insensitively. For use with `#[serde(deserialize_with)]`.

@@ -75,10 +75,7 @@ fn level(written: &str) -> Result<&str, String> {
     let known = LEVELS.into_iter().find(|level| *level == lower).or(other);
     let number = || written.parse::<usize>().ok().and_then(|number| LEVELS.get(number).copied());
     known.or_else(number).ok_or_else(|| {
-        format!(
-            "{written:?} is not a level; use {}, or MODULE=LEVEL such as {OWN}=debug",
-            LEVELS.join(", ")
-        )
+        format!("{written:?} is not a level; use {}, or MODULE=LEVEL such as {OWN}=debug", LEVELS.join(", "))
     })
 }
 

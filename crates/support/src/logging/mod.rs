@@ -7,16 +7,15 @@ mod throttle;
 use std::io::{self, IsTerminal};
 
 use clap::ValueEnum;
+use escape::{EscapedFields, EscapedStderr};
+pub use filter::log_filter;
 use serde::Deserialize;
 use thiserror::Error;
+pub use throttle::{LogThrottle, TextThrottle};
 use tracing_subscriber::filter::{ParseError, Targets};
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{fmt, registry};
-
-use escape::{EscapedFields, EscapedStderr};
-pub use filter::log_filter;
-pub use throttle::{LogThrottle, TextThrottle};
 
 /// The format of log output on stderr.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum, Deserialize)]
@@ -115,14 +114,16 @@ mod tests {
 
     #[test]
     fn errors_and_audit_lines_are_logged_however_the_filter_is_spaced() {
-        let targets = targets("log_filter", QUIET_LIBRARIES, "Warning, rs-registry=INFO,").expect("valid filter");
+        let targets =
+            targets("log_filter", QUIET_LIBRARIES, "Warning, rs-registry=INFO,").expect("valid filter");
         assert!(targets.would_enable("hyper", &Level::ERROR) && !targets.would_enable("hyper", &Level::INFO));
         assert!(targets.would_enable(AUDIT_TARGET, &Level::INFO));
     }
 
     #[test]
     fn a_bad_filter_says_where_it_is_from() {
-        let error = targets(FILTER_VARIABLE, "", "rs_registry=loud").expect_err("level is invalid").to_string();
+        let error =
+            targets(FILTER_VARIABLE, "", "rs_registry=loud").expect_err("level is invalid").to_string();
         assert!(error.starts_with("RUST_LOG is not a valid log filter: \"loud\" is not a level"), "{error}");
     }
 }

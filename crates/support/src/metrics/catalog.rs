@@ -249,7 +249,9 @@ fn webhooks(to: &mut Registry, webhooks: &BTreeMap<String, WebhookCounts>) {
     };
     counted("webhook_events", "Events delivered to this webhook", |counts| &counts.events);
     counted("webhook_failures", "Failed requests to this webhook", |counts| &counts.failures);
-    counted("webhook_missed", "Events dropped because they were not delivered in time", |counts| &counts.missed);
+    counted("webhook_missed", "Events dropped because they were not delivered in time", |counts| {
+        &counts.missed
+    });
 }
 
 fn xds(to: &mut Registry, xds: &XdsMetrics) {

@@ -7,7 +7,6 @@ mod wall_clock;
 
 pub use blocking::{FEW_INSTANCES, blocking};
 pub use millis::millis;
+pub use rs_registry_core::lock;
 pub use simulated::{is_simulated, next_seed, simulate};
 pub use wall_clock::WallClock;
-
-pub use rs_registry_core::lock;

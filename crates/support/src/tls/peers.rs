@@ -113,9 +113,7 @@ pub fn parse_roots(ca_file: &Path, authorities: &[u8]) -> anyhow::Result<RootCer
     let mut roots = RootCertStore::empty();
     for authority in certificates(ca_file, authorities)? {
         let added = roots.add(authority);
-        added.with_context(|| {
-            format!("{} contains an invalid CA certificate", ca_file.display())
-        })?;
+        added.with_context(|| format!("{} contains an invalid CA certificate", ca_file.display()))?;
     }
     Ok(roots)
 }

@@ -203,7 +203,8 @@ mod tests {
             "-----BEGIN RSA PRIVATE KEY-----\nProc-Type: 4,ENCRYPTED\nDEK-Info: AES-256-CBC,00\n\nAAAA\n\
              -----END RSA PRIVATE KEY-----\n",
         ] {
-            let error = files().pair(cert.as_bytes(), key.as_bytes()).err().expect("parsing should fail").to_string();
+            let error =
+                files().pair(cert.as_bytes(), key.as_bytes()).err().expect("parsing should fail").to_string();
             assert!(error.starts_with("node.key has a private key with a passphrase"), "{error}");
         }
     }

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::sync::Mutex;
 
 use super::context::TraceContext;
-
 use crate::runtime::lock;
 
 /// Bounds the map: an entry overwritten by a new leader is never applied, so its context would leak.

@@ -13,10 +13,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 pub use context::{Parent, TraceContext};
+use entry_contexts::EntryContexts;
 pub use otlp::{Otlp, OtlpError, ServiceIdentity};
 pub use span::{AttributeValue, FinishedSpan, Span, SpanKind};
-
-use entry_contexts::EntryContexts;
 
 /// Receives finished spans.
 pub trait Sink: Send + Sync + std::fmt::Debug {

@@ -15,7 +15,6 @@ use opentelemetry_sdk::error::OTelSdkResult;
 use opentelemetry_sdk::trace::{
     BatchConfigBuilder, BatchSpanProcessor, SpanData, SpanExporter, SpanLinks, SpanProcessor,
 };
-
 use tonic::transport::Endpoint;
 
 use super::context::TraceContext;
@@ -31,7 +30,9 @@ const INTERVAL: Duration = Duration::from_secs(1);
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Debug, thiserror::Error)]
-#[error("cannot export traces to {endpoint}: {reason}; set otlp_endpoint to a URL such as http://127.0.0.1:4317")]
+#[error(
+    "cannot export traces to {endpoint}: {reason}; set otlp_endpoint to a URL such as http://127.0.0.1:4317"
+)]
 pub struct OtlpError {
     endpoint: String,
     reason: String,

@@ -11,12 +11,11 @@ use tokio::time::sleep;
 use super::connection::{Answer, Connection, Failure};
 use super::documents::Documents;
 use super::error::BenchError;
-use super::gather;
 use super::plan::Plan;
-use super::progress;
 use super::request::{self, Request};
 use super::target::Target;
 use super::window::Halt;
+use super::{gather, progress};
 
 pub struct Fleet {
     pub documents: Documents,

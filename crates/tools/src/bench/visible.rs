@@ -12,12 +12,11 @@ use super::connection::{Answer, Connection, Failure};
 use super::drive::FAILURE_PAUSE;
 use super::error::BenchError;
 use super::fleet::Fleet;
-use super::gather;
 use super::pace::Pace;
 use super::report::Row;
-use super::request;
 use super::tally::Tally;
 use super::window::Window;
+use super::{gather, request};
 
 /// Delay between polls for an instance that is not visible yet.
 const POLL_PAUSE: Duration = Duration::from_micros(200);

@@ -71,8 +71,9 @@ impl AdminClient {
         let mut body = response.into_body();
         let mut received = 0;
         while let Some(frame) = timeout(SILENCE, body.frame()).await.with_context(unanswered)? {
-            let frame = frame
-                .with_context(|| format!("{authority} closed the connection during the download; try again"))?;
+            let frame = frame.with_context(|| {
+                format!("{authority} closed the connection during the download; try again")
+            })?;
             let Ok(data) = frame.into_data() else {
                 continue;
             };

@@ -223,7 +223,8 @@ async fn drain_at(
         StatusCode::OK => {}
         StatusCode::SERVICE_UNAVAILABLE => return Err(Failure::Unavailable),
         StatusCode::NOT_FOUND => {
-            let older = anyhow::anyhow!("{authority} runs an older version that does not support drain; upgrade it");
+            let older =
+                anyhow::anyhow!("{authority} runs an older version that does not support drain; upgrade it");
             return Err(Failure::Node(older));
         }
         _ => {

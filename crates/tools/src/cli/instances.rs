@@ -177,7 +177,8 @@ pub fn put_status(args: PutStatusArgs) -> anyhow::Result<()> {
                 .as_ref()
                 .map_or("until the override is removed".to_owned(), |it| format!("for {it}"));
             // An UP override does not apply while the client or its hook reports itself unavailable.
-            let but = if status == "UP" { ", unless it reports that it is not accepting traffic" } else { "" };
+            let but =
+                if status == "UP" { ", unless it reports that it is not accepting traffic" } else { "" };
             print(&format!("{} of {} is {status} {period}{but}\n", args.instance, args.app))
         }
         None if args.duration.is_some() => bail!("--for cannot be used with remove"),

@@ -37,8 +37,7 @@ impl Listed {
             document.into_registration(&app).map_err(|refusal| (name.clone(), refusal.to_string()))?;
         let bytes = stored_size(&accepted.instance);
         if bytes > MAX_INSTANCE_BYTES {
-            let reason =
-                format!("its document is {bytes} bytes; the limit is {MAX_INSTANCE_BYTES}");
+            let reason = format!("its document is {bytes} bytes; the limit is {MAX_INSTANCE_BYTES}");
             return Err((name, reason));
         }
         let overridden = Some(accepted.instance.overridden_status);

@@ -48,7 +48,9 @@ impl Reading {
 pub enum SourceError {
     #[error(transparent)]
     Exchange(#[from] HttpClientError),
-    #[error("{0} returned 401; check the user and password in the URL: http://USER:PASSWORD@HOST:PORT/eureka/")]
+    #[error(
+        "{0} returned 401; check the user and password in the URL: http://USER:PASSWORD@HOST:PORT/eureka/"
+    )]
     Unauthorized(ServerUrl),
     #[error(
         "{0} returned 403; a standalone Netflix server does this for five minutes after startup; otherwise check the user's permissions"

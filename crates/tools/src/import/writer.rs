@@ -297,7 +297,10 @@ mod tests {
         let gone = "http://127.0.0.1:1/eureka".parse().expect("a URL");
         let mut writer = writer(vec![gone, busy, free], PATIENCE);
         for _ in 0..2 {
-            assert_eq!(writer.write(&tasks(2)).await.expect("batch accepted"), [answered(200), answered(200)]);
+            assert_eq!(
+                writer.write(&tasks(2)).await.expect("batch accepted"),
+                [answered(200), answered(200)]
+            );
         }
         assert_eq!((told_free.recv().await, told_free.recv().await), (Some(2), Some(2)));
         assert_eq!(told_busy.recv().await, Some(2));

@@ -50,9 +50,7 @@ fn advice(behind: &Behind, is_over: bool, now: Instant) -> String {
     };
     if let Some(reader) = readers().find(|reader| reader.is_connected) {
         let name = reader.name();
-        return format!(
-            "{name} is connected but has not accepted the change: check its log, or restart it."
-        );
+        return format!("{name} is connected but has not accepted the change: check its log, or restart it.");
     }
     if let Some(reader) = readers().filter(is_late).max_by_key(|reader| silence(reader, now)) {
         let left = (2 * interval(reader)).saturating_sub(silence(reader, now));

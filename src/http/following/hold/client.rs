@@ -1,6 +1,5 @@
 //! Infers the log index that a long-polling client has already received.
 
-use crate::http::tag::tagged_index;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -9,6 +8,7 @@ use axum::http::{HeaderMap, HeaderName, header};
 
 use crate::http::following::reader_cookie::ReaderCookie;
 use crate::http::routing::Target;
+use crate::http::tag::tagged_index;
 
 /// Headers that indicate a proxy, which may share one connection among several clients.
 const SENT_BY_PROXIES: [HeaderName; 3] =

@@ -13,20 +13,19 @@ pub mod snapshot;
 mod stream;
 mod whole;
 
-use crate::http::answer::{Answer, empty, text, with};
-use crate::http::request::{OnLastPlace, joined};
-use crate::http::state::AppState;
 use std::sync::Arc;
 
 use axum::http::request::Parts;
 use axum::http::{HeaderName, HeaderValue, StatusCode, header};
-
-use crate::changes::{MarkedPosition, Position};
-use crate::standing::Clients;
 use begin::Request;
-
 pub use candidates::candidates;
 pub use progress::Progress;
+
+use crate::changes::{MarkedPosition, Position};
+use crate::http::answer::{Answer, empty, text, with};
+use crate::http::request::{OnLastPlace, joined};
+use crate::http::state::AppState;
+use crate::standing::Clients;
 
 /// Disables response buffering in nginx.
 const X_ACCEL_BUFFERING: HeaderName = HeaderName::from_static("x-accel-buffering");

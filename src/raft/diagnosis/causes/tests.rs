@@ -68,10 +68,7 @@ fn a_leader_that_writes_cannot_be_forwarded_to_is_named() {
         answer(evidence, 3, silent());
     });
     assert_eq!(kinds, [ObstacleKind::CutOff]);
-    assert!(
-        text.contains("node 1 cannot reach the leader, node 3, at h3:1 (Connection refused)"),
-        "{text}"
-    );
+    assert!(text.contains("node 1 cannot reach the leader, node 3, at h3:1 (Connection refused)"), "{text}");
 }
 
 #[test]
@@ -149,10 +146,7 @@ fn a_changed_address_is_named() {
         evidence.peer_addr = "new:1".to_owned();
     });
     assert_eq!(kinds, [ObstacleKind::OtherAddress]);
-    assert!(
-        text.contains("node 1 is configured with new:1, but the membership has h1:1"),
-        "{text}"
-    );
+    assert!(text.contains("node 1 is configured with new:1, but the membership has h1:1"), "{text}");
     let (kinds, text) = found(|evidence| {
         answer(evidence, 2, silent());
         answer(evidence, 3, silent());

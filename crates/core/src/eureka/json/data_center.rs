@@ -2,12 +2,11 @@
 
 use std::borrow::Cow;
 
+use super::metadata::metadata;
+use super::value::Value;
 use crate::eureka::document::DeclaredDataCenter;
 use crate::eureka::error::DecodeError;
 use crate::registry::{DataCenter, Metadata};
-
-use super::metadata::metadata;
-use super::value::Value;
 
 pub const AMAZON_CLASS: &str = "com.netflix.appinfo.AmazonInfo";
 pub const DEFAULT_CLASS: &str = "com.netflix.appinfo.InstanceInfo$DefaultDataCenterInfo";

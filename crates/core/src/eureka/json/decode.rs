@@ -1,13 +1,11 @@
 //! Decodes an instance from JSON, accepting the variants that different Eureka clients send.
 
-use crate::registry::{DEFAULT_PORT, DEFAULT_SECURE_PORT, Port, Status};
-
-use crate::eureka::document::{self, Document};
-use crate::eureka::error::DecodeError;
-
 use super::data_center;
 use super::metadata::metadata;
 use super::value::{Value, integer};
+use crate::eureka::document::{self, Document};
+use crate::eureka::error::DecodeError;
+use crate::registry::{DEFAULT_PORT, DEFAULT_SECURE_PORT, Port, Status};
 
 const ROOT: DecodeError = DecodeError::Root { expected: r#"{"instance":{…}}"# };
 

@@ -3,10 +3,9 @@
 
 use serde::Serialize;
 
+use super::data_center::{AMAZON_CLASS, DEFAULT_CLASS};
 use crate::eureka::vocabulary::{CLASS_KEY, COMPACT_AMAZON_KEYS, action_word, data_center_name};
 use crate::registry::{DataCenter, Instance, Lease, Metadata, Port, Registration};
-
-use super::data_center::{AMAZON_CLASS, DEFAULT_CLASS};
 
 /// The `@class` of empty metadata.
 const EMPTY_MAP_CLASS: &str = "java.util.Collections$EmptyMap";

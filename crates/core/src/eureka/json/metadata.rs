@@ -1,10 +1,9 @@
 //! Decodes instance metadata from JSON.
 
+use super::value::Value;
 use crate::eureka::error::DecodeError;
 use crate::eureka::vocabulary::CLASS_KEY;
 use crate::registry::Metadata;
-
-use super::value::Value;
 
 /// Decodes key-value pairs. Numbers, booleans and null are stringified; objects and arrays stay raw JSON.
 pub fn metadata(value: Value<'_>) -> Result<Metadata, DecodeError> {

@@ -179,11 +179,12 @@ pub fn printable_name(name: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use proptest::prelude::*;
+
     use super::*;
     use crate::eureka::error::MAX_DEPTH;
     use crate::eureka::{WireFormat, arbitrary, envelope, samples};
     use crate::registry::AppName;
-    use proptest::prelude::*;
 
     type Read = (Vec<Result<ListedInstance, UnreadableInstance>>, Option<Box<str>>);
 

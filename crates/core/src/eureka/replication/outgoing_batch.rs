@@ -3,6 +3,7 @@
 
 use std::borrow::Cow;
 
+use super::batch::{BatchAction, MAX_BATCH_BYTES, MAX_BATCH_ITEMS};
 use crate::eureka::body_text;
 use crate::eureka::document::Document;
 use crate::eureka::error::DecodeError;
@@ -10,8 +11,6 @@ use crate::eureka::json::decode;
 use crate::eureka::json::encode::{self, Object};
 use crate::eureka::json::value::{self, Value};
 use crate::registry::{Registration, Status};
-
-use super::batch::{BatchAction, MAX_BATCH_BYTES, MAX_BATCH_ITEMS};
 
 /// Maximum number of items in an outgoing batch; matches Eureka.
 pub const MAX_OUTGOING_ITEMS: usize = 250;

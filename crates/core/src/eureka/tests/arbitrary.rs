@@ -71,8 +71,7 @@ fn optional() -> impl Strategy<Value = Option<Box<str>>> {
 
 /// Metadata without the two keys that do not round-trip: `@class` and Spring's `instanceId`.
 fn metadata() -> impl Strategy<Value = Metadata> {
-    let key =
-        text().prop_filter("reserved metadata key", |key| key != "@class" && key != "instanceId");
+    let key = text().prop_filter("reserved metadata key", |key| key != "@class" && key != "instanceId");
     vec((key, text()), 0..5).prop_map(Metadata::from_pairs)
 }
 

@@ -2,13 +2,12 @@
 
 use quick_xml::events::BytesStart;
 
+use super::names;
+use super::reader::{Node, XmlReader, attribute};
 use crate::eureka::document::{self, DeclaredDataCenter, Document};
 use crate::eureka::error::DecodeError;
 use crate::eureka::vocabulary::CLASS_KEY;
 use crate::registry::{DataCenter, Metadata, Port};
-
-use super::names;
-use super::reader::{Node, XmlReader, attribute};
 
 /// Decodes the instance at the document root.
 pub fn decode(text: &str) -> Result<Document, DecodeError> {

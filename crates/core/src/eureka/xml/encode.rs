@@ -1,10 +1,9 @@
 //! Encodes an instance as full or compact XML. Elements and their order match Eureka's codecs.
 
-use crate::eureka::vocabulary::{COMPACT_AMAZON_KEYS, action_word, data_center_name};
-use crate::registry::{DataCenter, Instance, Lease, Metadata, Port, Registration};
-
 use super::names;
 use super::writer::XmlWriter;
+use crate::eureka::vocabulary::{COMPACT_AMAZON_KEYS, action_word, data_center_name};
+use crate::registry::{DataCenter, Instance, Lease, Metadata, Port, Registration};
 
 const AMAZON_CLASS: &str = " class=\"com.netflix.appinfo.AmazonInfo\"";
 const DEFAULT_CLASS: &str = " class=\"com.netflix.appinfo.InstanceInfo$DefaultDataCenterInfo\"";

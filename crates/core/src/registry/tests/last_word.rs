@@ -1,5 +1,7 @@
 //! Status precedence between clients, hooks and operators, from format 5 onward.
 
+use Status::{Down, OutOfService, Starting, Unknown, Up};
+
 use crate::cluster::StorageFormat;
 use crate::command::Command;
 use crate::registry::arbitrary::{START_MS, key_of, plain_instance};
@@ -7,7 +9,6 @@ use crate::registry::{
     Author, Change, Instance, Key, MAX_KEPT_OVERRIDES, Origin, Outcome, OverrideEnd, Registration, Registry,
     Status,
 };
-use Status::{Down, OutOfService, Starting, Unknown, Up};
 
 struct World {
     registry: Registry,
@@ -154,7 +155,11 @@ fn a_hooks_status_lasts_until_the_process_ends() {
             let mut world = World::new();
             world.says(said);
             assert_eq!(world.hook_sets(OutOfService), OutOfService);
-            assert_eq!(world.says(Up), OutOfService, "re-registration by the same process keeps the override");
+            assert_eq!(
+                world.says(Up),
+                OutOfService,
+                "re-registration by the same process keeps the override"
+            );
             world.ends(end);
             assert_eq!(world.says(Up), Up, "{end:?}");
         }
@@ -283,7 +288,9 @@ fn formats_5_and_6_still_flag_the_previous_holder_of_an_address() {
         world.registry.register(key.clone(), instance, None, Origin::Client, &mut changes);
         changes
     };
-    let has_address = |world: &World, key: &Key| !world.registry.get(key).expect("instance should be registered").lost_address;
+    let has_address = |world: &World, key: &Key| {
+        !world.registry.get(key).expect("instance should be registered").lost_address
+    };
 
     register(&mut world, &old, "10.1.0.7", "orders-old");
     let changes = register(&mut world, &new, "10.1.0.7", "billing-1");

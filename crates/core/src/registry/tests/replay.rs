@@ -5,11 +5,10 @@ use std::sync::Arc;
 use proptest::prelude::*;
 use prost::Message;
 
-use crate::encoding::message;
 use crate::encoding::{
     decode_delta_entry, decode_kept_override, decode_known_trouble, decode_registration,
     decode_self_preservation, decode_turnover, encode_delta_entry, encode_kept_override,
-    encode_known_trouble, encode_registration, encode_self_preservation, encode_turnover,
+    encode_known_trouble, encode_registration, encode_self_preservation, encode_turnover, message,
 };
 use crate::eureka::arbitrary::registration;
 use crate::registry::arbitrary::{Entry, entries, key_of};

@@ -35,7 +35,8 @@ impl World {
 
     fn expire(&mut self, minute: i64, id: &str) {
         let (registry, mut changes) = self.at(minute);
-        let renew_seq = registry.get(&key_of("A", id)).expect("instance should be registered").lease.renew_seq;
+        let renew_seq =
+            registry.get(&key_of("A", id)).expect("instance should be registered").lease.renew_seq;
         registry.expire(&[(key_of("A", id), renew_seq)], &mut changes);
     }
 

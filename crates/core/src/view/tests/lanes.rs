@@ -148,8 +148,14 @@ fn each_way_to_read_an_instance_shows_it_under_its_own_names() {
     );
     assert!(pay.contains("\"vipAddress\":\"pay\"") && pay.contains("\"lane-of\":\"pay\""), "{pay}");
     let quote = app("QUOTE");
-    assert!(quote.contains("laptop-2") && quote.contains("\"instanceId\":\"1\""), "both layers should be visible: {quote}");
-    assert!(app("PAY-LANE-A").contains("\"name\":\"PAY-LANE-A\""), "the qualified name reads as an ordinary application");
+    assert!(
+        quote.contains("laptop-2") && quote.contains("\"instanceId\":\"1\""),
+        "both layers should be visible: {quote}"
+    );
+    assert!(
+        app("PAY-LANE-A").contains("\"name\":\"PAY-LANE-A\""),
+        "the qualified name reads as an ordinary application"
+    );
 
     let pay = AppName::parse("PAY").unwrap();
     assert!(view.instance_with(&layers, &pay, "laptop", format).is_some());

@@ -72,7 +72,11 @@ fn the_newest_change_is_that_of_the_selection() {
     let next = view.update(&replaced, 9);
     assert_eq!((newest(&next, &["BILLING"]), newest(&next, &["CART"])), (9, 3));
     let shorter = next.update(&[delta_dropped(5, &billing)], 12);
-    assert_eq!((shorter.index(), shorter.newest_change(None)), (12, 9), "dropping an entry is not a new change");
+    assert_eq!(
+        (shorter.index(), shorter.newest_change(None)),
+        (12, 9),
+        "dropping an entry is not a new change"
+    );
 }
 
 #[test]

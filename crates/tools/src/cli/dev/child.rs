@@ -207,9 +207,6 @@ mod tests {
         let killed = describe_death(1, Some(77), Ok(ExitStatus::from_raw(9)), true);
         assert_eq!(killed, "node 1 (pid 77) died, signal: 9 (SIGKILL); restarting in 1 s");
         let failed = describe_death(1, Some(77), Ok(ExitStatus::from_raw(1 << 8)), false);
-        assert_eq!(
-            failed,
-            "node 1 (pid 77) died, exit status: 1; 5 crashes within 30 s, giving up"
-        );
+        assert_eq!(failed, "node 1 (pid 77) died, exit status: 1; 5 crashes within 30 s, giving up");
     }
 }

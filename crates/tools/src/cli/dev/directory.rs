@@ -1,8 +1,7 @@
 //! The dev cluster's data directory, either persistent or temporary.
 
-use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 use anyhow::{Context, bail};
 use serde::{Deserialize, Serialize};

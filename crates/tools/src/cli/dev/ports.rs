@@ -50,8 +50,9 @@ const PEER_FLAG: &str = "--peer-port";
 
 /// Parses the value of `--listen`.
 pub fn parse_listen(text: &str) -> Result<IpAddr, String> {
-    text.parse()
-        .map_err(|_| format!("expected an IP address without a port, such as 0.0.0.0; use {HTTP_FLAG} for the port"))
+    text.parse().map_err(|_| {
+        format!("expected an IP address without a port, such as 0.0.0.0; use {HTTP_FLAG} for the port")
+    })
 }
 
 /// Assigns consecutive ports to nodes `1..=nodes`. HTTP ports bind to `listen`, peer ports to loopback.

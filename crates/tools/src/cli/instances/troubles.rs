@@ -42,9 +42,11 @@ mod tests {
         let trouble = json!({
             "subject": "ORDERS", "text": "No healthy instances.", "since_ms": 0, "who": null, "reason": null, "on_it": on_it,
         });
-        let found =
-            json!({"now_ms": 60_000, "verdict": {"text": "ORDERS is down"}, "troubles": [trouble]});
-        assert_eq!(text(&found), "ORDERS is down\n- ORDERS: No healthy instances. (for 60 s, acknowledged by Ann)\n");
+        let found = json!({"now_ms": 60_000, "verdict": {"text": "ORDERS is down"}, "troubles": [trouble]});
+        assert_eq!(
+            text(&found),
+            "ORDERS is down\n- ORDERS: No healthy instances. (for 60 s, acknowledged by Ann)\n"
+        );
         assert_eq!(text(&json!({"verdict": {"text": "Healthy"}, "troubles": []})), "Healthy\n");
     }
 }

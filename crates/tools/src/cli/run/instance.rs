@@ -53,7 +53,10 @@ impl Address {
         match self {
             Address::Fixed(ip) => Ok(ip),
             Address::Auto => own_address(registry).await.with_context(|| {
-                format!("cannot determine the local address that routes to {}; pass --ip", registry.authority())
+                format!(
+                    "cannot determine the local address that routes to {}; pass --ip",
+                    registry.authority()
+                )
             }),
         }
     }

@@ -207,7 +207,9 @@ fn refusal(node: &ServerUrl, answer: &AdminAnswer) -> anyhow::Error {
         StatusCode::UNAUTHORIZED => {
             anyhow::anyhow!("{authority} returned 401: {HOW_TO_GIVE}")
         }
-        StatusCode::NOT_FOUND => anyhow::anyhow!("{authority} returned 404; check that the URL points to a node"),
+        StatusCode::NOT_FOUND => {
+            anyhow::anyhow!("{authority} returned 404; check that the URL points to a node")
+        }
         status => match answer.body.as_str().map(str::trim) {
             Some(text) if !text.is_empty() => {
                 anyhow::anyhow!("{authority} returned {status}: {}", plain(text))

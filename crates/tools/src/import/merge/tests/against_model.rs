@@ -5,13 +5,13 @@ use std::time::{Duration, Instant};
 
 use proptest::collection::vec;
 use proptest::prelude::*;
+use rs_registry_core::command::Command;
 
 use super::model::{Server, key, registered};
 use crate::import::listed::Listed;
 use crate::import::merge::{DOUBT, Merged};
 use crate::import::source::Reading;
 use crate::registry::{DELTA_RETENTION_MS, Key, Origin, Status};
-use rs_registry_core::command::Command;
 
 #[derive(Debug, Clone)]
 enum Event {
@@ -134,7 +134,13 @@ impl Trial {
             assert!(listed.shows_the_same(found), "{listed:?} was imported as {found:?}");
         }
         if !self.forgot {
-            assert_eq!(here.len(), there.len(), "cluster has {:?}, source has {:?}", here.keys(), there.keys());
+            assert_eq!(
+                here.len(),
+                there.len(),
+                "cluster has {:?}, source has {:?}",
+                here.keys(),
+                there.keys()
+            );
         }
     }
 }

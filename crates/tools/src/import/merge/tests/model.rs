@@ -2,6 +2,8 @@
 
 use std::time::Instant;
 
+use rs_registry_core::command::Command;
+
 use crate::eureka::{
     BatchAction, BatchItem, DeclaredDataCenter, Document, ListedInstance, MAX_OUTGOING_ITEMS, OutgoingBatch,
     StatusCounts, WireFormat, application_fragment, applications_header, applications_trailer, decode_batch,
@@ -13,7 +15,6 @@ use crate::import::task::Task;
 use crate::registry::{
     AppName, DataCenter, InstanceId, Key, Origin, Outcome as Applied, Registration, Registry, Status,
 };
-use rs_registry_core::command::Command;
 
 #[derive(Debug, Default)]
 pub struct Server(pub Registry);
