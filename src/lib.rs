@@ -37,15 +37,8 @@ pub mod state_machine;
 pub mod storage;
 pub mod xds;
 
-#[cfg(test)]
-#[path = "../crates/core/src/registry/arbitrary.rs"]
-pub mod arbitrary;
 #[cfg(feature = "planted-bugs")]
 pub mod planted;
-#[cfg(test)]
-#[path = "../crates/support/src/tls/samples.rs"]
-#[allow(dead_code, reason = "shared with other test crates")]
-mod samples;
 
 pub use rs_registry_core::{cluster, command, encoding, eureka, registry, view};
 pub use rs_registry_support::{dir_lock, http_client, input, logging, metrics, runtime, tls, trace};

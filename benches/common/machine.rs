@@ -8,9 +8,9 @@ use std::time::Instant;
 use std::{fmt, thread};
 
 use anyhow::Context;
+use rs_registry_testkit::SERVER;
 use serde::Serialize;
 
-use super::harness::SERVER;
 use super::numbers::{grouped, quantile};
 
 #[derive(Debug, Serialize)]

@@ -1,9 +1,6 @@
 //! Helpers shared by `compare` and `growth`: clusters, load generation, and process and host metrics.
 #![allow(dead_code, unused_imports, reason = "each benchmark uses only part of this module")]
 
-#[path = "../../tests/harness/mod.rs"]
-pub mod harness;
-
 mod child;
 mod cpu_watch;
 mod ink;

@@ -4,8 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
-
-use super::harness::Directory;
+use rs_registry_testkit::Directory;
 
 /// The directory `target/NAME`.
 pub struct Output {

@@ -9,9 +9,9 @@ use axum::body::Bytes;
 use axum::http::{HeaderMap, HeaderName, HeaderValue};
 use rs_registry::bench::documents::Documents;
 use rs_registry::bench::plan::DocumentKind;
+use rs_registry_testkit::Request;
 
 use super::common::Output;
-use super::common::harness::Request;
 use super::measure::Read;
 
 /// Captured responses, each stored as a header file and a body file.

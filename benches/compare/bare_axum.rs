@@ -5,10 +5,10 @@ use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
 use anyhow::{Context, anyhow};
+use rs_registry_testkit::free_addr;
 
 use super::answers::Answers;
 use super::best::Best;
-use super::common::harness::free_addr;
 use super::common::{Child, Output};
 use super::measure::{Group, Measure, Read};
 use super::ours::{read_rate, written};

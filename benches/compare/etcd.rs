@@ -10,11 +10,11 @@ use std::time::Duration;
 use std::{fmt, thread};
 
 use anyhow::{Context, bail};
+use rs_registry_testkit::{Directory, Request, free_addr};
 use serde::Deserialize;
 
 use super::answers::documents;
 use super::best::Best;
-use super::common::harness::{Directory, Request, free_addr};
 use super::common::{Child, CpuWatch, Output, most_rss_mib};
 use super::measure::{Group, Measure};
 use super::ours::{CONNECTIONS, NODES, READ, STORING, WRITTEN, cpu_of_each};

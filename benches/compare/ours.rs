@@ -5,9 +5,9 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::Context;
+use rs_registry_testkit::Cluster;
 
 use super::bare_axum::BareAxum;
-use super::common::harness::Cluster;
 use super::common::{CpuWatch, Figures, Load, Output, fill, most_rss_mib};
 use super::measure::{Group, Measure, Read};
 use super::results::Round;

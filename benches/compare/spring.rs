@@ -7,8 +7,8 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
+use rs_registry_testkit::{Request, free_addr};
 
-use super::common::harness::{Request, free_addr};
 use super::common::{Child, Load, Output};
 use super::measure::{Group, Measure};
 use super::ours::{CONNECTIONS, READ, WRITTEN, memory_with, paced, reads, writes};

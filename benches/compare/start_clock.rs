@@ -5,8 +5,7 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, anyhow, bail};
-
-use super::common::harness::{Document, Request};
+use rs_registry_testkit::{Document, Request};
 
 const PAUSE: Duration = Duration::from_millis(1);
 /// Generous, because three JVMs may start concurrently on a busy machine.

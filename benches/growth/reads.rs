@@ -4,10 +4,10 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use anyhow::ensure;
+use rs_registry_testkit::{Connection, Document, Request};
 use serde_json::json;
 
 use super::common::cpu;
-use super::common::harness::{Connection, Document, Request};
 
 #[derive(Clone, Copy)]
 pub struct Asked {

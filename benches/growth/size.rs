@@ -4,9 +4,9 @@ use std::net::SocketAddr;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use rs_registry_testkit::Cluster;
 use serde::Serialize;
 
-use super::common::harness::Cluster;
 use super::common::{Figures, Load, Output, fill, median, most_rss_mib};
 use super::reads::{Asked, reads, reads_of_changes};
 

@@ -246,8 +246,9 @@ fn zone(registration: &Registration) -> Option<Box<str>> {
 
 #[cfg(test)]
 mod tests {
+    use rs_registry_core::registry::arbitrary::{key_of, plain_registration};
+
     use super::*;
-    use crate::arbitrary::{key_of, plain_registration};
     use crate::changes::Authors;
     use crate::registry::{Change, Metadata, Origin, Registry};
 

@@ -157,8 +157,9 @@ fn extend<T: Ord>(
 
 #[cfg(test)]
 mod tests {
+    use rs_registry_core::registry::arbitrary::{key_of, plain_instance, plain_registration};
+
     use super::*;
-    use crate::arbitrary::{key_of, plain_instance, plain_registration};
     use crate::registry::{Instance, LaneName};
 
     fn filter(pairs: &[(&str, &str)]) -> Result<Filter, FilterError> {

@@ -8,11 +8,11 @@ use proptest::collection::vec;
 use proptest::option;
 use proptest::prelude::*;
 use proptest::sample::select;
+use rs_registry_core::registry::arbitrary::{APPS, entries, key_of, plain_instance, plain_registration};
 use tokio::time::timeout;
 
 use super::history::MAX_CHANGES;
 use super::*;
-use crate::arbitrary::{APPS, entries, key_of, plain_instance, plain_registration};
 use crate::registry::{
     Cause, Change, EncodedInstance, Instance, Key, Origin, Registration, Registry, Status,
 };

@@ -151,8 +151,9 @@ fn compared(scanned: &[ScannedInstance<'_>]) -> Vec<Compared> {
 
 #[cfg(test)]
 mod tests {
+    use rs_registry_core::registry::arbitrary::{key_of, plain_instance};
+
     use super::*;
-    use crate::arbitrary::{key_of, plain_instance};
     use crate::registry::{Instance, Metadata, Origin, Registry, Status};
 
     #[test]

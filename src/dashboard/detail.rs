@@ -204,8 +204,9 @@ fn event_json(noted: &Noted) -> Value {
 
 #[cfg(test)]
 mod tests {
+    use rs_registry_core::registry::arbitrary::{key_of, plain_registration};
+
     use super::*;
-    use crate::arbitrary::{key_of, plain_registration};
     use crate::registry::{Origin, Registry};
 
     #[test]

@@ -80,10 +80,10 @@ fn row(key: &Key, status: Status, origin: Option<&OverrideOrigin>, is_drained: b
 
 #[cfg(test)]
 mod tests {
+    use rs_registry_core::registry::arbitrary::{key_of, plain_instance};
     use serde_json::json;
 
     use super::*;
-    use crate::arbitrary::{key_of, plain_instance};
     use crate::cluster::StorageFormat;
     use crate::registry::{Author, Origin, Registry};
 

@@ -12,9 +12,9 @@ use domain::base::name::Name;
 use domain::base::opt::ClientSubnet;
 use domain::base::{Message, RecordSection};
 use domain::rdata::AllRecordData;
+use rs_registry_core::registry::arbitrary::{key_of, plain_instance, plain_registration};
 
 use super::responder::{Answer, Asker, Responder, Transport, ask_by_tcp};
-use crate::arbitrary::{key_of, plain_instance, plain_registration};
 use crate::config::{Config, Flags};
 use crate::metrics::DnsResult;
 use crate::registry::{Cause, Change, Instance, Metadata, Origin, Port, Registration, Status};

@@ -196,8 +196,9 @@ impl<'a> ServedNames<'a> {
 
 #[cfg(test)]
 mod tests {
+    use rs_registry_core::registry::arbitrary::{key_of, plain_instance};
+
     use super::*;
-    use crate::arbitrary::{key_of, plain_instance};
     use crate::health::scan::{LeaseClock, scan};
     use crate::registry::{Instance, Origin, Registry, Status};
     use crate::view::View;

@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::select;
+use rs_registry_core::registry::arbitrary::{APPS, key_of, plain_instance, plain_registration};
 
 use super::deadlines::Due;
 use super::*;
-use crate::arbitrary::{APPS, key_of, plain_instance, plain_registration};
 use crate::registry::{Cause, Key, Lease, Origin};
 
 /// Interval between checks. Each check is preceded by a clock pulse.

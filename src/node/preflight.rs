@@ -76,10 +76,11 @@ mod tests {
     use std::path::Path;
     use std::time::{Duration, SystemTime};
 
+    use rs_registry_testkit::test_ca::Authority;
+
     use super::*;
     use crate::cluster::StorageFormats;
     use crate::config::Flags;
-    use crate::samples::Authority;
 
     /// A configuration with ephemeral ports.
     fn config(data_dir: &Path, more: &[(&str, &str)]) -> Config {

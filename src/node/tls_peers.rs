@@ -145,11 +145,11 @@ fn log_refusal(refusals: &mut LogThrottle, from: SocketAddr, reason: &io::Error)
 mod tests {
     use std::sync::Arc;
 
+    use rs_registry_testkit::test_ca::Authority;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     use super::*;
     use crate::metrics::Metrics;
-    use crate::samples::Authority;
     use crate::tls::{PairFiles, PeerFiles, load_peer_tls};
     use crate::trace::Traces;
 

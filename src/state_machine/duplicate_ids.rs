@@ -141,8 +141,9 @@ fn address(registration: &Registration) -> String {
 
 #[cfg(test)]
 mod tests {
+    use rs_registry_core::registry::arbitrary::{START_MS, key_of, plain_instance};
+
     use super::*;
-    use crate::arbitrary::{START_MS, key_of, plain_instance};
     use crate::cluster::StorageFormats;
     use crate::registry::Instance;
 

@@ -4,10 +4,10 @@ use std::path::Path;
 use std::{fs, io};
 
 use proptest::prelude::*;
+use rs_registry_core::registry::arbitrary::{Entry, entries, key_of, plain_instance};
 
 use super::state_compression::decompress;
 use super::*;
-use crate::arbitrary::{Entry, entries, key_of, plain_instance};
 use crate::cluster::StorageFormats;
 use crate::encoding::message::{LogId, StateHeader, StoredHeader};
 use crate::encoding::{

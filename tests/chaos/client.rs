@@ -10,8 +10,7 @@ use hyper::header::ETAG;
 use hyper_util::client::legacy::Client as Pool;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioExecutor;
-
-use super::harness::Request;
+use rs_registry_testkit::Request;
 
 /// Maximum idle connections per node.
 const IDLE_CONNECTIONS: usize = 64;

@@ -4,9 +4,9 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use std::{fs, thread};
 
+use rs_registry_testkit::{Cluster, Document, NodeSpec, Request, until};
 use serde_json::Value;
 
-use super::harness::{Cluster, Document, NodeSpec, Request, until};
 use super::trial::{NODES, Trial};
 
 const LIBRARIES: &str = "/usr/lib";

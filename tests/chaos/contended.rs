@@ -24,11 +24,11 @@ use client::Client;
 use history::{Done, History};
 use nemesis::Nemesis;
 use plan::{Choices, Fault, Faults, Role, Task};
+use rs_registry_testkit::{Cluster, applications, until};
 use session::Session;
 use tally::Tally;
 use tokio::runtime::{Builder, Runtime};
 
-use super::harness::{Cluster, applications, until};
 use super::linearizability::{Action, Operation, Verdict, check, first_unexplained};
 use super::network::Network;
 use super::replay;

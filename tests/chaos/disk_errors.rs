@@ -3,7 +3,8 @@
 use std::path::Path;
 use std::{fs, thread};
 
-use super::harness::{Cluster, until};
+use rs_registry_testkit::{Cluster, until};
+
 use super::registering::Registering;
 use super::strace::Strace;
 use super::withdrawn::{Which, assert_restart_helps, assert_withdrawn, until_ready_but};
@@ -58,7 +59,7 @@ fn fail_log(name: &str, which: Which, calls: &str, bytes: usize, ids: usize) {
 #[test]
 #[ignore = "takes minutes: tests/chaos/run.sh"]
 fn entries_that_could_not_be_synced_are_gone_after_a_restart() {
-    use super::harness::Document;
+    use rs_registry_testkit::Document;
     Strace::require("fdatasync", "error=EIO");
     let cluster = Cluster::start(1);
     let (addr, pid) = (cluster.addrs()[0], cluster.nodes[0].pid());

@@ -5,11 +5,11 @@ use std::io::Write;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
+use rs_registry_testkit::{Cluster, Document, Request, applications, until};
 use serde_json::json;
 use tempfile::TempDir;
 
 use super::command::run;
-use super::harness::{Cluster, Document, Request, applications, until};
 use super::registering::Registering;
 use super::withdrawn::{Which, assert_withdrawn, until_unready};
 

@@ -3,9 +3,9 @@
 use std::thread::sleep;
 use std::time::Duration;
 
+use rs_registry_testkit::Cluster;
 use rustix::process::{Pid, Resource, Rlimit, prlimit};
 
-use super::harness::Cluster;
 use super::registering::Registering;
 use super::withdrawn::Which;
 

@@ -5,7 +5,8 @@ use std::net::SocketAddr;
 use std::thread;
 use std::time::Duration;
 
-use super::harness::{Connection, Document, Request};
+use rs_registry_testkit::{Connection, Document, Request};
+
 use super::trial::Trial;
 
 const ROUNDS: usize = 2;

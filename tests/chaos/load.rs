@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
+use rs_registry_testkit::Document;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::client::Client;
-use super::harness::Document;
 use super::record::{Kind, Record};
 use super::{LEASE, LEASE_SECS};
 

@@ -41,7 +41,7 @@ mod withdrawn;
 
 use std::time::Duration;
 
-use crate::{harness, linearizability};
+use crate::linearizability;
 
 /// The lease duration of every instance.
 const LEASE: Duration = Duration::from_secs(LEASE_SECS as u64);

@@ -8,8 +8,9 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::process;
 use std::sync::atomic::{AtomicU8, Ordering};
 
+use rs_registry_testkit::NodeSpec;
+
 use super::command::run;
-use super::harness::NodeSpec;
 use super::trial::NODES;
 
 const NOBODY: &str = "02:00:00:00:00:ff";

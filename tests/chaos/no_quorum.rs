@@ -4,8 +4,9 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use rs_registry_testkit::{Document, Request, Response, until};
+
 use super::LEASE;
-use super::harness::{Document, Request, Response, until};
 use super::trial::Trial;
 
 /// Well above the time within which a node must reject a write.

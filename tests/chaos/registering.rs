@@ -7,9 +7,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
+use rs_registry_testkit::{Cluster, Document, applications, until};
 use serde_json::json;
-
-use super::harness::{Cluster, Document, applications, until};
 
 const APP: &str = "DISK";
 /// Outlasts any test, because these leases are never renewed.

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use super::harness::Directory;
+use rs_registry_testkit::Directory;
 
 /// Returns the seed from the `SEED` environment variable, or a random one.
 pub fn seed() -> u64 {

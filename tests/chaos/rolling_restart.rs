@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+use rs_registry_testkit::{Document, Request};
 use tokio::runtime::Builder;
 
 use super::client::Client;
-use super::harness::{Document, Request};
 use super::record::{Kind, Record};
 use super::trial::Trial;
 

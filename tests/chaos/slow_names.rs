@@ -4,8 +4,9 @@ use std::fs;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use rs_registry_testkit::NodeSpec;
+
 use super::command::run;
-use super::harness::NodeSpec;
 use super::trial::{NODES, Trial};
 
 const SOURCE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/chaos/slow_names.c");

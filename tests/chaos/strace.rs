@@ -4,9 +4,8 @@ use std::fs;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 
+use rs_registry_testkit::until;
 use rustix::process::{Pid, Signal, kill_process};
-
-use super::harness::until;
 
 /// A running strace. The fault lasts until this is detached or dropped.
 pub struct Strace {

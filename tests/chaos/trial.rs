@@ -7,9 +7,9 @@ use std::time::{Duration, Instant};
 
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
+use rs_registry_testkit::{Cluster, Document, NodeSpec, Request, until};
 use tokio::runtime::{Builder, Runtime};
 
-use super::harness::{Cluster, Document, NodeSpec, Request, until};
 use super::load::{self, LEASES, Load};
 use super::record::Record;
 use super::replay::{self, seed};

@@ -5,11 +5,11 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use rs_registry_testkit::Request;
 use serde_json::Value;
 use tokio::time::sleep;
 
 use super::client::{Answer, Client};
-use super::harness::Request;
 use super::record::{Kind, Record};
 
 const INTERVAL: Duration = Duration::from_millis(300);

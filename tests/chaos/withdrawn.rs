@@ -4,7 +4,8 @@ use std::net::SocketAddr;
 use std::thread;
 use std::time::Duration;
 
-use super::harness::{Cluster, Document, Request, until};
+use rs_registry_testkit::{Cluster, Document, Request, until};
+
 use super::registering::Registering;
 
 /// How long to observe the remaining nodes: several election timeouts.

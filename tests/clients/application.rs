@@ -32,9 +32,8 @@ use std::thread;
 use std::time::Duration;
 
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use rs_registry_testkit::until;
 use serde::de::DeserializeOwned;
-
-use super::harness::until;
 
 /// Longer than the reply timeout because a JVM starts slowly on a busy machine.
 const START_LIMIT: Duration = Duration::from_secs(300);

@@ -6,10 +6,10 @@ use std::time::{Duration, Instant};
 
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
+use rs_registry_testkit::{Cluster, Document, Samples, until};
 use serde_json::json;
 
 use super::application::Application;
-use super::harness::{Cluster, Document, Samples, until};
 use super::program::{DEFAULT_OF_BOOT_3, DEFAULT_OF_BOOT_4, java};
 
 const CHANGES: usize = 100;

@@ -7,10 +7,10 @@ use std::net::Ipv4Addr;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
+use rs_registry_testkit::{Cluster, Request, run_ok, until_within};
 use service::{APP, Service};
 
 use super::application::Application;
-use super::harness::{Cluster, Request, run_ok, until_within};
 use super::load::{Caller, Load};
 use super::netflix;
 use super::program::{DEFAULT_OF_BOOT_3, DEFAULT_OF_BOOT_4, java, javascript, python};

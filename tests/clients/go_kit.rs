@@ -8,9 +8,10 @@ use std::net::SocketAddr;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
+use rs_registry_testkit::{Cluster, Document, until};
+
 use super::application::Application;
 use super::client::built;
-use super::harness::{Cluster, Document, until};
 use super::{odd_instances, registry_view};
 
 const PROVIDER: &str = "ORDERS";

@@ -8,10 +8,10 @@ use std::process::Command;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use rs_registry_testkit::{Cluster, Document, until};
 use serde_json::json;
 
 use super::application::Application;
-use super::harness::{Cluster, Document, until};
 use super::program::{DEFAULT_OF_BOOT_3, DEFAULT_OF_BOOT_4, Transport, java, javascript};
 use super::registry_view;
 use super::spring::REST_CLIENT;

@@ -7,10 +7,11 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
+use rs_registry_testkit::{Cluster, Document, Request, free_addr, until, until_within};
+
 use super::application::Application;
 use super::client::built;
 use super::deployment::service::Service;
-use super::harness::{Cluster, Document, Request, free_addr, until, until_within};
 use super::load::{Caller, Load};
 use super::program::{DEFAULT_OF_BOOT_4, fargo, java, javascript, python};
 

@@ -6,10 +6,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
+use rs_registry_testkit::until;
 use serde::Deserialize;
 
 use super::application::Application;
-use super::harness::until;
 
 /// Delay between an application's calls: short enough to catch an instance that is briefly unavailable.
 const PAUSE: Duration = Duration::from_millis(70);

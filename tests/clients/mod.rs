@@ -23,5 +23,3 @@ mod registry_view;
 mod scenario;
 mod spring;
 mod watch;
-
-use crate::harness;

@@ -2,9 +2,8 @@
 
 use std::net::SocketAddr;
 
+use rs_registry_testkit::Document;
 use serde_json::{Value, json};
-
-use super::harness::Document;
 
 /// The application of the edge-case instances. It is registered in lowercase.
 pub const APP: &str = "ODD";

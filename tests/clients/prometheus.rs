@@ -8,12 +8,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::process::Command;
 
+use rs_registry_testkit::{Cluster, Document, Request, applications, until};
 use serde::Deserialize;
 use serde_json::Value;
 
 use super::application::Application;
 use super::client::{as_in_xml, built};
-use super::harness::{Cluster, Document, Request, applications, until};
 use super::odd_instances;
 
 /// The labels of one target.

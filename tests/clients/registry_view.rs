@@ -2,9 +2,8 @@
 
 use std::net::SocketAddr;
 
+use rs_registry_testkit::Request;
 use serde_json::Value;
-
-use super::harness::Request;
 
 /// Returns the sorted IDs of all instances at `/eureka{path}`. Fails unless the node responds with 200.
 pub fn ids(addr: SocketAddr, path: &str) -> Result<Vec<String>, String> {

@@ -5,12 +5,12 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
+use rs_registry_testkit::{Cluster, Document, Node, until};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
 use super::application::Application;
 use super::client::{Client, Read};
-use super::harness::{Cluster, Document, Node, until};
 use super::{odd_instances, registry_view};
 
 /// Longer than the lease duration, so an instance that stops renewing expires within this period.

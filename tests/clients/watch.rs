@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader};
 use std::process::{Child, Command, Stdio};
 
+use rs_registry_testkit::{Cluster, Document, applications, until};
 use serde::Deserialize;
 use serde_json::Value;
 
 use super::application::Application;
 use super::client::{built, source};
-use super::harness::{Cluster, Document, applications, until};
 
 struct Killed(Child);
 

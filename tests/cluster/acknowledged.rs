@@ -5,8 +5,9 @@ use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
+use rs_registry_testkit::{Applications, Cluster, Document, Node, applications, until};
+
 use super::clients::StopOnDrop;
-use super::harness::{Applications, Cluster, Document, Node, applications, until};
 
 const CLIENTS: usize = 6;
 const LEADER_KILLS: usize = 4;

@@ -1,8 +1,7 @@
 //! Spring Boot Actuator endpoints, provided for compatibility with existing probes.
 
+use rs_registry_testkit::{Cluster, Request, until};
 use serde_json::{Value, json};
-
-use super::harness::{Cluster, Request, until};
 
 #[test]
 fn every_link_of_the_actuator_leads_somewhere() {

@@ -6,10 +6,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::{fs, thread};
 
+use rs_registry_testkit::users::{PASSWORD, bearer, hashed, know};
+use rs_registry_testkit::{Cluster, Directory, Document, Request, run, run_err, run_ok, until};
 use serde_json::{Value, json};
 
-use super::harness::{Cluster, Directory, Document, Request, run, run_err, run_ok, until};
-use super::secured::people::{PASSWORD, bearer, hashed, know};
 use super::webhooks::{Receiver, receive};
 
 fn register(addr: SocketAddr, app: &str, id: u8, status: &str) {

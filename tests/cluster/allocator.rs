@@ -4,7 +4,7 @@
 use std::fs;
 use std::process::Command;
 
-use super::harness::{Cluster, SERVER};
+use rs_registry_testkit::{Cluster, SERVER};
 
 /// Address space that glibc reserves for each additional arena. Only part of it is in use.
 const ARENA_BYTES: u64 = 64 << 20;

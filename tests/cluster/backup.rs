@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::{fs, thread};
 
-use super::harness::{
+use rs_registry_testkit::{
     Cluster, Directory, Document, Node, NodeSpec, Program, Request, applications, free_addr, run_err, run_ok,
     until,
 };

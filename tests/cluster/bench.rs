@@ -5,10 +5,9 @@ use std::process::{Command, Output};
 use std::thread;
 use std::time::Duration;
 
+use rs_registry_testkit::{Applications, Cluster, applications, until};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
-
-use super::harness::{Applications, Cluster, applications, until};
 
 const INSTANCES: usize = 50;
 

@@ -1,6 +1,6 @@
 //! Clients never retry a deregistration, so the node retries for them if the leader fails to commit it.
 
-use super::harness::{Cluster, Document, Request, until};
+use rs_registry_testkit::{Cluster, Document, Request, until};
 
 #[test]
 fn a_cancellation_is_repeated_at_the_next_leader_if_the_first_one_hangs() {

@@ -2,7 +2,7 @@
 
 use std::process::Output;
 
-use super::harness::{Cluster, Document, Node, Request, free_addr, run, run_err, run_ok, until};
+use rs_registry_testkit::{Cluster, Document, Node, Request, free_addr, run, run_err, run_ok, until};
 
 #[test]
 fn instances_are_shown_taken_out_of_service_and_cancelled() {

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use super::harness::{Cluster, Document, applications, until};
+use rs_registry_testkit::{Cluster, Document, applications, until};
 
 #[test]
 fn a_damaged_state_and_a_damaged_snapshot_are_put_aside() {

@@ -4,10 +4,10 @@ use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
+use rs_registry_testkit::{Cluster, Document, Request, uninterrupted, until};
 use serde_json::{Value, json};
 
 use super::drain::drain;
-use super::harness::{Cluster, Document, Request, uninterrupted, until};
 
 /// An open event stream.
 struct EventStream {

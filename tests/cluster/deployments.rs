@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use super::harness::{Cluster, Document, SERVER};
+use rs_registry_testkit::{Cluster, Document, SERVER};
 
 const PAGE: &str = include_str!("../../docs/drain.md");
 

@@ -6,9 +6,8 @@ use std::sync::mpsc;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use rs_registry_testkit::{SERVER, free_addr, run_ok};
 use rustix::process::{Pid, Signal, kill_process};
-
-use super::harness::{SERVER, free_addr, run_ok};
 
 const NODES: u16 = 3;
 const START_LIMIT: Duration = Duration::from_secs(60);

@@ -6,8 +6,8 @@ use std::fs;
 use rs_registry::cluster::StorageFormats;
 use rs_registry::registry::{AppName, InstanceId, Key, Origin, Registry, Status};
 use rs_registry::storage::{SnapshotDir, StateStore};
+use rs_registry_testkit::{Cluster, Document, Node, Request, applications, until};
 
-use super::harness::{Cluster, Document, Node, Request, applications, until};
 use super::repair::{
     SHORT_LOG, make_leader, wait_for_log_line, wait_healthy, wait_unhealthy, write_past_purge,
 };

@@ -8,9 +8,8 @@ use std::time::Duration;
 use domain::base::iana::Rcode;
 use domain::base::{Message, MessageBuilder, Name, Rtype};
 use domain::rdata::A;
+use rs_registry_testkit::{Cluster, Document, Request, free_addr, until};
 use serde_json::json;
-
-use super::harness::{Cluster, Document, Request, free_addr, until};
 
 const PATIENCE: Option<Duration> = Some(Duration::from_secs(2));
 

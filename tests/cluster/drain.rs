@@ -6,9 +6,8 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
+use rs_registry_testkit::{Cluster, Connection, Document, Request, Response, run_err, run_ok, until};
 use serde_json::json;
-
-use super::harness::{Cluster, Connection, Document, Request, Response, run_err, run_ok, until};
 
 /// Exceeds the duration of any drain in these tests.
 const LIMIT: Duration = Duration::from_secs(60);

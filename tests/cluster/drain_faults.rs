@@ -5,11 +5,11 @@ use std::process::{Command, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use rs_registry_testkit::{Cluster, Connection, Document, Request, SERVER, run_ok, until};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
 
 use super::drain::{Reader, drain, register, status};
-use super::harness::{Cluster, Connection, Document, Request, SERVER, run_ok, until};
 
 /// Extra time allowed on a loaded machine.
 const SLACK: Duration = Duration::from_secs(6);

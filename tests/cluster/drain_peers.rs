@@ -2,8 +2,9 @@
 
 use std::time::{Duration, Instant};
 
+use rs_registry_testkit::{Cluster, Document, Request, run};
+
 use super::drain::{drain, register};
-use super::harness::{Cluster, Document, Request, run};
 
 /// A cluster whose peer is another cluster at this path. Returns both.
 pub fn with_peer(path: &str) -> (Cluster, Cluster) {

@@ -3,9 +3,8 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
+use rs_registry_testkit::{Cluster, Document, Request, applications, until};
 use serde_json::json;
-
-use super::harness::{Cluster, Document, Request, applications, until};
 
 fn lease(interval_secs: u32, duration_secs: u32) -> serde_json::Value {
     json!({"renewalIntervalInSecs": interval_secs, "durationInSecs": duration_secs})

@@ -2,9 +2,8 @@
 
 use std::net::SocketAddr;
 
+use rs_registry_testkit::{Cluster, Document, Request, Samples, run_ok, until};
 use serde_json::{Value, json};
-
-use super::harness::{Cluster, Document, Request, Samples, run_ok, until};
 
 /// URL of an unreachable Eureka server.
 const DOWN: &str = "http://127.0.0.1:1/eureka";

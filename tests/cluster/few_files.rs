@@ -3,9 +3,8 @@
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
+use rs_registry_testkit::{Cluster, Connection, Document, Node, Request, Samples, until};
 use rustix::process::{Pid, Resource, Rlimit, getrlimit, prlimit, setrlimit};
-
-use super::harness::{Cluster, Connection, Document, Node, Request, Samples, until};
 
 /// File descriptor limit: enough for the log, but lower than the number of clients.
 const FILES: u64 = 256;

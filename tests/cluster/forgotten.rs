@@ -4,7 +4,7 @@
 use std::fs;
 use std::path::Path;
 
-use super::harness::{Cluster, Document, Node, Request, applications, until};
+use rs_registry_testkit::{Cluster, Document, Node, Request, applications, until};
 
 fn register(node: &Node, id: &str) {
     let document = Document::new("DEMO", id).lease_secs(600);

@@ -5,7 +5,7 @@ use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
-use crate::harness::free_addr;
+use rs_registry_testkit::free_addr;
 
 #[test]
 fn an_address_is_free_while_other_threads_start_processes() {

@@ -1,8 +1,7 @@
 //! With a full disk, a node logs only its own documented warnings and errors, and none from dependencies.
 
+use rs_registry_testkit::{Cluster, Document, until};
 use serde_json::{Value, json};
-
-use super::harness::{Cluster, Document, until};
 
 /// File size limit in 512-byte blocks: twice the initial size of the log.
 const BLOCKS: u32 = 1024;

@@ -5,9 +5,8 @@ use std::net::SocketAddr;
 use std::thread::{self, sleep};
 use std::time::{Duration, Instant};
 
+use rs_registry_testkit::{Cluster, Connection, Document, Request, Samples, until};
 use serde_json::json;
-
-use super::harness::{Cluster, Connection, Document, Request, Samples, until};
 
 const APP: &str = "FROZEN";
 /// How long a client waits for a response.

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
-use super::harness::{Cluster, Connection, Document, Request, Response, run_ok, until};
+use rs_registry_testkit::{Cluster, Connection, Document, Request, Response, run_ok, until};
 
 const DELTA: &str = "/eureka/hold-30s/apps/delta";
 /// Shorter than the 30 s long poll, but generous enough for a loaded machine.

@@ -3,7 +3,7 @@
 use std::fs;
 use std::net::SocketAddr;
 
-use super::harness::{Cluster, Document, Node, Request, applications, run_ok, until};
+use rs_registry_testkit::{Cluster, Document, Node, Request, applications, run_ok, until};
 
 fn register(node: &Node, id: &str) {
     let document = Document::new("DEMO", id).lease_secs(600);
@@ -26,7 +26,7 @@ fn wait_for_log(node: &Node, text: &str) {
 /// If they did, nodes 2 and 3 could elect a leader and take over from node 1.
 #[test]
 fn more_nodes_in_initial_cluster_do_not_found_a_second_cluster() {
-    let mut cluster = Cluster::founded_in(super::harness::Directory::temporary(), 3, |_| {});
+    let mut cluster = Cluster::founded_in(rs_registry_testkit::Directory::temporary(), 3, |_| {});
     let all = cluster.nodes[0].spec.initial_cluster.clone();
     cluster.nodes[0].spec.initial_cluster = format!("1={}", cluster.nodes[0].spec.peer);
     cluster.nodes[0].start();

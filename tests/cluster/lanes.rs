@@ -2,9 +2,8 @@
 
 use std::net::SocketAddr;
 
+use rs_registry_testkit::{Cluster, Document, Request, run_ok};
 use serde_json::{Value, json};
-
-use super::harness::{Cluster, Document, Request, run_ok};
 
 const LANE: &str = "/eureka/lane-pr-512";
 

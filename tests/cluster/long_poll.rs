@@ -5,9 +5,9 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
+use rs_registry_testkit::{Cluster, Document, Request, until_within};
 use serde_json::{Value, json};
 
-use super::harness::{Cluster, Document, Request, until_within};
 use super::watch::{poll, register};
 
 /// About 15 MB in total.

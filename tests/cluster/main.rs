@@ -5,9 +5,6 @@
 //! Run all tests with `cargo test --test cluster`, or one module with `cargo test --test cluster renewals::`.
 //! A failing test prints the tail of each node's log.
 
-#[path = "../harness/mod.rs"]
-mod harness;
-
 mod acknowledged;
 mod actuator;
 mod alerts;
@@ -56,8 +53,6 @@ mod replace;
 mod replication;
 mod restart;
 mod run;
-#[path = "../../crates/support/src/tls/samples.rs"]
-mod samples;
 mod secured;
 mod self_preservation;
 mod sites;

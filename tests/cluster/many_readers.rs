@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use super::harness::{Cluster, Connection, Document, ManyReaders, Request, resident_kib, until};
+use rs_registry_testkit::{Cluster, Connection, Document, ManyReaders, Request, resident_kib, until};
 
 const READERS: usize = 10_000;
 /// The nodes are unoptimized builds here, so limit each to a few hundred responses per second.

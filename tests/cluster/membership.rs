@@ -6,9 +6,10 @@ use std::process::Command;
 use std::thread::{self, sleep};
 use std::time::Duration;
 
+use rs_registry_testkit::{
+    Cluster, Document, Node, NodeSpec, Request, applications, free_addr, run_err, until,
+};
 use serde_json::{Value, json};
-
-use super::harness::{Cluster, Document, Node, NodeSpec, Request, applications, free_addr, run_err, until};
 
 /// Starts a node that waits to be added.
 fn newcomer(cluster: &Cluster, id: u64) -> Node {

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use super::harness::{Cluster, Document, Request, Samples, until};
+use rs_registry_testkit::{Cluster, Document, Request, Samples, until};
 
 fn get(path: &str, addr: SocketAddr) -> u16 {
     Request::get(path).accept_json().expect(addr).status

@@ -3,7 +3,7 @@
 use std::io;
 use std::process::{Command, Stdio};
 
-use super::harness::{Cluster, Document, Request, run, run_err, run_ok, until};
+use rs_registry_testkit::{Cluster, Document, Request, run, run_err, run_ok, until};
 
 #[test]
 fn a_client_with_a_wrong_url_is_logged_once_with_the_right_one() {

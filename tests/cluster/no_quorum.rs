@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use super::harness::{Cluster, Document, Request, applications, until};
+use rs_registry_testkit::{Cluster, Document, Request, applications, until};
 
 /// Well above the time within which a node must reject a write.
 const HANGS_AFTER: Duration = Duration::from_secs(10);

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use super::harness::{Cluster, Document};
+use rs_registry_testkit::{Cluster, Document};
 
 /// Longer than the leader's append timeout.
 const PAUSE: Duration = Duration::from_millis(2500);

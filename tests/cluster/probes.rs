@@ -3,7 +3,7 @@
 use std::fs;
 use std::net::SocketAddr;
 
-use super::harness::{Cluster, Document, Request, run_ok, until};
+use rs_registry_testkit::{Cluster, Document, Request, run_ok, until};
 
 const READ_PROBE: &str = "/readyz?exclude=quorum";
 

@@ -1,8 +1,7 @@
 //! Read-your-writes: a node's next read reflects any write it acknowledged, whether or not it is the leader.
 
+use rs_registry_testkit::{Cluster, Document, Request};
 use serde_json::json;
-
-use super::harness::{Cluster, Document, Request};
 
 const ROUNDS: usize = 300;
 

@@ -3,9 +3,8 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use rs_registry_testkit::{Cluster, Document, Request, run_ok, until};
 use serde_json::{Value, json};
-
-use super::harness::{Cluster, Document, Request, run_ok, until};
 
 /// Fetches the full registry with this cookie (empty on the first call) and returns the updated cookie.
 fn fetch(addr: SocketAddr, cookie: &str) -> String {

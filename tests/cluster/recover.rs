@@ -1,6 +1,6 @@
 //! `rs-registry recover` after permanent quorum loss: a majority is gone, or every address has changed.
 
-use super::harness::{
+use rs_registry_testkit::{
     Cluster, Document, Node, NodeSpec, Request, applications, free_addr, run_err, run_ok, until,
 };
 

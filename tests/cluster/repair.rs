@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
-use super::harness::{Cluster, Document, Node, Request, applications, run_err, run_ok, until};
+use rs_registry_testkit::{Cluster, Document, Node, Request, applications, run_err, run_ok, until};
 
 /// A node that misses more than 120 entries needs a snapshot.
 pub const SHORT_LOG: &[&str] = &["--snapshot-entries", "100", "--snapshot-keep-entries", "20"];
@@ -34,7 +34,7 @@ pub fn make_leader(cluster: &mut Cluster, index: usize) {
         let spec = &cluster.nodes[index].spec;
         let (id, url) = (spec.id.to_string(), format!("http://{}", spec.http));
         until("leadership is transferred", || {
-            let output = super::harness::run(&["cluster", "transfer-leader", &id, "--urls", &url]);
+            let output = rs_registry_testkit::run(&["cluster", "transfer-leader", &id, "--urls", &url]);
             output.status.success().then_some(()).ok_or_else(|| format!("{output:?}"))
         });
     }

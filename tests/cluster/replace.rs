@@ -1,6 +1,6 @@
 //! Replacing a member that lost its disk with a new node (`--replaces`).
 
-use super::harness::{Cluster, Document, Node, NodeSpec, applications, free_addr, until};
+use rs_registry_testkit::{Cluster, Document, Node, NodeSpec, applications, free_addr, until};
 
 /// Builds the spec for a node that replaces a member of a three-node cluster.
 fn replacement(cluster: &Cluster, id: u64, replaces: u64) -> NodeSpec {
@@ -37,7 +37,7 @@ fn a_lost_node_is_replaced_and_the_new_one_counts_for_the_quorum() {
     let mut new = Node::spawn(replacement(&cluster, 4, lost_id));
     new.wait_ready();
     until("the new node has replaced the lost one as a voter", || {
-        let text = super::harness::Request::get("/api/cluster").expect(new.spec.http).value();
+        let text = rs_registry_testkit::Request::get("/api/cluster").expect(new.spec.http).value();
         let voters: Vec<u64> = serde_json::from_value(text["voters"].clone()).expect("ids");
         let is_so = voters.contains(&4) && !voters.contains(&lost_id) && voters.len() == 3;
         is_so.then_some(()).ok_or(format!("{text}"))
@@ -75,7 +75,7 @@ fn a_node_that_answers_is_not_replaced() {
         log.contains("node 3 is not lost, it answers").then_some(()).ok_or(log)
     });
     until("/readyz reports the same reason", || {
-        let text = super::harness::Request::get("/readyz").expect(new.spec.http).text();
+        let text = rs_registry_testkit::Request::get("/readyz").expect(new.spec.http).text();
         // The message must not ask the operator to add the node.
         let is_so = text.contains("node 3 is not lost, it answers") && !text.contains("add-learner");
         is_so.then_some(()).ok_or(text)

@@ -1,6 +1,6 @@
 //! The registry, including all timestamps, survives restarts.
 
-use super::harness::{Cluster, Document, Request, applications, until};
+use rs_registry_testkit::{Cluster, Document, Request, applications, until};
 
 #[test]
 fn a_single_node_keeps_its_registry_over_kill_and_stop() {

@@ -12,10 +12,9 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
+use rs_registry_testkit::{Cluster, Document, Request, SERVER, free_addr, until};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
-
-use super::harness::{Cluster, Document, Request, SERVER, free_addr, until};
 
 /// Environment variable holding the path of the file through which a test controls the service.
 const CONTROL: &str = "TEST_SERVICE_CONTROL";
@@ -393,7 +392,7 @@ fn a_command_that_is_started_again_after_a_crash_takes_over_its_lease() {
 fn a_command_that_cannot_be_started_has_the_exit_code_of_shells() {
     for (command, code) in [("/no/such/program", 127), ("/", 126)] {
         let words = ["run", "--app", "orders", "--port", "0", "--urls", "http://127.0.0.1:1", "--", command];
-        let output = super::harness::run(&words);
+        let output = rs_registry_testkit::run(&words);
         assert_eq!(output.status.code(), Some(code), "{}", String::from_utf8_lossy(&output.stderr));
     }
 }

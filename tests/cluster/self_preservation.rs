@@ -8,10 +8,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
+use rs_registry_testkit::{Cluster, Document, Request, Samples, applications, until};
 use serde_json::Value;
 
 use super::clients::StopOnDrop;
-use super::harness::{Cluster, Document, Request, Samples, applications, until};
 
 const LEASE_SECS: u32 = 3;
 const CLIENT_TIMEOUT: Duration = Duration::from_millis(700);

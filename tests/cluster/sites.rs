@@ -8,9 +8,8 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
+use rs_registry_testkit::{Cluster, Directory, Document, Request, until};
 use serde_json::Value;
-
-use super::harness::{Cluster, Directory, Document, Request, until};
 
 /// Configures a cluster without starting its nodes.
 fn founded(size: u64) -> Cluster {

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, Scope, ScopedJoinHandle};
 
-use super::harness::{Cluster, Document, applications, until};
+use rs_registry_testkit::{Cluster, Document, applications, until};
 
 /// Far more log entries than the leader retains with the flags below.
 const WRITES: usize = 500;

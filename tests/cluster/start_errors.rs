@@ -4,7 +4,7 @@ use std::fs;
 use std::net::TcpListener;
 use std::process::Output;
 
-use super::harness::{Cluster, NodeSpec, free_addr};
+use rs_registry_testkit::{Cluster, NodeSpec, free_addr};
 
 #[test]
 fn the_http_port_is_in_use() {
@@ -50,7 +50,7 @@ fn the_data_directory_is_in_use() {
     let (cluster, mut spec) = fresh();
     spec.data_dir = cluster.nodes[0].spec.data_dir.clone();
     assert_refuses(&spec, &spec.data_dir.display().to_string());
-    assert_eq!(super::harness::Request::get("/readyz").expect(cluster.addrs()[0]).status, 200);
+    assert_eq!(rs_registry_testkit::Request::get("/readyz").expect(cluster.addrs()[0]).status, 200);
 }
 
 #[test]
@@ -92,7 +92,7 @@ fn run(spec: &NodeSpec) -> Output {
         spec.command().stdout(std::process::Stdio::null()).stderr(std::process::Stdio::piped()).spawn();
     let mut child = child.expect("spawn server");
     let ended = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
-        super::harness::until("the server exits", || {
+        rs_registry_testkit::until("the server exits", || {
             child.try_wait().expect("poll child").ok_or_else(|| "still running".to_owned())
         })
     }));

@@ -1,6 +1,6 @@
 //! Graceful shutdown on SIGTERM. A leader transfers leadership first.
 
-use super::harness::{Cluster, Document, until};
+use rs_registry_testkit::{Cluster, Document, until};
 
 #[test]
 fn a_leader_transfers_leadership_before_it_exits_with_0() {

@@ -3,7 +3,7 @@
 use std::os::unix::net::UnixDatagram;
 use std::time::Duration;
 
-use super::harness::{Cluster, uninterrupted};
+use rs_registry_testkit::{Cluster, uninterrupted};
 
 const PATIENCE: Duration = Duration::from_secs(60);
 

@@ -1,8 +1,7 @@
 //! Neither commands nor logs print control or bidirectional characters from registrations.
 
+use rs_registry_testkit::{Cluster, Document, run, run_ok};
 use serde_json::{Value, json};
-
-use super::harness::{Cluster, Document, run, run_ok};
 
 const UNPRINTABLE: &str = "\u{1b}\u{7f}\u{9b}\u{202e}\u{2066}";
 

@@ -15,11 +15,10 @@ use opentelemetry_proto::tonic::common::v1::any_value::Value;
 use opentelemetry_proto::tonic::trace::v1::Span;
 use opentelemetry_proto::tonic::trace::v1::span::SpanKind;
 use opentelemetry_proto::tonic::trace::v1::status::StatusCode;
+use rs_registry_testkit::{Cluster, Document, Request, Samples, free_addr, until};
 use tokio::runtime::Runtime;
 use tonic::transport::Server;
 use tonic::{Request as Call, Response as Answer, Status};
-
-use super::harness::{Cluster, Document, Request, Samples, free_addr, until};
 
 const TRACE: &str = "4bf92f3577b34da6a3ce929d0e0e4736";
 const CALLER: &str = "00f067aa0ba902b7";

@@ -2,9 +2,8 @@
 
 use std::net::SocketAddr;
 
+use rs_registry_testkit::{Cluster, Document, Request, run_ok, until};
 use serde_json::{Value, json};
-
-use super::harness::{Cluster, Document, Request, run_ok, until};
 
 /// Waits until the node's alert for `VAULT` satisfies `predicate`, and returns it.
 fn vault(addr: SocketAddr, what: &str, wanted: impl Fn(&Value) -> bool) -> Value {

@@ -1,6 +1,6 @@
 //! Two voters tolerate no failure. Operators are warned, and no exit code changes.
 
-use super::harness::{Cluster, Node, run, run_ok, until};
+use rs_registry_testkit::{Cluster, Node, run, run_ok, until};
 
 const WARNING: &str = "two voters tolerate no failure";
 

@@ -6,8 +6,9 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use rs_registry::cluster::StorageFormats;
-
-use super::harness::{Cluster, Document, Node, NodeSpec, Program, Request, applications, free_addr, until};
+use rs_registry_testkit::{
+    Cluster, Document, Node, NodeSpec, Program, Request, applications, free_addr, until,
+};
 
 /// Entry point for [`Program::Next`] nodes.
 #[test]

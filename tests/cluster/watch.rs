@@ -6,9 +6,8 @@ use std::io::{ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
 
+use rs_registry_testkit::{Cluster, Document, Request, applications, until};
 use serde_json::{Value, json};
-
-use super::harness::{Cluster, Document, Request, applications, until};
 
 /// Instance statuses, keyed by application and instance ID.
 type Known = BTreeMap<(String, String), String>;

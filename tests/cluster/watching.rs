@@ -4,8 +4,7 @@
 mod documented;
 
 use documented::documented;
-
-use super::harness::{Cluster, Samples};
+use rs_registry_testkit::{Cluster, Samples};
 
 #[test]
 fn every_metric_is_documented_and_nothing_else_is() {

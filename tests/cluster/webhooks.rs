@@ -6,9 +6,8 @@ use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::{Arc, Mutex};
 use std::{fs, thread};
 
+use rs_registry_testkit::{Cluster, Document, until};
 use serde_json::{Value, json};
-
-use super::harness::{Cluster, Document, until};
 
 /// A webhook endpoint that fails its first requests with a large 503 page and accepts the rest.
 pub struct Receiver {

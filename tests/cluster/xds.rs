@@ -11,6 +11,7 @@ use hyper_util::rt::TokioIo;
 use prost::Message;
 use rs_registry::xds::message::aggregated_discovery_service_client::AggregatedDiscoveryServiceClient;
 use rs_registry::xds::message::{ClusterLoadAssignment, DiscoveryRequest, DiscoveryResponse, Node};
+use rs_registry_testkit::{Cluster, Document, until};
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use tokio::net::TcpStream;
@@ -23,7 +24,6 @@ use tonic::{Code, Request, Status, Streaming};
 use tower::service_fn;
 
 use super::drain::drain;
-use super::harness::{Cluster, Document, until};
 
 const ENDPOINTS: &str = "type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment";
 const LIMIT: Duration = Duration::from_secs(60);

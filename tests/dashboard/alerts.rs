@@ -2,7 +2,8 @@
 
 use std::fs;
 
-use super::harness::Cluster;
+use rs_registry_testkit::Cluster;
+
 use super::{browse, given, people};
 
 /// Runs one scenario of `browser/headline.js` on an empty registry.
@@ -79,13 +80,13 @@ fn truncated_lists_show_how_many_more_there_are() {
 #[ignore = "needs Chromium: tests/dashboard/run.sh"]
 fn a_limited_user_can_act_only_on_their_own_applications() {
     let dir = tempfile::tempdir().expect("a directory");
-    let (file, hash) = (dir.path().join("auth.toml"), people::hashed(people::PASSWORD));
+    let (file, hash) = (dir.path().join("auth.toml"), users::hashed(users::PASSWORD));
     let user =
         |name, role| format!("[[user]]\nname = \"{name}\"\npassword_hash = \"{hash}\"\nrole = \"{role}\"\n");
     let users = format!("{}{}applications = [\"SHOP-*\"]\n", user("admin", "admin"), user("team", "write"));
     fs::write(&file, users).expect("an auth file");
-    let cluster = Cluster::start_prepared(1, |specs| people::know(&mut specs[0], &file));
+    let cluster = Cluster::start_prepared(1, |specs| users::know(&mut specs[0], &file));
     let mut given = given(&cluster);
-    given["password"] = people::PASSWORD.into();
+    given["password"] = users::PASSWORD.into();
     browse("permissions.js", &given);
 }

@@ -13,10 +13,8 @@ use std::sync::LazyLock;
 use std::time::Duration;
 use std::{fs, thread};
 
-use harness::{Cluster, Document, Request, free_addr};
+use rs_registry_testkit::{Cluster, Document, Request, free_addr};
 use serde_json::{Value, json};
-
-use crate::{harness, people};
 
 /// The directory with the modules that control the browser, which `run.sh` installs. The scripts are copied there, as
 /// Node looks for modules beside the script.
@@ -325,12 +323,12 @@ fn eureka_servers_are_shown_with_their_state() {
 fn changes_have_the_names_of_users_and_readers_cannot_write() {
     let dir = tempfile::tempdir().expect("a directory");
     let links = "Metrics=https://metrics.internal/?app={app},Logs=https://logs.internal/?q={app}+{id}";
-    let cluster = people::node(&dir.path().join("auth.toml"), &["--dashboard-links", links]);
-    let (addr, writer) = (cluster.addrs()[0], people::basic("writer", people::PASSWORD));
+    let cluster = users::node(&dir.path().join("auth.toml"), &["--dashboard-links", links]);
+    let (addr, writer) = (cluster.addrs()[0], users::basic("writer", users::PASSWORD));
     let document = Document::new("ROLES", "i-1");
     assert_eq!(document.register().with(&writer).expect(addr).status, 204);
     let mut given = given(&cluster);
-    given["password"] = people::PASSWORD.into();
+    given["password"] = users::PASSWORD.into();
     browse("roles.js", &given);
 }
 

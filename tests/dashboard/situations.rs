@@ -9,9 +9,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
+use rs_registry_testkit::{Cluster, Document, Request, until};
 use serde_json::{Value, json};
 
-use super::harness::{Cluster, Document, Request, until};
 use super::{STEADY, browse, register_services, subnet, url};
 
 /// A situation with the words that one line of the first screen must have.

@@ -5,9 +5,9 @@ use std::net::SocketAddr;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use rs_registry_testkit::{Cluster, Document};
 use serde_json::json;
 
-use super::harness::{Cluster, Document};
 use super::reference::Reference;
 
 /// Renewal interval, lease duration and the effective lease on rs-registry, in seconds. These are the columns of the

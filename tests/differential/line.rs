@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use super::harness::{Connection, Request, Response};
+use rs_registry_testkit::{Connection, Request, Response};
 
 const LIMIT: Duration = Duration::from_secs(20);
 

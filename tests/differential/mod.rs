@@ -49,5 +49,3 @@ mod step;
 mod subject;
 mod target;
 mod text;
-
-use crate::harness;

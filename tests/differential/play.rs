@@ -2,10 +2,10 @@
 
 use std::fmt;
 
+use rs_registry_testkit::{Request, Response};
 use serde_json::Value;
 
 use super::differences::{self, Case, Memory, Onward, Rule};
-use super::harness::{Request, Response};
 use super::meaning::{self, Asked, Parts};
 use super::reference::Reference;
 use super::sequence::Sequence;

@@ -5,7 +5,8 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 
-use super::harness::{Request, Response, free_addr, until_within};
+use rs_registry_testkit::{Request, Response, free_addr, until_within};
+
 use super::line::Line;
 use super::process::Process;
 

@@ -4,9 +4,9 @@ use std::io::Write;
 
 use flate2::Compression;
 use flate2::write::GzEncoder;
+use rs_registry_testkit::Request;
 
 use super::action::{Action, BodyForm, Changed, Dirty, Item, Place};
-use super::harness::Request;
 use super::target::{Spelling, Target};
 use super::text::{encode, quoted};
 

@@ -2,9 +2,9 @@
 
 use std::collections::HashSet;
 
+use rs_registry_testkit::{Cluster, Request, Response};
 use serde_json::{Value, json};
 
-use super::harness::{Cluster, Request, Response};
 use super::line::Line;
 use super::text::encode;
 

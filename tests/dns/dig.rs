@@ -3,9 +3,9 @@
 use std::net::SocketAddr;
 use std::process::Command;
 
+use rs_registry_testkit::{Document, Samples, until};
 use serde_json::json;
 
-use super::harness::{Document, Samples, until};
 use super::{node, register};
 
 /// Runs `dig` with space-separated arguments and returns its output.

@@ -11,10 +11,8 @@ mod server;
 
 use std::net::SocketAddr;
 
-use harness::{Cluster, Document, free_addr};
+use rs_registry_testkit::{Cluster, Document, free_addr};
 use serde_json::json;
-
-use crate::harness;
 
 /// A node that answers DNS questions, at the second address.
 fn node(flags: &[&str]) -> (Cluster, SocketAddr) {

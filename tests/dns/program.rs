@@ -5,7 +5,7 @@ use std::fs::File;
 use std::process::{Child, Command, Stdio};
 use std::{fs, thread};
 
-use super::harness::Directory;
+use rs_registry_testkit::Directory;
 
 pub struct Program {
     name: &'static str,

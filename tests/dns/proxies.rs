@@ -4,7 +4,8 @@ use std::net::SocketAddr;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use super::harness::{Document, Request, free_addr, until};
+use rs_registry_testkit::{Document, Request, free_addr, until};
+
 use super::program::Program;
 use super::server::Server;
 use super::{node, register};

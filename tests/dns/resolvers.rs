@@ -2,8 +2,9 @@
 
 use std::net::SocketAddr;
 
+use rs_registry_testkit::{free_addr, until};
+
 use super::dig::short;
-use super::harness::{free_addr, until};
 use super::program::Program;
 use super::{node, register};
 

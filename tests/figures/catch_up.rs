@@ -5,10 +5,11 @@
 use std::time::{Duration, Instant};
 use std::{fs, thread};
 
+use rs_registry_testkit::Cluster;
+
 use super::client::Call;
 use super::figure::{Figure, cluster, memory_mib, runtime, setting};
 use super::fleet;
-use super::harness::Cluster;
 use super::load::{Job, Load};
 
 /// A lease that outlasts the measurement.

@@ -5,12 +5,12 @@ use std::net::SocketAddr;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use rs_registry_testkit::{Cluster, Document, Samples};
 use tokio::runtime::Runtime;
 
 use super::client::Call;
 use super::figure::{Figure, cluster, disk_mib, memory_mib, runtime, setting};
 use super::fleet;
-use super::harness::{Cluster, Document, Samples};
 use super::load::{Job, Load, spread};
 
 const STAYING: usize = 10_000;

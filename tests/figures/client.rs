@@ -9,10 +9,9 @@ use hyper::body::Bytes;
 use hyper::client::conn::http1::{SendRequest, handshake};
 use hyper::{HeaderMap, Method, Request};
 use hyper_util::rt::TokioIo;
+use rs_registry_testkit::Document;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
-
-use super::harness::Document;
 
 /// Longer than a node may take for a write.
 const LIMIT: Duration = Duration::from_secs(5);

@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
+use rs_registry_testkit::Document;
 use serde_json::Value;
 use tokio::task::JoinSet;
 
 use super::client::{Call, Client};
 use super::figure::{Figure, cluster, runtime};
 use super::fleet;
-use super::harness::Document;
 use super::latency::Latency;
 
 const LEASES: usize = 1000;

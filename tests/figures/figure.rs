@@ -6,9 +6,8 @@ use std::path::Path;
 use std::str::FromStr;
 use std::{env, fs};
 
+use rs_registry_testkit::Cluster;
 use tokio::runtime::Runtime;
-
-use super::harness::Cluster;
 
 pub struct Figure {
     name: &'static str,

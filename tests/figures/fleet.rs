@@ -2,12 +2,12 @@
 
 use std::net::SocketAddr;
 
+use rs_registry_testkit::Document;
 use serde_json::json;
 use tokio::runtime::Runtime;
 use tokio::task::JoinSet;
 
 use super::client::{Call, Client};
-use super::harness::Document;
 
 const INSTANCES_PER_APP: usize = 100;
 const CONNECTIONS: usize = 32;

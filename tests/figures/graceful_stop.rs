@@ -5,12 +5,12 @@ use std::net::SocketAddr;
 use std::thread;
 use std::time::Duration;
 
+use rs_registry_testkit::Document;
 use tokio::runtime::Runtime;
 
 use super::client::Call;
 use super::figure::{Figure, cluster, runtime, setting};
 use super::fleet;
-use super::harness::Document;
 use super::latency::Latency;
 use super::load::{Job, Load};
 

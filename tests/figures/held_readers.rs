@@ -9,13 +9,13 @@ use std::time::{Duration, Instant};
 
 use rs_registry::readers::{Interest, Keeps, ReaderId, Readers, Requester};
 use rs_registry::view::View;
+use rs_registry_testkit::{
+    Cluster, Document, ManyReaders, Request, processor_time, resident_kib, until, until_within,
+};
 use rustix::time::{ClockId, clock_gettime};
 
 use super::figure::{Figure, cluster, runtime, setting};
 use super::fleet;
-use super::harness::{
-    Cluster, Document, ManyReaders, Request, processor_time, resident_kib, until, until_within,
-};
 
 const INSTANCES: usize = 1000;
 /// Java clients sleep for their fetch interval after each response.

@@ -5,9 +5,6 @@
 //!
 //! `FIGURES_FLAGS` passes space-separated flags to all nodes. Each benchmark documents its other settings.
 
-#[path = "../harness/mod.rs"]
-mod harness;
-
 mod client;
 mod figure;
 mod fleet;

@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use rs_registry_testkit::Document;
 use serde_json::{Value, json};
 use tokio::runtime::Runtime;
 use tokio::task::JoinSet;
@@ -13,7 +14,6 @@ use tokio::task::JoinSet;
 use super::client::{Call, Client};
 use super::figure::{Figure, cluster, runtime, setting};
 use super::fleet;
-use super::harness::Document;
 use super::load::{self, Load};
 
 /// Enough connections to sustain the rate when a renewal takes tens of milliseconds.

@@ -3,11 +3,11 @@
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
+use rs_registry_testkit::Document;
 use tokio::runtime::Runtime;
 use tokio::task::JoinSet;
 
 use super::client::{Call, Client};
-use super::harness::Document;
 
 /// Delay after a failed attempt. One request in flight is enough, because batches commit sequentially.
 const RETRY: Duration = Duration::from_millis(5);

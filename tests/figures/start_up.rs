@@ -6,13 +6,13 @@ use std::net::SocketAddr;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use rs_registry_testkit::{Cluster, Document};
 use tokio::runtime::Runtime;
 use tokio::task::JoinSet;
 
 use super::client::{Call, Client};
 use super::figure::{Figure, cluster, memory_mib, runtime, setting};
 use super::fleet;
-use super::harness::{Cluster, Document};
 use super::latency::Latency;
 use super::load::{Job, Load};
 use super::probe::{acknowledged, first_register};

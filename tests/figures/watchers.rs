@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
+use rs_registry_testkit::{Request, processor_time};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -17,7 +18,6 @@ use tokio::task::JoinSet;
 use super::client::{Call, Client};
 use super::figure::{Figure, cluster, runtime, setting};
 use super::fleet;
-use super::harness::{Request, processor_time};
 
 /// The JSON key that precedes the change's timestamp in an event.
 const TIME: &[u8] = b"\"updated_ms\":";

@@ -9,12 +9,12 @@ use std::time::{Duration, Instant};
 use futures_util::stream;
 use rs_registry::xds::message::aggregated_discovery_service_client::AggregatedDiscoveryServiceClient;
 use rs_registry::xds::message::{DiscoveryRequest, Node};
+use rs_registry_testkit::{Document, processor_time, resident_kib, until};
 use serde_json::json;
 use tokio::sync::mpsc;
 use tonic::transport::Endpoint;
 
 use super::figure::{Figure, cluster, runtime, setting};
-use super::harness::{Document, processor_time, resident_kib, until};
 use super::latency::Latency;
 
 const TYPES: [&str; 3] = [

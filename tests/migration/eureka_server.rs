@@ -7,9 +7,8 @@ use std::process::{Child, Command, Stdio};
 use std::thread;
 use std::time::Duration;
 
+use rs_registry_testkit::{Request, until_within};
 use rustix::process::{Pid, Signal, kill_process};
-
-use super::harness::{Request, until_within};
 
 /// The application name under which Eureka servers register themselves.
 pub const APP: &str = "EUREKA";

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
+use rs_registry_testkit::Request;
 use serde_json::Value;
 
 use super::eureka_server;
-use super::harness::Request;
 
 /// Fields that each server sets independently.
 const OWN: [&str; 3] = ["lastUpdatedTimestamp", "isCoordinatingDiscoveryServer", "actionType"];

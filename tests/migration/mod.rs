@@ -29,4 +29,3 @@ mod story;
 mod there;
 
 use crate::clients::{application, program};
-use crate::harness;

@@ -2,8 +2,9 @@
 
 use std::net::SocketAddr;
 
+use rs_registry_testkit::{Document, Request};
+
 use super::fleet::Instance;
-use super::harness::{Document, Request};
 
 /// The status and overridden status of an instance in service.
 pub const UP: Option<(&str, &str)> = Some(("UP", "UNKNOWN"));

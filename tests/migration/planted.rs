@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
+use rs_registry_testkit::{Cluster, Document, Request, until};
+
 use super::door::{Door, Traffic};
-use super::harness::{Cluster, Document, Request, until};
 use super::ledger::Ledger;
 use super::prober::Prober;
 use super::proxy;

@@ -10,7 +10,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use super::harness::{Connection, Request};
+use rs_registry_testkit::{Connection, Request};
+
 use super::ledger::{Ledger, Lives};
 use super::pace::LOOK_UP;
 use super::story::Story;

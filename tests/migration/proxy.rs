@@ -12,11 +12,10 @@ use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::{TokioExecutor, TokioIo};
+use rs_registry_testkit::free_addr;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::{self, Handle, Runtime};
 use tokio::time::timeout;
-
-use super::harness::free_addr;
 
 /// Longer than any client's timeout.
 const ANSWER_LIMIT: Duration = Duration::from_secs(30);

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use rs_registry_testkit::{Cluster, Directory, Document, Request, free_addr_at, until};
 use serde_json::json;
 
 use super::eureka_server::EurekaServer;
-use super::harness::{Cluster, Directory, Document, Request, free_addr_at, until};
 use super::listing::{difference, listing};
 use super::proxy;
 use super::repeater::Repeated;

@@ -6,12 +6,12 @@ use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
+use rs_registry_testkit::{Cluster, Directory, free_addr_at, until_within};
 use tokio::runtime::Runtime;
 
 use super::door::{Door, Traffic};
 use super::eureka_server::EurekaServer;
 use super::fleet::{Fleet, Side};
-use super::harness::{Cluster, Directory, free_addr_at, until_within};
 use super::ledger::Ledger;
 use super::listing::{self, difference, listing, statuses};
 use super::prober::{Prober, Watched};

@@ -8,9 +8,6 @@
 //! Run with `cargo test --test power_cut -- --ignored`. `POWER_CUT_SEEDS` and `POWER_CUT_NODE_PLACES` set the
 //! number of log seeds and of node crash points.
 
-#[path = "../harness/mod.rs"]
-mod harness;
-
 mod disk;
 mod log;
 mod node;

@@ -8,12 +8,12 @@ use std::time::Duration;
 
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
+use rs_registry_testkit::{
+    Cluster, Connection, Document, Node, NodeSpec, Program, Request, applications, free_addr,
+};
 use serde_json::json;
 
 use super::disk::Disk;
-use super::harness::{
-    Cluster, Connection, Document, Node, NodeSpec, Program, Request, applications, free_addr,
-};
 use super::outage::{self, EACH_KEPT};
 use super::trace::{self, Kind, Operation};
 
@@ -148,7 +148,7 @@ fn work(http: SocketAddr, number: u64) -> Client {
     Client { app, addr: connection.local_addr().expect("the local address"), shown }
 }
 
-fn instances(response: &super::harness::Response) -> Shown {
+fn instances(response: &rs_registry_testkit::Response) -> Shown {
     if response.status == 404 {
         return Shown::new();
     }

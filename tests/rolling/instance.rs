@@ -8,9 +8,8 @@ use std::sync::mpsc::{self, RecvTimeoutError, Sender};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
+use rs_registry_testkit::{Document, Request, until};
 use serde_json::json;
-
-use super::harness::{Document, Request, until};
 
 /// Eureka's defaults.
 const RENEWAL_SECS: u64 = 30;

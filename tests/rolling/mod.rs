@@ -25,7 +25,6 @@ use self::replacement::Stage;
 use self::timeline::Timeline;
 use crate::clients::{application, program};
 use crate::differential::process;
-use crate::harness;
 
 #[test]
 #[ignore = "needs a Eureka server and a client: tests/rolling/run.sh"]

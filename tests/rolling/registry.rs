@@ -5,7 +5,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use super::harness::{Cluster, Directory, Request, free_addr, run_ok, until_within};
+use rs_registry_testkit::{Cluster, Directory, Request, free_addr, run_ok, until_within};
+
 use super::process::Process;
 
 /// Generous, because JVMs start slowly on a busy machine.

@@ -4,8 +4,9 @@ use std::mem;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use rs_registry_testkit::until_within;
+
 use super::application::Application;
-use super::harness::until_within;
 use super::instance::Instance;
 use super::program::{DEFAULT_OF_BOOT_3, java};
 use super::recorder::Recorder;

@@ -1,20 +1,8 @@
 //! The suites that need external clients, servers or fault injection tools. They share one test binary so that the
 //! harness is compiled and linked once. Run a suite with its script, for example `tests/chaos/run.sh`.
 
-#[path = "../harness/mod.rs"]
-mod harness;
 #[path = "../linearizability/mod.rs"]
 mod linearizability;
-
-#[path = "../cluster/secured/certificates.rs"]
-#[allow(dead_code, reason = "the cluster suite uses the rest")]
-mod certificates;
-#[path = "../cluster/secured/people.rs"]
-#[allow(dead_code, reason = "the cluster suite uses the rest")]
-mod people;
-#[path = "../../crates/support/src/tls/samples.rs"]
-#[allow(dead_code, reason = "the cluster suite uses the rest")]
-mod samples;
 
 #[path = "../chaos/mod.rs"]
 mod chaos;

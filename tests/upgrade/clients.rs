@@ -5,11 +5,11 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use rs_registry_testkit::{Document, Request};
 use tokio::runtime::{Builder, Runtime};
 use tokio::task::JoinHandle;
 
 use super::client::Client;
-use super::harness::{Document, Request};
 use super::work::document;
 
 pub const CLIENTS: usize = 6;

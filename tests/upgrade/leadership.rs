@@ -1,6 +1,7 @@
 //! Elections and leadership transfers between the two versions, with each of them in the minority.
 
-use super::harness::{Cluster, Program, applications};
+use rs_registry_testkit::{Cluster, Program, applications};
+
 use super::programs::{STABLE_LEADER, replace_program, start_released, transfer_leadership};
 use super::work::work;
 

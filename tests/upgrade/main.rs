@@ -3,9 +3,6 @@
 //!
 //! `tests/upgrade/run.sh` builds each release and runs these tests against it; they are ignored otherwise.
 
-#[path = "../harness/mod.rs"]
-mod harness;
-
 #[expect(dead_code, reason = "these tests make no conditional requests")]
 #[path = "../chaos/client.rs"]
 mod client;

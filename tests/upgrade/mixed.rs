@@ -1,6 +1,7 @@
 //! Mixed-version clusters, with each version acting as leader and sending snapshots to the other.
 
-use super::harness::{Cluster, Program, applications, until};
+use rs_registry_testkit::{Cluster, Program, applications, until};
+
 use super::programs::{
     SHORT_LOG, STABLE_LEADER, assert_compared, assert_upgraded, replace_program, start_released,
     transfer_leadership,

@@ -1,8 +1,7 @@
 //! Helpers for clusters that mix the released and current versions.
 
+use rs_registry_testkit::{Cluster, Node, Program, Request, until};
 use serde_json::{Value, json};
-
-use super::harness::{Cluster, Node, Program, Request, until};
 
 /// Flags for frequent snapshots and a short log.
 pub const SHORT_LOG: [&str; 4] = ["--snapshot-entries", "100", "--snapshot-keep-entries", "20"];

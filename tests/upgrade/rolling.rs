@@ -3,8 +3,9 @@
 use std::thread;
 use std::time::Duration;
 
+use rs_registry_testkit::{Program, applications, run_ok};
+
 use super::clients::{CLIENTS, Clients};
-use super::harness::{Program, applications, run_ok};
 use super::programs::{SHORT_LOG, STABLE_LEADER, assert_upgraded, replace_program, start_released};
 
 /// How long the load runs before, between and after the node restarts.

@@ -3,12 +3,12 @@
 use std::net::SocketAddr;
 use std::process::Command;
 
-use serde_json::{Value, json};
-
-use super::harness::{
+use rs_registry_testkit::{
     Applications, Cluster, Document, Node, NodeSpec, Program, RELEASED, Request, applications, free_addr,
     run_ok, until,
 };
+use serde_json::{Value, json};
+
 use super::programs::{SHORT_LOG, assert_upgraded, start_released};
 use super::work::work;
 

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use super::harness::{Document, Request, until};
+use rs_registry_testkit::{Document, Request, until};
 
 /// Number of instances per application. Every other round leaves its instance registered.
 const INSTANCES: usize = 40;

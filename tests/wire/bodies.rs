@@ -4,8 +4,9 @@ use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
+use rs_registry_testkit::{Cluster, Document, Request};
+
 use super::framing::{chunked, gzip};
-use super::harness::{Cluster, Document, Request};
 
 const UNKNOWN: [(&str, &str); 9] = [
     ("GET", "/eureka/apps/NOPE"),

@@ -4,8 +4,9 @@ use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
+use rs_registry_testkit::{Cluster, Document, Request, exchange, uninterrupted};
+
 use super::framing::{chunked, gzip};
-use super::harness::{Cluster, Document, Request, exchange, uninterrupted};
 
 /// Well above any expected response time.
 const LIMIT: Duration = Duration::from_secs(20);

@@ -1,6 +1,6 @@
 //! Malicious documents are rejected quickly and never stored.
 
-use super::harness::{Cluster, Document, Request, applications};
+use rs_registry_testkit::{Cluster, Document, Request, applications};
 
 const UNREADABLE_XML: &str = "<error><message>cannot parse request body</message><reason>";
 const UNREADABLE_JSON: &str = r#"{"error": "cannot parse request body", "reason": "#;

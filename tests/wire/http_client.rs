@@ -5,8 +5,9 @@ use std::net::{Shutdown, SocketAddr, TcpListener};
 use std::thread;
 use std::time::Duration;
 
+use rs_registry_testkit::{Request, Response, exchange, uninterrupted};
+
 use super::framing::{chunked, gzip};
-use super::harness::{Request, Response, exchange, uninterrupted};
 
 /// Has the client parse these bytes as the response to a GET.
 fn read(answer: Vec<u8>) -> std::io::Result<Response> {

@@ -4,9 +4,6 @@
 //!
 //! `cargo test --test wire`
 
-#[path = "../harness/mod.rs"]
-mod harness;
-
 mod bodies;
 mod connections;
 mod documents;

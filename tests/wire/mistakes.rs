@@ -1,9 +1,8 @@
 //! Requests from humans, scripts and third-party clients. They are accepted if unambiguous, and otherwise
 //! rejected with a reason.
 
+use rs_registry_testkit::{Cluster, Document, Request, Samples};
 use serde_json::json;
-
-use super::harness::{Cluster, Document, Request, Samples};
 
 const JSON: &str = "application/json";
 const XML: &str = "application/xml";

@@ -2,9 +2,8 @@
 
 use std::net::SocketAddr;
 
+use rs_registry_testkit::{Cluster, Document, Request, Response, applications};
 use serde_json::Value;
-
-use super::harness::{Cluster, Document, Request, Response, applications};
 
 /// Unusual but valid names.
 const ODD: [&str; 16] = [

@@ -2,9 +2,8 @@
 
 use std::time::Duration;
 
+use rs_registry_testkit::{Cluster, Document, Request, exchange};
 use serde_json::json;
-
-use super::harness::{Cluster, Document, Request, exchange};
 
 const HTML: &str = "text/html,application/xhtml+xml,application/xml;q=0.9,*/*;q=0.8";
 

@@ -4,11 +4,11 @@ use std::io::{self, Write};
 use std::thread;
 use std::time::Duration;
 
+use rs_registry_testkit::{Cluster, Response, exchange};
 use serde_json::Value;
 
 use super::expected::Expected;
 use super::golden::{self, GROUPS, Step};
-use super::harness::{Cluster, Response, exchange};
 use super::meaning::{self, Asked, Parts};
 
 const READ_TIMEOUT: Duration = Duration::from_secs(20);

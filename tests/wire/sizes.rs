@@ -2,10 +2,10 @@
 
 use std::net::SocketAddr;
 
+use rs_registry_testkit::{Cluster, Document, Request, applications, until};
 use serde_json::{Value, json};
 
 use super::framing::{chunked, gzip};
-use super::harness::{Cluster, Document, Request, applications, until};
 
 const KIB: usize = 1024;
 const MIB: usize = 1024 * KIB;

@@ -14,6 +14,8 @@ use hyper::body::Incoming;
 use hyper::server::conn::{http1, http2};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo};
+use rs_registry_testkit::test_ca::Issued;
+use rs_registry_testkit::{self, Document, free_addr};
 use rustls::ServerConfig;
 use rustls::crypto::ring;
 use rustls::pki_types::pem::PemObject;
@@ -25,8 +27,6 @@ use tokio::runtime::Runtime;
 use tokio::time::sleep;
 use tokio_rustls::TlsAcceptor;
 
-use super::harness::{self, Document, free_addr};
-use super::samples::Issued;
 use super::status;
 
 const APP: &str = "ORDERS";
@@ -91,11 +91,20 @@ impl Backend {
     }
 
     pub fn take_out_of_service(&self, addr: SocketAddr) -> u16 {
-        status(&harness::Request::put(&format!("{}/status?value=OUT_OF_SERVICE", self.document.path())), addr)
+        status(
+            &rs_registry_testkit::Request::put(&format!(
+                "{}/status?value=OUT_OF_SERVICE",
+                self.document.path()
+            )),
+            addr,
+        )
     }
 
     pub fn put_into_service(&self, addr: SocketAddr) -> u16 {
-        status(&harness::Request::delete(&format!("{}/status?value=UP", self.document.path())), addr)
+        status(
+            &rs_registry_testkit::Request::delete(&format!("{}/status?value=UP", self.document.path())),
+            addr,
+        )
     }
 }
 

@@ -9,9 +9,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use rs_registry_testkit::{Cluster, Connection, Request, free_addr};
 use rustix::process::geteuid;
 
-use super::harness::{Cluster, Connection, Request, free_addr};
 use super::manual;
 
 const PAUSE: Duration = Duration::from_millis(2);

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::path::Path;
 
-use super::harness::Cluster;
+use rs_registry_testkit::Cluster;
 
 const PAGE: &str = include_str!("../../docs/xds.md");
 const PYTHON: &str = include_str!("python/client.py");

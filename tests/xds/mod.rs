@@ -17,11 +17,9 @@ use std::time::{Duration, Instant};
 
 use backend::{Backend, Odd};
 use caller::{Call, Caller, now_us};
-use harness::{Cluster, Request, Samples, free_addr, until_within};
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
-
-use crate::{certificates, harness, people, samples};
+use rs_registry_testkit::{Cluster, Request, Samples, free_addr, until_within};
 
 /// How many changes are made at random moments.
 const CHANGES: usize = 100;

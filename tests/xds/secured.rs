@@ -3,12 +3,13 @@
 use std::path::Path;
 use std::process::Command;
 
+use rs_registry_testkit::certificates::{Files, trusting};
+use rs_registry_testkit::test_ca::Authority;
+use rs_registry_testkit::users::{PASSWORD, know, write_file};
+use rs_registry_testkit::{Cluster, NodeSpec, until};
+
 use super::backend::Backend;
 use super::caller::Caller;
-use super::certificates::{Files, trusting};
-use super::harness::{Cluster, NodeSpec, until};
-use super::people::{PASSWORD, know, write_file};
-use super::samples::Authority;
 
 /// Starts three nodes (as in the manual) with TLS and authentication, and writes their CA to `ca.pem`.
 fn secured_cluster(dir: &Path, more_users: &str) -> Cluster {

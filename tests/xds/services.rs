@@ -3,9 +3,10 @@
 use std::thread;
 use std::time::Duration;
 
+use rs_registry_testkit::{Document, Request, until_within};
+
 use super::backend::Backend;
 use super::caller::{self, now_us};
-use super::harness::{Document, Request, until_within};
 use super::{FAILOVER_LIMIT, IN_ZONE, Run, status};
 
 /// More services than any client in the other tests calls.

@@ -9,10 +9,6 @@
 pub mod bench;
 pub mod cli;
 pub mod import;
-#[cfg(test)]
-#[path = "../../support/src/tls/samples.rs"]
-#[allow(dead_code, reason = "shared with other test suites")]
-mod samples;
 pub mod spring;
 pub mod translate;
 

@@ -73,8 +73,9 @@ fn fields(instance: &Instance) -> [(&'static str, Option<String>); 9] {
 
 #[cfg(test)]
 mod tests {
+    use rs_registry_core::registry::arbitrary::{key_of, plain_instance};
+
     use super::*;
-    use crate::arbitrary::{key_of, plain_instance};
     use crate::registry::{Metadata, Status};
 
     #[test]

@@ -1,5 +1,6 @@
+use rs_registry_core::registry::arbitrary::{key_of, plain_registration};
+
 use super::*;
-use crate::arbitrary::{key_of, plain_registration};
 use crate::dashboard::event_log::EventLog;
 use crate::registry::{Origin, Registry};
 

@@ -1,8 +1,8 @@
+use rs_registry_core::registry::arbitrary::{key_of, plain_instance, plain_registration};
 use serde_json::{Value, json};
 
 use super::query::MAX_TEXT_BYTES;
 use super::*;
-use crate::arbitrary::{key_of, plain_instance, plain_registration};
 use crate::eureka::{RequestFormat, decode_document};
 use crate::registry::{Instance, Key, Metadata, Origin, Registry};
 

@@ -6,10 +6,11 @@ mod scenarios;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use rs_registry_core::registry::arbitrary::{START_MS, key_of, plain_instance};
+
 use super::evaluation::{Evaluation, InstanceReport, RegistryFacts};
 use super::notifier::Notifier;
 use super::scan::LeaseClock;
-use crate::arbitrary::{START_MS, key_of, plain_instance};
 use crate::cluster::StorageFormat;
 use crate::registry::{Author, Change, Instance, Key, Metadata, Origin, Registry, Status};
 use crate::view::View;

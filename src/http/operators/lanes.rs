@@ -75,8 +75,9 @@ fn lanes(view: &View) -> Vec<Lane> {
 mod tests {
     use std::sync::Arc;
 
+    use rs_registry_core::registry::arbitrary::{key_of, plain_instance, plain_registration};
+
     use super::*;
-    use crate::arbitrary::{key_of, plain_instance, plain_registration};
     use crate::registry::{Cause, Change, Instance, LaneName, Lease, Metadata, Origin, Registration};
 
     fn put(app: &str, id: &str, metadata: Metadata, registered_ms: i64) -> Change {

@@ -133,8 +133,9 @@ fn address(host: &str, port: i32) -> String {
 
 #[cfg(test)]
 mod tests {
+    use rs_registry_core::registry::arbitrary::{key_of, plain_instance, plain_registration};
+
     use super::*;
-    use crate::arbitrary::{key_of, plain_instance, plain_registration};
     use crate::registry::Port;
 
     #[test]

@@ -96,9 +96,9 @@ fn with_causes(error: &HttpClientError) -> String {
 mod tests {
     use bytes::Bytes;
     use hyper::HeaderMap;
+    use rs_registry_core::registry::arbitrary::key_of;
 
     use super::*;
-    use crate::arbitrary::key_of;
 
     fn result_of(status: u16, body: &'static str) -> BatchResult {
         let status = StatusCode::from_u16(status).unwrap();

@@ -52,8 +52,9 @@ pub fn items<'r>(entry: &'r Entry, held: Option<&'r Registration>) -> Vec<Outgoi
 
 #[cfg(test)]
 mod tests {
+    use rs_registry_core::registry::arbitrary::{key_of, plain_registration};
+
     use super::*;
-    use crate::arbitrary::{key_of, plain_registration};
     use crate::outgoing::eureka_peers::client_action::ClientAction;
     use crate::outgoing::eureka_peers::outbox::Outbox;
     use crate::registry::Status;

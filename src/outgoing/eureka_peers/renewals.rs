@@ -61,8 +61,9 @@ impl Renewals {
 
 #[cfg(test)]
 mod tests {
+    use rs_registry_core::registry::arbitrary::{START_MS, key_of, plain_instance};
+
     use super::*;
-    use crate::arbitrary::{START_MS, key_of, plain_instance};
     use crate::registry::{Origin, Registry};
 
     fn registered() -> (Registry, View, [Key; 3]) {

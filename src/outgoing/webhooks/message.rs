@@ -273,8 +273,9 @@ pub fn body(cluster_name: &str, events: &[Event]) -> String {
 
 #[cfg(test)]
 mod tests {
+    use rs_registry_core::registry::arbitrary::{key_of, plain_registration};
+
     use super::*;
-    use crate::arbitrary::{key_of, plain_registration};
     use crate::registry::{Metadata, Status};
 
     #[test]

@@ -201,8 +201,9 @@ fn later_than(changes: &ChangeFeed, mut position: Position) -> Later {
 
 #[cfg(test)]
 mod tests {
+    use rs_registry_core::registry::arbitrary::{START_MS, key_of, plain_instance};
+
     use super::*;
-    use crate::arbitrary::{START_MS, key_of, plain_instance};
     use crate::changes::Authors;
     use crate::config::WebhookEvents;
     use crate::registry::{Instance, Origin, Silence};

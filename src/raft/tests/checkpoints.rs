@@ -1,7 +1,8 @@
 //! Checkpoints depend only on the log, whether a node keeps running, restarts or installs a snapshot.
 
+use rs_registry_core::registry::arbitrary::{Act, START_MS, key_of, plain_instance};
+
 use super::*;
-use crate::arbitrary::{Act, START_MS, key_of, plain_instance};
 use crate::command::Command;
 use crate::registry::{Origin, Status};
 use crate::state_machine::checkpoints::{Checkpoint, EVERY_ENTRIES};

@@ -1,7 +1,8 @@
 //! The state machine keeps log time consistent across applied entries, snapshots and restarts.
 
+use rs_registry_core::registry::arbitrary::START_MS;
+
 use super::*;
-use crate::arbitrary::START_MS;
 
 /// Far longer than these tests take.
 const HOUR_MS: i64 = 3_600_000;

@@ -18,10 +18,10 @@ use futures_util::stream;
 use openraft::EntryPayload;
 use openraft::storage::{RaftLogReader, RaftLogStorage, RaftSnapshotBuilder, RaftStateMachine};
 use openraft::type_config::TypeConfigExt;
+use rs_registry_core::registry::arbitrary::Entry;
 
 use super::log::{LOG_FILE_BYTES, LogStore};
 use super::types::{RaftEntry, TypeConfig, log_id};
-use crate::arbitrary::Entry;
 use crate::cluster::StorageFormats;
 use crate::metrics::Metrics;
 use crate::registry::{Change, Registry, Snapshot};

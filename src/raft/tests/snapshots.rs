@@ -3,9 +3,9 @@
 use std::io::{Read, Seek, Write};
 
 use proptest::prelude::*;
+use rs_registry_core::registry::arbitrary::entries;
 
 use super::*;
-use crate::arbitrary::entries;
 use crate::raft::snapshot::{RaftSnapshot, SnapshotData};
 use crate::storage::SnapshotFile;
 

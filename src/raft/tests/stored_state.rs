@@ -2,9 +2,9 @@
 //! and the log.
 
 use proptest::prelude::*;
+use rs_registry_core::registry::arbitrary::entries;
 
 use super::*;
-use crate::arbitrary::entries;
 use crate::storage::{InstanceUpdate, StateUpdate};
 
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -88,7 +88,8 @@ proptest! {
 
 /// Entries that register, renew, override and deregister. Each one changes the state.
 fn some_entries() -> Vec<RaftEntry> {
-    use crate::arbitrary::{Act, START_MS, key_of, plain_instance};
+    use rs_registry_core::registry::arbitrary::{Act, START_MS, key_of, plain_instance};
+
     use crate::command::Command;
     use crate::registry::{Origin, Status};
     let (a, b) = (key_of("APP", "a"), key_of("APP", "b"));

@@ -74,10 +74,10 @@ fn only_renews(entry: &RaftEntry) -> bool {
 #[cfg(test)]
 mod tests {
     use openraft::Vote;
+    use rs_registry_core::registry::arbitrary::key_of;
     use tokio::sync::mpsc;
 
     use super::*;
-    use crate::arbitrary::key_of;
     use crate::cluster::StorageFormat;
     use crate::command::Command;
     use crate::encoding::{EncodedBatch, EncodedCommands};

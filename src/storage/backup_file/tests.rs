@@ -3,9 +3,9 @@
 use std::io::Write;
 
 use proptest::prelude::*;
+use rs_registry_core::registry::arbitrary::{Entry, entries, key_of, plain_instance};
 
 use super::*;
-use crate::arbitrary::{Entry, entries, key_of, plain_instance};
 use crate::encoding::{
     encode_cluster_ids, encode_known_trouble, encode_peer_progress, encode_self_preservation,
 };

@@ -13,10 +13,10 @@ use std::sync::Arc;
 use proptest::prelude::*;
 use proptest::sample::select;
 use resource_type::ResourceType;
+use rs_registry_core::registry::arbitrary::{key_of, plain_instance, plain_registration};
 
 use super::scope::Scope;
 use super::*;
-use crate::arbitrary::{key_of, plain_instance, plain_registration};
 use crate::registry::{AppName, Cause, Change, Lease, Metadata, Origin, Port, Registration, Status};
 use crate::view::View;
 

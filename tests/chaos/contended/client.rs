@@ -4,13 +4,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use rs_registry_testkit::{Document, Request};
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
 use super::history::{Done, History};
 use super::plan::{Choices, Task};
 use super::session::Session;
-use crate::harness::{Document, Request};
 use crate::linearizability::{Action, Answer, Operation, Outcome, Registered, Status, Version};
 
 /// Backoff after a failed operation, to avoid busy-looping against a dead node.

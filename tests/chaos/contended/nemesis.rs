@@ -7,12 +7,12 @@ use std::path::Path;
 use std::thread::sleep;
 use std::time::Duration;
 
+use rs_registry_testkit::Cluster;
 use serde_json::json;
 
 use super::history::History;
 use super::plan::{Fault, Injection};
 use crate::chaos::network::Network;
-use crate::harness::Cluster;
 
 pub struct Nemesis {
     file: File,

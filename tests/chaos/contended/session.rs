@@ -9,10 +9,9 @@ use http_body_util::{BodyExt, Full};
 use hyper::client::conn::http1::{SendRequest, handshake};
 use hyper::header::HOST;
 use hyper_util::rt::TokioIo;
+use rs_registry_testkit::Request;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
-
-use crate::harness::Request;
 
 const CONNECT_LIMIT: Duration = Duration::from_secs(1);
 

@@ -7,10 +7,10 @@ use std::process::{Child, Command, Stdio};
 use std::thread;
 use std::time::Duration;
 
+use rs_registry_testkit::{Cluster, Document, Request, SERVER, free_addr_at, until, until_within};
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::super::client::{built, source};
-use super::super::harness::{Cluster, Document, Request, SERVER, free_addr_at, until, until_within};
 
 pub const APP: &str = "stock";
 /// Longer than `run` needs to drain, wait out client caches and stop its child.

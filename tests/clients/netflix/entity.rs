@@ -2,9 +2,9 @@
 
 use std::net::SocketAddr;
 
+use rs_registry_testkit::Request;
 use serde_json::{Map, Value, json};
 
-use super::super::harness::Request;
 use super::calls::{Accept, Form};
 
 /// Fields that compact documents omit.

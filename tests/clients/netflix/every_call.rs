@@ -1,9 +1,9 @@
 //! Exercises every library call in every format, on a healthy cluster and after killing the connected node.
 
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use rs_registry_testkit::{Cluster, until};
 use serde_json::{Value, json};
 
-use super::super::harness::{Cluster, until};
 use super::super::odd_instances;
 use super::Library;
 use super::calls::{Access, Answer, Calls, FORMS, Form};

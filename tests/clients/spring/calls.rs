@@ -10,8 +10,9 @@
 
 use std::process::Command;
 
+use rs_registry_testkit::{Cluster, until};
+
 use super::super::application::Application;
-use super::super::harness::{Cluster, until};
 use super::super::load::Calls;
 use super::super::program::{DEFAULT_OF_BOOT_3, DEFAULT_OF_BOOT_4, Transport, java};
 

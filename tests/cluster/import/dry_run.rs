@@ -5,11 +5,11 @@ use std::io::Write;
 
 use flate2::Compression;
 use flate2::write::GzEncoder;
+use rs_registry_testkit::{Cluster, Request, run, run_err, run_ok};
 use serde_json::{Value, json};
 
 use super::document;
 use super::fake::{Fake, answer, instance, registry};
-use crate::harness::{Cluster, Request, run, run_err, run_ok};
 
 /// An instance that produces no finding, with `overrides` applied.
 fn healthy(app: &str, id: &str, port: u16, overrides: &Value) -> Value {

@@ -5,12 +5,12 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 
+use rs_registry_testkit::{Cluster, Request, Samples, applications, until};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
 
 use super::fake::{Fake, instance, lists};
 use super::{as_registered, document};
-use crate::harness::{Cluster, Request, Samples, applications, until};
 
 /// A running `import --follow` process, killed on drop.
 struct Following {

@@ -1,9 +1,9 @@
 //! Importing from broken or malicious servers.
 
+use rs_registry_testkit::{Cluster, applications, run_err, run_ok};
 use serde_json::json;
 
 use super::fake::{Fake, answer, instance, lists, registry};
-use crate::harness::{Cluster, applications, run_err, run_ok};
 
 #[test]
 fn an_answer_that_is_not_a_registry_is_reported_in_one_line() {

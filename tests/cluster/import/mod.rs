@@ -6,9 +6,8 @@ mod follow;
 mod hostile;
 mod once;
 
+use rs_registry_testkit::{Applications, Document};
 use serde_json::Value;
-
-use super::harness::{Applications, Document};
 
 /// Clears the server-assigned fields so that registries from two servers can be compared.
 fn as_registered(mut applications: Applications) -> Applications {

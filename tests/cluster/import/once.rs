@@ -1,11 +1,11 @@
 //! One-shot `import`, without `--follow`.
 
+use rs_registry_testkit::users::{PASSWORD, node};
+use rs_registry_testkit::{Cluster, Document, Request, applications, run_err, run_ok};
 use serde_json::json;
 
 use super::fake::{Fake, answer, instance};
 use super::{as_registered, document};
-use crate::harness::{Cluster, Document, Request, applications, run_err, run_ok};
-use crate::secured::people::{PASSWORD, node};
 
 /// Registers a variety of edge-case instances. Returns the total count and the count with an override.
 fn register_all(source: &Cluster) -> (usize, usize) {

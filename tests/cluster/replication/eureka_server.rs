@@ -9,11 +9,10 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::IntoResponse;
 use axum::routing::post;
+use rs_registry_testkit::until;
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
-
-use crate::harness::until;
 
 type Answer = Box<dyn Fn(&[Value]) -> (u16, Value) + Send>;
 

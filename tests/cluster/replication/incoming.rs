@@ -1,9 +1,9 @@
 //! Inbound replication: batches sent by Eureka servers and by `import`.
 
+use rs_registry_testkit::{Cluster, Document, Request, applications};
 use serde_json::{Value, json};
 
 use super::{batch, item};
-use crate::harness::{Cluster, Document, Request, applications};
 
 fn document(id: &str) -> Document {
     Document::new("APP", id).set("lastDirtyTimestamp", "1700000000000".into())

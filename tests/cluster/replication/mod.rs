@@ -4,9 +4,8 @@ mod eureka_server;
 mod incoming;
 mod outgoing;
 
+use rs_registry_testkit::Request;
 use serde_json::{Value, json};
-
-use super::harness::Request;
 
 /// Builds a replication batch in Eureka's format.
 fn batch(items: &[Value]) -> Request {

@@ -1,10 +1,10 @@
 //! Outbound replication: the leader forwards client writes from any node to the `eureka_peer` servers.
 
+use rs_registry_testkit::{Cluster, Document, Request, until};
 use serde_json::{Value, json};
 
 use super::eureka_server::{EurekaServer, answers};
 use super::{batch, item};
-use crate::harness::{Cluster, Document, Request, until};
 
 const DIRTY_MS: i64 = 1_700_000_000_000;
 

@@ -5,10 +5,9 @@ use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
+use rs_registry_testkit::users::{PASSWORD, basic, bearer, node, write_file};
+use rs_registry_testkit::{Cluster, Credentials, Document, Node, Request, until};
 use serde_json::{Value, json};
-
-use super::people::{PASSWORD, basic, bearer, node, write_file};
-use crate::harness::{Cluster, Credentials, Document, Node, Request, until};
 
 fn status(request: Request, credentials: &Credentials, addr: SocketAddr) -> u16 {
     request.with(credentials).expect(addr).status

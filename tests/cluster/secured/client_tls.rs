@@ -3,9 +3,9 @@
 use std::fs;
 use std::time::Duration;
 
-use super::certificates::{Files, trusting};
-use crate::harness::{Cluster, Connection, Credentials, Document, Request, until};
-use crate::samples::Authority;
+use rs_registry_testkit::certificates::{Files, trusting};
+use rs_registry_testkit::test_ca::Authority;
+use rs_registry_testkit::{Cluster, Connection, Credentials, Document, Request, until};
 
 const LIMIT: Duration = Duration::from_secs(10);
 

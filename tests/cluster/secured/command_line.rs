@@ -3,8 +3,8 @@
 use std::fs;
 use std::process::{Command, Output};
 
-use super::people::{PASSWORD, node};
-use crate::harness::Document;
+use rs_registry_testkit::Document;
+use rs_registry_testkit::users::{PASSWORD, node};
 
 /// A quick invocation of each subcommand that connects to a node.
 const COMMANDS: [&str; 7] = [

@@ -4,9 +4,9 @@ use std::fs;
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
-use super::certificates::{Files, HOST, trusting};
-use crate::harness::{Cluster, Connection, Node, Samples, until};
-use crate::samples::{Authority, Issued};
+use rs_registry_testkit::certificates::{Files, HOST, trusting};
+use rs_registry_testkit::test_ca::{Authority, Issued};
+use rs_registry_testkit::{Cluster, Connection, Node, Samples, until};
 
 const LIMIT: Duration = Duration::from_secs(10);
 const DAY: Duration = Duration::from_secs(24 * 3600);

@@ -3,7 +3,7 @@
 use std::io::Read;
 use std::process::Stdio;
 
-use crate::harness::{Cluster, NodeSpec, free_addr, until};
+use rs_registry_testkit::{Cluster, NodeSpec, free_addr, until};
 
 #[test]
 fn a_node_does_not_listen_beyond_loopback_unsecured() {

@@ -4,9 +4,10 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use super::people::{PASSWORD, basic, node};
+use rs_registry_testkit::users::{PASSWORD, basic, node};
+use rs_registry_testkit::{Document, Request};
+
 use crate::clients::StopOnDrop;
-use crate::harness::{Document, Request};
 
 const GUESSERS: u64 = 8;
 const LASTS: Duration = Duration::from_secs(3);

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use super::people::{PASSWORD, basic, node};
-use crate::harness::{Cluster, Connection, Document, Request, until};
+use rs_registry_testkit::users::{PASSWORD, basic, node};
+use rs_registry_testkit::{Cluster, Connection, Document, Request, until};
 
 #[test]
 fn a_client_over_its_rate_gets_429_and_probes_do_not() {

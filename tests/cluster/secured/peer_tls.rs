@@ -6,11 +6,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use rs_registry_testkit::certificates::{Files, trusting};
+use rs_registry_testkit::test_ca::Authority;
+use rs_registry_testkit::{Cluster, Connection, Document, Node, NodeSpec, free_addr, until};
 use rustls::ClientConfig;
-
-use super::certificates::{Files, trusting};
-use crate::harness::{Cluster, Connection, Document, Node, NodeSpec, free_addr, until};
-use crate::samples::Authority;
 
 const LIMIT: Duration = Duration::from_secs(10);
 

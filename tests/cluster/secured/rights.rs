@@ -4,10 +4,10 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
+use rs_registry_testkit::users::{PASSWORD, basic, bearer, hashed, know, write_file};
+use rs_registry_testkit::{Cluster, Document, Request, run, until, until_within};
 use serde_json::json;
 
-use super::people::{PASSWORD, basic, bearer, hashed, know, write_file};
-use crate::harness::{Cluster, Document, Request, run, until, until_within};
 use crate::import::fake::Fake;
 use crate::run::Run;
 

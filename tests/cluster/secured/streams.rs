@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
+use rs_registry_testkit::certificates::{Files, trusting};
+use rs_registry_testkit::test_ca::Authority;
+use rs_registry_testkit::users::{PASSWORD, bearer, know, write_file};
+use rs_registry_testkit::{Cluster, Document};
 use rustls::ClientConfig;
 use tonic::Code;
 
-use super::certificates::{Files, trusting};
-use super::people::{PASSWORD, bearer, know, write_file};
-use crate::harness::{Cluster, Document};
-use crate::samples::Authority;
 use crate::xds::{Access, Client};
 
 #[test]

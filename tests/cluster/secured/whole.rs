@@ -1,9 +1,9 @@
 //! All security features together: three nodes with peer TLS, client TLS, users and tokens.
 
-use super::certificates::{Files, trusting};
-use super::people::{PASSWORD, basic, bearer, know, write_file};
-use crate::harness::{Cluster, Credentials, Document};
-use crate::samples::Authority;
+use rs_registry_testkit::certificates::{Files, trusting};
+use rs_registry_testkit::test_ca::Authority;
+use rs_registry_testkit::users::{PASSWORD, basic, bearer, know, write_file};
+use rs_registry_testkit::{Cluster, Credentials, Document};
 
 #[test]
 fn a_secured_cluster_works_and_survives_its_leader() {

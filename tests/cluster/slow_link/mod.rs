@@ -10,9 +10,8 @@ use std::{fs, thread};
 use proxy::{Link, Proxy};
 use rand::RngExt;
 use rand::distr::Alphanumeric;
+use rs_registry_testkit::{Cluster, Document, Request, applications, free_addr, until, until_within};
 use serde_json::{Value, json};
-
-use super::harness::{Cluster, Document, Request, applications, free_addr, until, until_within};
 
 const SLOW: usize = 2;
 const APP: &str = "LARGE";

@@ -3,10 +3,10 @@
 use std::net::SocketAddr;
 use std::path::Path;
 
+use rs_registry_testkit::{Cluster, Document, Request, until};
 use serde_json::{Value, json};
 
 use super::{Names, Snapshot, files_below};
-use crate::harness::{Cluster, Document, Request, until};
 
 const JSON_ROUTES: [&str; 17] = [
     "/actuator",

@@ -11,9 +11,9 @@ mod xml;
 
 use std::collections::HashSet;
 
+use rs_registry_testkit::{Request, Response};
 use serde_json::{Map, Value, json};
 
-use super::harness::{Request, Response};
 use super::meaning::{self, Asked, Parts};
 use super::step::Step;
 

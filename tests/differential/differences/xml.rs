@@ -1,9 +1,9 @@
 //! Known differences in XML. Eureka's output is sometimes not well-formed.
 
+use rs_registry_testkit::Request;
 use serde_json::{Value, json};
 
 use super::super::action::Action;
-use super::super::harness::Request;
 use super::super::step::{JSON, Manner};
 use super::super::target::Spelling;
 use super::{Case, Onward};

@@ -6,9 +6,8 @@ mod registry;
 use std::net::SocketAddr;
 
 use registry::{Registry, Root, Status};
+use rs_registry_testkit::{Cluster, Document, Request, Response, until};
 use serde_json::{Value, json};
-
-use super::harness::{Cluster, Document, Request, Response, until};
 
 /// The first attempt plus `EurekaServerOptions.RetryCount`.
 const TRIES: usize = 3;

@@ -6,7 +6,7 @@ mod address;
 mod alert_record;
 mod app_history;
 mod apply;
-#[cfg(test)]
+#[cfg(any(test, feature = "arbitrary"))]
 pub mod arbitrary;
 mod author;
 mod change;

@@ -5,6 +5,7 @@ use std::time::SystemTime;
 
 use flate2::Compression;
 use flate2::write::GzEncoder;
+use rs_registry_testkit::test_ca::Authority;
 use rustls::ServerConfig;
 use rustls::crypto::ring;
 use rustls::pki_types::pem::PemObject;
@@ -15,7 +16,6 @@ use tokio::sync::mpsc;
 use tokio_rustls::TlsAcceptor;
 
 use super::*;
-use crate::tls::samples::Authority;
 
 const PATIENCE: Duration = Duration::from_secs(10);
 const MAX_BYTES: usize = 1000;

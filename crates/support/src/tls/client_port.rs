@@ -44,8 +44,9 @@ fn server_config(files: &PairFiles, certs: &[u8], key: &[u8]) -> anyhow::Result<
 
 #[cfg(test)]
 mod tests {
+    use rs_registry_testkit::test_ca::Authority;
+
     use super::*;
-    use crate::tls::samples::Authority;
 
     fn names() -> PairFiles {
         PairFiles { cert_file: "cert.pem".into(), key_file: "key.pem".into() }

@@ -11,8 +11,6 @@ mod peers;
 mod pem;
 mod plain_or_tls;
 mod refused_certificate;
-#[cfg(test)]
-pub(crate) mod samples;
 
 pub use client_port::{ClientTls, load_client_tls};
 pub use expiry::{ended_certificates, warn_before_expiry};

@@ -79,11 +79,11 @@ mod tests {
     use std::sync::Arc;
     use std::time::SystemTime;
 
+    use rs_registry_testkit::test_ca::Authority;
     use rustls::pki_types::pem::PemObject;
     use rustls::server::WebPkiClientVerifier;
 
     use super::*;
-    use crate::tls::samples::Authority;
 
     const DAY: Duration = Duration::from_secs(24 * 3600);
 

@@ -120,8 +120,9 @@ pub fn parse_roots(ca_file: &Path, authorities: &[u8]) -> anyhow::Result<RootCer
 
 #[cfg(test)]
 mod tests {
+    use rs_registry_testkit::test_ca::Authority;
+
     use super::*;
-    use crate::tls::samples::Authority;
 
     #[test]
     fn all_three_files_are_needed() {

@@ -145,8 +145,9 @@ fn reason(contents: &[u8], text: &[u8], cause: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use rs_registry_testkit::test_ca::Authority;
+
     use super::*;
-    use crate::tls::samples::Authority;
 
     const MARK: &str = "\u{feff}";
 

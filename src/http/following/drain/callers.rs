@@ -103,8 +103,9 @@ impl Callers {
 
 #[cfg(test)]
 mod tests {
+    use rs_registry_core::registry::arbitrary::key_of;
+
     use super::*;
-    use crate::arbitrary::key_of;
     use crate::readers::Interest;
 
     const INTERVAL: Duration = Duration::from_secs(10);

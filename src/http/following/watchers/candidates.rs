@@ -26,8 +26,9 @@ pub fn candidates<'v>(
 mod tests {
     use std::sync::Arc;
 
+    use rs_registry_core::registry::arbitrary::{key_of, plain_instance, plain_registration};
+
     use super::*;
-    use crate::arbitrary::{key_of, plain_instance, plain_registration};
     use crate::registry::{Cause, Change, Instance, Origin, Registration};
 
     fn put(app: &str, id: &str, vip: &str, secure_vip: &str) -> Change {

@@ -117,8 +117,9 @@ fn finish(mut answer: Answer, progress: Progress, begin: Instant) -> Answer {
 
 #[cfg(test)]
 mod tests {
+    use rs_registry_core::registry::arbitrary::{START_MS, key_of, plain_instance};
+
     use super::*;
-    use crate::arbitrary::{START_MS, key_of, plain_instance};
     use crate::changes::Authors;
     use crate::registry::{Origin, Registry};
 

@@ -199,8 +199,9 @@ impl Iterator for Pieces {
 
 #[cfg(test)]
 mod tests {
+    use rs_registry_core::registry::arbitrary::{key_of, plain_instance, plain_registration};
+
     use super::*;
-    use crate::arbitrary::{key_of, plain_instance, plain_registration};
     use crate::registry::{Cause, Change, Instance, Metadata, Origin, Registration};
 
     /// Builds a snapshot with one instance per chunk.

@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
 
-use crate::arbitrary::key_of;
+use rs_registry_core::registry::arbitrary::key_of;
+
 use crate::config::SelfPreservationSettings;
 use crate::lessor::deadlines::{Deadlines, Known, LeaseProfile};
 use crate::lessor::self_preservation::{Decisions, SelfPreservation};

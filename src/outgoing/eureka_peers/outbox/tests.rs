@@ -3,9 +3,9 @@ use std::collections::BTreeMap;
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::select;
+use rs_registry_core::registry::arbitrary::{IDS, key_of};
 
 use super::*;
-use crate::arbitrary::{IDS, key_of};
 
 const FULL: usize = 10;
 

@@ -156,6 +156,7 @@ async fn ask(client: &HttpClient, server: &ServerUrl, path: &str) -> Result<(), 
 mod tests {
     use std::sync::Arc;
 
+    use rs_registry_testkit::test_ca::Authority;
     use rustls::ServerConfig;
     use rustls::crypto::ring;
     use rustls::pki_types::pem::PemObject;
@@ -165,7 +166,6 @@ mod tests {
     use tokio_rustls::TlsAcceptor;
 
     use super::*;
-    use crate::samples::Authority;
 
     #[test]
     fn a_check_is_a_path_or_a_url_on_this_machine() {

@@ -10,7 +10,7 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ClientConfig, ConfigBuilder, RootCertStore};
 
-use crate::samples::Authority;
+use crate::test_ca::Authority;
 
 /// The host that all nodes listen on.
 pub const HOST: &str = "127.0.0.1";

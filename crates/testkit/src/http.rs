@@ -8,7 +8,7 @@ use std::time::Duration;
 use flate2::read::GzDecoder;
 use rustls::ClientConfig;
 
-use super::connection::{Connection, exchange_on, invalid};
+use crate::connection::{Connection, exchange_on, invalid};
 
 /// Longer than the replication timeout that `NodeSpec::command` sets, so that the node's 503 arrives first.
 const READ_TIMEOUT: Duration = Duration::from_secs(20);

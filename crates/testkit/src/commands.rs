@@ -20,7 +20,7 @@ pub fn run_err(arguments: &[impl AsRef<OsStr> + Debug]) -> String {
 
 /// Runs a command with all `RS_REGISTRY_*` variables removed from its environment.
 pub fn run(arguments: &[impl AsRef<OsStr>]) -> Output {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_rs-registry"));
+    let mut command = Command::new(crate::build_output::server_binary());
     for (name, _) in std::env::vars().filter(|(name, _)| name.starts_with("RS_REGISTRY_")) {
         command.env_remove(name);
     }

@@ -21,8 +21,7 @@ impl Directory {
 
     /// Creates an empty directory at `target/SUITE/NAME`.
     pub fn kept_on_failure(suite: &str, name: &str) -> Self {
-        let target =
-            Path::new(env!("CARGO_TARGET_TMPDIR")).parent().expect("CARGO_TARGET_TMPDIR has a parent");
+        let target = crate::build_output::target_dir();
         let path = target.join(suite).join(name);
         if path.exists() {
             fs::remove_dir_all(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));

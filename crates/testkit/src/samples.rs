@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
-use super::http::Request;
+use crate::http::Request;
 
 /// The samples of one scrape of `/metrics`.
 #[derive(Debug)]

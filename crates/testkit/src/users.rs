@@ -7,7 +7,7 @@ use std::process::Command;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 
-use crate::harness::{Cluster, Credentials, NodeSpec};
+use crate::{Cluster, Credentials, NodeSpec};
 
 pub const PASSWORD: &str = "correct horse battery";
 
@@ -23,7 +23,7 @@ pub fn bearer(token: &str) -> Credentials {
 
 /// Hashes a secret with `rs-registry hash`.
 pub fn hashed(secret: &str) -> String {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_rs-registry"));
+    let mut command = Command::new(crate::build_output::server_binary());
     let output = command.args(["hash", "--env", "SECRET"]).env("SECRET", secret).output().expect("run hash");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     String::from_utf8(output.stdout).expect("UTF-8").trim().to_owned()

@@ -1,7 +1,8 @@
 //! Shared test harness: [`Cluster`] and [`Node`] run real server processes, [`Request`] sends raw HTTP
 //! requests, and [`until`] polls for a condition.
-#![allow(dead_code, unused_imports, reason = "each test binary includes the whole harness and uses its part")]
 
+mod build_output;
+pub mod certificates;
 mod cluster;
 mod commands;
 mod connection;
@@ -16,6 +17,8 @@ mod process;
 mod registry;
 mod samples;
 mod stream;
+pub mod test_ca;
+pub mod users;
 
 pub use cluster::Cluster;
 pub use commands::{run, run_err, run_ok};

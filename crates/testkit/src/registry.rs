@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 
 use serde_json::Value;
 
-use super::http::Request;
+use crate::http::Request;
 
 /// Instance documents, keyed by application name and instance ID.
 pub type Applications = BTreeMap<String, BTreeMap<String, Value>>;

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use rustls::ClientConfig;
 
-use super::http::Response;
-use super::stream::Stream;
+use crate::http::Response;
+use crate::stream::Stream;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_HEADERS: usize = 64;

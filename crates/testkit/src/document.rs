@@ -2,7 +2,7 @@
 
 use serde_json::{Map, Value, json};
 
-use super::http::Request;
+use crate::http::Request;
 
 /// An instance to register: the required fields plus any that the test sets.
 #[derive(Debug, Clone)]

@@ -4,11 +4,11 @@ use std::fs;
 use std::net::SocketAddr;
 use std::path::Path;
 
-use super::deadline::until;
-use super::directory::Directory;
-use super::http::Credentials;
-use super::node::{ClusterView, Node, NodeSpec, Program};
-use super::ports::free_addr;
+use crate::deadline::until;
+use crate::directory::Directory;
+use crate::http::Credentials;
+use crate::node::{ClusterView, Node, NodeSpec, Program};
+use crate::ports::free_addr;
 
 pub struct Cluster {
     pub nodes: Vec<Node>,
