@@ -14,7 +14,7 @@ fn generate_messages() -> Result<(), Box<dyn std::error::Error>> {
     println!("cargo::rerun-if-changed=proto");
     let peer = protox::compile(["peer.proto"], ["proto"])?;
     tonic_prost_build::configure()
-        .extern_path(".rs_registry.registry.v1", "crate::encoding::message")
+        .extern_path(".rs_registry.registry.v1", "::rs_registry_core::encoding::message")
         .bytes(".")
         .btree_map(".")
         .compile_fds(peer)?;

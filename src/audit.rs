@@ -6,14 +6,14 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use axum::http::Extensions;
+use rs_registry_core::command::{AuditEntry, Command};
+use rs_registry_core::registry::{Author, Outcome};
+use rs_registry_support::logging::AUDIT_TARGET;
 
 use crate::access::{ANONYMOUS, Principal};
-use crate::command::{AuditEntry, Command};
 use crate::config::Audit;
-use crate::logging::AUDIT_TARGET;
 use crate::propose::{ClientConnection, ProposeError};
 use crate::raft::{MembershipChange, MembershipError};
-use crate::registry::{Author, Outcome};
 
 /// The principal, address and connection behind a request, where known, and the reason the client supplied.
 #[derive(Debug, Clone, Default)]

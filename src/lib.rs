@@ -3,18 +3,20 @@
 //! # Write path
 //!
 //! A client sends a request to any node. [`http`] routes it, [`access`] authenticates and authorizes it, and
-//! [`eureka`] parses the body into a [`command`], which [`propose`] adds to a batch. The leader appends the
+//! [`rs_registry_core::eureka`] parses the body into a [`rs_registry_core::command`], which [`propose`] adds to a batch. The leader appends the
 //! batch to the [`raft`] log; a follower first forwards it to the leader's [`peer`] service. Once a quorum
-//! has persisted the batch, each node's [`state_machine`] applies it to the [`registry`], and the outcome is
+//! has persisted the batch, each node's [`state_machine`] applies it to the [`rs_registry_core::registry`], and the outcome is
 //! returned to the client.
 //!
 //! # Read path
 //!
-//! [`http`] serves reads from the [`view`], a pre-encoded and compressed copy of the local registry. Reads
+//! [`http`] serves reads from the [`rs_registry_core::view`], a pre-encoded and compressed copy of the local registry. Reads
 //! touch neither the log nor the disk. For a linearizable read, the node first fetches the commit index from
 //! the leader.
 //!
 //! See `docs/architecture.md` for each module's purpose and the allowed dependencies between modules.
+//!
+//! The Rust items of this crate are internal and may change in any release.
 
 pub mod access;
 pub mod audit;
@@ -39,7 +41,3 @@ pub mod xds;
 
 #[cfg(feature = "planted-bugs")]
 pub mod planted;
-
-pub use rs_registry_core::{cluster, command, encoding, eureka, registry, view};
-pub use rs_registry_support::{dir_lock, http_client, input, logging, metrics, runtime, tls, trace};
-pub use rs_registry_tools::{bench, import};

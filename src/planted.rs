@@ -4,9 +4,10 @@
 use std::cell::Cell;
 use std::sync::Arc;
 
-use crate::command::Command;
-use crate::encoding::message::StateHeader;
-use crate::registry::{Key, LoadError, Registry, Snapshot};
+use rs_registry_core::command::Command;
+use rs_registry_core::encoding::message::StateHeader;
+use rs_registry_core::registry::{Key, LoadError, Registry, Snapshot};
+
 use crate::state_machine::StateMachine;
 
 #[cfg(not(tokio_unstable))]

@@ -3,12 +3,12 @@
 use std::hint::black_box;
 
 use axum::http::Method;
-use rs_registry::cluster::StorageFormat;
-use rs_registry::command::Command;
-use rs_registry::encoding::{EncodedBatch, EncodedCommands};
-use rs_registry::eureka::{Accepted, RequestFormat, decode_document, response_format};
 use rs_registry::http::{EurekaAction, LeadsTo, Parameters, Target};
-use rs_registry::registry::{AppName, InstanceId, Key, Origin};
+use rs_registry_core::cluster::StorageFormat;
+use rs_registry_core::command::Command;
+use rs_registry_core::encoding::{EncodedBatch, EncodedCommands};
+use rs_registry_core::eureka::{Accepted, RequestFormat, decode_document, response_format};
+use rs_registry_core::registry::{AppName, InstanceId, Key, Origin};
 
 use super::service::{DIRTY_MS, Service};
 

@@ -8,14 +8,14 @@ use futures_util::{FutureExt, stream};
 use openraft::alias::EntryOf;
 use openraft::storage::RaftStateMachine;
 use openraft::{EntryPayload, LogId};
-use rs_registry::cluster::StorageFormats;
-use rs_registry::command::Command;
 use rs_registry::config::SelfPreservationSettings;
 use rs_registry::lessor::Lessor;
 use rs_registry::raft::TypeConfig;
-use rs_registry::registry::{DELTA_RETENTION_MS, Origin, Status};
 use rs_registry::state_machine::StateMachine;
 use rs_registry::storage::{SnapshotDir, StateStore};
+use rs_registry_core::cluster::StorageFormats;
+use rs_registry_core::command::Command;
+use rs_registry_core::registry::{DELTA_RETENTION_MS, Origin, Status};
 use tempfile::TempDir;
 
 use super::commands::{batch, registration, renewal};

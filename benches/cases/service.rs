@@ -2,9 +2,9 @@
 
 use std::sync::LazyLock;
 
-use rs_registry::bench::documents::Documents;
-use rs_registry::bench::plan::DocumentKind;
-use rs_registry::registry::{AppName, InstanceId, Key};
+use rs_registry_core::registry::{AppName, InstanceId, Key};
+use rs_registry_tools::bench::documents::Documents;
+use rs_registry_tools::bench::plan::DocumentKind;
 
 /// The `lastDirtyTimestamp` of every document.
 pub const DIRTY_MS: i64 = 1_700_000_000_000;

@@ -1,9 +1,9 @@
 //! An in-memory registry and its read view, with no log or disk.
 
-use rs_registry::command::Command;
-use rs_registry::eureka::{WireFormat, application_fragment, instance_document};
-use rs_registry::registry::{AppName, Origin, Registration, Registry, Status};
-use rs_registry::view::View;
+use rs_registry_core::command::Command;
+use rs_registry_core::eureka::{WireFormat, application_fragment, instance_document};
+use rs_registry_core::registry::{AppName, Origin, Registration, Registry, Status};
+use rs_registry_core::view::View;
 
 use super::PER_APP;
 use super::commands::registration;

@@ -7,9 +7,9 @@ use std::path::PathBuf;
 use anyhow::{Context, ensure};
 use axum::body::Bytes;
 use axum::http::{HeaderMap, HeaderName, HeaderValue};
-use rs_registry::bench::documents::Documents;
-use rs_registry::bench::plan::DocumentKind;
 use rs_registry_testkit::Request;
+use rs_registry_tools::bench::documents::Documents;
+use rs_registry_tools::bench::plan::DocumentKind;
 
 use super::common::Output;
 use super::measure::Read;

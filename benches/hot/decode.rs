@@ -3,8 +3,8 @@
 use std::hint::black_box;
 
 use criterion::{Criterion, Throughput};
-use rs_registry::encoding::EncodedCommands;
-use rs_registry::eureka::RequestFormat;
+use rs_registry_core::encoding::EncodedCommands;
+use rs_registry_core::eureka::RequestFormat;
 
 use crate::cases::{BATCH, Service, batch, command_of_renewal, register, registration, renewal, xml_body};
 

@@ -4,8 +4,8 @@ use std::hint::black_box;
 use std::time::Instant;
 
 use criterion::{Criterion, Throughput};
-use rs_registry::eureka::WireFormat;
-use rs_registry::view::Bulk;
+use rs_registry_core::eureka::WireFormat;
+use rs_registry_core::view::Bulk;
 
 use crate::cases::{Shown, app_fragment};
 

@@ -9,9 +9,9 @@ use openraft::LogId;
 use openraft::alias::OneshotReceiverOf;
 use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::type_config::TypeConfigExt;
-use rs_registry::cluster::StorageFormats;
-use rs_registry::metrics::Metrics;
 use rs_registry::raft::{LOG_FILE_BYTES, LogStore, TypeConfig};
+use rs_registry_core::cluster::StorageFormats;
+use rs_registry_support::metrics::Metrics;
 use tokio::runtime::{Builder, Runtime};
 
 use crate::cases::{BATCH, Entry, Node};

@@ -10,11 +10,11 @@ use cases::{
 };
 use gungraun::prelude::*;
 use gungraun::{Callgrind, CallgrindMetrics, EventKind};
-use rs_registry::command::Command;
-use rs_registry::encoding::{EncodedBatch, EncodedCommands};
-use rs_registry::eureka::{Accepted, RequestFormat, WireFormat};
-use rs_registry::registry::{AppName, Registration};
-use rs_registry::view::{Bulk, Page};
+use rs_registry_core::command::Command;
+use rs_registry_core::encoding::{EncodedBatch, EncodedCommands};
+use rs_registry_core::eureka::{Accepted, RequestFormat, WireFormat};
+use rs_registry_core::registry::{AppName, Registration};
+use rs_registry_core::view::{Bulk, Page};
 
 const INSTANCES: usize = 10_000;
 /// Enough entries to average out hash table occupancy and heap state.

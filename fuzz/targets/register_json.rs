@@ -6,4 +6,4 @@
 #[allow(dead_code, reason = "each target checks its part")]
 mod properties;
 
-libfuzzer_sys::fuzz_target!(|input: &[u8]| properties::register(rs_registry::eureka::RequestFormat::Json, input));
+libfuzzer_sys::fuzz_target!(|input: &[u8]| properties::register(rs_registry_core::eureka::RequestFormat::Json, input));

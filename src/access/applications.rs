@@ -4,10 +4,10 @@ use std::collections::HashMap;
 use std::fmt;
 use std::sync::{PoisonError, RwLock};
 
+use rs_registry_support::input::NamePattern;
 use serde::de::{Deserialize, Deserializer, Error};
 
 use super::listed;
-use crate::input::NamePattern;
 
 const MAX_PATTERNS: usize = 100;
 /// Size limit of the match cache. Most clients write to one application and renew it repeatedly.

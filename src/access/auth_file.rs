@@ -5,6 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::{Context, bail};
+use rs_registry_support::input::{Layout, TomlFile, word};
 use serde::de::{Deserialize, Deserializer, Error as _};
 use toml::Spanned;
 
@@ -13,7 +14,6 @@ use super::applications::Applications;
 use super::credentials::Kind;
 use super::password_hash::check_hash;
 use super::{Limit, Principal, Role};
-use crate::input::{Layout, TomlFile, word};
 
 const MAX_NAME_LEN: usize = 64;
 /// The name recorded in the audit log for requests without credentials.

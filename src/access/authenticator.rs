@@ -12,6 +12,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use rs_registry_support::input::{Watched, Watcher};
+use rs_registry_support::runtime::{blocking, lock};
 use tokio::sync::watch;
 
 use super::accounts::{Accounts, Tag, TagPrefix};
@@ -19,8 +21,6 @@ use super::auth_file::LoadPhase;
 use super::credentials::Credentials;
 use super::rate_limiter::RateLimiter;
 use super::{Principal, auth_file};
-use crate::input::{Watched, Watcher};
-use crate::runtime::{blocking, lock};
 
 const MAX_VERIFICATIONS: usize = 2;
 /// Per-address rate and burst limits on verifications, which slow down password guessing.
@@ -110,7 +110,7 @@ impl Authenticator {
             drop(place);
             if let Ok(principal) = verified {
                 if principal.is_none() {
-                    tracing::warn!(target: crate::logging::AUDIT_TARGET, who = name.as_str(), %from, "wrong credentials");
+                    tracing::warn!(target: rs_registry_support::logging::AUDIT_TARGET, who = name.as_str(), %from, "wrong credentials");
                 }
                 sender.send_replace(Some(principal));
             }

@@ -4,9 +4,8 @@ use std::net::IpAddr;
 use std::sync::Mutex;
 use std::time::Duration;
 
+use rs_registry_support::runtime::lock;
 use tokio::time::Instant;
-
-use crate::runtime::lock;
 
 /// An entry expires after this long without a recurrence. An ongoing one is logged again at this interval, or
 /// as soon as the permissions change.

@@ -3,11 +3,12 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use rs_registry_support::input::printable;
+use rs_registry_support::metrics::Metrics;
+use rs_registry_support::runtime::WallClock;
+
 use super::refused_writes::{RefusedWrite, RefusedWrites};
 use super::{Applications, Principal, Role, listed};
-use crate::input::printable;
-use crate::metrics::Metrics;
-use crate::runtime::WallClock;
 
 /// A write to be authorized.
 #[derive(Debug, Clone)]

@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use crate::registry::Author;
+use rs_registry_core::registry::Author;
 
 /// Sorted ranges of change indexes with their authors. Unattributed changes are omitted.
 #[derive(Debug, Default)]

@@ -8,9 +8,9 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 pub use fields::FieldChange;
+use rs_registry_core::registry::{AppName, Author, Cause, InstanceId, Key, Registration, Scope, Status};
 
 use crate::changes::{ChangeFeed, Outdated, Position, Recorded, What};
-use crate::registry::{AppName, Author, Cause, InstanceId, Key, Registration, Scope, Status};
 
 /// Memory limit for all events, including their strings.
 const MAX_BYTES: usize = 4 * 1024 * 1024;
@@ -247,10 +247,10 @@ fn zone(registration: &Registration) -> Option<Box<str>> {
 #[cfg(test)]
 mod tests {
     use rs_registry_core::registry::arbitrary::{key_of, plain_registration};
+    use rs_registry_core::registry::{Change, Metadata, Origin, Registry};
 
     use super::*;
     use crate::changes::Authors;
-    use crate::registry::{Change, Metadata, Origin, Registry};
 
     impl EventLog {
         /// Records the changes of a single-author entry. `registry` is the state after the entry.

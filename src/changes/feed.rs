@@ -5,6 +5,8 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use foldhash::fast::RandomState;
+use rs_registry_core::registry::{Change, Registry};
+use rs_registry_support::runtime::lock;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep};
 
@@ -13,8 +15,6 @@ use super::filter::{Filter, Seen};
 use super::history::{History, Outdated, Part, Recorded};
 use super::position::Position;
 use super::topic::Topic;
-use crate::registry::{Change, Registry};
-use crate::runtime::lock;
 
 /// Minimum interval between wakeup rounds. Changes within it are batched into one write per connection.
 const PAUSE: Duration = Duration::from_millis(20);

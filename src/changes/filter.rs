@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
+use rs_registry_core::registry::{AppName, LaneApp, Registration, Status, vip_names};
+
 use super::history::{Recorded, What, Zones};
 use super::topic::Topic;
-use crate::registry::{AppName, LaneApp, Registration, Status, vip_names};
 
 /// Maximum number of values per parameter.
 const MOST_VALUES: usize = 100;
@@ -158,9 +159,9 @@ fn extend<T: Ord>(
 #[cfg(test)]
 mod tests {
     use rs_registry_core::registry::arbitrary::{key_of, plain_instance, plain_registration};
+    use rs_registry_core::registry::{Instance, LaneName};
 
     use super::*;
-    use crate::registry::{Instance, LaneName};
 
     fn filter(pairs: &[(&str, &str)]) -> Result<Filter, FilterError> {
         let mut filter = Filter::default();

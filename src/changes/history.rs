@@ -8,16 +8,16 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use foldhash::fast::RandomState;
+use rs_registry_core::cluster::ClusterId;
+use rs_registry_core::registry::{
+    AlertEvent, Author, Cause, Change, Key, Registration, Registry, Scope, SelfPreservation,
+};
 
 use super::authors::Authors;
 use super::filter::zone_of;
 use super::outages::Counts;
 use super::position::{MarkedPosition, Position};
 use super::topic::Topic;
-use crate::cluster::ClusterId;
-use crate::registry::{
-    AlertEvent, Author, Cause, Change, Key, Registration, Registry, Scope, SelfPreservation,
-};
 
 /// How long changes are retained, in log time.
 pub const RETENTION_MS: i64 = 180_000;

@@ -4,8 +4,7 @@
 use std::collections::HashMap;
 
 use foldhash::fast::RandomState;
-
-use crate::registry::{AppName, Change, Registration, Registry, Status};
+use rs_registry_core::registry::{AppName, Change, Registration, Registry, Status};
 
 /// Instance counts per application. Applications without instances have no entry.
 #[derive(Debug, Default)]

@@ -11,7 +11,7 @@ pub struct Position {
     change: u32,
 }
 
-/// A position as sent to clients, qualified by the [cluster ID prefix](crate::cluster::ClusterId::prefix):
+/// A position as sent to clients, qualified by the [cluster ID prefix](rs_registry_core::cluster::ClusterId::prefix):
 /// `17-2.9f3c21ab`. A recovered or re-bootstrapped cluster has different changes at the same positions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct MarkedPosition {

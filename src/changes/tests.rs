@@ -9,13 +9,13 @@ use proptest::option;
 use proptest::prelude::*;
 use proptest::sample::select;
 use rs_registry_core::registry::arbitrary::{APPS, entries, key_of, plain_instance, plain_registration};
+use rs_registry_core::registry::{
+    Cause, Change, EncodedInstance, Instance, Key, Origin, Registration, Registry, Status,
+};
 use tokio::time::timeout;
 
 use super::history::MAX_CHANGES;
 use super::*;
-use crate::registry::{
-    Cause, Change, EncodedInstance, Instance, Key, Origin, Registration, Registry, Status,
-};
 
 type Known = BTreeMap<Key, (Status, EncodedInstance)>;
 

@@ -1,6 +1,6 @@
 //! Subscription topics. A subscriber is not woken for changes on other topics and does not scan them.
 
-use crate::registry::{AppName, Key, Registration, vip_names};
+use rs_registry_core::registry::{AppName, Key, Registration, vip_names};
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Topic {

@@ -8,11 +8,11 @@ use std::time::{Duration, UNIX_EPOCH};
 use anyhow::{Context, bail};
 use clap::{Args, Subcommand, ValueEnum};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressFinish, ProgressStyle};
+use rs_registry_support::dir_lock::sync_dir;
 use tempfile::NamedTempFile;
 
 use super::nodes::NodesArgs;
 use super::print;
-use crate::dir_lock::sync_dir;
 use crate::storage::{Backup, read_backup};
 
 /// Back up the registry of a running cluster to a file, for use with restore

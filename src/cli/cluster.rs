@@ -11,6 +11,7 @@ use std::time::Duration;
 use anyhow::Context;
 use clap::{Args, Subcommand};
 use hyper::Method;
+use rs_registry_support::input::whole_number;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
@@ -22,7 +23,6 @@ use super::node_id::node_id;
 use super::nodes::NodesArgs;
 use super::{print, print_to_stderr};
 use crate::config::HostPort;
-use crate::input::whole_number;
 use crate::raft::{NodeId, voter_count_warning};
 
 /// Show cluster status, add or remove members, and transfer leadership

@@ -5,11 +5,11 @@ use std::path::PathBuf;
 
 use anyhow::{Context, bail};
 use clap::{Args, Subcommand};
+use rs_registry_support::logging::{self, LogFormat};
 use rs_registry_tools::cli::from_eureka::{self, FromEurekaArgs};
 
 use super::{one_line, other_variables, print, print_to_stderr};
 use crate::config::{BasePath, Config, Explained, Flags, remarks, variables_of_process};
-use crate::logging::{self, LogFormat};
 use crate::node;
 use crate::raft::voter_count_warning;
 

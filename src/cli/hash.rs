@@ -6,9 +6,10 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail};
+use rs_registry_support::input;
 
 use super::{print, print_to_stderr};
-use crate::{access, input};
+use crate::access;
 
 /// Hash a password or token for the auth file (--auth-file)
 ///

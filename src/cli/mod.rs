@@ -21,14 +21,14 @@ use std::process::ExitCode;
 use std::sync::LazyLock;
 
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
+use rs_registry_core::cluster::StorageFormats;
+use rs_registry_support::input::PathParser;
 use rs_registry_tools::cli::{
     admin_client, alerts, bench, dev, drain, health, import, instances, no_quorum, nodes, one_line, print,
     print_to_stderr, run, signals, table,
 };
 
 use self::cluster::Outcome;
-use crate::cluster::StorageFormats;
-use crate::input::PathParser;
 
 /// The binary's version and the [storage formats](StorageFormats) it reads, which determine upgrade paths.
 static LONG_VERSION: LazyLock<String> = LazyLock::new(|| {

@@ -5,9 +5,9 @@ use std::path::PathBuf;
 
 use anyhow::{Context, anyhow, bail};
 use clap::Args;
+use rs_registry_core::cluster::StorageFormats;
 
 use super::print;
-use crate::cluster::StorageFormats;
 use crate::config::InitialCluster;
 use crate::node::{Recovery, StoppedNode};
 use crate::raft::{AddressChange, NodeId};

@@ -5,14 +5,15 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::Context;
+use rs_registry_core::cluster::StorageFormats;
+use rs_registry_support::logging;
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
 use crate::cli::signals::StopSignals;
 use crate::cli::{other_variables, print_to_stderr};
-use crate::cluster::StorageFormats;
 use crate::config::{Config, Flags, remarks, variables_of_process};
-use crate::{logging, node};
+use crate::node;
 
 /// Run a cluster node
 ///

@@ -1,7 +1,8 @@
 //! Cluster membership settings: names, IDs, addresses and the storage format.
 
+use rs_registry_core::cluster::StorageFormat;
+
 use super::{Config, HostPort, Violation};
-use crate::cluster::StorageFormat;
 
 const CLUSTER_NAME_MAX_LEN: usize = 64;
 

@@ -2,12 +2,12 @@
 
 use std::path::PathBuf;
 
+use rs_registry_core::registry::MAX_EUREKA_PEERS;
+use rs_registry_support::http_client::ServerUrl;
 use serde::Deserialize;
 
 use super::server_list::{Server, ServerError, ServerList, expanded};
 use super::{Config, Violation};
-use crate::http_client::ServerUrl;
-use crate::registry::MAX_EUREKA_PEERS;
 
 /// The API path used when the URL has none.
 const DEFAULT_PATH: &str = "/eureka";

@@ -2,8 +2,9 @@
 
 use std::ops::RangeInclusive;
 
+use rs_registry_core::eureka::MAX_DOCUMENT_BYTES;
+
 use super::{Config, GIB, MIB, Violation};
-use crate::eureka::MAX_DOCUMENT_BYTES;
 
 /// A numeric setting and its allowed range.
 struct Ranged {

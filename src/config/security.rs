@@ -3,10 +3,10 @@
 use std::path::PathBuf;
 
 use clap::ValueEnum;
+use rs_registry_support::tls::{PairFiles, PeerFiles};
 use serde::Deserialize;
 
 use super::{Config, Violation};
-use crate::tls::{PairFiles, PeerFiles};
 
 /// Which writes are recorded in the audit log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum, Deserialize)]

@@ -6,13 +6,12 @@ use std::ops::Deref;
 use std::path::PathBuf;
 use std::str::FromStr;
 
+use rs_registry_support::http_client::ServerUrlError;
+use rs_registry_support::input::{self, PathError};
 use serde::Deserialize;
 use serde::de::value::MapAccessDeserializer;
 use serde::de::{DeserializeOwned, Deserializer, Error, MapAccess, SeqAccess, Visitor};
 use thiserror::Error;
-
-use crate::http_client::ServerUrlError;
-use crate::input::{self, PathError};
 
 /// An entry of a [`ServerList`].
 pub trait Server: Sized {

@@ -5,14 +5,14 @@
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
+use rs_registry_core::cluster::StorageFormats;
+use rs_registry_support::logging::LogFormat;
 use serde::Deserialize;
 
 use super::{
     Audit, BasePath, DnsDomain, EurekaPeers, HostPort, InitialCluster, LinkTemplate, List, MIB, Network,
     Origin, Webhooks, ZoneNetwork,
 };
-use crate::cluster::StorageFormats;
-use crate::logging::LogFormat;
 
 /// Node configuration. The first paragraph of each field's doc comment is its `--help` text.
 #[derive(Debug, Clone, PartialEq, Eq, clap::Args, Deserialize)]

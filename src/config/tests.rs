@@ -2,8 +2,9 @@
 
 use std::path::Path;
 
+use rs_registry_core::cluster::StorageFormats;
+
 use super::*;
-use crate::cluster::StorageFormats;
 
 pub(super) fn base() -> [(&'static str, &'static str); 5] {
     [

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use hyper::Uri;
+use rs_registry_support::input::unquoted;
 
 use super::{Config, Violation};
-use crate::input::unquoted;
 
 const WANTED: &str = "is not http://HOST:PORT of an OTLP/gRPC collector";
 /// The default port of OTLP/HTTP, which is not supported.

@@ -2,14 +2,14 @@
 
 use std::path::PathBuf;
 
+use rs_registry_core::registry::MAX_EUREKA_PEERS;
+use rs_registry_support::http_client::ServerUrl;
+use rs_registry_support::input::{NamePattern, word};
 use serde::Deserialize;
 
 use super::comma_list::List;
 use super::server_list::{Server, ServerError, ServerList, expanded};
 use super::{Config, Violation};
-use crate::http_client::ServerUrl;
-use crate::input::{NamePattern, word};
-use crate::registry::MAX_EUREKA_PEERS;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Webhook {

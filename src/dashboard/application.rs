@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use rs_registry_core::registry::{AppName, ExpiredInstance, HealthState};
+use rs_registry_core::view::{AppView, View};
 use serde::Serialize;
 
 use crate::health::reachability::{Finding, Served, ServedNames, findings, is_local};
 use crate::health::scan::{Counts, InstanceHealth, LeaseClock, ScannedApplication, ScannedInstance, scan};
-use crate::registry::{AppName, ExpiredInstance, HealthState};
-use crate::view::{AppView, View};
 
 /// Limits for metadata that differs in each instance.
 const MOST_NAMES: usize = 100;
@@ -152,9 +152,9 @@ fn compared(scanned: &[ScannedInstance<'_>]) -> Vec<Compared> {
 #[cfg(test)]
 mod tests {
     use rs_registry_core::registry::arbitrary::{key_of, plain_instance};
+    use rs_registry_core::registry::{Instance, Metadata, Origin, Registry, Status};
 
     use super::*;
-    use crate::registry::{Instance, Metadata, Origin, Registry, Status};
 
     #[test]
     fn an_application_is_compared_with_itself() {

@@ -3,12 +3,12 @@
 
 use std::collections::{HashMap, HashSet};
 
+use rs_registry_core::registry::{AppName, Author, InstanceId, Status};
 use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::instance_list::BadQuery;
 use crate::dashboard::event_log::{Difference, Event, Events, FieldChange, Noted};
-use crate::registry::{AppName, Author, InstanceId, Status};
 
 const DEFAULT_LIMIT: usize = 50;
 const MAX_LIMIT: usize = 200;

@@ -2,16 +2,16 @@
 
 use std::collections::BTreeMap;
 
+use rs_registry_core::eureka::{WireFormat, instance_document};
+use rs_registry_core::registry::{Instance, Key, LeaseOwner, Port, Registration, Status, Summary};
+use rs_registry_core::view::{AppView, View};
 use serde::Serialize;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
 use super::changes::{author, difference_json};
 use crate::dashboard::event_log::{Event, Noted};
-use crate::eureka::{WireFormat, instance_document};
 use crate::health::scan::{InstanceHealth, LeaseClock};
-use crate::registry::{Instance, Key, LeaseOwner, Port, Registration, Status, Summary};
-use crate::view::{AppView, View};
 
 #[derive(Debug, Serialize)]
 pub struct Detail {
@@ -205,9 +205,9 @@ fn event_json(noted: &Noted) -> Value {
 #[cfg(test)]
 mod tests {
     use rs_registry_core::registry::arbitrary::{key_of, plain_registration};
+    use rs_registry_core::registry::{Origin, Registry};
 
     use super::*;
-    use crate::registry::{Origin, Registry};
 
     #[test]
     fn a_silent_instance_is_shown_as_silent() {

@@ -10,12 +10,12 @@ use std::collections::BTreeMap;
 
 use labels::Labels;
 pub use query::{BadQuery, MAX_LIMIT, Query};
+use rs_registry_core::registry::{AppName, InstanceId, Status};
+use rs_registry_core::view::{AppView, View};
 use serde::Serialize;
 
 use super::changes::author;
 use crate::health::scan::{InstanceHealth, LeaseClock, ScannedInstance, scan};
-use crate::registry::{AppName, InstanceId, Status};
-use crate::view::{AppView, View};
 
 /// The most zones in an answer; most registries have a handful.
 const MAX_ZONES: usize = 100;

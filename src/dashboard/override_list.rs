@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use rs_registry_core::registry::{AppName, KeptOverride, Key, OverrideEnd, OverrideOrigin, Status};
+use rs_registry_core::view::{AppView, View};
 use serde::Serialize;
 
 use super::changes::author;
-use crate::registry::{AppName, KeptOverride, Key, OverrideEnd, OverrideOrigin, Status};
-use crate::view::{AppView, View};
 
 /// An answer has at most this many overrides.
 const MOST: usize = 10_000;
@@ -80,12 +80,12 @@ fn row(key: &Key, status: Status, origin: Option<&OverrideOrigin>, is_drained: b
 
 #[cfg(test)]
 mod tests {
+    use rs_registry_core::cluster::StorageFormat;
     use rs_registry_core::registry::arbitrary::{key_of, plain_instance};
+    use rs_registry_core::registry::{Author, Origin, Registry};
     use serde_json::json;
 
     use super::*;
-    use crate::cluster::StorageFormat;
-    use crate::registry::{Author, Origin, Registry};
 
     #[test]
     fn it_has_those_that_wait_and_says_what_ends_each() {

@@ -3,9 +3,8 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use rs_registry_support::metrics::{Metrics, Route};
 use serde::Serialize;
-
-use crate::metrics::{Metrics, Route};
 
 const READS: [Route; 7] = [
     Route::Apps,

@@ -9,10 +9,10 @@ use domain::base::name::NameBuilder;
 use rand::SeedableRng;
 use rand::rngs::SmallRng;
 use rand::seq::SliceRandom;
+use rs_registry_core::registry::{Endpoint, Host};
+use rs_registry_core::view::folded;
 
 use super::lookup::{ServicePort, target_label};
-use crate::registry::{Endpoint, Host};
-use crate::view::folded;
 
 pub type OwnedName = Name<Vec<u8>>;
 

@@ -10,8 +10,8 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-use crate::registry::Endpoint;
-use crate::view::{View, folded};
+use rs_registry_core::registry::Endpoint;
+use rs_registry_core::view::{View, folded};
 
 /// `_tcp` as normalized by `folded`, like every label in this module.
 const TCP: &str = "-tcp";

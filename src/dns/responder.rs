@@ -11,13 +11,13 @@ use domain::base::name::ToName;
 use domain::base::opt::ClientSubnet;
 use domain::base::{CharStr, Message, ParsedName, Question, Serial, Ttl};
 use domain::rdata::{A, Aaaa, Cname, Hinfo, Soa, Srv};
+use rs_registry_core::registry::Endpoint;
+use rs_registry_core::view::{View, folded};
+use rs_registry_support::metrics::{DnsQuestionType, DnsResult};
 
 use super::endpoints::{self, OwnedName};
 use super::lookup::{Found, ServicePort, find};
 use crate::config::{Config, ZoneNetwork};
-use crate::metrics::{DnsQuestionType, DnsResult};
-use crate::registry::Endpoint;
-use crate::view::{View, folded};
 
 /// UDP payload size that every client accepts, and the limit for clients without EDNS.
 const PLAIN_BYTES: usize = 512;

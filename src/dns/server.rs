@@ -5,6 +5,8 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
+use rs_registry_core::view::View;
+use rs_registry_support::metrics::{DnsResult, Metrics};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -13,8 +15,6 @@ use tokio::time::{sleep, timeout};
 
 use super::allowance::{Allowance, largest_answer};
 use super::responder::{Asker, MAX_QUESTION_BYTES, Responder, Transport, ask_by_tcp};
-use crate::metrics::{DnsResult, Metrics};
-use crate::view::View;
 
 /// Maximum concurrent TCP connections. Further connections wait in the accept queue.
 pub const MAX_CONNECTIONS: usize = 256;

@@ -13,12 +13,12 @@ use domain::base::opt::ClientSubnet;
 use domain::base::{Message, RecordSection};
 use domain::rdata::AllRecordData;
 use rs_registry_core::registry::arbitrary::{key_of, plain_instance, plain_registration};
+use rs_registry_core::registry::{Cause, Change, Instance, Metadata, Origin, Port, Registration, Status};
+use rs_registry_core::view::View;
+use rs_registry_support::metrics::DnsResult;
 
 use super::responder::{Answer, Asker, Responder, Transport, ask_by_tcp};
 use crate::config::{Config, Flags};
-use crate::metrics::DnsResult;
-use crate::registry::{Cause, Change, Instance, Metadata, Origin, Port, Registration, Status};
-use crate::view::View;
 
 const UDP: Transport = Transport::Udp { largest: 8192 };
 

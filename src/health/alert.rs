@@ -3,10 +3,9 @@
 use std::collections::BTreeMap;
 use std::fmt::Display;
 
+use rs_registry_core::registry::{APPLICATION_LABEL, Author, Notification, Severity};
 use serde::{Serialize, Serializer};
 use xxhash_rust::xxh3::xxh3_64;
-
-use crate::registry::{APPLICATION_LABEL, Author, Notification, Severity};
 
 pub const MAX_KEY_BYTES: usize = 400;
 /// The limit for each text and label in a notification, which is replicated.

@@ -2,11 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use rs_registry_core::registry::Severity;
+use rs_registry_support::metrics::{Warning, WarningKind};
+
 use super::alert::{Alert, AlertKind, key, plural, some_of};
 use crate::changes::event_log::Event;
-use crate::metrics::{Warning, WarningKind};
 use crate::raft::NodeId;
-use crate::registry::Severity;
 
 /// A shorter silence is a pause.
 const UNREACHABLE_AFTER_MS: i64 = 2000;

@@ -2,14 +2,15 @@
 
 use std::collections::BTreeMap;
 
+use rs_registry_core::registry::{
+    APPLICATION_LABEL, InstanceId, KeptOverride, Key, Misconfiguration, OverrideOrigin, RECENT_MS, Severity,
+    Status, duplicate_addresses,
+};
+
 use super::alert::{Alert, AlertKind, key, plural, some_of};
 use super::failure_domains::FailureDomains;
 use super::reachability::{findings, is_local};
 use super::scan::{ScannedApplication, ScannedInstance};
-use crate::registry::{
-    APPLICATION_LABEL, InstanceId, KeptOverride, Key, Misconfiguration, OverrideOrigin, RECENT_MS, Severity,
-    Status, duplicate_addresses,
-};
 use crate::state_machine::DuplicateId;
 
 struct Override<'s> {

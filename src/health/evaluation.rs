@@ -4,6 +4,10 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use rs_registry_core::registry::{
+    Acknowledgment, AlertRecord, AlertSilence, HealthState, KeptOverride, Key, Registry, Severity,
+};
+use rs_registry_core::view::View;
 use serde::Serialize;
 
 use super::alert::{Alert, Visibility, plural};
@@ -12,11 +16,7 @@ use super::overview::{Overview, overview};
 use super::scan::{Counts, InstanceHealth, LeaseClock, applications, scan_all};
 use super::{availability, configuration};
 use crate::raft::NodeId;
-use crate::registry::{
-    Acknowledgment, AlertRecord, AlertSilence, HealthState, KeptOverride, Key, Registry, Severity,
-};
 use crate::state_machine::DuplicateId;
-use crate::view::View;
 
 /// Series of `rs_registry_alerts` that name their application. The rest are summed up under [`OTHER_APPLICATIONS`].
 const MAX_METRIC_SERIES: usize = 500;

@@ -3,9 +3,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use rs_registry_core::registry::{APPLICATION_LABEL, Scope, SelfPreservation, Severity};
+
 use super::alert::{Alert, AlertKind, Visibility, key, plural};
 use super::scan::{Counts, InstanceHealth, LeaseClock, ScannedApplication, ScannedInstance};
-use crate::registry::{APPLICATION_LABEL, Scope, SelfPreservation, Severity};
 
 /// Fewer instances may fail together by chance.
 const MIN_FAILED: usize = 3;

@@ -3,6 +3,12 @@
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use rs_registry_core::cluster::StorageFormat;
+use rs_registry_core::command::Command;
+use rs_registry_core::registry::{
+    AlertUpdate, FoundTrouble, HealthState, MAX_TROUBLE_BYTES, Outcome, Registry,
+};
+use rs_registry_support::runtime::{WallClock, blocking, lock, millis};
 use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 
@@ -12,12 +18,8 @@ use super::evaluation::{Evaluation, InstanceReport, RegistryFacts};
 use super::notifier::Notifier;
 use super::scan::{LeaseClock, LeaseRun};
 use crate::changes::event_log::EventLog;
-use crate::cluster::StorageFormat;
-use crate::command::Command;
 use crate::propose::Proposer;
 use crate::raft::{Comparison, Consensus, NodeReport, Peers, Role, obstacles};
-use crate::registry::{AlertUpdate, FoundTrouble, HealthState, MAX_TROUBLE_BYTES, Outcome, Registry};
-use crate::runtime::{WallClock, blocking, lock, millis};
 use crate::state_machine::StateMachine;
 
 const TICK: Duration = Duration::from_secs(1);

@@ -3,12 +3,13 @@
 use std::collections::{BTreeSet, HashMap};
 use std::mem::{Discriminant, discriminant};
 
+use rs_registry_core::registry::{AlertRecord, AlertUpdate, Notification, Severity};
+
 use super::alert::{AlertKind, Visibility};
 use super::availability::availability_key;
 use super::cluster::NODE_LABEL;
 use super::evaluation::{ActiveAlert, Evaluation};
 use super::failure_domains::is_outage_key;
-use crate::registry::{AlertRecord, AlertUpdate, Notification, Severity};
 
 /// A condition must last this long to be announced. A warning waits longer, to sit out a graceful shutdown.
 const CRITICAL_DELAY_MS: i64 = 5_000;

@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use rs_registry_core::view::View;
 use serde::Serialize;
 
 use super::scan::{Counts, InstanceHealth, LeaseClock, ScannedApplication};
-use crate::view::View;
 
 /// Each zone is a dashboard column; more would be unreadable, and most registries have only a few.
 const MOST_ZONES: usize = 12;

@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use rs_registry_core::registry::Summary;
 use serde::Serialize;
 
 use super::scan::{InstanceHealth, ScannedInstance};
-use crate::registry::Summary;
 
 /// Maximum number of instance IDs listed in a warning.
 const NAMED: usize = 20;
@@ -197,11 +197,11 @@ impl<'a> ServedNames<'a> {
 #[cfg(test)]
 mod tests {
     use rs_registry_core::registry::arbitrary::{key_of, plain_instance};
+    use rs_registry_core::registry::{Instance, Origin, Registry, Status};
+    use rs_registry_core::view::View;
 
     use super::*;
     use crate::health::scan::{LeaseClock, scan};
-    use crate::registry::{Instance, Origin, Registry, Status};
-    use crate::view::View;
 
     #[test]
     fn one_wrong_letter_is_a_misspelling() {

@@ -2,13 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use serde::Serialize;
-
-use crate::registry::{
+use rs_registry_core::registry::{
     AppHistory, AppName, Author, ExpiredInstance, HealthState, InstanceId, LaneApp, MIN_INSTANCES,
     Registration, Status, Summary,
 };
-use crate::view::{AppView, InstanceView, Named, View};
+use rs_registry_core::view::{AppView, InstanceView, Named, View};
+use serde::Serialize;
 
 /// Ordered worst first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]

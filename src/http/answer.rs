@@ -10,8 +10,7 @@ use axum::body::{Body, Bytes};
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode, header};
 use futures_util::stream;
 use http_body::{Frame, SizeHint};
-
-use crate::view::{Chunks, Page};
+use rs_registry_core::view::{Chunks, Page};
 
 const CHALLENGE: HeaderValue = HeaderValue::from_static("Basic realm=\"rs-registry\", charset=\"UTF-8\"");
 

@@ -8,11 +8,10 @@ use std::num::NonZeroU16;
 use std::time::Duration;
 
 use percent_encoding::percent_decode_str;
-
-use crate::eureka::option_names::{ELSE, HOLD, LANE, ONLY, WITH_LANES};
-use crate::input::parse_duration;
-use crate::registry::{AppName, LaneName, LaneNameError};
-use crate::view::{Lanes, Layers};
+use rs_registry_core::eureka::option_names::{ELSE, HOLD, LANE, ONLY, WITH_LANES};
+use rs_registry_core::registry::{AppName, LaneName, LaneNameError};
+use rs_registry_core::view::{Lanes, Layers};
+use rs_registry_support::input::parse_duration;
 
 const LONGEST_HOLD: Duration = Duration::from_secs(60);
 const MOST_APPLICATIONS: usize = 100;

@@ -2,18 +2,18 @@
 //! caused by an invalid request have a body.
 
 use axum::http::{HeaderValue, StatusCode, header};
-
-use crate::access::Forbidden;
-use crate::eureka::{
+use rs_registry_core::eureka::{
     MetadataNameTooLong, Refusal, RequestFormat, UnsupportedMediaType, WireFormat, cannot_parse_body,
 };
+use rs_registry_core::registry::{
+    MAX_INSTANCE_BYTES, MAX_KEPT_OVERRIDES, MAX_RESERVED_PER_OWNER, MAX_SHARED_OVERRIDES, NameError,
+};
+
+use crate::access::Forbidden;
 use crate::http::answer::{Answer, empty, text, with};
 use crate::http::ip_address::AddressRefused;
 use crate::propose::ProposeError;
 use crate::raft::NoQuorum;
-use crate::registry::{
-    MAX_INSTANCE_BYTES, MAX_KEPT_OVERRIDES, MAX_RESERVED_PER_OWNER, MAX_SHARED_OVERRIDES, NameError,
-};
 
 #[derive(Debug, thiserror::Error)]
 pub enum HttpError {

@@ -2,8 +2,9 @@
 
 use std::net::IpAddr;
 
+use rs_registry_core::registry::parse_address;
+
 use crate::config::Network;
-use crate::registry::parse_address;
 
 /// The message is the body of the 400 response.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

@@ -3,11 +3,12 @@
 
 use std::collections::BTreeSet;
 
+use rs_registry_core::command::Command;
+use rs_registry_core::registry::{AppName, vip_names};
+
 use crate::access::{Forbidden, Write};
 use crate::audit::Requester;
-use crate::command::Command;
 use crate::http::state::AppState;
-use crate::registry::{AppName, vip_names};
 
 impl AppState {
     /// Returns the command if the requester may write it.

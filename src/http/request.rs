@@ -4,10 +4,10 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use axum::http::{HeaderMap, HeaderName, header};
+use rs_registry_core::eureka::{WireFormat, check_dirty_time, response_format};
+use rs_registry_core::registry::{AppName, InstanceId, Key, MAX_REASON_BYTES, Origin, Status};
 
-use crate::eureka::{WireFormat, check_dirty_time, response_format};
 use crate::http::error::HttpError;
-use crate::registry::{AppName, InstanceId, Key, MAX_REASON_BYTES, Origin, Status};
 
 const REPLICATION: HeaderName = HeaderName::from_static("x-netflix-discovery-replication");
 const EUREKA_ACCEPT: HeaderName = HeaderName::from_static("x-eureka-accept");

@@ -5,15 +5,15 @@ use std::time::Duration;
 use axum::body::{Body, Bytes};
 use axum::http::{HeaderMap, HeaderValue, Request, StatusCode, header};
 use http_body_util::{BodyExt, LengthLimitError, Limited};
+use rs_registry_core::eureka::{RequestFormat, request_format};
+use rs_registry_support::input::gunzip;
 use serde::de::DeserializeOwned;
 use serde_json::json;
 
-use crate::eureka::{RequestFormat, request_format};
 use crate::http::answer::{Answer, json as json_answer};
 use crate::http::error::HttpError;
 use crate::http::request;
 use crate::http::state::AppState;
-use crate::input::gunzip;
 
 /// Maximum length of a parse error in a response.
 const MAX_REASON_CHARS: usize = 300;

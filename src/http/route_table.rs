@@ -4,10 +4,10 @@
 //! requires a handler.
 
 use axum::http::Method;
+use rs_registry_support::metrics::Route;
 
 use crate::access::Role;
 use crate::dashboard::ASSETS;
-use crate::metrics::Route;
 
 /// Segments in the longest route, including the Eureka prefix: `/eureka/v2/apps/{app}/{id}/status`.
 pub const MOST_WORDS: usize = 6;

@@ -9,12 +9,12 @@ use std::ops::Range;
 
 use axum::http::{HeaderValue, Method};
 use percent_encoding::percent_decode_str;
+use rs_registry_core::eureka::option_names::is_option;
+use rs_registry_support::metrics::Route;
 
 use crate::access::Role;
-use crate::eureka::option_names::is_option;
 use crate::http::base_options::{BaseOptions, OptionError};
 use crate::http::route_table::{Access, EUREKA, EurekaAction, MOST_WORDS, PAGES, Page, Path, Verb, unknown};
-use crate::metrics::Route;
 
 /// The result of routing a request, available before any handler runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

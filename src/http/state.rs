@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use rs_registry_support::metrics::Metrics;
+use rs_registry_support::runtime::WallClock;
 use tokio::sync::{Semaphore, watch};
 
 use super::eureka::misconfigured::MisconfigurationLog;
@@ -12,12 +14,10 @@ use super::operators::live::Live;
 use crate::access::WriteRights;
 use crate::config::Config;
 use crate::health::HealthMonitor;
-use crate::metrics::Metrics;
 use crate::outgoing::eureka_peers::EurekaPeers;
 use crate::propose::Proposer;
 use crate::raft::{Comparison, Consensus, Linearizer, Peers};
 use crate::readers::Readers;
-use crate::runtime::WallClock;
 use crate::standing::StandingKeeper;
 use crate::state_machine::StateMachine;
 use crate::xds::XdsService;

@@ -3,9 +3,8 @@
 
 use std::time::Duration;
 
+use rs_registry_support::runtime::millis;
 use tokio::time::Instant;
-
-use crate::runtime::millis;
 
 /// Advances on each pulse by the elapsed time, capped at two pulse intervals. A process that was suspended or
 /// starved of CPU could not accept renewals either, so that time must not count against any lease.

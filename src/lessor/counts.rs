@@ -2,9 +2,9 @@
 //! incrementally, so reading them never requires a scan.
 
 use foldhash::HashMap;
+use rs_registry_core::registry::{AppName, LaneApp, Scope};
 
 use super::replacements::{Replacements, Role};
-use crate::registry::{AppName, LaneApp, Scope};
 
 /// The state of a lease as tracked by the leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use foldhash::HashMap;
+use rs_registry_core::registry::{AppName, Key, LaneApp, Lease, LeaseTerms, Registration, Scope};
 
 use super::counts::{CountedLease, CountsByScope, LeaseState};
 use super::replacements::Role;
-use crate::registry::{AppName, Key, LaneApp, Lease, LeaseTerms, Registration, Scope};
 
 /// An expired lease is reported again after this delay, in case its expiration was not committed.
 const REPEAT_AFTER_MS: u64 = 1000;

@@ -3,9 +3,8 @@
 use std::fmt;
 use std::time::Duration;
 
+use rs_registry_support::runtime::millis;
 use tokio::time::Instant;
-
-use crate::runtime::millis;
 
 /// Above this write latency, renewals may time out at the client or on this node.
 const SLOW_WRITE: Duration = Duration::from_millis(300);

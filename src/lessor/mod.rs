@@ -19,15 +19,17 @@ use std::time::Duration;
 use clock::LeaseClock;
 use deadlines::{Deadlines, Known, LeaseProfile};
 use expiry_pause::{ExpiryPause, PauseReason};
+use rs_registry_core::cluster::StorageFormat;
+use rs_registry_core::command::Command;
+use rs_registry_core::registry::{
+    Cause, Change, Key, Lease, Outcome, Registration, Registry, Scope, Silence,
+};
+use rs_registry_support::runtime::lock;
 use self_preservation::{Decisions, Ended, SelfPreservation};
 use tokio::time::{Instant, Interval, MissedTickBehavior};
 
-use crate::cluster::StorageFormat;
-use crate::command::Command;
 use crate::config::SelfPreservationSettings;
 use crate::propose::Proposer;
-use crate::registry::{Cause, Change, Key, Lease, Outcome, Registration, Registry, Scope, Silence};
-use crate::runtime::lock;
 use crate::state_machine::Observer;
 
 /// How often the lease clock advances. Pulses that a starved process misses are not counted.

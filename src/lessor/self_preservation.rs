@@ -8,10 +8,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use rs_registry_core::registry::{AppName, Key, Scope, Silence};
+
 use super::counts::LeaseCounts;
 use super::deadlines::{Deadlines, Due};
 use crate::config::SelfPreservationSettings;
-use crate::registry::{AppName, Key, Scope, Silence};
 
 /// Below this size the overdue ratio is not evidence of a network fault: a small application can crash
 /// entirely.

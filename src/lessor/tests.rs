@@ -6,10 +6,10 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::select;
 use rs_registry_core::registry::arbitrary::{APPS, key_of, plain_instance, plain_registration};
+use rs_registry_core::registry::{Cause, Key, Lease, Origin};
 
 use super::deadlines::Due;
 use super::*;
-use crate::registry::{Cause, Key, Lease, Origin};
 
 /// Interval between checks. Each check is preceded by a clock pulse.
 const TICK_MS: u64 = 100;

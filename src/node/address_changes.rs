@@ -8,11 +8,11 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::Context;
+use rs_registry_support::dir_lock::sync_dir;
+use rs_registry_support::runtime::blocking;
 use serde::{Deserialize, Serialize};
 
-use crate::dir_lock::sync_dir;
 use crate::raft::{AddressChange, Consensus, NodeId};
-use crate::runtime::blocking;
 
 const FILE_NAME: &str = "ADDRESSES";
 /// How often to check whether the new addresses are in the log.

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use rs_registry_support::runtime::blocking;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
@@ -17,7 +18,6 @@ use crate::raft::{
     Comparer, Consensus, Peers, follow_roles, keep_obstacles_logged, keep_peers_current,
     warn_about_two_voters,
 };
-use crate::runtime::blocking;
 use crate::state_machine::StateMachine;
 
 /// The components shared by the background tasks.

@@ -7,13 +7,13 @@ use std::time::Duration;
 use std::{io, thread};
 
 use anyhow::{Context, bail};
+use rs_registry_core::cluster::StorageFormats;
+use rs_registry_support::dir_lock::{DirLock, sync_dir};
+use rs_registry_support::metrics::Metrics;
+use rs_registry_support::runtime::blocking;
 
-use crate::cluster::StorageFormats;
 use crate::config::Config;
-use crate::dir_lock::{DirLock, sync_dir};
-use crate::metrics::Metrics;
 use crate::raft::{Deviation, LOG_FILE_BYTES, LogStore};
-use crate::runtime::blocking;
 use crate::state_machine::{Observer, StateMachine};
 use crate::storage::marker::{self, Marker};
 use crate::storage::{self, OutOfFiles, SnapshotDir, StateError, StateStore, StoredState, fix_hint};

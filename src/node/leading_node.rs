@@ -4,16 +4,16 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use rs_registry_core::cluster::StorageFormats;
+use rs_registry_support::metrics::Metrics;
+use rs_registry_support::runtime::WallClock;
 use tonic::transport::{Channel, Endpoint, Error};
 
 use super::{Dependencies, NodeCore};
-use crate::cluster::StorageFormats;
 use crate::config::Config;
 use crate::lessor::Lessor;
-use crate::metrics::Metrics;
 use crate::outgoing::Outgoing;
 use crate::raft::{Connector, LOG_FILE_BYTES, Leader, LogStore};
-use crate::runtime::WallClock;
 use crate::state_machine::StateMachine;
 use crate::storage::{SnapshotDir, StateStore};
 

@@ -41,6 +41,11 @@ use plain_peers::PlainPeerConnector;
 pub use preflight::{Preflight, preflight};
 pub use recover::{Recovery, StoppedNode};
 pub use restore::{RestoreTarget, restore};
+use rs_registry_support::dir_lock::DirLock;
+use rs_registry_support::metrics::Metrics;
+use rs_registry_support::runtime::{WallClock, blocking};
+use rs_registry_support::tls;
+use rs_registry_support::trace::{Otlp, ServiceIdentity, Traces};
 use tls_peers::TlsPeerConnector;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
@@ -48,17 +53,13 @@ use tokio::task::{JoinHandle, JoinSet};
 use tonic::transport::server::TcpIncoming;
 
 use crate::config::Config;
-use crate::dir_lock::DirLock;
 use crate::lessor::Lessor;
-use crate::metrics::Metrics;
 use crate::outgoing::Outgoing;
 use crate::outgoing::eureka_peers::EurekaPeers;
 use crate::outgoing::webhooks::Webhooks;
 use crate::raft::{Connector, Resolver};
-use crate::runtime::{WallClock, blocking};
 use crate::standing::Clients;
-use crate::trace::{Otlp, ServiceIdentity, Traces};
-use crate::{dns, http, tls};
+use crate::{dns, http};
 
 /// Runs a node until `stop` resolves, then shuts it down gracefully.
 ///

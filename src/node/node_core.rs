@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::{Stream, TryStreamExt};
+use rs_registry_support::runtime::{WallClock, blocking};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::watch;
 use tokio::task::{JoinHandle, JoinSet};
@@ -26,7 +27,6 @@ use crate::raft::{
     Comparer, Comparison, Connector, Consensus, ConsensusError, Deviation, Identity, MeteredConnection,
     NodeLog, ObstacleKind, Peers, last_entry_ms, restore,
 };
-use crate::runtime::{WallClock, blocking};
 use crate::standing::StandingKeeper;
 use crate::state_machine::StateMachine;
 

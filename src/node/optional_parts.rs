@@ -5,13 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
+use rs_registry_support::metrics::Metrics;
 #[cfg(test)]
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use super::critical_tasks::panic_message;
-use crate::metrics::Metrics;
 
 /// Delay before restarting a task, so that one that always panics does not spin a CPU.
 const PAUSE: Duration = Duration::from_secs(1);

@@ -2,8 +2,9 @@
 
 use std::net::{IpAddr, ToSocketAddrs};
 
+use rs_registry_support::runtime::blocking;
+
 use crate::config::{Config, HostPort};
-use crate::runtime::blocking;
 
 /// Logs a warning if members on other hosts cannot connect to this node.
 pub async fn warn_if_unreachable(config: Config) {

@@ -4,12 +4,12 @@ use std::io;
 
 use axum::http::Uri;
 use hyper_util::rt::TokioIo;
+use rs_registry_support::tls::{FirstBytes, is_tls};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tonic::transport::{Channel, Endpoint, Error};
 use tower::{Service, service_fn};
 
 use crate::raft::{Connector, Resolver};
-use crate::tls::{FirstBytes, is_tls};
 
 /// Connects to peers without TLS, and reports a helpful error if a peer expects TLS.
 #[derive(Debug)]

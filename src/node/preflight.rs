@@ -3,6 +3,11 @@
 use std::sync::Arc;
 
 use anyhow::Context;
+use rs_registry_support::dir_lock::DirError;
+use rs_registry_support::metrics::Metrics;
+use rs_registry_support::runtime::WallClock;
+use rs_registry_support::tls;
+use rs_registry_support::trace::Traces;
 use tokio::task::JoinSet;
 
 use super::listeners::{listen, listen_for_dns, peer_listen_addr};
@@ -10,14 +15,9 @@ use super::port_security;
 use super::security::peer_tls;
 use crate::access::Authenticator;
 use crate::config::Config;
-use crate::dir_lock::DirError;
-use crate::metrics::Metrics;
 use crate::outgoing::eureka_peers::EurekaPeers;
 use crate::outgoing::webhooks::Webhooks;
-use crate::runtime::WallClock;
 use crate::storage::marker::{self, Marker, MarkerError};
-use crate::tls;
-use crate::trace::Traces;
 
 #[derive(Debug)]
 pub struct Preflight {
@@ -76,10 +76,10 @@ mod tests {
     use std::path::Path;
     use std::time::{Duration, SystemTime};
 
+    use rs_registry_core::cluster::StorageFormats;
     use rs_registry_testkit::test_ca::Authority;
 
     use super::*;
-    use crate::cluster::StorageFormats;
     use crate::config::Flags;
 
     /// A configuration with ephemeral ports.

@@ -3,8 +3,9 @@
 
 use std::time::Duration;
 
-use crate::cluster::StorageFormat;
-use crate::command::Command;
+use rs_registry_core::cluster::StorageFormat;
+use rs_registry_core::command::Command;
+
 use crate::propose::Proposer;
 use crate::raft::{Consensus, Peers, new_cluster_id};
 use crate::state_machine::StateMachine;

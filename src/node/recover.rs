@@ -8,14 +8,14 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::Context;
+use rs_registry_core::cluster::StorageFormats;
+use rs_registry_core::registry::{Change, Registry};
+use rs_registry_support::dir_lock::DirLock;
+use rs_registry_support::metrics::Metrics;
 
 use super::address_changes;
 use super::data_dir::{open_log, open_state};
-use crate::cluster::StorageFormats;
-use crate::dir_lock::DirLock;
-use crate::metrics::Metrics;
 use crate::raft::{AddressChange, NodeId, OnDisk, StoppedData};
-use crate::registry::{Change, Registry};
 use crate::state_machine::{Observer, StateMachine};
 use crate::storage::marker::{self, Marker};
 

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use anyhow::Context;
+use rs_registry_core::cluster::StorageFormats;
 
-use crate::cluster::StorageFormats;
 use crate::raft::{NodeId, Seeded, seed};
 use crate::storage::Backup;
 use crate::storage::marker::{self, Marker};

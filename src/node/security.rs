@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use anyhow::Context;
+use rs_registry_support::metrics::Metrics;
+use rs_registry_support::tls::{self, PeerTls};
 use tokio::task::JoinSet;
 
 use crate::access::Authenticator;
 use crate::config::Config;
 use crate::http::{AccessControl, Guard};
-use crate::metrics::Metrics;
-use crate::tls::{self, PeerTls};
 
 /// Sets up TLS and authentication for the HTTP port, if configured.
 pub fn http_guard(

@@ -3,11 +3,11 @@
 use std::time::Duration;
 use std::{env, io};
 
+use rs_registry_support::runtime::blocking;
 use sd_notify::NotifyState;
 use tokio::time::{sleep, timeout};
 
 use crate::raft::{Consensus, Role};
-use crate::runtime::blocking;
 
 /// How often to check for a status change to report.
 const STATUS_INTERVAL: Duration = Duration::from_secs(1);

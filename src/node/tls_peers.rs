@@ -7,6 +7,10 @@ use std::time::Duration;
 use axum::http::Uri;
 use futures_util::{Stream, stream};
 use hyper_util::rt::TokioIo;
+use rs_registry_support::logging::LogThrottle;
+use rs_registry_support::tls::{
+    PeerTls, RemoteSide, is_without_tls, log_if_certificate_refused, outdated_certificate,
+};
 use rustls::pki_types::ServerName;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
@@ -15,9 +19,7 @@ use tokio_rustls::{TlsAcceptor, TlsConnector, client, server};
 use tonic::transport::{Channel, Endpoint, Error};
 use tower::{Service, service_fn};
 
-use crate::logging::LogThrottle;
 use crate::raft::{Connector, Resolver};
-use crate::tls::{PeerTls, RemoteSide, is_without_tls, log_if_certificate_refused, outdated_certificate};
 
 /// Longer than a peer's connect timeout.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -145,13 +147,13 @@ fn log_refusal(refusals: &mut LogThrottle, from: SocketAddr, reason: &io::Error)
 mod tests {
     use std::sync::Arc;
 
+    use rs_registry_support::metrics::Metrics;
+    use rs_registry_support::tls::{PairFiles, PeerFiles, load_peer_tls};
+    use rs_registry_support::trace::Traces;
     use rs_registry_testkit::test_ca::Authority;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     use super::*;
-    use crate::metrics::Metrics;
-    use crate::tls::{PairFiles, PeerFiles, load_peer_tls};
-    use crate::trace::Traces;
 
     #[tokio::test]
     async fn the_error_says_that_the_peer_speaks_without_tls() {

@@ -3,9 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use rs_registry_support::metrics::WarningKind;
+
 use crate::access::WriteRights;
 use crate::http::AppState;
-use crate::metrics::WarningKind;
 
 const INTERVAL: Duration = Duration::from_secs(2);
 

@@ -12,10 +12,10 @@ use std::sync::Arc;
 use eureka_peers::EurekaPeers;
 use futures_util::future::BoxFuture;
 pub use progress::keep_progress;
+use rs_registry_support::runtime::blocking;
 use webhooks::Webhooks;
 
 use crate::propose::Proposer;
-use crate::runtime::blocking;
 use crate::state_machine::StateMachine;
 
 /// An external destination for changes.

@@ -3,10 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use rs_registry_core::command::Command;
+use rs_registry_core::registry::PeerProgress;
+
 use super::Receiver;
-use crate::command::Command;
 use crate::propose::Proposer;
-use crate::registry::PeerProgress;
 use crate::state_machine::StateMachine;
 
 const INTERVAL: Duration = Duration::from_secs(1);

@@ -7,11 +7,13 @@ use std::sync::Arc;
 use futures_util::StreamExt;
 use futures_util::stream::BoxStream;
 pub use recipient::RecipientCheck;
+use rs_registry_core::cluster::StorageFormat;
+use rs_registry_core::encoding::{EncodedCommands, encode_outcome};
+use rs_registry_support::runtime::blocking;
+use rs_registry_support::trace::Parent;
 use tokio::time::Instant;
 use tonic::{Request, Response, Status, Streaming};
 
-use crate::cluster::StorageFormat;
-use crate::encoding::{EncodedCommands, encode_outcome};
 use crate::propose::{ProposeError, Proposer};
 use crate::raft::peer::forward_response::Result as ForwardResult;
 use crate::raft::peer::peer_server::{Peer, PeerServer};
@@ -21,9 +23,7 @@ use crate::raft::{
     ReceivedBytes, Sender, answer_for_readers,
 };
 use crate::readers::Readers;
-use crate::runtime::blocking;
 use crate::state_machine::{CHECKPOINT_FORM, Checkpoint, StateMachine};
-use crate::trace::Parent;
 
 /// Maximum number of batches from one follower that are proposed concurrently. Followers stay well below it.
 const MAX_FORWARDED: usize = 16;

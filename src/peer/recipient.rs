@@ -4,13 +4,13 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use rs_registry_support::logging::TextThrottle;
+use rs_registry_support::runtime::lock;
 use tonic::metadata::MetadataMap;
 use tonic::service::Interceptor;
 use tonic::{Request, Status};
 
-use crate::logging::TextThrottle;
 use crate::raft::{Identity, NodeId, TO_HEADER};
-use crate::runtime::lock;
 
 /// Minimum interval between identical log lines: several senders may each retry many times per second.
 const LOG_AGAIN: Duration = Duration::from_secs(60);

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::runtime::WallClock;
+use rs_registry_support::runtime::WallClock;
 
 /// Interval between flushes: longer than a batch takes to commit, and well below the shortest renewal
 /// interval of one second.

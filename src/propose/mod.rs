@@ -25,18 +25,18 @@ pub use client::{ClientConnection, ClientSocket};
 use flush_schedule::FlushSchedule;
 use retry::Retry;
 use route::Route;
+use rs_registry_core::cluster::StorageFormat;
+use rs_registry_core::command::Command;
+use rs_registry_core::encoding::EncodedCommands;
+use rs_registry_core::registry::{Author, Origin, Outcome};
+use rs_registry_support::metrics::{FailedProposals, GaugeGuard, Metrics};
+use rs_registry_support::runtime::WallClock;
+use rs_registry_support::trace::TraceContext;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 
-use crate::cluster::StorageFormat;
-use crate::command::Command;
-use crate::encoding::EncodedCommands;
-use crate::metrics::{FailedProposals, GaugeGuard, Metrics};
 use crate::raft::{Consensus, Forwarded, Peers, Written};
-use crate::registry::{Author, Origin, Outcome};
-use crate::runtime::WallClock;
 use crate::state_machine::StateMachine;
-use crate::trace::TraceContext;
 
 /// Maximum number of queued proposals. Further proposals are rejected.
 const QUEUE: usize = 16_384;

@@ -1,10 +1,11 @@
 //! Retries commands when the leader is lost before it responds, because not all clients retry on their own.
 
+use rs_registry_core::command::{Command, Repeat};
+use rs_registry_core::encoding::EncodedCommands;
+use rs_registry_core::registry::{Author, Key, Outcome};
+
 use super::{Answer, ProposeError, Request};
-use crate::command::{Command, Repeat};
-use crate::encoding::EncodedCommands;
 use crate::raft::Written;
-use crate::registry::{Author, Key, Outcome};
 use crate::state_machine::StateMachine;
 
 #[derive(Debug)]

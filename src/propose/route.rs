@@ -3,16 +3,16 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use rs_registry_core::encoding::EncodedCommands;
+use rs_registry_core::registry::Outcome;
+use rs_registry_support::logging::LogThrottle;
+use rs_registry_support::runtime::{WallClock, lock};
+use rs_registry_support::trace::{AttributeValue, Span, TraceContext};
 use tokio::time::Instant;
 
 use super::{Proposal, ProposeError};
-use crate::encoding::EncodedCommands;
-use crate::logging::LogThrottle;
 use crate::raft::{Consensus, ForwardError, Forwarded, Leader, Peers, WriteError, Written};
-use crate::registry::Outcome;
-use crate::runtime::{WallClock, lock};
 use crate::state_machine::{LogPosition, StateMachine};
-use crate::trace::{AttributeValue, Span, TraceContext};
 
 /// Maximum in-flight batches on the leader. With more, each batch would be smaller but cost the same.
 const BATCHES_WRITTEN_AT_ONCE: usize = 1;

@@ -1,11 +1,11 @@
 mod abandoned;
 
 use futures_util::FutureExt;
+use rs_registry_core::registry::{AppName, InstanceId, Key, Origin};
 
 use super::batch_queue::{LARGE_BATCH, LEAST_TO_GATHER, LONGEST_WAIT};
 use super::flush_schedule::PERIOD;
 use super::*;
-use crate::registry::{AppName, InstanceId, Key, Origin};
 
 fn commands(id: &str) -> EncodedCommands {
     let key = Key::new(AppName::parse("A").unwrap(), InstanceId::parse(id).unwrap());

@@ -8,14 +8,14 @@ use std::sync::{Arc, Mutex, OnceLock};
 use openraft::EntryPayload;
 use openraft::rt::AsyncRuntime;
 use rand::RngExt;
+use rs_registry_core::cluster::{ClusterId, ClusterIds, StorageFormat};
+use rs_registry_core::command::Command;
+use rs_registry_support::runtime::lock;
 use tokio::sync::watch;
 use tonic::metadata::MetadataMap;
 
 use super::runtime::Runtime;
 use super::types::RaftEntry;
-use crate::cluster::{ClusterId, ClusterIds, StorageFormat};
-use crate::command::Command;
-use crate::runtime::lock;
 use crate::state_machine::StateMachine;
 
 /// The sender's configured cluster name.
@@ -170,8 +170,9 @@ fn id_in(entry: &RaftEntry) -> Option<ClusterId> {
 
 #[cfg(test)]
 mod tests {
+    use rs_registry_core::encoding::EncodedCommands;
+
     use super::*;
-    use crate::encoding::EncodedCommands;
     use crate::raft::types::log_id;
 
     fn headers(name: &str, id: Option<u128>) -> MetadataMap {

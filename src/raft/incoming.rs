@@ -10,11 +10,11 @@ use futures_util::{Stream, StreamExt};
 use openraft::Vote;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::raft::{AppendEntriesRequest, VoteRequest, VoteResponse};
+use rs_registry_core::encoding::DecodeError;
 
 use super::consensus::{Consensus, DivergedHistory, Listening, NotAdmitted};
 use super::rpc::{self, peer};
 use super::types::{NodeId, TypeConfig, log_id_at, position};
-use crate::encoding::DecodeError;
 use crate::state_machine::LogPosition;
 
 #[derive(Debug, thiserror::Error)]

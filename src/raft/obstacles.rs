@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use crate::runtime::lock;
+use rs_registry_support::runtime::lock;
 
 /// The kind of a readiness blocker. The [`Self::as_str`] names appear in `/api/cluster` and must not change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

@@ -9,9 +9,9 @@ use openraft::impls::TokioRuntime;
 use openraft::rt::AsyncRuntime;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
+use rs_registry_support::runtime::{blocking, next_seed};
 
 use super::panics::watched;
-use crate::runtime::{blocking, next_seed};
 
 #[derive(Debug)]
 pub struct Runtime(TokioRuntime);

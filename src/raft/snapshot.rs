@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use openraft::alias::{SnapshotMetaOf, SnapshotOf};
 use openraft::storage::RaftSnapshotBuilder;
+use rs_registry_core::encoding::DecodeError;
+use rs_registry_core::encoding::message::StateHeader;
+use rs_registry_core::registry::Snapshot;
+use rs_registry_support::runtime::blocking;
 
 use super::types::{TypeConfig, log_id_from_message, stored_membership_from_message};
-use crate::encoding::DecodeError;
-use crate::encoding::message::StateHeader;
-use crate::registry::Snapshot;
-use crate::runtime::blocking;
 use crate::state_machine::{LoadedSnapshot, StateMachine};
 use crate::storage::{DiskFailures, DiskPart, SnapshotDir, SnapshotError, SnapshotFile};
 

@@ -6,14 +6,14 @@ use futures_util::{Stream, StreamExt};
 use openraft::alias::SnapshotMetaOf;
 use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend};
+use rs_registry_core::registry::Outcome;
+use rs_registry_support::runtime::blocking;
 
 use super::snapshot::{RaftSnapshot, SnapshotBuilder, SnapshotData, snapshot_meta};
 use super::types::{
     RaftEntry, RaftLogId, RaftStoredMembership, TypeConfig, log_id_at, membership_to_message, position,
     stored_membership_from_message,
 };
-use crate::registry::Outcome;
-use crate::runtime::blocking;
 use crate::state_machine::{EntryContent, LoadedSnapshot, StateMachine};
 use crate::storage::retry_when_out_of_files;
 

@@ -6,11 +6,11 @@ use std::collections::BTreeSet;
 use openraft::alias::{EntryOf, LogIdOf, StoredMembershipOf, VoteOf};
 use openraft::impls::leader_id_std::LeaderId;
 use openraft::{EntryPayload, LogId, Membership, Vote};
+use rs_registry_core::cluster::{StorageFormat, StorageFormats};
+use rs_registry_core::encoding::{DecodeError, EncodedBatch, message};
+use rs_registry_core::registry::Outcome;
 
 use super::runtime::Runtime;
-use crate::cluster::{StorageFormat, StorageFormats};
-use crate::encoding::{DecodeError, EncodedBatch, message};
-use crate::registry::Outcome;
 use crate::state_machine::LogPosition;
 
 /// A node's permanent ID, which it retains even after losing its disk.

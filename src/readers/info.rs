@@ -4,10 +4,10 @@ use std::borrow::Cow;
 use std::net::IpAddr;
 use std::time::Duration;
 
+use rs_registry_core::registry::Key;
 use tokio::time::Instant;
 
 use super::ReaderId;
-use crate::registry::Key;
 
 /// Maximum stored length of the names in one interest.
 const MAX_NAMES_BYTES: usize = 512;

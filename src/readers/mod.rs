@@ -24,11 +24,10 @@ pub use info::{Interest, ReaderInfo, ReaderQuery, Selected};
 pub use keeping::{Keeps, is_tool};
 use pace::{Moment, USUAL_INTERVAL};
 use residents::{ByAddress, Residents};
+use rs_registry_core::view::View;
+use rs_registry_support::runtime::lock;
 use shard::{Place, Read, Reader, Request, Shard};
 use tokio::time::Instant;
-
-use crate::runtime::lock;
-use crate::view::View;
 
 /// Maximum number of readers tracked per node.
 const MOST_READERS: usize = 100_000;

@@ -6,11 +6,11 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use foldhash::fast::RandomState;
+use rs_registry_core::registry::{Host, Key};
+use rs_registry_core::view::View;
 use tokio::time::Instant;
 
 use super::lock;
-use crate::registry::{Host, Key};
-use crate::view::View;
 
 /// How long a stale index is reused, because rebuilding it scans all instances.
 const USED_FOR: Duration = Duration::from_millis(250);

@@ -1,9 +1,9 @@
 use proptest::prelude::*;
+use rs_registry_core::eureka::{RequestFormat, decode_document};
+use rs_registry_core::registry::{AppName, InstanceId, Key, Origin, Registry};
 use serde_json::json;
 
 use super::*;
-use crate::eureka::{RequestFormat, decode_document};
-use crate::registry::{AppName, InstanceId, Key, Origin, Registry};
 
 const SECOND: Duration = Duration::from_secs(1);
 

@@ -1,8 +1,8 @@
 //! Counts the successful commands in one log entry, so that the registry itself needs no metrics code.
 
-use crate::command::Counter;
-use crate::metrics::AppliedCommands;
-use crate::registry::Outcome;
+use rs_registry_core::command::Counter;
+use rs_registry_core::registry::Outcome;
+use rs_registry_support::metrics::AppliedCommands;
 
 #[derive(Debug, Default)]
 pub(crate) struct CommandCounts {

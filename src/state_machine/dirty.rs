@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use foldhash::HashMap;
+use rs_registry_core::registry::{AppName, Change, HealthKey, KeptOverride, Key, Registry};
 
-use crate::registry::{AppName, Change, HealthKey, KeptOverride, Key, Registry};
 use crate::storage::{InstanceUpdate, StateUpdate};
 
 #[derive(Debug, Default)]

@@ -6,9 +6,9 @@ use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::time::Duration;
 
-use crate::logging::LogThrottle;
-use crate::registry::{Cause, Change, Key, Origin, Registration, Registry};
-use crate::runtime::lock;
+use rs_registry_core::registry::{Cause, Change, Key, Origin, Registration, Registry};
+use rs_registry_support::logging::LogThrottle;
+use rs_registry_support::runtime::lock;
 
 /// Beyond this many tracked instances, the entry with the least and oldest evidence is evicted.
 const MAX_TRACKED: usize = 256;
@@ -141,11 +141,11 @@ fn address(registration: &Registration) -> String {
 
 #[cfg(test)]
 mod tests {
+    use rs_registry_core::cluster::StorageFormats;
+    use rs_registry_core::registry::Instance;
     use rs_registry_core::registry::arbitrary::{START_MS, key_of, plain_instance};
 
     use super::*;
-    use crate::cluster::StorageFormats;
-    use crate::registry::Instance;
 
     #[derive(Clone, Copy)]
     enum Step {

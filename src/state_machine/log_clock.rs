@@ -9,9 +9,8 @@
 use std::sync::Mutex;
 use std::time::Duration;
 
+use rs_registry_support::runtime::lock;
 use tokio::time::Instant;
-
-use crate::runtime::lock;
 
 /// The rate of log time while it is ahead of the wall clock, in percent of real time.
 const SLEWED_RATE_PERCENT: u32 = 90;

@@ -20,21 +20,21 @@ pub use checkpoints::{CHECKPOINT_FORM, Checkpoint, StateHashes};
 pub use duplicate_ids::{DuplicateId, DuplicateIds};
 pub use loading::LoadedSnapshot;
 pub use position::{EntryContent, LogPosition};
+use rs_registry_core::cluster::{ClusterId, ClusterIds, StorageFormat};
+use rs_registry_core::encoding::message::{StateHeader, StoredMembership};
+use rs_registry_core::registry::{Change, Outcome, Registry, Snapshot, bound_conflicts};
+use rs_registry_core::view::View;
+use rs_registry_support::metrics::Metrics;
+use rs_registry_support::runtime::{blocking, lock};
 use tokio::sync::watch;
 
 use crate::changes::{Authors, ChangeFeed};
-use crate::cluster::{ClusterId, ClusterIds, StorageFormat};
-use crate::encoding::message::{StateHeader, StoredMembership};
-use crate::metrics::Metrics;
-use crate::registry::{Change, Outcome, Registry, Snapshot, bound_conflicts};
-use crate::runtime::{blocking, lock};
 use crate::state_machine::command_counts::CommandCounts;
 use crate::state_machine::dirty::Dirty;
 use crate::state_machine::loading::newest_state;
 use crate::state_machine::log_clock::LogClock;
 use crate::state_machine::state::{State, whole};
 use crate::storage::{DiskFailures, Provenance, ProvenanceFile, SnapshotDir, StateStore, StoredState};
-use crate::view::View;
 
 /// Receives every change in log order. Callbacks run with the state locked, so they must be fast and must not
 /// call back into the state machine.

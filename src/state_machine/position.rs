@@ -2,7 +2,7 @@
 
 use std::cmp::Ordering;
 
-use crate::encoding::{EncodedBatch, message};
+use rs_registry_core::encoding::{EncodedBatch, message};
 
 /// The term and index of a log entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

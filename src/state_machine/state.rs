@@ -1,16 +1,16 @@
 //! The state derived from the log: the registry and its bookkeeping.
 
 use prost::Message;
+use rs_registry_core::encoding::message::{Membership, StateHeader, StoredMembership};
+use rs_registry_core::encoding::{
+    DecodeError, encode_cluster_ids, encode_known_trouble, encode_peer_progress, encode_self_preservation,
+};
+use rs_registry_core::registry::Registry;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::checkpoints::{Checkpoint, Checkpoints};
 use super::dirty::Dirty;
 use super::position::LogPosition;
-use crate::encoding::message::{Membership, StateHeader, StoredMembership};
-use crate::encoding::{
-    DecodeError, encode_cluster_ids, encode_known_trouble, encode_peer_progress, encode_self_preservation,
-};
-use crate::registry::Registry;
 use crate::storage::{SnapshotError, StoredState};
 
 pub(crate) struct State {

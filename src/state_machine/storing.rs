@@ -1,11 +1,12 @@
 //! Flushes the in-memory state to the state store.
 
+use rs_registry_core::encoding::message::StateHeader;
+use rs_registry_core::registry::Snapshot;
+use rs_registry_support::runtime::lock;
+
 use super::StateMachine;
 use super::dirty::Dirty;
 use super::state::State;
-use crate::encoding::message::StateHeader;
-use crate::registry::Snapshot;
-use crate::runtime::lock;
 use crate::storage::{DiskPart, StateError, StateUpdate, low_priority};
 
 /// A point-in-time capture of what the state store is missing.

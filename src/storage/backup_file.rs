@@ -8,12 +8,12 @@ use std::io::{self, BufReader, Read, Seek, SeekFrom, Write};
 
 use prost::Message;
 use ring::digest::{Context, Digest, SHA256, SHA256_OUTPUT_LEN};
+use rs_registry_core::cluster::StorageFormats;
+use rs_registry_core::encoding::DecodeError;
+use rs_registry_core::encoding::message::{BackupHead, StateHeader};
+use rs_registry_core::registry::{LoadError, Registry, Snapshot};
 
 use super::snapshot_format::{SnapshotError, read_state, write_state};
-use crate::cluster::StorageFormats;
-use crate::encoding::DecodeError;
-use crate::encoding::message::{BackupHead, StateHeader};
-use crate::registry::{LoadError, Registry, Snapshot};
 
 const MAGIC: &[u8; 8] = b"RSRGBKUP";
 /// The backup format that this version writes, and the newest that it can read.

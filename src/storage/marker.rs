@@ -15,11 +15,10 @@ use std::path::{Path, PathBuf};
 pub use available::check_available;
 pub use error::MarkerError;
 pub use provisioning::{Provisioning, provision};
+use rs_registry_core::cluster::{ClusterId, StorageFormat, StorageFormats};
+use rs_registry_support::dir_lock::{DirLock, LOCK_NAME, create_dir, sync_dir};
 use serde::{Deserialize, Serialize};
 pub use stopped::claim_stopped;
-
-use crate::cluster::{ClusterId, StorageFormat, StorageFormats};
-use crate::dir_lock::{DirLock, LOCK_NAME, create_dir, sync_dir};
 
 /// The contents of the `MARKER` file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -177,8 +176,9 @@ fn damaged(path: PathBuf, error: &toml::de::Error) -> MarkerError {
 
 #[cfg(test)]
 mod tests {
+    use rs_registry_support::dir_lock::DirError;
+
     use super::*;
-    use crate::dir_lock::DirError;
 
     const FORMATS: StorageFormats = StorageFormats::THIS;
 

@@ -9,10 +9,9 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
+use rs_registry_support::dir_lock::sync_dir;
+use rs_registry_support::runtime::lock;
 use serde::{Deserialize, Serialize};
-
-use crate::dir_lock::sync_dir;
-use crate::runtime::lock;
 
 const FILE_NAME: &str = "provenance";
 

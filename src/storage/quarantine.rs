@@ -5,7 +5,7 @@ use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::Path;
 
-use crate::dir_lock::sync_dir;
+use rs_registry_support::dir_lock::sync_dir;
 
 const MARK_NAME: &str = "DISTRUSTED";
 /// The state files and the names that they are moved to for inspection.

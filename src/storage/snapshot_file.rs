@@ -8,11 +8,12 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
+use rs_registry_core::cluster::StorageFormats;
+use rs_registry_core::encoding::message::StateHeader;
+use rs_registry_core::registry::Snapshot;
+use rs_registry_support::runtime::lock;
+
 use super::snapshot_format::{SnapshotError, read_header, read_state, read_u32, write_state};
-use crate::cluster::StorageFormats;
-use crate::encoding::message::StateHeader;
-use crate::registry::Snapshot;
-use crate::runtime::lock;
 
 const CURRENT: &str = "current";
 const WRITING: &str = "writing";

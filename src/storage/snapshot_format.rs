@@ -9,15 +9,14 @@ use std::io::{self, Read, Write};
 use std::sync::Arc;
 
 use prost::Message;
-
-use crate::cluster::{FormatError, StorageFormat, StorageFormats};
-use crate::encoding::message::{self, StateHeader};
-use crate::encoding::{
+use rs_registry_core::cluster::{FormatError, StorageFormat, StorageFormats};
+use rs_registry_core::encoding::message::{self, StateHeader};
+use rs_registry_core::encoding::{
     DecodeError, decode_cluster_ids, decode_delta_entry, decode_kept_override, decode_known_trouble,
     decode_peer_progress, decode_registration, decode_self_preservation, decode_turnover, encode_delta_entry,
     encode_kept_override, encode_registration, encode_turnover,
 };
-use crate::registry::{LoadError, Snapshot};
+use rs_registry_core::registry::{LoadError, Snapshot};
 
 const MAGIC: &[u8; 8] = b"RSRGSNP2";
 /// Upper bound on a record's size. Instances and headers have much lower limits.

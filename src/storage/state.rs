@@ -12,20 +12,20 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::Bytes;
 use prost::Message;
+use rs_registry_core::cluster::{FormatError, StorageFormat, StorageFormats};
+use rs_registry_core::encoding::message::{StateHeader, StoredHeader};
+use rs_registry_core::encoding::{
+    DecodeError, decode_cluster_ids, decode_known_trouble, decode_peer_progress, decode_self_preservation,
+};
+use rs_registry_core::registry::{
+    AppName, DeltaEntry, HealthRecord, KeptOverride, Key, Registration, Snapshot, Turnover,
+};
+use rs_registry_support::runtime::lock;
 
 use super::open_files::OutOfFiles;
 use super::state_block::{Records, StateDecoder};
 use super::state_compression::{compress, decompress};
 use super::{keys, state_block};
-use crate::cluster::{FormatError, StorageFormat, StorageFormats};
-use crate::encoding::message::{StateHeader, StoredHeader};
-use crate::encoding::{
-    DecodeError, decode_cluster_ids, decode_known_trouble, decode_peer_progress, decode_self_preservation,
-};
-use crate::registry::{
-    AppName, DeltaEntry, HealthRecord, KeptOverride, Key, Registration, Snapshot, Turnover,
-};
-use crate::runtime::lock;
 
 /// Size of sled's page cache. Small, because the node reads the store only once, at startup. sled enforces
 /// the limit only after 64 accesses to one of its 256 shards, and may exceed it until then.
@@ -126,7 +126,7 @@ impl StateStore {
     }
 
     /// Reads the stored state, or returns `None` if the store is empty. Consistency between records is
-    /// checked later, by [`crate::registry::Registry::from_snapshot`].
+    /// checked later, by [`rs_registry_core::registry::Registry::from_snapshot`].
     pub fn load(&self) -> Result<Option<StoredState>, StateError> {
         catch_panic(&self.dir, || self.read_all())?
     }

@@ -5,18 +5,18 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use prost::Message;
-
-use super::state::{InstanceUpdate, StateUpdate};
-use crate::encoding::message::StateBlock;
-use crate::encoding::{
+use rs_registry_core::encoding::message::StateBlock;
+use rs_registry_core::encoding::{
     DecodeError, StoredKeys, decode_delta_entry, decode_kept_override, decode_lease, decode_turnover,
     encode_delta_entry, encode_kept_override, encode_lease, encode_registration, encode_removal,
     encode_turnover, message,
 };
-use crate::registry::{
+use rs_registry_core::registry::{
     AppName, DeltaEntry, EncodedInstance, HealthRecord, HealthState, KeptOverride, Key, Registration,
     Snapshot, Turnover,
 };
+
+use super::state::{InstanceUpdate, StateUpdate};
 
 /// Target block size. sled rewrites up to 16 adjacent records at a time and spills anything over 128 KiB to a
 /// separate file. Sixteen blocks stay below that even if they are incompressible.

@@ -4,8 +4,7 @@
 
 use bytes::Bytes;
 use lz4_flex::block::{self, compress_prepend_size, uncompressed_size};
-
-use crate::encoding::DecodeError;
+use rs_registry_core::encoding::DecodeError;
 
 /// The maximum compression ratio of LZ4.
 const MAX_RATIO: usize = 255;

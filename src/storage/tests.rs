@@ -4,16 +4,16 @@ use std::path::Path;
 use std::{fs, io};
 
 use proptest::prelude::*;
+use rs_registry_core::cluster::StorageFormats;
+use rs_registry_core::encoding::message::{LogId, StateHeader, StoredHeader};
+use rs_registry_core::encoding::{
+    encode_cluster_ids, encode_known_trouble, encode_peer_progress, encode_self_preservation,
+};
 use rs_registry_core::registry::arbitrary::{Entry, entries, key_of, plain_instance};
+use rs_registry_core::registry::{LoadError, Origin, Registry, Snapshot};
 
 use super::state_compression::decompress;
 use super::*;
-use crate::cluster::StorageFormats;
-use crate::encoding::message::{LogId, StateHeader, StoredHeader};
-use crate::encoding::{
-    encode_cluster_ids, encode_known_trouble, encode_peer_progress, encode_self_preservation,
-};
-use crate::registry::{LoadError, Origin, Registry, Snapshot};
 
 fn header(registry: &Registry) -> StateHeader {
     StateHeader {

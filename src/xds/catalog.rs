@@ -7,6 +7,10 @@ use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use prost::Message;
+use rs_registry_core::registry::AppName;
+use rs_registry_core::view::{AppView, Members, View};
+use rs_registry_support::metrics::XdsMetrics;
+use rs_registry_support::runtime::lock;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::client::Client;
@@ -15,10 +19,6 @@ use super::endpoints::assignment;
 use super::listener::listener;
 use super::name;
 use super::resource_type::ResourceType;
-use crate::metrics::XdsMetrics;
-use crate::registry::AppName;
-use crate::runtime::lock;
-use crate::view::{AppView, Members, View};
 
 /// Size limit of the resource cache, including keys. The cache is cleared when it is exceeded.
 const MOST_BYTES: usize = 64 * 1024 * 1024;

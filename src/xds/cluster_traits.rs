@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use rs_registry_core::registry::Registration;
+
 use super::message::circuit_breakers::{RoutingPriority, Thresholds};
 use super::message::http_protocol_options::{ExplicitHttpConfig, Http2ProtocolOptions};
 use super::message::lb_subset_config::{FallbackPolicy, LbSubsetSelector};
@@ -12,7 +14,6 @@ use super::message::{
 };
 use super::name;
 use super::resource_type::any;
-use crate::registry::Registration;
 
 /// Endpoint metadata key that selects the TLS transport socket.
 pub const TLS: &str = "tls";

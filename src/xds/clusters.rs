@@ -1,5 +1,7 @@
 //! Builds CDS clusters, which specify the endpoint source and the load balancing policy.
 
+use rs_registry_core::registry::Registration;
+
 use super::client::Client;
 use super::cluster_traits::{Balancing, ClusterTraits};
 use super::message::api_config_source::ApiType;
@@ -12,7 +14,6 @@ use super::message::{
     LoadBalancingPolicy, TypedExtensionConfig, WrrLocality,
 };
 use super::resource_type::any;
-use crate::registry::Registration;
 
 /// The documented name of the Envoy cluster that points to the registry when it is not the ADS server.
 const REGISTRY: &str = "registry";

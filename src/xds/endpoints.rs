@@ -8,6 +8,8 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::net::SocketAddr;
 
+use rs_registry_core::registry::{Endpoint, Host, Registration, Status, Summary};
+
 use super::client::Client;
 use super::cluster_traits::{TLS, texts};
 use super::message::lb_endpoint::HealthStatus;
@@ -16,7 +18,6 @@ use super::message::{
     UInt32Value,
 };
 use super::name;
-use crate::registry::{Endpoint, Host, Registration, Status, Summary};
 
 /// xDS weights are integers. An instance weight of 1 maps to this value, which allows fractional weights.
 const WEIGHT_STEP: f64 = 100.0;

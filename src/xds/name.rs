@@ -1,6 +1,6 @@
 //! Resolves resource names: an application name or VIP address, with an optional port suffix.
 
-use crate::view::{Members, View};
+use rs_registry_core::view::{Members, View};
 
 /// The port suffix with which Envoy selects the gRPC port, as in `ORDERS:grpc`.
 const GRPC: &str = "grpc";

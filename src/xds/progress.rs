@@ -2,13 +2,13 @@
 
 use std::sync::{Arc, Mutex, MutexGuard};
 
+use rs_registry_support::runtime::lock;
 use tokio::time::Instant;
 
 use super::scope::Scope;
 use super::service::{Asker, Shared};
 use crate::changes::Listener;
 use crate::readers::{Following, Interest, Requester};
-use crate::runtime::lock;
 use crate::state_machine::StateMachine;
 
 /// An xDS client's subscription to the changes in its scope.

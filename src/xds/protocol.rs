@@ -3,14 +3,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use rs_registry_core::view::{AppView, View};
+use rs_registry_support::runtime::FEW_INSTANCES;
+
 use super::catalog::Source;
 use super::message::Node;
 use super::name;
 use super::resource_type::ResourceType;
 use super::subscription::{Refusal, Subscription};
 use super::wanted_name::TooManyNames;
-use crate::runtime::FEW_INSTANCES;
-use crate::view::{AppView, View};
 
 /// Maximum resource types per stream. Envoy has about a dozen.
 const MOST_TYPES: usize = 32;

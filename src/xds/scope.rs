@@ -2,13 +2,14 @@
 
 use std::collections::BTreeSet;
 
+use rs_registry_core::registry::AppName;
+use rs_registry_core::view::{AppView, Members, View};
+
 use super::name;
 use super::protocol::Subscriptions;
 use super::resource_type::ResourceType;
 use crate::changes::Topic;
 use crate::readers::Interest;
-use crate::registry::AppName;
-use crate::view::{AppView, Members, View};
 
 /// A stream with more names than this watches all changes.
 const MOST_NAMES: usize = 64;

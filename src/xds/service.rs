@@ -5,6 +5,9 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::stream::BoxStream;
+use rs_registry_support::logging::{LogThrottle, TextThrottle};
+use rs_registry_support::metrics::XdsMetrics;
+use rs_registry_support::runtime::lock;
 use tokio::sync::Semaphore;
 use tonic::{Request, Response, Status, Streaming};
 
@@ -18,10 +21,7 @@ use super::protocol::Protocol;
 use super::state_of_the_world::StateOfTheWorld;
 use super::stream::Stream;
 use crate::access::Rights;
-use crate::logging::{LogThrottle, TextThrottle};
-use crate::metrics::XdsMetrics;
 use crate::readers::Readers;
-use crate::runtime::lock;
 use crate::standing::{Clients, StandingKeeper};
 use crate::state_machine::StateMachine;
 

@@ -8,6 +8,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::stream::{self, BoxStream, StreamExt};
+use rs_registry_core::registry::AppName;
+use rs_registry_support::metrics::GaugeGuard;
+use rs_registry_support::runtime::blocking;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, sleep, sleep_until};
 use tonic::{Status, Streaming};
@@ -23,9 +26,6 @@ use super::service::{Asker, Shared};
 use super::subscription::Refusal;
 use crate::access::Rights;
 use crate::changes::{ChangeFeed, Position, What};
-use crate::metrics::GaugeGuard;
-use crate::registry::AppName;
-use crate::runtime::blocking;
 use crate::standing::Clients;
 
 /// How often to recheck that the client is still authorized.

@@ -5,12 +5,13 @@
 
 use std::collections::BTreeSet;
 
+use rs_registry_core::registry::AppName;
+
 use super::catalog::{Resource, Source};
 use super::message::RpcStatus;
 use super::name;
 use super::resource_type::ResourceType;
 use super::wanted_name::{MOST_NAMES, Name, Sent, TooManyNames, check};
-use crate::registry::AppName;
 
 /// Larger responses are split. gRPC clients accept up to 4 MiB.
 const MOST_BYTES: usize = 1024 * 1024;

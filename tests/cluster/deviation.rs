@@ -3,9 +3,9 @@
 
 use std::fs;
 
-use rs_registry::cluster::StorageFormats;
-use rs_registry::registry::{AppName, InstanceId, Key, Origin, Registry, Status};
 use rs_registry::storage::{SnapshotDir, StateStore};
+use rs_registry_core::cluster::StorageFormats;
+use rs_registry_core::registry::{AppName, InstanceId, Key, Origin, Registry, Status};
 use rs_registry_testkit::{Cluster, Document, Node, Request, applications, until};
 
 use super::repair::{

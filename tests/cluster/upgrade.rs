@@ -5,7 +5,7 @@ use std::fs;
 use std::path::Path;
 use std::process::ExitCode;
 
-use rs_registry::cluster::StorageFormats;
+use rs_registry_core::cluster::StorageFormats;
 use rs_registry_testkit::{
     Cluster, Document, Node, NodeSpec, Program, Request, applications, free_addr, until,
 };

@@ -8,7 +8,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use rs_registry::readers::{Interest, Keeps, ReaderId, Readers, Requester};
-use rs_registry::view::View;
+use rs_registry_core::view::View;
 use rs_registry_testkit::{
     Cluster, Document, ManyReaders, Request, processor_time, resident_kib, until, until_within,
 };

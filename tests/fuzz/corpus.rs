@@ -7,7 +7,7 @@ use std::path::Path;
 
 use flate2::Compression;
 use flate2::write::GzEncoder;
-use rs_registry::eureka::RequestFormat;
+use rs_registry_core::eureka::RequestFormat;
 
 use super::golden::{self, GROUPS};
 use super::properties;

@@ -38,7 +38,7 @@ fn the_properties_hold_for_the_whole_corpus() {
 /// Guards against vacuous properties: they check nothing if every registration is rejected.
 #[test]
 fn the_corpus_has_registrations_that_are_accepted() {
-    use rs_registry::eureka::{RequestFormat, decode_document};
+    use rs_registry_core::eureka::{RequestFormat, decode_document};
     for (kind, format, at_least) in
         [(Kind::RegisterJson, RequestFormat::Json, 100), (Kind::RegisterXml, RequestFormat::Xml, 30)]
     {
@@ -112,7 +112,7 @@ proptest! {
 
     #[test]
     fn any_json_instances_keep_the_properties(text in json::registration()) {
-        properties::register(rs_registry::eureka::RequestFormat::Json, text.as_bytes());
+        properties::register(rs_registry_core::eureka::RequestFormat::Json, text.as_bytes());
     }
 
     #[test]
@@ -127,7 +127,7 @@ proptest! {
 
     #[test]
     fn any_xml_instances_keep_the_properties(text in xml::registration()) {
-        properties::register(rs_registry::eureka::RequestFormat::Xml, text.as_bytes());
+        properties::register(rs_registry_core::eureka::RequestFormat::Xml, text.as_bytes());
     }
 
     #[test]
@@ -149,10 +149,10 @@ proptest! {
     #[test]
     fn bytes_are_unchanged_after_gzip(bytes in vec(any::<u8>(), 0..2000), members in 1_usize..4) {
         let packed: Vec<u8> = bytes.chunks(bytes.len() / members + 1).flat_map(corpus::gzip).collect();
-        let unpacked = rs_registry::input::gunzip(&packed, bytes.len());
+        let unpacked = rs_registry_support::input::gunzip(&packed, bytes.len());
         if !bytes.is_empty() {
             prop_assert_eq!(unpacked.unwrap().unwrap(), bytes.clone());
-            prop_assert_eq!(rs_registry::input::gunzip(&packed, bytes.len() - 1).unwrap(), None);
+            prop_assert_eq!(rs_registry_support::input::gunzip(&packed, bytes.len() - 1).unwrap(), None);
         }
     }
 }

@@ -3,14 +3,14 @@
 
 use axum::http::Method;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use rs_registry::eureka::{
+use rs_registry::http::{EurekaAction, LeadsTo, Parameters, Target};
+use rs_registry_core::eureka::{
     Accepted, RequestFormat, WireFormat, accepts_gzip, application_document, decode_applications,
     decode_batch, decode_batch_response, decode_document, instance_document, instance_fragment,
     request_format, response_format,
 };
-use rs_registry::http::{EurekaAction, LeadsTo, Parameters, Target};
-use rs_registry::input::gunzip;
-use rs_registry::registry::{Action as Change, Instance, Lease, LeaseOwner, Registration, Status};
+use rs_registry_core::registry::{Action as Change, Instance, Lease, LeaseOwner, Registration, Status};
+use rs_registry_support::input::gunzip;
 use serde_json::Value;
 
 /// Checks a body of `POST apps/{app}`.

@@ -4,7 +4,7 @@ use std::io::Write;
 
 use flate2::Compression;
 use flate2::write::GzEncoder;
-use rs_registry::input::gunzip;
+use rs_registry_support::input::gunzip;
 
 use super::{MOST_BODY_BYTES, Shape};
 

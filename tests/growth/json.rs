@@ -1,6 +1,6 @@
 //! JSON registrations and batches.
 
-use rs_registry::eureka::{RequestFormat, decode_batch, decode_document};
+use rs_registry_core::eureka::{RequestFormat, decode_batch, decode_document};
 
 use super::{MOST_BODY_BYTES, Shape, filled};
 

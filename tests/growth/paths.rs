@@ -1,8 +1,8 @@
 //! Paths, queries and headers.
 
 use axum::http::Method;
-use rs_registry::eureka::{accepts_gzip, request_format, response_format};
 use rs_registry::http::{LeadsTo, Parameters, Target};
+use rs_registry_core::eureka::{accepts_gzip, request_format, response_format};
 
 use super::{Shape, filled};
 

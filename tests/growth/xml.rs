@@ -1,6 +1,6 @@
 //! XML registrations.
 
-use rs_registry::eureka::{RequestFormat, decode_document};
+use rs_registry_core::eureka::{RequestFormat, decode_document};
 
 use super::{MOST_BODY_BYTES, Shape, filled};
 

@@ -6,13 +6,13 @@
 use std::alloc::System;
 use std::sync::Arc;
 
-use rs_registry::cluster::StorageFormats;
-use rs_registry::encoding::message::StateHeader;
-use rs_registry::registry::{
+use rs_registry::storage::{InstanceUpdate, StateStore, StateUpdate};
+use rs_registry_core::cluster::StorageFormats;
+use rs_registry_core::encoding::message::StateHeader;
+use rs_registry_core::registry::{
     Action, AppName, DEFAULT_PORT, DEFAULT_SECURE_PORT, DataCenter, Instance, InstanceId, Key, Lease,
     LeaseOwner, Metadata, Registration, Snapshot, Status,
 };
-use rs_registry::storage::{InstanceUpdate, StateStore, StateUpdate};
 use stats_alloc::{INSTRUMENTED_SYSTEM, StatsAlloc};
 
 #[global_allocator]

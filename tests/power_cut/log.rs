@@ -11,9 +11,9 @@ use openraft::storage::{IOFlushed, RaftLogReader, RaftLogStorage};
 use openraft::type_config::TypeConfigExt;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
-use rs_registry::cluster::StorageFormats;
-use rs_registry::metrics::Metrics;
 use rs_registry::raft::{LogStore, TypeConfig};
+use rs_registry_core::cluster::StorageFormats;
+use rs_registry_support::metrics::Metrics;
 use tokio::runtime::{Builder, Runtime};
 
 use super::disk::Disk;

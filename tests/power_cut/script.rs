@@ -6,9 +6,9 @@ use openraft::impls::leader_id_std::LeaderId;
 use openraft::{EntryPayload, LogId};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
-use rs_registry::cluster::StorageFormat;
-use rs_registry::encoding::EncodedBatch;
 use rs_registry::raft::TypeConfig;
+use rs_registry_core::cluster::StorageFormat;
+use rs_registry_core::encoding::EncodedBatch;
 
 pub type RaftEntry = EntryOf<TypeConfig>;
 pub type RaftLogId = LogIdOf<TypeConfig>;

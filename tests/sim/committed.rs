@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 use openraft::EntryPayload;
-use rs_registry::command::Command;
-use rs_registry::registry::Key;
+use rs_registry_core::command::Command;
+use rs_registry_core::registry::Key;
 
 use super::disk::{Entry, LogId};
 use super::host::Host;

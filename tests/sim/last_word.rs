@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, RngExt};
-use rs_registry::registry::{Key, Registration, Status};
+use rs_registry_core::registry::{Key, Registration, Status};
 
 use super::host::Host;
 

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use rs_registry::raft::Role;
-use rs_registry::registry::{AppName, InstanceId, Key, Registry};
+use rs_registry_core::registry::{AppName, InstanceId, Key, Registry};
 
 use super::client::APP;
 use super::host::Host;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
-use rs_registry::runtime::simulate;
+use rs_registry_support::runtime::simulate;
 use tokio::runtime::Runtime;
 use tokio::sync::{mpsc, oneshot};
 

@@ -69,7 +69,9 @@ fn collect(tokens: TokenStream, rooms: &mut BTreeSet<String>) {
             TokenTree::Punct(end) if end.as_char() == ';' => skipped = false,
             TokenTree::Group(group) if skipped && group.delimiter() == Delimiter::Brace => skipped = false,
             TokenTree::Group(group) if !skipped => collect(group.stream(), rooms),
-            TokenTree::Ident(name) if !skipped && name == "crate" => {
+            TokenTree::Ident(name)
+                if !skipped && (name == "crate" || name.to_string().starts_with("rs_registry_")) =>
+            {
                 let path: String = tokens[place + 1..].iter().take(6).map(ToString::to_string).collect();
                 let mut names = path.trim_start_matches("::").split("::");
                 let room = names.next().unwrap_or_default();

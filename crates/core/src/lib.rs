@@ -7,6 +7,8 @@
 //! - [`view`] caches the registry as pre-encoded responses.
 //! - [`encoding`] converts to and from the protobuf messages used on disk and between nodes.
 //! - [`cluster`] defines the cluster ID and the storage format.
+//!
+//! The Rust items of this crate are internal and may change in any release.
 
 pub mod cluster;
 pub mod command;

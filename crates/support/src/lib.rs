@@ -8,6 +8,8 @@
 //! - [`metrics`] defines the counters, histograms and gauges served at `/metrics`.
 //! - [`trace`] records spans for individual requests.
 //! - [`logging`] sets up log output.
+//!
+//! The Rust items of this crate are internal and may change in any release.
 
 pub mod dir_lock;
 pub mod http_client;

@@ -1,5 +1,7 @@
 //! Shared test harness: [`Cluster`] and [`Node`] run real server processes, [`Request`] sends raw HTTP
 //! requests, and [`until`] polls for a condition.
+//!
+//! The Rust items of this crate are internal and may change in any release.
 
 mod build_output;
 pub mod certificates;

@@ -5,12 +5,11 @@
 //! - [`bench`] load tests a running server or cluster.
 //! - [`spring`] loads Spring Boot configuration files, and [`translate`] converts a Eureka server's
 //!   configuration to a node's.
+//!
+//! The Rust items of this crate are internal and may change in any release.
 
 pub mod bench;
 pub mod cli;
 pub mod import;
 pub mod spring;
 pub mod translate;
-
-use rs_registry_core::{eureka, registry};
-use rs_registry_support::{dir_lock, http_client, input, logging, runtime};

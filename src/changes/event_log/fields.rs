@@ -1,6 +1,6 @@
 //! Field-level diffs between two instance documents.
 
-use crate::registry::{EncodedInstance, Instance, Port, Registration, redact_value};
+use rs_registry_core::registry::{EncodedInstance, Instance, Port, Registration, redact_value};
 
 /// Maximum number of changed fields recorded per event.
 const MOST_FIELDS: usize = 8;
@@ -74,9 +74,9 @@ fn fields(instance: &Instance) -> [(&'static str, Option<String>); 9] {
 #[cfg(test)]
 mod tests {
     use rs_registry_core::registry::arbitrary::{key_of, plain_instance};
+    use rs_registry_core::registry::{Metadata, Status};
 
     use super::*;
-    use crate::registry::{Metadata, Status};
 
     #[test]
     fn values_that_differ_are_named_with_both() {

@@ -5,11 +5,11 @@ use std::path::PathBuf;
 use clap::Command;
 use figment::error::Kind;
 use figment::{Figment, Profile};
+use rs_registry_support::input::{TomlError, nearest};
 use thiserror::Error;
 
 use super::setting_names::{flag, help, variable};
 use crate::config::Violation;
-use crate::input::{TomlError, nearest};
 
 /// An invalid configuration. Each message is a single line that includes the fix.
 #[derive(Debug, Error)]

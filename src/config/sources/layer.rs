@@ -6,13 +6,13 @@ use std::path::Path;
 use clap::Command;
 use figment::value::{Dict, Map, Value};
 use figment::{Metadata, Profile, Provider};
+use rs_registry_support::input::{Layout, TomlFile, unquoted};
 
 use super::error::ConfigError;
 use super::flags::Flags;
 use super::setting_names::{flag, variable};
 use super::value_forms::Form;
 use crate::config::traces::open_telemetry;
-use crate::input::{Layout, TomlFile, unquoted};
 
 /// The values from one source, with the metadata that identifies the source in errors.
 pub struct Layer {

@@ -2,9 +2,10 @@
 
 use std::io::Write;
 
+use rs_registry_support::logging::LogFormat;
+
 use super::setting_names::variable;
 use super::*;
-use crate::logging::LogFormat;
 
 const BASE: [(&str, &str); 5] = [
     ("node_id", "1"),

@@ -9,10 +9,10 @@ use std::path::{Path, PathBuf};
 use clap::Arg;
 use clap::builder::BoolishValueParser;
 use figment::value::Value;
+use rs_registry_support::input::{self, PathParser, SecretParser, unquoted};
+use rs_registry_support::logging::log_filter;
 
 use crate::config::{EurekaPeers, GIB, InitialCluster, MIB, Webhooks};
-use crate::input::{self, PathParser, SecretParser, unquoted};
-use crate::logging::log_filter;
 
 /// The syntax that a setting's value must follow.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 use std::env;
 
+use rs_registry_support::input::{nearest, unquoted};
+
 use super::error::ConfigError;
 use super::setting_names::{VARIABLE_PREFIX, settings, variable};
 use crate::config::traces::unused_endpoint;
-use crate::input::{nearest, unquoted};
 
 /// Returns the process environment. A non-UTF-8 value is an error for `RS_REGISTRY_*` variables and is
 /// skipped otherwise.

@@ -1,14 +1,16 @@
 use rs_registry_core::registry::arbitrary::{key_of, plain_registration};
+use rs_registry_core::registry::{Origin, Registry};
 
 use super::*;
 use crate::dashboard::event_log::EventLog;
-use crate::registry::{Origin, Registry};
 
 /// Ten instances are registered; later `oncall` takes three out, and one is cancelled.
 fn history() -> EventLog {
     let (mut registry, mut history) = (Registry::default(), EventLog::default());
     let mut at =
-        |at_ms: i64, who: &str, act: &mut dyn FnMut(&mut Registry, &mut Vec<crate::registry::Change>)| {
+        |at_ms: i64,
+         who: &str,
+         act: &mut dyn FnMut(&mut Registry, &mut Vec<rs_registry_core::registry::Change>)| {
             let mut changes = Vec::new();
             registry.advance(at_ms, &mut changes);
             act(&mut registry, &mut changes);

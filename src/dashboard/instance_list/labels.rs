@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use crate::registry::InstanceId;
-use crate::view::AppView;
+use rs_registry_core::registry::InstanceId;
+use rs_registry_core::view::AppView;
 
 /// A shorter common begin is left in place: it costs nothing to read.
 const LONG_BEGIN: usize = 12;

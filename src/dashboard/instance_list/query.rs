@@ -1,8 +1,9 @@
 //! The parameters of a list: filters, order and page.
 
+use rs_registry_core::registry::AppName;
+
 use super::Sort;
 use crate::health::scan::{InstanceHealth, ScannedInstance};
-use crate::registry::AppName;
 
 pub const MAX_LIMIT: usize = 200;
 const DEFAULT_LIMIT: usize = 50;

@@ -1,10 +1,10 @@
+use rs_registry_core::eureka::{RequestFormat, decode_document};
 use rs_registry_core::registry::arbitrary::{key_of, plain_instance, plain_registration};
+use rs_registry_core::registry::{Instance, Key, Metadata, Origin, Registry};
 use serde_json::{Value, json};
 
 use super::query::MAX_TEXT_BYTES;
 use super::*;
-use crate::eureka::{RequestFormat, decode_document};
-use crate::registry::{Instance, Key, Metadata, Origin, Registry};
 
 /// As clients register them.
 fn view() -> View {

@@ -1,10 +1,11 @@
 //! Alerts about nodes.
 
+use rs_registry_core::registry::Severity;
+use rs_registry_support::metrics::{Warning, WarningKind};
+
 use crate::changes::event_log::Event;
 use crate::health::Alert;
 use crate::health::cluster::{ClusterSnapshot, ClusterWatch, NodeSnapshot};
-use crate::metrics::{Warning, WarningKind};
-use crate::registry::Severity;
 
 /// Three healthy nodes, seen from the leader, node 1.
 fn healthy() -> ClusterSnapshot {

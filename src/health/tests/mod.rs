@@ -6,14 +6,14 @@ mod scenarios;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use rs_registry_core::cluster::StorageFormat;
 use rs_registry_core::registry::arbitrary::{START_MS, key_of, plain_instance};
+use rs_registry_core::registry::{Author, Change, Instance, Key, Metadata, Origin, Registry, Status};
+use rs_registry_core::view::View;
 
 use super::evaluation::{Evaluation, InstanceReport, RegistryFacts};
 use super::notifier::Notifier;
 use super::scan::LeaseClock;
-use crate::cluster::StorageFormat;
-use crate::registry::{Author, Change, Instance, Key, Metadata, Origin, Registry, Status};
-use crate::view::View;
 
 const MINUTE: i64 = 60;
 const HOUR: i64 = 3600;

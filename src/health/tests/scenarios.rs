@@ -1,10 +1,10 @@
 //! The alert rules for applications, and realistic sequences of events.
 
+use rs_registry_core::registry::Status::{Down, Starting, Up};
+use rs_registry_core::registry::{AlertUpdate, LaneName, MIN_INSTANCES, Scope, Silence};
 use serde_json::json;
 
 use super::*;
-use crate::registry::Status::{Down, Starting, Up};
-use crate::registry::{AlertUpdate, LaneName, MIN_INSTANCES, Scope, Silence};
 
 /// An action, the seconds that pass after it, and the alerts at that point.
 type Step = (fn(&mut World), i64, &'static [&'static str]);

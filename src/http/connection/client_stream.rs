@@ -7,12 +7,12 @@ use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Context, Poll};
 
+use rs_registry_support::runtime::lock;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
 use crate::propose::{ClientConnection, ClientSocket};
-use crate::runtime::lock;
 
 /// Poll event for a peer that closed its write side. It fires even if unread data precedes the EOF.
 #[cfg(target_os = "linux")]

@@ -8,12 +8,12 @@ use std::time::{Duration, Instant};
 use axum::http::{Request, Response};
 use hyper::service::Service;
 use pin_project_lite::pin_project;
+use rs_registry_support::metrics::{Metrics, Route};
+use rs_registry_support::trace::{Span, in_span};
 
 use crate::http::answer::HeldFor;
 use crate::http::connection::request_span;
 use crate::http::routing::Target;
-use crate::metrics::{Metrics, Route};
-use crate::trace::{Span, in_span};
 
 /// Per-connection service that resolves the route, passes it to the handler with the request, and records
 /// metrics.

@@ -10,6 +10,7 @@ use std::task::{Context, Poll, ready};
 use axum::body::{Body, Bytes};
 use axum::http::{HeaderMap, Response, StatusCode, header};
 use http_body::{Body as _, Frame, SizeHint};
+use rs_registry_support::runtime::lock;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::Instant;
 
@@ -19,7 +20,6 @@ use crate::http::following::version::Version;
 use crate::http::following::watchers::Progress;
 use crate::http::tag::{INDEX, tagged_index};
 use crate::readers::Reading;
-use crate::runtime::lock;
 
 /// What the client will have received after the next flush.
 enum Delivery {

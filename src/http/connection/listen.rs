@@ -12,6 +12,9 @@ use hyper::server::conn::http1;
 use hyper::{Request, Response};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::graceful::{GracefulShutdown, Watcher};
+use rs_registry_support::logging::LogThrottle;
+use rs_registry_support::metrics::{GaugeGuard, Metrics};
+use rs_registry_support::tls::{ClientTls, FirstBytes, RemoteSide, log_if_certificate_refused};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -36,9 +39,6 @@ use crate::http::following::reading::{self, ReaderIdentity};
 use crate::http::request::OnLastPlace;
 use crate::http::routing::Target;
 use crate::http::service::HttpService;
-use crate::logging::LogThrottle;
-use crate::metrics::{GaugeGuard, Metrics};
-use crate::tls::{ClientTls, FirstBytes, RemoteSide, log_if_certificate_refused};
 
 /// Limit for the request line and headers combined.
 const MAX_HEAD_BYTES: usize = 64 * 1024;

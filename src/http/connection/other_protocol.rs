@@ -4,14 +4,14 @@ use std::net::SocketAddr;
 use std::sync::Mutex;
 use std::time::Duration;
 
+use rs_registry_support::logging::LogThrottle;
+use rs_registry_support::runtime::lock;
+use rs_registry_support::tls::is_tls;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use crate::http::connection::linger::Lingering;
-use crate::logging::LogThrottle;
-use crate::runtime::lock;
-use crate::tls::is_tls;
 
 /// Minimum interval between warnings.
 const LOG_INTERVAL: Duration = Duration::from_secs(60);

@@ -8,9 +8,8 @@ use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, ready};
 
+use rs_registry_support::runtime::lock;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
-
-use crate::runtime::lock;
 
 /// The HTTP/2 connection preface (RFC 9113, 3.4). No HTTP/1 method starts with these bytes.
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use hyper::header::{HeaderMap, HeaderName};
 use hyper::{Method, Request, StatusCode};
+use rs_registry_support::trace::{AttributeValue, Parent, Span, Traces};
 
 use crate::http::routing::Target;
-use crate::trace::{AttributeValue, Parent, Span, Traces};
 
 const TRACEPARENT: HeaderName = HeaderName::from_static("traceparent");
 /// Longer application names are truncated.

@@ -5,11 +5,11 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use axum::http::Method;
+use rs_registry_support::logging::TextThrottle;
+use rs_registry_support::runtime::lock;
 
 use crate::config::Config;
 use crate::http::routing::{LeadsTo, Target};
-use crate::logging::TextThrottle;
-use crate::runtime::lock;
 
 /// Minimum interval between log lines for the same address.
 const LOG_INTERVAL: Duration = Duration::from_secs(600);

@@ -2,15 +2,15 @@
 
 use axum::http::StatusCode;
 use axum::http::request::Parts;
+use rs_registry_core::command::Command;
+use rs_registry_core::registry::Outcome;
 
 use crate::audit::Requester;
-use crate::command::Command;
 use crate::http::answer::{Answer, empty};
 use crate::http::error::HttpError;
 use crate::http::request;
 use crate::http::request::{InstancePath, Parameters};
 use crate::http::state::AppState;
-use crate::registry::Outcome;
 
 pub async fn cancel(
     state: &AppState,

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use axum::http::{Request, StatusCode, header};
+use rs_registry_core::view::Bulk;
 
 use crate::audit::Requester;
 use crate::http::answer::{Answer, empty, not_utf8};
@@ -19,7 +20,6 @@ use crate::http::request_body;
 use crate::http::route_table::EurekaAction;
 use crate::http::routing::Target;
 use crate::http::state::AppState;
-use crate::view::Bulk;
 
 pub async fn answer(
     state: &Arc<AppState>,

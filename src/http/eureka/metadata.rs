@@ -3,15 +3,15 @@
 use std::collections::HashSet;
 
 use axum::http::StatusCode;
+use rs_registry_core::command::Command;
+use rs_registry_core::eureka::check_metadata_names;
+use rs_registry_core::registry::{Metadata, Outcome};
 
 use crate::audit::Requester;
-use crate::command::Command;
-use crate::eureka::check_metadata_names;
 use crate::http::answer::{Answer, empty};
 use crate::http::error::HttpError;
 use crate::http::request::{InstancePath, Parameters};
 use crate::http::state::AppState;
-use crate::registry::{Metadata, Outcome};
 
 /// `lane_metadata` is set by the instance's lane and cannot be overwritten.
 pub async fn put(

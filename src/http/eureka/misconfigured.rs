@@ -5,11 +5,10 @@ use std::mem::{Discriminant, discriminant};
 use std::sync::Mutex;
 use std::time::Duration;
 
+use rs_registry_core::eureka::Accepted;
+use rs_registry_core::registry::{AppName, Misconfiguration};
+use rs_registry_support::runtime::lock;
 use tokio::time::Instant;
-
-use crate::eureka::Accepted;
-use crate::registry::{AppName, Misconfiguration};
-use crate::runtime::lock;
 
 /// At most this many warnings are logged in any [`RETENTION`] period.
 const MAX_WARNINGS: usize = 256;

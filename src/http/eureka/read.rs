@@ -3,20 +3,20 @@
 use std::sync::Arc;
 
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
+use rs_registry_core::eureka::{WireFormat, accepts_gzip};
+use rs_registry_core::registry::AppName;
+use rs_registry_core::view::{Bulk, Lanes, Layers, Page, View};
+use rs_registry_support::metrics::PageReads;
+use rs_registry_support::runtime::{FEW_INSTANCES, blocking};
 
-use crate::eureka::{WireFormat, accepts_gzip};
 use crate::http::answer::{Answer, empty, not_modified, page};
 use crate::http::error::HttpError;
 use crate::http::request;
 use crate::http::request::{InstancePath, Parameters};
 use crate::http::state::AppState;
 use crate::http::tag::{INDEX, is_known};
-use crate::metrics::PageReads;
 use crate::raft::Freshness;
-use crate::registry::AppName;
-use crate::runtime::{FEW_INSTANCES, blocking};
 use crate::standing::Clients;
-use crate::view::{Bulk, Lanes, Layers, Page, View};
 
 const KNOWN_LEADER: HeaderName = HeaderName::from_static("x-registry-known-leader");
 const LAST_CONTACT: HeaderName = HeaderName::from_static("x-registry-last-contact");

@@ -5,10 +5,10 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Mutex;
 use std::time::Duration;
 
+use rs_registry_support::runtime::lock;
 use tokio::time::Instant;
 
 use crate::audit::Requester;
-use crate::runtime::lock;
 
 /// Minimum interval between log lines with the same application and reason.
 const PAUSE: Duration = Duration::from_secs(600);

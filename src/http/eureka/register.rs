@@ -2,17 +2,17 @@
 
 use axum::body::Body;
 use axum::http::{HeaderMap, StatusCode, header};
+use rs_registry_core::cluster::StorageFormat;
+use rs_registry_core::command::Command;
+use rs_registry_core::eureka::{Accepted, WireFormat, charset, decode_document_in};
+use rs_registry_core::registry::{LaneName, MAX_INSTANCE_BYTES, Origin};
 
 use crate::audit::Requester;
-use crate::cluster::StorageFormat;
-use crate::command::Command;
-use crate::eureka::{Accepted, WireFormat, charset, decode_document_in};
 use crate::http::answer::{Answer, empty};
 use crate::http::error::HttpError;
 use crate::http::eureka::refusals;
 use crate::http::state::AppState;
 use crate::http::{ip_address, request, request_body};
-use crate::registry::{LaneName, MAX_INSTANCE_BYTES, Origin};
 
 /// `app` is the name to register under. In a lane, it differs from the name that the client sent.
 pub async fn register(

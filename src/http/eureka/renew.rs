@@ -3,15 +3,15 @@
 
 use axum::http::StatusCode;
 use axum::http::request::Parts;
+use rs_registry_core::command::Command;
+use rs_registry_core::eureka::{WireFormat, instance_document};
+use rs_registry_core::registry::{LaneName, Origin, Outcome, Status};
 
 use crate::audit::Requester;
-use crate::command::Command;
-use crate::eureka::{WireFormat, instance_document};
 use crate::http::answer::{Answer, empty, text};
 use crate::http::error::HttpError;
 use crate::http::request::{self, AfterPause, InstancePath, Parameters};
 use crate::http::state::AppState;
-use crate::registry::{LaneName, Origin, Outcome, Status};
 
 pub async fn renew(
     state: &AppState,

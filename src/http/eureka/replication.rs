@@ -3,19 +3,21 @@
 
 use axum::body::Body;
 use axum::http::{HeaderMap, HeaderName, StatusCode};
-
-use crate::audit::Requester;
-use crate::command::Command;
-use crate::eureka::{
+use rs_registry_core::command::Command;
+use rs_registry_core::eureka::{
     BatchAction, BatchItem, Document, ItemAnswer, RequestFormat, decode_batch, encode_batch_response,
 };
+use rs_registry_core::registry::{
+    AppName, InstanceId, Key, LaneName, MAX_INSTANCE_BYTES, Origin, Outcome, Status,
+};
+use rs_registry_support::metrics::ReplicatedItems;
+
+use crate::audit::Requester;
 use crate::http::answer::{Answer, text};
 use crate::http::error::HttpError;
 use crate::http::eureka::refusals;
 use crate::http::request_body;
 use crate::http::state::AppState;
-use crate::metrics::ReplicatedItems;
-use crate::registry::{AppName, InstanceId, Key, LaneName, MAX_INSTANCE_BYTES, Origin, Outcome, Status};
 
 /// rs-registry extension: marks a batch as an import instead of peer replication.
 const IMPORT: HeaderName = HeaderName::from_static("x-registry-import");

@@ -5,18 +5,18 @@ use std::time::Duration;
 
 use axum::http::StatusCode;
 use axum::http::request::Parts;
+use rs_registry_core::cluster::StorageFormat;
+use rs_registry_core::command::Command;
+use rs_registry_core::registry::Outcome;
+use rs_registry_support::input::parse_duration;
+use rs_registry_support::runtime::millis;
 
 use crate::audit::Requester;
-use crate::cluster::StorageFormat;
-use crate::command::Command;
 use crate::http::answer::{Answer, empty};
 use crate::http::error::HttpError;
 use crate::http::following::drain;
 use crate::http::request::{self, InstancePath, Parameters};
 use crate::http::state::AppState;
-use crate::input::parse_duration;
-use crate::registry::Outcome;
-use crate::runtime::millis;
 
 const MAX_OVERRIDE_DURATION: Duration = Duration::from_secs(365 * 24 * 3600);
 

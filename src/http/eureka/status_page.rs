@@ -1,9 +1,9 @@
 //! `GET status`: Eureka's server status document, limited to the fields that apply here.
 
 use axum::http::StatusCode;
+use rs_registry_core::eureka::WireFormat;
 use serde_json::json;
 
-use crate::eureka::WireFormat;
 use crate::http::answer::{Answer, json as json_answer, text};
 use crate::http::state::AppState;
 

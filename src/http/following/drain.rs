@@ -14,6 +14,9 @@ use std::time::Duration;
 use axum::body::{Body, Bytes};
 use axum::http::{HeaderValue, Request, StatusCode, header};
 use futures_util::stream;
+use rs_registry_core::registry::{Key, Status};
+use rs_registry_support::input::parse_duration;
+use rs_registry_support::runtime::millis;
 use run::{Drain, End, Patience, Progress};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -25,9 +28,6 @@ use crate::http::error::HttpError;
 use crate::http::request::{Parameters, key, reason};
 use crate::http::request_body;
 use crate::http::state::AppState;
-use crate::input::parse_duration;
-use crate::registry::{Key, Status};
-use crate::runtime::millis;
 
 /// Spring Cloud LoadBalancer caches instances for 35 seconds.
 const USUAL_SETTLE: Duration = Duration::from_secs(40);

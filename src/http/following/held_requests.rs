@@ -2,10 +2,9 @@
 
 use std::sync::Mutex;
 
+use rs_registry_core::eureka::WireFormat;
+use rs_registry_support::runtime::lock;
 use tokio::sync::Semaphore;
-
-use crate::eureka::WireFormat;
-use crate::runtime::lock;
 
 /// Limits concurrent long polls and lets them share one encoding of the delta.
 pub struct HeldRequests {

@@ -12,20 +12,20 @@ use axum::http::{HeaderMap, header};
 pub use client::LastSent;
 use client::{Awaited, Client};
 use prometheus_client::metrics::gauge::Gauge;
+use rs_registry_core::eureka::accepts_gzip;
+use rs_registry_core::registry::AppName;
+use rs_registry_core::view::Bulk;
+use rs_registry_support::metrics::GaugeGuard;
+use rs_registry_support::runtime::blocking;
 use tokio::time::{Instant, sleep_until};
 
 use crate::changes::{Listener, Topic};
-use crate::eureka::accepts_gzip;
 use crate::http::following::held_requests::{Form, HeldRequests};
 use crate::http::request::{self, joined};
 use crate::http::route_table::EurekaAction;
 use crate::http::routing::{LeadsTo, Target};
 use crate::http::state::AppState;
-use crate::metrics::GaugeGuard;
-use crate::registry::AppName;
-use crate::runtime::blocking;
 use crate::standing::Clients;
-use crate::view::Bulk;
 
 /// Why a long poll ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

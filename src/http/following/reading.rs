@@ -4,14 +4,14 @@ use std::net::IpAddr;
 
 use axum::http::{HeaderMap, HeaderName, Method, Request, header};
 use percent_encoding::percent_decode_str;
+use rs_registry_core::registry::AppName;
+use rs_registry_core::view::Lanes;
 use tokio::time::Instant;
 
 use crate::http::following::reader_cookie::ReaderCookie;
 use crate::http::route_table::EurekaAction;
 use crate::http::routing::{LeadsTo, Target};
 use crate::readers::{Interest, Keeps, Readers, Reading, Requester, is_tool};
-use crate::registry::AppName;
-use crate::view::Lanes;
 
 /// The Netflix client sends its own address in this header, which identifies it behind a proxy.
 const IDENTITY: HeaderName = HeaderName::from_static("discoveryidentity-id");
@@ -124,9 +124,9 @@ mod tests {
     use std::sync::Arc;
 
     use axum::http::HeaderValue;
+    use rs_registry_core::view::View;
 
     use super::*;
-    use crate::view::View;
 
     #[test]
     fn commands_of_this_program_are_no_readers() {

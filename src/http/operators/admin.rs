@@ -4,6 +4,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use axum::http::{HeaderMap, StatusCode, header};
+use rs_registry_core::registry::Status;
+use rs_registry_support::metrics::{self, Exposition, Gauges, Process};
+use rs_registry_support::runtime::{blocking, millis};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
@@ -13,10 +16,7 @@ use crate::http::operators::{eureka_peers, self_preservation};
 use crate::http::request;
 use crate::http::request::Parameters;
 use crate::http::state::AppState;
-use crate::metrics::{self, Exposition, Gauges, Process};
 use crate::raft::{self, Role, VoterChange};
-use crate::registry::Status;
-use crate::runtime::{blocking, millis};
 use crate::storage::DiskPart;
 
 /// `GET /api/cluster`. Shows the last known peer statuses. With `?ask=members`, queries the peers first,

@@ -5,13 +5,16 @@ use std::time::Duration;
 
 use axum::body::Body;
 use axum::http::{Request, StatusCode};
+use rs_registry_core::cluster::StorageFormat;
+use rs_registry_core::command::Command;
+use rs_registry_core::registry::{AlertUpdate, AppName, Key, MAX_ALERT_RECORDS, MAX_REASON_BYTES, Outcome};
+use rs_registry_support::input::parse_duration;
+use rs_registry_support::runtime::{blocking, millis};
 use serde::Deserialize;
 use serde_json::json;
 use tokio::time::timeout;
 
 use crate::audit::Requester;
-use crate::cluster::StorageFormat;
-use crate::command::Command;
 use crate::health::{Evaluation, HealthMonitor, MAX_KEY_BYTES, update_command};
 use crate::http::answer::{Answer, empty, json as json_answer};
 use crate::http::error::HttpError;
@@ -20,9 +23,6 @@ use crate::http::operators::instances::{MAX_WAIT, busy};
 use crate::http::request::Parameters;
 use crate::http::request_body;
 use crate::http::state::AppState;
-use crate::input::parse_duration;
-use crate::registry::{AlertUpdate, AppName, Key, MAX_ALERT_RECORDS, MAX_REASON_BYTES, Outcome};
-use crate::runtime::{blocking, millis};
 
 pub const DEFAULT_LIMIT: usize = 100;
 const MAX_LIMIT: usize = 10_000;

@@ -3,6 +3,8 @@
 use std::sync::Arc;
 
 use axum::http::StatusCode;
+use rs_registry_core::registry::{AppName, Registry};
+use rs_registry_support::runtime::blocking;
 use serde::Serialize;
 use serde_json::json;
 use tokio::time::timeout;
@@ -17,8 +19,6 @@ use crate::http::operators::instances::{MAX_WAIT, busy};
 use crate::http::operators::troubles::Troubles;
 use crate::http::request::Parameters;
 use crate::http::state::AppState;
-use crate::registry::{AppName, Registry};
-use crate::runtime::blocking;
 
 #[derive(Serialize)]
 struct Applications<'o> {

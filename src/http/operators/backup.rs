@@ -9,6 +9,7 @@ use axum::body::Body;
 use axum::http::{HeaderValue, Request, StatusCode, header};
 use bytes::{Bytes, BytesMut};
 use futures_util::stream;
+use rs_registry_support::runtime::blocking;
 use serde_json::json;
 use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
@@ -20,7 +21,6 @@ use crate::http::error::HttpError;
 use crate::http::request::Parameters;
 use crate::http::state::AppState;
 use crate::raft::CapturedState;
-use crate::runtime::blocking;
 use crate::storage::low_priority;
 
 const CHUNK_BYTES: usize = 64 * 1024;

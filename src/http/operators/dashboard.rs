@@ -3,9 +3,9 @@
 use std::sync::LazyLock;
 
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
+use rs_registry_core::eureka::accepts_gzip;
 
 use crate::dashboard::{Asset, script_in_page};
-use crate::eureka::accepts_gzip;
 use crate::http::answer::{Answer, not_modified, text, with};
 use crate::http::request::joined;
 use crate::http::tag::is_known;

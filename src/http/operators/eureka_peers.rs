@@ -1,12 +1,12 @@
 //! Status of the Eureka peers that this cluster replicates to.
 
+use rs_registry_core::registry::PeerProgress;
+use rs_registry_support::metrics::EurekaPeer;
+use rs_registry_support::runtime::millis;
 use serde_json::{Value, json};
 
 use crate::http::state::AppState;
-use crate::metrics::EurekaPeer;
 use crate::outgoing::eureka_peers::{PeerCounts, PeerStatus};
-use crate::registry::PeerProgress;
-use crate::runtime::millis;
 
 /// For `/api/cluster`.
 pub fn state_json(state: &AppState) -> Value {

@@ -11,6 +11,8 @@ use std::time::Duration;
 use axum::body::{Body, Bytes};
 use axum::http::{Extensions, HeaderName, HeaderValue, StatusCode, header};
 use futures_util::{Stream, stream};
+use rs_registry_core::registry::{AppName, Registry, Status};
+use rs_registry_support::runtime::blocking;
 use serde_json::{Value, json};
 use tokio::sync::{OwnedSemaphorePermit, watch};
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout_at};
@@ -25,8 +27,6 @@ use crate::http::operators::live::Latest;
 use crate::http::operators::troubles::Troubles;
 use crate::http::operators::{admin, probes};
 use crate::http::state::AppState;
-use crate::registry::{AppName, Registry, Status};
-use crate::runtime::blocking;
 
 /// Short enough that no proxy takes the connection for idle.
 const INTERVAL: Duration = Duration::from_secs(1);

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::http::{HeaderValue, StatusCode, header};
+use rs_registry_support::runtime::blocking;
 use serde_json::json;
 use tokio::time::timeout;
 
@@ -13,7 +14,6 @@ use crate::http::error::HttpError;
 use crate::http::operators::dashboard::data;
 use crate::http::request::{self, Parameters};
 use crate::http::state::AppState;
-use crate::runtime::blocking;
 
 /// How long a request waits for others before it is refused.
 pub const MAX_WAIT: Duration = Duration::from_secs(2);

@@ -3,6 +3,9 @@
 use std::collections::BTreeMap;
 
 use axum::http::StatusCode;
+use rs_registry_core::registry::Status;
+use rs_registry_core::view::View;
+use rs_registry_support::runtime::blocking;
 use serde::Serialize;
 use tokio::time::timeout;
 
@@ -10,9 +13,6 @@ use crate::http::answer::{Answer, empty, text};
 use crate::http::operators::dashboard::data;
 use crate::http::operators::instances::{MAX_WAIT, busy};
 use crate::http::state::AppState;
-use crate::registry::Status;
-use crate::runtime::blocking;
-use crate::view::View;
 
 #[derive(Debug, Serialize)]
 struct Answered {
@@ -76,9 +76,11 @@ mod tests {
     use std::sync::Arc;
 
     use rs_registry_core::registry::arbitrary::{key_of, plain_instance, plain_registration};
+    use rs_registry_core::registry::{
+        Cause, Change, Instance, LaneName, Lease, Metadata, Origin, Registration,
+    };
 
     use super::*;
-    use crate::registry::{Cause, Change, Instance, LaneName, Lease, Metadata, Origin, Registration};
 
     fn put(app: &str, id: &str, metadata: Metadata, registered_ms: i64) -> Change {
         let key = key_of(app, id);

@@ -3,10 +3,10 @@
 use std::sync::{Arc, Mutex};
 
 use axum::body::Bytes;
+use rs_registry_support::runtime::lock;
 use tokio::sync::{Semaphore, watch};
 
 use crate::dashboard::{Rates, Series};
-use crate::runtime::lock;
 
 const MAX_VIEWERS: usize = 100;
 

@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 
 use axum::http::StatusCode;
+use rs_registry_core::registry::{AppName, Registry, Status};
+use rs_registry_support::runtime::blocking;
 use serde_json::json;
 use tokio::time::timeout;
 
@@ -14,8 +16,6 @@ use crate::http::operators::dashboard::data;
 use crate::http::operators::instances::{MAX_WAIT, busy};
 use crate::http::request::Parameters;
 use crate::http::state::AppState;
-use crate::registry::{AppName, Registry, Status};
-use crate::runtime::blocking;
 
 /// Lists the overrides, optionally filtered by `?app=`.
 pub async fn list(state: &AppState, query: Option<&str>) -> Result<Answer, HttpError> {

@@ -6,21 +6,23 @@ use std::sync::Arc;
 
 use axum::body::Bytes;
 use axum::http::StatusCode;
+use rs_registry_core::eureka::element_name;
+use rs_registry_core::registry::{
+    AppName, DataCenter, Instance, InstanceId, Metadata, Registration, scoped_ipv6,
+};
+use rs_registry_core::view::View;
+use rs_registry_support::runtime::blocking;
 use serde::Serialize;
 use tokio::time::timeout;
 
 use crate::changes::Filter;
-use crate::eureka::element_name;
 use crate::http::answer::{Answer, empty, text};
 use crate::http::error::HttpError;
 use crate::http::following::watchers::candidates;
 use crate::http::operators::instances::{MAX_WAIT, busy};
 use crate::http::request::Parameters;
 use crate::http::state::AppState;
-use crate::registry::{AppName, DataCenter, Instance, InstanceId, Metadata, Registration, scoped_ipv6};
-use crate::runtime::blocking;
 use crate::standing::Clients;
-use crate::view::View;
 
 const PREFIX: &str = "__meta_eureka_app_instance_";
 
@@ -133,10 +135,10 @@ fn address(host: &str, port: i32) -> String {
 
 #[cfg(test)]
 mod tests {
+    use rs_registry_core::registry::Port;
     use rs_registry_core::registry::arbitrary::{key_of, plain_instance, plain_registration};
 
     use super::*;
-    use crate::registry::Port;
 
     #[test]
     fn metadata_are_labels_and_a_secure_port_alone_is_used() {

@@ -1,6 +1,7 @@
 //! `GET /api/readers`: the clients that read the registry, across all nodes.
 
 use axum::http::StatusCode;
+use rs_registry_support::runtime::millis;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
@@ -10,7 +11,6 @@ use crate::http::request::Parameters;
 use crate::http::state::AppState;
 use crate::raft::{ClusterReaders, NodeId};
 use crate::readers::{Interest, ReaderInfo, ReaderQuery};
-use crate::runtime::millis;
 
 /// `?behind=INDEX` selects readers that have not received that log index. `?name=NAME` selects readers that
 /// request that application or VIP by name.

@@ -1,11 +1,11 @@
 //! Self-preservation status: the scopes where it is active, since when and why, and the instances it holds.
 
+use rs_registry_core::registry::{Key, LaneName, Registry, Scope, SelfPreservation};
+use rs_registry_support::metrics::SelfPreservationScope;
+use rs_registry_support::runtime::millis;
 use serde_json::{Value, json};
 
 use crate::http::state::AppState;
-use crate::metrics::SelfPreservationScope;
-use crate::registry::{Key, LaneName, Registry, Scope, SelfPreservation};
-use crate::runtime::millis;
 
 /// Maximum number of instances listed per scope. The total is reported separately.
 const MOST_NAMED: usize = 100;

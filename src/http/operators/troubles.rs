@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use axum::body::Body;
 use axum::http::Request;
+use rs_registry_core::registry::{APPLICATION_LABEL, Acknowledgment, AlertUpdate, Severity};
 use serde::{Deserialize, Serialize};
 
 use crate::audit::Requester;
@@ -13,7 +14,6 @@ use crate::http::operators::alerts::{self, DEFAULT_LIMIT, with_monitor};
 use crate::http::operators::applications::as_json;
 use crate::http::request_body;
 use crate::http::state::AppState;
-use crate::registry::{APPLICATION_LABEL, Acknowledgment, AlertUpdate, Severity};
 
 #[derive(Serialize)]
 pub struct Troubles {

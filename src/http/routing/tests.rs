@@ -1,10 +1,11 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use rs_registry_core::registry::AppName;
+
 use super::super::route_table::{EUREKA, PAGES};
 use super::*;
 use crate::config::BasePath;
-use crate::registry::AppName;
 
 /// One line per path: its `Allow` header, then the role, metrics label and handler for each method, with `-`
 /// for an unsupported method.

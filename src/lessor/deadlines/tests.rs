@@ -1,7 +1,8 @@
 //! Tests of lease deadlines, driven by explicit timestamps.
 
+use rs_registry_core::registry::{AppName, InstanceId};
+
 use super::*;
-use crate::registry::{AppName, InstanceId};
 
 fn key(id: &str) -> Key {
     Key::new(AppName::parse("app").unwrap(), InstanceId::parse(id).unwrap())

@@ -6,11 +6,11 @@ use std::ops::Range;
 
 use proptest::collection::vec;
 use proptest::prelude::*;
+use rs_registry_core::registry::LeaseOwner;
 use rs_registry_core::registry::arbitrary::key_of;
 use world::{DURATION_MS, HOLD_MS, INTERVAL_MS, SLACK_MS, TICK_MS, World, settings};
 
 use super::*;
-use crate::registry::LeaseOwner;
 
 const AT_ITS_DURATION: Range<u64> = DURATION_MS..DURATION_MS + SLACK_MS + 1;
 

@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
-use crate::dir_lock::sync_dir;
+use rs_registry_support::dir_lock::sync_dir;
 
 /// The entries that a node needs in order to start. Everything else is derived from them.
 const NEEDED: [&str; 3] = ["MARKER", "log", "snapshot"];

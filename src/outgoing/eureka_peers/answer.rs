@@ -1,10 +1,9 @@
 //! Interprets a Eureka peer's response to a replication batch.
 
 use hyper::StatusCode;
-
-use crate::eureka::{BatchAction, ItemResponse, decode_batch_response};
-use crate::http_client::{Answer, HttpClientError};
-use crate::registry::Key;
+use rs_registry_core::eureka::{BatchAction, ItemResponse, decode_batch_response};
+use rs_registry_core::registry::Key;
+use rs_registry_support::http_client::{Answer, HttpClientError};
 
 /// The result of sending a batch.
 #[derive(Debug, PartialEq, Eq)]
@@ -146,7 +145,7 @@ mod tests {
 
     #[test]
     fn a_newer_version_is_adopted() {
-        let entity = Some(Box::new(crate::eureka::Document::default())).map(|document| *document);
+        let entity = Some(Box::new(rs_registry_core::eureka::Document::default())).map(|document| *document);
         let newer = ItemResponse { status_code: 409, entity, reason: None };
         assert_eq!(reaction(&sent(BatchAction::Heartbeat), &newer), Reaction::Adopt(&newer));
         assert!(matches!(reaction(&sent(BatchAction::Heartbeat), &response(409)), Reaction::Refused(_)));

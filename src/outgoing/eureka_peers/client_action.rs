@@ -1,7 +1,8 @@
 //! The client operations that are replicated to Eureka peers.
 
+use rs_registry_core::registry::{Cause, Origin};
+
 use crate::changes::What;
-use crate::registry::{Cause, Origin};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ClientAction {

@@ -1,8 +1,9 @@
 //! Builds batch items from an instance's pending actions and its current registration.
 
+use rs_registry_core::eureka::{BatchAction, OutgoingItem};
+use rs_registry_core::registry::{LeaseOwner, Registration};
+
 use super::outbox::{Entry, StatusAction};
-use crate::eureka::{BatchAction, OutgoingItem};
-use crate::registry::{LeaseOwner, Registration};
 
 /// Returns the items for one instance, in the order they must be applied. Obsolete actions yield none: a
 /// lease that expired here also expires on the peer, and a lease owned by another server is replicated by
@@ -52,12 +53,12 @@ pub fn items<'r>(entry: &'r Entry, held: Option<&'r Registration>) -> Vec<Outgoi
 
 #[cfg(test)]
 mod tests {
+    use rs_registry_core::registry::Status;
     use rs_registry_core::registry::arbitrary::{key_of, plain_registration};
 
     use super::*;
     use crate::outgoing::eureka_peers::client_action::ClientAction;
     use crate::outgoing::eureka_peers::outbox::Outbox;
-    use crate::registry::Status;
 
     fn entry(client_actions: &[ClientAction]) -> Entry {
         let mut outbox = Outbox::up_to_date_at(0);

@@ -18,12 +18,13 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::{fs, io};
 
+use rs_registry_support::http_client::{HttpClient, HttpClientError, ServerUrl, ServerUrlError};
+use rs_registry_support::input;
+use rs_registry_support::runtime::lock;
 use status::{Health, Queue};
 pub use status::{PeerCounts, PeerStatus};
 
-use crate::http_client::{HttpClient, HttpClientError, ServerUrl, ServerUrlError};
-use crate::runtime::lock;
-use crate::{config, input};
+use crate::config;
 
 /// A Eureka peer is misconfigured. Messages include its URL, without credentials.
 #[derive(Debug, thiserror::Error)]

@@ -6,10 +6,10 @@
 use std::collections::{HashMap, VecDeque};
 
 use foldhash::fast::RandomState;
+use rs_registry_core::registry::Key;
 use tokio::time::Instant;
 
 use super::client_action::ClientAction;
-use crate::registry::Key;
 
 /// The most recent action on a status override.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

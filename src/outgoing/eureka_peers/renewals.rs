@@ -6,9 +6,8 @@
 use std::collections::HashMap;
 
 use foldhash::fast::RandomState;
-
-use crate::registry::Key;
-use crate::view::View;
+use rs_registry_core::registry::Key;
+use rs_registry_core::view::View;
 
 /// Tracks which renewals have been reported.
 #[derive(Debug, Default)]
@@ -62,9 +61,9 @@ impl Renewals {
 #[cfg(test)]
 mod tests {
     use rs_registry_core::registry::arbitrary::{START_MS, key_of, plain_instance};
+    use rs_registry_core::registry::{Origin, Registry};
 
     use super::*;
-    use crate::registry::{Origin, Registry};
 
     fn registered() -> (Registry, View, [Key; 3]) {
         let (mut registry, mut changes) = (Registry::default(), Vec::new());

@@ -3,10 +3,11 @@
 
 use std::sync::Arc;
 
+use rs_registry_core::registry::{DELTA_RETENTION_MS, Key, LaneApp, Registration, Registry};
+use rs_registry_core::view::View;
+
 use super::client_action::ClientAction;
 use super::outbox::Outbox;
-use crate::registry::{DELTA_RETENTION_MS, Key, LaneApp, Registration, Registry};
-use crate::view::View;
 
 /// A point-in-time snapshot of the registry. It shares the view instead of copying it, to keep the lock
 /// short.

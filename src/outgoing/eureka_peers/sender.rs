@@ -7,6 +7,13 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use hyper::Method;
 use hyper::header::{ACCEPT, HeaderName};
+use rs_registry_core::command::Command;
+use rs_registry_core::eureka::{
+    BatchAction, ItemResponse, MAX_BATCH_BYTES, MAX_OUTGOING_ITEMS, OutgoingBatch,
+};
+use rs_registry_core::registry::{Author, DELTA_RETENTION_MS, Key, LaneApp, Origin, Registration, Status};
+use rs_registry_support::http_client::Request;
+use rs_registry_support::runtime::millis;
 use tokio::time::{Instant, timeout_at};
 
 use super::EurekaPeer;
@@ -18,13 +25,8 @@ use super::renewals::Renewals;
 use super::resume::Resume;
 use super::status::Queue;
 use crate::changes::{Position, What};
-use crate::command::Command;
-use crate::eureka::{BatchAction, ItemResponse, MAX_BATCH_BYTES, MAX_OUTGOING_ITEMS, OutgoingBatch};
-use crate::http_client::Request;
 use crate::outgoing::{Receiver, off_thread};
 use crate::propose::{ClientConnection, Proposer};
-use crate::registry::{Author, DELTA_RETENTION_MS, Key, LaneApp, Origin, Registration, Status};
-use crate::runtime::millis;
 use crate::state_machine::StateMachine;
 
 pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);

@@ -3,8 +3,7 @@
 use std::time::{Duration, SystemTime};
 
 use hyper::{HeaderMap, StatusCode, header};
-
-use crate::http_client::Head;
+use rs_registry_support::http_client::Head;
 
 /// Upper bound on the `Retry-After` delay.
 pub const LONGEST_WAIT: Duration = Duration::from_secs(600);
@@ -71,7 +70,8 @@ fn said(body: &[u8]) -> String {
     let text = String::from_utf8_lossy(body);
     let words: Vec<&str> = text.split(|it: char| it.is_whitespace() || it.is_control()).collect();
     let words: Vec<&str> = words.into_iter().filter(|word| !word.is_empty()).collect();
-    let line: String = crate::input::printable(&words.join(" ")).chars().take(MAX_REASON_CHARS).collect();
+    let line: String =
+        rs_registry_support::input::printable(&words.join(" ")).chars().take(MAX_REASON_CHARS).collect();
     if line.is_empty() { line } else { format!(": {line}") }
 }
 

@@ -1,10 +1,10 @@
 //! Payload formats. Chat services reject unknown JSON fields or expect the text under a different key.
 
+use rs_registry_support::http_client::ServerUrl;
 use serde_json::json;
 
 use super::message::{Event, body, text};
 use crate::config::WebhookFormat;
-use crate::http_client::ServerUrl;
 
 /// Stays below Discord's message size limit, which is also plenty for other chat services.
 const MAX_TEXT_CHARS: usize = 1900;

@@ -1,13 +1,13 @@
 //! Webhook events, each with human-readable text for chat services and structured JSON data.
 
+use rs_registry_core::registry::{
+    AlertEvent, AlertTransition, Key, Notification, Registration, Scope, SelfPreservation, Severity, Silence,
+};
 use serde_json::{Value, json};
 
 use crate::changes::{Recorded, What};
 use crate::config::WebhookEvents;
 use crate::dashboard::at_change;
-use crate::registry::{
-    AlertEvent, AlertTransition, Key, Notification, Registration, Scope, SelfPreservation, Severity, Silence,
-};
 
 /// Maximum lines in the text summary. Chat services do not display more.
 const MOST_LINES: usize = 20;
@@ -274,9 +274,9 @@ pub fn body(cluster_name: &str, events: &[Event]) -> String {
 #[cfg(test)]
 mod tests {
     use rs_registry_core::registry::arbitrary::{key_of, plain_registration};
+    use rs_registry_core::registry::{Metadata, Status};
 
     use super::*;
-    use crate::registry::{Metadata, Status};
 
     #[test]
     fn events_are_told_in_words() {

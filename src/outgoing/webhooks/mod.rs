@@ -17,14 +17,14 @@ use std::{fs, io, slice};
 
 use format::Format;
 use message::Subscription;
+use rs_registry_core::registry::WEBHOOK_PROGRESS;
+use rs_registry_support::http_client::{HttpClient, HttpClientError, ServerUrl, ServerUrlError};
+use rs_registry_support::input::{self, NamePattern};
+use rs_registry_support::metrics::{Metrics, WebhookCounts};
 use signature::{SecretError, Secrets};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::config;
-use crate::http_client::{HttpClient, HttpClientError, ServerUrl, ServerUrlError};
-use crate::input::{self, NamePattern};
-use crate::metrics::{Metrics, WebhookCounts};
-use crate::registry::WEBHOOK_PROGRESS;
 
 /// Progress advances continuously and each checkpoint costs a log entry, so it is stored only this often. A
 /// new leader may redeliver up to this much.

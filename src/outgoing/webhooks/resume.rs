@@ -4,17 +4,17 @@
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
+use rs_registry_core::cluster::ClusterId;
+use rs_registry_core::registry::{
+    AlertEvent, AlertTransition, AppName, DELTA_RETENTION_MS, DeltaEntry, HealthState, InstanceId,
+    Registration, Registry, Scope, SelfPreservation, Status,
+};
+use rs_registry_core::view::{AppView, View};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::message::{Event, Subscription};
 use crate::changes::{ChangeFeed, Position, What};
-use crate::cluster::ClusterId;
 use crate::outgoing::progress::NOTHING_RECEIVED_MS;
-use crate::registry::{
-    AlertEvent, AlertTransition, AppName, DELTA_RETENTION_MS, DeltaEntry, HealthState, InstanceId,
-    Registration, Registry, Scope, SelfPreservation, Status,
-};
-use crate::view::{AppView, View};
 
 /// The change feed position at which a webhook resumes.
 pub struct Resume {
@@ -202,11 +202,11 @@ fn later_than(changes: &ChangeFeed, mut position: Position) -> Later {
 #[cfg(test)]
 mod tests {
     use rs_registry_core::registry::arbitrary::{START_MS, key_of, plain_instance};
+    use rs_registry_core::registry::{Instance, Origin, Silence};
 
     use super::*;
     use crate::changes::Authors;
     use crate::config::WebhookEvents;
-    use crate::registry::{Instance, Origin, Silence};
 
     fn resume(
         registry: &Registry,

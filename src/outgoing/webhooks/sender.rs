@@ -8,6 +8,10 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use hyper::Method;
 use hyper::header::{HeaderName, HeaderValue, USER_AGENT};
+use rs_registry_support::http_client::Request;
+use rs_registry_support::input::NamePattern;
+use rs_registry_support::metrics::WarningKind;
+use rs_registry_support::runtime::WallClock;
 use tokio::time::timeout;
 
 use super::answer::{Refusal, RefusalKind, accepted};
@@ -16,12 +20,8 @@ use super::message::{Event, request_id};
 use super::resume::{Resume, first_progress};
 use super::{PROGRESS_STEP, Webhook};
 use crate::changes::Outdated;
-use crate::http_client::Request;
-use crate::input::NamePattern;
-use crate::metrics::WarningKind;
 use crate::outgoing::{Receiver, off_thread};
 use crate::propose::Proposer;
-use crate::runtime::WallClock;
 use crate::state_machine::StateMachine;
 
 /// The Standard Webhooks specification recommends at least 15 s.

@@ -7,12 +7,12 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use openraft::RaftState;
 use openraft::async_runtime::watch::WatchReceiver;
+use rs_registry_core::cluster::ClusterId;
+use rs_registry_core::encoding::DecodeError;
 use tokio::time::Instant;
 use tonic::{Code, Request};
 
 use super::judging::{Answer, LeaderKnows, LogEnd, Own, Verdict, is_in_use, judge, remembering_cluster};
-use crate::cluster::ClusterId;
-use crate::encoding::DecodeError;
 use crate::raft::consensus::{AdmissionState, Consensus, Leader};
 use crate::raft::incoming::{IncomingError, stopped};
 use crate::raft::obstacles::ObstacleKind;
@@ -154,8 +154,9 @@ async fn ask(id: NodeId, connection: &PeerConnection) -> Answer {
 }
 
 fn log_end_from_message(message: peer::DescribeLogResponse) -> Result<LogEnd, DecodeError> {
-    let log_id =
-        |message: &Option<crate::encoding::message::LogId>| message.as_ref().map(log_id_from_message);
+    let log_id = |message: &Option<rs_registry_core::encoding::message::LogId>| {
+        message.as_ref().map(log_id_from_message)
+    };
     Ok(LogEnd {
         last_log: log_id(&message.last_log_id),
         term: message.term,

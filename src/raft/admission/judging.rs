@@ -2,7 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::cluster::ClusterId;
+use rs_registry_core::cluster::ClusterId;
+
 use crate::raft::types::{NodeId, RaftLogId, RaftStoredMembership, log_id};
 
 /// A peer's description of its log.

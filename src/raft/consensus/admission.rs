@@ -4,10 +4,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use rs_registry_support::runtime::lock;
 use tokio::sync::watch;
 
 use crate::raft::types::RaftLogId;
-use crate::runtime::lock;
 
 /// How long a peer's request waits for a pending admission decision.
 const PATIENCE: Duration = Duration::from_millis(1000);

@@ -3,9 +3,9 @@
 
 use futures_util::FutureExt;
 use openraft::async_runtime::watch::WatchReceiver;
+use rs_registry_core::cluster::FormatError;
 
 use super::Consensus;
-use crate::cluster::FormatError;
 use crate::storage::DiskPart;
 
 impl Consensus {

@@ -35,6 +35,9 @@ pub use leader::Leader;
 use openraft::Raft;
 use openraft::errors::{InitializeError, RaftError};
 use openraft::storage::RaftLogReader;
+use rs_registry_core::cluster::{FormatError, StorageFormats};
+use rs_registry_support::metrics::Metrics;
+use rs_registry_support::runtime::blocking;
 pub use status::{Role, Status};
 pub use write::{WriteError, Written};
 
@@ -44,10 +47,7 @@ use super::obstacles::Obstacles;
 use super::panics::Panics;
 use super::transport::{AddressBook, Connector, LogRetention, NetworkFactory};
 use super::types::{Node, NodeId, RaftEntry, TypeConfig};
-use crate::cluster::{FormatError, StorageFormats};
 use crate::config::Config;
-use crate::metrics::Metrics;
-use crate::runtime::blocking;
 use crate::state_machine::StateMachine;
 use crate::storage::DiskFailures;
 

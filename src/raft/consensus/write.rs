@@ -2,11 +2,11 @@
 
 use openraft::ReadPolicy;
 use openraft::errors::{ClientWriteError, RaftError};
+use rs_registry_core::encoding::EncodedBatch;
+use rs_registry_core::registry::Outcome;
 
 use super::Consensus;
-use crate::encoding::EncodedBatch;
 use crate::raft::types::position;
-use crate::registry::Outcome;
 use crate::state_machine::LogPosition;
 
 /// The result of a committed batch.

@@ -1,8 +1,8 @@
 //! This node's readiness, and the status report that it gives to operators and peers.
 
 use openraft::async_runtime::watch::WatchReceiver;
+use rs_registry_support::metrics::{Warning, WarningKind};
 
-use crate::metrics::{Warning, WarningKind};
 use crate::raft::consensus::Consensus;
 use crate::raft::obstacles::ObstacleKind;
 use crate::raft::peers::{NodeReport, Peers};

@@ -3,7 +3,8 @@
 use std::io;
 use std::path::PathBuf;
 
-use crate::cluster::FormatError;
+use rs_registry_core::cluster::FormatError;
+
 use crate::storage::fix_hint;
 
 /// A failure that makes the log unusable. Each message includes a remedy.

@@ -5,8 +5,9 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
+use rs_registry_support::runtime::lock;
+
 use super::LogError;
-use crate::runtime::lock;
 
 pub struct LogFile {
     pub path: PathBuf,

@@ -7,8 +7,8 @@
 use std::io::{self, Read};
 
 use prost::Message;
+use rs_registry_core::encoding::message;
 
-use crate::encoding::message;
 use crate::raft::types::{
     RaftEntry, RaftLogId, RaftVote, entry_to_message, log_id, vote_from_message, vote_to_message,
 };

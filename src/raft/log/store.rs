@@ -10,6 +10,11 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
 use openraft::{EntryPayload, LogIdOptionExt, OptionalSend};
+use rs_registry_core::cluster::{StorageFormat, StorageFormats};
+use rs_registry_core::encoding::message;
+use rs_registry_support::metrics::Metrics;
+use rs_registry_support::runtime::lock;
+use rs_registry_support::trace::{self, Traces};
 use tokio::sync::oneshot;
 
 use super::contents::{Contents, size};
@@ -17,13 +22,8 @@ use super::files::{LogFile, OpenFiles, failed, log_files};
 use super::record::{Record, StoredVote};
 use super::writer::{Answer, Waiting, Writer};
 use super::{LogError, torn_end};
-use crate::cluster::{StorageFormat, StorageFormats};
-use crate::encoding::message;
-use crate::metrics::Metrics;
 use crate::raft::types::{RaftEntry, RaftLogId, RaftVote, TypeConfig, entry_from_message, log_id_to_message};
-use crate::runtime::lock;
 use crate::storage::{DiskFailures, DiskPart};
-use crate::trace::{self, Traces};
 
 /// Segment size at which the log rotates. Tests that need many segments use a smaller value.
 pub const LOG_FILE_BYTES: usize = 1 << 20;

@@ -10,10 +10,11 @@ use std::fs::{self, File, OpenOptions};
 use std::io::{self, ErrorKind};
 use std::path::Path;
 
+use rs_registry_support::dir_lock::sync_dir;
+
 use super::LogError;
 use super::files::{LogFile, failed, log_files};
 use super::record::Record;
-use crate::dir_lock::sync_dir;
 
 /// Sector writes are atomic.
 const SECTOR_BYTES: usize = 512;

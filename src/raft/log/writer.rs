@@ -14,16 +14,16 @@ use std::thread::{self, JoinHandle};
 use std::time::Instant;
 
 use openraft::storage::IOFlushed;
+use rs_registry_support::metrics::Histogram;
+use rs_registry_support::runtime::lock;
+use rs_registry_support::trace::Span;
 use tokio::sync::{Notify, oneshot};
 
 use super::files::{OpenFiles, file_name, log_files};
 use super::last_file::LastFile;
 use super::{LogError, files};
-use crate::metrics::Histogram;
 use crate::raft::types::TypeConfig;
-use crate::runtime::lock;
 use crate::storage::{DiskFailures, DiskPart, OutOfFiles};
-use crate::trace::Span;
 
 /// Appends block while this many bytes are waiting to be written.
 const MOST_WAITING_BYTES: usize = 32 << 20;

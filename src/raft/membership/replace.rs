@@ -5,11 +5,11 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use openraft::ChangeMembers;
+use rs_registry_core::cluster::StorageFormats;
 use tonic::Request;
 
 use super::change::committed;
 use super::message::MembershipError;
-use crate::cluster::StorageFormats;
 use crate::raft::consensus::{CAUGHT_UP_ENTRIES, Consensus, Leader, Role, Status};
 use crate::raft::obstacles::ObstacleKind;
 use crate::raft::peers::Peers;

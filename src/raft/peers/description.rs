@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use rs_registry_core::cluster::{StorageFormat, StorageFormats};
 use tonic::{Request, Status};
 
 use super::{NodeReport, Peers, lock};
-use crate::cluster::{StorageFormat, StorageFormats};
 use crate::raft::rpc::peer;
 use crate::raft::transport::PeerConnection;
 use crate::raft::types::NodeId;

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
+use rs_registry_core::encoding::decode_outcome;
 use tokio::time::Instant;
 use tonic::Request;
 
 use super::{Peers, lock};
-use crate::encoding::decode_outcome;
 use crate::raft::consensus::Written;
 use crate::raft::rpc::peer;
 use crate::raft::transport::{ForwardStream, Forwarded, NotSent};

@@ -18,12 +18,12 @@ use intervals::LongestInterval;
 pub use polling::PeerAnswer;
 pub use readers::{ClusterReaders, FAILOVER_TIME, USUAL_INTERVAL, answer_for_readers};
 pub use report::NodeReport;
+use rs_registry_support::runtime::lock;
 
 use super::identity::Identity;
 use super::rpc::peer::DescribeRequest;
 use super::transport::{Connector, ForwardStream, PeerConnection};
 use super::types::NodeId;
-use crate::runtime::lock;
 
 pub struct Peers {
     identity: Identity,

@@ -6,6 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use rs_registry_core::registry::{AppName, InstanceId, Key};
+use rs_registry_support::runtime::{blocking, millis};
 use tokio::time::{Instant, timeout};
 use tonic::{Code, Request, Status};
 
@@ -15,8 +17,6 @@ use crate::raft::rpc::peer::{Reader, ReadersRequest, ReadersResponse, reader};
 use crate::raft::transport::{CONNECT_TIMEOUT, PeerConnection};
 use crate::raft::types::NodeId;
 use crate::readers::{Interest, ReaderId, ReaderInfo, ReaderQuery, Readers, Selected};
-use crate::registry::{AppName, InstanceId, Key};
-use crate::runtime::{blocking, millis};
 
 /// The peer scans all of its readers, and sometimes all instances.
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(1500);

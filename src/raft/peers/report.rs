@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use rs_registry_support::metrics::{Warning, WarningKind};
 use serde::{Deserialize, Serialize};
 
-use crate::metrics::{Warning, WarningKind};
 use crate::raft::rpc::peer;
 use crate::raft::types::NodeId;
 

@@ -2,9 +2,10 @@
 
 use std::io::{self, Write};
 
-use crate::encoding::message::{BackupHead, StateHeader};
+use rs_registry_core::encoding::message::{BackupHead, StateHeader};
+use rs_registry_core::registry::Snapshot;
+
 use crate::raft::consensus::Consensus;
-use crate::registry::Snapshot;
 use crate::storage::write_backup;
 
 /// The state at one log index. Shares memory with the state machine.

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use rs_registry_support::runtime::blocking;
 use tokio::sync::watch;
 
 use super::comparison::{Comparison, Replicas, check_source, compare};
@@ -10,7 +11,6 @@ use crate::raft::consensus::Consensus;
 use crate::raft::incoming::UntrustedSnapshot;
 use crate::raft::peers::Peers;
 use crate::raft::types::NodeId;
-use crate::runtime::blocking;
 use crate::storage::Provenance;
 
 /// Released versions log differences under this target, and operators filter on it.

@@ -6,10 +6,11 @@ use std::time::Duration;
 
 use futures_util::{Stream, StreamExt};
 use openraft::alias::SnapshotMetaOf;
+use rs_registry_core::cluster::StorageFormat;
+use rs_registry_core::encoding::DecodeError;
+use rs_registry_support::runtime::blocking;
 
 use super::comparer::check_snapshot_source;
-use crate::cluster::StorageFormat;
-use crate::encoding::DecodeError;
 use crate::raft::consensus::Consensus;
 use crate::raft::incoming::{IncomingError, stopped};
 use crate::raft::peers::Peers;
@@ -19,7 +20,6 @@ use crate::raft::types::{
     RaftVote, TypeConfig, log_id_from_message, stored_membership_from_message, vote_from_message,
     vote_to_message,
 };
-use crate::runtime::blocking;
 use crate::state_machine::{LoadedSnapshot, LogPosition};
 use crate::storage::{DiskPart, SnapshotDir, SnapshotError};
 

@@ -8,19 +8,19 @@ use std::path::Path;
 use openraft::Vote;
 use openraft::impls::leader_id_std::LeaderId;
 use openraft::storage::RaftLogStorage;
+use rs_registry_core::cluster::{ClusterId, StorageFormats};
+use rs_registry_core::encoding::encode_cluster_ids;
+use rs_registry_core::encoding::message::StateHeader;
+use rs_registry_core::registry::Snapshot;
+use rs_registry_support::dir_lock::sync_dir;
+use rs_registry_support::metrics::Metrics;
 use xxhash_rust::xxh3::xxh3_128;
 
-use crate::cluster::{ClusterId, StorageFormats};
-use crate::dir_lock::sync_dir;
-use crate::encoding::encode_cluster_ids;
-use crate::encoding::message::StateHeader;
-use crate::metrics::Metrics;
 use crate::raft::log::{LOG_FILE_BYTES, LogError, LogStore};
 use crate::raft::types::{
     Node, NodeId, RaftLogId, RaftMembership, RaftStoredMembership, log_id, log_id_from_message,
     log_id_to_message, stored_membership_to_message,
 };
-use crate::registry::Snapshot;
 use crate::state_machine::checkpoints::Checkpoints;
 use crate::storage::{Backup, SnapshotDir, SnapshotError};
 
@@ -31,7 +31,7 @@ const INDEX_GAP: u64 = 1_000_000_000_000;
 #[derive(Debug, thiserror::Error)]
 pub enum SeedError {
     #[error("the backup is corrupt")]
-    Corrupt(#[from] crate::registry::LoadError),
+    Corrupt(#[from] rs_registry_core::registry::LoadError),
     #[error("the backup is of an empty cluster; start a new cluster without it")]
     Empty,
     #[error("the backup's log index {0} is too close to the maximum; start a new cluster without it")]

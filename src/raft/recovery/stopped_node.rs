@@ -8,13 +8,13 @@ use openraft::impls::leader_id_std::LeaderId;
 use openraft::storage::{IOFlushed, RaftLogReader, RaftLogStorage, RaftStateMachine};
 use openraft::type_config::TypeConfigExt;
 use openraft::{EntryPayload, StorageHelper, Vote};
+use rs_registry_core::command::Command;
+use rs_registry_core::encoding::EncodedCommands;
+use rs_registry_support::runtime::blocking;
 
-use crate::command::Command;
-use crate::encoding::EncodedCommands;
 use crate::raft::identity::{new_cluster_id, proposed_id};
 use crate::raft::log::LogStore;
 use crate::raft::types::{Node, NodeId, RaftEntry, RaftLogId, RaftMembership, TypeConfig, log_id};
-use crate::runtime::blocking;
 use crate::state_machine::StateMachine;
 
 /// Term bump, larger than the lost nodes can have consumed in their own elections. Otherwise one of their

@@ -5,8 +5,8 @@
 
 use openraft::LogIdOptionExt;
 use openraft::raft::AppendEntriesRequest;
+use rs_registry_core::encoding::DecodeError;
 
-use crate::encoding::DecodeError;
 use crate::raft::types::{RaftLogId, TypeConfig};
 
 /// The error names the first two entries that are not consecutive.

@@ -8,13 +8,13 @@ use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, TransferLeaderError, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
+use rs_registry_core::cluster::StorageFormats;
+use rs_registry_core::encoding::{DecodeError, message};
 
 use super::types::{
     RaftLogId, TypeConfig, entry_from_message, entry_to_message, log_id_from_message, log_id_to_message,
     vote_from_message, vote_to_message,
 };
-use crate::cluster::StorageFormats;
-use crate::encoding::{DecodeError, message};
 
 /// Maximum size of a peer message. Must fit the largest entry, because an append holds at least one.
 pub const MAX_MESSAGE_BYTES: usize = 32 << 20;

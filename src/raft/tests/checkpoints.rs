@@ -1,10 +1,10 @@
 //! Checkpoints depend only on the log, whether a node keeps running, restarts or installs a snapshot.
 
+use rs_registry_core::command::Command;
 use rs_registry_core::registry::arbitrary::{Act, START_MS, key_of, plain_instance};
+use rs_registry_core::registry::{Origin, Status};
 
 use super::*;
-use crate::command::Command;
-use crate::registry::{Origin, Status};
 use crate::state_machine::checkpoints::{Checkpoint, EVERY_ENTRIES};
 use crate::state_machine::state::State;
 

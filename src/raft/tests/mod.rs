@@ -18,16 +18,16 @@ use futures_util::stream;
 use openraft::EntryPayload;
 use openraft::storage::{RaftLogReader, RaftLogStorage, RaftSnapshotBuilder, RaftStateMachine};
 use openraft::type_config::TypeConfigExt;
+use rs_registry_core::cluster::StorageFormats;
 use rs_registry_core::registry::arbitrary::Entry;
+use rs_registry_core::registry::{Change, Registry, Snapshot};
+use rs_registry_core::view::View;
+use rs_registry_support::metrics::Metrics;
 
 use super::log::{LOG_FILE_BYTES, LogStore};
 use super::types::{RaftEntry, TypeConfig, log_id};
-use crate::cluster::StorageFormats;
-use crate::metrics::Metrics;
-use crate::registry::{Change, Registry, Snapshot};
 use crate::state_machine::{Observer, StateMachine};
 use crate::storage::{SnapshotDir, StateStore};
-use crate::view::View;
 
 struct Unobserved;
 

@@ -9,9 +9,9 @@ use std::io;
 use std::path::PathBuf;
 
 use flate2::read::GzDecoder;
+use rs_registry_core::command::Command;
 
 use super::*;
-use crate::command::Command;
 
 const NEWEST_RECORDED_FORMAT: u32 = 6;
 

@@ -88,18 +88,17 @@ proptest! {
 
 /// Entries that register, renew, override and deregister. Each one changes the state.
 fn some_entries() -> Vec<RaftEntry> {
+    use rs_registry_core::command::Command;
     use rs_registry_core::registry::arbitrary::{Act, START_MS, key_of, plain_instance};
-
-    use crate::command::Command;
-    use crate::registry::{Origin, Status};
+    use rs_registry_core::registry::{Origin, Status};
     let (a, b) = (key_of("APP", "a"), key_of("APP", "b"));
-    let register = |key: &crate::registry::Key| Command::Register {
+    let register = |key: &rs_registry_core::registry::Key| Command::Register {
         key: key.clone(),
         instance: plain_instance(key).into(),
         last_dirty_ms: None,
         origin: Origin::Client,
     };
-    let renew = |key: &crate::registry::Key| Command::Renew {
+    let renew = |key: &rs_registry_core::registry::Key| Command::Renew {
         key: key.clone(),
         last_dirty_ms: None,
         overridden: None,

@@ -12,6 +12,8 @@ use openraft::LogIdOptionExt;
 use openraft::errors::{NetworkError, Unreachable};
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, StreamAppendResult};
 use prost::Message;
+use rs_registry_support::metrics::Histogram;
+use rs_registry_support::runtime::lock;
 use tokio::time::Instant;
 use tonic::{Request, Streaming};
 
@@ -21,11 +23,9 @@ use super::retention::LogRetention;
 use super::revocable::{RevokeOnDrop, revocable};
 use super::rpc_error::{RpcError, broken, malformed};
 use super::superseded::without_superseded;
-use crate::metrics::Histogram;
 use crate::raft::rpc;
 use crate::raft::rpc::peer;
 use crate::raft::types::{RaftLogId, TypeConfig};
-use crate::runtime::lock;
 
 /// How often to check for an overdue response.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);

@@ -5,6 +5,7 @@ use std::io;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use rs_registry_support::runtime::lock;
 use tonic::metadata::{Ascii, MetadataValue};
 use tonic::service::Interceptor;
 use tonic::service::interceptor::InterceptedService;
@@ -16,7 +17,6 @@ use crate::raft::identity::{CLUSTER_HEADER, CLUSTER_ID_HEADER, Identity, TO_HEAD
 use crate::raft::rpc::MAX_MESSAGE_BYTES;
 use crate::raft::rpc::peer::peer_client::PeerClient;
 use crate::raft::types::NodeId;
-use crate::runtime::lock;
 
 const STREAM_WINDOW_BYTES: u32 = 4 << 20;
 const CONNECTION_WINDOW_BYTES: u32 = 8 << 20;

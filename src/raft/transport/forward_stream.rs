@@ -6,17 +6,17 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use futures_util::stream;
+use rs_registry_core::cluster::StorageFormat;
+use rs_registry_core::encoding::EncodedCommands;
+use rs_registry_support::runtime::lock;
+use rs_registry_support::trace::TraceContext;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 use tonic::{Request, Streaming};
 
 use super::connection::PeerConnection;
 use super::transit::CallClock;
-use crate::cluster::StorageFormat;
-use crate::encoding::EncodedCommands;
 use crate::raft::rpc::peer;
-use crate::runtime::lock;
-use crate::trace::TraceContext;
 
 /// Exceeds the number of batches that a node ever has in flight.
 const MAX_UNSENT: usize = 64;

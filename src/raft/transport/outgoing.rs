@@ -19,6 +19,8 @@ use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
+use rs_registry_support::metrics::{Histogram, Metrics};
+use rs_registry_support::runtime::blocking;
 use tonic::{Code, Request, Response, Status};
 
 use super::address_book::AddressBook;
@@ -28,7 +30,6 @@ use super::connector::Connector;
 use super::progress::ProgressWatch;
 use super::retention::LogRetention;
 use super::rpc_error::{RpcError, malformed};
-use crate::metrics::{Histogram, Metrics};
 use crate::raft::identity::Identity;
 use crate::raft::rpc;
 use crate::raft::rpc::peer;
@@ -37,7 +38,6 @@ use crate::raft::types::{
     Node, NodeId, TypeConfig, log_id_to_message, stored_membership_to_message, vote_from_message,
     vote_to_message,
 };
-use crate::runtime::blocking;
 use crate::storage::SnapshotFile;
 
 type AppendStream<'s> =

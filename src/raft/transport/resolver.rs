@@ -12,11 +12,10 @@ use std::{fmt, io, vec};
 
 use futures_util::future::BoxFuture;
 use hyper_util::client::legacy::connect::dns::Name;
+use rs_registry_support::runtime::{blocking, lock};
 use tokio::sync::watch;
 use tokio::time::timeout;
 use tower::Service;
-
-use crate::runtime::{blocking, lock};
 
 /// How long a connection waits for a name that has no cached addresses.
 const PATIENCE: Duration = Duration::from_secs(5);

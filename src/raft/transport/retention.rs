@@ -7,7 +7,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
-use crate::runtime::lock;
+use rs_registry_support::runtime::lock;
 
 /// Clones share their state.
 #[derive(Debug, Clone, Default)]

@@ -29,7 +29,7 @@ pub fn revocable<T>(stream: impl Stream<Item = T> + Send + 'static) -> (Revocabl
 }
 
 fn lock<T>(source: &Mutex<Source<T>>) -> MutexGuard<'_, Source<T>> {
-    crate::runtime::lock(source)
+    rs_registry_support::runtime::lock(source)
 }
 
 impl<T> Stream for Revocable<T> {

@@ -1,8 +1,8 @@
 //! Constructors for openraft RPC errors.
 
 use openraft::errors::{NetworkError, RPCError};
+use rs_registry_core::encoding::DecodeError;
 
-use crate::encoding::DecodeError;
 use crate::raft::types::TypeConfig;
 
 pub type RpcError = RPCError<TypeConfig>;

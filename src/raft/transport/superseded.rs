@@ -74,15 +74,15 @@ fn only_renews(entry: &RaftEntry) -> bool {
 #[cfg(test)]
 mod tests {
     use openraft::Vote;
+    use rs_registry_core::cluster::StorageFormat;
+    use rs_registry_core::command::Command;
+    use rs_registry_core::encoding::{EncodedBatch, EncodedCommands};
+    use rs_registry_core::registry::Origin;
     use rs_registry_core::registry::arbitrary::key_of;
     use tokio::sync::mpsc;
 
     use super::*;
-    use crate::cluster::StorageFormat;
-    use crate::command::Command;
-    use crate::encoding::{EncodedBatch, EncodedCommands};
     use crate::raft::types::{Node, NodeId, log_id};
-    use crate::registry::Origin;
 
     type Request = AppendEntriesRequest<TypeConfig>;
     type Payload = EntryPayload<EncodedBatch, NodeId, Node>;

@@ -3,13 +3,13 @@
 use std::io::Write;
 
 use proptest::prelude::*;
+use rs_registry_core::encoding::{
+    encode_cluster_ids, encode_known_trouble, encode_peer_progress, encode_self_preservation,
+};
+use rs_registry_core::registry::Origin;
 use rs_registry_core::registry::arbitrary::{Entry, entries, key_of, plain_instance};
 
 use super::*;
-use crate::encoding::{
-    encode_cluster_ids, encode_known_trouble, encode_peer_progress, encode_self_preservation,
-};
-use crate::registry::Origin;
 
 fn of(registry: &Registry) -> (BackupHead, StateHeader, Snapshot) {
     let head = BackupHead { cluster: "old".to_owned(), term: 7, ..BackupHead::default() };

@@ -3,9 +3,10 @@
 use std::fs::{OpenOptions, TryLockError};
 use std::path::Path;
 
+use rs_registry_core::cluster::StorageFormats;
+use rs_registry_support::dir_lock::{DirError, LOCK_NAME, names_nothing, read_pid};
+
 use super::{Marker, MarkerError, refuse_foreign};
-use crate::cluster::StorageFormats;
-use crate::dir_lock::{DirError, LOCK_NAME, names_nothing, read_pid};
 
 /// A dry run of [`claim`](super::claim) that returns the same errors.
 pub fn check_available(dir: &Path, expected: &Marker, formats: StorageFormats) -> Result<(), MarkerError> {

@@ -1,11 +1,11 @@
 use std::io;
 use std::path::PathBuf;
 
+use rs_registry_core::cluster::FormatError;
+use rs_registry_support::dir_lock::DirError;
 use thiserror::Error;
 
 use super::MARKER_NAME;
-use crate::cluster::FormatError;
-use crate::dir_lock::DirError;
 
 /// An unusable data directory.
 #[derive(Debug, Error)]

@@ -7,9 +7,10 @@ use std::fs::{self, File};
 use std::io;
 use std::path::Path;
 
+use rs_registry_core::cluster::StorageFormats;
+use rs_registry_support::dir_lock::{DirLock, create_dir, sync_dir};
+
 use super::{Marker, MarkerError, refuse_foreign};
-use crate::cluster::StorageFormats;
-use crate::dir_lock::{DirLock, create_dir, sync_dir};
 
 const FILLING_NAME: &str = "FILLING";
 /// The subdirectories that provisioning populates.
@@ -74,8 +75,9 @@ fn refuse_used(dir: &Path) -> Result<(), MarkerError> {
 
 #[cfg(test)]
 mod tests {
+    use rs_registry_support::dir_lock::DirError;
+
     use super::*;
-    use crate::dir_lock::DirError;
     use crate::storage::marker::claim;
 
     fn dir() -> tempfile::TempDir {

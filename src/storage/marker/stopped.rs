@@ -2,8 +2,9 @@
 
 use std::path::Path;
 
+use rs_registry_core::cluster::StorageFormats;
+
 use super::{DirLock, Marker, MarkerError};
-use crate::cluster::StorageFormats;
 
 /// Locks the directory and returns its marker. Hold the lock while using the directory. Fails without
 /// modifying anything if the node is running or there is no marker.
@@ -17,8 +18,9 @@ pub fn claim_stopped(dir: &Path, formats: StorageFormats) -> Result<(Marker, Dir
 
 #[cfg(test)]
 mod tests {
+    use rs_registry_support::dir_lock::DirError;
+
     use super::*;
-    use crate::dir_lock::DirError;
     use crate::storage::marker::claim;
 
     #[test]

@@ -1,11 +1,11 @@
 use std::collections::BTreeSet;
 
 use prost::Message;
+use rs_registry_support::metrics::XdsMetrics;
 
 use super::message::lb_endpoint::HealthStatus;
 use super::message::{ClusterLoadAssignment, LbEndpoint, LocalityLbEndpoints};
 use super::*;
-use crate::metrics::XdsMetrics;
 
 fn assignment(view: &View, client: &Client, name: &str) -> ClusterLoadAssignment {
     let encoded = resource(view, client, &ResourceType::Endpoints, name).expect("every name has endpoints");

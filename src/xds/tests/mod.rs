@@ -14,11 +14,13 @@ use proptest::prelude::*;
 use proptest::sample::select;
 use resource_type::ResourceType;
 use rs_registry_core::registry::arbitrary::{key_of, plain_instance, plain_registration};
+use rs_registry_core::registry::{
+    AppName, Cause, Change, Lease, Metadata, Origin, Port, Registration, Status,
+};
+use rs_registry_core::view::View;
 
 use super::scope::Scope;
 use super::*;
-use crate::registry::{AppName, Cause, Change, Lease, Metadata, Origin, Port, Registration, Status};
-use crate::view::View;
 
 /// Three applications, a VIP address and an unregistered name.
 const NAMES: [&str; 5] = ["A", "B", "C", "a-vip", "nobody"];

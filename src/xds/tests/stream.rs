@@ -4,14 +4,14 @@ use std::time::Duration;
 use axum::http::Request;
 use futures_util::stream;
 use http_body_util::{BodyExt, StreamBody};
+use rs_registry_core::cluster::StorageFormats;
+use rs_registry_core::registry::Registry;
 use tonic::body::Body;
 use tonic::{Code, Status};
 use tower::Service;
 
 use super::*;
-use crate::cluster::StorageFormats;
 use crate::readers::Readers;
-use crate::registry::Registry;
 use crate::standing::{Freshness, StandingKeeper};
 use crate::state_machine::{Observer, StateMachine};
 use crate::storage::{SnapshotDir, StateStore};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::http_client::ServerUrl;
+use rs_registry_support::http_client::ServerUrl;
 
 #[derive(Debug, Clone)]
 pub struct Plan {

@@ -4,9 +4,10 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use rs_registry_support::http_client::ServerUrl;
+
 use super::connection::{Answer, Connection};
 use super::request;
-use crate::http_client::ServerUrl;
 
 /// A server whose host name was resolved.
 #[derive(Debug, Clone)]

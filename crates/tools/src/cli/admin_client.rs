@@ -7,12 +7,12 @@ use anyhow::{Context, bail};
 use bytes::Bytes;
 use futures_util::future::join_all;
 use hyper::{Method, StatusCode, header};
+use rs_registry_support::http_client::{HttpClient, HttpClientError, Request, ServerUrl};
 use serde_json::{Value, json};
 
 use super::credentials::{Credentials, HOW_TO_GIVE};
 use super::no_quorum::why_unavailable;
 use super::node_url;
-use crate::http_client::{HttpClient, HttpClientError, Request, ServerUrl};
 
 /// Longer than a node's commit timeout.
 pub(super) const ANSWER_PATIENCE: Duration = Duration::from_secs(25);

@@ -5,6 +5,8 @@ use std::fmt::Write;
 use anyhow::{Context, bail};
 use clap::{Args, Subcommand};
 use hyper::{Method, StatusCode};
+use rs_registry_core::registry::{Acknowledgment, AlertSilence, Severity};
+use rs_registry_support::input::parse_duration;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -12,8 +14,6 @@ use super::instances::{segment, span};
 use super::nodes::NodesArgs;
 use super::print;
 use super::table::plain;
-use crate::input::parse_duration;
-use crate::registry::{Acknowledgment, AlertSilence, Severity};
 
 /// Acknowledge, silence or clear an alert
 #[derive(Debug, Args)]

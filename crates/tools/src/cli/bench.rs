@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use anyhow::{Context, anyhow, bail};
 use clap::{Args, Subcommand};
+use rs_registry_support::http_client::{ServerUrl, ServerUrlError};
+use rs_registry_support::input::{List, SecretParser, whole_number};
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
@@ -13,8 +15,6 @@ use crate::bench::report::Report;
 use crate::cli::credentials::{Credentials, HOW_TO_GIVE};
 use crate::cli::signals::StopSignals;
 use crate::cli::{print, print_to_stderr};
-use crate::http_client::{ServerUrl, ServerUrlError};
-use crate::input::{List, SecretParser, whole_number};
 
 /// Benchmark any Eureka-compatible server or cluster
 #[derive(Debug, Args)]

@@ -5,9 +5,8 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 use clap::Args;
-
-use crate::http_client::ServerUrl;
-use crate::input::decode;
+use rs_registry_support::http_client::ServerUrl;
+use rs_registry_support::input::decode;
 
 /// Hint appended to the error for a 401 response.
 pub const HOW_TO_GIVE: &str = "pass a token with --token-file, or put the user and password in the URL \

@@ -13,6 +13,7 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 
 use anyhow::{Context, bail};
+use rs_registry_support::input::whole_number;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
@@ -23,7 +24,6 @@ use self::output::Console;
 use self::ports::NodePlan;
 use self::status::StatusClient;
 use crate::cli::signals::StopSignals;
-use crate::input::whole_number;
 
 /// Run a local development cluster with one process per node
 #[derive(Debug, clap::Args)]

@@ -7,11 +7,11 @@ use std::time::Duration;
 use anyhow::{Context, bail};
 use http_body_util::BodyExt;
 use hyper::{Method, StatusCode};
+use rs_registry_support::http_client::{Request, ServerUrl, read_answer};
 use tokio::time::timeout;
 
 use super::admin_client::{ANSWER_MAX_BYTES, ANSWER_PATIENCE, AdminAnswer, AdminClient};
 use super::no_quorum::why_unavailable;
-use crate::http_client::{Request, ServerUrl, read_answer};
 
 /// The download fails if no data arrives for this long.
 const SILENCE: Duration = Duration::from_secs(30);

@@ -10,6 +10,8 @@ use anyhow::{Context, bail};
 use clap::Args;
 use http_body_util::BodyExt;
 use hyper::{Method, StatusCode};
+use rs_registry_support::http_client::{Request, ServerUrl, read_answer};
+use rs_registry_support::input::parse_duration;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -22,8 +24,6 @@ use super::no_quorum::why_unavailable;
 use super::nodes::NodesArgs;
 use super::signals::StopSignals;
 use super::{missing, print, print_to_stderr};
-use crate::http_client::{Request, ServerUrl, read_answer};
-use crate::input::parse_duration;
 
 /// Take instances out of service and wait until no caller uses them, so they can be stopped safely
 ///

@@ -3,10 +3,10 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use rs_registry_core::registry::MAX_EUREKA_PEERS;
+use rs_registry_support::input::whole_number;
 
 use super::{print, print_to_stderr};
-use crate::input::whole_number;
-use crate::registry::MAX_EUREKA_PEERS;
 use crate::spring::{self, Environment};
 use crate::translate::{NodeAddress, Options, translate};
 

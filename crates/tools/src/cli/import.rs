@@ -7,15 +7,15 @@ use anyhow::{Context, bail};
 use clap::Args;
 use hyper::StatusCode;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressFinish, ProgressStyle};
+use rs_registry_support::http_client::{HttpClient, ServerUrl};
+use rs_registry_support::input::{List, SecretParser, printable, whole_number};
 
 use super::admin_client::AdminClient;
 use super::credentials::Credentials;
 use super::no_quorum::why_unavailable;
 use super::signals::StopSignals;
 use super::{node_url, print, print_to_stderr};
-use crate::http_client::{HttpClient, ServerUrl};
 use crate::import::{Dump, Follower, Import, ImportError, NodeError, Source, WriteError, Writer, check};
-use crate::input::{List, SecretParser, printable, whole_number};
 
 /// Copy the registry of running Eureka servers into a cluster, once or continuously
 ///

@@ -11,6 +11,7 @@ use anyhow::{Context, bail};
 use clap::{Args, ValueEnum};
 use hyper::{Method, StatusCode};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use rs_registry_core::registry::Severity;
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -20,7 +21,6 @@ use super::admin_client::AdminClient;
 use super::alerts::{AlertList, checked_duration};
 use super::nodes::NodesArgs;
 use super::{missing, print};
-use crate::registry::Severity;
 
 /// List instances, alerts, readers, changes, overrides or lanes
 #[derive(Debug, Args)]

@@ -1,12 +1,12 @@
 //! "Not found" messages for applications and instances, with a suggestion for likely typos.
 
 use hyper::{Method, StatusCode};
+use rs_registry_support::input::nearest;
 use serde_json::Value;
 
 use super::admin_client::AdminClient;
 use super::instances::segment;
 use super::instances::shown::{id, instances};
-use crate::input::nearest;
 
 /// Builds the error message for an unknown name, querying the nodes for similar names.
 pub async fn message(client: &AdminClient, app: &str, instance: Option<&str>) -> String {

@@ -22,8 +22,7 @@ pub mod table;
 use std::io::{self, Write};
 
 use anyhow::Context;
-
-use crate::input::escape_unprintable;
+use rs_registry_support::input::escape_unprintable;
 
 /// Writes to stdout. A broken pipe, as with `head`, is not an error: the command continues and exits with its
 /// normal status.

@@ -1,9 +1,9 @@
 //! Normalizes node URLs. Users copy them from client configuration, so they may end with the Eureka API path
 //! and URL options: `http://node1:8761/eureka/hold-900ms/`.
 
-use crate::eureka::option_names::{LANE, is_option};
-use crate::http_client::ServerUrl;
-use crate::registry::{LaneName, LaneNameError};
+use rs_registry_core::eureka::option_names::{LANE, is_option};
+use rs_registry_core::registry::{LaneName, LaneNameError};
+use rs_registry_support::http_client::ServerUrl;
 
 /// The paths under which nodes serve the Eureka API, longest first.
 const EUREKA_PATHS: [&str; 5] = ["/eureka/v2", "/eureka/v1", "/eureka", "/v2", "/v1"];

@@ -4,13 +4,13 @@ use std::path::PathBuf;
 
 use anyhow::bail;
 use clap::Args;
+use rs_registry_core::registry::LaneName;
+use rs_registry_support::http_client::ServerUrl;
+use rs_registry_support::input::{List, SecretParser};
 
 use super::admin_client::AdminClient;
 use super::credentials::Credentials;
 use super::node_url;
-use crate::http_client::ServerUrl;
-use crate::input::{List, SecretParser};
-use crate::registry::LaneName;
 
 #[derive(Debug, Args)]
 pub struct NodesArgs {

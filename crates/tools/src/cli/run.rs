@@ -19,6 +19,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use clap::{ArgAction, Args};
+use rs_registry_support::input::{SecretParser, parse_duration, whole_number};
 use rustix::process::Signal;
 use rustix::system::uname;
 
@@ -28,7 +29,6 @@ use self::lifecycle::{DrainRules, Rules};
 use self::registry::Registry;
 use self::supervise::{Plan, supervise};
 use super::nodes::NodesArgs;
-use crate::input::{SecretParser, parse_duration, whole_number};
 
 /// Run a command and keep it registered while it is healthy
 ///

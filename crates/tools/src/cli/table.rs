@@ -1,6 +1,6 @@
 //! Text tables for a terminal.
 
-pub use crate::input::printable as plain;
+pub use rs_registry_support::input::printable as plain;
 
 /// Formats rows with each column padded to its widest cell. Every row ends with a newline.
 pub fn table<const COLUMNS: usize>(lines: &[[String; COLUMNS]], indent: &str) -> String {

@@ -5,10 +5,10 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
+use rs_registry_core::eureka::{DecodeError, MAX_APPLICATIONS_BYTES, decode_dump};
+use rs_registry_support::input::gunzip;
 
 use super::source::Reading;
-use crate::eureka::{DecodeError, MAX_APPLICATIONS_BYTES, decode_dump};
-use crate::input::gunzip;
 
 const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
 

@@ -2,11 +2,12 @@
 
 use std::fmt;
 
+use rs_registry_support::http_client::ServerUrl;
+
 use super::merge::DOUBT;
 use super::source::SourceError;
 use super::tally::Tally;
 use super::writer::WriteError;
-use crate::http_client::ServerUrl;
 
 #[derive(Debug)]
 pub enum Event {

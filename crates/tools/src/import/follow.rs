@@ -4,6 +4,7 @@ use std::collections::HashSet;
 use std::convert::Infallible;
 use std::time::Duration;
 
+use rs_registry_core::eureka::MAX_OUTGOING_ITEMS;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, sleep};
 
@@ -14,7 +15,6 @@ use super::once::{Import, refusal};
 use super::source::{Reading, Source, SourceError};
 use super::tally::Tally;
 use super::writer::Writer;
-use crate::eureka::MAX_OUTGOING_ITEMS;
 
 /// Renewals that fall due within one tick are batched.
 const TICK: Duration = Duration::from_millis(250);

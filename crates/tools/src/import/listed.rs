@@ -4,8 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::eureka::{ListedInstance, MAX_INSTANCE_BYTES, UnreadableInstance, printable_name, stored_size};
-use crate::registry::{Action, AppName, InstanceId, Key, Lease, LeaseOwner, Registration, Status};
+use rs_registry_core::eureka::{
+    ListedInstance, MAX_INSTANCE_BYTES, UnreadableInstance, printable_name, stored_size,
+};
+use rs_registry_core::registry::{Action, AppName, InstanceId, Key, Lease, LeaseOwner, Registration, Status};
 
 /// How many times a lease is renewed per lease duration.
 const RENEWALS_PER_DURATION: u32 = 3;

@@ -8,14 +8,15 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use rs_registry_core::eureka::StatusCounts;
+use rs_registry_core::registry::{Key, Status};
+
 pub use self::answers::Outcome;
 use self::entry::{Claim, Entry, LocalState};
 use super::listed::Listed;
 use super::renewals::Renewals;
 use super::source::Reading;
 use super::task::Task;
-use crate::eureka::StatusCounts;
-use crate::registry::{Key, Status};
 
 /// How long an instance is still renewed after a source stops listing it without reporting a deregistration.
 /// The source may have restarted, and Eureka servers start empty.

@@ -4,6 +4,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use futures_util::future::join_all;
+use rs_registry_core::eureka::MAX_OUTGOING_ITEMS;
+use rs_registry_support::http_client::ServerUrl;
 use tokio::time::Instant;
 
 use super::dump::Dump;
@@ -12,8 +14,6 @@ use super::merge::{Merged, Outcome};
 use super::source::{Reading, Source, SourceError};
 use super::tally::Tally;
 use super::writer::{WriteError, Writer};
-use crate::eureka::MAX_OUTGOING_ITEMS;
-use crate::http_client::ServerUrl;
 
 /// The data read from the sources, and the result of writing it.
 #[derive(Debug)]

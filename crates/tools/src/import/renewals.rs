@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::{Duration, Instant};
 
-use crate::registry::Key;
+use rs_registry_core::registry::Key;
 
 /// Leases ordered by next renewal time.
 #[derive(Debug, Default)]
@@ -60,8 +60,9 @@ fn share(key: &Key) -> f64 {
 
 #[cfg(test)]
 mod tests {
+    use rs_registry_core::registry::{AppName, InstanceId};
+
     use super::*;
-    use crate::registry::{AppName, InstanceId};
 
     const INTERVAL: Duration = Duration::from_secs(30);
 

@@ -5,12 +5,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use hyper::{Method, StatusCode, header};
+use rs_registry_core::eureka::{
+    DecodeError, ListedInstance, MAX_APPLICATIONS_BYTES, StatusCounts, decode_applications,
+};
+use rs_registry_core::registry::{Action, Key};
+use rs_registry_support::http_client::{Answer, HttpClient, HttpClientError, Request, ServerUrl};
+use rs_registry_support::runtime::blocking;
 
 use super::listed::{Listed, Skipped, key_of};
-use crate::eureka::{DecodeError, ListedInstance, MAX_APPLICATIONS_BYTES, StatusCounts, decode_applications};
-use crate::http_client::{Answer, HttpClient, HttpClientError, Request, ServerUrl};
-use crate::registry::{Action, Key};
-use crate::runtime::blocking;
 
 /// Long enough to download a full registry.
 const ANSWER_PATIENCE: Duration = Duration::from_secs(60);

@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
+use rs_registry_core::eureka::{BatchAction, OutgoingItem};
+use rs_registry_core::registry::{Key, Status};
+
 use super::listed::Listed;
-use crate::eureka::{BatchAction, OutgoingItem};
-use crate::registry::{Key, Status};
 
 /// The steps for one instance. They must be sent in the same batch.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -5,14 +5,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use hyper::header::{self, HeaderName};
 use hyper::{Method, StatusCode};
+use rs_registry_core::eureka::{
+    DecodeError, ItemResponse, MAX_BATCH_BYTES, MAX_OUTGOING_ITEMS, OutgoingBatch, decode_batch_response,
+};
+use rs_registry_support::http_client::{Answer, HttpClient, HttpClientError, Request, ServerUrl};
 use tokio::time::{Instant, sleep};
 
 use super::source::{Reading, Source, SourceError};
 use super::task::Task;
-use crate::eureka::{
-    DecodeError, ItemResponse, MAX_BATCH_BYTES, MAX_OUTGOING_ITEMS, OutgoingBatch, decode_batch_response,
-};
-use crate::http_client::{Answer, HttpClient, HttpClientError, Request, ServerUrl};
 
 /// Marks the batch as an import, which never overwrites a client's own writes.
 const IMPORT: HeaderName = HeaderName::from_static("x-registry-import");
@@ -234,13 +234,13 @@ fn by_task(tasks: &[Task], responses: Vec<ItemResponse>) -> Vec<TaskAnswer> {
 
 #[cfg(test)]
 mod tests {
+    use rs_registry_core::eureka::decode_batch;
+    use rs_registry_core::registry::{AppName, InstanceId, Key};
     use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
     use tokio::net::TcpListener;
     use tokio::sync::mpsc;
 
     use super::*;
-    use crate::eureka::decode_batch;
-    use crate::registry::{AppName, InstanceId, Key};
 
     const PATIENCE: Duration = Duration::from_secs(10);
 

@@ -5,9 +5,10 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
 
+use rs_registry_support::input::{self, NotText};
+
 use super::document::{Document, SyntaxError};
 use super::{properties, yaml};
-use crate::input::{self, NotText};
 
 const MAX_FILE_BYTES: u64 = 1024 * 1024;
 

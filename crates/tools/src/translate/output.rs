@@ -1,6 +1,6 @@
 //! Builds the TOML text, with comments.
 
-use crate::input::printable;
+use rs_registry_support::input::printable;
 
 #[derive(Debug, Default)]
 pub struct Output {

@@ -3,9 +3,9 @@
 use std::net::{IpAddr, Ipv6Addr};
 
 use percent_encoding::percent_decode_str;
+use rs_registry_support::http_client::ServerUrl;
 
 use super::key_reader::parse_name;
-use crate::http_client::ServerUrl;
 
 const SCHEMES: [&str; 2] = ["http://", "https://"];
 const MAX_HOST_BYTES: usize = 253;

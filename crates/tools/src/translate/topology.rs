@@ -7,9 +7,10 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::str::FromStr;
 
+use rs_registry_core::registry::MAX_EUREKA_PEERS;
+
 use super::key_reader::{KeyReader, parse_name};
 use super::service_url::{self, ServiceUrl, is_loopback};
-use crate::registry::MAX_EUREKA_PEERS;
 
 const SPRING_DEFAULT_PORT: u16 = 8080;
 const SPRING_DEFAULT_REGION: &str = "us-east-1";

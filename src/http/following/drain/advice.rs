@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use rs_registry_support::runtime::millis;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
@@ -9,7 +10,6 @@ use super::NAMED;
 use super::callers::Behind;
 use crate::raft::{NodeId, USUAL_INTERVAL};
 use crate::readers::ReaderInfo;
-use crate::runtime::millis;
 
 /// A caller counts as overdue once it is late by this much plus an eighth of its poll interval.
 const USUAL_DELAY: Duration = Duration::from_secs(1);

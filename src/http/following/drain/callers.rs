@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use rs_registry_core::registry::Key;
 use tokio::time::Instant;
 
 use crate::raft::{ClusterReaders, FAILOVER_TIME, NodeId, USUAL_INTERVAL};
 use crate::readers::{ReaderId, ReaderInfo};
-use crate::registry::Key;
 
 /// The callers that a drain waits for.
 #[derive(Debug)]

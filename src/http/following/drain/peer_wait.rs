@@ -3,11 +3,11 @@
 
 use std::time::Duration;
 
+use rs_registry_core::eureka::option_names::LANE;
+use rs_registry_support::runtime::millis;
 use serde_json::{Value, json};
 
 use crate::config::EurekaPeer;
-use crate::eureka::option_names::LANE;
-use crate::runtime::millis;
 
 /// The default of `eureka.client.registry-fetch-interval-seconds`.
 const FETCH_INTERVAL: Duration = Duration::from_secs(30);

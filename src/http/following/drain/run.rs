@@ -4,6 +4,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use rs_registry_core::command::Command;
+use rs_registry_core::registry::{Key, LaneApp, Origin, Outcome, Registry, Status};
 use tokio::runtime::Handle;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, sleep, sleep_until};
@@ -11,12 +13,10 @@ use tokio::time::{Instant, sleep, sleep_until};
 use super::callers::{Behind, Callers};
 use super::peer_wait::PeerWait;
 use crate::audit::Requester;
-use crate::command::Command;
 use crate::http::error::HttpError;
 use crate::http::state::AppState;
 use crate::propose::ProposeError;
 use crate::readers::ReaderQuery;
-use crate::registry::{Key, LaneApp, Origin, Outcome, Registry, Status};
 
 /// Callers need time to process a change after it is delivered.
 const SHORTEST_SETTLE: Duration = Duration::from_millis(300);
@@ -297,9 +297,10 @@ async fn write_finish(state: &AppState, requester: &Requester, commands: &[Comma
 mod tests {
     use std::net::Ipv4Addr;
 
+    use rs_registry_core::view::View;
+
     use super::*;
     use crate::readers::{Interest, Keeps, ReaderId, Readers, Requester};
-    use crate::view::View;
 
     const MS: Duration = Duration::from_millis(1);
 

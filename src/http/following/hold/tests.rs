@@ -3,11 +3,11 @@ use std::pin::pin;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use axum::http::Method;
+use rs_registry_core::registry::Registry;
 use tokio::sync::Notify;
 
 use super::*;
 use crate::changes::ChangeFeed;
-use crate::registry::Registry;
 
 const HOLD: Duration = Duration::from_millis(900);
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use axum::http::HeaderName;
 use axum::http::request::Parts;
+use rs_registry_support::input::parse_duration;
 use tokio::time::timeout;
 
 use super::progress::Progress;
@@ -13,7 +14,6 @@ use crate::changes::{Filter, Listener, MarkedPosition, Position};
 use crate::http::following::reading::ReaderIdentity;
 use crate::http::request::Parameters;
 use crate::http::state::AppState;
-use crate::input::parse_duration;
 use crate::standing::Standing;
 
 const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use rs_registry_core::registry::{AppName, Key};
+use rs_registry_core::view::{AppView, Named, View};
+
 use crate::changes::Filter;
-use crate::registry::{AppName, Key};
-use crate::view::{AppView, Named, View};
 
 /// Iterates in key order, starting after `after`, over a superset of the instances that match `filter`.
 pub fn candidates<'v>(
@@ -27,9 +28,9 @@ mod tests {
     use std::sync::Arc;
 
     use rs_registry_core::registry::arbitrary::{key_of, plain_instance, plain_registration};
+    use rs_registry_core::registry::{Cause, Change, Instance, Origin, Registration};
 
     use super::*;
-    use crate::registry::{Cause, Change, Instance, Origin, Registration};
 
     fn put(app: &str, id: &str, vip: &str, secure_vip: &str) -> Change {
         let key = key_of(app, id);

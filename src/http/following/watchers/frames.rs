@@ -1,12 +1,12 @@
 //! Server-sent event frames. Compact JSON contains no raw newlines, so each payload fits in one `data:` line.
 
 use axum::body::Bytes;
+use rs_registry_core::registry::{Key, Registration};
 use serde_json::json;
 
 use super::snapshot::Shown;
 use crate::changes::{MarkedPosition, Recorded, Seen, What};
 use crate::dashboard::at_change;
-use crate::registry::{Key, Registration};
 
 const DATA: &str = "\ndata: ";
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 use axum::body::{Body, Bytes};
 use axum::http::{HeaderValue, StatusCode, header};
 use futures_util::StreamExt;
+use rs_registry_support::metrics::GaugeGuard;
 use tokio::time::{Instant, timeout_at};
 
 use super::begin::{ARRIVAL, Arrival, Request, Start, arrive_at};
@@ -17,7 +18,6 @@ use crate::changes::{ChangeFeed, Filter, Listener, Outdated, Position, Recorded,
 use crate::http::answer::{Answer, HeldFor, text, with};
 use crate::http::error::HttpError;
 use crate::http::state::AppState;
-use crate::metrics::GaugeGuard;
 use crate::standing::Clients;
 
 /// How often an idle poll advances its position. Non-matching changes do not wake it, so its position would
@@ -118,10 +118,10 @@ fn finish(mut answer: Answer, progress: Progress, begin: Instant) -> Answer {
 #[cfg(test)]
 mod tests {
     use rs_registry_core::registry::arbitrary::{START_MS, key_of, plain_instance};
+    use rs_registry_core::registry::{Origin, Registry};
 
     use super::*;
     use crate::changes::Authors;
-    use crate::registry::{Origin, Registry};
 
     /// Changes an unrelated application every ten seconds.
     async fn change_others(changes: &ChangeFeed) {

@@ -6,16 +6,16 @@ use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use axum::body::Bytes;
+use rs_registry_core::registry::Key;
+use rs_registry_core::view::View;
+use rs_registry_support::runtime::lock;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
 use super::candidates::candidates;
 use super::frames;
 use crate::changes::{Filter, MarkedPosition, Position};
-use crate::registry::Key;
-use crate::runtime::lock;
 use crate::state_machine::StateMachine;
-use crate::view::View;
 
 /// A chunk is closed once it reaches this size, so it can exceed it by one instance.
 const PIECE_BYTES: usize = 32 * 1024;
@@ -200,9 +200,9 @@ impl Iterator for Pieces {
 #[cfg(test)]
 mod tests {
     use rs_registry_core::registry::arbitrary::{key_of, plain_instance, plain_registration};
+    use rs_registry_core::registry::{Cause, Change, Instance, Metadata, Origin, Registration};
 
     use super::*;
-    use crate::registry::{Cause, Change, Instance, Metadata, Origin, Registration};
 
     /// Builds a snapshot with one instance per chunk.
     fn snapshot(pieces: usize, places: usize) -> Arc<Snapshot> {

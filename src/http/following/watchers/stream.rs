@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use axum::body::{Body, Bytes};
 use futures_util::{StreamExt, stream};
+use rs_registry_support::metrics::GaugeGuard;
 use tokio::time::{Instant, sleep_until};
 
 use super::begin::{Arrival, Request, Start, arrive_at};
@@ -16,7 +17,6 @@ use super::snapshot::Pieces;
 use super::{frames, marked, soon};
 use crate::changes::{Listener, Outdated, Position};
 use crate::http::state::AppState;
-use crate::metrics::GaugeGuard;
 use crate::standing::Clients;
 
 /// How often an idle watcher gets a bookmark. This also keeps proxies from timing out the connection.

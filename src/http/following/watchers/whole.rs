@@ -5,6 +5,7 @@ use std::convert::Infallible;
 
 use axum::body::Bytes;
 use futures_util::{Stream, stream};
+use rs_registry_core::registry::Key;
 use tokio::task::yield_now;
 
 use super::frames;
@@ -12,7 +13,6 @@ use super::poll_body::{END, head, put};
 use super::progress::Progress;
 use super::snapshot::Pieces;
 use crate::changes::{ChangeFeed, Filter, MarkedPosition, Outdated, Position, Seen, What};
-use crate::registry::Key;
 
 /// A snapshot, possibly a few seconds old, merged with the changes since.
 pub struct Whole {

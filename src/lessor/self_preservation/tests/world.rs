@@ -5,11 +5,11 @@ use std::ops::Range;
 use std::time::Duration;
 
 use rs_registry_core::registry::arbitrary::key_of;
+use rs_registry_core::registry::{Key, Lease, LeaseOwner};
 
 use crate::config::SelfPreservationSettings;
 use crate::lessor::deadlines::{Deadlines, Known, LeaseProfile};
 use crate::lessor::self_preservation::{Decisions, SelfPreservation};
-use crate::registry::{Key, Lease, LeaseOwner};
 
 pub const TICK_MS: u64 = 250;
 pub const DURATION_MS: u64 = 90_000;

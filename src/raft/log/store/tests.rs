@@ -9,10 +9,10 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 use openraft::EntryPayload;
 use openraft::type_config::TypeConfigExt;
+use rs_registry_core::cluster::{StorageFormat, StorageFormats};
+use rs_registry_core::encoding::EncodedBatch;
 
 use super::*;
-use crate::cluster::{StorageFormat, StorageFormats};
-use crate::encoding::EncodedBatch;
 use crate::raft::types::log_id;
 
 /// The log's complete observable state.

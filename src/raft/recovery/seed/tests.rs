@@ -2,11 +2,11 @@
 
 use openraft::RaftLogReader;
 use openraft::storage::{LogState, RaftLogStorage};
+use rs_registry_core::encoding::message::{BackupHead, LogId};
+use rs_registry_core::registry::Registry;
 
 use super::*;
-use crate::encoding::message::{BackupHead, LogId};
 use crate::raft::types::stored_membership_from_message;
-use crate::registry::Registry;
 
 fn backup(applied: Option<LogId>, term: u64) -> Backup {
     let snapshot = Registry::default().snapshot();

@@ -4,10 +4,9 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use anyhow::{Context, bail};
+use rs_registry_support::dir_lock::DirLock;
 use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
-
-use crate::dir_lock::DirLock;
 
 /// The parent of all node data directories. A persistent one is locked until [`ClusterDir::close`].
 #[derive(Debug)]

@@ -2,10 +2,9 @@
 
 use std::io::{self, IsTerminal, Write};
 
+use rs_registry_support::input::escape_unprintable;
+use rs_registry_support::logging::color_is_wanted;
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, BufReader};
-
-use crate::input::escape_unprintable;
-use crate::logging::color_is_wanted;
 
 /// Writes to stdout, prefixing each line with its source.
 #[derive(Debug, Clone)]

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use hyper::Method;
+use rs_registry_support::http_client::{HttpClient, HttpClientError, Request, ServerUrl};
 use serde::Deserialize;
 
 use super::ports::NodePlan;
-use crate::http_client::{HttpClient, HttpClientError, Request, ServerUrl};
 
 #[derive(Debug, Clone)]
 pub struct StatusClient(HttpClient);

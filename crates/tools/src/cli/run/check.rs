@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use hyper::http::uri::PathAndQuery;
 use hyper::{Method, header};
+use rs_registry_support::http_client::{HttpClient, HttpClientError, Request, ServerUrl, ServerUrlError};
 use tokio::time::timeout;
 
 use super::listener::{LOOPBACK, Ports, connect};
 use crate::cli::one_line;
-use crate::http_client::{HttpClient, HttpClientError, Request, ServerUrl, ServerUrlError};
 
 const PATIENCE: Duration = Duration::from_secs(3);
 

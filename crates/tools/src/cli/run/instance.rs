@@ -5,12 +5,12 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::str::FromStr;
 
 use anyhow::Context;
+use rs_registry_support::http_client::ServerUrl;
 use serde_json::{Value, json};
 use tokio::net::{UdpSocket, lookup_host};
 
 use super::health::Status;
 use super::registration::{LEASE, RENEWAL_INTERVAL};
-use crate::http_client::ServerUrl;
 
 #[derive(Debug, Clone)]
 pub struct Instance {
@@ -111,8 +111,9 @@ impl Instance {
 
 #[cfg(test)]
 mod tests {
+    use rs_registry_core::eureka::{RequestFormat, decode_document_in};
+
     use super::*;
-    use crate::eureka::{RequestFormat, decode_document_in};
 
     #[test]
     fn a_node_accepts_the_document() {
@@ -136,7 +137,7 @@ mod tests {
         assert_eq!((accepted.instance.port.number, accepted.instance.duration_secs), (8000, 30));
         assert_eq!(
             (accepted.instance.status, accepted.last_dirty_ms),
-            (crate::registry::Status::Down, Some(7))
+            (rs_registry_core::registry::Status::Down, Some(7))
         );
         assert!(accepted.instance.port.enabled && !accepted.instance.secure_port.enabled);
         instance.is_secure = true;

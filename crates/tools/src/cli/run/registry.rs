@@ -9,6 +9,9 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
 use hyper::{Method, StatusCode, header};
+use rs_registry_core::registry::LaneName;
+use rs_registry_support::http_client::{Request, ServerUrl};
+use rs_registry_support::runtime::WallClock;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
@@ -24,9 +27,6 @@ use crate::cli::drain::progress::behind;
 use crate::cli::instances::{path_of, segment};
 use crate::cli::one_line;
 use crate::cli::table::plain;
-use crate::http_client::{Request, ServerUrl};
-use crate::registry::LaneName;
-use crate::runtime::WallClock;
 
 /// A node completes a write, or reports that it has no quorum, within 2 seconds.
 const PATIENCE: Duration = Duration::from_secs(4);

@@ -1,11 +1,12 @@
 //! Checks that need only one registration.
 
-use super::finding::{Finding, abbreviate};
-use crate::eureka::printable_name;
-use crate::registry::{
+use rs_registry_core::eureka::printable_name;
+use rs_registry_core::registry::{
     DEFAULT_DURATION_SECS, DEFAULT_RENEWAL_INTERVAL_SECS, Instance, Key, LeaseTerms, Misconfiguration,
     Registration, Status, redact_value,
 };
+
+use super::finding::{Finding, abbreviate};
 
 /// JHipster's default. Up to this interval, the common 5 s client timeout leaves no time to try a second node.
 const MAX_SHORT_INTERVAL_SECS: u32 = 5;

@@ -2,11 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use rs_registry_core::eureka::printable_name;
+use rs_registry_core::registry::{Key, Summary, duplicate_addresses};
+
 use super::finding::{Finding, abbreviate};
 use super::report::Report;
-use crate::eureka::printable_name;
 use crate::import::merge::Merged;
-use crate::registry::{Key, Summary, duplicate_addresses};
 
 pub fn check(merged: &Merged, report: &mut Report) {
     shared_addresses(merged, report);

@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use rs_registry_core::eureka::printable_name;
+use rs_registry_core::registry::{DEFAULT_DURATION_SECS, Key};
+use rs_registry_support::input::printable;
+
 use super::finding::{Finding, Severity, abbreviate};
-use crate::eureka::printable_name;
-use crate::input::printable;
-use crate::registry::{DEFAULT_DURATION_SECS, Key};
 
 #[derive(Debug)]
 pub struct Report {

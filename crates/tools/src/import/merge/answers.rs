@@ -3,11 +3,12 @@
 use std::sync::Arc;
 use std::time::Instant;
 
+use rs_registry_core::registry::Key;
+
 use super::Merged;
 use super::entry::LocalState;
 use crate::import::listed::Listed;
 use crate::import::task::{Step, Task};
-use crate::registry::Key;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Outcome {

@@ -3,9 +3,10 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use crate::eureka::StatusCounts;
+use rs_registry_core::eureka::StatusCounts;
+use rs_registry_core::registry::Registration;
+
 use crate::import::listed::Listed;
-use crate::registry::Registration;
 
 #[derive(Debug, Default)]
 pub struct Entry {

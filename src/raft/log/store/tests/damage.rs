@@ -1,8 +1,9 @@
 //! A torn tail is truncated. Any other corruption is an error, because acknowledged entries must never be
 //! dropped silently.
 
+use rs_registry_core::cluster::StorageFormats;
+
 use super::*;
-use crate::cluster::StorageFormats;
 
 /// A single-segment log with one record of each kind, and its contents with and without the last record.
 struct Written {

@@ -6,12 +6,12 @@ use std::time::{Duration, Instant};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use rs_registry_core::command::Command;
+use rs_registry_core::registry::{DELTA_RETENTION_MS, Key, Origin, Status};
 
 use super::model::{Server, key, registered};
 use crate::import::listed::Listed;
 use crate::import::merge::{DOUBT, Merged};
 use crate::import::source::Reading;
-use crate::registry::{DELTA_RETENTION_MS, Key, Origin, Status};
 
 #[derive(Debug, Clone)]
 enum Event {

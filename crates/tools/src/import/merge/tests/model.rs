@@ -3,18 +3,18 @@
 use std::time::Instant;
 
 use rs_registry_core::command::Command;
-
-use crate::eureka::{
+use rs_registry_core::eureka::{
     BatchAction, BatchItem, DeclaredDataCenter, Document, ListedInstance, MAX_OUTGOING_ITEMS, OutgoingBatch,
     StatusCounts, WireFormat, application_fragment, applications_header, applications_trailer, decode_batch,
 };
+use rs_registry_core::registry::{
+    AppName, DataCenter, InstanceId, Key, Origin, Outcome as Applied, Registration, Registry, Status,
+};
+
 use crate::import::listed::Listed;
 use crate::import::merge::{Merged, Outcome};
 use crate::import::source::{self, Reading};
 use crate::import::task::Task;
-use crate::registry::{
-    AppName, DataCenter, InstanceId, Key, Origin, Outcome as Applied, Registration, Registry, Status,
-};
 
 #[derive(Debug, Default)]
 pub struct Server(pub Registry);
@@ -70,7 +70,7 @@ impl Server {
 
     fn status(&mut self, item: BatchItem) -> u16 {
         let key = key(&item.app, &item.id);
-        let known = |word: Option<crate::eureka::StatusWord>| word.and_then(|word| word.known());
+        let known = |word: Option<rs_registry_core::eureka::StatusWord>| word.and_then(|word| word.known());
         let (origin, last_dirty_ms) = (Origin::Import, item.last_dirty_ms);
         let command = match item.action.expect("an action") {
             BatchAction::Register => {

@@ -3,12 +3,13 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use rs_registry_core::registry::{Key, Status};
+
 use super::model::{key, listed};
 use crate::import::listed::Listed;
 use crate::import::merge::{DOUBT, Merged, Outcome};
 use crate::import::source::Reading;
 use crate::import::task::{Step, Task};
-use crate::registry::{Key, Status};
 
 type Instance = (Key, Arc<Listed>);
 
