@@ -2,9 +2,9 @@
 //!
 //! # Write path
 //!
-//! A client sends a request to any node. [`http`] routes it, [`access`] authenticates and authorizes it, and
-//! [`rs_registry_core::eureka`] parses the body into a [`rs_registry_core::command`], which [`propose`] adds to a batch. The leader appends the
-//! batch to the [`raft`] log; a follower first forwards it to the leader's [`peer`] service. Once a quorum
+//! A client sends a request to any node. [`http`] routes it, [`auth`] authenticates and authorizes it, and
+//! [`rs_registry_core::eureka`] parses the body into a [`rs_registry_core::command`], which [`raft::propose`] adds to a batch. The leader appends the
+//! batch to the [`raft`] log; a follower first forwards it to the leader's [`raft::peer_service`] service. Once a quorum
 //! has persisted the batch, each node's [`state_machine`] applies it to the [`rs_registry_core::registry`], and the outcome is
 //! returned to the client.
 //!
@@ -18,8 +18,7 @@
 //!
 //! The Rust items of this crate are internal and may change in any release.
 
-pub mod access;
-pub mod audit;
+pub mod auth;
 pub mod changes;
 pub mod cli;
 pub mod config;
@@ -30,11 +29,9 @@ pub mod http;
 pub mod lessor;
 pub mod node;
 pub mod outgoing;
-pub mod peer;
-pub mod propose;
 pub mod raft;
 pub mod readers;
-pub mod standing;
+pub mod serving;
 pub mod state_machine;
 pub mod storage;
 pub mod xds;

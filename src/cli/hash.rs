@@ -9,7 +9,7 @@ use anyhow::{Context, bail};
 use rs_registry_support::input;
 
 use super::{print, print_to_stderr};
-use crate::access;
+use crate::auth;
 
 /// Hash a password or token for the auth file (--auth-file)
 ///
@@ -61,14 +61,14 @@ pub fn run(args: HashArgs) -> anyhow::Result<()> {
         ));
     }
     let secret = text.as_ref().map_or(&secret[..], |text| text.as_bytes());
-    let hash = access::hash(without_line_break(secret))?;
+    let hash = auth::hash(without_line_break(secret))?;
     print(&format!("{hash}\n"))
 }
 
 fn make_grpc_token(name: &str, file: &Path) -> anyhow::Result<()> {
-    access::check_token_name(name)?;
-    let token = access::GrpcToken::new(name)?;
-    let hash = access::hash(token.secret.as_bytes())?;
+    auth::check_token_name(name)?;
+    let token = auth::GrpcToken::new(name)?;
+    let hash = auth::hash(token.secret.as_bytes())?;
     let opened = OpenOptions::new().write(true).create_new(true).mode(0o600).open(file);
     let written = opened.and_then(|mut opened| opened.write_all(token.text.as_bytes()));
     written.with_context(|| format!("cannot create {}", file.display()))?;

@@ -3,7 +3,7 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::num::NonZeroU32;
 
-use crate::access::RateLimiter;
+use crate::auth::RateLimiter;
 
 /// Maximum UDP response size for private addresses. Matches the limit that the HAProxy manual recommends.
 const PRIVATE_BYTES: usize = 8192;

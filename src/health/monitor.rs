@@ -18,7 +18,7 @@ use super::evaluation::{Evaluation, InstanceReport, RegistryFacts};
 use super::notifier::Notifier;
 use super::scan::{LeaseClock, LeaseRun};
 use crate::changes::event_log::EventLog;
-use crate::propose::Proposer;
+use crate::raft::propose::Proposer;
 use crate::raft::{Comparison, Consensus, NodeReport, Peers, Role, obstacles};
 use crate::state_machine::StateMachine;
 

@@ -9,11 +9,11 @@ use rs_registry_core::registry::{
     MAX_INSTANCE_BYTES, MAX_KEPT_OVERRIDES, MAX_RESERVED_PER_OWNER, MAX_SHARED_OVERRIDES, NameError,
 };
 
-use crate::access::Forbidden;
+use crate::auth::Forbidden;
 use crate::http::answer::{Answer, empty, text, with};
 use crate::http::ip_address::AddressRefused;
-use crate::propose::ProposeError;
 use crate::raft::NoQuorum;
+use crate::raft::propose::ProposeError;
 
 #[derive(Debug, thiserror::Error)]
 pub enum HttpError {

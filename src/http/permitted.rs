@@ -6,8 +6,8 @@ use std::collections::BTreeSet;
 use rs_registry_core::command::Command;
 use rs_registry_core::registry::{AppName, vip_names};
 
-use crate::access::{Forbidden, Write};
-use crate::audit::Requester;
+use crate::auth::audit::Requester;
+use crate::auth::{Forbidden, Write};
 use crate::http::state::AppState;
 
 impl AppState {

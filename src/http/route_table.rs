@@ -6,7 +6,7 @@
 use axum::http::Method;
 use rs_registry_support::metrics::Route;
 
-use crate::access::Role;
+use crate::auth::Role;
 use crate::dashboard::ASSETS;
 
 /// Segments in the longest route, including the Eureka prefix: `/eureka/v2/apps/{app}/{id}/status`.

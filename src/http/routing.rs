@@ -12,7 +12,7 @@ use percent_encoding::percent_decode_str;
 use rs_registry_core::eureka::option_names::is_option;
 use rs_registry_support::metrics::Route;
 
-use crate::access::Role;
+use crate::auth::Role;
 use crate::http::base_options::{BaseOptions, OptionError};
 use crate::http::route_table::{Access, EUREKA, EurekaAction, MOST_WORDS, PAGES, Page, Path, Verb, unknown};
 

@@ -8,15 +8,15 @@ use axum::BoxError;
 use axum::body::{Body, Bytes};
 use axum::http::{HeaderValue, Method, Request, StatusCode, header};
 
-use crate::access::WriteRights;
+use crate::auth::WriteRights;
 use crate::http::answer::{Answer, empty, not_utf8, redirect, text, with};
-use crate::http::following::catch_up;
-use crate::http::following::hold::{Hold, LastSent};
 use crate::http::routing::{LeadsTo, Target, is_eureka, is_prefix};
 use crate::http::state::AppState;
-use crate::http::{eureka, operators, request};
+use crate::http::watch::catch_up;
+use crate::http::watch::hold::{Hold, LastSent};
+use crate::http::{admin, eureka, request};
 use crate::readers::{Readers, Reading};
-use crate::standing::Clients;
+use crate::serving::Clients;
 use crate::xds::XdsService;
 
 /// Serves all routes of a node. Clones share their state.
@@ -115,7 +115,7 @@ impl HttpService {
         let answer = match target.leads_to {
             LeadsTo::Eureka(action) => eureka::handlers::answer(&self.state, target, action, request).await,
             LeadsTo::Page(page) => {
-                Box::pin(operators::handlers::answer(&self.state, target, page, request)).await
+                Box::pin(admin::handlers::answer(&self.state, target, page, request)).await
             }
             // CONNECT has no path.
             LeadsTo::OtherMethods(methods) if !request.uri().path().is_empty() => {

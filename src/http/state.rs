@@ -7,18 +7,18 @@ use rs_registry_support::metrics::Metrics;
 use rs_registry_support::runtime::WallClock;
 use tokio::sync::{Semaphore, watch};
 
-use super::eureka::misconfigured::MisconfigurationLog;
-use super::following::held_requests::HeldRequests;
-use super::following::watchers::snapshot::Snapshots;
-use super::operators::live::Live;
-use crate::access::WriteRights;
+use crate::auth::WriteRights;
 use crate::config::Config;
 use crate::health::HealthMonitor;
+use crate::http::admin::live::Live;
+use crate::http::eureka::misconfigured::MisconfigurationLog;
+use crate::http::watch::held_requests::HeldRequests;
+use crate::http::watch::watchers::snapshot::Snapshots;
 use crate::outgoing::eureka_peers::EurekaPeers;
-use crate::propose::Proposer;
+use crate::raft::propose::Proposer;
 use crate::raft::{Comparison, Consensus, Linearizer, Peers};
 use crate::readers::Readers;
-use crate::standing::StandingKeeper;
+use crate::serving::StandingKeeper;
 use crate::state_machine::StateMachine;
 use crate::xds::XdsService;
 

@@ -5,11 +5,11 @@ use std::slice;
 use rs_registry_core::command::Command;
 use rs_registry_core::registry::Outcome;
 
-use crate::audit::Requester;
+use crate::auth::audit::Requester;
 use crate::http::error::HttpError;
 use crate::http::state::AppState;
-use crate::propose::{Decided, ProposeError};
 use crate::raft::Written;
+use crate::raft::propose::{Decided, ProposeError};
 
 impl AppState {
     /// Authorizes and proposes a command, and waits for its outcome. After a proposal error, the command may

@@ -29,7 +29,7 @@ use self_preservation::{Decisions, Ended, SelfPreservation};
 use tokio::time::{Instant, Interval, MissedTickBehavior};
 
 use crate::config::SelfPreservationSettings;
-use crate::propose::Proposer;
+use crate::raft::propose::Proposer;
 use crate::state_machine::Observer;
 
 /// How often the lease clock advances. Pulses that a starved process misses are not counted.

@@ -13,7 +13,7 @@ use super::raise_format::raise_format;
 use crate::config::Config;
 use crate::lessor::{self, Lessor};
 use crate::outgoing::{Outgoing, keep_progress};
-use crate::propose::Proposer;
+use crate::raft::propose::Proposer;
 use crate::raft::{
     Comparer, Consensus, Peers, follow_roles, keep_obstacles_logged, keep_peers_current,
     warn_about_two_voters,

@@ -58,7 +58,7 @@ use crate::outgoing::Outgoing;
 use crate::outgoing::eureka_peers::EurekaPeers;
 use crate::outgoing::webhooks::Webhooks;
 use crate::raft::{Connector, Resolver};
-use crate::standing::Clients;
+use crate::serving::Clients;
 use crate::{dns, http};
 
 /// Runs a node until `stop` resolves, then shuts it down gracefully.

@@ -20,14 +20,14 @@ use crate::config::Config;
 use crate::http::{self, AppState, ClusterInfo, HttpService};
 use crate::lessor::{Lessor, Startup};
 use crate::outgoing::Outgoing;
-use crate::peer::{PeerService, RecipientCheck};
-use crate::propose::{Batcher, Proposer, Timeouts};
 use crate::raft::peer::peer_server::PeerServer;
+use crate::raft::peer_service::{PeerService, RecipientCheck};
+use crate::raft::propose::{Batcher, Proposer, Timeouts};
 use crate::raft::{
     Comparer, Comparison, Connector, Consensus, ConsensusError, Deviation, Identity, MeteredConnection,
     NodeLog, ObstacleKind, Peers, last_entry_ms, restore,
 };
-use crate::standing::StandingKeeper;
+use crate::serving::StandingKeeper;
 use crate::state_machine::StateMachine;
 
 /// HTTP/2 keepalive interval and timeout for incoming peer connections.

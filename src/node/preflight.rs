@@ -13,7 +13,7 @@ use tokio::task::JoinSet;
 use super::listeners::{listen, listen_for_dns, peer_listen_addr};
 use super::port_security;
 use super::security::peer_tls;
-use crate::access::Authenticator;
+use crate::auth::Authenticator;
 use crate::config::Config;
 use crate::outgoing::eureka_peers::EurekaPeers;
 use crate::outgoing::webhooks::Webhooks;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use rs_registry_core::cluster::StorageFormat;
 use rs_registry_core::command::Command;
 
-use crate::propose::Proposer;
+use crate::raft::propose::Proposer;
 use crate::raft::{Consensus, Peers, new_cluster_id};
 use crate::state_machine::StateMachine;
 

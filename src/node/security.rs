@@ -7,7 +7,7 @@ use rs_registry_support::metrics::Metrics;
 use rs_registry_support::tls::{self, PeerTls};
 use tokio::task::JoinSet;
 
-use crate::access::Authenticator;
+use crate::auth::Authenticator;
 use crate::config::Config;
 use crate::http::{AccessControl, Guard};
 

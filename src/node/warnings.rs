@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use rs_registry_support::metrics::WarningKind;
 
-use crate::access::WriteRights;
+use crate::auth::WriteRights;
 use crate::http::AppState;
 
 const INTERVAL: Duration = Duration::from_secs(2);

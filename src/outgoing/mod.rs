@@ -15,7 +15,7 @@ pub use progress::keep_progress;
 use rs_registry_support::runtime::blocking;
 use webhooks::Webhooks;
 
-use crate::propose::Proposer;
+use crate::raft::propose::Proposer;
 use crate::state_machine::StateMachine;
 
 /// An external destination for changes.

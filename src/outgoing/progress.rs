@@ -7,7 +7,7 @@ use rs_registry_core::command::Command;
 use rs_registry_core::registry::PeerProgress;
 
 use super::Receiver;
-use crate::propose::Proposer;
+use crate::raft::propose::Proposer;
 use crate::state_machine::StateMachine;
 
 const INTERVAL: Duration = Duration::from_secs(1);

@@ -20,9 +20,9 @@ use super::message::{DeltaDiscoveryRequest, DeltaDiscoveryResponse, DiscoveryReq
 use super::protocol::Protocol;
 use super::state_of_the_world::StateOfTheWorld;
 use super::stream::Stream;
-use crate::access::Rights;
+use crate::auth::Rights;
 use crate::readers::Readers;
-use crate::standing::{Clients, StandingKeeper};
+use crate::serving::{Clients, StandingKeeper};
 use crate::state_machine::StateMachine;
 
 /// A request may name thousands of resources.

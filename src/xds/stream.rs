@@ -24,9 +24,9 @@ use super::resource_type::ResourceType;
 use super::scope::Scope;
 use super::service::{Asker, Shared};
 use super::subscription::Refusal;
-use crate::access::Rights;
+use crate::auth::Rights;
 use crate::changes::{ChangeFeed, Position, What};
-use crate::standing::Clients;
+use crate::serving::Clients;
 
 /// How often to recheck that the client is still authorized.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);

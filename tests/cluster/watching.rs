@@ -1,6 +1,6 @@
 //! The metrics table in the manual lists exactly the metrics that a node exports.
 
-#[path = "../watching/documented.rs"]
+#[path = "../docs/documented.rs"]
 mod documented;
 
 use documented::documented;

@@ -4,7 +4,7 @@
 //!
 //! `tests/rolling/run.sh` builds the server and the caller, and runs this test, which is ignored otherwise. It writes
 //! `docs/rolling.csv`, and plots it as `docs/rolling.svg`; `ROLLING_DIR` is another folder for both. `cargo test -p
-//! rs-registry-watching` compares the two.
+//! rs-registry-docs` compares the two.
 
 mod calls;
 mod instance;

@@ -5,7 +5,7 @@ use axum::http::request::Parts;
 use rs_registry_core::command::Command;
 use rs_registry_core::registry::Outcome;
 
-use crate::audit::Requester;
+use crate::auth::audit::Requester;
 use crate::http::answer::{Answer, empty};
 use crate::http::error::HttpError;
 use crate::http::request;

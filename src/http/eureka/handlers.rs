@@ -7,19 +7,19 @@ use axum::body::Body;
 use axum::http::{Request, StatusCode, header};
 use rs_registry_core::view::Bulk;
 
-use crate::audit::Requester;
+use crate::auth::audit::Requester;
 use crate::http::answer::{Answer, empty, not_utf8};
 use crate::http::error::HttpError;
 use crate::http::eureka::read::Resource;
 use crate::http::eureka::{
     cancel, metadata, read, refusals, register, renew, replication, status, status_page,
 };
-use crate::http::following::catch_up;
 use crate::http::request::{self, InstancePath, Parameters};
 use crate::http::request_body;
 use crate::http::route_table::EurekaAction;
 use crate::http::routing::Target;
 use crate::http::state::AppState;
+use crate::http::watch::catch_up;
 
 pub async fn answer(
     state: &Arc<AppState>,

@@ -7,7 +7,7 @@ use rs_registry_core::command::Command;
 use rs_registry_core::eureka::check_metadata_names;
 use rs_registry_core::registry::{Metadata, Outcome};
 
-use crate::audit::Requester;
+use crate::auth::audit::Requester;
 use crate::http::answer::{Answer, empty};
 use crate::http::error::HttpError;
 use crate::http::request::{InstancePath, Parameters};

@@ -16,7 +16,7 @@ use crate::http::request::{InstancePath, Parameters};
 use crate::http::state::AppState;
 use crate::http::tag::{INDEX, is_known};
 use crate::raft::Freshness;
-use crate::standing::Clients;
+use crate::serving::Clients;
 
 const KNOWN_LEADER: HeaderName = HeaderName::from_static("x-registry-known-leader");
 const LAST_CONTACT: HeaderName = HeaderName::from_static("x-registry-last-contact");

@@ -8,7 +8,7 @@ use std::time::Duration;
 use rs_registry_support::runtime::lock;
 use tokio::time::Instant;
 
-use crate::audit::Requester;
+use crate::auth::audit::Requester;
 
 /// Minimum interval between log lines with the same application and reason.
 const PAUSE: Duration = Duration::from_secs(600);

@@ -7,7 +7,7 @@ use rs_registry_core::command::Command;
 use rs_registry_core::eureka::{Accepted, WireFormat, charset, decode_document_in};
 use rs_registry_core::registry::{LaneName, MAX_INSTANCE_BYTES, Origin};
 
-use crate::audit::Requester;
+use crate::auth::audit::Requester;
 use crate::http::answer::{Answer, empty};
 use crate::http::error::HttpError;
 use crate::http::eureka::refusals;

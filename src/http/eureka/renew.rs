@@ -7,7 +7,7 @@ use rs_registry_core::command::Command;
 use rs_registry_core::eureka::{WireFormat, instance_document};
 use rs_registry_core::registry::{LaneName, Origin, Outcome, Status};
 
-use crate::audit::Requester;
+use crate::auth::audit::Requester;
 use crate::http::answer::{Answer, empty, text};
 use crate::http::error::HttpError;
 use crate::http::request::{self, AfterPause, InstancePath, Parameters};

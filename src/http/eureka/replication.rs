@@ -12,7 +12,7 @@ use rs_registry_core::registry::{
 };
 use rs_registry_support::metrics::ReplicatedItems;
 
-use crate::audit::Requester;
+use crate::auth::audit::Requester;
 use crate::http::answer::{Answer, text};
 use crate::http::error::HttpError;
 use crate::http::eureka::refusals;

@@ -11,12 +11,12 @@ use rs_registry_core::registry::Outcome;
 use rs_registry_support::input::parse_duration;
 use rs_registry_support::runtime::millis;
 
-use crate::audit::Requester;
+use crate::auth::audit::Requester;
 use crate::http::answer::{Answer, empty};
 use crate::http::error::HttpError;
-use crate::http::following::drain;
 use crate::http::request::{self, InstancePath, Parameters};
 use crate::http::state::AppState;
+use crate::http::watch::drain;
 
 const MAX_OVERRIDE_DURATION: Duration = Duration::from_secs(365 * 24 * 3600);
 

@@ -6,8 +6,8 @@ use axum::http::{Method, Request, StatusCode, header};
 use http_body_util::BodyExt;
 use serde_json::{Value, json};
 
-use crate::access::{Principal, Role};
-use crate::audit::Requester;
+use crate::auth::audit::Requester;
+use crate::auth::{Principal, Role};
 use crate::http::HttpService;
 use crate::http::route_table::{Access, EUREKA, PAGES, Verb};
 use crate::node::leading_node;

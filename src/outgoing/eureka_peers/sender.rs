@@ -26,7 +26,7 @@ use super::resume::Resume;
 use super::status::Queue;
 use crate::changes::{Position, What};
 use crate::outgoing::{Receiver, off_thread};
-use crate::propose::{ClientConnection, Proposer};
+use crate::raft::propose::{ClientConnection, Proposer};
 use crate::state_machine::StateMachine;
 
 pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);

@@ -21,7 +21,7 @@ use super::resume::{Resume, first_progress};
 use super::{PROGRESS_STEP, Webhook};
 use crate::changes::Outdated;
 use crate::outgoing::{Receiver, off_thread};
-use crate::propose::Proposer;
+use crate::raft::propose::Proposer;
 use crate::state_machine::StateMachine;
 
 /// The Standard Webhooks specification recommends at least 15 s.

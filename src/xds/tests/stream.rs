@@ -12,7 +12,7 @@ use tower::Service;
 
 use super::*;
 use crate::readers::Readers;
-use crate::standing::{Freshness, StandingKeeper};
+use crate::serving::{Freshness, StandingKeeper};
 use crate::state_machine::{Observer, StateMachine};
 use crate::storage::{SnapshotDir, StateStore};
 

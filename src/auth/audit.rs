@@ -1,0 +1,181 @@
+//! Audit logging: one record per write, with the user, source address, action and log index.
+//!
+//! Client-supplied text is always logged as a field, which the formatter quotes, to prevent log injection.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use axum::http::Extensions;
+use rs_registry_core::command::{AuditEntry, Command};
+use rs_registry_core::registry::{Author, Outcome};
+use rs_registry_support::logging::AUDIT_TARGET;
+
+use crate::auth::{ANONYMOUS, Principal};
+use crate::config::Audit;
+use crate::raft::propose::{ClientConnection, ProposeError};
+use crate::raft::{MembershipChange, MembershipError};
+
+/// The principal, address and connection behind a request, where known, and the reason the client supplied.
+#[derive(Debug, Clone, Default)]
+pub struct Requester {
+    pub principal: Option<Arc<Principal>>,
+    pub from: Option<SocketAddr>,
+    pub connection: ClientConnection,
+    pub reason: Option<Arc<str>>,
+}
+
+impl Requester {
+    /// Returns the requester that the access control layer attached to the request.
+    pub fn of(extensions: &Extensions) -> Self {
+        extensions.get().cloned().unwrap_or_default()
+    }
+
+    #[must_use]
+    pub fn because(&self, reason: Option<Arc<str>>) -> Self {
+        Self { reason, ..self.clone() }
+    }
+
+    /// Detaches the requester from its connection, for writes that must complete even if the client
+    /// disconnects.
+    #[must_use]
+    pub fn without_connection(&self) -> Self {
+        Self { connection: ClientConnection::default(), ..self.clone() }
+    }
+
+    /// The attribution stored in the Raft log: the name and the reason, but not the address.
+    pub fn author(&self) -> Author {
+        let who = self.principal.as_ref().map(|principal| &*principal.name).filter(|name| *name != ANONYMOUS);
+        Author {
+            who: who.unwrap_or_default().into(),
+            reason: self.reason.as_deref().unwrap_or_default().into(),
+        }
+    }
+
+    fn name(&self) -> &str {
+        self.principal.as_ref().map_or(ANONYMOUS, |principal| &principal.name)
+    }
+}
+
+/// Guard for in-flight writes. Dropping it before they complete means that the client disconnected, and logs
+/// them with the outcome `client_gone`.
+#[derive(Debug)]
+pub struct Undecided<'w> {
+    audit: Audit,
+    requester: &'w Requester,
+    commands: &'w [Command],
+}
+
+impl Undecided<'_> {
+    /// Disarms the guard once the outcome is known; the caller then logs the writes.
+    pub fn end(mut self) {
+        self.commands = &[];
+    }
+}
+
+impl Drop for Undecided<'_> {
+    fn drop(&mut self) {
+        for command in self.commands {
+            self.audit.log_write(self.requester, command, Err(&ProposeError::ClientGone));
+        }
+    }
+}
+
+impl Audit {
+    /// Call this before proposing the writes.
+    pub fn begin<'w>(self, requester: &'w Requester, commands: &'w [Command]) -> Undecided<'w> {
+        Undecided { audit: self, requester, commands }
+    }
+
+    /// Logs a write that was committed or whose outcome is unknown.
+    pub fn log_write(
+        self,
+        requester: &Requester,
+        command: &Command,
+        decided: Result<(u64, &Outcome), &ProposeError>,
+    ) {
+        let Some(AuditEntry { action, key, is_renewal }) = command.properties().audit else {
+            return;
+        };
+        // Skip writes that definitely failed; they would flood the log on a node that cannot write at all.
+        let may_be_written = matches!(decided, Ok(_) | Err(ProposeError::Unknown | ProposeError::ClientGone));
+        let is_wanted = match self {
+            Audit::None => false,
+            Audit::Changes => !is_renewal,
+            Audit::All => true,
+        };
+        if !(is_wanted && may_be_written) {
+            return;
+        }
+        let outcome = match &decided {
+            Ok((_, Outcome::Done | Outcome::Expired(_))) => "done",
+            Ok((_, Outcome::NotFound)) => "not_found",
+            Ok((_, Outcome::Conflict(_))) => "conflict",
+            Ok((_, Outcome::TooLarge)) => "too_large",
+            Ok((_, Outcome::TooManyOverrides)) => "too_many_overrides",
+            Err(ProposeError::ClientGone) => "client_gone",
+            Err(_) => "unknown",
+        };
+        tracing::info!(
+            target: AUDIT_TARGET,
+            who = requester.name(),
+            from = requester.from.map(tracing::field::display),
+            what = action,
+            app = key.app.as_str(),
+            instance = key.id.as_str(),
+            index = decided.ok().map(|(index, _)| index),
+            outcome,
+            reason = requester.reason.as_deref(),
+            "write"
+        );
+    }
+
+    /// Logs a requested membership change, including a rejected one.
+    pub fn log_membership_change(
+        self,
+        requester: &Requester,
+        change: &MembershipChange,
+        changed: &Result<String, MembershipError>,
+    ) {
+        if self == Audit::None {
+            return;
+        }
+        let (what, node) = match change {
+            MembershipChange::AddLearner { node_id, .. } => ("add_learner", Some(*node_id)),
+            MembershipChange::Promote { node_id } => ("promote", Some(*node_id)),
+            MembershipChange::Remove { node_id } => ("remove", Some(*node_id)),
+            MembershipChange::SetAddress { node_id, .. } => ("set_address", Some(*node_id)),
+            MembershipChange::TransferLeader { to } => ("transfer_leader", *to),
+        };
+        let (outcome, details) = match changed {
+            Ok(done) => ("done", done.as_str()),
+            Err(MembershipError::Refused(reason)) => ("refused", reason.as_str()),
+            Err(MembershipError::NoLeader) => ("not_written", "no leader"),
+            Err(MembershipError::Unknown(reason)) => ("unknown", reason.as_str()),
+        };
+        tracing::info!(
+            target: AUDIT_TARGET,
+            who = requester.name(),
+            from = requester.from.map(tracing::field::display),
+            what,
+            node,
+            outcome,
+            told = details,
+            "change of the members"
+        );
+    }
+
+    /// Logs a backup, because taking one exposes the entire registry.
+    pub fn log_backup(self, requester: &Requester, index: u64) {
+        if self == Audit::None {
+            return;
+        }
+        tracing::info!(
+            target: AUDIT_TARGET,
+            who = requester.name(),
+            from = requester.from.map(tracing::field::display),
+            what = "backup",
+            index,
+            "backup"
+        );
+    }
+}

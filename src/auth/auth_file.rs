@@ -1,0 +1,318 @@
+//! Parses and validates the auth file, which defines users and tokens.
+
+use std::collections::HashMap;
+use std::path::Path;
+use std::sync::Arc;
+
+use anyhow::{Context, bail};
+use rs_registry_support::input::{Layout, TomlFile, word};
+use serde::de::{Deserialize, Deserializer, Error as _};
+use toml::Spanned;
+
+use super::accounts::{Account, Accounts};
+use super::applications::Applications;
+use super::credentials::Kind;
+use super::password_hash::check_hash;
+use super::{Limit, Principal, Role};
+
+const MAX_NAME_LEN: usize = 64;
+/// The name recorded in the audit log for requests without credentials.
+pub const ANONYMOUS: &str = "anonymous";
+const LAYOUT: Layout = Layout { keys: &["anonymous", "rights"], repeated: &["user", "token"] };
+
+/// Whether the file is being loaded at startup or reloaded.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum LoadPhase {
+    Startup,
+    Reload,
+}
+
+#[derive(Debug, serde::Deserialize)]
+#[serde(deny_unknown_fields)]
+struct AuthFile {
+    #[serde(default, deserialize_with = "explicit_anonymous")]
+    anonymous: Option<Anonymous>,
+    #[serde(default, deserialize_with = "word")]
+    rights: Enforcement,
+    #[serde(default)]
+    user: Vec<Spanned<User>>,
+    #[serde(default)]
+    token: Vec<Spanned<Token>>,
+}
+
+/// The role granted to requests without credentials.
+#[derive(Debug, Clone, Copy, serde::Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum Anonymous {
+    None,
+    Read,
+    Write,
+}
+
+/// Whether writes outside an account's allowed applications are denied or only logged.
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq, serde::Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum Enforcement {
+    #[default]
+    Enforce,
+    Log,
+}
+
+#[derive(Debug, serde::Deserialize)]
+#[serde(deny_unknown_fields)]
+struct User {
+    name: String,
+    #[serde(deserialize_with = "hash")]
+    password_hash: String,
+    #[serde(deserialize_with = "word")]
+    role: Role,
+    applications: Option<Spanned<Applications>>,
+}
+
+#[derive(Debug, serde::Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Token {
+    name: String,
+    #[serde(deserialize_with = "hash")]
+    token_hash: String,
+    #[serde(deserialize_with = "word")]
+    role: Role,
+    applications: Option<Spanned<Applications>>,
+}
+
+/// A user or token entry in normalized form.
+struct Entry {
+    kind: Kind,
+    name: String,
+    hash: String,
+    role: Role,
+    applications: Option<Spanned<Applications>>,
+}
+
+impl From<User> for Entry {
+    fn from(User { name, password_hash: hash, role, applications }: User) -> Self {
+        Self { kind: Kind::User, name, hash, role, applications }
+    }
+}
+
+impl From<Token> for Entry {
+    fn from(Token { name, token_hash: hash, role, applications }: Token) -> Self {
+        Self { kind: Kind::Token, name, hash, role, applications }
+    }
+}
+
+fn explicit_anonymous<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Anonymous>, D::Error> {
+    word(deserializer).map(Some)
+}
+
+/// Deserializes a hash, which must be a string. Any other value may be the password itself, so the error must
+/// not echo it.
+fn hash<'de, D: Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> {
+    match toml::Value::deserialize(deserializer)? {
+        toml::Value::String(hash) => Ok(hash.trim().to_owned()),
+        _ => Err(D::Error::custom("this must be a hash in quotes; generate one with `rs-registry hash`")),
+    }
+}
+
+/// Parses the auth file. Errors include the line number but never a hash, because they are logged.
+pub fn accounts(file: &Path, contents: &[u8], phase: LoadPhase) -> anyhow::Result<Accounts> {
+    read(contents, phase).with_context(|| format!("auth_file {}", file.display()))
+}
+
+fn read(contents: &[u8], phase: LoadPhase) -> anyhow::Result<Accounts> {
+    let text = TomlFile::read(contents, LAYOUT)?;
+    let file: AuthFile = text.parse()?;
+    check_grants_access(&file, phase)?;
+    let (user_count, token_count) = (file.user.len(), file.token.len());
+    let is_enforced = file.rights == Enforcement::Enforce;
+    let users = file.user.into_iter().map(|user| (user.span().start, Entry::from(user.into_inner())));
+    let tokens = file.token.into_iter().map(|token| (token.span().start, Entry::from(token.into_inner())));
+    let mut known = HashMap::new();
+    for (start, Entry { kind, name, hash, role, applications }) in users.chain(tokens) {
+        let (line, what) = (text.line(start), format!("{} {name:?}", kind.as_str()));
+        check_name(kind, &name).with_context(|| format!("line {line}: {what}"))?;
+        check_hash(&hash).with_context(|| format!("line {line}: the hash of {what}"))?;
+        let limit = applications.map(|applications| {
+            let line = text.line(applications.span().start);
+            check_limited(role).with_context(|| format!("line {line}: the applications of {what}"))?;
+            anyhow::Ok(Limit { applications: applications.into_inner(), is_enforced })
+        });
+        let limit = limit.transpose()?;
+        let principal = Arc::new(Principal { name: name.as_str().into(), role, kind: Some(kind), limit });
+        if known.insert((kind, name), Account { principal, hash }).is_some() {
+            bail!("line {line}: two {}s have the same name", kind.as_str());
+        }
+    }
+    let anonymous = match file.anonymous {
+        None | Some(Anonymous::None) => None,
+        Some(Anonymous::Read) => Some(Role::Read),
+        Some(Anonymous::Write) => Some(Role::Write),
+    };
+    let anonymous_role = anonymous.map_or("none", Role::as_str);
+    let anonymous =
+        anonymous.map(|role| Arc::new(Principal { name: ANONYMOUS.into(), role, kind: None, limit: None }));
+    let accounts = Accounts::new(known, anonymous).context("failed to hash the dummy password")?;
+    tracing::info!(target: "rs_registry::access::auth_file", users = user_count, tokens = token_count, anonymous = anonymous_role, "auth file loaded");
+    Ok(accounts)
+}
+
+/// Rejects a file that locks out every client, which usually means a failed secret render or an incomplete
+/// write.
+///
+/// An explicit `anonymous = "none"` is accepted at startup, for nodes that only vote or serve DNS. It is not
+/// accepted on reload, because it is also what remains of a typical file truncated after its first line.
+fn check_grants_access(file: &AuthFile, phase: LoadPhase) -> anyhow::Result<()> {
+    const PROBLEM: &str = "it has no users, tokens or anonymous access, so every client would be locked out; add a \
+                           [[user]] or [[token]], or set anonymous = \"read\"";
+    if !file.user.is_empty() || !file.token.is_empty() {
+        return Ok(());
+    }
+    match (file.anonymous, phase) {
+        (Some(Anonymous::Read | Anonymous::Write), _) => Ok(()),
+        (Some(Anonymous::None), LoadPhase::Startup) => {
+            tracing::warn!(target: "rs_registry::access::auth_file", "auth file has no users or tokens; all clients are denied");
+            Ok(())
+        }
+        (None, LoadPhase::Startup) => {
+            bail!("{PROBLEM}. To deny all clients on purpose, set anonymous = \"none\"")
+        }
+        (None | Some(Anonymous::None), LoadPhase::Reload) => bail!(PROBLEM),
+    }
+}
+
+/// Only the `write` role can be restricted to specific applications.
+fn check_limited(role: Role) -> anyhow::Result<()> {
+    match role {
+        Role::Write => Ok(()),
+        Role::Read => bail!("the read role cannot write; remove this line or use the write role"),
+        Role::Admin => bail!("the admin role cannot be restricted; remove this line or use the write role"),
+    }
+}
+
+pub fn check_token_name(name: &str) -> anyhow::Result<()> {
+    check_name(Kind::Token, name)
+}
+
+/// Allows only names that are unambiguous in HTTP headers and log lines.
+fn check_name(kind: Kind, name: &str) -> anyhow::Result<()> {
+    let more: &[u8] = match kind {
+        Kind::User => b"_-.@",
+        Kind::Token => b"_-",
+    };
+    let plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || more.contains(&byte));
+    if name.is_empty() || name.len() > MAX_NAME_LEN || !plain {
+        let more = String::from_utf8_lossy(more);
+        bail!("a name must be 1 to {MAX_NAME_LEN} characters from a-z A-Z 0-9 {more}");
+    }
+    if name == ANONYMOUS {
+        bail!("this name is reserved for requests without credentials");
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::auth::password_hash::hash;
+
+    fn read(contents: &[u8]) -> anyhow::Result<Accounts> {
+        super::read(contents, LoadPhase::Startup)
+    }
+
+    #[test]
+    fn a_file_that_locks_out_every_client_is_rejected() {
+        let blank: [&[u8]; 8] = [
+            b"",
+            b" \t\r\n\n",
+            b"# managed by Vault\n",
+            b"\xef\xbb\xbf",
+            b"\xff\xfe",
+            b"\xff\xfe\r\0\n\0",
+            b"rights = \"log\"\n",
+            b"user = []\ntoken = []\n",
+        ];
+        for contents in blank {
+            for phase in [LoadPhase::Startup, LoadPhase::Reload] {
+                let error = super::read(contents, phase).err().expect("file should be rejected").to_string();
+                assert!(error.contains("locked out"), "{contents:?} at {phase:?}: {error}");
+            }
+        }
+        assert!(super::read(b"anonymous = \"read\"", LoadPhase::Reload).is_ok());
+    }
+
+    #[test]
+    fn denying_all_clients_explicitly_is_accepted_only_at_startup() {
+        let contents = b"anonymous = \"None\"\n";
+        assert!(super::read(contents, LoadPhase::Startup).is_ok());
+        assert!(super::read(contents, LoadPhase::Reload).is_err());
+    }
+
+    fn error(text: &str) -> String {
+        format!("{:#}", read(text.as_bytes()).err().expect("file should be rejected"))
+    }
+
+    #[test]
+    fn errors_name_the_mistake_and_no_hash() {
+        let hash = hash(b"long enough").unwrap();
+        let user = |name: &str, role: &str| {
+            format!("[[user]]\nname = \"{name}\"\npassword_hash = \"{hash}\"\nrole = \"{role}\"\n")
+        };
+        assert!(read(user("eve", "write").as_bytes()).is_ok());
+        assert!(read(format!("\u{feff}anonymous = \"Read\"\n{}", user("eve", "Write")).as_bytes()).is_ok());
+        let twice = user("eve", "write") + &user("eve", "read");
+        for (text, expected) in [
+            (user("eve", "root"), "line 4"),
+            (user("anonymous", "read"), "reserved"),
+            (user("e ve", "read"), "a name must be"),
+            (twice, "two users have the same name"),
+            (user("eve", "read").replace("$argon2id", "x"), "the hash of user \"eve\""),
+            ("anonymous = \"admin\"".to_owned(), "line 1"),
+            ("users = 1".to_owned(), "unknown field"),
+            (
+                user("eve", "read").replace("[[user]]", "[user]"),
+                "line 1: [user] is an array of tables; write [[user]]",
+            ),
+            (
+                user("eve", "read") + "anonymous = \"read\"",
+                "line 5: anonymous is a top-level key but appears under [user]",
+            ),
+            ("[[user]]\nname = \"eve\"\npassword_hash = 19456".to_owned(), "must be a hash in quotes"),
+            ("\n".to_owned() + &user("e ve", "read"), "line 2: user \"e ve\""),
+            ("rights = \"off\"".to_owned(), "line 1: unknown variant `off`, expected `enforce` or `log`"),
+            (
+                user("eve", "write") + "rights = \"log\"",
+                "line 5: rights is a top-level key but appears under [user]",
+            ),
+        ] {
+            let error = error(&text);
+            assert!(error.contains(expected), "{expected}: {error}");
+            assert!(!error.contains("19456"), "{error}");
+        }
+    }
+
+    #[test]
+    fn the_applications_of_a_user_are_read_or_their_line_is_named() {
+        let hash = hash(b"long enough").unwrap();
+        let file = |role: &str, applications: &str| {
+            let token = format!("[[token]]\nname = \"ci\"\ntoken_hash = \"{hash}\"\nrole = \"{role}\"\n");
+            format!("rights = \"Log\"\n{token}applications = {applications}\n")
+        };
+        for good in [r#"["ORDERS", "orders-*"]"#, r#""ORDERS, orders-*""#, r#"["*"]"#, "[\n'A',\n]"] {
+            assert!(read(file("write", good).as_bytes()).is_ok(), "{good}");
+        }
+        let many = format!("{:?}", vec!["A"; 101]);
+        for (role, applications, expected) in [
+            ("write", "[]", "no applications are listed; omit this line"),
+            ("write", "[\" \"]", "no applications are listed"),
+            ("write", "[ORDERS]", "needs quotes"),
+            ("write", "[\"ORDERS\", 7]", "expected quoted names"),
+            ("write", "true", "expected quoted names"),
+            ("write", &many, "101 names exceed the limit of 100"),
+            ("read", "[\"A\"]", "the applications of token \"ci\": the read role cannot write"),
+            ("admin", "[\"A\"]", "the applications of token \"ci\": the admin role cannot be restricted"),
+        ] {
+            let error = error(&file(role, applications));
+            assert!(error.starts_with("line 6: ") && error.contains(expected), "{applications}: {error}");
+        }
+    }
+}

@@ -1,0 +1,111 @@
+//! Authentication and authorization, based on users and tokens from a hot-reloaded auth file.
+
+mod accounts;
+mod applications;
+pub mod audit;
+mod auth_file;
+mod authenticator;
+mod credentials;
+mod grpc_token;
+mod password_hash;
+mod rate_limiter;
+mod refused_writes;
+mod write_rights;
+
+use std::fmt::{self, Display};
+use std::sync::Arc;
+
+pub use accounts::Accounts;
+use applications::Applications;
+pub use auth_file::{ANONYMOUS, check_token_name};
+pub use authenticator::{Authenticator, Refusal, Rights};
+use credentials::Kind;
+pub use grpc_token::GrpcToken;
+pub use password_hash::{SecretError, hash};
+pub use rate_limiter::RateLimiter;
+pub use refused_writes::RefusedWrite;
+pub use write_rights::{Forbidden, Write, WriteRights};
+
+/// Roles in ascending order of privilege. Each role includes the ones before it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, serde::Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Role {
+    Read,
+    Write,
+    Admin,
+}
+
+impl Role {
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Read => "read",
+            Self::Write => "write",
+            Self::Admin => "admin",
+        }
+    }
+}
+
+/// An authenticated user or token, or the anonymous client.
+#[derive(Debug)]
+pub struct Principal {
+    pub name: Arc<str>,
+    pub role: Role,
+    /// `None` if the request had no credentials.
+    kind: Option<Kind>,
+    /// `None` if only the role restricts access.
+    limit: Option<Limit>,
+}
+
+/// Restricts a principal with the `write` role to specific applications.
+#[derive(Debug)]
+struct Limit {
+    applications: Applications,
+    /// If false, violations are logged but allowed.
+    is_enforced: bool,
+}
+
+impl Principal {
+    /// Whether this principal is restricted to specific applications.
+    pub fn is_limited(&self) -> bool {
+        self.limit.is_some()
+    }
+
+    /// Whether the scope allows writes to `application`. Always true in log-only mode. Does not check the
+    /// role.
+    pub fn may_write(&self, application: &str) -> bool {
+        let limit = self.limit.as_ref().filter(|limit| limit.is_enforced);
+        limit.is_none_or(|limit| limit.applications.include(application))
+    }
+}
+
+impl Display for Principal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.kind {
+            Some(kind) => write!(f, "{} {}", kind.as_str(), self.name),
+            None => f.write_str("a client without credentials"),
+        }
+    }
+}
+
+/// Joins names with commas for display, truncating long lists.
+fn listed(names: &[impl Display]) -> String {
+    const NAMED: usize = 10;
+    let mut text = names.iter().take(NAMED).map(ToString::to_string).collect::<Vec<_>>().join(", ");
+    if names.len() > NAMED {
+        text.push_str(&format!(" and {} more", names.len() - NAMED));
+    }
+    text
+}
+
+#[cfg(test)]
+impl Principal {
+    pub fn of_user(name: &str, role: Role) -> Self {
+        Self { name: name.into(), role, kind: Some(Kind::User), limit: None }
+    }
+
+    /// A user who may write only these.
+    pub fn limited(name: &str, applications: &[&str]) -> Self {
+        let limit = Limit { applications: Applications::named(applications), is_enforced: true };
+        Self { limit: Some(limit), ..Self::of_user(name, Role::Write) }
+    }
+}

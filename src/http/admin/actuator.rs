@@ -1,0 +1,54 @@
+//! Spring Boot Actuator endpoints, for probes that expect them.
+
+use axum::http::StatusCode;
+use serde_json::json;
+
+use crate::http::admin::probes;
+use crate::http::answer::{Answer, json as json_answer};
+use crate::http::state::AppState;
+
+/// `GET /actuator`: the endpoint index. Links omit the host, because a proxy may expose a different one.
+pub fn index(state: &AppState) -> Answer {
+    let base = &*state.config.http_base_path;
+    let link = |path: &str, templated| json!({"href": format!("{base}{path}"), "templated": templated});
+    let links = json!({
+        "self": link("/actuator", false),
+        "health": link("/actuator/health", false),
+        "health-path": link("/actuator/health/{*path}", true),
+        "info": link("/actuator/info", false),
+    });
+    json_answer(StatusCode::OK, &json!({"_links": links}))
+}
+
+/// `GET /actuator/health` and `/actuator/health/readiness`: equivalent to `/readyz`.
+pub fn health(state: &AppState) -> Answer {
+    match probes::unready(state) {
+        None => json_answer(StatusCode::OK, &json!({"status": "UP"})),
+        Some(reason) => {
+            let details = json!({"status": "OUT_OF_SERVICE", "details": {"reason": reason}});
+            json_answer(StatusCode::SERVICE_UNAVAILABLE, &details)
+        }
+    }
+}
+
+/// `GET /actuator/health/liveness`: equivalent to `/livez`.
+pub fn liveness(state: &AppState) -> Answer {
+    match probes::dead(state) {
+        None => json_answer(StatusCode::OK, &json!({"status": "UP"})),
+        Some(reason) => {
+            let details = json!({"status": "DOWN", "details": {"reason": reason}});
+            json_answer(StatusCode::SERVICE_UNAVAILABLE, &details)
+        }
+    }
+}
+
+/// `GET /actuator/info`.
+pub fn info(state: &AppState) -> Answer {
+    let name = env!("CARGO_PKG_NAME");
+    let info = json!({
+        "build": {"artifact": name, "name": name, "version": env!("CARGO_PKG_VERSION")},
+        "node": {"id": state.consensus.node_id()},
+        "cluster": {"name": state.config.cluster_name},
+    });
+    json_answer(StatusCode::OK, &info)
+}

@@ -1,0 +1,219 @@
+//! `/api/alerts`: list alerts, and acknowledge or silence one.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::http::{Request, StatusCode};
+use rs_registry_core::cluster::StorageFormat;
+use rs_registry_core::command::Command;
+use rs_registry_core::registry::{AlertUpdate, AppName, Key, MAX_ALERT_RECORDS, MAX_REASON_BYTES, Outcome};
+use rs_registry_support::input::parse_duration;
+use rs_registry_support::runtime::{blocking, millis};
+use serde::Deserialize;
+use serde_json::json;
+use tokio::time::timeout;
+
+use crate::auth::audit::Requester;
+use crate::health::{Evaluation, HealthMonitor, MAX_KEY_BYTES, update_command};
+use crate::http::admin::applications::as_json;
+use crate::http::admin::instances::{MAX_WAIT, busy};
+use crate::http::answer::{Answer, empty, json as json_answer};
+use crate::http::error::HttpError;
+use crate::http::request::Parameters;
+use crate::http::request_body;
+use crate::http::state::AppState;
+
+pub const DEFAULT_LIMIT: usize = 100;
+const MAX_LIMIT: usize = 10_000;
+const MAX_SILENCE: Duration = Duration::from_secs(30 * 24 * 3600);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum AlertAction {
+    Acknowledge,
+    Unacknowledge,
+    Silence,
+    Unsilence,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct ActionRequest {
+    key: String,
+    /// Who acknowledges. An authenticated user's name takes precedence.
+    who: Option<String>,
+    duration: Option<String>,
+    reason: Option<String>,
+}
+
+/// A request that is rejected with a JSON error.
+pub struct Rejection(StatusCode, String);
+
+impl From<Rejection> for Answer {
+    fn from(Rejection(status, error): Rejection) -> Self {
+        json_answer(status, &json!({"error": error}))
+    }
+}
+
+fn invalid(error: impl Into<String>) -> Rejection {
+    Rejection(StatusCode::BAD_REQUEST, error.into())
+}
+
+/// Runs `work` on a blocking thread, within the limit on concurrent scans of the registry.
+pub async fn with_monitor<T: Send + 'static>(
+    state: &AppState,
+    work: impl FnOnce(&HealthMonitor) -> T + Send + 'static,
+) -> Result<T, Answer> {
+    let Ok(Ok(_permit)) = timeout(MAX_WAIT, state.operators.listings.acquire()).await else {
+        return Err(busy());
+    };
+    let monitor = state.health.clone();
+    blocking(move || work(&monitor)).await.map_err(|_| empty(StatusCode::INTERNAL_SERVER_ERROR))
+}
+
+pub async fn list(state: &AppState, query: Option<&str>) -> Result<Answer, Answer> {
+    let (mut app, mut limit) = (None, DEFAULT_LIMIT);
+    for (name, value) in Parameters::new(query).pairs() {
+        match name.as_str() {
+            "app" => app = Some(AppName::parse(&value).map_err(HttpError::from)?),
+            "limit" => {
+                let parsed = value.parse().ok().filter(|limit| *limit <= MAX_LIMIT);
+                limit = parsed
+                    .ok_or_else(|| invalid(format!("invalid limit {value:?}: use 0 to {MAX_LIMIT}")))?;
+            }
+            _ => return Err(invalid(format!("unknown parameter {name:?}: use app or limit")).into()),
+        }
+    }
+    with_monitor(state, move |monitor| {
+        as_json(&monitor.evaluate().list(app.as_ref().map(AppName::as_str), limit))
+    })
+    .await
+}
+
+pub async fn act(state: &AppState, action: AlertAction, request: Request<Body>) -> Result<Answer, Answer> {
+    let requester = Requester::of(request.extensions());
+    let ActionRequest { key, who, duration, reason } = request_body::json(state, request).await?;
+    let reason = reason.as_deref().map(str::trim).filter(|reason| !reason.is_empty());
+    let update = match action {
+        AlertAction::Acknowledge => acknowledgment(&requester, who.as_deref().unwrap_or_default())?,
+        AlertAction::Unacknowledge => AlertUpdate::Acknowledge { who: None },
+        AlertAction::Silence => silence(duration.as_deref(), reason)?,
+        AlertAction::Unsilence => AlertUpdate::Unsilence,
+    };
+    let reason = reason.filter(|_| action == AlertAction::Silence);
+    apply(state, &requester.because(reason.map(Arc::from)), key, update).await
+}
+
+pub fn acknowledgment(requester: &Requester, name: &str) -> Result<AlertUpdate, Rejection> {
+    let user = requester.author().who;
+    let who = if user.is_empty() { name.trim() } else { &user };
+    if who.is_empty() || who.len() > MAX_REASON_BYTES {
+        return Err(invalid(format!("who must be a name of 1 to {MAX_REASON_BYTES} bytes")));
+    }
+    Ok(AlertUpdate::Acknowledge { who: Some(who.to_owned()) })
+}
+
+fn silence(duration: Option<&str>, reason: Option<&str>) -> Result<AlertUpdate, Rejection> {
+    if reason.is_none_or(|reason| reason.len() > MAX_REASON_BYTES) {
+        return Err(invalid(format!("a silence needs a reason of 1 to {MAX_REASON_BYTES} bytes")));
+    }
+    let text = duration.unwrap_or_default();
+    let duration = parse_duration(text).ok().filter(|it| !it.is_zero() && *it <= MAX_SILENCE);
+    let duration = duration.ok_or_else(|| {
+        invalid(format!("invalid duration {text:?}: use a time of up to 30d, such as 45m or 2h"))
+    })?;
+    Ok(AlertUpdate::Silence { duration_ms: millis(duration), application: None })
+}
+
+/// A record to update, and the application whose permissions apply.
+struct Target {
+    key: String,
+    application: Option<String>,
+}
+
+/// The records that `update` applies to. A key from version 0.3 can stand for several alerts.
+fn targets(evaluation: &Evaluation, key: &str, update: &AlertUpdate) -> Vec<Target> {
+    let mut targets = Vec::new();
+    let alerts = evaluation.alerts().map(|it| &it.alert);
+    for alert in alerts.filter(|alert| alert.key == key || alert.legacy_key.as_deref() == Some(key)) {
+        let target =
+            |key: &str| Target { key: key.to_owned(), application: alert.application().map(str::to_owned) };
+        targets.push(target(&alert.key));
+        let withdraws = *update == AlertUpdate::Acknowledge { who: None };
+        targets.extend(
+            alert
+                .legacy_key
+                .as_deref()
+                .filter(|key| withdraws && evaluation.record(key).is_some())
+                .map(target),
+        );
+    }
+    // A silence can be changed while its alert is not firing.
+    let changes_silence = matches!(update, AlertUpdate::Silence { .. } | AlertUpdate::Unsilence);
+    if let Some(record) =
+        evaluation.record(key).filter(|it| targets.is_empty() && changes_silence && it.silence.is_some())
+    {
+        targets.push(Target { key: key.to_owned(), application: record.application.clone() });
+    }
+    targets
+}
+
+pub async fn apply(
+    state: &AppState,
+    requester: &Requester,
+    key: String,
+    update: AlertUpdate,
+) -> Result<Answer, Answer> {
+    let unknown = || {
+        let key: String = key.chars().take(MAX_KEY_BYTES).collect();
+        Rejection(
+            StatusCode::NOT_FOUND,
+            format!("no alert has the key {key:?}; rs-registry get alerts lists the keys"),
+        )
+    };
+    let (wanted, kind) = (key.clone(), update.clone());
+    let found = with_monitor(state, move |monitor| match targets(&monitor.evaluate(), &wanted, &kind) {
+        none if none.is_empty() => targets(&monitor.evaluate_fresh(), &wanted, &kind),
+        found => found,
+    });
+    let mut commands = Vec::new();
+    let format = state.state_machine.format();
+    for Target { key, application } in found.await? {
+        state.check_alert(requester, application.as_deref()).map_err(HttpError::from)?;
+        let update = match update.clone() {
+            AlertUpdate::Silence { duration_ms, .. } => AlertUpdate::Silence { duration_ms, application },
+            other => other,
+        };
+        commands.push(update_command(format, &key, update).ok_or(HttpError::NeedsUpgrade)?);
+    }
+    if commands.is_empty() {
+        return Err(unknown().into());
+    }
+    let outcomes = state.write_all(requester, &commands).await.map_err(HttpError::from)?;
+    if outcomes.iter().any(|outcome| *outcome != Outcome::Done) {
+        let error = format!(
+            "the limit of {MAX_ALERT_RECORDS} alert records is reached; clear alerts or remove silences first"
+        );
+        return Err(Rejection(StatusCode::CONFLICT, error).into());
+    }
+    Ok(empty(StatusCode::NO_CONTENT))
+}
+
+/// `DELETE /api/applications/{app}/gone`: forgets what the application has lost. Registered instances are not affected.
+pub async fn clear(state: &AppState, app: &str, requester: &Requester) -> Result<Answer, HttpError> {
+    let app = AppName::parse(app)?;
+    state.check_change(requester, [&app])?;
+    let commands = if state.state_machine.format() >= StorageFormat::ALERTS {
+        vec![Command::ClearApplication { app }]
+    } else {
+        let (app, turnover) = state.state_machine.with_registry(|registry| registry.turnover(app));
+        turnover
+            .gone()
+            .map(|(id, _)| Command::ForgetGone { key: Key::new(app.clone(), id.clone()) })
+            .collect()
+    };
+    if !commands.is_empty() {
+        state.write_all(requester, &commands).await?;
+    }
+    Ok(empty(StatusCode::NO_CONTENT))
+}

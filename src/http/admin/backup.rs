@@ -1,0 +1,127 @@
+//! `GET /api/backup`: downloads this node's applied state at a single log index.
+//!
+//! The file is encoded while it streams, so only a few chunks are held in memory.
+
+use std::io::{self, Write};
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::http::{HeaderValue, Request, StatusCode, header};
+use bytes::{Bytes, BytesMut};
+use futures_util::stream;
+use rs_registry_support::runtime::blocking;
+use serde_json::json;
+use tokio::runtime::Handle;
+use tokio::sync::{OwnedSemaphorePermit, mpsc};
+use tokio::time::{Instant, timeout, timeout_at};
+
+use crate::auth::audit::Requester;
+use crate::http::answer::{Answer, json as json_answer, with};
+use crate::http::error::HttpError;
+use crate::http::request::Parameters;
+use crate::http::state::AppState;
+use crate::raft::CapturedState;
+use crate::storage::low_priority;
+
+const CHUNK_BYTES: usize = 64 * 1024;
+/// Number of chunks buffered for a slow client.
+const CHUNKS: usize = 4;
+/// Slower backups are aborted, because they block other backups.
+const MAX_DURATION: Duration = Duration::from_secs(600);
+/// How long to wait for a slow client to accept the error that aborts its download.
+const FAILURE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Streams a backup that includes every write acknowledged before the request. With `?consistency=local`,
+/// streams the local state instead.
+pub async fn backup(state: &AppState, request: Request<Body>) -> Answer {
+    let Ok(place) = state.operators.backups.clone().try_acquire_owned() else {
+        return unavailable("a backup of this node is already in progress; retry later or use another node");
+    };
+    match Parameters::new(request.uri().query()).first("consistency").as_deref() {
+        None | Some("linearizable") => {
+            if state.linearizer.wait().await.is_err() {
+                return unavailable(
+                    "no leader with a quorum, or this node is lagging; use --consistency local to back up its local state",
+                );
+            }
+        }
+        Some("local") => {}
+        Some(_) => return HttpError::BadParameter("consistency").into(),
+    }
+    let (consensus, cluster) = (state.consensus.clone(), state.config.cluster_name.clone());
+    let taken_ms = state.wall_clock.epoch_ms();
+    let capturing = blocking(move || consensus.capture(&cluster, taken_ms));
+    let Ok(Some(captured)) = capturing.await else {
+        return unavailable("this node has no registry data yet");
+    };
+    state.config.audit.log_backup(&Requester::of(request.extensions()), captured.index());
+    stream_of(captured, place)
+}
+
+fn unavailable(reason: &str) -> Answer {
+    let answer = json_answer(StatusCode::SERVICE_UNAVAILABLE, &json!({"error": reason}));
+    with(answer, header::RETRY_AFTER, HeaderValue::from_static("1"))
+}
+
+fn stream_of(captured: CapturedState, place: OwnedSemaphorePermit) -> Answer {
+    let (sender, receiver) = mpsc::channel(CHUNKS);
+    let out = ChunkWriter {
+        chunk: BytesMut::with_capacity(CHUNK_BYTES),
+        sender: sender.clone(),
+        deadline: Instant::now() + MAX_DURATION,
+        runtime: Handle::current(),
+    };
+    tokio::spawn(async move {
+        let _place = place;
+        let (index, instances) = (captured.index(), captured.instances());
+        let written = blocking(move || low_priority(|| captured.write(out))).await.flatten().flatten();
+        match written {
+            Ok(()) => {
+                tracing::info!(target: "rs_registry::http::operators::backup", index, instances, "backup sent")
+            }
+            Err(error) => {
+                tracing::warn!(target: "rs_registry::http::operators::backup", %error, index, "backup transfer failed");
+                // The error aborts the connection, so the client can tell that the backup is incomplete.
+                let _ = timeout(FAILURE_TIMEOUT, sender.send(Err(error))).await;
+            }
+        }
+    });
+    let chunks = stream::unfold(receiver, async |mut receiver| Some((receiver.recv().await?, receiver)));
+    let mut answer = Answer::new(Body::from_stream(chunks));
+    answer.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/octet-stream"));
+    with(answer, header::CACHE_CONTROL, HeaderValue::from_static("no-store"))
+}
+
+/// A blocking writer that sends chunks to the response body, with backpressure.
+struct ChunkWriter {
+    chunk: BytesMut,
+    sender: mpsc::Sender<io::Result<Bytes>>,
+    deadline: Instant,
+    runtime: Handle,
+}
+
+impl ChunkWriter {
+    fn send(&mut self) -> io::Result<()> {
+        let chunk = self.chunk.split().freeze();
+        let sending = async { timeout_at(self.deadline, self.sender.send(Ok(chunk))).await };
+        match self.runtime.block_on(sending) {
+            Ok(Ok(())) => Ok(()),
+            Ok(Err(_)) => Err(io::Error::other("client disconnected")),
+            Err(_) => Err(io::Error::other("client is too slow")),
+        }
+    }
+}
+
+impl Write for ChunkWriter {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.chunk.extend_from_slice(bytes);
+        if self.chunk.len() >= CHUNK_BYTES {
+            self.send()?;
+        }
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        if self.chunk.is_empty() { Ok(()) } else { self.send() }
+    }
+}

@@ -1,0 +1,167 @@
+//! Cluster status for operators and monitoring, as JSON and as metrics.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use axum::http::{HeaderMap, StatusCode, header};
+use rs_registry_core::registry::Status;
+use rs_registry_support::metrics::{self, Exposition, Gauges, Process};
+use rs_registry_support::runtime::{blocking, millis};
+use serde_json::{Value, json};
+use tokio::time::Instant;
+
+use crate::http::admin::probes::{failing, unready};
+use crate::http::admin::{eureka_peers, self_preservation};
+use crate::http::answer::{Answer, empty, json as json_answer, text};
+use crate::http::request;
+use crate::http::request::Parameters;
+use crate::http::state::AppState;
+use crate::raft::{self, Role, VoterChange};
+use crate::storage::DiskPart;
+
+/// `GET /api/cluster`. Shows the last known peer statuses. With `?ask=members`, queries the peers first,
+/// which takes 1.5 s if one is unresponsive.
+pub async fn cluster(state: &AppState, query: Option<&str>) -> Answer {
+    let asks = Parameters::new(query).first("ask").as_deref() == Some("members");
+    if asks {
+        state.cluster.peers.ask_all().await;
+    }
+    let mut state_json = cluster_state(state);
+    state_json["members_asked"] = json!(asks);
+    json_answer(StatusCode::OK, &state_json)
+}
+
+pub fn cluster_state(state: &AppState) -> Value {
+    let consensus = &state.consensus;
+    let applied = state.state_machine.applied_state();
+    let status = consensus.status();
+    let leads = status.role == Role::Leader;
+    let described = state.cluster.peers.descriptions();
+    let answers = state.cluster.peers.answers();
+    // Compare now, so that `wait-healthy` sees a divergence as soon as the members have reported it.
+    let compared = raft::compare_with_peers(consensus, &state.cluster.peers);
+    let compared_index = compared.index.max(state.cluster.comparison.borrow().index);
+    let nodes: BTreeMap<String, Value> = status
+        .nodes
+        .iter()
+        .map(|(id, node)| {
+            let this = *id == consensus.node_id();
+            let http_addr = if this {
+                Some(state.config.advertised_http_addr().to_string())
+            } else {
+                described.get(id).map(|peer| peer.http_addr.clone())
+            };
+            let mut entry = json!({"peer_addr": node.peer_addr, "http_addr": http_addr});
+            if let Some(peer) = described.get(id) {
+                entry["version"] = json!(peer.version);
+                entry["newest_format"] = json!(peer.formats.newest().number());
+            }
+            if let Some((_, answer)) = answers.get(id) {
+                entry["reached"] = json!(answer.is_reached());
+                entry["unreached"] = json!(answer.failure());
+                entry["standing"] = json!(answer.report());
+            }
+            if leads {
+                let own = this.then_some(status.last_log_index);
+                entry["matched_index"] = json!(own.or(status.matched.get(id).copied()));
+                let answered =
+                    if this { Some(Duration::ZERO) } else { status.answered.get(id).copied().flatten() };
+                entry["answers"] = json!(status.answers(*id));
+                entry["answered_ms_ago"] = json!(answered.map(millis));
+            }
+            (id.to_string(), entry)
+        })
+        .collect();
+    let last_contact_ms = millis(status.last_contact);
+    let mut state_json = json!({
+        "node_id": consensus.node_id(),
+        "cluster_id": consensus.identity().id().map(|id| id.to_string()),
+        "version": env!("CARGO_PKG_VERSION"),
+        "format": state.state_machine.format().number(),
+        "newest_format": consensus.formats().newest().number(),
+        "role": status.role.as_str(),
+        "leader_id": status.leader_id.filter(|_| consensus.knows_leader()),
+        "term": status.term,
+        "last_log_index": status.last_log_index,
+        "committed_index": status.committed_index,
+        "applied_index": applied.index,
+        "snapshot_index": status.snapshot_index,
+        "purged_index": status.purged_index,
+        "last_contact_ms": last_contact_ms,
+        "voters": status.voters,
+        "learners": status.learners,
+        "nodes": nodes,
+        "instances": applied.instances,
+        "state_hash": applied.hash_hex(),
+        "state_compared_index": compared_index,
+        "state_differs_at": compared.differing,
+        "failing": failing(state),
+        "warnings": consensus.warnings().into_iter().map(|warning| warning.text).collect::<Vec<_>>(),
+        "not_ready": consensus.why_not_recovered(),
+        "obstacles": obstacles(state),
+        "self_preservation": self_preservation::state_json(state),
+        "eureka_peers": eureka_peers::state_json(state),
+    });
+    if let Some(VoterChange { from, to }) = consensus.voter_change() {
+        state_json["membership_change"] = json!({"from": from, "to": to});
+    }
+    state_json
+}
+
+fn obstacles(state: &AppState) -> Vec<Value> {
+    let obstacles = raft::obstacles(&state.consensus, &state.cluster.peers).into_iter();
+    obstacles.map(|obstacle| json!({"code": obstacle.kind.as_str(), "text": obstacle.text})).collect()
+}
+
+/// `GET /metrics`: OpenMetrics if the client explicitly accepts it, otherwise the Prometheus text format.
+pub async fn metrics(state: &AppState, headers: &HeaderMap) -> Answer {
+    let accept = request::joined(headers, &header::ACCEPT).unwrap_or_default().to_ascii_lowercase();
+    let exposition = if accept.contains("application/openmetrics-text") {
+        Exposition::OpenMetrics
+    } else {
+        Exposition::Prometheus
+    };
+    let process = blocking(Process::read).await.ok().flatten();
+    let readers = state.readers.clone();
+    let readers = blocking(move || readers.count(Instant::now())).await.unwrap_or_default();
+    let monitor = state.health.clone();
+    let alerts = blocking(move || monitor.evaluate_in_background().metric_series()).await.unwrap_or_default();
+    let gauges = Gauges { process, alerts, ..gauges(state, readers) };
+    match metrics::encode(&state.metrics, &gauges, exposition) {
+        Ok(encoded) => text(StatusCode::OK, exposition.media_type(), encoded),
+        Err(_) => empty(StatusCode::INTERNAL_SERVER_ERROR),
+    }
+}
+
+/// Collects the gauges, which are computed at scrape time.
+fn gauges(state: &AppState, readers: usize) -> Gauges {
+    let consensus = &state.consensus;
+    let status = consensus.status();
+    let compared = state.cluster.comparison.borrow().clone();
+    let view = state.state_machine.view();
+    Gauges {
+        version: env!("CARGO_PKG_VERSION"),
+        is_ready: unready(state).is_none(),
+        has_leader: consensus.knows_leader(),
+        is_leader: status.role == Role::Leader,
+        term: status.term,
+        format: state.state_machine.format().number(),
+        committed_index: status.committed_index,
+        applied_index: state.state_machine.last_applied(),
+        snapshot_index: status.snapshot_index,
+        last_contact_seconds: status.last_contact.as_secs_f64(),
+        instances: Status::ALL.map(|status| (status.as_str(), view.statuses().count(status))).to_vec(),
+        delta_entries: view.delta_count(),
+        alerts: BTreeMap::new(),
+        readers,
+        state_compared_index: compared.index,
+        state_deviations: compared.differing.len(),
+        disk_failed: DiskPart::ALL
+            .map(|part| (part.as_str(), consensus.disk_failure(part).is_some()))
+            .to_vec(),
+        self_preservation: self_preservation::in_force(state),
+        eureka_peers: eureka_peers::figures(state),
+        max_connections: state.config.max_connections,
+        process: None,
+    }
+}

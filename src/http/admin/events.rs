@@ -1,0 +1,201 @@
+//! `GET /api/dashboard/events`: the state of the node once a second, as server-sent events.
+//!
+//! Each event is made once for all viewers. A slow viewer misses events: nothing waits for it, and nothing is kept for it.
+//! Only `permissions` is per viewer: it goes to users who are limited to some applications, whenever its content changes.
+
+use std::collections::BTreeSet;
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::{Body, Bytes};
+use axum::http::{Extensions, HeaderName, HeaderValue, StatusCode, header};
+use futures_util::{Stream, stream};
+use rs_registry_core::registry::{AppName, Registry, Status};
+use rs_registry_support::runtime::blocking;
+use serde_json::{Value, json};
+use tokio::sync::{OwnedSemaphorePermit, watch};
+use tokio::time::{Instant, MissedTickBehavior, interval, timeout_at};
+
+use crate::auth::audit::Requester;
+use crate::auth::{Principal, Role};
+use crate::dashboard::{ClusterSummary, Rates, Totals};
+use crate::http::admin::alerts::DEFAULT_LIMIT;
+use crate::http::admin::dashboard::data;
+use crate::http::admin::live::Latest;
+use crate::http::admin::troubles::Troubles;
+use crate::http::admin::{cluster, probes};
+use crate::http::answer::{Answer, empty, text, with};
+use crate::http::state::AppState;
+
+/// Short enough that no proxy takes the connection for idle.
+const INTERVAL: Duration = Duration::from_secs(1);
+/// Keeps nginx from buffering the events.
+const X_ACCEL_BUFFERING: HeaderName = HeaderName::from_static("x-accel-buffering");
+/// After this a viewer has to connect, and to be authenticated, again.
+const MAX_DURATION: Duration = Duration::from_secs(300);
+
+/// Sends an event each second while there are viewers.
+pub async fn send_dashboard_events(state: Arc<AppState>) {
+    let mut ticks = interval(INTERVAL);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let metrics = state.metrics.clone();
+    let (mut former, mut at) = (Totals::of(&metrics), ticks.tick().await);
+    loop {
+        let now = ticks.tick().await;
+        let totals = Totals::of(&metrics);
+        let rates = state.operators.live.add(Rates::between(&former, &totals, now - at));
+        (former, at) = (totals, now);
+        if state.operators.live.latest.receiver_count() > 0 {
+            let node_state = current_state(&state).await;
+            state.operators.live.send(event("tick", &json!({"rates": rates, "state": node_state})));
+        }
+    }
+}
+
+/// Answers with the current state, and then an event each second.
+pub async fn watch(state: &Arc<AppState>, extensions: &Extensions) -> Answer {
+    let Ok(place) = state.operators.live.places.clone().try_acquire_owned() else {
+        return with(
+            empty(StatusCode::SERVICE_UNAVAILABLE),
+            header::RETRY_AFTER,
+            HeaderValue::from_static("5"),
+        );
+    };
+    let latest = state.operators.live.latest.subscribe();
+    let requester = Requester::of(extensions);
+    let hello = hello(state, &requester, &current_state(state).await);
+    let limited = requester.principal.filter(|principal| principal.is_limited());
+    let permissions =
+        limited.map(|principal| PermissionWatch { state: state.clone(), principal, sent: None });
+    let mut answer = text(StatusCode::OK, "text/event-stream", Bytes::new());
+    *answer.body_mut() = Body::from_stream(events(Some(hello), latest, permissions, place));
+    let answer = with(data(answer), header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    with(answer, X_ACCEL_BUFFERING, HeaderValue::from_static("no"))
+}
+
+fn events(
+    hello: Option<Bytes>,
+    latest: watch::Receiver<Latest>,
+    permissions: Option<PermissionWatch>,
+    place: OwnedSemaphorePermit,
+) -> impl Stream<Item = Result<Bytes, Infallible>> {
+    let until = Instant::now() + MAX_DURATION;
+    let initial = (hello, latest, permissions, place);
+    stream::unfold(initial, move |(hello, mut latest, mut permissions, place)| async move {
+        let mut chunk = match hello {
+            Some(hello) => hello,
+            None => next_event(&mut latest, until).await?,
+        };
+        if let Some(watch) = &mut permissions {
+            chunk = watch.prepend_update(chunk).await;
+        }
+        Some((Ok(chunk), (None, latest, permissions, place)))
+    })
+}
+
+async fn next_event(latest: &mut watch::Receiver<Latest>, until: Instant) -> Option<Bytes> {
+    timeout_at(until, latest.changed()).await.ok()?.ok()?;
+    match &*latest.borrow_and_update() {
+        Latest::Event(event) => Some(event.clone()),
+        Latest::Nothing | Latest::End => None,
+    }
+}
+
+/// Tracks which applications a limited user may write, so that the page does not have to match name patterns.
+struct PermissionWatch {
+    state: Arc<AppState>,
+    principal: Arc<Principal>,
+    sent: Option<Bytes>,
+}
+
+impl PermissionWatch {
+    /// The update goes first, so that the page knows the permissions for every application in `next`.
+    async fn prepend_update(&mut self, next: Bytes) -> Bytes {
+        let (state, principal) = (self.state.clone(), self.principal.clone());
+        match blocking(move || permissions(&state, &principal)).await {
+            Ok(update) if self.sent.as_ref() != Some(&update) => {
+                let chunk = [&update[..], &next[..]].concat();
+                self.sent = Some(update);
+                chunk.into()
+            }
+            _ => next,
+        }
+    }
+}
+
+/// Covers every application that can have an instance or an alert.
+fn permissions(state: &AppState, principal: &Principal) -> Bytes {
+    let machine = &state.state_machine;
+    let (view, health) = (machine.view(), machine.with_registry(Registry::health));
+    let overrides = machine.with_registry(Registry::waiting_overrides);
+    let known = view
+        .applications()
+        .map(|app| app.name().as_str())
+        .chain(health.applications.keys().map(AppName::as_str))
+        .chain(overrides.iter().map(|(key, _)| key.app.as_str()));
+    let applications: BTreeSet<&str> = known.filter(|app| principal.may_write(app)).collect();
+    // `AppState::check_alert` applies the same test to shared alerts, but it would also record a denied write.
+    event("permissions", &json!({"applications": applications, "shared_alerts": principal.may_write("*")}))
+}
+
+fn hello(state: &AppState, requester: &Requester, node_state: &Value) -> Bytes {
+    // Without authentication everybody may do everything.
+    let role = requester.principal.as_ref().map_or(Role::Admin, |principal| principal.role);
+    let name = requester.principal.as_ref().map(|principal| principal.name.to_string());
+    let is_limited = requester.principal.as_ref().is_some_and(|principal| principal.is_limited());
+    let links = state.config.dashboard_links.iter().map(|link| json!({"name": link.name, "url": link.url}));
+    event(
+        "hello",
+        &json!({
+            "cluster_name": state.config.cluster_name,
+            "scheme": state.scheme(),
+            "links": links.collect::<Vec<_>>(),
+            "viewer": {"name": name, "may_write": role >= Role::Write, "is_limited": is_limited},
+            "series": state.operators.live.series(),
+            "state": node_state,
+        }),
+    )
+}
+
+/// The node's state, read on a blocking thread: self-preservation may keep many leases, which it goes through.
+async fn current_state(state: &Arc<AppState>) -> Value {
+    let shared = state.clone();
+    blocking(move || node_state(&shared)).await.unwrap_or_default()
+}
+
+fn node_state(state: &AppState) -> Value {
+    let evaluation = state.health.evaluate();
+    let health = evaluation.list(None, DEFAULT_LIMIT);
+    let cluster_summary = ClusterSummary::new(
+        evaluation.alerts().map(|active| &*active.alert),
+        &state.consensus.status().voters,
+        state.consensus.knows_leader(),
+    );
+    let (view, clock) = (state.state_machine.view(), state.health.lease_clock());
+    let statuses =
+        Status::ALL.map(|status| (status.as_str().to_owned(), view.statuses().count(status).into()));
+    let mut node_state = json!({
+        "now_ms": clock.now_ms,
+        "view_index": view.index(),
+        "applications": view.application_count(),
+        "instances": view.instance_count(),
+        "statuses": serde_json::Map::from_iter(statuses),
+        "leases_run_since_ms": clock.run_since_ms,
+        "not_ready": probes::unready(state),
+        "health": health,
+        "cluster_summary": cluster_summary,
+        "cluster": cluster::cluster_state(state),
+    });
+    if let (Value::Object(fields), Value::Object(released)) =
+        (&mut node_state, json!(Troubles::from(&health)))
+    {
+        fields.extend(released);
+    }
+    node_state
+}
+
+/// `data` fits in one line: JSON escapes line breaks.
+fn event(name: &str, data: &Value) -> Bytes {
+    format!("retry: 1000\nevent: {name}\ndata: {data}\n\n").into()
+}

@@ -1,0 +1,115 @@
+//! `GET /api/lanes`: the lanes that have instances, with their applications.
+
+use std::collections::BTreeMap;
+
+use axum::http::StatusCode;
+use rs_registry_core::registry::Status;
+use rs_registry_core::view::View;
+use rs_registry_support::runtime::blocking;
+use serde::Serialize;
+use tokio::time::timeout;
+
+use crate::http::admin::dashboard::data;
+use crate::http::admin::instances::{MAX_WAIT, busy};
+use crate::http::answer::{Answer, empty, text};
+use crate::http::state::AppState;
+
+#[derive(Debug, Serialize)]
+struct Answered {
+    /// Log time, in epoch milliseconds.
+    now_ms: i64,
+    lanes: Vec<Lane>,
+}
+
+#[derive(Debug, PartialEq, Eq, Serialize)]
+struct Lane {
+    name: String,
+    /// Registration time of the lane's oldest current instance, in epoch milliseconds of log time.
+    since_ms: i64,
+    applications: Vec<Application>,
+}
+
+#[derive(Debug, PartialEq, Eq, Serialize)]
+struct Application {
+    /// The name that the client sent.
+    name: String,
+    /// The lane-qualified name, which any client can look up.
+    registered_as: String,
+    instances: usize,
+    up: usize,
+}
+
+pub async fn list(state: &AppState) -> Answer {
+    let Ok(Ok(_place)) = timeout(MAX_WAIT, state.operators.listings.acquire()).await else {
+        return busy();
+    };
+    let (view, now_ms) = (state.state_machine.view(), state.health.now_ms());
+    match blocking(move || serde_json::to_vec(&Answered { now_ms, lanes: lanes(&view) })).await {
+        Ok(Ok(list)) => data(text(StatusCode::OK, "application/json", list)),
+        _ => empty(StatusCode::INTERNAL_SERVER_ERROR),
+    }
+}
+
+/// Returns all lanes, sorted by name.
+fn lanes(view: &View) -> Vec<Lane> {
+    let mut lanes: BTreeMap<&str, Lane> = BTreeMap::new();
+    for app in view.applications() {
+        let Some(of) = app.lane() else { continue };
+        let registrations = || app.instances().map(|(_, instance)| instance.registration());
+        let since_ms = registrations().map(|it| it.lease.registered_ms).min().unwrap_or_default();
+        let name = of.lane.as_str();
+        let new = || Lane { name: name.to_owned(), since_ms, applications: Vec::new() };
+        let lane = lanes.entry(name).or_insert_with(new);
+        lane.since_ms = lane.since_ms.min(since_ms);
+        lane.applications.push(Application {
+            name: of.app.to_string(),
+            registered_as: app.name().to_string(),
+            instances: app.instance_count(),
+            up: registrations().filter(|it| it.status == Status::Up).count(),
+        });
+    }
+    lanes.into_values().collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use rs_registry_core::registry::arbitrary::{key_of, plain_instance, plain_registration};
+    use rs_registry_core::registry::{
+        Cause, Change, Instance, LaneName, Lease, Metadata, Origin, Registration,
+    };
+
+    use super::*;
+
+    fn put(app: &str, id: &str, metadata: Metadata, registered_ms: i64) -> Change {
+        let key = key_of(app, id);
+        let instance = Instance { metadata, ..plain_instance(&key) }.into();
+        let lease = Lease { registered_ms, ..Lease::default() };
+        let registration = Arc::new(Registration { instance, lease, ..plain_registration(&key) });
+        Change::Put { key, registration, former: None, cause: Cause::Registered(Origin::Client) }
+    }
+
+    #[test]
+    fn a_lane_has_its_applications_and_its_oldest_instance() {
+        let of = |lane: &str, app| LaneName::parse(lane).expect("valid lane name").metadata(app);
+        let view = View::default().update(
+            &[
+                put("BOWLING-LANE-API", "1", Metadata::default(), 1),
+                put("ORDERS", "1", Metadata::default(), 2),
+                put("ORDERS-LANE-A", "x", of("a", "orders"), 9),
+                put("ORDERS-LANE-A", "y", of("a", "orders"), 7),
+                put("PAY-LANE-A", "x", of("a", "pay"), 8),
+            ],
+            1,
+        );
+        let application = |name: &str, instances| Application {
+            name: name.to_owned(),
+            registered_as: format!("{name}-LANE-A"),
+            instances,
+            up: instances,
+        };
+        let applications = vec![application("ORDERS", 2), application("PAY", 1)];
+        assert_eq!(lanes(&view), [Lane { name: "a".to_owned(), since_ms: 7, applications }]);
+    }
+}

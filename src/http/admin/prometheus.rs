@@ -1,0 +1,165 @@
+//! `GET /api/prometheus`: instances as targets for Prometheus `http_sd_configs`. The labels match those of
+//! `eureka_sd_configs`, so existing relabeling rules keep working.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use axum::body::Bytes;
+use axum::http::StatusCode;
+use rs_registry_core::eureka::element_name;
+use rs_registry_core::registry::{
+    AppName, DataCenter, Instance, InstanceId, Metadata, Registration, scoped_ipv6,
+};
+use rs_registry_core::view::View;
+use rs_registry_support::runtime::blocking;
+use serde::Serialize;
+use tokio::time::timeout;
+
+use crate::changes::Filter;
+use crate::http::admin::instances::{MAX_WAIT, busy};
+use crate::http::answer::{Answer, empty, text};
+use crate::http::error::HttpError;
+use crate::http::request::Parameters;
+use crate::http::state::AppState;
+use crate::http::watch::watchers::candidates;
+use crate::serving::Clients;
+
+const PREFIX: &str = "__meta_eureka_app_instance_";
+
+/// One target per group, because each target has its own labels.
+#[derive(Debug, PartialEq, Eq, Serialize)]
+struct Group {
+    targets: [String; 1],
+    labels: BTreeMap<String, String>,
+}
+
+pub async fn answer(state: &Arc<AppState>, query: Option<&str>) -> Answer {
+    let mut filter = Filter::default();
+    for (name, values) in Parameters::new(query).pairs() {
+        if let Err(error) = filter.add(&name, &values) {
+            return text(StatusCode::BAD_REQUEST, "text/plain", format!("{error}\n"));
+        }
+    }
+    if !state.standing.now().serves(Clients::Believe) {
+        // Prometheus keeps its targets on an error, but would accept an empty or stale list.
+        return HttpError::NotCaughtUp.into();
+    }
+    let Ok(Ok(_place)) = timeout(MAX_WAIT, state.operators.listings.acquire()).await else {
+        return busy();
+    };
+    let view = state.state_machine.view();
+    match blocking(move || serde_json::to_vec(&groups(&view, &filter))).await {
+        Ok(Ok(groups)) => text(StatusCode::OK, "application/json", Bytes::from(groups)),
+        _ => empty(StatusCode::INTERNAL_SERVER_ERROR),
+    }
+}
+
+fn groups(view: &View, filter: &Filter) -> Vec<Group> {
+    let candidates = candidates(view, filter, None);
+    let matching = candidates.filter(|(app, _, of)| filter.matches(app, of.registration()));
+    matching.map(|(app, id, of)| group(app, id, of.registration())).collect()
+}
+
+fn group(app: &AppName, id: &InstanceId, registration: &Registration) -> Group {
+    let instance = registration.instance.decode();
+    let mut labels = BTreeMap::from([
+        ("instance".to_owned(), id.to_string()),
+        ("__meta_eureka_app_name".to_owned(), app.to_string()),
+    ]);
+    let endpoint = registration.instance.summary().endpoint();
+    if endpoint.is_secure {
+        labels.insert("__scheme__".to_owned(), "https".to_owned());
+    }
+    // Like `eureka_sd_configs`, include instances that have no enabled port.
+    let port = endpoint.port.map_or(instance.port.number, i32::from);
+    let target = address(&instance.host_name, port);
+    add_fields(&mut labels, id, registration, &instance);
+    if let DataCenter::Amazon(metadata) = &instance.data_center {
+        add_metadata(&mut labels, "datacenterinfo_metadata", metadata);
+    }
+    add_metadata(&mut labels, "metadata", &instance.metadata);
+    Group { targets: [target], labels }
+}
+
+fn add_fields(
+    labels: &mut BTreeMap<String, String>,
+    id: &InstanceId,
+    registration: &Registration,
+    instance: &Instance,
+) {
+    let text = |text: &Option<Box<str>>| text.as_deref().unwrap_or_default().to_owned();
+    let data_center = match &instance.data_center {
+        DataCenter::MyOwn => "MyOwn",
+        DataCenter::Netflix => "Netflix",
+        DataCenter::Amazon(_) => "Amazon",
+    };
+    let fields = [
+        ("hostname", instance.host_name.to_string()),
+        ("homepage_url", text(&instance.home_page_url)),
+        ("statuspage_url", text(&instance.status_page_url)),
+        ("healthcheck_url", text(&instance.health_check_url)),
+        ("ip_addr", instance.ip_addr.to_string()),
+        ("vip_address", text(&instance.vip_address)),
+        ("secure_vip_address", text(&instance.secure_vip_address)),
+        ("status", registration.status.to_string()),
+        ("country_id", instance.country_id.to_string()),
+        ("id", id.to_string()),
+        ("port", instance.port.number.to_string()),
+        ("port_enabled", instance.port.enabled.to_string()),
+        ("secure_port", instance.secure_port.number.to_string()),
+        ("secure_port_enabled", instance.secure_port.enabled.to_string()),
+        ("datacenterinfo_name", data_center.to_owned()),
+    ];
+    labels.extend(fields.map(|(name, value)| (format!("{PREFIX}{name}"), value)));
+}
+
+/// Label names match `eureka_sd_configs`, which reads XML, where `_` is escaped as `__` and `:` as `_.003a`.
+/// Characters that are invalid in a label name then become `_`.
+fn add_metadata(labels: &mut BTreeMap<String, String>, prefix: &str, metadata: &Metadata) {
+    for (name, value) in metadata.iter() {
+        let name = element_name(name).replace(|character: char| !character.is_ascii_alphanumeric(), "_");
+        labels.insert(format!("{PREFIX}{prefix}_{name}"), value.to_owned());
+    }
+}
+
+fn address(host: &str, port: i32) -> String {
+    // Like Prometheus, put IPv6 addresses in brackets.
+    if let Some(address) = scoped_ipv6(host) {
+        format!("[{address}]:{port}")
+    } else if host.contains(':') && !host.starts_with('[') {
+        format!("[{host}]:{port}")
+    } else {
+        format!("{host}:{port}")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rs_registry_core::registry::Port;
+    use rs_registry_core::registry::arbitrary::{key_of, plain_instance, plain_registration};
+
+    use super::*;
+
+    #[test]
+    fn metadata_are_labels_and_a_secure_port_alone_is_used() {
+        let key = key_of("ORDERS", "orders-1");
+        let mut instance = plain_instance(&key);
+        instance.metadata = Metadata::from_pairs([("prometheus.port", "9090"), ("zone", "a")]);
+        instance.port = Port { number: 80, enabled: false };
+        instance.secure_port = Port { number: 8443, enabled: true };
+        instance.host_name = "fd00::1".into();
+        let registration = Registration { instance: instance.into(), ..plain_registration(&key) };
+        let Group { targets, labels } = group(&key.app, &key.id, &registration);
+        assert_eq!(targets, ["[fd00::1]:8443"]);
+        let label = |name: &str| labels.get(name).map(String::as_str);
+        assert_eq!(label("__scheme__"), Some("https"));
+        assert_eq!(label("__meta_eureka_app_name"), Some("ORDERS"));
+        assert_eq!(label("__meta_eureka_app_instance_metadata_prometheus_port"), Some("9090"));
+        assert_eq!(label("__meta_eureka_app_instance_status"), Some("UP"));
+    }
+
+    #[test]
+    fn a_target_has_no_ipv6_zone() {
+        assert_eq!(address("2001:db8::7%eth0", 80), "[2001:db8::7]:80");
+    }
+}

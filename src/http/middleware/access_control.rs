@@ -1,0 +1,205 @@
+//! Admission checks that run before a handler: per-address rate limit, in-flight limit, authentication and
+//! role.
+
+use std::net::SocketAddr;
+use std::num::NonZeroU32;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::http::uri::Authority;
+use axum::http::{HeaderMap, HeaderName, HeaderValue, Request, StatusCode, header};
+use tokio::sync::{Semaphore, SemaphorePermit};
+
+use crate::auth::audit::Requester;
+use crate::auth::{Authenticator, Principal, RateLimiter, Refusal, Rights, Role, WriteRights};
+use crate::config::Config;
+use crate::http::answer::{Answer, ask_who, empty, text, with};
+use crate::http::route_table::EurekaAction;
+use crate::http::routing::{LeadsTo, Target};
+use crate::http::server::client_stream::Client;
+
+/// Shown when the user cancels the browser's login prompt.
+const WHO_ARE_YOU: &str = "<!doctype html><html lang=\"en\"><title>rs-registry</title>\
+ <h1>Authentication required</h1>\
+ <p>This registry requires a username and password. Reload the page to sign in.</p>\
+ <p>Ask the registry operator for credentials. Users are defined in <code>auth_file</code>.</p>";
+
+/// Fetch metadata header with which browsers mark a request as same-origin or cross-site.
+const SEC_FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
+
+/// Shared by all connections.
+pub struct AccessControl {
+    /// `None` disables authentication.
+    authenticator: Option<Authenticator>,
+    rate_limiter: Option<RateLimiter>,
+    in_flight: Semaphore,
+}
+
+impl AccessControl {
+    pub fn new(config: &Config, authenticator: Option<Authenticator>) -> Self {
+        let per_second = NonZeroU32::new(config.client_requests_per_second);
+        let burst = NonZeroU32::new(config.client_burst);
+        let rate_limiter = per_second.map(|rate| RateLimiter::new(rate, burst.unwrap_or(rate)));
+        Self { authenticator, rate_limiter, in_flight: Semaphore::new(config.max_requests_in_flight) }
+    }
+
+    /// Admits a request, or returns the rejection response. Hold the permit until the handler returns.
+    /// Public routes need no permit.
+    pub async fn admit<B>(
+        &self,
+        target: &Target,
+        request: &mut Request<B>,
+        client: &Client,
+        write_rights: &WriteRights,
+    ) -> Result<Option<SemaphorePermit<'_>>, Answer> {
+        let from = client.from;
+        let Some(needed) = target.role() else {
+            return Ok(None);
+        };
+        if let Some(Err(wait)) = self.rate_limiter.as_ref().map(|limiter| limiter.check(from.ip())) {
+            return Err(retry_after(StatusCode::TOO_MANY_REQUESTS, wait));
+        }
+        if needed > Role::Read && is_of_another_site(request.headers()) {
+            return Err(empty(StatusCode::FORBIDDEN));
+        }
+        let Ok(permit) = self.in_flight.try_acquire() else {
+            return Err(retry_after(StatusCode::SERVICE_UNAVAILABLE, Duration::ZERO));
+        };
+        if target.follows()
+            && let Some(authenticator) = &self.authenticator
+        {
+            request.extensions_mut().insert(authenticator.rights());
+        }
+        let principal = self
+            .authenticate(request.headers(), from)
+            .await
+            .map_err(|refusal| refused(&refusal, request.headers()))?;
+        if let Some(principal) = principal.as_ref().filter(|principal| principal.role < needed) {
+            let path = request.uri().path();
+            let names = target.names(path).ok().filter(|_| target.application(path).is_some());
+            let application = names.map(|[application, _]| application.to_uppercase()).unwrap_or_default();
+            let forbidden = write_rights.refuse_role(principal, from.ip(), needed, application);
+            // Clients parse the body of any renewal response as an instance.
+            let is_renewal = target.leads_to == LeadsTo::Eureka(EurekaAction::Renew);
+            return Err(if is_renewal {
+                empty(StatusCode::FORBIDDEN)
+            } else {
+                text(StatusCode::FORBIDDEN, "text/plain", forbidden.to_string())
+            });
+        }
+        if target.names_requester() {
+            let connection = client.connection.clone();
+            request.extensions_mut().insert(Requester {
+                principal,
+                from: Some(from),
+                connection,
+                reason: None,
+            });
+        }
+        Ok(Some(permit))
+    }
+
+    /// Admits a read-only stream, which does not count toward the in-flight limit. Returns a handle for
+    /// detecting permission changes, or `None` if authentication is disabled.
+    pub async fn admit_stream(
+        &self,
+        headers: &HeaderMap,
+        from: SocketAddr,
+    ) -> Result<Option<Rights>, Refusal> {
+        if let Some(Err(wait)) = self.rate_limiter.as_ref().map(|limiter| limiter.check(from.ip())) {
+            return Err(Refusal::TooManyGuesses(wait));
+        }
+        // Subscribe before verifying credentials so that no later change is missed.
+        let rights = self.authenticator.as_ref().map(Authenticator::rights);
+        // Every role has read access.
+        self.authenticate(headers, from).await?;
+        Ok(rights)
+    }
+
+    /// Reacquires an in-flight permit after a long poll. Waits instead of failing if the limit is reached.
+    pub async fn readmit(&self) -> Option<SemaphorePermit<'_>> {
+        self.in_flight.acquire().await.ok()
+    }
+
+    async fn authenticate(
+        &self,
+        headers: &HeaderMap,
+        from: SocketAddr,
+    ) -> Result<Option<Arc<Principal>>, Refusal> {
+        let Some(authenticator) = &self.authenticator else {
+            return Ok(None);
+        };
+        let header = headers.get(header::AUTHORIZATION).map(HeaderValue::as_bytes);
+        authenticator.authenticate(header, from.ip()).await.map(Some)
+    }
+}
+
+/// Detects cross-site browser requests (CSRF): browsers attach cached credentials to them too. Eureka
+/// clients send neither header.
+fn is_of_another_site(headers: &HeaderMap) -> bool {
+    if let Some(site) = headers.get(SEC_FETCH_SITE) {
+        return !matches!(site.as_bytes(), b"same-origin" | b"none");
+    }
+    let Some(origin) = headers.get(header::ORIGIN) else {
+        return false;
+    };
+    let authority = |text: &str| text.parse::<Authority>().ok();
+    let from = origin.to_str().ok().and_then(|origin| authority(origin.split_once("://")?.1));
+    let to = headers.get(header::HOST).and_then(|host| authority(host.to_str().ok()?));
+    from.is_none() || from != to
+}
+
+fn refused(refusal: &Refusal, headers: &HeaderMap) -> Answer {
+    match refusal {
+        Refusal::Unknown => ask_who(headers, WHO_ARE_YOU),
+        Refusal::Busy => retry_after(StatusCode::SERVICE_UNAVAILABLE, Duration::ZERO),
+        Refusal::TooManyGuesses(wait) => retry_after(StatusCode::TOO_MANY_REQUESTS, *wait),
+    }
+}
+
+/// Rounds `wait` up to whole seconds, with a minimum of one.
+fn retry_after(status: StatusCode, wait: Duration) -> Answer {
+    let seconds = wait.as_secs() + u64::from(wait.subsec_nanos() > 0);
+    with(empty(status), header::RETRY_AFTER, HeaderValue::from(seconds.max(1)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn requests_from_pages_of_other_sites_are_recognized() {
+        let is_refused = |sent: &[(&'static str, &'static str)]| {
+            let headers = sent
+                .iter()
+                .map(|(name, value)| (HeaderName::from_static(name), HeaderValue::from_static(value)));
+            is_of_another_site(
+                &headers.chain([(header::HOST, HeaderValue::from_static("n1:8761"))]).collect(),
+            )
+        };
+        for (sent, refused) in [
+            (&[][..], false),
+            (&[("sec-fetch-site", "same-origin")], false),
+            (&[("sec-fetch-site", "none")], false),
+            (&[("sec-fetch-site", "same-site")], true),
+            (&[("sec-fetch-site", "cross-site")], true),
+            (&[("sec-fetch-site", "cross-site"), ("origin", "http://n1:8761")], true),
+            (&[("origin", "http://n1:8761")], false),
+            (&[("origin", "https://N1:8761")], false),
+            (&[("origin", "http://n1:8762")], true),
+            (&[("origin", "http://n1")], true),
+            (&[("origin", "null")], true),
+            (&[("origin", "http://")], true),
+        ] {
+            assert_eq!(is_refused(sent), refused, "{sent:?}");
+        }
+    }
+
+    #[test]
+    fn a_wait_is_rounded_up_to_whole_seconds() {
+        let seconds =
+            |wait| retry_after(StatusCode::TOO_MANY_REQUESTS, wait).headers()[header::RETRY_AFTER].clone();
+        assert_eq!(seconds(Duration::ZERO), "1");
+        assert_eq!(seconds(Duration::from_millis(1001)), "2");
+    }
+}

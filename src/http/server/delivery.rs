@@ -1,0 +1,222 @@
+//! Detects when a response has been fully delivered, meaning that the socket accepted its last byte.
+//!
+//! The body signals when hyper takes its last frame. hyper's buffers are then empty at the next flush.
+
+use std::io::{self, IoSlice};
+use std::pin::Pin;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::task::{Context, Poll, ready};
+
+use axum::body::{Body, Bytes};
+use axum::http::{HeaderMap, Response, StatusCode, header};
+use http_body::{Body as _, Frame, SizeHint};
+use rs_registry_support::runtime::lock;
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::time::Instant;
+
+use crate::http::answer::Answer;
+use crate::http::tag::{INDEX, tagged_index};
+use crate::http::watch::reader_cookie::ReaderCookie;
+use crate::http::watch::version::Version;
+use crate::http::watch::watchers::Progress;
+use crate::readers::Reading;
+
+/// What the client will have received after the next flush.
+enum Delivery {
+    /// A read response, complete up to its log index.
+    Read(Read),
+    /// A watcher's events up to this log index.
+    Events { progress: Progress, index: u64 },
+}
+
+struct Read {
+    reading: Reading,
+    index: u64,
+}
+
+/// The delivery on one connection that is waiting for the next flush.
+#[derive(Clone, Default)]
+pub struct Unflushed(Arc<Mutex<Option<Delivery>>>);
+
+/// Stream wrapper that completes the pending delivery on flush.
+pub struct Flushed<S> {
+    stream: S,
+    unflushed: Unflushed,
+}
+
+/// A response body. `read` is set until the last frame is taken; `progress` is set for watchers.
+pub struct TrackedBody {
+    body: Body,
+    read: Option<(Read, Unflushed)>,
+    progress: Option<(Progress, Unflushed)>,
+}
+
+impl Unflushed {
+    fn lock(&self) -> MutexGuard<'_, Option<Delivery>> {
+        lock(&self.0)
+    }
+
+    /// Tracks a read response until it is delivered, and sets the reader cookie if needed. Full and delta
+    /// reads always refresh the cookie, because the next node needs to know which version the reader has.
+    pub fn track(
+        &self,
+        mut answer: Answer,
+        reading: Option<Reading>,
+        reads_all: bool,
+        cluster: u32,
+    ) -> Response<TrackedBody> {
+        // A response without an index contains no registry data.
+        let read = reading.zip(index(answer.headers())).map(|(reading, index)| Read { reading, index });
+        let Some(read) = read else {
+            let progress = answer.extensions_mut().remove().map(|progress| (progress, self.clone()));
+            return answer.map(|body| TrackedBody { body, read: None, progress });
+        };
+        let known = read.reading.cookie().filter(|_| reads_all);
+        let reader = read.reading.new_cookie().or(known);
+        let cookie = reader.map(|reader| ReaderCookie {
+            reader,
+            // A response without an ETag has no version that a later read could regress from.
+            version: Version { index: tagged_index(answer.headers(), &header::ETAG).unwrap_or(0), cluster },
+        });
+        if let Some(cookie) = cookie.and_then(ReaderCookie::header) {
+            answer.headers_mut().append(header::SET_COOKIE, cookie);
+        }
+        if answer.status() == StatusCode::NOT_MODIFIED || answer.body().is_end_stream() {
+            // hyper writes the head right after this, before the next flush.
+            *self.lock() = Some(Delivery::Read(read));
+            return answer.map(TrackedBody::from);
+        }
+        answer.map(|body| TrackedBody { body, read: Some((read, self.clone())), progress: None })
+    }
+
+    fn flushed(&self) {
+        let delivery = self.lock().take();
+        match delivery {
+            None => {}
+            Some(Delivery::Read(Read { reading, index })) => reading.delivered(index, Instant::now()),
+            Some(Delivery::Events { progress, index }) => progress.sent(index),
+        }
+    }
+}
+
+fn index(headers: &HeaderMap) -> Option<u64> {
+    headers.get(INDEX)?.to_str().ok()?.parse().ok()
+}
+
+impl From<Body> for TrackedBody {
+    fn from(body: Body) -> Self {
+        Self { body, read: None, progress: None }
+    }
+}
+
+impl http_body::Body for TrackedBody {
+    type Data = Bytes;
+    type Error = axum::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
+        let polled = Pin::new(&mut self.body).poll_frame(cx);
+        // A streaming body only discovers that it has ended on the poll after its last frame.
+        let is_taken = matches!(polled, Poll::Pending | Poll::Ready(None)) || self.body.is_end_stream();
+        if let Some((progress, unflushed)) = &self.progress
+            && is_taken
+        {
+            // hyper has taken all events so far.
+            let index = progress.pending();
+            *unflushed.lock() = Some(Delivery::Events { progress: progress.clone(), index });
+        }
+        let frame = ready!(polled);
+        let is_last = match &frame {
+            None => true,
+            Some(Ok(_)) => self.body.is_end_stream(),
+            Some(Err(_)) => false,
+        };
+        if is_last && let Some((read, unflushed)) = self.read.take() {
+            *unflushed.lock() = Some(Delivery::Read(read));
+        }
+        Poll::Ready(frame)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
+    }
+}
+
+impl<S> Flushed<S> {
+    pub fn new(stream: S, unflushed: Unflushed) -> Self {
+        Self { stream, unflushed }
+    }
+}
+
+impl<S: AsyncRead + Unpin> AsyncRead for Flushed<S> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_read(cx, buf)
+    }
+}
+
+impl<S: AsyncWrite + Unpin> AsyncWrite for Flushed<S> {
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.stream).poll_write(cx, buf)
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bufs: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.stream).poll_write_vectored(cx, bufs)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.stream.is_write_vectored()
+    }
+
+    /// hyper calls this only after it has written all buffered data.
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        ready!(Pin::new(&mut self.stream).poll_flush(cx))?;
+        self.unflushed.flushed();
+        Poll::Ready(Ok(()))
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(cx)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::convert::Infallible;
+
+    use futures_util::stream;
+    use http_body_util::BodyExt;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_watcher_has_a_streamed_answer_once_its_end_is_sent() {
+        let (progress, unflushed) = (Progress::unfollowed(), Unflushed::default());
+        let pieces = ["one", "two"].map(|piece| Ok::<_, Infallible>(Bytes::from(piece)));
+        let mut answer: Answer = Response::new(Body::from_stream(stream::iter(pieces)));
+        answer.extensions_mut().insert(progress.clone());
+        let mut body = unflushed.track(answer, None, false, 0).into_body();
+        for _ in 0..2 {
+            assert!(body.frame().await.is_some());
+            unflushed.flushed();
+        }
+        progress.taken(7);
+        assert!(body.frame().await.is_none());
+        assert_eq!(progress.sent_index(), 0, "the data may still be buffered");
+        unflushed.flushed();
+        assert_eq!(progress.sent_index(), 7);
+    }
+}

@@ -1,0 +1,9 @@
+//! Accepts client connections and serves HTTP/1 and HTTP/2 on them.
+
+pub mod client_stream;
+mod delivery;
+mod http2;
+mod linger;
+pub mod listen;
+mod other_protocol;
+mod preface;

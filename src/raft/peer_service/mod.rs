@@ -1,0 +1,258 @@
+//! The gRPC peer service.
+
+mod recipient;
+
+use std::sync::Arc;
+
+use futures_util::StreamExt;
+use futures_util::stream::BoxStream;
+pub use recipient::RecipientCheck;
+use rs_registry_core::cluster::StorageFormat;
+use rs_registry_core::encoding::{EncodedCommands, encode_outcome};
+use rs_registry_support::runtime::blocking;
+use rs_registry_support::trace::Parent;
+use tokio::time::Instant;
+use tonic::{Request, Response, Status, Streaming};
+
+use crate::raft::peer::forward_response::Result as ForwardResult;
+use crate::raft::peer::peer_server::{Peer, PeerServer};
+use crate::raft::peer::{self};
+use crate::raft::propose::{ProposeError, Proposer};
+use crate::raft::{
+    Arrivals, CallClock, Consensus, Forwarded, IncomingError, MAX_MESSAGE_BYTES, MembershipChange, Peers,
+    ReceivedBytes, Sender, answer_for_readers,
+};
+use crate::readers::Readers;
+use crate::state_machine::{CHECKPOINT_FORM, Checkpoint, StateMachine};
+
+/// Maximum number of batches from one follower that are proposed concurrently. Followers stay well below it.
+const MAX_FORWARDED: usize = 16;
+
+pub struct PeerService {
+    consensus: Consensus,
+    machine: StateMachine,
+    proposer: Proposer,
+    peers: Arc<Peers>,
+    readers: Arc<Readers>,
+    http_addr: String,
+}
+
+impl PeerService {
+    pub fn new(
+        consensus: Consensus,
+        machine: StateMachine,
+        proposer: Proposer,
+        peers: Arc<Peers>,
+        readers: Arc<Readers>,
+        http_addr: String,
+    ) -> Self {
+        Self { consensus, machine, proposer, peers, readers, http_addr }
+    }
+
+    /// Requires the sender to know the cluster ID. Guards RPCs that change the log or elect a leader.
+    fn check_cluster<T>(&self, request: &Request<T>) -> Result<(), Status> {
+        match self.consensus.identity().check(request.metadata()) {
+            Ok(Sender::SameCluster) => Ok(()),
+            Ok(Sender::Unidentified) => Err(Status::failed_precondition(format!(
+                "this node belongs to cluster {}, but the request does not carry that cluster ID",
+                self.consensus.identity()
+            ))),
+            Err(error) => Err(Status::failed_precondition(error.to_string())),
+        }
+    }
+
+    pub fn into_server(self) -> PeerServer<Self> {
+        PeerServer::new(self)
+            .max_decoding_message_size(MAX_MESSAGE_BYTES)
+            .max_encoding_message_size(MAX_MESSAGE_BYTES)
+    }
+}
+
+fn to_status(error: IncomingError) -> Status {
+    match error {
+        IncomingError::Malformed(_) => Status::invalid_argument(error.to_string()),
+        IncomingError::BrokenOff(_) => Status::aborted(error.to_string()),
+        IncomingError::CorruptSnapshot(_) => Status::data_loss(error.to_string()),
+        IncomingError::Disk(_)
+        | IncomingError::NotYet
+        | IncomingError::Untrusted(_)
+        | IncomingError::Diverged(_)
+        | IncomingError::Stopped(_)
+        | IncomingError::NotAdmitted(_) => Status::unavailable(error.to_string()),
+    }
+}
+
+type Answer<T> = Result<Response<T>, Status>;
+
+#[tonic::async_trait]
+impl Peer for PeerService {
+    type AppendStreamStream = BoxStream<'static, Result<peer::AppendResponse, Status>>;
+    type WatchProgressStream = BoxStream<'static, Result<peer::ProgressReport, Status>>;
+    type ForwardStreamStream = BoxStream<'static, Result<peer::ForwardResponse, Status>>;
+    type FetchSnapshotStream = BoxStream<'static, Result<peer::SnapshotChunk, Status>>;
+
+    async fn append(&self, request: Request<peer::AppendRequest>) -> Answer<peer::AppendResponse> {
+        self.check_cluster(&request)?;
+        self.consensus.append(request.into_inner()).await.map(Response::new).map_err(to_status)
+    }
+
+    async fn append_stream(
+        &self,
+        request: Request<Streaming<peer::AppendRequest>>,
+    ) -> Answer<Self::AppendStreamStream> {
+        self.check_cluster(&request)?;
+        let answers = self.consensus.append_stream(request.into_inner()).await.map_err(to_status)?;
+        Ok(Response::new(answers.map(|answer| answer.map_err(to_status)).boxed()))
+    }
+
+    async fn watch_progress(
+        &self,
+        request: Request<Streaming<peer::WatchProgressRequest>>,
+    ) -> Answer<Self::WatchProgressStream> {
+        let received = request.extensions().get::<ReceivedBytes>().cloned();
+        let received = received.ok_or_else(|| Status::internal("the connection is not metered"))?;
+        Ok(Response::new(received.reports().map(Ok).boxed()))
+    }
+
+    async fn vote(&self, request: Request<peer::VoteRequest>) -> Answer<peer::VoteResponse> {
+        self.check_cluster(&request)?;
+        self.consensus.vote(request.into_inner()).await.map(Response::new).map_err(to_status)
+    }
+
+    async fn pre_vote(&self, request: Request<peer::VoteRequest>) -> Answer<peer::VoteResponse> {
+        self.check_cluster(&request)?;
+        self.consensus.pre_vote(request.into_inner()).await.map(Response::new).map_err(to_status)
+    }
+
+    async fn install_snapshot(
+        &self,
+        request: Request<Streaming<peer::SnapshotChunk>>,
+    ) -> Answer<peer::InstallSnapshotResponse> {
+        self.check_cluster(&request)?;
+        let installed = self.consensus.install_snapshot(request.into_inner(), &self.peers).await;
+        installed.map(Response::new).map_err(to_status)
+    }
+
+    async fn fetch_snapshot(
+        &self,
+        request: Request<peer::FetchSnapshotRequest>,
+    ) -> Answer<Self::FetchSnapshotStream> {
+        let peer::FetchSnapshotRequest { least_index } = request.into_inner();
+        let chunks = self.consensus.offer_snapshot(least_index).await.map_err(to_status)?;
+        Ok(Response::new(chunks.map(Ok as fn(_) -> _).boxed()))
+    }
+
+    async fn transfer_leader(
+        &self,
+        request: Request<peer::TransferLeaderRequest>,
+    ) -> Answer<peer::TransferLeaderResponse> {
+        self.check_cluster(&request)?;
+        self.consensus.transfer_leader(request.into_inner()).await.map(Response::new).map_err(to_status)
+    }
+
+    async fn forward_stream(
+        &self,
+        request: Request<Streaming<peer::ForwardRequest>>,
+    ) -> Answer<Self::ForwardStreamStream> {
+        let (proposer, formats) = (self.proposer.clone(), self.consensus.formats());
+        let mut arrivals = Arrivals::new(CallClock::start());
+        let answers = request.into_inner().map(move |request| {
+            let proposer = proposer.clone();
+            let looked_at_ms = request.as_ref().ok().and_then(|request| request.looked_at_ms);
+            let is_late = looked_at_ms.is_some_and(|looked_at_ms| arrivals.is_late(looked_at_ms));
+            async move {
+                let peer::ForwardRequest { commands, count, id, format, deferrable, trace_parent, .. } =
+                    request?;
+                if is_late {
+                    tracing::debug!(target: "rs_registry::peer", "dropping forwarded batch that arrived late");
+                    return Ok(peer::ForwardResponse { result: Some(ForwardResult::NotLeader(true)), id });
+                }
+                let format = StorageFormat::from_stored(format);
+                let commands = EncodedCommands::forwarded(&commands, count, format, formats)
+                    .map_err(|error| Status::invalid_argument(error.to_string()))?;
+                let span = match Parent::parse(&trace_parent) {
+                    Parent::Traced(span) => Some(span),
+                    Parent::NotTraced | Parent::None => None,
+                };
+                let request = Forwarded { commands, format, deferrable, span };
+                let result = Some(propose(&proposer, request).await);
+                Ok(peer::ForwardResponse { result, id })
+            }
+        });
+        Ok(Response::new(answers.buffer_unordered(MAX_FORWARDED).boxed()))
+    }
+
+    async fn read_index(&self, _: Request<peer::ReadIndexRequest>) -> Answer<peer::ReadIndexResponse> {
+        let log_index = self.consensus.read_index().await;
+        Ok(Response::new(peer::ReadIndexResponse { log_index }))
+    }
+
+    async fn join(&self, request: Request<peer::JoinRequest>) -> Answer<peer::JoinResponse> {
+        Ok(Response::new(self.consensus.help_replace(request.into_inner()).await))
+    }
+
+    async fn change_membership(
+        &self,
+        request: Request<peer::MembershipChange>,
+    ) -> Answer<peer::MembershipResponse> {
+        let change = MembershipChange::from_message(request.into_inner())
+            .ok_or_else(|| Status::unimplemented("membership change not supported by this version"))?;
+        let changed = self.consensus.change_membership_as_leader(&self.peers, &change).await;
+        Ok(Response::new(changed.into()))
+    }
+
+    async fn describe_log(
+        &self,
+        request: Request<peer::DescribeLogRequest>,
+    ) -> Answer<peer::DescribeLogResponse> {
+        self.consensus.describe_log(request.into_inner()).await.map(Response::new).map_err(to_status)
+    }
+
+    async fn describe(&self, request: Request<peer::DescribeRequest>) -> Answer<peer::DescribeResponse> {
+        self.peers.note_asker(request.get_ref());
+        let hashes = self.machine.state_hashes();
+        let (checkpoints, unconfirmed_checkpoints) = hashes
+            .checkpoints
+            .iter()
+            .map(|&Checkpoint { index, term, hash }| peer::Checkpoint { index, term, hash })
+            .partition(|checkpoint| hashes.is_independent_at(checkpoint.index));
+        let formats = self.consensus.formats();
+        let readers = self.readers.clone();
+        // Takes tens of milliseconds with 100,000 readers.
+        let longest_interval = blocking(move || readers.longest_interval(Instant::now())).await;
+        let longest_interval = longest_interval.unwrap_or_default();
+        Ok(Response::new(peer::DescribeResponse {
+            node_id: self.consensus.node_id(),
+            http_addr: self.http_addr.clone(),
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            checkpoint_form: CHECKPOINT_FORM,
+            oldest_format: formats.oldest().to_stored(),
+            newest_format: formats.newest().to_stored(),
+            checkpoints,
+            unconfirmed_checkpoints,
+            standing: Some(self.consensus.report(&self.peers).into()),
+            longest_interval_ms: u64::try_from(longest_interval.as_millis()).ok(),
+        }))
+    }
+
+    async fn readers(&self, request: Request<peer::ReadersRequest>) -> Answer<peer::ReadersResponse> {
+        let (readers, request) = (self.readers.clone(), request.into_inner());
+        let answer = blocking(move || answer_for_readers(&readers, request)).await;
+        answer.map(Response::new).map_err(|error| Status::internal(error.to_string()))
+    }
+}
+
+async fn propose(proposer: &Proposer, request: Forwarded) -> ForwardResult {
+    match proposer.propose_forwarded(request).await {
+        Ok(written) => ForwardResult::Decided(peer::Decided {
+            log_index: written.log_index,
+            term: written.term,
+            outcomes: written.outcomes.iter().map(encode_outcome).collect(),
+        }),
+        Err(ProposeError::NotLeader | ProposeError::NoQuorum | ProposeError::ClientGone) => {
+            ForwardResult::NotLeader(true)
+        }
+        Err(ProposeError::Overloaded | ProposeError::TooNew) => ForwardResult::Overloaded(true),
+        Err(ProposeError::Unknown | ProposeError::Stopped) => ForwardResult::Unknown(true),
+    }
+}

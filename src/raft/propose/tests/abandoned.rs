@@ -1,0 +1,122 @@
+//! Tests that writes from disconnected clients are dropped, on a single-node cluster.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use axum::body::Body;
+use axum::http::{Method, Request, StatusCode, header};
+use http_body_util::BodyExt;
+use serde_json::{Value, json};
+
+use crate::auth::audit::Requester;
+use crate::http::{AfterPause, HttpService};
+use crate::node::leading_node;
+use crate::raft::propose::{ClientConnection, ClientSocket};
+use crate::state_machine::StateMachine;
+
+const APP: &str = "/eureka/apps/ORDERS";
+const INSTANCE: &str = "/eureka/apps/ORDERS/i-1";
+
+#[derive(Debug, Default)]
+struct FakeSocket(AtomicBool);
+
+impl FakeSocket {
+    fn close(&self) {
+        self.0.store(true, Ordering::Relaxed);
+    }
+}
+
+impl ClientSocket for FakeSocket {
+    fn is_closed(&self) -> bool {
+        self.0.load(Ordering::Relaxed)
+    }
+}
+
+/// A debug dump of all registrations and their leases.
+fn stored(machine: &StateMachine) -> String {
+    machine.with_registry(|registry| format!("{:?}", registry.registrations().collect::<Vec<_>>()))
+}
+
+/// One request for each kind of client write.
+fn requests() -> Vec<(Method, String, Value)> {
+    let instance = json!({
+        "instanceId": "i-1", "app": "ORDERS", "hostName": "host", "ipAddr": "10.0.0.1", "status": "UP",
+        "dataCenterInfo": {"@class": "com.netflix.appinfo.InstanceInfo$DefaultDataCenterInfo", "name": "MyOwn"},
+    });
+    let item = json!({"appName": "ORDERS", "id": "i-1", "action": "Heartbeat"});
+    let drain = json!({"instances": [{"app": "ORDERS", "id": "i-1"}], "settle": "0s", "timeout": "0s"});
+    let path = |rest: &str| format!("{INSTANCE}{rest}");
+    vec![
+        (Method::POST, APP.to_owned(), json!({"instance": instance})),
+        (Method::PUT, path(""), Value::Null),
+        (Method::PUT, path("/metadata?version=2"), Value::Null),
+        (Method::PUT, path("/status?value=OUT_OF_SERVICE"), Value::Null),
+        (Method::DELETE, path("/status"), Value::Null),
+        (Method::PUT, path("/status?value=OUT_OF_SERVICE&wait=readers&settle=0s&timeout=0s"), Value::Null),
+        (Method::POST, "/api/drains".to_owned(), drain),
+        (Method::POST, "/eureka/peerreplication/batch/".to_owned(), json!({"replicationList": [item]})),
+        (Method::DELETE, path(""), Value::Null),
+    ]
+}
+
+async fn send(
+    service: &HttpService,
+    socket: &Arc<FakeSocket>,
+    (method, path, body): &(Method, String, Value),
+    is_deferrable: bool,
+) -> StatusCode {
+    let body = if body.is_null() { Body::empty() } else { Body::from(body.to_string()) };
+    let mut request = Request::builder()
+        .method(method)
+        .uri(path)
+        .header(header::CONTENT_TYPE, "application/json")
+        .body(body)
+        .unwrap();
+    let connection = ClientConnection::new(socket);
+    request.extensions_mut().insert(Requester { connection, ..Requester::default() });
+    if is_deferrable {
+        request.extensions_mut().insert(AfterPause);
+    }
+    let (head, body) = service.answer(request).await.into_parts();
+    // A drain streams its response until it completes.
+    body.collect().await.unwrap();
+    head.status
+}
+
+#[tokio::test]
+async fn no_request_of_a_client_that_has_gone_is_carried_out() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = leading_node(dir.path()).await;
+    let (service, machine) = (node.http_service(), node.state_machine());
+    let gone = &machine.metrics().proposals.failed.client_gone;
+    for (place, request) in requests().iter().enumerate() {
+        let (there, left) = (Arc::default(), Arc::new(FakeSocket::default()));
+        left.close();
+        let before = stored(machine);
+        assert_eq!(
+            send(&service, &left, request, false).await,
+            StatusCode::SERVICE_UNAVAILABLE,
+            "{request:?}"
+        );
+        assert_eq!(stored(machine), before, "{request:?}");
+        assert_eq!(gone.get(), place as u64 + 1);
+        let status = send(&service, &there, request, false).await;
+        assert!(status.is_success() || status == StatusCode::GATEWAY_TIMEOUT, "{request:?}: {status}");
+        assert_ne!(stored(machine), before, "{request:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_client_may_go_while_its_renewal_waits_for_others() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = leading_node(dir.path()).await;
+    let (service, machine) = (node.http_service(), node.state_machine());
+    let socket = Arc::new(FakeSocket::default());
+    let requests = requests();
+    assert_eq!(send(&service, &socket, &requests[0], false).await, StatusCode::NO_CONTENT);
+    assert_eq!(send(&service, &socket, &requests[1], true).await, StatusCode::OK);
+    let before = stored(machine);
+    let (status, ()) = tokio::join!(send(&service, &socket, &requests[1], true), async { socket.close() });
+    assert_eq!(status, StatusCode::SERVICE_UNAVAILABLE);
+    assert_eq!(stored(machine), before);
+}

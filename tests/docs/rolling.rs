@@ -1,0 +1,43 @@
+//! Checks that the plot at the top of the README shows the data in `docs/rolling.csv`.
+
+#[path = "../rolling/plot.rs"]
+mod plot;
+#[path = "../rolling/timeline.rs"]
+mod timeline;
+
+use std::fs;
+
+const DATA: &str = include_str!("../../docs/rolling.csv");
+const PLOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/rolling.svg");
+const README: &str = include_str!("../../README.md");
+
+const MAX_BYTES: usize = 40_000;
+
+#[test]
+fn the_plot_is_made_of_its_data() {
+    let timelines = timeline::from_csv(DATA);
+    assert_eq!(timeline::to_csv(&timelines), DATA);
+    let plotted = plot::svg(&timelines);
+    let written = fs::read_to_string(PLOT).expect("read plot");
+    assert!(
+        written == plotted,
+        "docs/rolling.svg is stale: cargo test -p rs-registry-docs write_the_plot -- --ignored"
+    );
+    assert!(plotted.len() < MAX_BYTES, "{} bytes", plotted.len());
+    let document = roxmltree::Document::parse(&plotted).expect("XML");
+    let texts = document.descendants().filter(|node| node.has_tag_name("text"));
+    assert!(texts.count() > 10, "labels should be SVG text elements");
+}
+
+#[test]
+fn the_readme_says_what_the_plot_shows() {
+    let summary = plot::summary(&timeline::from_csv(DATA));
+    let image = format!("![{summary}](docs/rolling.svg)");
+    assert!(README.contains(&image), "README is missing {image}");
+}
+
+#[test]
+#[ignore = "writes docs/rolling.svg anew, after a change of tests/rolling/plot.rs"]
+fn write_the_plot() {
+    fs::write(PLOT, plot::svg(&timeline::from_csv(DATA))).expect("write plot");
+}
