@@ -1,4 +1,5 @@
-//! `/api/applications/{app}`: one application by version and zone, what clients get of it, and its metadata compared.
+//! `/api/applications/{app}`: instance counts by version and zone, client reachability, and metadata
+//! differences for one application.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +10,7 @@ use serde::Serialize;
 use crate::health::reachability::{Finding, Served, ServedNames, findings, is_local};
 use crate::health::scan::{Counts, InstanceHealth, LeaseClock, ScannedApplication, ScannedInstance, scan};
 
-/// Limits for metadata that differs in each instance.
+/// Response size limits: metadata can differ on every instance.
 const MOST_NAMES: usize = 100;
 const MOST_VALUES: usize = 8;
 const MOST_CELLS: usize = 400;
@@ -31,7 +32,7 @@ pub struct Application {
     gone: Vec<GoneInstance>,
 }
 
-/// The instances of one version in one zone.
+/// Instance counts for one version in one zone.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 struct Cell {
     version: Option<String>,
@@ -40,7 +41,7 @@ struct Cell {
     total: usize,
 }
 
-/// A name of the metadata, with its most common values. `None` counts the instances without it.
+/// A metadata key and its most common values. The `None` entry counts instances that lack the key.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 struct Compared {
     name: String,
@@ -61,7 +62,7 @@ impl From<&ExpiredInstance> for GoneInstance {
     }
 }
 
-/// `None` if the application has neither instances nor an alert.
+/// Returns `None` if the application has neither instances nor an alert.
 pub fn application(
     app: &AppName,
     health: &HealthState,
@@ -97,14 +98,14 @@ pub fn application(
     })
 }
 
-/// The first `limit` items, and how many were left out.
+/// Returns the first `limit` items and the number omitted.
 fn limited<T>(mut items: Vec<T>, limit: usize) -> (Vec<T>, usize) {
     let more = items.len().saturating_sub(limit);
     items.truncate(limit);
     (items, more)
 }
 
-/// How many instances are `UP` and how many there are, by version and zone.
+/// `(up, total)` instance counts, keyed by `(version, zone)`.
 type Counted<'s> = BTreeMap<(Option<&'s str>, Option<&'s str>), (usize, usize)>;
 
 fn cells(scanned: &[ScannedInstance<'_>]) -> Vec<Cell> {
@@ -123,8 +124,8 @@ fn cells(scanned: &[ScannedInstance<'_>]) -> Vec<Cell> {
     cells.collect()
 }
 
-/// The names whose value is not the same everywhere. Values that are different in each instance are left out: they are
-/// ids and ports, and tell nothing.
+/// Returns the metadata keys whose values differ across instances. Keys with a unique value per instance,
+/// such as IDs and ports, are skipped as noise.
 fn compared(scanned: &[ScannedInstance<'_>]) -> Vec<Compared> {
     let mut names: BTreeMap<&str, BTreeMap<&str, usize>> = BTreeMap::new();
     for (name, value) in scanned.iter().flat_map(|scanned| &scanned.summary.metadata) {
@@ -178,7 +179,7 @@ mod tests {
         let view = View::of(&registry, 1);
         let clock = LeaseClock { now_ms: 0, run_since_ms: None };
         let of = |app| application(&key_of(app, "a").app, &HealthState::default(), &view, clock);
-        let found = of("A").expect("an application");
+        let found = of("A").expect("application should exist");
         let cells: Vec<_> = found
             .cells
             .iter()

@@ -1,5 +1,5 @@
-//! The page's files, which are compiled in as they are in this directory. There is no build step, and the page loads
-//! nothing from other servers.
+//! Static dashboard assets, embedded verbatim from this directory. There is no build step, and the page loads
+//! nothing from other origins.
 
 use std::io::Write;
 use std::sync::LazyLock;
@@ -11,7 +11,7 @@ use flate2::write::GzEncoder;
 use ring::digest::{SHA256, digest};
 use xxhash_rust::xxh3::xxh3_64;
 
-/// A file of the page.
+/// An embedded static file.
 #[derive(Debug)]
 pub struct Asset {
     pub path: &'static str,
@@ -22,12 +22,12 @@ pub struct Asset {
 }
 
 impl Asset {
-    /// The part of the entity tag that changes with the text.
+    /// The content hash used in the `ETag` header.
     pub fn tag(&self) -> &str {
         &self.tag
     }
 
-    /// The text as gzip, which is made once.
+    /// The gzip-compressed content, computed on first use.
     pub fn packed(&self) -> &[u8] {
         &self.packed
     }
@@ -36,7 +36,7 @@ impl Asset {
 fn pack(text: &str) -> Vec<u8> {
     let mut encoder = GzEncoder::new(Vec::new(), Compression::best());
     let written = encoder.write_all(text.as_bytes());
-    written.and_then(|()| encoder.finish()).expect("writing to memory does not fail")
+    written.and_then(|()| encoder.finish()).expect("writing to a Vec cannot fail")
 }
 
 macro_rules! asset {
@@ -107,8 +107,8 @@ pub static ASSETS: [Asset; 47] = [
     script!("writes.js"),
 ];
 
-/// The hash that allows the page's one inline script in its Content-Security-Policy. That script adds a missing slash
-/// to the end of the page's address, because all other files have relative addresses.
+/// Returns the Content-Security-Policy hash of the page's only inline script. The script appends a missing
+/// trailing slash to the page URL, because all other assets use relative URLs.
 pub fn script_in_page() -> String {
     let script =
         include_str!("page.html").split_once("<script>").and_then(|(_, rest)| rest.split_once("</script>"));

@@ -1,5 +1,5 @@
-//! `/api/changes`: what became different, the newest first. Alike changes within a minute are one line, on request also those
-//! of several applications.
+//! `/api/changes`: registry events, newest first. Similar events within one minute are grouped into one row,
+//! optionally across applications.
 
 use std::collections::{HashMap, HashSet};
 
@@ -12,13 +12,13 @@ use crate::dashboard::event_log::{Difference, Event, Events, FieldChange, Noted}
 
 const DEFAULT_LIMIT: usize = 50;
 const MAX_LIMIT: usize = 200;
-/// Alike changes within this time are one line.
+/// Similar events within this window are grouped into one row.
 const TOGETHER_MS: i64 = 60_000;
-/// A line names so many instances and applications.
+/// Maximum number of instance IDs or application names listed in a row.
 const NAMED: usize = 20;
 const PARAMETERS: &str = "app, id, zone, who, kind, until, causes, before or limit";
 
-/// The kinds of changes, which a query can choose.
+/// Valid values of the `kind` parameter, in addition to the alias `gone`.
 const KINDS: [&str; 12] = [
     "registered",
     "cancelled",
@@ -34,7 +34,7 @@ const KINDS: [&str; 12] = [
     "node",
 ];
 
-/// Which changes are wanted.
+/// Filters and pagination for the change list.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ChangesQuery {
     app: Option<String>,
@@ -42,17 +42,15 @@ pub struct ChangesQuery {
     zone: Option<String>,
     who: Option<String>,
     kinds: Vec<String>,
-    /// Only what had happened by then.
+    /// Inclusive upper bound on the event time.
     until_ms: Option<i64>,
-    /// Whether what several applications have in common is one line.
+    /// Whether to group similar events across applications.
     by_cause: bool,
     before: Option<u64>,
     limit: Option<usize>,
 }
 
 impl ChangesQuery {
-    /// # Errors
-    /// [`BadQuery`], which says what is wrong with the parameters.
     pub fn parse(parameters: impl IntoIterator<Item = (String, String)>) -> Result<Self, BadQuery> {
         let mut query = Self::default();
         for (name, value) in parameters {
@@ -95,7 +93,7 @@ impl ChangesQuery {
     }
 }
 
-/// A page of changes. `next` continues it, as the parameter `before`.
+/// A page of changes. Pass `next` as the `before` parameter to fetch the next page.
 #[derive(Debug, Serialize)]
 pub struct ChangeList {
     now_ms: i64,
@@ -104,22 +102,22 @@ pub struct ChangeList {
     changes: Vec<Line>,
 }
 
-/// One change, or alike changes of several instances.
+/// A single event, or a group of similar events.
 #[derive(Debug, Serialize)]
 struct Line {
     seq: u64,
     at_ms: i64,
     kind: &'static str,
-    /// `None` for changes of the cluster, and of several applications.
+    /// `None` for cluster events and for rows that span several applications.
     app: Option<String>,
     zone: Option<String>,
     instances: u64,
     ids: Vec<String>,
     application_count: usize,
-    /// Some of the applications, if there are several.
+    /// A sample of the applications, if the row spans more than one.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     applications: Vec<String>,
-    /// The instances that are counted already: one may have changed in the same way several times.
+    /// Instances already counted, so that repeated changes to one instance count once.
     #[serde(skip)]
     counted: HashMap<AppName, HashSet<InstanceId>>,
     who: Option<String>,
@@ -128,7 +126,7 @@ struct Line {
     details: Value,
 }
 
-/// The kind of an event; `None` if nothing became different.
+/// Classifies an event. Returns `None` if nothing changed.
 fn kind(event: &Event) -> Option<&'static str> {
     Some(match event {
         Event::Registered { .. } => "registered",
@@ -165,7 +163,7 @@ fn details(event: &Event) -> Value {
     }
 }
 
-/// The difference that an event made, for this list and for the details of an instance.
+/// Serializes an event's diff for the change list and the instance details.
 pub(super) fn difference_json(difference: &Difference) -> Value {
     let word = |status: Option<Status>| status.map(Status::as_str);
     let Difference { status, overridden, fields, .. } = difference;
@@ -180,7 +178,7 @@ fn field_json(field: &FieldChange) -> Value {
     json!({"name": field.name, "is_metadata": field.is_metadata, "former": field.former, "new": field.new})
 }
 
-/// An author's name and reason; `None` for what is not known.
+/// Returns the author's name and reason, mapping empty strings to `None`.
 pub(super) fn author(author: &Author) -> (Option<String>, Option<String>) {
     let text = |text: &str| Some(text.to_owned()).filter(|text| !text.is_empty());
     (text(&author.who), text(&author.reason))
@@ -206,14 +204,14 @@ impl Line {
         }
     }
 
-    /// Changes that share these properties may be one line. `None` for changes of the cluster, which never are.
+    /// Returns the key that events are grouped by, or `None` for cluster events, which are never grouped.
     fn alike(&self, by_cause: bool) -> Option<Alike> {
         let app = self.app.clone()?;
         let app = (!by_cause).then_some(app);
         Some((self.kind, app, self.who.clone(), self.reason.clone(), self.details.to_string()))
     }
 
-    /// Counts the first change, or one that is alike.
+    /// Adds an event to this row. Must also be called for the row's first event.
     fn add(&mut self, noted: &Noted) {
         self.zone = self.zone.take().filter(|zone| noted.zone.as_deref() == Some(zone));
         let Some(app) = &noted.app else { return };
@@ -223,13 +221,13 @@ impl Line {
         let known = self.counted.entry(app.clone()).or_default();
         let new_id = noted.id.as_ref().filter(|id| known.insert((*id).clone()));
         self.instances += match noted.event {
-            // The event names only the first of them.
+            // A batch registration event carries only the first instance's ID.
             Event::Registered { instances } => {
                 u64::from(instances).saturating_sub(u64::from(new_id.is_none()))
             }
             _ => u64::from(new_id.is_some()),
         };
-        // An id means nothing without its application.
+        // IDs are ambiguous in a row that spans several applications.
         if let Some(id) = new_id.filter(|_| self.applications.is_empty() && self.ids.len() < NAMED) {
             self.ids.push(id.to_string());
         }
@@ -248,14 +246,14 @@ impl Line {
     }
 }
 
-/// The kind, application, author, reason and details of a change. Without an application, those of all are alike.
+/// `(kind, application, author, reason, details)`. The application is `None` when grouping by cause.
 type Alike = (&'static str, Option<String>, Option<String>, Option<String>, String);
 
-/// The changes that `query` selects.
+/// Returns the page of changes that match `query`.
 pub fn changes(events: &Events, query: &ChangesQuery, now_ms: i64) -> ChangeList {
     let limit = query.limit.unwrap_or(DEFAULT_LIMIT);
     let mut lines: Vec<Line> = Vec::new();
-    // The place of the last line of each kind: the others are further away in time.
+    // Index of the last row per key. Earlier rows with that key are already outside the grouping window.
     let mut places: HashMap<Alike, usize> = HashMap::new();
     let mut next = None;
     let older = events.newest_first.iter().map(|noted| &**noted);
@@ -272,7 +270,7 @@ pub fn changes(events: &Events, query: &ChangesQuery, now_ms: i64) -> ChangeList
             continue;
         }
         if lines.len() == limit {
-            // What comes before this event in time is on the next page.
+            // `before` is exclusive, so the next page starts with this event.
             next = Some(noted.seq + 1);
             break;
         }

@@ -20,34 +20,35 @@ pub struct Detail {
     #[serde(skip_serializing_if = "Option::is_none")]
     now_ms: Option<i64>,
     status: &'static str,
-    /// How the instance is doing, as in lists.
+    /// Instance health, as shown in the instance list.
     #[serde(skip_serializing_if = "Option::is_none")]
     standing: Option<InstanceHealth>,
     overridden: Option<&'static str>,
     overridden_since_ms: Option<i64>,
     overridden_by: Option<String>,
     override_reason: Option<String>,
-    /// When a timed override is removed.
+    /// Expiry time of a timed override.
     #[serde(skip_serializing_if = "Option::is_none")]
     override_expires_ms: Option<i64>,
     lease: Value,
     updated_ms: i64,
     last_dirty_ms: i64,
-    /// Names and values of the fields that the document has.
+    /// Labels and values of the non-empty instance fields.
     facts: Vec<(&'static str, String)>,
-    /// The URLs in the document, by name. They are text from a client: the page checks them before it makes links.
+    /// Labeled instance URLs. These are untrusted client input: the page validates them before linking.
     links: Vec<(&'static str, String)>,
     metadata: Vec<(String, String)>,
-    /// Of each name in the metadata that differs from most instances of the application: the usual value.
+    /// The application's majority value for each metadata key on which this instance differs.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     usual: BTreeMap<String, Option<String>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     history: Option<Value>,
-    /// The document as Eureka's clients get it.
+    /// The instance document as served to Eureka clients.
     document: Option<Box<RawValue>>,
 }
 
-/// The details of an instance; `None` if it is not there. `owner` is from the registry, because views do not follow it.
+/// Returns `None` if the instance is not registered. `owner` must come from the registry, because views do
+/// not track lease ownership.
 pub fn detail(
     view: &View,
     key: &Key,
@@ -70,7 +71,7 @@ pub fn detail(
     })
 }
 
-/// An instance as it was at one of its changes, without the current time and history. Secrets are not redacted.
+/// Describes an instance as of a change, without the current time or history. Secrets are not redacted.
 pub fn at_change(key: &Key, registration: &Registration) -> Detail {
     described(key, registration, Some(registration.lease.owner))
 }
@@ -103,7 +104,8 @@ fn described(key: &Key, registration: &Registration, owner: Option<LeaseOwner>) 
     }
 }
 
-/// The metadata that more than half of the other instances have in common, where this instance has another value or none.
+/// Returns the majority value of each metadata key on which `instance` differs from the majority. `None`
+/// means that most instances lack the key.
 fn usual(app: &AppView, instance: &Instance) -> BTreeMap<String, Option<String>> {
     let summaries: Vec<Summary> =
         app.instances().map(|(_, other)| other.registration().instance.summary().redacted()).collect();
@@ -175,7 +177,8 @@ fn links(instance: &Instance) -> Vec<(&'static str, String)> {
     given.filter(|(_, url)| !url.is_empty()).collect()
 }
 
-/// The newest `limit` events of an instance, and how many more there are since `since_ms` of the log's clock.
+/// Serializes an instance's newest `limit` events and the number omitted. `since_ms` is the start of the
+/// history, in log time.
 pub fn events(events: &[Noted], limit: usize, since_ms: i64) -> Value {
     let listed: Vec<Value> = events.iter().take(limit).map(event_json).collect();
     json!({"since_ms": since_ms, "events": listed, "more": events.len().saturating_sub(limit)})
@@ -196,7 +199,7 @@ fn event_json(noted: &Noted) -> Value {
             event["is_another_document"] = difference.is_another_document.into();
             if difference.is_registered_again { "registered_again".into() } else { "changed".into() }
         }
-        // No other event is about a single instance.
+        // Deregistration is the only remaining per-instance event.
         _ => "cancelled".into(),
     };
     event
@@ -222,7 +225,7 @@ mod tests {
         let view = View::of(&registry, 1);
         let standing = |now_ms| {
             let clock = LeaseClock { now_ms, run_since_ms: Some(0) };
-            let detail = detail(&view, &key, None, clock, Value::Null).expect("an instance");
+            let detail = detail(&view, &key, None, clock, Value::Null).expect("instance should exist");
             json!(detail)["standing"].clone()
         };
         assert_eq!((standing(60_000), standing(60_001)), (json!("UP"), json!("SILENT")));

@@ -1,5 +1,5 @@
-//! Lists of instances: searched, filtered, sorted, one page at a time. A list goes through all instances of a view, and
-//! decodes only the few fields that it needs of each. It keeps their places and not what it decoded.
+//! Instance search, filtering, sorting and pagination. Each request scans the whole view and decodes only the
+//! fields it needs. Matches are held by reference; their decoded fields are not retained.
 
 mod labels;
 mod query;
@@ -17,7 +17,7 @@ use serde::Serialize;
 use super::changes::author;
 use crate::health::scan::{InstanceHealth, LeaseClock, ScannedInstance, scan};
 
-/// The most zones in an answer; most registries have a handful.
+/// Maximum number of zones in a response. Most registries have only a few.
 const MAX_ZONES: usize = 100;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -63,7 +63,7 @@ impl Sort {
     }
 }
 
-/// The sort key of an instance. All keys of one list are of the same variant.
+/// The sort key of an instance. All keys in a list use the same variant.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 enum Rank {
     App(AppName),
@@ -73,19 +73,19 @@ enum Rank {
     Time(i64),
 }
 
-/// A page of a list, with totals and filters.
+/// A page of instances, with totals and facet counts.
 #[derive(Debug, Serialize)]
 pub struct Listing<'v> {
     view_index: u64,
     now_ms: i64,
     total: usize,
     matched: usize,
-    /// How many more would match with `lanes=yes`. The other numbers exclude them.
+    /// Additional instances that would match with `lanes=yes`. All other counts exclude them.
     hidden_in_lanes: usize,
     offset: usize,
-    /// The number of all instances in each state, as the parameter `status` selects them.
+    /// Unfiltered instance counts for each value of the `status` parameter.
     statuses: BTreeMap<InstanceHealth, usize>,
-    /// The zones of all instances, with the number of instances in each.
+    /// Unfiltered instance counts per zone.
     zones: Vec<(String, usize)>,
     more_zones: usize,
     /// The applications that have an instance on the page.
@@ -103,7 +103,7 @@ struct Application {
 struct Row<'v> {
     app: &'v str,
     id: &'v str,
-    /// The id without what all instances of the application share.
+    /// The ID without the prefix and suffix shared by all instances of the application.
     label: String,
     host: String,
     ip: String,
@@ -119,7 +119,7 @@ struct Row<'v> {
     overridden_by: Option<String>,
     override_reason: Option<String>,
     override_expires_ms: Option<i64>,
-    /// Whether the next registration ends the override, because it is that of a finished drain.
+    /// Whether the override belongs to a completed drain, in which case the next registration clears it.
     drained: bool,
     duration_ms: u64,
     effective_duration_ms: u64,
@@ -128,7 +128,7 @@ struct Row<'v> {
     updated_ms: i64,
 }
 
-/// The page of a view's instances that `query` selects.
+/// Returns the page of instances that match `query`.
 pub fn listing<'v>(view: &'v View, query: &Query, clock: LeaseClock) -> Listing<'v> {
     let mut zones: BTreeMap<String, usize> = BTreeMap::new();
     let mut statuses = BTreeMap::from(InstanceHealth::ALL.map(|standing| (standing, 0)));
@@ -149,7 +149,7 @@ pub fn listing<'v>(view: &'v View, query: &Query, clock: LeaseClock) -> Listing<
             found.push((query.sort.rank(&scanned), (scanned.app, scanned.id, scanned.instance)));
         }
     }
-    // The sort is stable: instances with equal keys stay in the order of their names.
+    // The sort is stable, so ties stay ordered by application and ID.
     found.sort_by(|(one, _), (other, _)| {
         let order = one.cmp(other);
         if query.is_descending { order.reverse() } else { order }

@@ -1,5 +1,5 @@
-//! The content of the dashboard: its page, lists and details of instances, changes, and rates. It does no I/O: [`crate::http`]
-//! serves it. Alerts come from [`crate::health`].
+//! Dashboard content: static assets, instance lists and details, changes and rates. This module does no I/O;
+//! [`crate::http`] serves it. Alerts come from [`crate::health`].
 
 mod application;
 mod assets;

@@ -1,4 +1,4 @@
-//! All overrides: those of instances, and those that wait for an instance that is away.
+//! Lists status overrides, including those retained for instances that are not currently registered.
 
 use std::collections::BTreeMap;
 
@@ -8,10 +8,10 @@ use serde::Serialize;
 
 use super::changes::author;
 
-/// An answer has at most this many overrides.
+/// Maximum number of overrides in a response.
 const MOST: usize = 10_000;
 
-/// The overrides in the order of their applications' names and their instances' ids.
+/// Overrides, sorted by application name and instance ID.
 #[derive(Debug, Serialize)]
 pub struct OverrideList {
     now_ms: i64,
@@ -29,13 +29,13 @@ struct Row {
     reason: Option<String>,
     /// `removed`, `process_ends` or `next_registration`.
     until: &'static str,
-    /// When a timed override is removed.
+    /// Expiry time of a timed override.
     expires_ms: Option<i64>,
-    /// The instance is not registered. Its next process gets the override.
+    /// Whether the instance is unregistered. The override applies when it registers again.
     is_away: bool,
 }
 
-/// The overrides in a view and those that wait for an instance that is away, or only those of one application.
+/// Lists the overrides in `view` and those pending for unregistered instances, optionally for one `app`.
 pub fn override_list(
     view: &View,
     waiting: &[(Key, KeptOverride)],
@@ -103,7 +103,7 @@ mod tests {
         let waiting = registry.waiting_overrides();
         let list = |app: &AppName| json!(override_list(&View::of(&registry, 1), &waiting, Some(app), 5));
         let listed = list(&key_of("ORDERS", "a").app);
-        let rows = listed["overrides"].as_array().expect("a list").iter();
+        let rows = listed["overrides"].as_array().expect("overrides should be an array").iter();
         let rows: Vec<_> = rows.map(|row| json!([row["id"], row["until"], row["is_away"]])).collect();
         assert_eq!(
             rows,

@@ -1,4 +1,4 @@
-//! Rates per second, computed from the metrics.
+//! Per-second rates derived from the metrics counters.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -16,10 +16,10 @@ const READS: [Route; 7] = [
     Route::SecureVip,
 ];
 
-/// The number of past rates that a dashboard gets when it is opened.
+/// Number of past samples sent to a newly opened dashboard.
 const KEPT: usize = 120;
 
-/// Counters since the start of the node.
+/// Cumulative counters since node startup.
 #[derive(Debug, Clone, Copy)]
 pub struct Totals {
     renewals: u64,
@@ -31,7 +31,7 @@ pub struct Totals {
     commit_seconds: f64,
 }
 
-/// Rates per second over one span of time. Reads and commits are those of this node, the others those of the cluster.
+/// Per-second rates over one interval. Reads and commits are local to this node; the rest are cluster-wide.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize)]
 pub struct Rates {
     renewals: f64,
@@ -39,11 +39,11 @@ pub struct Rates {
     cancellations: f64,
     expirations: f64,
     reads: f64,
-    /// The mean time from proposing a batch until it is applied; `None` if there was no batch.
+    /// Mean latency from proposing a batch to applying it, or `None` if there were no batches.
     commit_ms: Option<f64>,
 }
 
-/// The last rates, oldest first.
+/// Recent rate samples, oldest first.
 #[derive(Debug, Default)]
 pub struct Series(VecDeque<Rates>);
 
@@ -80,7 +80,7 @@ impl Rates {
     }
 }
 
-/// Rounds a rate: more digits mean nothing, and would be sent every second.
+/// Rounds to two decimal places to keep the once-per-second payload small.
 fn rounded(value: f64) -> f64 {
     (value * 100.0).round() / 100.0
 }

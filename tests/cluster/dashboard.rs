@@ -1,4 +1,4 @@
-//! The dashboard's requests: its page, the lists of instances, and the event stream.
+//! Tests for the dashboard's HTTP endpoints: static assets, instance lists and the event stream.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -17,14 +17,14 @@ struct EventStream {
 
 impl EventStream {
     fn begin(addr: SocketAddr) -> Self {
-        let mut stream = TcpStream::connect(addr).expect("a connection");
-        stream.set_read_timeout(Some(Duration::from_secs(15))).expect("a time-out");
+        let mut stream = TcpStream::connect(addr).expect("failed to connect");
+        stream.set_read_timeout(Some(Duration::from_secs(15))).expect("failed to set read timeout");
         let request = Request::get("/api/dashboard/events").bytes(addr);
-        stream.write_all(&request).expect("a request");
+        stream.write_all(&request).expect("failed to send request");
         Self { stream, heard: Vec::new() }
     }
 
-    /// Reads until `times` events with this name have come; returns the data of the last one.
+    /// Reads until `count` events with this name have arrived, and returns the data of the last one.
     fn hear(&mut self, name: &str, times: usize) -> Value {
         loop {
             let text = String::from_utf8_lossy(&self.heard).into_owned();
@@ -37,17 +37,17 @@ impl EventStream {
         }
     }
 
-    /// Reads more bytes; false at the end of the stream.
+    /// Reads more bytes. Returns `false` at EOF.
     fn more(&mut self) -> bool {
         let mut piece = [0; 16 * 1024];
-        let length = uninterrupted(|| self.stream.read(&mut piece)).expect("something, or the end");
+        let length = uninterrupted(|| self.stream.read(&mut piece)).expect("failed to read event stream");
         self.heard.extend_from_slice(&piece[..length]);
         length > 0
     }
 
     fn status(&mut self) -> String {
         while !self.heard.windows(4).any(|end| end == b"\r\n\r\n") {
-            assert!(self.more(), "no head");
+            assert!(self.more(), "stream ended before the response headers");
         }
         String::from_utf8_lossy(&self.heard[9..12]).into_owned()
     }
@@ -117,7 +117,7 @@ fn instances_are_listed_with_their_history() {
     assert_eq!(one["document"]["instance"]["instanceId"], "a/b");
     assert_eq!((&one["status"], &one["metadata"]), (&json!("OUT_OF_SERVICE"), &json!([["zone", "z1"]])));
     let events = one["history"]["events"].as_array().expect("events");
-    assert_eq!(events.len(), 1, "renewals and the first registration are none: {events:?}");
+    assert_eq!(events.len(), 1, "renewals and the first registration should not be listed: {events:?}");
     assert_eq!(events[0]["status"], json!(["UP", "OUT_OF_SERVICE"]));
     assert_eq!(events[0]["overridden"], json!([null, "OUT_OF_SERVICE"]));
 
@@ -128,7 +128,7 @@ fn instances_are_listed_with_their_history() {
 
     let short = Document::new("SHORT", "s").lease_secs(1);
     assert_eq!(short.register().expect(addr).status, 204);
-    let gone = until("the lease has ended", || match fetch("/api/instances/SHORT/s") {
+    let gone = until("the lease expires", || match fetch("/api/instances/SHORT/s") {
         answer if answer.status == 404 => Ok(answer.value()),
         answer => Err(answer.text()),
     });
@@ -145,7 +145,7 @@ fn the_overview_says_what_is_wrong_and_the_changes_what_became_different() {
         assert_eq!(document.register().expect(addr).status, 204);
     }
     let overview = fetch("/api/applications?fresh=yes").value();
-    // Shortly after the start another node may still be among them.
+    // Shortly after startup, there may also be an alert about another node.
     let mut alerts = overview["health"]["alerts"].as_array().into_iter().flatten();
     assert!(alerts.any(|alert| alert["summary"] == "ORDERS has no healthy instances"), "{overview}");
     let mut troubles = overview["troubles"].as_array().into_iter().flatten();
@@ -207,13 +207,13 @@ fn a_fresh_overview_has_every_change() {
 
 #[test]
 fn a_fresh_overview_is_counted_anew_also_without_a_change() {
-    // Instances fall silent by time alone.
+    // Instances can become overdue without any registry change.
     let cluster = Cluster::start(1);
     let addr = cluster.addrs()[0];
     assert_eq!(Document::new("ORDERS", "o-1").register().expect(addr).status, 204);
-    let time_of = |path| Request::get(path).expect(addr).value()["now_ms"].as_i64().expect("a time");
+    let time_of = |path| Request::get(path).expect(addr).value()["now_ms"].as_i64().expect("missing now_ms");
     let first = time_of("/api/applications?fresh=yes");
-    until("the node's time has gone on", || match time_of("/api/instances") {
+    until("the node's clock advances", || match time_of("/api/instances") {
         now if now > first + 100 => Ok(()),
         now => Err(now.to_string()),
     });
@@ -239,7 +239,7 @@ fn no_node_takes_a_finished_drain_for_a_forgotten_override() {
 
 #[test]
 fn events_are_sent_until_the_node_stops() {
-    // Shorter than the time until the second event: a connection with an open event stream is not idle.
+    // The timeout elapses before the second event: an open event stream must not count as idle.
     let mut cluster = Cluster::start_with(1, &["--request-header-timeout-ms", "1500"]);
     let addr = cluster.addrs()[0];
     let mut watching = EventStream::begin(addr);
@@ -260,7 +260,7 @@ fn events_are_sent_until_the_node_stops() {
     assert_eq!(status.code(), Some(0), "{status}");
     while watching.more() {}
     let log = cluster.nodes[0].log();
-    assert!(!log.contains("still under way"), "the node waited for the viewers when it stopped");
+    assert!(!log.contains("still under way"), "shutdown should not wait for viewers");
 }
 
 #[test]
@@ -270,16 +270,12 @@ fn the_number_of_viewers_is_limited_and_one_that_leaves_makes_room() {
     let mut watching: Vec<EventStream> = Vec::new();
     for _ in 0..100 {
         let mut one = EventStream::begin(addr);
-        assert_eq!(
-            one.status(),
-            "200",
-            "viewers count for the requests under way until they are answered only"
-        );
+        assert_eq!(one.status(), "200", "open streams should not count toward the in-flight request limit");
         watching.push(one);
     }
     assert_eq!(EventStream::begin(addr).status(), "503");
     watching.pop();
-    until("there is a place again", || match EventStream::begin(addr).status().as_str() {
+    until("a viewer slot is free", || match EventStream::begin(addr).status().as_str() {
         "200" => Ok(()),
         status => Err(status.to_owned()),
     });

@@ -79,12 +79,12 @@ fn truncated_lists_show_how_many_more_there_are() {
 #[test]
 #[ignore = "needs Chromium: tests/dashboard/run.sh"]
 fn a_limited_user_can_act_only_on_their_own_applications() {
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::tempdir().expect("failed to create temp dir");
     let (file, hash) = (dir.path().join("auth.toml"), users::hashed(users::PASSWORD));
     let user =
         |name, role| format!("[[user]]\nname = \"{name}\"\npassword_hash = \"{hash}\"\nrole = \"{role}\"\n");
     let users = format!("{}{}applications = [\"SHOP-*\"]\n", user("admin", "admin"), user("team", "write"));
-    fs::write(&file, users).expect("an auth file");
+    fs::write(&file, users).expect("failed to write auth file");
     let cluster = Cluster::start_prepared(1, |specs| users::know(&mut specs[0], &file));
     let mut given = given(&cluster);
     given["password"] = users::PASSWORD.into();

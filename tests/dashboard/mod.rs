@@ -1,7 +1,7 @@
-//! The dashboard in a headless Chromium: what people see, click and type, and that hostile registrations do no harm.
+//! End-to-end dashboard tests in headless Chromium, including resistance to malicious registrations.
 //!
-//! `tests/dashboard/run.sh` installs Chromium and runs these tests, which are ignored otherwise. Each test runs a
-//! script of `browser/`, whose failure fails the test.
+//! These tests are ignored by default; `tests/dashboard/run.sh` installs Chromium and runs them. Each test
+//! runs a script from `browser/` and fails if the script does.
 
 mod alerts;
 mod situations;
@@ -16,28 +16,28 @@ use std::{fs, thread};
 use rs_registry_testkit::{Cluster, Document, Request, free_addr};
 use serde_json::{Value, json};
 
-/// The directory with the modules that control the browser, which `run.sh` installs. The scripts are copied there, as
-/// Node looks for modules beside the script.
+/// The directory where `run.sh` installs the browser automation modules. The scripts are copied there because
+/// Node resolves modules relative to the script.
 static THERE: LazyLock<PathBuf> = LazyLock::new(|| {
     let here = Path::new(env!("CARGO_MANIFEST_DIR"));
     let there = here.join("target/dashboard");
     let scripts = there.join("browser");
-    fs::create_dir_all(&scripts).expect("a directory");
-    for entry in fs::read_dir(here.join("tests/dashboard/browser")).expect("the scripts") {
-        let entry = entry.expect("a script");
-        fs::copy(entry.path(), scripts.join(entry.file_name())).expect("a copied script");
+    fs::create_dir_all(&scripts).expect("failed to create script directory");
+    for entry in fs::read_dir(here.join("tests/dashboard/browser")).expect("failed to list scripts") {
+        let entry = entry.expect("failed to read directory entry");
+        fs::copy(entry.path(), scripts.join(entry.file_name())).expect("failed to copy script");
     }
     there
 });
 
-/// Long election time-outs, so that the leader stays the same while Chromium starts, which needs much processor time.
+/// Long election timeouts, so that Chromium's CPU-heavy startup does not trigger a leader change.
 const STEADY: [&str; 4] = ["--election-timeout-min-ms", "3000", "--election-timeout-max-ms", "5000"];
 
-/// Runs a script of `browser/` with a JSON value as its argument.
+/// Runs a script from `browser/` with JSON parameters.
 fn browse(script: &str, given: &Value) {
     let mut command = Command::new("node");
     command.arg(THERE.join("browser").join(script)).env("GIVEN", given.to_string()).env("PICTURES", &*THERE);
-    let output = command.output().expect("node runs; tests/dashboard/run.sh installs it");
+    let output = command.output().expect("failed to run node; install it with tests/dashboard/run.sh");
     let printed = [output.stdout, output.stderr].concat();
     assert!(output.status.success(), "{script}: {}\n{}", output.status, String::from_utf8_lossy(&printed));
 }
@@ -46,7 +46,7 @@ fn url(addr: SocketAddr) -> String {
     format!("http://{addr}/")
 }
 
-/// A part of addresses that differs between the applications of these tests: an address belongs to one instance.
+/// Derives an IP octet from the application name, so that test instances have distinct addresses.
 fn subnet(app: &str) -> u8 {
     app.bytes().fold(0, |sum: u8, byte| sum.wrapping_mul(37).wrapping_add(byte))
 }
@@ -65,7 +65,7 @@ fn register_services(addr: SocketAddr) {
             let zone = ["eu-west-1a", "eu-west-1b", "eu-west-1c"][number % 3];
             let document = Document::new(app, &id)
                 .set("hostName", format!("{}-{number}.shop.internal", app.to_lowercase()).into())
-                // Nobody renews it during a test.
+                // Long enough to outlast the test without heartbeats.
                 .lease_secs(600)
                 .set("ipAddr", format!("10.20.{}.{number}", subnet(app)).into())
                 .set("status", status.into())
@@ -124,7 +124,7 @@ fn markup_in_registrations_stays_text() {
             .set("metadata", json!({"zone": script, script: script, "__proto__": "x", "long": long}));
         assert_eq!(document.register().expect(addr).status, 204, "{id}");
     }
-    // Every object of JavaScript has properties of these names.
+    // These names collide with properties of `Object.prototype`.
     let wide = "w".repeat(120);
     for (app, name) in [("PLAIN", "constructor"), ("OTHER", "__proto__"), ("WIDE", wide.as_str())] {
         let document = Document::new(app, "i-1").set("metadata", json!({"zone": name, "version": name}));
@@ -184,7 +184,7 @@ fn instances_that_self_preservation_keeps_are_silent() {
     let cluster = Cluster::start(1);
     let addr = cluster.addrs()[0];
     for number in 1..=8 {
-        // Two of them do not renew their leases.
+        // No instance sends heartbeats, so the two short leases become overdue.
         let lease_secs = if number <= 2 { 3 } else { 600 };
         let document = Document::new("QUIET", &format!("quiet-{number}")).lease_secs(lease_secs);
         assert_eq!(document.register().expect(addr).status, 204);
@@ -202,7 +202,7 @@ fn a_killed_leader_and_a_lost_quorum_are_shown() {
     watch_from_a_follower(&mut cluster, "no_quorum.js");
 }
 
-/// Runs a script that opens the dashboard of a follower; returns the index of the former leader.
+/// Runs a script against a follower's dashboard. Returns the index of the node that was leader beforehand.
 fn watch_from_a_follower(cluster: &mut Cluster, script: &str) -> usize {
     let (leader, follower) = (cluster.leader(), cluster.follower());
     let mut given = given(cluster);
@@ -254,7 +254,7 @@ fn twenty_thousand_instances_need_no_pager_and_no_work() {
         for part in 0..8 {
             scope.spawn(move || {
                 for number in (part..INSTANCES).step_by(8) {
-                    // A lease that nobody has to renew during the test.
+                    // Long enough to outlast the test without heartbeats.
                     let document = Document::new(&format!("APP-{}", number % 400), &format!("i-{number}"));
                     let document = document
                         .lease_secs(3600)
@@ -278,10 +278,10 @@ fn a_page_follows_changes_by_the_lines_of_the_manual() {
     let mut given = given(&cluster);
     let manual = include_str!("../../docs/watch.md");
     let lines = manual.split("```js\n").nth(1).and_then(|rest| rest.split("```").next());
-    given["lines"] = lines.expect("a script in the manual").replace("node1:8761", &addr.to_string()).into();
+    given["lines"] = lines.expect("no JS example").replace("node1:8761", &addr.to_string()).into();
     thread::scope(|scope| {
         let browsing = scope.spawn(|| browse("watch.js", &given));
-        // The page registers an instance when it is ready for a restart of its node.
+        // The page registers an instance to signal that the node can be restarted.
         let is_ready =
             || Request::get("/eureka/apps/RESTART").send(addr).is_ok_and(|answer| answer.status == 200);
         while !browsing.is_finished() && !is_ready() {

@@ -1,4 +1,4 @@
-//! Faults injected into an otherwise working registry. The first screen must show what is affected, and why.
+//! Fault injection scenarios. The overview page must show what is affected and why.
 
 use std::fs::{self, File};
 use std::io::Write;
@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 
 use super::{STEADY, browse, register_services, subnet, url};
 
-/// A situation with the words that one line of the first screen must have.
+/// Builds a scenario in which one line of the overview must contain all of `words`.
 fn situation(name: &str, addr: SocketAddr, words: &[&str]) -> Value {
     json!({"situation": name, "url": url(addr), "words": words})
 }
@@ -40,7 +40,7 @@ fn wait_for_alert(addr: SocketAddr, kind: &str) {
     });
 }
 
-/// Registers the usual services and what `plant` adds, at a single node.
+/// Starts a single node, registers the standard services, and calls `inject_fault`.
 fn planted(flags: &[&str], plant: impl FnOnce(SocketAddr)) -> Cluster {
     let cluster = Cluster::start_with(1, flags);
     register_services(cluster.addrs()[0]);
@@ -101,11 +101,11 @@ fn the_first_screen_names_what_is_wrong_with_applications() {
     browse("situations.js", &json!({"situations": situations}));
 }
 
-/// The words on the first screen about an old override.
+/// The overview text for a long-lived override.
 const FORGOTTEN: &str = "This may have been forgotten";
 
-/// A node with an override that was set two hours ago, and a drain that ended then, if this machine has a library that moves
-/// clocks. Else they are new.
+/// Starts a node with an override and a completed drain. Both are backdated by two hours if libfaketime is
+/// installed. Also returns the text expected on the overview.
 fn forgotten_override() -> (Cluster, &'static str) {
     let library = ["x86_64", "aarch64"]
         .map(|machine| PathBuf::from(format!("/usr/lib/{machine}-linux-gnu/faketime/libfaketime.so.1")))
@@ -124,7 +124,7 @@ fn forgotten_override() -> (Cluster, &'static str) {
     let drain = "/eureka/apps/BILLING/billing-2.shop.internal%3A8080/status?value=OUT_OF_SERVICE&wait=readers&settle=300ms";
     assert_eq!(Request::put(drain).expect(addr).status, 200);
     if library.is_none() {
-        println!("the override is new: there is no libfaketime");
+        println!("libfaketime not found; not backdating the override");
         return (cluster, "Remove it when the work is done");
     }
     cluster.nodes[0].terminate();
@@ -149,7 +149,7 @@ fn the_first_screen_names_a_silent_zone() {
     thread::scope(|scope| {
         scope.spawn(|| {
             while !is_over.load(Ordering::Relaxed) {
-                // A lease that ended on a busy machine is registered again.
+                // Re-register if the lease expired because the machine is overloaded.
                 for document in &well {
                     if document.renew().expect(addr).status == 404 {
                         register(addr, document);
@@ -158,10 +158,10 @@ fn the_first_screen_names_a_silent_zone() {
                 thread::sleep(Duration::from_millis(500));
             }
         });
-        // It ends the thread also if the test fails.
+        // Stops the heartbeat thread even if the test panics.
         let _over = Over(&is_over);
         wait_for_alert(addr, "zone_outage");
-        // Their leases may have ended by the time when somebody looks.
+        // The leases may be either overdue or expired by the time the page loads.
         let words = ["Zone eu-west-1a is down", "0 UP; 4 ", "Check the zone"];
         browse("situations.js", &json!({"situations": [situation("a zone silent", addr, &words)]}));
     });
@@ -193,11 +193,11 @@ fn the_first_screen_names_what_is_wrong_with_nodes() {
     match &disk {
         Some(disk) => {
             disk.fill();
-            // The node notices it when it needs more room than its log has already.
+            // The node only detects the full disk once its log outgrows the allocated space.
             for number in 1..=40 {
                 let text = "x".repeat(20_000);
                 let document = instance("LARGE", number).set("metadata", json!({"text": text}));
-                // If that node is the leader, writes fail until another one is elected.
+                // If that node is the leader, writes fail until a new leader is elected.
                 until("a registration", || match document.register().expect(addr).status {
                     204 => Ok(()),
                     status => Err(status.to_string()),
@@ -210,7 +210,7 @@ fn the_first_screen_names_what_is_wrong_with_nodes() {
             own["notice"] = "Showing data ".into();
             browse("situations.js", &json!({"situations": [own]}));
         }
-        None => println!("a full disk is not tested: this machine mounts none"),
+        None => println!("skipping the full-disk scenario: cannot mount tmpfs"),
     }
     cluster.nodes[2].kill();
     wait_for_alert(addr, "node_unreachable");
@@ -220,30 +220,30 @@ fn the_first_screen_names_what_is_wrong_with_nodes() {
     look("no quorum", &["Quorum lost: registry is read-only", "2 nodes unreachable: 2, 3"]);
 }
 
-/// A file system in memory, unmounted when this is dropped.
+/// A tmpfs mount that is unmounted on drop.
 struct SmallDisk(tempfile::TempDir);
 
 impl SmallDisk {
-    /// `None` if this machine mounts nothing.
+    /// Returns `None` if mounting fails, for example without privileges.
     fn mount() -> Option<Self> {
-        let dir = tempfile::tempdir().expect("a directory");
+        let dir = tempfile::tempdir().expect("failed to create temp dir");
         let mount =
             Command::new("mount").args(["-t", "tmpfs", "-o", "size=64m", "tmpfs"]).arg(dir.path()).status();
         mount.is_ok_and(|status| status.success()).then(|| {
-            fs::create_dir(dir.path().join("data")).expect("a directory");
+            fs::create_dir(dir.path().join("data")).expect("failed to create data directory");
             Self(dir)
         })
     }
 
     fn fill(&self) {
-        let mut file = File::create(self.0.path().join("filler")).expect("a file");
+        let mut file = File::create(self.0.path().join("filler")).expect("failed to create filler file");
         while file.write_all(&[b'x'; 4096]).is_ok() {}
     }
 }
 
 impl Drop for SmallDisk {
     fn drop(&mut self) {
-        // A lazy unmount, as the node may still run if the test has failed.
+        // Unmount lazily: the node may still be running if the test failed.
         let unmount = Command::new("umount").arg("--lazy").arg(self.0.path()).status();
         assert!(unmount.is_ok_and(|status| status.success()) || thread::panicking(), "umount");
     }

@@ -4,7 +4,7 @@ use rs_registry_core::registry::{Origin, Registry};
 use super::*;
 use crate::dashboard::event_log::EventLog;
 
-/// Ten instances are registered; later `oncall` takes three out, and one is cancelled.
+/// Registers ten instances. Later, `oncall` takes three out of service, and one deregisters.
 fn history() -> EventLog {
     let (mut registry, mut history) = (Registry::default(), EventLog::default());
     let mut at =
@@ -106,7 +106,7 @@ fn an_instance_that_changes_twice_is_one() {
     }
     history.note_entry(&changes, Author::default(), &registry);
     let listed = super::changes(&history.events(), &ChangesQuery::default(), 0);
-    let taken_out = listed.changes.iter().find(|line| line.kind == "taken_out").expect("a line");
+    let taken_out = listed.changes.iter().find(|line| line.kind == "taken_out").expect("row missing");
     assert_eq!((taken_out.instances, taken_out.ids.as_slice()), (1, &["1".to_owned()][..]));
 }
 

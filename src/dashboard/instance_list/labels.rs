@@ -1,17 +1,17 @@
-//! Short names of instances: without what all instances of their application share.
+//! Short instance labels: IDs without the prefix and suffix shared across the application.
 
 use std::collections::BTreeSet;
 
 use rs_registry_core::registry::InstanceId;
 use rs_registry_core::view::AppView;
 
-/// A shorter common begin is left in place: it costs nothing to read.
+/// A common prefix is stripped only if it is longer than this many bytes.
 const LONG_BEGIN: usize = 12;
 
-/// What the ids of an application have in common.
+/// The common prefix and suffix of an application's instance IDs.
 #[derive(Debug, Default)]
 pub struct Labels {
-    /// Whether the part before the first colon, which is a host as a rule, names each instance.
+    /// Whether the part before the first colon, usually the host, is unique per instance.
     by_host: bool,
     begin: usize,
     end: usize,
@@ -36,7 +36,7 @@ impl Labels {
             let same = first.bytes().rev().zip(other.bytes().rev()).take_while(|(one, other)| one == other);
             end = same.count().min(end);
         }
-        // Whole words are left out. One that ends with a number is an address, of which each part counts.
+        // Strip only whole words. Keep a suffix without letters: it is part of an IP address.
         let begin = first[..floor(first, begin)]
             .rfind(|letter: char| !letter.is_alphanumeric())
             .map_or(0, |at| at + 1);
@@ -64,12 +64,12 @@ fn host(id: &str) -> &str {
     id.split(':').next().unwrap_or_default()
 }
 
-/// The last place at or before `at` where a character begins.
+/// Returns the last character boundary at or before `at`.
 fn floor(text: &str, at: usize) -> usize {
     (0..=at).rev().find(|at| text.is_char_boundary(*at)).unwrap_or(0)
 }
 
-/// The first place at or after `at` where a character begins.
+/// Returns the first character boundary at or after `at`.
 fn ceil(text: &str, at: usize) -> usize {
     (at..=text.len()).find(|at| text.is_char_boundary(*at)).unwrap_or(text.len())
 }

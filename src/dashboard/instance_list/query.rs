@@ -1,4 +1,4 @@
-//! The parameters of a list: filters, order and page.
+//! Query parameters of the instance list.
 
 use rs_registry_core::registry::AppName;
 
@@ -11,20 +11,20 @@ pub(super) const MAX_TEXT_BYTES: usize = 256;
 const PARAMETERS: &str =
     "q, app, status, zone, host, version, overridden, lanes, meta.NAME, sort, order, offset or limit";
 
-/// The filters, the order and the page of a list.
+/// Filters, sort order and pagination for the instance list.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Query {
-    /// Each has to match.
+    /// All terms must match.
     terms: Vec<Term>,
     pub(super) app: Option<String>,
-    /// One of them has to match, if there are any.
+    /// Any of these may match. Empty disables the filter.
     standings: Vec<InstanceHealth>,
     zone: Option<String>,
-    /// A whole host name or address, in lower case.
+    /// An exact host name or IP address, lowercased.
     host: Option<String>,
     overridden: Option<bool>,
     includes_lanes: bool,
-    /// Names and values of the metadata; an empty value stands for none.
+    /// Required metadata pairs. An empty value also matches a missing key.
     metadata: Vec<(String, String)>,
     pub(super) sort: Sort,
     pub(super) is_descending: bool,
@@ -32,12 +32,12 @@ pub struct Query {
     pub(super) limit: usize,
 }
 
-/// A part of what somebody typed into the search, in lower case.
+/// A lowercased search term.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Term {
-    /// It occurs somewhere in the instance's names, addresses or metadata.
+    /// Matches a substring of the instance's names, addresses or metadata values.
     Word(String),
-    /// `version=3.4`: a value of the metadata begins with this, or the `app`, `host`, `zone` or `status` of the instance.
+    /// `version=3.4`: matches a prefix of a metadata value, or of `app`, `host`, `zone` or `status`.
     Pair(String, String),
 }
 
@@ -69,8 +69,6 @@ impl Default for Query {
 }
 
 impl Query {
-    /// # Errors
-    /// [`BadQuery`], which says what is wrong with the parameters.
     pub fn parse(parameters: impl IntoIterator<Item = (String, String)>) -> Result<Self, BadQuery> {
         let mut query = Self::default();
         for (name, value) in parameters {
@@ -130,7 +128,7 @@ impl Query {
         Ok(())
     }
 
-    /// Whether `app` is left out if it is a lane. A lane that the query names is always listed.
+    /// Whether `app` would be hidden if it is a lane. A lane named in the query is always listed.
     pub(super) fn hides_lane(&self, app: &AppName) -> bool {
         !self.includes_lanes && self.app.as_deref() != Some(app.as_str())
     }
@@ -149,7 +147,7 @@ impl Query {
     }
 }
 
-/// The states as the parameter `status` has them: the statuses of Eureka, and `SILENT`.
+/// Values of the `status` parameter: the Eureka statuses plus `SILENT`.
 const STANDINGS: [(&str, InstanceHealth); 6] = [
     ("UP", InstanceHealth::Up),
     ("SILENT", InstanceHealth::Overdue),
@@ -163,7 +161,7 @@ fn standing(name: &str) -> Option<InstanceHealth> {
     STANDINGS.iter().find(|(known, _)| *known == name).map(|(_, standing)| *standing)
 }
 
-/// Whether the name of a state begins with this, as people write it: `out-of` or `out_of`.
+/// Whether the health state's name starts with `prefix`. Accepts both `out-of` and `out_of`.
 fn is_called(standing: InstanceHealth, begin: &str) -> bool {
     let begin = begin.replace('-', "_").to_uppercase();
     STANDINGS.iter().any(|(name, known)| *known == standing && name.starts_with(&begin))

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use super::query::MAX_TEXT_BYTES;
 use super::*;
 
-/// As clients register them.
+/// Builds a view by decoding real registration documents.
 fn view() -> View {
     let mut registry = Registry::default();
     for (app, id, zone, status) in [

@@ -1,4 +1,4 @@
-//! `GET /api/applications`, `GET /api/applications/{app}` and `GET /api/changes`: what there is, and what became different.
+//! Handlers for `GET /api/applications`, `GET /api/applications/{app}` and `GET /api/changes`.
 
 use std::sync::Arc;
 
@@ -39,8 +39,6 @@ pub async fn all(state: &AppState, query: Option<&str>) -> Result<Answer, Answer
     .await
 }
 
-/// # Errors
-/// [`HttpError::BadName`] if no application can have this name.
 pub async fn one(state: &Arc<AppState>, app: &str) -> Result<Answer, HttpError> {
     let app = AppName::parse(app)?;
     let Ok(Ok(_place)) = timeout(MAX_WAIT, state.operators.listings.acquire()).await else {

@@ -1,7 +1,7 @@
-//! `GET /api/dashboard/events`: the state of the node once a second, as server-sent events.
+//! `GET /api/dashboard/events`: streams the node state once per second as server-sent events.
 //!
-//! Each event is made once for all viewers. A slow viewer misses events: nothing waits for it, and nothing is kept for it.
-//! Only `permissions` is per viewer: it goes to users who are limited to some applications, whenever its content changes.
+//! Each event is serialized once for all viewers. A slow viewer skips events; there is no backpressure or
+//! buffering. Only `permissions` is per viewer: users limited to some applications get it on every change.
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
@@ -28,11 +28,11 @@ use crate::http::admin::{cluster, probes};
 use crate::http::answer::{Answer, empty, text, with};
 use crate::http::state::AppState;
 
-/// Short enough that no proxy takes the connection for idle.
+/// Short enough that proxies do not treat the connection as idle.
 const INTERVAL: Duration = Duration::from_secs(1);
 /// Keeps nginx from buffering the events.
 const X_ACCEL_BUFFERING: HeaderName = HeaderName::from_static("x-accel-buffering");
-/// After this a viewer has to connect, and to be authenticated, again.
+/// Maximum stream lifetime. Forces viewers to reconnect and reauthenticate.
 const MAX_DURATION: Duration = Duration::from_secs(300);
 
 /// Sends an event each second while there are viewers.
@@ -53,7 +53,7 @@ pub async fn send_dashboard_events(state: Arc<AppState>) {
     }
 }
 
-/// Answers with the current state, and then an event each second.
+/// Responds with the current state, followed by one event per second.
 pub async fn watch(state: &Arc<AppState>, extensions: &Extensions) -> Answer {
     let Ok(place) = state.operators.live.places.clone().try_acquire_owned() else {
         return with(
@@ -135,12 +135,12 @@ fn permissions(state: &AppState, principal: &Principal) -> Bytes {
         .chain(health.applications.keys().map(AppName::as_str))
         .chain(overrides.iter().map(|(key, _)| key.app.as_str()));
     let applications: BTreeSet<&str> = known.filter(|app| principal.may_write(app)).collect();
-    // `AppState::check_alert` applies the same test to shared alerts, but it would also record a denied write.
+    // `AppState::check_alert` applies the same check to shared alerts, but would also record a denied write.
     event("permissions", &json!({"applications": applications, "shared_alerts": principal.may_write("*")}))
 }
 
 fn hello(state: &AppState, requester: &Requester, node_state: &Value) -> Bytes {
-    // Without authentication everybody may do everything.
+    // With authentication disabled, every viewer is an admin.
     let role = requester.principal.as_ref().map_or(Role::Admin, |principal| principal.role);
     let name = requester.principal.as_ref().map(|principal| principal.name.to_string());
     let is_limited = requester.principal.as_ref().is_some_and(|principal| principal.is_limited());
@@ -158,7 +158,7 @@ fn hello(state: &AppState, requester: &Requester, node_state: &Value) -> Bytes {
     )
 }
 
-/// The node's state, read on a blocking thread: self-preservation may keep many leases, which it goes through.
+/// Reads the node state on a blocking thread, since it scans every lease held by self-preservation.
 async fn current_state(state: &Arc<AppState>) -> Value {
     let shared = state.clone();
     blocking(move || node_state(&shared)).await.unwrap_or_default()
@@ -195,7 +195,7 @@ fn node_state(state: &AppState) -> Value {
     node_state
 }
 
-/// `data` fits in one line: JSON escapes line breaks.
+/// `data` always fits on one line because JSON escapes line breaks.
 fn event(name: &str, data: &Value) -> Bytes {
     format!("retry: 1000\nevent: {name}\ndata: {data}\n\n").into()
 }

@@ -1,4 +1,4 @@
-//! `GET /api/instances` and `GET /api/instances/{app}/{id}`: the dashboard's list, and the details of one instance.
+//! Handlers for `GET /api/instances` and `GET /api/instances/{app}/{id}`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,9 +15,9 @@ use crate::http::error::HttpError;
 use crate::http::request::{self, Parameters};
 use crate::http::state::AppState;
 
-/// How long a request waits for others before it is refused.
+/// Maximum time a request waits for a permit before it is rejected.
 pub const MAX_WAIT: Duration = Duration::from_secs(2);
-/// The latest events of an instance that are shown.
+/// Maximum number of recent events returned per instance.
 const MOST_EVENTS: usize = 16;
 
 pub async fn list(state: &AppState, query: Option<&str>) -> Answer {
@@ -40,21 +40,19 @@ pub fn busy() -> Answer {
     with(empty(StatusCode::SERVICE_UNAVAILABLE), header::RETRY_AFTER, HeaderValue::from_static("1"))
 }
 
-/// # Errors
-/// [`HttpError::BadName`] if the registry could hold no instance of this name.
 pub async fn one(state: &Arc<AppState>, app: &str, id: &str) -> Result<Answer, HttpError> {
     let key = request::key(app, id)?;
     let Ok(Ok(_place)) = timeout(MAX_WAIT, state.operators.listings.acquire()).await else {
         return Ok(busy());
     };
     let (state, clock) = (state.clone(), state.health.lease_clock());
-    // On a blocking thread, since it goes through the whole log of events.
+    // Runs on a blocking thread because it scans the entire event log.
     let detail = blocking(move || {
         let (log, machine) = (state.health.event_log(), &state.state_machine);
         let (noted, since_ms) = (log.of(&key, usize::MAX), log.since_ms());
         drop(log);
         let history = events(&noted, MOST_EVENTS, since_ms);
-        // Views do not have the lease's owner.
+        // Views do not track lease ownership.
         let owner = machine.with_registry(|registry| registry.get(&key).map(|held| held.lease.owner));
         let found = detail(&machine.view(), &key, owner, clock, history.clone());
         (found.map(|detail| serde_json::to_vec(&detail)), history)
@@ -62,7 +60,7 @@ pub async fn one(state: &Arc<AppState>, app: &str, id: &str) -> Result<Answer, H
     Ok(match detail.await {
         Ok((Some(Ok(detail)), _)) => data(text(StatusCode::OK, "application/json", detail)),
         Ok((Some(Err(_)), _)) | Err(_) => empty(StatusCode::INTERNAL_SERVER_ERROR),
-        // The history of an instance that is gone may be what the operator looks for.
+        // Include the history: the operator may be investigating why the instance disappeared.
         Ok((None, history)) => {
             json_answer(StatusCode::NOT_FOUND, &json!({"error": "no such instance", "history": history}))
         }
