@@ -307,7 +307,7 @@ groups:
           severity: warning
         annotations:
           summary: >-
-            The certificate of {{ $labels.instance }} for {{ $labels.purpose }} ends in {{ $value | humanizeDuration }}
+            The certificate of {{ $labels.instance }} for {{ $labels.purpose }} expires in {{ $value | humanizeDuration }}
           description: >-
             Put a new one in its place; the node takes it up by itself. Its log names the file. If the purpose is
             peers_authority, first add the new authority to that file at every node.
@@ -318,7 +318,7 @@ groups:
           severity: critical
         annotations:
           summary: >-
-            The certificate of {{ $labels.instance }} for {{ $labels.purpose }} ends in {{ $value | humanizeDuration }}
+            The certificate of {{ $labels.instance }} for {{ $labels.purpose }} expires in {{ $value | humanizeDuration }}
           description: >-
             From then on clients, or the other nodes, refuse this node. Put a new certificate in its place; the node
             takes it up by itself. Its log names the file.

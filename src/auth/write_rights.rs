@@ -78,7 +78,7 @@ impl WriteRights {
     pub fn refuse_role(&self, who: &Principal, from: IpAddr, needed: Role, application: String) -> Forbidden {
         self.metrics.refused_writes.role.inc();
         let (has, needs) = (who.role.as_str(), needed.as_str());
-        let reason = format!("{who} has the role {has}, and this needs the role {needs}");
+        let reason = format!("{who} has the {has} role, but this requires the {needs} role");
         let forbidden = Forbidden(format!(
             "{reason}. Use other credentials, or ask the registry operator to grant that role in auth_file"
         ));
@@ -210,7 +210,9 @@ mod tests {
         let rights = rights();
         let reader = Principal::of_user("eve", Role::Read);
         let told = rights.refuse_role(&reader, FROM.expect("FROM is set"), Role::Write, "ORDERS".to_owned());
-        assert!(told.to_string().starts_with("user eve has the role read, and this needs the role write. "));
+        assert!(
+            told.to_string().starts_with("user eve has the read role, but this requires the write role. ")
+        );
         assert_eq!(rights.recent_refusals()[0].may_write, "nothing");
     }
 }

@@ -185,7 +185,7 @@ mod tests {
             &["rs-registry", "serve", "--eureka-peer", "u:secret@b"],
         ] {
             let error = command().try_get_matches_from(words).expect_err("no URL").to_string();
-            assert!(error.contains("is no URL of a server") && !error.contains("secret"), "{error}");
+            assert!(error.contains("is not a valid server URL") && !error.contains("secret"), "{error}");
         }
         assert!(
             command()

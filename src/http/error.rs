@@ -63,7 +63,7 @@ pub enum HttpError {
     Behind,
     #[error(transparent)]
     NoQuorum(#[from] NoQuorum),
-    #[error("write outcome unknown: {0}")]
+    #[error("write not confirmed: {0}")]
     Undecided(#[from] ProposeError),
     #[error(transparent)]
     AddressRefused(#[from] AddressRefused),

@@ -94,7 +94,7 @@ pub fn open_state(dir: &Path, formats: StorageFormats) -> anyhow::Result<(StateS
         return Err(error.into());
     }
     let aside = dir.with_extension("damaged");
-    tracing::warn!(%error, aside = %aside.display(), "stored state is corrupt; moving it aside and rebuilding");
+    tracing::warn!(%error, aside = %aside.display(), "stored state is unreadable; moving it aside and rebuilding");
     if aside.exists() {
         std::fs::remove_dir_all(&aside)?;
     }

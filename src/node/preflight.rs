@@ -141,7 +141,7 @@ mod tests {
         let more = [("tls_cert_file", cert.as_str()), ("tls_key_file", key.as_str())];
         let found = problems(&config(&dir.path().join("node"), &more)).await;
         assert_eq!(found.len(), 1, "{found:#?}");
-        assert!(found[0].contains("cert.pem has ended on") && found[0].contains("replace it"), "{found:#?}");
+        assert!(found[0].contains("cert.pem expired on") && found[0].contains("replace it"), "{found:#?}");
     }
 
     #[tokio::test]

@@ -161,7 +161,7 @@ fn fail_other_part(
         until_ready_but(addrs[place], part, Some(reason));
         let log = cluster.nodes[place].log();
         let reports =
-            log.lines().filter(|line| line.contains("cannot be written") || line.contains("can be written"));
+            log.lines().filter(|line| line.contains("be written") || line.contains("disk writes recovered"));
         assert_eq!(reports.count(), 1, "expected the failure to be logged exactly once: {log}");
         assert_eq!(cluster.nodes[place].view().expect("node status").term, term, "unexpected election");
     }

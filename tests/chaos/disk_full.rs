@@ -36,7 +36,7 @@ fn fill_up(name: &str, which: Which) {
     registering.wait_for(50, addr);
     disks[place].fill(0);
     assert_withdrawn(&cluster, place, &registering, &format!("the log cannot be written: {NO_SPACE}"));
-    assert_withdrawn(&cluster, place, &registering, "log); free space, then restart this node");
+    assert_withdrawn(&cluster, place, &registering, "log); free up disk space, then restart this node");
 
     // Restarted on a full disk, the node must either exit with ENOSPC or report it on `/readyz`.
     cluster.nodes[place].kill();

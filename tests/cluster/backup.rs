@@ -217,15 +217,15 @@ fn assert_refusals(cluster: &Cluster, file: &Path) {
     let mut flipped = whole.clone();
     flipped[whole.len() / 3] ^= 1;
     fs::write(&damaged, flipped).expect("write corrupt backup");
-    assert!(run_err(&arguments(&damaged, &spec, "restored")).contains("is damaged"));
+    assert!(run_err(&arguments(&damaged, &spec, "restored")).contains("is corrupt"));
     assert!(run_err(&arguments(file, &spec, "rs-registry")).contains("--same-name"));
     assert!(run_err(&arguments(file, &spec, "a name")).contains("--cluster-name"));
     spec.id = 9;
-    assert!(run_err(&arguments(file, &spec, "restored")).contains("lacks node 9"));
+    assert!(run_err(&arguments(file, &spec, "restored")).contains("does not include node 9"));
     spec.id = 1;
     assert!(!fresh.exists());
     spec.data_dir.clone_from(&cluster.nodes[0].spec.data_dir);
-    assert!(run_err(&arguments(file, &spec, "restored")).contains("is that of node 1"));
+    assert!(run_err(&arguments(file, &spec, "restored")).contains("already belongs to node 1"));
 }
 
 #[test]

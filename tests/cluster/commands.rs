@@ -55,7 +55,7 @@ fn an_operators_override_outlives_restarts_of_the_instance_and_of_all_nodes() {
     ]);
     assert_eq!(document.cancel().expect(cluster.addrs()[0]).status, 200);
     let waiting = run_ok(&["get", "overrides", "--urls", &urls]);
-    assert!(waiting.contains("ticket 4711") && waiting.contains("the instance is away"), "{waiting}");
+    assert!(waiting.contains("ticket 4711") && waiting.contains("(instance not registered)"), "{waiting}");
 
     cluster.nodes.iter_mut().for_each(Node::kill);
     cluster.nodes.iter_mut().for_each(Node::start);
@@ -174,7 +174,7 @@ fn commands_report_a_missing_quorum_and_the_way_out() {
     ] {
         let verb = [verb, &["--urls", &url]].concat();
         let complaint = run_err(&verb);
-        assert!(complaint.contains("there is no quorum") && complaint.contains(&bring_back), "{complaint}");
+        assert!(complaint.contains("no quorum: node") && complaint.contains(&bring_back), "{complaint}");
         assert!(!complaint.contains("503"), "{complaint}");
     }
 

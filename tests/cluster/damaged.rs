@@ -31,7 +31,7 @@ fn a_damaged_state_and_a_damaged_snapshot_are_put_aside() {
         assert!(dir.join(aside).exists(), "{aside} is missing");
     }
     let log = cluster.nodes[place].log();
-    for warning in ["the stored state is put aside", "the snapshot is not used and put aside"] {
+    for warning in ["stored state is unreadable; moving it aside", "snapshot is corrupt; moving it aside"] {
         assert!(log.contains(warning), "missing log line: {warning}");
     }
     cluster.assert_states_equal();

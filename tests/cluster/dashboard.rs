@@ -260,7 +260,7 @@ fn events_are_sent_until_the_node_stops() {
     assert_eq!(status.code(), Some(0), "{status}");
     while watching.more() {}
     let log = cluster.nodes[0].log();
-    assert!(!log.contains("still under way"), "shutdown should not wait for viewers");
+    assert!(!log.contains("timed out draining"), "shutdown should not wait for viewers");
 }
 
 #[test]

@@ -147,7 +147,7 @@ fn a_drain_waits_for_readers_and_ends_with_the_next_registration() {
         words.iter().chain(more).map(|word| (*word).to_owned()).collect()
     };
     let refused = run_err(&drain(&["ORDERS", "o-2"]));
-    assert!(refused.contains("no instance that is UP would be left of ORDERS"), "{refused}");
+    assert!(refused.contains("draining would leave ORDERS with no UP instance"), "{refused}");
     assert_eq!(status(&Document::new("ORDERS", "o-2"), addr), "UP");
     assert!(run_err(&drain(&["ORDERS", "o-9"])).contains("there is no instance o-9 of ORDERS"));
     run_ok(&drain(&["ORDERS", "o-2", "--force"]));

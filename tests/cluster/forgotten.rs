@@ -81,7 +81,7 @@ fn a_member_with_an_empty_disk_does_not_elect_a_node_that_lacks_its_confirmed_wr
     cluster.nodes[behind].start();
     cluster.nodes[lost].start();
     wait_until_it_serves(&cluster.nodes[behind]);
-    wait_until_it_says(&cluster.nodes[lost], "the data directory of this node is empty");
+    wait_until_it_says(&cluster.nodes[lost], "this node's data directory is empty");
     assert_eq!(Request::get("/eureka/apps").expect(cluster.nodes[lost].spec.http).status, 503);
     assert_eq!(Document::new("DEMO", "no").register().expect(cluster.nodes[behind].spec.http).status, 503);
     cluster.nodes[leader].start();
@@ -106,7 +106,7 @@ fn a_member_with_an_older_disk_does_not_elect_a_node_that_lacks_its_confirmed_wr
     fs::remove_dir_all(&data_dir).expect("removed");
     fs::rename(&older, &data_dir).expect("restore stale data directory");
     cluster.nodes[lost].start();
-    wait_until_it_says(&cluster.nodes[lost], "the data directory of this node holds less");
+    wait_until_it_says(&cluster.nodes[lost], "this node's data directory is missing acknowledged");
     cluster.nodes[leader].kill();
     cluster.nodes[behind].start();
     wait_until_it_serves(&cluster.nodes[behind]);

@@ -36,7 +36,7 @@ fn more_nodes_in_initial_cluster_do_not_found_a_second_cluster() {
     cluster.nodes[0].spec.initial_cluster = all;
     cluster.nodes.iter_mut().for_each(Node::start);
     cluster.nodes[0].wait_ready();
-    wait_for_log(&cluster.nodes[0], "initial_cluster names nodes that are no members");
+    wait_for_log(&cluster.nodes[0], "initial_cluster lists nodes that are not members");
     for node in &cluster.nodes[1..] {
         until("the new node explains how to join", || {
             let ready = Request::get("/readyz").expect(node.spec.http);
@@ -65,8 +65,8 @@ fn nodes_of_two_clusters_with_swapped_addresses_refuse_each_other() {
     };
     let [of_blue, of_green] = [&blue, &green].map(|cluster| cluster.nodes[2].spec.peer);
     listen(&mut blue.nodes[2], &mut green.nodes[2], [of_green, of_blue]);
-    wait_for_log(&blue.nodes[2], "a request for another node arrived here");
-    wait_for_log(&green.nodes[2], "a request for another node arrived here");
+    wait_for_log(&blue.nodes[2], "rejected peer request addressed to another node");
+    wait_for_log(&green.nodes[2], "rejected peer request addressed to another node");
     register(&blue.nodes[0], "blue-2");
     register(&green.nodes[0], "green-2");
     assert_eq!(ids(&blue.nodes[2]), ["blue"]);
@@ -95,7 +95,7 @@ fn a_node_restored_from_a_backup_does_not_reset_a_running_cluster() {
     let words = ["restore", "--in", backup, "--same-name", "--node-id", "3", "--data-dir", data_dir];
     run_ok(&[&words[..], &["--initial-cluster", &spec.initial_cluster]].concat());
     cluster.nodes[2].start();
-    wait_for_log(&cluster.nodes[2], "a request for another node arrived here");
+    wait_for_log(&cluster.nodes[2], "rejected peer request addressed to another node");
     for number in 0..20 {
         register(&cluster.nodes[number % 2], &format!("n-{number}"));
     }

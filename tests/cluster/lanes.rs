@@ -113,9 +113,9 @@ fn a_wrong_option_is_refused_with_the_rule() {
     let addr = cluster.addrs()[0];
     for (base, reason) in [
         ("/eureka/lane-a_b", "1 to 32 of a-z, 0-9 and -"),
-        ("/eureka/lane-a/lane-b", "twice"),
-        ("/eureka/else-a/else-b/else-c/else-d", "more than 3"),
-        ("/eureka/with-lanes/lane-a", "leave one of both out"),
+        ("/eureka/lane-a/lane-b", "duplicate option"),
+        ("/eureka/else-a/else-b/else-c/else-d", "the limit is 3"),
+        ("/eureka/with-lanes/lane-a", "conflicting options in URL"),
     ] {
         let answer = Request::get(&format!("{base}/apps")).expect(addr);
         assert!(answer.status == 400 && answer.text().contains(reason), "{base}: {}", answer.text());

@@ -200,10 +200,10 @@ fn changes_that_would_lose_the_quorum_are_refused() {
     let nobody = nobody.expect_err("nothing is listening");
     assert!(nobody.contains("start it with --join first"), "{nobody}");
     let late = cluster_command(&cluster.nodes[leader], &["add-learner", &format!("1={}", free_addr())]);
-    assert!(late.expect_err("ID 1 is taken").contains("is a member already"));
+    assert!(late.expect_err("ID 1 is taken").contains("is already a member"));
 
     cluster.nodes[followers[0]].kill();
-    let missing = format!("node {} has not answered", ids[followers[0]]);
+    let missing = format!("node {} has not responded", ids[followers[0]]);
     until("wait-healthy reports the unreachable node", || {
         match cluster_command(&cluster.nodes[leader], &["wait-healthy", "--timeout-secs", "1"]) {
             Err(reason) if reason.contains(&missing) => Ok(()),
@@ -212,7 +212,7 @@ fn changes_that_would_lose_the_quorum_are_refused() {
     });
     let refused = cluster_command(&cluster.nodes[followers[1]], &["remove", &ids[followers[1]]]);
     let refused = refused.expect_err("removal would lose the quorum");
-    assert!(refused.contains("1 of 2 voters answering, and a quorum is 2"), "{refused}");
+    assert!(refused.contains("1 of 2 voters responding, but a quorum is 2"), "{refused}");
     assert_eq!(members(&cluster.nodes[leader], "voters").len(), 3, "membership should be unchanged");
 
     // The dead node can be removed, because both remaining voters are reachable.
@@ -321,8 +321,8 @@ fn a_member_gets_another_address_while_the_others_run() {
     let set = |addr: &str| cluster_command(&cluster.nodes[asked], &["set-address", &format!("{id}={addr}")]);
     assert!(set(&free_addr().to_string()).expect_err("nothing is listening").contains("--peer-addr first"));
     let taken = set(&cluster.nodes[asked].spec.peer.to_string()).expect_err("address is taken");
-    assert!(taken.contains("is a member at"), "{taken}");
-    assert!(set(&by_name).expect("set").contains("is reached at localhost"));
+    assert!(taken.contains("is already used by node"), "{taken}");
+    assert!(set(&by_name).expect("set").contains("is now localhost"));
     assert_eq!(known_at(&cluster.nodes[asked], id), by_name);
 
     // A node that starts with a new address reports it to the leader; no command is needed.

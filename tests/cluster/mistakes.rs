@@ -43,7 +43,7 @@ fn the_instance_that_was_meant_is_named() {
     }
     // Removal is idempotent, so it is safe to retry after a lost response.
     let removed = run_ok(&["cluster", "remove", "9", "--urls", &urls]);
-    assert!(removed.contains("node 9 is no member; the members are node 1"), "{removed}");
+    assert!(removed.contains("node 9 is not a member; current members: 1"), "{removed}");
 }
 
 #[test]

@@ -72,12 +72,12 @@ fn a_node_that_answers_is_not_replaced() {
     let new = Node::spawn(replacement(&cluster, 4, 3));
     until("the new node logs why it was rejected", || {
         let log = new.log();
-        log.contains("node 3 is not lost, it answers").then_some(()).ok_or(log)
+        log.contains("node 3 is still responding").then_some(()).ok_or(log)
     });
     until("/readyz reports the same reason", || {
         let text = rs_registry_testkit::Request::get("/readyz").expect(new.spec.http).text();
         // The message must not ask the operator to add the node.
-        let is_so = text.contains("node 3 is not lost, it answers") && !text.contains("add-learner");
+        let is_so = text.contains("node 3 is still responding") && !text.contains("add-learner");
         is_so.then_some(()).ok_or(text)
     });
     assert_eq!(cluster.settled()[0].nodes.len(), 3);

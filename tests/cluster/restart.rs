@@ -48,7 +48,7 @@ fn start_with_long_timeouts() -> Cluster {
 fn assert_elected_early(cluster: &mut Cluster) {
     let leader = cluster.leader();
     let log = cluster.nodes[leader].log();
-    let (_, silence) = log.rsplit_once("heard nothing from a leader for ").expect("election log line");
+    let (_, silence) = log.rsplit_once("no contact with a leader for ").expect("election log line");
     let silence_ms: u64 = silence.split(' ').next().and_then(|ms| ms.parse().ok()).expect("milliseconds");
     assert!(silence_ms < SHORTEST_MS.parse().expect("milliseconds"), "{silence_ms}");
 }
@@ -107,7 +107,7 @@ fn the_leader_logs_which_node_is_unreachable_and_when_it_is_back() {
         });
     };
     cluster.nodes[follower].kill();
-    until_logged(&cluster, "a peer cannot be reached");
+    until_logged(&cluster, "peer is unreachable");
     cluster.nodes[follower].start();
-    until_logged(&cluster, "the peer is reached again");
+    until_logged(&cluster, "peer is reachable again");
 }

@@ -270,7 +270,7 @@ fn a_command_runs_without_a_registry_and_its_crash_is_cancelled() {
     let mut cluster = Cluster::start(1);
     cluster.nodes[0].kill();
     let mut run = Run::start(&cluster, "i-1", &["--check", "/health", "--check-interval", "100ms"]);
-    run.wait_for_line("trying again");
+    run.wait_for_line("retrying");
     cluster.start_nodes();
     wait_for_status(&cluster, &run, "UP");
     run.control("503 Busy");

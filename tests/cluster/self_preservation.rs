@@ -129,7 +129,7 @@ fn a_crashed_fifth_of_an_application_is_kept_for_a_while_and_then_expires() {
                 "{scope_in_force}"
             );
             let reason = scope_in_force["reason"].as_str().unwrap_or_default();
-            assert_eq!(reason, "4 of 20 leases of application ORDERS fell silent together");
+            assert_eq!(reason, "4 of 20 leases of application ORDERS missed heartbeats at the same time");
             let held: Vec<&Value> =
                 scope_in_force["held_instances"].as_array().into_iter().flatten().collect();
             assert_eq!(

@@ -41,7 +41,7 @@ fn systemd_is_notified_of_readiness_status_watchdog_and_stop() {
     manager.expect("WATCHDOG=1");
     cluster.nodes[1].start();
     cluster.nodes[0].wait_ready();
-    let standing = if cluster.leader() == 0 { "STATUS=leads in term" } else { "STATUS=follower of node 2" };
+    let standing = if cluster.leader() == 0 { "STATUS=leader in term" } else { "STATUS=follower of node 2" };
     manager.expect(standing);
     assert_eq!(cluster.nodes[0].terminate().code(), Some(0));
     manager.expect("STOPPING=1");

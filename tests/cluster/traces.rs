@@ -160,7 +160,7 @@ fn a_collector_that_refuses_spans_delays_no_request_and_is_logged_once() {
     // More than one export batch, so the export fails twice.
     renew_until_dropped(cluster.addrs()[0], 512.0);
     let log = cluster.nodes[0].log();
-    assert_eq!(log.matches("traces cannot be sent").count(), 1, "{log}");
+    assert_eq!(log.matches("trace export failed").count(), 1, "{log}");
     assert!(cluster.nodes[0].terminate().success());
 }
 

@@ -45,7 +45,8 @@ fn a_dead_application_is_missed_until_somebody_says_that_it_is_gone_for_good() {
     }
     let told = run_ok(&["get", "troubles", "--urls", &format!("http://{}", addrs[1])]);
     assert!(
-        told.contains("- VAULT: The lease of its last instance expired") && told.contains("Ann is on it"),
+        told.contains("- VAULT: The lease of its last instance expired")
+            && told.contains("acknowledged by Ann"),
         "{told}"
     );
 

@@ -97,8 +97,8 @@ fn programs_are_replaced_one_by_one_and_the_format_is_raised_when_all_know_it() 
     // Rollback is no longer possible: the old version rejects the data directory.
     assert!(cluster.nodes[last].terminate().success());
     let refused = start_old(&mut cluster.nodes[last]);
-    assert!(refused.contains(&format!("what is in it is of format {}", this + 1)), "{refused}");
-    assert!(refused.contains("start the newer program"), "{refused}");
+    assert!(refused.contains(&format!("its data uses storage format {}", this + 1)), "{refused}");
+    assert!(refused.contains("upgrade to the version that the cluster runs"), "{refused}");
 
     // Given an older copy of its data directory, it rejects the entries that its peers send.
     fs::remove_dir_all(&data_dir).expect("removed");
@@ -113,7 +113,9 @@ fn programs_are_replaced_one_by_one_and_the_format_is_raised_when_all_know_it() 
         let ready = Request::get("/readyz").send(cluster.nodes[last].spec.http);
         let ready = ready.map_err(|error| error.to_string())?;
         let text = ready.text();
-        (ready.status == 503 && text.contains("start the newer program")).then_some(()).ok_or(text)
+        (ready.status == 503 && text.contains("upgrade to the version that the cluster runs"))
+            .then_some(())
+            .ok_or(text)
     });
     cluster.nodes[last].kill();
     cluster.nodes[last].spec.program = Program::Next;
@@ -155,7 +157,7 @@ fn assert_old_newcomer_is_refused(cluster: &Cluster) {
     until("the old version is rejected", || {
         let answer = Request::post("/api/cluster/members").json(member.to_string()).expect(spec.http);
         let text = answer.text();
-        let refused = answer.status == 409 && text.contains("start the newer program");
+        let refused = answer.status == 409 && text.contains("upgrade to the version that the cluster runs");
         refused.then_some(()).ok_or(format!("{} {text}", answer.status))
     });
 }

@@ -262,7 +262,7 @@ fn streams_end_when_the_node_stops_and_say_when_to_come_back() {
     assert_eq!(status.code(), Some(0), "{status}");
     while watcher.read() {}
     assert!(watcher.retry.is_some_and(|ms| ms < 1000), "{:?}", watcher.retry);
-    assert!(!cluster.nodes[0].log().contains("still under way"), "the node waited for the watcher");
+    assert!(!cluster.nodes[0].log().contains("timed out draining"), "the node waited for the watcher");
 }
 
 pub fn poll(addr: SocketAddr, query: &str) -> Value {
@@ -303,7 +303,7 @@ fn a_long_poll_returns_with_changes_of_its_own_application() {
 
     let wrong = Request::get("/api/watch?application=ORDERS").expect(addr);
     assert_eq!(wrong.status, 400);
-    assert!(wrong.text().contains("there are app, vip"), "{}", wrong.text());
+    assert!(wrong.text().contains("expected app, vip"), "{}", wrong.text());
 }
 
 #[test]

@@ -101,7 +101,7 @@ fn an_outage_and_its_acknowledgment_survive_the_upgrade() {
             json!([alerts["alerts"][0]["severity"], alerts["alerts"][0]["acknowledgment"]["who"]]),
             expected
         );
-        assert!(!cluster.nodes[0].log().contains("the stored state is not used"));
+        assert!(!cluster.nodes[0].log().contains("stored state is inconsistent"));
     }
 }
 

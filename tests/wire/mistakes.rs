@@ -81,30 +81,34 @@ fn refusals_give_their_reason() {
         "dataCenterInfo": {"@class": "com.netflix.appinfo.InstanceInfo$DefaultDataCenterInfo", "name": "MyOwn"},
     });
     for (request, status, reason) in [
-        (post().body(document.json()), 415, "the request has no Content-Type; send JSON as application/json"),
+        (post().body(document.json()), 415, "missing Content-Type; use application/json"),
         (
             typed("application/x-www-form-urlencoded").body("{}"),
             415,
-            "this Content-Type is not taken; send JSON as",
+            "unsupported Content-Type; send JSON as",
         ),
-        (typed(JSON).header("Content-Encoding", "br").body("x"), 415, "this Content-Encoding is not taken"),
+        (typed(JSON).header("Content-Encoding", "br").body("x"), 415, "unsupported Content-Encoding"),
         (
             post().json(of_a_plain_mapper.to_string()),
             400,
-            r#"nor a port; the client's JSON mapper is not set up"#,
+            r#"nor a port; configure the client's JSON mapper"#,
         ),
-        (post().json(document.xml()), 400, "the body looks like XML and is labelled JSON"),
+        (post().json(document.xml()), 400, "body looks like XML but is labeled as JSON"),
         (post().json(latin_1(&Document::new("WHY", "Köln").json())), 400, "line 1 of the body is not UTF-8"),
         (post().json(""), 400, "the body is empty"),
-        (with("dataCenterInfo", json!({"name": "Azure"})), 400, "dataCenterInfo has a name other than MyOwn"),
+        (with("dataCenterInfo", json!({"name": "Azure"})), 400, "dataCenterInfo name must be MyOwn"),
         (with("port", json!([80])), 400, "is not a port"),
-        (with("lastDirtyTimestamp", json!(1_766_167_823_000_000_000_i64)), 400, "give epoch milliseconds"),
+        (with("lastDirtyTimestamp", json!(1_766_167_823_000_000_000_i64)), 400, "use epoch milliseconds"),
         (
             Request::put(&format!("{}/status?value=down", document.path())),
             400,
-            "value is missing or wrong; give UP,",
+            "missing or invalid parameter value; expected UP,",
         ),
-        (Request::put(&format!("{}?lastDirtyTimestamp=x", document.path())), 400, "give epoch milliseconds"),
+        (
+            Request::put(&format!("{}?lastDirtyTimestamp=x", document.path())),
+            400,
+            "expected epoch milliseconds",
+        ),
     ] {
         let response = request.expect(addr);
         assert_eq!(response.status, status, "{reason}: {response:?}");

@@ -150,8 +150,7 @@ fn a_metadata_name_over_1000_characters_in_xml_is_refused() {
     let document = named("longest", &longest);
     assert_eq!(document.register().expect(addr).status, 204);
     let kept = applications(addr);
-    let text =
-        "a metadata name takes 1001 characters as the name of an XML element; at most 1000 are accepted";
+    let text = "metadata key is 1001 characters long when encoded as an XML element name; the limit is 1000";
     for request in [
         named("long", &too_long).register(),
         Request::put(&format!("{}/metadata?{too_long}=v", document.path())),
@@ -175,5 +174,5 @@ fn padded(id: &str, bytes: usize) -> Document {
 fn assert_refused(request: &Request, addr: SocketAddr, how: &str) {
     let response = request.expect(addr);
     assert_eq!(response.status, 413, "{how}: {response:?}");
-    assert!(response.text().starts_with("too large: "), "{how}: {response:?}");
+    assert!(response.text().starts_with("request too large: "), "{how}: {response:?}");
 }

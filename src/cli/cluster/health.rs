@@ -221,7 +221,7 @@ mod tests {
     fn the_status_is_a_table() {
         let text = status(|_| ()).to_string();
         let lines: Vec<&str> = text.lines().map(str::trim_end).collect();
-        assert_eq!(lines[0], "node 1 leads in term 3; 2 voters (quorum 2), 1 learner; 7 instances");
+        assert_eq!(lines[0], "node 1 is the leader in term 3; 2 voters (quorum 2), 1 learner; 7 instances");
         assert_eq!(lines[3], "  1     leader   h:1           -             100  12 ms ago");
         assert_eq!(lines[5], "  3     learner  h:3           -             100  12 ms ago");
         let follower = status(|it| it["node_id"] = json!(2)).to_string();

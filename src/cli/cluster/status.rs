@@ -97,7 +97,7 @@ impl ClusterStatus {
     /// A one-line summary of the leader, membership and instance count.
     pub fn summary(&self) -> String {
         let leader = match self.leader_id {
-            Some(leader) => format!("node {leader} leads in term {}", self.term),
+            Some(leader) => format!("node {leader} is the leader in term {}", self.term),
             None => "no leader is known".to_owned(),
         };
         let count = |count: usize, what: &str| format!("{count} {what}{}", if count == 1 { "" } else { "s" });

@@ -198,7 +198,7 @@ fn a_misspelt_key_in_a_table_is_named() {
         assert!(text.contains(meant) && !text.contains("secret@"), "{text}");
     }
     let text = error_of(&flags(&[]), Some(file("webhook = 5\n").path()), &[]);
-    assert!(text.contains("tables [[webhook]]"), "{text}");
+    assert!(text.contains("[[webhook]] tables"), "{text}");
 }
 
 #[test]

@@ -31,7 +31,7 @@ use crate::config;
 pub enum EurekaPeersError {
     #[error("cannot read password file {} for Eureka peer {peer}", file.display())]
     PasswordFile { peer: Box<str>, file: PathBuf, source: io::Error },
-    #[error("Eureka peer {peer} {source}")]
+    #[error("invalid password for Eureka peer {peer}: it {source}")]
     Password { peer: Box<str>, source: ServerUrlError },
     #[error("cannot create HTTP client for Eureka peer {peer}")]
     Client { peer: Box<str>, source: Box<HttpClientError> },

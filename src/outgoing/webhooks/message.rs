@@ -63,7 +63,7 @@ impl Event {
 
     /// Creates the event that notifies a receiver that some changes were not delivered.
     pub fn missed(at_ms: i64) -> Self {
-        let text = "Some changes could not be sent: read the registry anew".to_owned();
+        let text = "Some changes could not be delivered: fetch the full registry again".to_owned();
         Self::new("missed", &format!("{MISSED}{at_ms}"), at_ms, text, json!({}))
     }
 
@@ -174,7 +174,7 @@ impl Event {
             Some(SelfPreservation { silence, .. }) => {
                 let Silence { silent, leases } = silence;
                 format!(
-                    "Self-preservation began in {place}: {silent} of {leases} leases fell silent together"
+                    "Self-preservation began in {place}: {silent} of {leases} leases missed heartbeats at the same time"
                 )
             }
             None => format!("Self-preservation ended in {place}"),

@@ -38,7 +38,7 @@ pub enum WebhooksError {
     File { webhook: String, file: PathBuf, source: io::Error },
     #[error("invalid secret for webhook {webhook}: {source}")]
     Secret { webhook: String, source: SecretError },
-    #[error("webhook {webhook} {source}")]
+    #[error("invalid token for webhook {webhook}: it {source}")]
     Token { webhook: String, source: ServerUrlError },
     #[error("cannot create HTTP client for webhook {webhook}")]
     Client { webhook: String, source: Box<HttpClientError> },

@@ -261,7 +261,7 @@ mod tests {
         assert_eq!(resume(&new, START_MS + 2000), (Position::end_of(2), Vec::new()));
         let (_, missed) = resume(&new, START_MS - DELTA_RETENTION_MS);
         assert_eq!(missed.len(), 2, "{missed:?}");
-        assert!(missed[0].text.contains("read the registry anew"));
+        assert!(missed[0].text.contains("fetch the full registry again"));
     }
 
     #[test]
@@ -332,7 +332,7 @@ mod tests {
         let (position, events) = resume(START_MS);
         assert_eq!(
             texts(&events),
-            ["Self-preservation began in the cluster: 3 of 4 leases fell silent together"],
+            ["Self-preservation began in the cluster: 3 of 4 leases missed heartbeats at the same time"],
             "the activation for ORDERS is in the change feed"
         );
         let part = history.after(position, &[]).expect("position should be in the feed");

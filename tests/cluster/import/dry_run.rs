@@ -160,7 +160,7 @@ fn a_file_that_is_not_a_complete_dump_is_an_error() {
         (&b""[..], "it is empty"),
         (b"<!DOCTYPE html><html></html>", "HTML page"),
         (b"<applications><application>", "invalid XML"),
-        (br#"{"status":401}"#, "it has no applications"),
+        (br#"{"status":401}"#, "missing applications field"),
         (b"\x1f\x8b\x08", "corrupt gzip"),
     ] {
         fs::write(&file, content).expect("a written file");

@@ -140,10 +140,11 @@ fn listed_instances_are_renewed_even_if_the_source_is_down_or_restarts_empty() {
     until_renewed(addr);
 
     source.answer(|_| None);
-    following.until_printed("does not answer; instances that only it lists are renewed for 5 more minutes: ");
+    following
+        .until_printed("is not responding; instances that only it lists are renewed for 5 more minutes: ");
     until_renewed(addr);
     source.answer(lists(Vec::new()));
-    following.until_printed("answers again");
+    following.until_printed("is responding again");
     until_renewed(addr);
     source.answer(lists(vec![instance("APP", "i", 3), json!({"app": "APP", "instanceId": "broken"})]));
     following.until_printed("skipped APP(broken): Missing hostname");
@@ -171,7 +172,7 @@ fn an_outage_of_the_cluster_is_reported_and_lost_instances_are_registered_again(
     let from = format!("http://{},{}", source.addrs()[0], fake.url());
     let following = Following::start(&from, here.addrs()[0]);
     here.nodes[0].kill();
-    following.until_printed("no node accepts writes; trying again: ");
+    following.until_printed("no node accepts writes; retrying: ");
     here.nodes[0].start();
     here.nodes[0].wait_ready();
     following.until_printed("a node accepts writes again");

@@ -9,23 +9,23 @@ use super::fake::{Fake, answer, instance, lists, registry};
 fn an_answer_that_is_not_a_registry_is_reported_in_one_line() {
     let source = Fake::start(|_| None);
     let whole = registry(&[instance("APP", "i", 90)]);
-    let no_registry = "is not the registry of a Eureka server";
+    let no_registry = "is not a Eureka registry";
     let cases: Vec<(Option<Vec<u8>>, &str)> = vec![
-        (None, "before its answer was complete"),
+        (None, "before the response was complete"),
         (answer(200, "", "\0\x01garbage"), no_registry),
         (answer(200, "", "<html>Gateway</html>"), no_registry),
-        (answer(200, "", "{}"), "it has no applications"),
+        (answer(200, "", "{}"), "missing applications field"),
         (answer(200, "", r#"{"applications":{"application":7}}"#), no_registry),
         (answer(200, "", r#"{"applications":{"apps__hashcode":"UP_9_","application":[]}}"#), "lists none"),
         (answer(200, "", &whole[..whole.len() - 5]), no_registry),
-        (answer(200, "content-length: 99999\r\n", &whole), "before its answer was complete"),
+        (answer(200, "content-length: 99999\r\n", &whole), "before the response was complete"),
         (answer(200, "", "[".repeat(1_000_000)), "nested more than"),
-        (answer(200, "content-encoding: gzip\r\n", &whole), "marked as gzip that is not"),
-        (answer(401, "", ""), "answers 401; write"),
-        (answer(403, "", ""), "answers 403; a Netflix server"),
-        (answer(404, "", ""), "give the service URL"),
-        (answer(302, "location: /login\r\n", ""), "answers 302"),
-        (answer(500, "", &whole), "answers 500"),
+        (answer(200, "content-encoding: gzip\r\n", &whole), "sent an invalid gzip response"),
+        (answer(401, "", ""), "returned 401; check the user"),
+        (answer(403, "", ""), "returned 403; a standalone Netflix server"),
+        (answer(404, "", ""), "use the service URL"),
+        (answer(302, "location: /login\r\n", ""), "returned 302"),
+        (answer(500, "", &whole), "returned 500"),
     ];
     for (bytes, expected) in cases {
         source.answer(move |_| bytes.clone());
@@ -43,7 +43,7 @@ fn an_endless_answer_is_aborted() {
         answer(200, "", body)
     });
     let output = run_err(&["import", "--from", &source.url(), "--to", "http://127.0.0.1:1"]);
-    assert!(output.contains("has more than 268435456 bytes"), "{output}");
+    assert!(output.contains("exceeds 268435456 bytes"), "{output}");
 }
 
 #[test]
@@ -73,10 +73,10 @@ fn invalid_instances_are_skipped_and_listed() {
     for line in [
         "  APP(address): Missing ip address",
         "  APP(center): ",
-        "  APP(dirty): lastDirtyTimestamp 9223372036854775807 is not in the years 1 to 9999",
+        "  APP(dirty): lastDirtyTimestamp 9223372036854775807 is outside the years 1 to 9999",
         "  APP(host): Missing hostname",
-        "  APP(long): its document takes 7",
-        "  APP(ports): member \"port\" is not a port",
+        "  APP(long): its document is 7",
+        "  APP(ports): field \"port\" is not a port",
         "  APP(a?b): instance id contains a NUL character",
     ] {
         assert!(output.contains(&format!("\n{line}")), "{line:?} not found in {output}");
@@ -98,19 +98,19 @@ fn a_target_that_is_not_a_node_is_reported_in_one_line() {
     let source = Fake::listing(vec![instance("APP", "i", 90)]);
     let list = vec![r#"{"statusCode":200}"#; 300].join(",");
     let cases: Vec<(Option<Vec<u8>>, &str)> = vec![
-        (answer(200, "", "{}"), "does not answer as to a batch"),
-        (answer(200, "", format!(r#"{{"responseList":[{list}]}}"#)), "answered 300 of 1 items"),
-        (answer(401, "", ""), "answers 401; write"),
-        (answer(403, "", ""), "needs the role write"),
-        (answer(404, "", ""), "is it an rs-registry node?"),
-        (answer(400, "", ""), "older than this program?"),
+        (answer(200, "", "{}"), "returned an invalid batch response"),
+        (answer(200, "", format!(r#"{{"responseList":[{list}]}}"#)), "returned 300 results for 1 items"),
+        (answer(401, "", ""), "returned 401; check the credentials"),
+        (answer(403, "", ""), "needs the write role"),
+        (answer(404, "", ""), "check that it is an rs-registry node"),
+        (answer(400, "", ""), "may be running an older version"),
     ];
     for (bytes, expected) in cases {
         let here = Fake::start(move |asked| {
             if asked.line.starts_with("GET ") { answer(200, "", registry(&[])) } else { bytes.clone() }
         });
         let output = run_err(&["import", "--from", &source.url(), "--to", &here.url()]);
-        assert!(output.contains("0 of 1 instances were written; run it again"), "{output}");
+        assert!(output.contains("0 of 1 instances were written; it is safe to run it again"), "{output}");
         assert!(output.contains(expected), "expected {expected}, got {output}");
     }
     let here = Fake::start(|asked| {

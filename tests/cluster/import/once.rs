@@ -63,7 +63,7 @@ fn the_whole_registry_is_copied_and_a_second_run_changes_nothing() {
         format!("{from}/eureka: {count} instances\n"),
         format!("{count} instances of 5 applications\n"),
         format!("\n{count} registered, {overridden} of them with an override\n"),
-        "ends with its lease, unless its client comes".to_owned(),
+        "expire with their leases unless their clients move".to_owned(),
     ] {
         assert!(output.contains(&line), "{output}");
     }
@@ -79,7 +79,7 @@ fn the_whole_registry_is_copied_and_a_second_run_changes_nothing() {
     };
     let before = tag();
     let output = run_ok(&import);
-    assert!(output.contains(&format!("\n{count} there already, and renewed\n")), "{output}");
+    assert!(output.contains(&format!("\n{count} already present and renewed\n")), "{output}");
     assert_eq!(tag(), before, "second import changed the ETag");
 }
 
@@ -99,7 +99,7 @@ fn a_later_run_copies_the_changes_since_the_last_one() {
     let changed = document("APP", "other").set("metadata", json!({"a": "b"}));
     assert_eq!(changed.register().expect(there).status, 204);
     let output = run_ok(&import);
-    assert!(output.contains("\n2 registered, 1 there already, and renewed\n"), "{output}");
+    assert!(output.contains("\n2 registered, 1 already present and renewed\n"), "{output}");
     assert_eq!(as_registered(applications(addr)), as_registered(applications(there)));
 }
 
@@ -114,18 +114,21 @@ fn a_source_that_is_down_is_reported_and_the_others_are_imported() {
     let other = Fake::listing(vec![newer]);
     let from = format!("{},http://127.0.0.1:1/eureka/,{}", one.url(), other.url());
     let output = run_ok(&["import", "--from", &from, "--to", &to]);
-    assert!(output.contains("not read: cannot reach 127.0.0.1:1; is it running"), "{output}");
+    assert!(output.contains("not read: cannot reach 127.0.0.1:1; check that it is running"), "{output}");
     assert!(output.contains("\n2 registered\n"), "{output}");
     let shown = applications(here.addrs()[0]);
     assert_eq!((&shown["APP"]["both"]["status"], shown["APP"].len()), (&json!("DOWN"), 2));
 
     let output = run_err(&["import", "--from", "http://127.0.0.1:1,http://127.0.0.1:2", "--to", &to]);
-    assert!(output.contains("none of the given servers can be read: cannot reach 127.0.0.1:1"), "{output}");
+    assert!(
+        output.contains("none of the source servers could be read: cannot reach 127.0.0.1:1"),
+        "{output}"
+    );
     let output = run_err(&["import", "--from", &to, "--to", &format!("http://127.0.0.1:1,{to}")]);
-    assert!(output.contains("is given in --from and in --to"), "{output}");
+    assert!(output.contains("is in both --from and --to"), "{output}");
     let output = run_err(&["import", "--from", &one.url(), "--to", "http://127.0.0.1:1"]);
     assert!(
-        output.contains("the registry of this cluster cannot be read: cannot reach 127.0.0.1:1"),
+        output.contains("cannot read the target cluster's registry: cannot reach 127.0.0.1:1"),
         "{output}"
     );
 }
@@ -144,10 +147,14 @@ fn source_and_cluster_may_both_require_credentials() {
     let output = run_ok(&import(&reader, &writer));
     assert!(output.contains("\n1 registered\n") && !output.contains("horse"), "{output}");
     let output = run_err(&import(&format!("http://{}", source.addrs()[0]), &writer));
-    assert!(output.contains("answers 401; write http://USER:PASSWORD@"), "{output}");
+    assert!(
+        output.contains("returned 401; check the user and password in the URL: http://USER:PASSWORD@"),
+        "{output}"
+    );
     let output = run_err(&import(&reader, &url("reader", &here)));
     assert!(
-        output.contains("0 of 1 instances were written; run it again") && output.contains("the role write"),
+        output.contains("0 of 1 instances were written; it is safe to run it again")
+            && output.contains("the write role"),
         "{output}"
     );
 }
@@ -168,8 +175,5 @@ fn instances_whose_own_clients_use_the_cluster_are_left_unchanged() {
         line => panic!("{line}"),
     });
     let output = run_ok(&["import", "--from", &source.url(), "--to", &here.url()]);
-    assert!(
-        output.contains("\n1 registered, 1 left as they are, kept here by their own clients\n"),
-        "{output}"
-    );
+    assert!(output.contains("\n1 registered, 1 unchanged (maintained by their own clients)\n"), "{output}");
 }

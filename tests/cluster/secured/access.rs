@@ -101,7 +101,7 @@ fn the_registry_keeps_who_overrode_a_status_and_why() {
     // Users who dismiss the browser's login prompt get an explanatory page.
     let answer = Request::get("/").header("Accept", "text/html,*/*").expect(addr);
     assert_eq!(answer.status, 401);
-    assert!(answer.text().contains("<h1>Who are you?</h1>"));
+    assert!(answer.text().contains("<h1>Authentication required</h1>"));
 }
 
 /// Versions limited to format 3 would drop user names from their state, so they must never receive any.

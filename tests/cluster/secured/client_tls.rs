@@ -31,7 +31,7 @@ fn clients_are_served_with_tls_only() {
     let in_clear = document.read().expect(spec.http);
     assert_eq!(
         (in_clear.status, &*in_clear.text()),
-        (400, "this port speaks HTTPS: write https:// in the URL\n")
+        (400, "this port requires HTTPS: use https:// in the URL\n")
     );
     let stranger = Credentials { tls: Some(trusting(&Authority::new())), authorization: None };
     assert!(document.read().with(&stranger).send(spec.http).is_err(), "untrusted certificate was accepted");
@@ -53,7 +53,7 @@ fn a_new_certificate_is_loaded_and_open_connections_stay() {
 
     fs::write(&files.cert, "half of a certifi").expect("write truncated certificate");
     until("the reload failure is logged", || {
-        if cluster.nodes[0].log().contains("stay as they were") {
+        if cluster.nodes[0].log().contains("keeping the previous version") {
             Ok(())
         } else {
             Err("not logged yet".to_owned())

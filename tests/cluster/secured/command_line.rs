@@ -70,7 +70,7 @@ fn every_command_takes_a_user_a_token_and_their_files() {
             let output = run(&command, &plain, &[], &[]);
             let errors = String::from_utf8_lossy(&output.stderr);
             assert_eq!(output.status.code(), Some(1), "{command}: {errors}");
-            assert!(errors.contains("give a token with --token-file"), "{command}: {errors}");
+            assert!(errors.contains("pass a token with --token-file"), "{command}: {errors}");
         }
     }
 }

@@ -49,8 +49,8 @@ fn a_certificate_that_expires_soon_is_logged() {
     };
     assert_eq!((days_left("peers"), days_left("peers_authority")), (20.0, 40.0));
     until_said(&cluster.nodes[0], "the certificate for peers in ");
-    assert!(!cluster.nodes[0].log().contains("the authority of the peers' certificates"), "too early");
-    assert!(!cluster.nodes[0].log().contains("will refuse this node's certificate"));
+    assert!(!cluster.nodes[0].log().contains("the peer CA certificate"), "too early");
+    assert!(!cluster.nodes[0].log().contains("will reject this node's certificate"));
 }
 
 #[test]
@@ -59,10 +59,10 @@ fn a_certificate_for_another_host_is_logged_at_the_start_and_when_it_is_refused(
     let authority = Authority::new();
     let cluster = node(&authority, &authority.issue("node1.internal"), dir.path());
     let node = &cluster.nodes[0];
-    until_said(node, "other nodes will refuse this node's certificate in ");
+    until_said(node, "peers will reject this node's certificate in ");
     assert!(node.log().contains("node1.internal"), "log should name the certificate's host");
     drop(Connection::open_tls(node.spec.peer, LIMIT, &trusting(&authority)).err().expect("TLS error"));
-    until_said(node, "another node refuses this node's own certificate (peer_tls_cert_file)");
+    until_said(node, "another node rejected this node's certificate (peer_tls_cert_file)");
 }
 
 #[test]
@@ -77,7 +77,7 @@ fn an_expired_certificate_that_clients_refuse_is_logged() {
     });
     let node = &cluster.nodes[0];
     write(&files, &authority.issue_until(HOST, SystemTime::now() - DAY));
-    until_said(node, "the certificates for clients read again");
+    until_said(node, "reloaded client port certificates");
     drop(Connection::open_tls(node.spec.http, LIMIT, &trusting(&authority)).err().expect("TLS error"));
-    until_said(node, "a client refuses this node's own certificate (tls_cert_file): it has ended");
+    until_said(node, "a client rejected this node's certificate (tls_cert_file): it has expired");
 }

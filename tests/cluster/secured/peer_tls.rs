@@ -51,7 +51,7 @@ fn nodes_with_certificates_form_a_cluster_also_after_they_are_renewed() {
         Files::issued(&authority, dir.path(), &format!("node-{}", spec.id));
     }
     until("every node has reloaded its certificate", || {
-        if cluster.nodes.iter().all(|node| node.log().contains("certificates for peers read again")) {
+        if cluster.nodes.iter().all(|node| node.log().contains("reloaded peer certificates")) {
             Ok(())
         } else {
             Err("not yet".to_owned())
@@ -108,7 +108,7 @@ fn a_node_of_another_authority_cannot_join_and_one_without_tls_cannot_either() {
 
 /// Counts the rejected connections logged by the first two nodes.
 fn refusals(cluster: &Cluster) -> usize {
-    let told = |node: &Node| node.log().matches("a connection to the peer port is refused").count();
+    let told = |node: &Node| node.log().matches("rejected connection on the peer port").count();
     cluster.nodes[..2].iter().map(told).sum()
 }
 

@@ -41,12 +41,8 @@ fn a_refused_client_registers_within_an_interval_after_the_file_has_changed() {
     write_limited(&file, &hash, "[]");
     until("the log reports the invalid line", || {
         let log = node.log();
-        let wanted = "line 21: no application is named here";
-        if log.contains("users and tokens stay as they were") && log.contains(wanted) {
-            Ok(())
-        } else {
-            Err(log)
-        }
+        let wanted = "line 21: no applications are listed";
+        if log.contains("failed to reload auth file") && log.contains(wanted) { Ok(()) } else { Err(log) }
     });
     let dev = bearer(&format!("dev.{PASSWORD}"));
     let refused = Document::new("ORDERS", "i-2").register().with(&dev).expect(addr);
@@ -57,7 +53,7 @@ fn a_refused_client_registers_within_an_interval_after_the_file_has_changed() {
         let log = client.log();
         if log.contains("registered as UP") { Ok(()) } else { Err(log) }
     });
-    let warnings = node.log().matches("\"a write is refused\"").count();
+    let warnings = node.log().matches("\"write denied\"").count();
     assert_eq!(warnings, 1, "expected one warning for all attempts");
     let metrics = Request::get("/metrics").with(&node.spec.credentials).expect(addr).text();
     let counted = metrics.lines().find(|line| line.contains("refused_writes_total{reason=\"application\"}"));
@@ -87,14 +83,17 @@ fn commands_show_why_a_node_refuses_them() {
     };
     for command in ["put-status CART c-1 down", "delete CART c-1", "drain CART c-1 --force"] {
         let told = told(command);
-        assert!(told.contains("token dev may not change CART; it may write DEV-*. Use a name"), "{told}");
+        assert!(
+            told.contains("token dev may not change CART; it may write DEV-*. Use an allowed name"),
+            "{told}"
+        );
     }
     let told = told(&format!("import --from {}", eureka.url()));
     assert!(told.contains("CART(c-2)") && told.contains("token dev may not register CART; "), "{told}");
     let reader = basic("reader", PASSWORD);
     let refused =
         Request::post("/api/drains").json(json!({"instances": []}).to_string()).with(&reader).expect(addr);
-    assert!(refused.text().starts_with("user reader has the role read, and this needs the role write. "));
+    assert!(refused.text().starts_with("user reader has the read role, but this requires the write role. "));
     let renewal = Document::new("CART", "c-1").renew().with(&reader).expect(addr);
     assert_eq!((renewal.status, renewal.text().as_str()), (403, ""));
 }

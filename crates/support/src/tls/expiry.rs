@@ -51,7 +51,7 @@ fn since_epoch(clock: &WallClock) -> Duration {
 
 /// Formats the phrase that follows a certificate's name once it has expired. `at` is relative to the epoch.
 pub(super) fn has_ended(at: Duration) -> String {
-    format!("has ended on {} and is no longer accepted", httpdate::fmt_http_date(SystemTime::UNIX_EPOCH + at))
+    format!("expired on {} and is no longer accepted", httpdate::fmt_http_date(SystemTime::UNIX_EPOCH + at))
 }
 
 /// Returns the warning for a certificate, or `None` if expiry is still far off. `now` is relative to the
@@ -64,14 +64,14 @@ fn warning(purpose: &str, end: &CertificateExpiry, now: Duration) -> Option<Stri
     let when = match at.checked_sub(now) {
         Some(left) => {
             let date = httpdate::fmt_http_date(SystemTime::UNIX_EPOCH + at);
-            format!("ends in {} days, on {date}", left.as_secs() / DAY.as_secs())
+            format!("expires in {} days, on {date}", left.as_secs() / DAY.as_secs())
         }
         None => has_ended(at),
     };
     let file = &end.file;
     Some(match purpose {
         "peers_authority" => format!(
-            "the authority of the peers' certificates in {file} {when}: add a new CA to this file on every node, then \
+            "the peer CA certificate in {file} {when}: add a new CA to this file on every node, then \
              issue each node a certificate from it; both are reloaded automatically"
         ),
         _ => format!(
@@ -95,8 +95,8 @@ mod tests {
     fn there_is_a_warning_from_thirty_days_before_the_end_on() {
         assert_eq!(warning("clients", &end(NOW + 31 * DAY), NOW), None);
         let soon = warning("clients", &end(NOW + 29 * DAY), NOW).unwrap();
-        assert!(soon.contains("clients in node.pem ends in 29 days, on Sat, 13 Feb 2027"), "{soon}");
+        assert!(soon.contains("clients in node.pem expires in 29 days, on Sat, 13 Feb 2027"), "{soon}");
         let over = warning("peers", &end(NOW - DAY), NOW).unwrap();
-        assert!(over.contains("has ended on Thu, 14 Jan 2027"), "{over}");
+        assert!(over.contains("expired on Thu, 14 Jan 2027"), "{over}");
     }
 }

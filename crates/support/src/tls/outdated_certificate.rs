@@ -41,7 +41,7 @@ mod tests {
             CertificateError::ExpiredContext { time: at(1_800_086_400), not_after: at(1_800_000_000) };
         assert_eq!(
             text(ended).as_deref(),
-            Some("has ended on Fri, 15 Jan 2027 08:00:00 GMT and is no longer accepted: replace it")
+            Some("expired on Fri, 15 Jan 2027 08:00:00 GMT and is no longer accepted: replace it")
         );
         assert_eq!(text(CertificateError::UnknownIssuer), None);
         assert_eq!(outdated_certificate(&Error::DecryptError), None);

@@ -81,6 +81,6 @@ mod tests {
 
         let empty = Credentials { token_file: file("empty", b"\n"), password_file: None };
         let error = format!("{:#}", empty.added_to(&url("http://a")).expect_err("no token"));
-        assert!(error.contains("invalid credentials file") && error.contains("no token"), "{error}");
+        assert!(error.contains("invalid credentials file") && error.contains("empty token"), "{error}");
     }
 }

@@ -55,7 +55,7 @@ fn advice(behind: &Behind, is_over: bool, now: Instant) -> String {
     if let Some(reader) = readers().filter(is_late).max_by_key(|reader| silence(reader, now)) {
         let left = (2 * interval(reader)).saturating_sub(silence(reader, now));
         return format!(
-            "{} is overdue for its next fetch: restart it if it hangs. If it has exited, it expires in {}.",
+            "{} is overdue for its next fetch: restart it if it hangs. If it has exited, the drain stops waiting for it in {}.",
             reader.name(),
             seconds(left)
         );
@@ -111,7 +111,7 @@ mod tests {
         );
         assert_eq!(
             of(&behind(40, false), false),
-            "10.0.0.9 (Java/17) is overdue for its next fetch: restart it if it hangs. If it has exited, it expires in 20 s."
+            "10.0.0.9 (Java/17) is overdue for its next fetch: restart it if it hangs. If it has exited, the drain stops waiting for it in 20 s."
         );
         assert!(of(&behind(0, true), false).contains("is connected but has not accepted the change"));
         let restarted = Behind { nodes: vec![(2, 7 * SECOND)], ..Behind::default() };

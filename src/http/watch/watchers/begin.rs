@@ -157,10 +157,10 @@ mod tests {
     #[test]
     fn a_person_learns_what_is_wrong() {
         for (query, part) in [
-            ("position=x", "give the id of an event"),
-            ("wait=5", "write it like"),
+            ("position=x", "expected an event ID"),
+            ("wait=5", "use a number and a unit"),
             ("wait=11m", "at most 10m"),
-            ("application=A", "there are app, vip"),
+            ("application=A", "expected app, vip"),
             ("status=OK", "OUT_OF_SERVICE"),
         ] {
             let problem = parse(query, None).err().expect(query);

@@ -111,7 +111,7 @@ mod tests {
         let xml = "<applications><versions__delta>1</versions__delta><application><name>A</name>\n\
                    <instance><port>${PORT}</port><app>A</app><instanceId>a-1</instanceId></instance><!-- c -->\
                    <instance><app>A</app><hostName>h&amp;</hostName></instance></application></applications>";
-        let expected = ["A(a-1): member \"port\" is not a whole number of 32 bits", "h&"];
+        let expected = ["A(a-1): field \"port\" is not a 32-bit integer", "h&"];
         assert_eq!(ids(xml.as_bytes()).unwrap(), expected);
     }
 

@@ -207,7 +207,7 @@ async fn a_log_that_a_newer_program_went_on_with_is_refused() {
     drop(log);
     let refused = open(StorageFormats::THIS).map(drop).unwrap_err();
     assert!(matches!(refused, LogError::Format { .. }), "{refused}");
-    assert!(refused.to_string().contains("start the newer program"), "{refused}");
+    assert!(refused.to_string().contains("upgrade to the version"), "{refused}");
     let entries = open(newer).unwrap().try_get_log_entries(2..).await.unwrap();
     assert_eq!(entries, [newest]);
 }
