@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use rs_registry_core::command::Command;
 use rs_registry_core::encoding::message::StateHeader;
-use rs_registry_core::registry::{Key, LoadError, Registry, Snapshot};
+use rs_registry_core::registry::{InstanceKey, Registry, RegistryLoadError, RegistrySnapshot};
 
 use crate::state_machine::StateMachine;
 
@@ -14,21 +14,21 @@ use crate::state_machine::StateMachine;
 compile_error!("the planted-bugs feature is only for the simulation; build it with tests/sim/run.sh");
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Bug {
+pub enum InjectedBug {
     /// A lease expires even if it was renewed after the leader decided to expire it.
     ExpiresRenewedLeases,
     /// Snapshots omit status overrides.
-    SnapshotForgetsOverrides,
+    SnapshotOmitsOverrides,
     /// Snapshots reset every lease's renewal sequence number to 1.
-    SnapshotForgetsRenewals,
+    SnapshotOmitsRenewals,
     /// Batches are applied with the local clock instead of log time.
-    AppliesByOwnClock,
+    AppliesWithLocalClock,
     /// A node responds 404 to a renewal based on its local state, which may be stale.
-    DeniesByOwnState,
+    RejectsFromLocalState,
     /// Linearizable reads skip the read index request to the leader.
-    ReadsOwnStateAtOnce,
+    SkipsReadIndex,
     /// A write is proposed even though its client has disconnected.
-    WritesForNobody,
+    ProposesAbandonedWrites,
     /// The leader stamps batches with its wall clock alone, so log time freezes after a forward jump.
     FreezesLogTime,
     /// A copy of another node's snapshot counts as an independent witness.
@@ -36,30 +36,31 @@ pub enum Bug {
 }
 
 thread_local! {
-    static PLANTED: Cell<Option<Bug>> = const { Cell::new(None) };
+    static ACTIVE_BUG: Cell<Option<InjectedBug>> = const { Cell::new(None) };
     static CLOCK_MS: Cell<i64> = const { Cell::new(0) };
 }
 
 /// Sets the active bug and the local clock for the node running on this thread.
-pub fn plant(bug: Option<Bug>, clock_ms: i64) {
-    PLANTED.set(bug);
+pub fn inject(bug: Option<InjectedBug>, clock_ms: i64) {
+    ACTIVE_BUG.set(bug);
     CLOCK_MS.set(clock_ms);
 }
 
-pub fn is_planted(bug: Bug) -> bool {
-    PLANTED.get() == Some(bug)
+pub fn is_injected(bug: InjectedBug) -> bool {
+    ACTIVE_BUG.get() == Some(bug)
 }
 
 /// The timestamp to apply a batch with.
-pub fn time_of(stamped_ms: i64) -> i64 {
-    if is_planted(Bug::AppliesByOwnClock) { CLOCK_MS.get() } else { stamped_ms }
+pub fn apply_time(stamped_ms: i64) -> i64 {
+    if is_injected(InjectedBug::AppliesWithLocalClock) { CLOCK_MS.get() } else { stamped_ms }
 }
 
 /// The command to apply instead of `command`.
-pub fn applied(command: Command, registry: &Registry) -> Command {
+pub fn mutate_command(command: Command, registry: &Registry) -> Command {
     match command {
-        Command::Expire { leases } if is_planted(Bug::ExpiresRenewedLeases) => {
-            let current = |key: &Key| registry.get(key).map_or(0, |held| held.lease.renew_seq);
+        Command::Expire { leases } if is_injected(InjectedBug::ExpiresRenewedLeases) => {
+            let current =
+                |key: &InstanceKey| registry.get(key).map_or(0, |registration| registration.lease.renew_seq);
             Command::Expire {
                 leases: leases.into_iter().map(|(key, _)| (key.clone(), current(&key))).collect(),
             }
@@ -69,20 +70,22 @@ pub fn applied(command: Command, registry: &Registry) -> Command {
 }
 
 /// The state to write to a snapshot instead of the real one.
-pub fn written((mut header, mut snapshot): (StateHeader, Snapshot)) -> (StateHeader, Snapshot) {
-    if !is_planted(Bug::SnapshotForgetsOverrides) && !is_planted(Bug::SnapshotForgetsRenewals) {
+pub fn mutate_snapshot(
+    (mut header, mut snapshot): (StateHeader, RegistrySnapshot),
+) -> (StateHeader, RegistrySnapshot) {
+    if !is_injected(InjectedBug::SnapshotOmitsOverrides) && !is_injected(InjectedBug::SnapshotOmitsRenewals) {
         return (header, snapshot);
     }
     for (_, registration) in &mut snapshot.registrations {
-        if is_planted(Bug::SnapshotForgetsOverrides) {
+        if is_injected(InjectedBug::SnapshotOmitsOverrides) {
             Arc::make_mut(registration).overridden = None;
         }
-        if is_planted(Bug::SnapshotForgetsRenewals) {
+        if is_injected(InjectedBug::SnapshotOmitsRenewals) {
             Arc::make_mut(registration).lease.renew_seq = 1;
         }
     }
     // A version that omitted the field would not hash it either.
-    if let Err(LoadError::HashMismatch { found, .. }) = Registry::from_snapshot(snapshot.clone()) {
+    if let Err(RegistryLoadError::HashMismatch { found, .. }) = Registry::from_snapshot(snapshot.clone()) {
         header.state_hash = found;
         snapshot.state_hash = found;
     }
@@ -91,21 +94,22 @@ pub fn written((mut header, mut snapshot): (StateHeader, Snapshot)) -> (StateHea
 
 /// Key that marks a state as corrupt. It is hashed, stored and included in snapshots like any other record,
 /// but is invisible to clients.
-const CORRUPTION: &str = "corruption";
+const CORRUPTION_KEY: &str = "corruption";
 
 /// Changes the state without a log entry, as bad memory would.
 pub fn corrupt(machine: &StateMachine) {
-    machine.with_registry_mut(|registry| registry.set_peer_progress([(CORRUPTION.into(), 1)].into()));
+    machine.with_registry_mut(|registry| registry.set_peer_progress([(CORRUPTION_KEY.into(), 1)].into()));
 }
 
 pub fn is_corrupt(machine: &StateMachine) -> bool {
-    machine.with_registry(|registry| registry.peer_progress().contains_key(CORRUPTION))
+    machine.with_registry(|registry| registry.peer_progress().contains_key(CORRUPTION_KEY))
 }
 
 /// Whether the node should respond 404 to a renewal based on its local state.
-pub fn denies(command: &Command, machine: &StateMachine) -> bool {
+pub fn rejects_renewal_locally(command: &Command, machine: &StateMachine) -> bool {
     let Command::Renew { key, .. } = command else {
         return false;
     };
-    is_planted(Bug::DeniesByOwnState) && machine.with_registry(|registry| registry.get(key).is_none())
+    is_injected(InjectedBug::RejectsFromLocalState)
+        && machine.with_registry(|registry| registry.get(key).is_none())
 }

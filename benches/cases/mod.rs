@@ -5,12 +5,12 @@ mod node;
 mod service;
 mod shown;
 
-pub use commands::{batch, command_of_renewal, register, registration, renewal};
-pub use node::{Entry, Node};
-pub use service::Service;
-pub use shown::{Shown, app_fragment, xml_body};
+pub use commands::{batch, decode_registration, encode_renewal_request, registration, renewal};
+pub use node::{BenchNode, Entry};
+pub use service::SyntheticInstance;
+pub use shown::{ViewFixture, app_fragment, xml_body};
 
 /// Commands per log entry under load.
-pub const BATCH: usize = 64;
+pub const BATCH_SIZE: usize = 64;
 
-const PER_APP: usize = 100;
+const INSTANCES_PER_APP: usize = 100;

@@ -5,29 +5,30 @@ use rs_registry_core::eureka::{WireFormat, application_fragment, instance_docume
 use rs_registry_core::registry::{AppName, Origin, Registration, Registry, Status};
 use rs_registry_core::view::View;
 
-use super::PER_APP;
+use super::INSTANCES_PER_APP;
 use super::commands::registration;
-use super::service::Service;
+use super::service::SyntheticInstance;
 
-pub struct Shown {
+pub struct ViewFixture {
     registry: Registry,
     view: View,
     instances: usize,
     changes: usize,
 }
 
-impl Shown {
-    pub fn with(instances: usize) -> Self {
-        let mut shown = Self { registry: Registry::default(), view: View::default(), instances, changes: 0 };
+impl ViewFixture {
+    pub fn with_instances(instances: usize) -> Self {
+        let mut fixture =
+            Self { registry: Registry::default(), view: View::default(), instances, changes: 0 };
         for number in 0..instances {
-            registration(shown.service(number)).apply(&mut shown.registry, &mut Vec::new());
+            registration(fixture.service(number)).apply(&mut fixture.registry, &mut Vec::new());
         }
-        shown.view = View::of(&shown.registry, 1);
-        shown
+        fixture.view = View::from_registry(&fixture.registry, 1);
+        fixture
     }
 
-    fn service(&self, number: usize) -> Service {
-        Service { number, apps: self.instances / PER_APP }
+    fn service(&self, number: usize) -> SyntheticInstance {
+        SyntheticInstance { number, apps: self.instances / INSTANCES_PER_APP }
     }
 
     pub fn view(&self) -> &View {
@@ -41,7 +42,7 @@ impl Shown {
     }
 
     /// Toggles the status of the next instance and updates the view.
-    pub fn change(&mut self) {
+    pub fn toggle_next_status(&mut self) {
         let is_odd_round = (self.changes / self.instances).is_multiple_of(2);
         let command = Command::SetStatus {
             key: self.service(self.changes % self.instances).key(),
@@ -65,7 +66,7 @@ pub fn app_fragment(format: WireFormat, (app, instances): &(AppName, Vec<Registr
 }
 
 /// Builds an XML registration body with the response encoder.
-pub fn xml_body(service: Service) -> Vec<u8> {
+pub fn xml_body(service: SyntheticInstance) -> Vec<u8> {
     let mut registry = Registry::default();
     registration(service).apply(&mut registry, &mut Vec::new());
     instance_document(WireFormat::Xml, registry.get(&service.key()).unwrap())

@@ -19,11 +19,11 @@ pub struct Child {
 impl Child {
     pub fn start(command: &mut Command, log_file: PathBuf) -> anyhow::Result<Self> {
         let log = File::create(&log_file).with_context(|| log_file.display().to_string())?;
-        let errors = log.try_clone().context("failed to duplicate the log file handle")?;
+        let stderr_log = log.try_clone().context("failed to duplicate the log file handle")?;
         let child = command
             .stdin(Stdio::null())
             .stdout(log)
-            .stderr(errors)
+            .stderr(stderr_log)
             .spawn()
             .with_context(|| format!("failed to start {}", command.get_program().display()))?;
         Ok(Self { child, log_file })
@@ -37,21 +37,21 @@ impl Child {
     ///
     /// # Errors
     /// Fails on timeout or if the process exits. The error includes the last line of its log.
-    pub fn wait_until(&mut self, limit: Duration, mut probe: impl FnMut() -> bool) -> anyhow::Result<()> {
-        let since = Instant::now();
+    pub fn wait_until(&mut self, timeout: Duration, mut probe: impl FnMut() -> bool) -> anyhow::Result<()> {
+        let start = Instant::now();
         while !probe() {
             if let Some(status) = self.child.try_wait().context("failed to poll the process status")? {
-                bail!("process exited with {status}: {}", self.last_line());
+                bail!("process exited with {status}: {}", self.last_log_line());
             }
-            if since.elapsed() > limit {
-                bail!("process not ready after {} s: {}", limit.as_secs(), self.last_line());
+            if start.elapsed() > timeout {
+                bail!("process not ready after {} s: {}", timeout.as_secs(), self.last_log_line());
             }
             thread::sleep(POLL_INTERVAL);
         }
         Ok(())
     }
 
-    fn last_line(&self) -> String {
+    fn last_log_line(&self) -> String {
         let log = fs::read_to_string(&self.log_file).unwrap_or_default();
         log.lines().rfind(|line| !line.trim().is_empty()).unwrap_or("log is empty").to_owned()
     }

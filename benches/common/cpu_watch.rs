@@ -7,23 +7,23 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, anyhow};
 
-use super::process::cpu;
+use super::process::cpu_time;
 
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(50);
 
-pub struct CpuWatch {
+pub struct CpuSampler {
     stop: Arc<AtomicBool>,
     sampler: JoinHandle<anyhow::Result<Vec<(Instant, Duration)>>>,
 }
 
-impl CpuWatch {
+impl CpuSampler {
     pub fn start(pids: Vec<u32>) -> Self {
         let stop = Arc::new(AtomicBool::new(false));
         let stopped = Arc::clone(&stop);
         let sampler = thread::spawn(move || {
             let mut samples = Vec::new();
             while !stopped.load(Ordering::Relaxed) {
-                let used = pids.iter().map(|pid| cpu(*pid)).sum::<anyhow::Result<Duration>>()?;
+                let used = pids.iter().map(|pid| cpu_time(*pid)).sum::<anyhow::Result<Duration>>()?;
                 samples.push((Instant::now(), used));
                 thread::sleep(SAMPLE_INTERVAL);
             }
@@ -36,11 +36,11 @@ impl CpuWatch {
     ///
     /// # Errors
     /// Fails if a process has exited or the samples span less than `window`.
-    pub fn percent_of_last(self, length: Duration) -> anyhow::Result<f64> {
+    pub fn percent_over_last(self, window: Duration) -> anyhow::Result<f64> {
         self.stop.store(true, Ordering::Relaxed);
         let samples = self.sampler.join().map_err(|_| anyhow!("CPU sampler thread panicked"))??;
         let (end, used) = *samples.last().context("no CPU samples were collected")?;
-        let begin = samples.iter().rfind(|(at, _)| end.duration_since(*at) >= length);
+        let begin = samples.iter().rfind(|(at, _)| end.duration_since(*at) >= window);
         let (begin, used_before) = *begin.context("CPU samples do not cover the measurement window")?;
         Ok((used - used_before).as_secs_f64() / end.duration_since(begin).as_secs_f64() * 100.0)
     }

@@ -6,14 +6,14 @@ use std::process::{Command, Stdio};
 use anyhow::{Context, bail};
 use serde::Deserialize;
 
-pub struct Load {
+pub struct LoadCommand {
     workload: &'static str,
     command: Command,
 }
 
 /// One row of the `rs-registry bench` report.
 #[derive(Debug, Clone, Deserialize)]
-pub struct Figures {
+pub struct LoadResult {
     pub name: String,
     pub per_second: f64,
     pub p50_ms: f64,
@@ -21,11 +21,11 @@ pub struct Figures {
 }
 
 #[derive(Debug, Deserialize)]
-struct Report {
-    results: Vec<Figures>,
+struct LoadReport {
+    results: Vec<LoadResult>,
 }
 
-impl Load {
+impl LoadCommand {
     pub fn new(workload: &'static str, addrs: &[SocketAddr]) -> Self {
         let urls: Vec<String> = addrs.iter().map(|addr| format!("http://{addr}/eureka")).collect();
         let mut command = Command::new(env!("CARGO_BIN_EXE_rs-registry"));
@@ -44,25 +44,26 @@ impl Load {
     }
 
     /// Runs the load and returns the first report row. Fails if any request fails.
-    pub fn run(self) -> anyhow::Result<Figures> {
+    pub fn run(self) -> anyhow::Result<LoadResult> {
         self.rows()?.into_iter().next().context("bench report is empty")
     }
 
     /// Runs the load and returns all report rows. Fails if any request fails.
-    pub fn rows(mut self) -> anyhow::Result<Vec<Figures>> {
+    pub fn rows(mut self) -> anyhow::Result<Vec<LoadResult>> {
         let output = self.command.output().context("failed to start bench")?;
         if !output.status.success() {
             let errors = String::from_utf8_lossy(&output.stderr);
             bail!("bench {}: {}", self.workload, errors.trim().lines().last().unwrap_or("no error output"));
         }
-        let report: Report = serde_json::from_slice(&output.stdout).context("invalid bench report")?;
+        let report: LoadReport = serde_json::from_slice(&output.stdout).context("invalid bench report")?;
         Ok(report.results)
     }
 }
 
 /// Registers `instances` instances and leaves them registered.
-pub fn fill(addrs: &[SocketAddr], instances: u32) -> anyhow::Result<()> {
+pub fn populate(addrs: &[SocketAddr], instances: u32) -> anyhow::Result<()> {
     // Every workload sends requests after registering; these options minimize them.
-    let load = Load::new("renew", addrs).option("--rate", 1).option("--instances", instances).flag("--keep");
+    let load =
+        LoadCommand::new("renew", addrs).option("--rate", 1).option("--instances", instances).flag("--keep");
     load.option("--duration-secs", 1).option("--warm-up-secs", 0).run().map(drop)
 }

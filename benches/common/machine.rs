@@ -11,10 +11,10 @@ use anyhow::Context;
 use rs_registry_testkit::SERVER;
 use serde::Serialize;
 
-use super::numbers::{grouped, quantile};
+use super::numbers::{format_number, quantile};
 
 #[derive(Debug, Serialize)]
-pub struct Machine {
+pub struct HostInfo {
     pub date: String,
     /// Path of the node binary, relative to Cargo's target directory if possible.
     pub program: String,
@@ -28,30 +28,30 @@ pub struct Machine {
     pub load_average: String,
 }
 
-const SYNCS: usize = 200;
-const SYNCED_BYTES: usize = 4096;
+const SYNC_SAMPLES: usize = 200;
+const BYTES_PER_SYNC: usize = 4096;
 
-impl Machine {
+impl HostInfo {
     /// Inspects the host and measures the sync latency of the disk that holds `data`.
-    pub fn look(data: &Path) -> anyhow::Result<Self> {
+    pub fn inspect(data: &Path) -> anyhow::Result<Self> {
         let load_average = read("/proc/loadavg").split(' ').take(3).collect::<Vec<_>>().join(" ");
-        let syncs = syncs(data).context("failed to measure fdatasync latency")?;
-        let at = |share| quantile(&syncs, share).unwrap_or_default();
+        let sync_latencies = sync_latencies(data).context("failed to measure fdatasync latency")?;
+        let sync_quantile = |fraction| quantile(&sync_latencies, fraction).unwrap_or_default();
         Ok(Self {
-            date: output_of(Command::new("date").args(["-u", "+%Y-%m-%d %H:%M UTC"])),
+            date: stdout_of(Command::new("date").args(["-u", "+%Y-%m-%d %H:%M UTC"])),
             program: program(data),
             cpu: cpu_model(),
             cores: thread::available_parallelism().map_or(1, usize::from),
             kernel: read("/proc/sys/kernel/osrelease").trim().to_owned(),
             filesystem: filesystem(data),
-            fdatasync_p50_ms: at(0.5),
-            fdatasync_p99_ms: at(0.99),
+            fdatasync_p50_ms: sync_quantile(0.5),
+            fdatasync_p99_ms: sync_quantile(0.99),
             load_average,
         })
     }
 }
 
-impl fmt::Display for Machine {
+impl fmt::Display for HostInfo {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(
             f,
@@ -62,20 +62,20 @@ impl fmt::Display for Machine {
             self.cores,
             self.kernel,
             self.filesystem,
-            grouped(self.fdatasync_p50_ms),
-            grouped(self.fdatasync_p99_ms),
+            format_number(self.fdatasync_p50_ms),
+            format_number(self.fdatasync_p99_ms),
             self.load_average,
         )
     }
 }
 
 fn program(data: &Path) -> String {
-    let below_target = || {
+    let relative_to_target = || {
         let target = data.parent()?.canonicalize().ok()?;
         let program = Path::new(SERVER.as_str()).canonicalize().ok()?;
         program.strip_prefix(target).ok().map(Path::to_owned)
     };
-    below_target().map_or_else(|| SERVER.clone(), |path| path.display().to_string())
+    relative_to_target().map_or_else(|| SERVER.clone(), |path| path.display().to_string())
 }
 
 fn cpu_model() -> String {
@@ -85,20 +85,20 @@ fn cpu_model() -> String {
 }
 
 fn filesystem(data: &Path) -> String {
-    let table = output_of(Command::new("df").arg("--output=fstype").arg(data));
+    let table = stdout_of(Command::new("df").arg("--output=fstype").arg(data));
     table.lines().last().unwrap_or("an unknown filesystem").to_owned()
 }
 
 /// Measures the latency of log-style synced appends, in milliseconds.
-fn syncs(data: &Path) -> anyhow::Result<Vec<f64>> {
+fn sync_latencies(data: &Path) -> anyhow::Result<Vec<f64>> {
     let path = data.join("fdatasync");
     let mut file = File::create(&path)?;
-    let mut times = Vec::with_capacity(SYNCS);
-    for _ in 0..SYNCS {
-        let since = Instant::now();
-        file.write_all(&[1; SYNCED_BYTES])?;
+    let mut times = Vec::with_capacity(SYNC_SAMPLES);
+    for _ in 0..SYNC_SAMPLES {
+        let start = Instant::now();
+        file.write_all(&[1; BYTES_PER_SYNC])?;
         file.sync_data()?;
-        times.push(since.elapsed().as_secs_f64() * 1e3);
+        times.push(start.elapsed().as_secs_f64() * 1e3);
     }
     fs::remove_file(&path)?;
     Ok(times)
@@ -108,7 +108,7 @@ fn read(path: &str) -> String {
     fs::read_to_string(path).unwrap_or_default()
 }
 
-fn output_of(command: &mut Command) -> String {
+fn stdout_of(command: &mut Command) -> String {
     let output = command.output().map(|output| output.stdout).unwrap_or_default();
     String::from_utf8_lossy(&output).trim().to_owned()
 }

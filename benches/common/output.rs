@@ -4,15 +4,15 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
-use rs_registry_testkit::Directory;
+use rs_registry_testkit::TestDir;
 
 /// The directory `target/NAME`.
-pub struct Output {
+pub struct OutputDir {
     name: &'static str,
     path: PathBuf,
 }
 
-impl Output {
+impl OutputDir {
     pub fn new(name: &'static str) -> anyhow::Result<Self> {
         let target = Path::new(env!("CARGO_TARGET_TMPDIR")).parent().context("no Cargo target directory")?;
         let path = target.join(name);
@@ -25,8 +25,8 @@ impl Output {
     }
 
     /// Creates an empty data directory. Avoids the temp directory, which may be a tmpfs where syncs are free.
-    pub fn data(&self, of: &str) -> Directory {
-        Directory::kept_on_failure(self.name, &format!("data-{of}"))
+    pub fn data_dir(&self, server: &str) -> TestDir {
+        TestDir::retained_on_failure(self.name, &format!("data-{server}"))
     }
 
     pub fn write(&self, file: &str, content: impl AsRef<[u8]>) -> anyhow::Result<()> {

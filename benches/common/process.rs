@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::Context;
 
 /// Returns user plus system CPU time across all threads of a process.
-pub fn cpu(pid: u32) -> anyhow::Result<Duration> {
+pub fn cpu_time(pid: u32) -> anyhow::Result<Duration> {
     let path = format!("/proc/{pid}/stat");
     let stat = fs::read_to_string(&path).with_context(|| path.clone())?;
     // Skip the parenthesized command name, which may contain spaces.
@@ -21,7 +21,7 @@ pub fn cpu(pid: u32) -> anyhow::Result<Duration> {
 }
 
 /// Returns the largest resident set size among the processes.
-pub fn most_rss_mib(pids: &[u32]) -> anyhow::Result<f64> {
+pub fn max_rss_mib(pids: &[u32]) -> anyhow::Result<f64> {
     let sizes: Vec<f64> = pids.iter().map(|pid| rss_mib(*pid)).collect::<anyhow::Result<_>>()?;
     Ok(sizes.into_iter().fold(0.0, f64::max))
 }

@@ -8,36 +8,36 @@ use anyhow::{Context, ensure};
 use axum::body::Bytes;
 use axum::http::{HeaderMap, HeaderName, HeaderValue};
 use rs_registry_testkit::Request;
-use rs_registry_tools::bench::documents::Documents;
+use rs_registry_tools::bench::documents::InstanceGenerator;
 use rs_registry_tools::bench::plan::DocumentKind;
 
-use super::common::Output;
+use super::common::OutputDir;
 use super::measure::Read;
 
 /// Captured responses, each stored as a header file and a body file.
-pub struct Answers {
+pub struct ResponseStore {
     dir: PathBuf,
 }
 
-pub struct Answer {
+pub struct CapturedResponse {
     pub headers: HeaderMap,
     pub body: Bytes,
 }
 
 /// Headers that the replaying HTTP server generates itself.
-const OF_THE_SERVER: [&str; 3] = ["date", "content-length", "connection"];
+const GENERATED_HEADERS: [&str; 3] = ["date", "content-length", "connection"];
 
-impl Answers {
+impl ResponseStore {
     /// Creates an empty store, deleting responses from earlier runs.
-    pub fn new(output: &Output) -> anyhow::Result<Self> {
+    pub fn new(output: &OutputDir) -> anyhow::Result<Self> {
         let dir = output.path().join("answers");
         if dir.exists() {
             fs::remove_dir_all(&dir).with_context(|| dir.display().to_string())?;
         }
-        Ok(Self::kept_in(dir))
+        Ok(Self::open(dir))
     }
 
-    pub fn kept_in(dir: PathBuf) -> Self {
+    pub fn open(dir: PathBuf) -> Self {
         Self { dir }
     }
 
@@ -67,24 +67,24 @@ impl Answers {
         fs::write(self.head(read), serde_json::to_vec(response.headers())?).context("failed to save headers")
     }
 
-    fn has(&self, read: Read) -> bool {
+    fn contains(&self, read: Read) -> bool {
         self.head(read).exists()
     }
 
     /// Loads a response, or returns `None` if it was not captured.
-    pub fn load(&self, read: Read) -> anyhow::Result<Option<Answer>> {
-        if !self.has(read) {
+    pub fn load(&self, read: Read) -> anyhow::Result<Option<CapturedResponse>> {
+        if !self.contains(read) {
             return Ok(None);
         }
         let head = fs::read(self.head(read)).context("failed to read the captured headers")?;
         let body = fs::read(self.body(read)).context("failed to read the captured body")?;
         let mut headers = HeaderMap::new();
         for (name, value) in serde_json::from_slice::<Vec<(String, String)>>(&head)? {
-            if !OF_THE_SERVER.contains(&name.to_ascii_lowercase().as_str()) {
+            if !GENERATED_HEADERS.contains(&name.to_ascii_lowercase().as_str()) {
                 headers.append(HeaderName::try_from(name)?, HeaderValue::try_from(value)?);
             }
         }
-        Ok(Some(Answer { headers, body: body.into() }))
+        Ok(Some(CapturedResponse { headers, body: body.into() }))
     }
 
     fn head(&self, read: Read) -> PathBuf {
@@ -97,6 +97,6 @@ impl Answers {
 }
 
 /// The documents that `rs-registry bench` registers by default.
-pub fn documents() -> Documents {
-    Documents::new(DocumentKind::Spring, "BENCH", 100, 3_600)
+pub fn documents() -> InstanceGenerator {
+    InstanceGenerator::new(DocumentKind::Spring, "BENCH", 100, 3_600)
 }

@@ -3,40 +3,40 @@
 use std::fmt::Display;
 
 /// The candidate configurations and the one chosen for each workload.
-pub struct Best<W> {
-    ways: Vec<W>,
+pub struct Tuner<W> {
+    candidates: Vec<W>,
     chosen: Vec<(String, W)>,
 }
 
-impl<W: Copy + Display> Best<W> {
-    pub fn new(ways: Vec<W>) -> Self {
-        Self { ways, chosen: Vec::new() }
+impl<W: Copy + Display> Tuner<W> {
+    pub fn new(candidates: Vec<W>) -> Self {
+        Self { candidates, chosen: Vec::new() }
     }
 
     /// Measures with the candidate whose first metric is highest. The first call for a workload tries every
     /// candidate; later calls reuse the winner.
     pub fn measure<const N: usize>(
         &mut self,
-        what: &str,
+        workload: &str,
         mut measure: impl FnMut(W) -> anyhow::Result<[f64; N]>,
     ) -> anyhow::Result<[f64; N]> {
-        if let Some((_, way)) = self.chosen.iter().find(|(name, _)| name == what) {
-            return measure(*way);
+        if let Some((_, candidate)) = self.chosen.iter().find(|(name, _)| name == workload) {
+            return measure(*candidate);
         }
-        let mut tried = Vec::new();
-        for way in &self.ways {
-            tried.push((measure(*way)?, *way));
+        let mut trials = Vec::new();
+        for candidate in &self.candidates {
+            trials.push((measure(*candidate)?, *candidate));
         }
-        let best = tried.into_iter().max_by(|(one, _), (other, _)| one[0].total_cmp(&other[0]));
-        let (values, way) = best.ok_or_else(|| anyhow::anyhow!("no candidate configurations"))?;
-        self.chosen.push((what.to_owned(), way));
+        let best = trials.into_iter().max_by(|(one, _), (other, _)| one[0].total_cmp(&other[0]));
+        let (values, candidate) = best.ok_or_else(|| anyhow::anyhow!("no candidate configurations"))?;
+        self.chosen.push((workload.to_owned(), candidate));
         Ok(values)
     }
 
     /// Describes the chosen configurations for the report.
-    pub fn remark(&self, of: &str) -> Option<String> {
+    pub fn describe(&self, subject: &str) -> Option<String> {
         let choices: Vec<String> =
-            self.chosen.iter().map(|(what, way)| format!("{way} for {what}")).collect();
-        (!choices.is_empty()).then(|| format!("{of}, whichever does better: {}.", choices.join("; ")))
+            self.chosen.iter().map(|(workload, candidate)| format!("{candidate} for {workload}")).collect();
+        (!choices.is_empty()).then(|| format!("{subject}, whichever does better: {}.", choices.join("; ")))
     }
 }

@@ -10,43 +10,43 @@ use std::time::Duration;
 use std::{fmt, thread};
 
 use anyhow::{Context, bail};
-use rs_registry_testkit::{Directory, Request, free_addr};
+use rs_registry_testkit::{Request, TestDir, free_addr};
 use serde::Deserialize;
 
 use super::answers::documents;
-use super::best::Best;
-use super::common::{Child, CpuWatch, Output, most_rss_mib};
-use super::measure::{Group, Measure};
-use super::ours::{CONNECTIONS, NODES, READ, STORING, WRITTEN, cpu_of_each};
-use super::results::Round;
-use super::settings::Settings;
-use super::start_clock::StartClock;
+use super::best::Tuner;
+use super::common::{Child, CpuSampler, OutputDir, max_rss_mib};
+use super::measure::{BenchMetric, MetricGroup};
+use super::ours::{CONNECTIONS, NODES, PERSIST_DELAY, READ_INSTANCES, WRITE_INSTANCES, cpu_us_per_request};
+use super::results::BenchRound;
+use super::settings::CompareConfig;
+use super::start_clock::StartupTimer;
 
 pub struct Etcd<'a> {
-    program: Program<'a>,
-    sharing: Best<Sharing>,
+    binary: EtcdBinary<'a>,
+    multiplexing: Tuner<WorkersPerConnection>,
 }
 
-struct Program<'a> {
-    output: &'a Output,
+struct EtcdBinary<'a> {
+    output: &'a OutputDir,
     path: PathBuf,
 }
 
 /// Number of workers that share a connection. The Go client multiplexes streams over one connection.
 #[derive(Debug, Clone, Copy)]
-struct Sharing(u32);
+struct WorkersPerConnection(u32);
 
-struct Members {
+struct EtcdCluster {
     addrs: Vec<SocketAddr>,
     pids: Vec<u32>,
     start_ms: f64,
     _processes: Vec<Child>,
     // Must be dropped after the processes that use it.
-    _dir: Directory,
+    _dir: TestDir,
 }
 
 #[derive(Debug, Deserialize)]
-struct Report {
+struct EtcdLoadReport {
     requests: u64,
     errors: u64,
     #[serde(default)]
@@ -55,105 +55,117 @@ struct Report {
     p99_us: f64,
 }
 
-const START_LIMIT: Duration = Duration::from_secs(60);
+const STARTUP_TIMEOUT: Duration = Duration::from_secs(60);
 
 impl<'a> Etcd<'a> {
     /// Builds etcd and its load generator. Requires Go.
-    pub fn build(output: &'a Output) -> anyhow::Result<Self> {
+    pub fn build(output: &'a OutputDir) -> anyhow::Result<Self> {
         eprintln!("building etcd");
         let path = output.path().join("etcd");
         let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("benches/compare/etcd");
         let mut go = Command::new("go");
-        let built = go.arg("build").arg("-o").arg(&path).arg(".").current_dir(source).output();
-        let built = built.context("build failed: cannot run `go`")?;
-        if !built.status.success() {
-            let errors = String::from_utf8_lossy(&built.stderr);
+        let build = go.arg("build").arg("-o").arg(&path).arg(".").current_dir(source).output();
+        let build = build.context("build failed: cannot run `go`")?;
+        if !build.status.success() {
+            let errors = String::from_utf8_lossy(&build.stderr);
             bail!("build failed: {}", errors.trim().lines().last().unwrap_or("no error output from go"));
         }
-        let sharing = Best::new(vec![Sharing(1), Sharing(CONNECTIONS.div_ceil(NODES as u32))]);
-        Ok(Self { program: Program { output, path }, sharing })
+        let multiplexing = Tuner::new(vec![
+            WorkersPerConnection(1),
+            WorkersPerConnection(CONNECTIONS.div_ceil(NODES as u32)),
+        ]);
+        Ok(Self { binary: EtcdBinary { output, path }, multiplexing })
     }
 
-    pub fn round(&mut self, round: &mut Round<'_>) {
+    pub fn round(&mut self, round: &mut BenchRound<'_>) {
         if let Err(error) = self.measure(round) {
-            round.fail("start", &error);
+            round.record_failure("start", &error);
         }
     }
 
-    pub fn remarks(&self) -> Option<String> {
-        self.sharing.remark("Connections to etcd, with 64 requests under way at a time")
+    pub fn notes(&self) -> Option<String> {
+        self.multiplexing.describe("Connections to etcd, with 64 requests under way at a time")
     }
 
-    fn measure(&mut self, round: &mut Round<'_>) -> anyhow::Result<()> {
-        if round.wants_any(&[Group::Memory, Group::Start]) {
-            let members = self.program.start()?;
-            if round.wants(Group::Start) {
-                round.take(Measure::Start, members.start_ms);
+    fn measure(&mut self, round: &mut BenchRound<'_>) -> anyhow::Result<()> {
+        if round.any_selected(&[MetricGroup::Memory, MetricGroup::Start]) {
+            let cluster = self.binary.start()?;
+            if round.is_selected(MetricGroup::Start) {
+                round.record(BenchMetric::Start, cluster.start_ms);
             }
-            if round.wants(Group::Memory) {
-                round.attempt([Measure::Memory10k], |_| Ok([self.program.memory(&members)?]));
+            if round.is_selected(MetricGroup::Memory) {
+                round.measure_and_record([BenchMetric::Memory10k], |_| Ok([self.binary.memory(&cluster)?]));
             }
         }
-        if round.wants_any(&[Group::Renew, Group::Register]) {
-            let members = self.program.start()?;
+        if round.any_selected(&[MetricGroup::Renew, MetricGroup::Register]) {
+            let cluster = self.binary.start()?;
             for (group, workload, measures) in [
-                (Group::Renew, "keepalive", [Measure::RenewRate, Measure::RenewP99, Measure::RenewCpu]),
                 (
-                    Group::Register,
+                    MetricGroup::Renew,
+                    "keepalive",
+                    [BenchMetric::RenewRate, BenchMetric::RenewP99, BenchMetric::RenewCpu],
+                ),
+                (
+                    MetricGroup::Register,
                     "register",
-                    [Measure::RegisterRate, Measure::RegisterP99, Measure::RegisterCpu],
+                    [BenchMetric::RegisterRate, BenchMetric::RegisterP99, BenchMetric::RegisterCpu],
                 ),
             ] {
-                if round.wants(group) {
-                    round.attempt(measures, |settings| self.load(settings, workload, &members));
+                if round.is_selected(group) {
+                    round.measure_and_record(measures, |settings| self.load(settings, workload, &cluster));
                 }
             }
         }
         Ok(())
     }
 
-    fn load(&mut self, settings: &Settings, workload: &str, members: &Members) -> anyhow::Result<[f64; 3]> {
-        let times =
+    fn load(
+        &mut self,
+        settings: &CompareConfig,
+        workload: &str,
+        cluster: &EtcdCluster,
+    ) -> anyhow::Result<[f64; 3]> {
+        let duration_args =
             [format!("--warm-up={}s", settings.warm_up_secs), format!("--measured={}s", settings.secs)];
-        self.sharing.measure(workload, |sharing| {
-            let watch = CpuWatch::start(members.pids.clone());
-            let report = self.program.run(workload, members, WRITTEN, sharing, &times)?;
+        self.multiplexing.measure(workload, |multiplexing| {
+            let sampler = CpuSampler::start(cluster.pids.clone());
+            let report = self.binary.run(workload, cluster, WRITE_INSTANCES, multiplexing, &duration_args)?;
             let per_second = report.requests as f64 / report.secs;
-            Ok([per_second, report.p99_us / 1e3, cpu_of_each(watch, settings, per_second)?])
+            Ok([per_second, report.p99_us / 1e3, cpu_us_per_request(sampler, settings, per_second)?])
         })
     }
 }
 
-impl Program<'_> {
-    fn memory(&self, members: &Members) -> anyhow::Result<f64> {
-        self.run("fill", members, READ, Sharing(1), &[])?;
-        thread::sleep(STORING);
-        most_rss_mib(&members.pids)
+impl EtcdBinary<'_> {
+    fn memory(&self, cluster: &EtcdCluster) -> anyhow::Result<f64> {
+        self.run("fill", cluster, READ_INSTANCES, WorkersPerConnection(1), &[])?;
+        thread::sleep(PERSIST_DELAY);
+        max_rss_mib(&cluster.pids)
     }
 
     fn run(
         &self,
         workload: &str,
-        members: &Members,
+        cluster: &EtcdCluster,
         leases: u32,
-        sharing: Sharing,
-        times: &[String],
-    ) -> anyhow::Result<Report> {
-        let endpoints: Vec<String> = members.addrs.iter().map(SocketAddr::to_string).collect();
+        multiplexing: WorkersPerConnection,
+        duration_args: &[String],
+    ) -> anyhow::Result<EtcdLoadReport> {
+        let endpoints: Vec<String> = cluster.addrs.iter().map(SocketAddr::to_string).collect();
         let output = Command::new(&self.path)
             .args(["load", workload])
             .arg(format!("--endpoints={}", endpoints.join(",")))
             .arg(format!("--workers={CONNECTIONS}"))
-            .arg(format!("--workers-per-connection={}", sharing.0))
+            .arg(format!("--workers-per-connection={}", multiplexing.0))
             .arg(format!("--leases={leases}"))
             .arg(format!("--value-bytes={}", documents().json(0).len()))
-            .args(times)
+            .args(duration_args)
             .output()
             .context("failed to start the load generator")?;
         if !output.status.success() {
             bail!("{}", String::from_utf8_lossy(&output.stderr).trim());
         }
-        let report: Report = serde_json::from_slice(&output.stdout).context("invalid load report")?;
+        let report: EtcdLoadReport = serde_json::from_slice(&output.stdout).context("invalid load report")?;
         if report.errors > 0 {
             bail!("{} requests failed: {}", report.errors, report.first_error);
         }
@@ -161,18 +173,18 @@ impl Program<'_> {
     }
 
     /// Starts a fresh three-member cluster and waits for its first acknowledged write.
-    fn start(&self) -> anyhow::Result<Members> {
-        let dir = self.output.data("etcd");
+    fn start(&self) -> anyhow::Result<EtcdCluster> {
+        let dir = self.output.data_dir("etcd");
         let addrs: Vec<(SocketAddr, SocketAddr)> = (0..NODES).map(|_| (free_addr(), free_addr())).collect();
         let cluster: Vec<String> =
-            addrs.iter().enumerate().map(|(at, (_, peer))| format!("m{at}=http://{peer}")).collect();
+            addrs.iter().enumerate().map(|(index, (_, peer))| format!("m{index}=http://{peer}")).collect();
         let write = Request::post("/v3/kv/put").json(r#"{"key":"c3RhcnQ=","value":"c3RhcnQ="}"#);
-        let clock = StartClock::start(addrs[0].0, write);
+        let clock = StartupTimer::start(addrs[0].0, write);
         let mut processes = Vec::new();
-        for (at, (client, peer)) in addrs.iter().enumerate() {
+        for (index, (client, peer)) in addrs.iter().enumerate() {
             let mut command = Command::new(&self.path);
-            command.arg("serve").arg(format!("--name=m{at}"));
-            command.arg(format!("--data-dir={}", dir.path().join(format!("m{at}")).display()));
+            command.arg("serve").arg(format!("--name=m{index}"));
+            command.arg(format!("--data-dir={}", dir.path().join(format!("m{index}")).display()));
             command.args([
                 format!("--listen-client-urls=http://{client}"),
                 format!("--advertise-client-urls=http://{client}"),
@@ -180,21 +192,22 @@ impl Program<'_> {
                 format!("--initial-advertise-peer-urls=http://{peer}"),
                 format!("--initial-cluster={}", cluster.join(",")),
             ]);
-            processes.push(Child::start(&mut command, dir.path().join(format!("m{at}.log")))?);
+            processes.push(Child::start(&mut command, dir.path().join(format!("m{index}.log")))?);
         }
         for (process, (client, _)) in processes.iter_mut().zip(&addrs) {
             let health = Request::get("/health");
-            process
-                .wait_until(START_LIMIT, || health.send(*client).is_ok_and(|answer| answer.status == 200))?;
+            process.wait_until(STARTUP_TIMEOUT, || {
+                health.send(*client).is_ok_and(|response| response.status == 200)
+            })?;
         }
-        let start_ms = clock.acknowledged()?;
+        let start_ms = clock.wait_for_ack()?;
         let pids = processes.iter().map(Child::pid).collect();
         let addrs = addrs.into_iter().map(|(client, _)| client).collect();
-        Ok(Members { addrs, pids, start_ms, _processes: processes, _dir: dir })
+        Ok(EtcdCluster { addrs, pids, start_ms, _processes: processes, _dir: dir })
     }
 }
 
-impl fmt::Display for Sharing {
+impl fmt::Display for WorkersPerConnection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}", CONNECTIONS.div_ceil(self.0))
     }

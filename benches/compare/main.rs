@@ -40,15 +40,15 @@ use std::process::ExitCode;
 use anyhow::Context;
 
 use self::bare_axum::BareAxum;
-use self::common::{Machine, Output, is_bench};
+use self::common::{HostInfo, OutputDir, is_bench};
 use self::etcd::Etcd;
 use self::measure::Server;
-use self::results::Results;
-use self::settings::Settings;
+use self::results::BenchResults;
+use self::settings::CompareConfig;
 use self::spring::Spring;
 
 fn main() -> ExitCode {
-    let outcome = match replay::asked_for() {
+    let outcome = match replay::from_args() {
         Some(replay) => replay.serve().map(|()| true),
         None if is_bench() => compare(),
         None => {
@@ -68,17 +68,17 @@ fn main() -> ExitCode {
 
 /// Runs all measurements. Returns `false` if any failed.
 fn compare() -> anyhow::Result<bool> {
-    let settings = Settings::read()?;
-    let output = Output::new("compare")?;
+    let settings = CompareConfig::from_env()?;
+    let output = OutputDir::new("compare")?;
     // Inspect the host first so that the load average excludes this benchmark.
-    let machine = Machine::look(output.path())?;
-    let mut results = Results::default();
+    let machine = HostInfo::inspect(output.path())?;
+    let mut results = BenchResults::default();
     let mut axum = BareAxum::new(&output)?;
     let etcd = settings.server(Server::Etcd).then(|| Etcd::build(&output));
-    let mut etcd = etcd.and_then(|built| results.keep("etcd", built));
+    let mut etcd = etcd.and_then(|built| results.ok_or_record("etcd", built));
     let wants_spring = settings.server(Server::Spring) || settings.server(Server::SpringPeers);
     let spring = wants_spring.then(|| Spring::build(&output));
-    let spring = spring.and_then(|built| results.keep("Spring Eureka", built));
+    let spring = spring.and_then(|built| results.ok_or_record("Spring Eureka", built));
     for round in 1..=settings.rounds {
         for server in Server::ALL.into_iter().filter(|server| settings.server(*server)) {
             eprintln!("round {round} of {}: {}", settings.rounds, server.title());
@@ -95,13 +95,18 @@ fn compare() -> anyhow::Result<bool> {
             }
         }
     }
-    results.notes.extend(axum.remarks());
-    results.notes.extend(etcd.and_then(|etcd| etcd.remarks()));
+    results.notes.extend(axum.notes());
+    results.notes.extend(etcd.and_then(|etcd| etcd.notes()));
     report(&settings, &output, &machine, &results)?;
     Ok(results.problems.is_empty())
 }
 
-fn report(settings: &Settings, output: &Output, machine: &Machine, results: &Results) -> anyhow::Result<()> {
+fn report(
+    settings: &CompareConfig,
+    output: &OutputDir,
+    machine: &HostInfo,
+    results: &BenchResults,
+) -> anyhow::Result<()> {
     let table = table::markdown(settings, machine, results);
     print!("{table}");
     output.write("compare.md", &table)?;

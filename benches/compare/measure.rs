@@ -46,23 +46,23 @@ impl FromStr for Server {
 
 /// A group of metrics that are measured together.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Group {
+pub enum MetricGroup {
     Renew,
     Register,
-    Alone,
-    Visible,
+    SingleClient,
+    Visibility,
     Fetch,
     Memory,
     Start,
     Paced,
 }
 
-impl Group {
+impl MetricGroup {
     pub const ALL: [Self; 8] = [
         Self::Renew,
         Self::Register,
-        Self::Alone,
-        Self::Visible,
+        Self::SingleClient,
+        Self::Visibility,
         Self::Fetch,
         Self::Memory,
         Self::Start,
@@ -70,15 +70,15 @@ impl Group {
     ];
 }
 
-impl FromStr for Group {
+impl FromStr for MetricGroup {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         match text {
             "renew" => Ok(Self::Renew),
             "register" => Ok(Self::Register),
-            "alone" => Ok(Self::Alone),
-            "visible" => Ok(Self::Visible),
+            "alone" => Ok(Self::SingleClient),
+            "visible" => Ok(Self::Visibility),
             "fetch" => Ok(Self::Fetch),
             "memory" => Ok(Self::Memory),
             "start" => Ok(Self::Start),
@@ -91,7 +91,7 @@ impl FromStr for Group {
 /// A metric: one row of the results table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Measure {
+pub enum BenchMetric {
     RenewRate,
     RenewP99,
     RenewCpu,
@@ -147,7 +147,7 @@ impl Read {
     }
 }
 
-impl Measure {
+impl BenchMetric {
     pub const ALL: [Self; 21] = [
         Self::RenewRate,
         Self::RenewP99,

@@ -4,52 +4,52 @@ use plotters::coord::Shift;
 use plotters::prelude::*;
 use plotters::style::text_anchor::{HPos, VPos};
 
-use super::common::{BLUE, FAINT_INK, INK, grouped, text_style};
-use super::measure::{Measure, Read, Server};
-use super::results::Results;
+use super::common::{BLUE, MUTED_TEXT_COLOR, TEXT_COLOR, format_number, text_style};
+use super::measure::{BenchMetric, Read, Server};
+use super::results::BenchResults;
 
 const WIDTH: i32 = 880;
 const LABELS_WIDTH: i32 = 230;
 /// Width reserved after a bar for its value label.
-const FIGURES_WIDTH: i32 = 150;
+const VALUE_LABELS_WIDTH: i32 = 150;
 const MARGIN: i32 = 16;
 const TITLE_HEIGHT: i32 = 34;
 const BAR_HEIGHT: i32 = 18;
 const BAR_GAP: i32 = 7;
 const PANEL_GAP: i32 = 16;
-const BAR_LEAST_WIDTH: f64 = 1.0;
+const MIN_BAR_WIDTH: f64 = 1.0;
 
-const OTHERS: RGBColor = RGBColor(175, 184, 193);
+const COMPETITOR_COLOR: RGBColor = RGBColor(175, 184, 193);
 
 struct Panel {
     title: String,
     /// The value of a full-length bar, unless some bar exceeds it.
-    full: f64,
+    full_scale: f64,
     bars: Vec<Bar>,
 }
 
 struct Bar {
     label: String,
     value: f64,
-    figure: String,
+    value_label: String,
     server: Server,
 }
 
 type Area<'a> = DrawingArea<SVGBackend<'a>, Shift>;
 
-pub fn svg(results: &Results) -> anyhow::Result<String> {
+pub fn svg(results: &BenchResults) -> anyhow::Result<String> {
     let panels = [
-        writes(
+        write_panel(
             results,
-            Measure::RenewRate,
+            BenchMetric::RenewRate,
             "Renewals per second; on disk at a majority: those of rs-registry",
         ),
-        writes(
+        write_panel(
             results,
-            Measure::RegisterRate,
+            BenchMetric::RegisterRate,
             "Registrations of 1 KB per second; on disk at a majority: those of rs-registry and etcd",
         ),
-        reads(results),
+        read_panel(results),
     ];
     let panels: Vec<Panel> = panels.into_iter().filter(|panel| !panel.bars.is_empty()).collect();
     let height = 2 * MARGIN + panels.iter().map(Panel::height).sum::<i32>();
@@ -68,36 +68,41 @@ pub fn svg(results: &Results) -> anyhow::Result<String> {
     Ok(text)
 }
 
-fn writes(results: &Results, measure: Measure, title: &str) -> Panel {
+fn write_panel(results: &BenchResults, measure: BenchMetric, title: &str) -> Panel {
     let bar = |server: Server| {
         let value = results.summary(measure, server)?.median;
         let label = server.title().to_owned();
-        Some(Bar { label, value, figure: grouped(value), server })
+        Some(Bar { label, value, value_label: format_number(value), server })
     };
     Panel {
         title: title.to_owned(),
-        full: f64::MIN_POSITIVE,
+        full_scale: f64::MIN_POSITIVE,
         bars: Server::ALL.into_iter().filter_map(bar).collect(),
     }
 }
 
 /// Builds the panel of read rates, as a percentage of the bare axum baseline.
-fn reads(results: &Results) -> Panel {
+fn read_panel(results: &BenchResults) -> Panel {
     let mut bars = Vec::new();
     for read in Read::ALL {
-        let median = |server| results.summary(Measure::Read(read), server).map(|summary| summary.median);
-        let Some(all) = median(Server::Axum) else { continue };
+        let median = |server| results.summary(BenchMetric::Read(read), server).map(|summary| summary.median);
+        let Some(baseline) = median(Server::Axum) else { continue };
         for server in [Server::Ours, Server::Spring] {
             if let Some(value) = median(server) {
-                let of = if server == Server::Ours { "rs-registry" } else { "Spring Eureka" };
-                let percent = value / all * 100.0;
-                let figure = format!("{percent:.0} %, {}/s", grouped(value));
-                bars.push(Bar { label: format!("{}: {of}", read.name()), value: percent, figure, server });
+                let server_name = if server == Server::Ours { "rs-registry" } else { "Spring Eureka" };
+                let percent = value / baseline * 100.0;
+                let value_label = format!("{percent:.0} %, {}/s", format_number(value));
+                bars.push(Bar {
+                    label: format!("{}: {server_name}", read.name()),
+                    value: percent,
+                    value_label,
+                    server,
+                });
             }
         }
     }
     let title = "Reads, 10,000 instances: requests/s in % of a bare axum with the same answers".to_owned();
-    Panel { title, full: 100.0, bars }
+    Panel { title, full_scale: 100.0, bars }
 }
 
 impl Panel {
@@ -109,13 +114,13 @@ impl Panel {
         area.draw(&Text::new(
             self.title.clone(),
             (MARGIN, top),
-            text_style(17, &INK, HPos::Left, VPos::Top),
+            text_style(17, &TEXT_COLOR, HPos::Left, VPos::Top),
         ))?;
-        let most = self.bars.iter().map(|bar| bar.value).fold(self.full, f64::max);
-        let room = f64::from(WIDTH - MARGIN - LABELS_WIDTH - FIGURES_WIDTH);
+        let max = self.bars.iter().map(|bar| bar.value).fold(self.full_scale, f64::max);
+        let available_width = f64::from(WIDTH - MARGIN - LABELS_WIDTH - VALUE_LABELS_WIDTH);
         let mut y = top + TITLE_HEIGHT;
         for bar in &self.bars {
-            bar.draw(area, y, (bar.value / most * room).max(BAR_LEAST_WIDTH) as i32)?;
+            bar.draw(area, y, (bar.value / max * available_width).max(MIN_BAR_WIDTH) as i32)?;
             y += BAR_HEIGHT + BAR_GAP;
         }
         Ok(())
@@ -125,12 +130,12 @@ impl Panel {
 impl Bar {
     fn draw(&self, area: &Area<'_>, top: i32, length: i32) -> anyhow::Result<()> {
         let (left, middle) = (MARGIN + LABELS_WIDTH, top + BAR_HEIGHT / 2);
-        let label = text_style(14, &FAINT_INK, HPos::Right, VPos::Center);
+        let label = text_style(14, &MUTED_TEXT_COLOR, HPos::Right, VPos::Center);
         area.draw(&Text::new(self.label.clone(), (left - 8, middle), label))?;
-        let colour = if self.server == Server::Ours { BLUE } else { OTHERS };
-        area.draw(&Rectangle::new([(left, top), (left + length, top + BAR_HEIGHT)], colour.filled()))?;
-        let figure = text_style(14, &INK, HPos::Left, VPos::Center);
-        area.draw(&Text::new(self.figure.clone(), (left + length + 6, middle), figure))?;
+        let color = if self.server == Server::Ours { BLUE } else { COMPETITOR_COLOR };
+        area.draw(&Rectangle::new([(left, top), (left + length, top + BAR_HEIGHT)], color.filled()))?;
+        let value_label = text_style(14, &TEXT_COLOR, HPos::Left, VPos::Center);
+        area.draw(&Text::new(self.value_label.clone(), (left + length + 6, middle), value_label))?;
         Ok(())
     }
 }

@@ -17,35 +17,39 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post, put};
 use axum::serve::ListenerExt;
 
-use super::answers::{Answer, Answers};
+use super::answers::{CapturedResponse, ResponseStore};
 use super::measure::Read;
 
-const WORD: &str = "--replay";
+const REPLAY_FLAG: &str = "--replay";
 
-pub struct Replay {
+pub struct ReplayServer {
     pub addr: SocketAddr,
     pub threads: usize,
-    pub answers: PathBuf,
+    pub responses: PathBuf,
 }
 
 /// Parses the `--replay` arguments. Returns `None` if this process is the benchmark itself.
-pub fn asked_for() -> Option<Replay> {
-    let words: Vec<String> = env::args().skip(1).collect();
-    let [word, addr, threads, answers] = words.as_slice() else { return None };
-    let replay = |addr, threads| Replay { addr, threads, answers: answers.into() };
-    if word == WORD { Some(replay(addr.parse().ok()?, threads.parse().ok()?)) } else { None }
+pub fn from_args() -> Option<ReplayServer> {
+    let args: Vec<String> = env::args().skip(1).collect();
+    let [flag, addr, threads, responses] = args.as_slice() else { return None };
+    let replay = |addr, threads| ReplayServer { addr, threads, responses: responses.into() };
+    if flag == REPLAY_FLAG { Some(replay(addr.parse().ok()?, threads.parse().ok()?)) } else { None }
 }
 
-impl Replay {
+impl ReplayServer {
     pub fn command(&self) -> anyhow::Result<Command> {
         let mut command = Command::new(env::current_exe().context("failed to locate the benchmark binary")?);
-        command.arg(WORD).arg(self.addr.to_string()).arg(self.threads.to_string()).arg(&self.answers);
+        command
+            .arg(REPLAY_FLAG)
+            .arg(self.addr.to_string())
+            .arg(self.threads.to_string())
+            .arg(&self.responses);
         Ok(command)
     }
 
     /// Serves until the process is killed.
     pub fn serve(&self) -> anyhow::Result<()> {
-        let known = Arc::new(Known::load(&Answers::kept_in(self.answers.clone()))?);
+        let captured = Arc::new(ReplayResponses::load(&ResponseStore::open(self.responses.clone()))?);
         let runtime =
             tokio::runtime::Builder::new_multi_thread().worker_threads(self.threads).enable_all().build()?;
         runtime.block_on(async {
@@ -54,64 +58,65 @@ impl Replay {
                 // With Nagle's algorithm, a response could stall until the client's next packet.
                 let _ = stream.set_nodelay(true);
             });
-            axum::serve(listener, router(known)).await
+            axum::serve(listener, router(captured)).await
         })?;
         Ok(())
     }
 }
 
-struct Known {
-    apps_gzip: Option<Answer>,
-    apps_plain: Option<Answer>,
-    delta: Option<Answer>,
-    app: Option<Answer>,
-    instance: Option<Answer>,
+struct ReplayResponses {
+    apps_gzip: Option<CapturedResponse>,
+    apps_plain: Option<CapturedResponse>,
+    delta: Option<CapturedResponse>,
+    app: Option<CapturedResponse>,
+    instance: Option<CapturedResponse>,
 }
 
-impl Known {
-    fn load(answers: &Answers) -> anyhow::Result<Self> {
+impl ReplayResponses {
+    fn load(responses: &ResponseStore) -> anyhow::Result<Self> {
         Ok(Self {
-            apps_gzip: answers.load(Read::AppsGzip)?,
-            apps_plain: answers.load(Read::AppsPlain)?,
-            delta: answers.load(Read::Delta)?,
-            app: answers.load(Read::App)?,
-            instance: answers.load(Read::Instance)?,
+            apps_gzip: responses.load(Read::AppsGzip)?,
+            apps_plain: responses.load(Read::AppsPlain)?,
+            delta: responses.load(Read::Delta)?,
+            app: responses.load(Read::App)?,
+            instance: responses.load(Read::Instance)?,
         })
     }
 }
 
-fn router(known: Arc<Known>) -> Router {
+fn router(captured: Arc<ReplayResponses>) -> Router {
     Router::new()
         .route("/eureka/apps", get(apps))
         .route(
             "/eureka/apps/delta",
-            get(|State(known): State<Arc<Known>>| async move { answer(&known.delta) }),
+            get(|State(captured): State<Arc<ReplayResponses>>| async move { response(&captured.delta) }),
         )
         .route(
             "/eureka/apps/{app}",
-            post(register).get(|State(known): State<Arc<Known>>| async move { answer(&known.app) }),
+            post(register)
+                .get(|State(captured): State<Arc<ReplayResponses>>| async move { response(&captured.app) }),
         )
         .route(
             "/eureka/apps/{app}/{id}",
-            put(|| async { StatusCode::OK })
-                .delete(|| async { StatusCode::OK })
-                .get(|State(known): State<Arc<Known>>| async move { answer(&known.instance) }),
+            put(|| async { StatusCode::OK }).delete(|| async { StatusCode::OK }).get(
+                |State(captured): State<Arc<ReplayResponses>>| async move { response(&captured.instance) },
+            ),
         )
-        .with_state(known)
+        .with_state(captured)
 }
 
 async fn register(_: Bytes) -> StatusCode {
     StatusCode::NO_CONTENT
 }
 
-async fn apps(State(known): State<Arc<Known>>, headers: HeaderMap) -> Response {
+async fn apps(State(captured): State<Arc<ReplayResponses>>, headers: HeaderMap) -> Response {
     let gzip = headers.get(ACCEPT_ENCODING).is_some_and(|value| value == "gzip");
-    answer(if gzip { &known.apps_gzip } else { &known.apps_plain })
+    response(if gzip { &captured.apps_gzip } else { &captured.apps_plain })
 }
 
-fn answer(known: &Option<Answer>) -> Response {
-    match known {
-        Some(answer) => (answer.headers.clone(), answer.body.clone()).into_response(),
+fn response(captured: &Option<CapturedResponse>) -> Response {
+    match captured {
+        Some(response) => (response.headers.clone(), response.body.clone()).into_response(),
         None => StatusCode::NOT_FOUND.into_response(),
     }
 }

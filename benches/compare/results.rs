@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::common::{Machine, median};
-use super::measure::{Group, Measure, Server};
-use super::settings::Settings;
+use super::common::{HostInfo, median};
+use super::measure::{BenchMetric, MetricGroup, Server};
+use super::settings::CompareConfig;
 
 #[derive(Debug, Default)]
-pub struct Results {
-    samples: BTreeMap<(Measure, Server), Vec<f64>>,
+pub struct BenchResults {
+    samples: BTreeMap<(BenchMetric, Server), Vec<f64>>,
     /// Methodology notes for the report.
     pub notes: Vec<String>,
     /// Error messages of failed measurements.
@@ -20,39 +20,39 @@ pub struct Results {
 
 /// Summary statistics of a metric across all rounds.
 #[derive(Debug, Clone, Copy, Serialize)]
-pub struct Summary {
+pub struct MetricSummary {
     pub median: f64,
     pub min: f64,
     pub max: f64,
 }
 
 /// The results of one server in one round.
-pub struct Round<'a> {
-    pub settings: &'a Settings,
+pub struct BenchRound<'a> {
+    pub settings: &'a CompareConfig,
     server: Server,
-    results: &'a mut Results,
+    results: &'a mut BenchResults,
 }
 
-impl Results {
-    pub fn round<'a>(&'a mut self, server: Server, settings: &'a Settings) -> Round<'a> {
-        Round { settings, server, results: self }
+impl BenchResults {
+    pub fn round<'a>(&'a mut self, server: Server, settings: &'a CompareConfig) -> BenchRound<'a> {
+        BenchRound { settings, server, results: self }
     }
 
     /// Returns the value, or records the error and returns `None`.
-    pub fn keep<T>(&mut self, what: &str, made: anyhow::Result<T>) -> Option<T> {
-        made.map_err(|error| self.fail(&format!("{what}: {error:#}"))).ok()
+    pub fn ok_or_record<T>(&mut self, context: &str, result: anyhow::Result<T>) -> Option<T> {
+        result.map_err(|error| self.record_failure(&format!("{context}: {error:#}"))).ok()
     }
 
-    pub fn summary(&self, measure: Measure, server: Server) -> Option<Summary> {
+    pub fn summary(&self, measure: BenchMetric, server: Server) -> Option<MetricSummary> {
         let values = self.samples.get(&(measure, server))?;
-        Some(Summary {
+        Some(MetricSummary {
             median: median(values)?,
             min: values.iter().copied().reduce(f64::min)?,
             max: values.iter().copied().reduce(f64::max)?,
         })
     }
 
-    pub fn json(&self, settings: &Settings, machine: &Machine) -> Value {
+    pub fn json(&self, settings: &CompareConfig, machine: &HostInfo) -> Value {
         let results: Vec<Value> = self
             .samples
             .iter()
@@ -67,47 +67,47 @@ impl Results {
     }
 
     /// Prints a failure immediately and records it for the report, deduplicated across rounds.
-    fn fail(&mut self, problem: &str) {
+    fn record_failure(&mut self, problem: &str) {
         eprintln!("compare: {problem}");
-        if !self.problems.iter().any(|known| known == problem) {
+        if !self.problems.iter().any(|recorded| recorded == problem) {
             self.problems.push(problem.to_owned());
         }
     }
 }
 
-impl Round<'_> {
-    pub fn wants(&self, group: Group) -> bool {
+impl BenchRound<'_> {
+    pub fn is_selected(&self, group: MetricGroup) -> bool {
         self.settings.group(group)
     }
 
     /// Whether any group other than `group` is selected.
-    pub fn wants_but(&self, group: Group) -> bool {
-        Group::ALL.into_iter().any(|other| other != group && self.wants(other))
+    pub fn any_selected_except(&self, group: MetricGroup) -> bool {
+        MetricGroup::ALL.into_iter().any(|other| other != group && self.is_selected(other))
     }
 
-    pub fn wants_any(&self, groups: &[Group]) -> bool {
-        groups.iter().any(|group| self.wants(*group))
+    pub fn any_selected(&self, groups: &[MetricGroup]) -> bool {
+        groups.iter().any(|group| self.is_selected(*group))
     }
 
-    pub fn take(&mut self, measure: Measure, value: f64) {
+    pub fn record(&mut self, measure: BenchMetric, value: f64) {
         self.results.samples.entry((measure, self.server)).or_default().push(value);
     }
 
     /// Runs a measurement and records its samples or its error.
-    pub fn attempt<const N: usize>(
+    pub fn measure_and_record<const N: usize>(
         &mut self,
-        measures: [Measure; N],
-        measured: impl FnOnce(&Settings) -> anyhow::Result<[f64; N]>,
+        measures: [BenchMetric; N],
+        run: impl FnOnce(&CompareConfig) -> anyhow::Result<[f64; N]>,
     ) {
-        match measured(self.settings) {
+        match run(self.settings) {
             Ok(values) => {
-                measures.into_iter().zip(values).for_each(|(measure, value)| self.take(measure, value))
+                measures.into_iter().zip(values).for_each(|(measure, value)| self.record(measure, value))
             }
-            Err(error) => self.fail(measures[0].title().0, &error),
+            Err(error) => self.record_failure(measures[0].title().0, &error),
         }
     }
 
-    pub fn fail(&mut self, what: &str, error: &anyhow::Error) {
-        self.results.fail(&format!("{}: {what}: {error:#}", self.server.title()));
+    pub fn record_failure(&mut self, context: &str, error: &anyhow::Error) {
+        self.results.record_failure(&format!("{}: {context}: {error:#}", self.server.title()));
     }
 }

@@ -2,34 +2,34 @@
 
 use serde::Serialize;
 
-use super::common::{Load, list, number};
-use super::measure::{Group, Server};
+use super::common::{LoadCommand, env_list, env_number};
+use super::measure::{MetricGroup, Server};
 
 #[derive(Debug, Serialize)]
-pub struct Settings {
+pub struct CompareConfig {
     pub secs: u32,
     pub warm_up_secs: u32,
     pub paced_warm_up_secs: u32,
     pub rounds: u32,
     #[serde(skip)]
-    groups: Option<Vec<Group>>,
+    groups: Option<Vec<MetricGroup>>,
     #[serde(skip)]
     servers: Option<Vec<Server>>,
 }
 
-impl Settings {
-    pub fn read() -> anyhow::Result<Self> {
+impl CompareConfig {
+    pub fn from_env() -> anyhow::Result<Self> {
         Ok(Self {
-            secs: number("COMPARE_SECS", 4)?,
-            warm_up_secs: number("COMPARE_WARM_UP_SECS", 2)?,
-            paced_warm_up_secs: number("COMPARE_PACED_WARM_UP_SECS", 6)?,
-            rounds: number("COMPARE_ROUNDS", 3)?,
-            groups: list("COMPARE_ONLY")?,
-            servers: list("COMPARE_SERVERS")?,
+            secs: env_number("COMPARE_SECS", 4)?,
+            warm_up_secs: env_number("COMPARE_WARM_UP_SECS", 2)?,
+            paced_warm_up_secs: env_number("COMPARE_PACED_WARM_UP_SECS", 6)?,
+            rounds: env_number("COMPARE_ROUNDS", 3)?,
+            groups: env_list("COMPARE_ONLY")?,
+            servers: env_list("COMPARE_SERVERS")?,
         })
     }
 
-    pub fn group(&self, group: Group) -> bool {
+    pub fn group(&self, group: MetricGroup) -> bool {
         self.groups.as_ref().is_none_or(|groups| groups.contains(&group))
     }
 
@@ -38,7 +38,7 @@ impl Settings {
     }
 
     /// Applies the configured duration and warm-up to a load.
-    pub fn timed(&self, load: Load) -> Load {
+    pub fn with_durations(&self, load: LoadCommand) -> LoadCommand {
         load.option("--duration-secs", self.secs).option("--warm-up-secs", self.warm_up_secs)
     }
 }

@@ -2,20 +2,20 @@
 
 use std::fmt::Write;
 
-use super::common::{Machine, grouped};
-use super::measure::{Measure, Server};
-use super::results::{Results, Summary};
-use super::settings::Settings;
+use super::common::{HostInfo, format_number};
+use super::measure::{BenchMetric, Server};
+use super::results::{BenchResults, MetricSummary};
+use super::settings::CompareConfig;
 
-const NONE: &str = "–";
+const EMPTY_CELL: &str = "–";
 /// How long a change stays in the delta.
-const DELTA_SECS: u32 = 180;
+const DELTA_RETENTION_SECS: u32 = 180;
 
-pub fn markdown(settings: &Settings, machine: &Machine, results: &Results) -> String {
+pub fn markdown(settings: &CompareConfig, machine: &HostInfo, results: &BenchResults) -> String {
     let mut text = String::from("# rs-registry beside others\n\n");
     // Writing to a String cannot fail.
     let _ = write!(text, "{machine}");
-    text.push_str(&how(settings));
+    text.push_str(&methodology(settings));
     text.push_str("\n## Medians\n\n");
     let others: Vec<Server> = Server::ALL.into_iter().filter(|server| *server != Server::Ours).collect();
     let columns: Vec<Server> = [Server::Ours].into_iter().chain(others.iter().copied()).collect();
@@ -23,14 +23,14 @@ pub fn markdown(settings: &Settings, machine: &Machine, results: &Results) -> St
     text.push_str("\n## Ratios: rs-registry ÷ the other\n\n");
     table(&mut text, &others, |measure, server| {
         let ours = results.summary(measure, Server::Ours)?;
-        Some(format!("{}×", grouped(ours.median / results.summary(measure, server)?.median)))
+        Some(format!("{}×", format_number(ours.median / results.summary(measure, server)?.median)))
     });
     list(&mut text, "Chosen in the first round", &results.notes);
     list(&mut text, "Not measured", &results.problems);
     text
 }
 
-fn how(settings: &Settings) -> String {
+fn methodology(settings: &CompareConfig) -> String {
     format!(
         "\nMedians, with the least and the most in parentheses; rounds: {}, in each of which every server was measured in \
          turn. Each load is {} s long, behind {} s of warm-up (JVMs: 10 s of writes more for each). It is made by 64 \
@@ -47,32 +47,32 @@ fn how(settings: &Settings) -> String {
         settings.secs,
         settings.warm_up_secs,
         settings.paced_warm_up_secs,
-        if settings.paced_warm_up_secs < DELTA_SECS { "have them all" } else { "are empty" },
+        if settings.paced_warm_up_secs < DELTA_RETENTION_SECS { "have them all" } else { "are empty" },
     )
 }
 
 /// Writes one row per measured metric.
-fn table(text: &mut String, columns: &[Server], cell: impl Fn(Measure, Server) -> Option<String>) {
+fn table(text: &mut String, columns: &[Server], cell: impl Fn(BenchMetric, Server) -> Option<String>) {
     let titles: Vec<&str> = columns.iter().map(|server| server.title()).collect();
     let _ = writeln!(text, "| what | {} |", titles.join(" | "));
     let _ = writeln!(text, "| --- |{}", " ---: |".repeat(columns.len()));
-    for measure in Measure::ALL {
+    for measure in BenchMetric::ALL {
         let cells: Vec<Option<String>> = columns.iter().map(|server| cell(measure, *server)).collect();
         if cells.iter().any(Option::is_some) {
             let cells: Vec<String> =
-                cells.into_iter().map(|cell| cell.unwrap_or_else(|| NONE.to_owned())).collect();
+                cells.into_iter().map(|cell| cell.unwrap_or_else(|| EMPTY_CELL.to_owned())).collect();
             let (title, unit) = measure.title();
             let _ = writeln!(text, "| {title}, {unit} | {} |", cells.join(" | "));
         }
     }
 }
 
-fn cell(summary: Summary) -> String {
-    let Summary { median, min, max } = summary;
+fn cell(summary: MetricSummary) -> String {
+    let MetricSummary { median, min, max } = summary;
     if min == max {
-        grouped(median)
+        format_number(median)
     } else {
-        format!("{} ({}..{})", grouped(median), grouped(min), grouped(max))
+        format!("{} ({}..{})", format_number(median), format_number(min), format_number(max))
     }
 }
 

@@ -2,14 +2,14 @@
 
 use serde::Serialize;
 
-use super::common::Machine;
-use super::size::Size;
+use super::common::HostInfo;
+use super::size::SizeResult;
 
 #[derive(Debug, Serialize)]
-pub struct Growth {
+pub struct GrowthResults {
     pub rounds: u32,
     pub secs: u32,
-    pub machine: Machine,
+    pub machine: HostInfo,
     /// Median results, sorted by registry size.
-    pub sizes: Vec<Size>,
+    pub sizes: Vec<SizeResult>,
 }

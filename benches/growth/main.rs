@@ -21,11 +21,11 @@ use std::process::ExitCode;
 
 use anyhow::{Context, ensure};
 
-use self::common::{Machine, Output, is_bench, list, number};
-use self::growth::Growth;
-use self::size::Size;
+use self::common::{HostInfo, OutputDir, env_list, env_number, is_bench};
+use self::growth::GrowthResults;
+use self::size::SizeResult;
 
-const SIZES: [u32; 4] = [1_000, 10_000, 100_000, 300_000];
+const DEFAULT_SIZES: [u32; 4] = [1_000, 10_000, 100_000, 300_000];
 
 fn main() -> ExitCode {
     if !is_bench() {
@@ -42,22 +42,22 @@ fn main() -> ExitCode {
 }
 
 fn measure() -> anyhow::Result<()> {
-    let (rounds, secs) = (number("GROWTH_ROUNDS", 3)?, number("GROWTH_SECS", 5)?);
-    let mut sizes = list("GROWTH_SIZES")?.unwrap_or_else(|| SIZES.to_vec());
+    let (rounds, secs) = (env_number("GROWTH_ROUNDS", 3)?, env_number("GROWTH_SECS", 5)?);
+    let mut sizes = env_list("GROWTH_SIZES")?.unwrap_or_else(|| DEFAULT_SIZES.to_vec());
     ensure!(!sizes.is_empty() && !sizes.contains(&0), "GROWTH_SIZES must list positive integers");
     sizes.sort_unstable();
-    let output = Output::new("growth")?;
-    let machine = Machine::look(output.path())?;
-    let mut measured = vec![Vec::new(); sizes.len()];
+    let output = OutputDir::new("growth")?;
+    let machine = HostInfo::inspect(output.path())?;
+    let mut samples = vec![Vec::new(); sizes.len()];
     for round in 1..=rounds {
-        for (&instances, measured) in sizes.iter().zip(&mut measured) {
+        for (&instances, samples) in sizes.iter().zip(&mut samples) {
             eprintln!("round {round} of {rounds}: {instances} instances");
-            let size = Size::measure(instances, secs, &output);
-            measured.push(size.with_context(|| format!("{instances} instances"))?);
+            let size = SizeResult::measure(instances, secs, &output);
+            samples.push(size.with_context(|| format!("{instances} instances"))?);
         }
     }
-    let sizes = measured.iter().filter_map(|rounds| Size::median(rounds)).collect();
-    let growth = Growth { rounds, secs, machine, sizes };
+    let sizes = samples.iter().filter_map(|rounds| SizeResult::median(rounds)).collect();
+    let growth = GrowthResults { rounds, secs, machine, sizes };
     let table = table::markdown(&growth);
     print!("{table}");
     output.write("growth.md", &table)?;

@@ -7,49 +7,49 @@ use anyhow::ensure;
 use rs_registry_testkit::{Connection, Document, Request};
 use serde_json::json;
 
-use super::common::cpu;
+use super::common::cpu_time;
 
 #[derive(Clone, Copy)]
-pub struct Asked {
+pub struct TargetNode {
     pub addr: SocketAddr,
     pub pid: u32,
 }
 
-pub struct Cost {
+pub struct FetchCost {
     pub cpu_us: f64,
-    pub answer_bytes: f64,
+    pub response_bytes: f64,
 }
 
-const ANSWER_LIMIT: Duration = Duration::from_secs(30);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Enough iterations to make the coarse resolution of CPU time negligible.
 const CHANGES: u32 = 200;
 
 /// Measures the cost of a full fetch while the registry is unchanged.
-pub fn reads(asked: Asked, time: Duration) -> anyhow::Result<Cost> {
-    let mut client = Client::open(asked)?;
+pub fn measure_cached_fetch(node: TargetNode, duration: Duration) -> anyhow::Result<FetchCost> {
+    let mut client = Client::open(node)?;
     // Exclude the first fetch, which builds the shared cached page.
-    client.read_all()?;
-    let (before, since) = (cpu(asked.pid)?, Instant::now());
+    client.fetch_all()?;
+    let (before, start) = (cpu_time(node.pid)?, Instant::now());
     let (mut count, mut bytes) = (0, 0);
-    while since.elapsed() < time {
-        bytes += client.read_all()?;
+    while start.elapsed() < duration {
+        bytes += client.fetch_all()?;
         count += 1;
     }
-    Cost::of(cpu(asked.pid)? - before, bytes, count)
+    FetchCost::per_request(cpu_time(node.pid)? - before, bytes, count)
 }
 
 /// Measures the cost of changing one instance in a 100-instance application, followed by a full fetch.
-pub fn reads_of_changes(asked: Asked) -> anyhow::Result<Cost> {
-    let mut client = Client::open(asked)?;
+pub fn measure_fetch_after_change(node: TargetNode) -> anyhow::Result<FetchCost> {
+    let mut client = Client::open(node)?;
     client.change(0)?;
-    client.read_all()?;
-    let before = cpu(asked.pid)?;
+    client.fetch_all()?;
+    let before = cpu_time(node.pid)?;
     let mut bytes = 0;
     for change in 1..=CHANGES {
         client.change(change)?;
-        bytes += client.read_all()?;
+        bytes += client.fetch_all()?;
     }
-    Cost::of(cpu(asked.pid)? - before, bytes, CHANGES)
+    FetchCost::per_request(cpu_time(node.pid)? - before, bytes, CHANGES)
 }
 
 struct Client {
@@ -58,12 +58,12 @@ struct Client {
 }
 
 impl Client {
-    fn open(asked: Asked) -> anyhow::Result<Self> {
-        Ok(Self { addr: asked.addr, connection: Connection::open(asked.addr, ANSWER_LIMIT)? })
+    fn open(node: TargetNode) -> anyhow::Result<Self> {
+        Ok(Self { addr: node.addr, connection: Connection::open(node.addr, RESPONSE_TIMEOUT)? })
     }
 
     /// Fetches the full registry and returns the body length.
-    fn read_all(&mut self) -> anyhow::Result<usize> {
+    fn fetch_all(&mut self) -> anyhow::Result<usize> {
         self.send(&Request::get("/eureka/apps").accept_json().header("Accept-Encoding", "gzip"))
     }
 
@@ -81,9 +81,9 @@ impl Client {
     }
 }
 
-impl Cost {
-    fn of(cpu: Duration, bytes: usize, count: u32) -> anyhow::Result<Self> {
+impl FetchCost {
+    fn per_request(cpu: Duration, bytes: usize, count: u32) -> anyhow::Result<Self> {
         let count = f64::from(count);
-        Ok(Self { cpu_us: cpu.as_secs_f64() * 1e6 / count, answer_bytes: bytes as f64 / count })
+        Ok(Self { cpu_us: cpu.as_secs_f64() * 1e6 / count, response_bytes: bytes as f64 / count })
     }
 }

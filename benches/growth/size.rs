@@ -7,11 +7,11 @@ use std::time::{Duration, Instant};
 use rs_registry_testkit::Cluster;
 use serde::Serialize;
 
-use super::common::{Figures, Load, Output, fill, median, most_rss_mib};
-use super::reads::{Asked, reads, reads_of_changes};
+use super::common::{LoadCommand, LoadResult, OutputDir, max_rss_mib, median, populate};
+use super::reads::{TargetNode, measure_cached_fetch, measure_fetch_after_change};
 
 #[derive(Clone, Debug, Serialize)]
-pub struct Size {
+pub struct SizeResult {
     pub instances: u32,
     pub renewals_per_second: f64,
     pub renewal_p99_ms: f64,
@@ -32,20 +32,20 @@ pub struct Size {
 
 const CONNECTIONS: u32 = 64;
 /// Time for the state to be persisted (every 5 s) and for transient allocations to be freed.
-const SETTLING: Duration = Duration::from_secs(12);
+const SETTLE_DELAY: Duration = Duration::from_secs(12);
 
-impl Size {
-    pub fn measure(instances: u32, secs: u32, output: &Output) -> anyhow::Result<Self> {
-        let mut cluster = Cluster::start_in(output.data("nodes"), 3, |_| ());
+impl SizeResult {
+    pub fn measure(instances: u32, secs: u32, output: &OutputDir) -> anyhow::Result<Self> {
+        let mut cluster = Cluster::start_in(output.data_dir("nodes"), 3, |_| ());
         let addrs = cluster.addrs();
         let pids: Vec<u32> = cluster.nodes.iter().map(|node| node.pid()).collect();
-        fill(&addrs, instances)?;
-        thread::sleep(SETTLING);
-        let rss_mib = most_rss_mib(&pids)?;
+        populate(&addrs, instances)?;
+        thread::sleep(SETTLE_DELAY);
+        let rss_mib = max_rss_mib(&pids)?;
 
-        let asked = Asked { addr: addrs[0], pid: pids[0] };
-        let unchanged = reads(asked, Duration::from_secs(u64::from(secs)))?;
-        let changed = reads_of_changes(asked)?;
+        let target = TargetNode { addr: addrs[0], pid: pids[0] };
+        let unchanged = measure_cached_fetch(target, Duration::from_secs(u64::from(secs)))?;
+        let changed = measure_fetch_after_change(target)?;
         let fetches = load("fetch", &addrs[..1], 1, secs)?;
         let renewals = load("renew", &addrs, instances, secs)?;
         let registrations = load("register", &addrs, instances, secs)?;
@@ -56,7 +56,7 @@ impl Size {
             registrations_per_second: registrations.per_second,
             registration_p99_ms: registrations.p99_ms,
             fetches_per_second: fetches.per_second,
-            answer_mb: unchanged.answer_bytes / 1e6,
+            answer_mb: unchanged.response_bytes / 1e6,
             fetch_cpu_us: unchanged.cpu_us,
             change_and_fetch_cpu_us: changed.cpu_us,
             rss_mib,
@@ -66,19 +66,19 @@ impl Size {
 
     /// Returns the median of each metric, or `None` if `rounds` is empty.
     pub fn median(rounds: &[Self]) -> Option<Self> {
-        let of = |figure: fn(&Self) -> f64| median(&rounds.iter().map(figure).collect::<Vec<_>>());
+        let median_of = |metric: fn(&Self) -> f64| median(&rounds.iter().map(metric).collect::<Vec<_>>());
         Some(Self {
             instances: rounds.first()?.instances,
-            renewals_per_second: of(|size| size.renewals_per_second)?,
-            renewal_p99_ms: of(|size| size.renewal_p99_ms)?,
-            registrations_per_second: of(|size| size.registrations_per_second)?,
-            registration_p99_ms: of(|size| size.registration_p99_ms)?,
-            fetches_per_second: of(|size| size.fetches_per_second)?,
-            answer_mb: of(|size| size.answer_mb)?,
-            fetch_cpu_us: of(|size| size.fetch_cpu_us)?,
-            change_and_fetch_cpu_us: of(|size| size.change_and_fetch_cpu_us)?,
-            rss_mib: of(|size| size.rss_mib)?,
-            restart_ms: of(|size| size.restart_ms)?,
+            renewals_per_second: median_of(|size| size.renewals_per_second)?,
+            renewal_p99_ms: median_of(|size| size.renewal_p99_ms)?,
+            registrations_per_second: median_of(|size| size.registrations_per_second)?,
+            registration_p99_ms: median_of(|size| size.registration_p99_ms)?,
+            fetches_per_second: median_of(|size| size.fetches_per_second)?,
+            answer_mb: median_of(|size| size.answer_mb)?,
+            fetch_cpu_us: median_of(|size| size.fetch_cpu_us)?,
+            change_and_fetch_cpu_us: median_of(|size| size.change_and_fetch_cpu_us)?,
+            rss_mib: median_of(|size| size.rss_mib)?,
+            restart_ms: median_of(|size| size.restart_ms)?,
         })
     }
 
@@ -90,17 +90,23 @@ impl Size {
 
 /// Runs a load. `rs-registry bench` first re-registers the instances, which is slow, so full-fetch workloads
 /// pass just one.
-fn load(workload: &'static str, addrs: &[SocketAddr], instances: u32, secs: u32) -> anyhow::Result<Figures> {
-    let load =
-        Load::new(workload, addrs).option("--instances", instances).option("--connections", CONNECTIONS);
+fn load(
+    workload: &'static str,
+    addrs: &[SocketAddr],
+    instances: u32,
+    secs: u32,
+) -> anyhow::Result<LoadResult> {
+    let load = LoadCommand::new(workload, addrs)
+        .option("--instances", instances)
+        .option("--connections", CONNECTIONS);
     load.option("--duration-secs", secs).option("--warm-up-secs", 2).flag("--keep").run()
 }
 
 /// Kills and restarts all nodes, and returns the time until they are ready, in milliseconds.
 fn restart(cluster: &mut Cluster) -> f64 {
     cluster.nodes.iter_mut().for_each(|node| node.kill());
-    let since = Instant::now();
+    let start = Instant::now();
     cluster.nodes.iter_mut().for_each(|node| node.start());
     cluster.nodes.iter_mut().for_each(|node| node.wait_ready());
-    since.elapsed().as_secs_f64() * 1e3
+    start.elapsed().as_secs_f64() * 1e3
 }

@@ -2,19 +2,19 @@
 
 use std::fmt::Write;
 
-use super::common::grouped;
-use super::growth::Growth;
-use super::size::Size;
+use super::common::format_number;
+use super::growth::GrowthResults;
+use super::size::SizeResult;
 
 /// A row title and the accessor for its metric.
-type Row = (&'static str, fn(&Size) -> f64);
+type Row = (&'static str, fn(&SizeResult) -> f64);
 
 const ROWS: [Row; 12] = [
     ("full answer, gzip, MB", |size| size.answer_mb),
     ("full fetches at one node, /s", |size| size.fetches_per_second),
     ("processor time of a full fetch, nothing changed, µs", |size| size.fetch_cpu_us),
     ("processor time of one change and a full fetch, µs", |size| size.change_and_fetch_cpu_us),
-    ("the same apart from a full fetch when nothing changed, µs", Size::change_cpu_us),
+    ("the same apart from a full fetch when nothing changed, µs", SizeResult::change_cpu_us),
     ("renewals, /s", |size| size.renewals_per_second),
     ("renewals, p99, ms", |size| size.renewal_p99_ms),
     ("registrations of 1 KB, /s", |size| size.registrations_per_second),
@@ -26,7 +26,7 @@ const ROWS: [Row; 12] = [
     ("all killed → all ready, ms", |size| size.restart_ms),
 ];
 
-pub fn markdown(growth: &Growth) -> String {
+pub fn markdown(growth: &GrowthResults) -> String {
     let mut text = String::from("# rs-registry as it grows\n\n");
     // Writing to a String cannot fail.
     let _ = write!(text, "{}", growth.machine);
@@ -38,19 +38,23 @@ pub fn markdown(growth: &Growth) -> String {
          asks, one request after the other; a change is of one instance.\n",
         growth.rounds, growth.secs
     );
-    table(&mut text, growth, |row, size, _| grouped(row(size)));
+    table(&mut text, growth, |row, size, _| format_number(row(size)));
     if let [first, _, ..] = growth.sizes.as_slice() {
-        let _ = writeln!(text, "\n## Relative to {} instances\n", grouped(f64::from(first.instances)));
-        table(&mut text, growth, |row, size, first| format!("{}×", grouped(row(size) / row(first))));
+        let _ = writeln!(text, "\n## Relative to {} instances\n", format_number(f64::from(first.instances)));
+        table(&mut text, growth, |row, size, first| format!("{}×", format_number(row(size) / row(first))));
     }
     text
 }
 
-fn table(text: &mut String, growth: &Growth, cell: impl Fn(fn(&Size) -> f64, &Size, &Size) -> String) {
+fn table(
+    text: &mut String,
+    growth: &GrowthResults,
+    cell: impl Fn(fn(&SizeResult) -> f64, &SizeResult, &SizeResult) -> String,
+) {
     let sizes = &growth.sizes;
     let Some(first) = sizes.first() else { return };
-    let heads: Vec<String> = sizes.iter().map(|size| grouped(f64::from(size.instances))).collect();
-    let _ = writeln!(text, "| instances | {} |", heads.join(" | "));
+    let headers: Vec<String> = sizes.iter().map(|size| format_number(f64::from(size.instances))).collect();
+    let _ = writeln!(text, "| instances | {} |", headers.join(" | "));
     let _ = writeln!(text, "| --- |{}", " ---: |".repeat(sizes.len()));
     for (title, row) in ROWS {
         let cells: Vec<String> = sizes.iter().map(|size| cell(row, size, first)).collect();

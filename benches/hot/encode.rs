@@ -5,12 +5,12 @@ use std::time::Instant;
 
 use criterion::{Criterion, Throughput};
 use rs_registry_core::eureka::WireFormat;
-use rs_registry_core::view::Bulk;
+use rs_registry_core::view::FetchKind;
 
-use crate::cases::{Shown, app_fragment};
+use crate::cases::{ViewFixture, app_fragment};
 
 pub fn encode(criterion: &mut Criterion) {
-    let application = Shown::with(1_000).application();
+    let application = ViewFixture::with_instances(1_000).application();
     let mut group = criterion.benchmark_group("encode an application of 100 instances");
     group.throughput(Throughput::Elements(application.1.len() as u64));
     for (name, format) in [("JSON", WireFormat::Json), ("XML", WireFormat::Xml)] {
@@ -19,19 +19,19 @@ pub fn encode(criterion: &mut Criterion) {
 }
 
 pub fn pages(criterion: &mut Criterion) {
-    let mut shown = Shown::with(10_000);
+    let mut fixture = ViewFixture::with_instances(10_000);
     let mut group = criterion.benchmark_group("page of 10000 instances after a change");
     for (name, gzip) in [("plain", false), ("gzip", true)] {
         group.bench_function(name, |bencher| {
-            shown.view().bulk(Bulk::Full, WireFormat::Json, gzip);
-            bencher.iter_custom(|times| {
-                let one = |_| {
-                    shown.change();
-                    let begin = Instant::now();
-                    black_box(shown.view().bulk(Bulk::Full, WireFormat::Json, gzip));
-                    begin.elapsed()
+            fixture.view().bulk(FetchKind::Full, WireFormat::Json, gzip);
+            bencher.iter_custom(|iterations| {
+                let time_one = |_| {
+                    fixture.toggle_next_status();
+                    let start = Instant::now();
+                    black_box(fixture.view().bulk(FetchKind::Full, WireFormat::Json, gzip));
+                    start.elapsed()
                 };
-                (0..times).map(one).sum()
+                (0..iterations).map(time_one).sum()
             });
         });
     }

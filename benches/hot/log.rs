@@ -10,69 +10,71 @@ use openraft::alias::OneshotReceiverOf;
 use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::type_config::TypeConfigExt;
 use rs_registry::raft::{LOG_FILE_BYTES, LogStore, TypeConfig};
-use rs_registry_core::cluster::StorageFormats;
+use rs_registry_core::cluster::StorageFormatRange;
 use rs_registry_support::metrics::Metrics;
 use tokio::runtime::{Builder, Runtime};
 
-use crate::cases::{BATCH, Entry, Node};
+use crate::cases::{BATCH_SIZE, BenchNode, Entry};
 
-type Flushed = OneshotReceiverOf<TypeConfig, io::Result<()>>;
+type FlushReceiver = OneshotReceiverOf<TypeConfig, io::Result<()>>;
 
 /// Number of appends between log purges.
-const KEPT: u64 = 10_000;
+const PURGE_INTERVAL_ENTRIES: u64 = 10_000;
 
-struct Log {
+struct BenchLog {
     store: LogStore,
     runtime: Runtime,
-    last: u64,
+    last_index: u64,
 }
 
-impl Log {
+impl BenchLog {
     fn open(dir: &Path) -> Self {
         let runtime = Builder::new_current_thread().build().unwrap();
         Self {
-            store: LogStore::open(dir, LOG_FILE_BYTES, StorageFormats::THIS, &Metrics::default()).unwrap(),
+            store: LogStore::open(dir, LOG_FILE_BYTES, StorageFormatRange::SUPPORTED, &Metrics::default())
+                .unwrap(),
             runtime,
-            last: 0,
+            last_index: 0,
         }
     }
 
-    fn append(&mut self, entry: Entry) -> Flushed {
+    fn append(&mut self, entry: Entry) -> FlushReceiver {
         let (sender, flushed) = TypeConfig::oneshot();
         self.runtime.block_on(self.store.append([entry], IOFlushed::signal(sender))).unwrap();
         flushed
     }
 
-    fn wait(&self, flushed: Flushed) {
+    fn wait(&self, flushed: FlushReceiver) {
         self.runtime.block_on(flushed).unwrap().unwrap();
     }
 
     /// Appends `batch` as the next entry. Returns the time until it is written and until it is durable.
-    fn append_again(&mut self, batch: &Entry) -> (Duration, Duration) {
-        if self.last > 0 && self.last.is_multiple_of(KEPT) {
-            let purged = LogId::new_term_index(1, self.last);
+    fn timed_append(&mut self, batch: &Entry) -> (Duration, Duration) {
+        if self.last_index > 0 && self.last_index.is_multiple_of(PURGE_INTERVAL_ENTRIES) {
+            let purged = LogId::new_term_index(1, self.last_index);
             self.runtime.block_on(self.store.purge(purged)).unwrap();
         }
-        self.last += 1;
-        let entry = Entry { log_id: LogId::new_term_index(1, self.last), payload: batch.payload.clone() };
-        let begin = Instant::now();
+        self.last_index += 1;
+        let entry =
+            Entry { log_id: LogId::new_term_index(1, self.last_index), payload: batch.payload.clone() };
+        let start = Instant::now();
         let flushed = self.append(entry);
-        let written = begin.elapsed();
+        let written = start.elapsed();
         self.wait(flushed);
-        (written, begin.elapsed())
+        (written, start.elapsed())
     }
 }
 
 pub fn append(criterion: &mut Criterion) {
     let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
-    let mut log = Log::open(dir.path());
-    let batch = Node::with(1_000).renewals(BATCH);
+    let mut log = BenchLog::open(dir.path());
+    let batch = BenchNode::with_instances(1_000).renewals(BATCH_SIZE);
     let mut group = criterion.benchmark_group("append 64 renewals to the log");
-    group.throughput(Throughput::Elements(BATCH as u64));
+    group.throughput(Throughput::Elements(BATCH_SIZE as u64));
     group.bench_function("not waiting for the disk", |bencher| {
-        bencher.iter_custom(|times| (0..times).map(|_| log.append_again(&batch).0).sum());
+        bencher.iter_custom(|iterations| (0..iterations).map(|_| log.timed_append(&batch).0).sum());
     });
     group.bench_function("until it is on disk", |bencher| {
-        bencher.iter_custom(|times| (0..times).map(|_| log.append_again(&batch).1).sum());
+        bencher.iter_custom(|iterations| (0..iterations).map(|_| log.timed_append(&batch).1).sum());
     });
 }

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use criterion::{Criterion, criterion_group, criterion_main};
 
-fn short() -> Criterion {
+fn quick_config() -> Criterion {
     Criterion::default()
         .sample_size(30)
         .warm_up_time(Duration::from_secs(1))
@@ -22,7 +22,7 @@ fn short() -> Criterion {
 
 criterion_group! {
     name = hot;
-    config = short();
+    config = quick_config();
     targets = apply::apply, encode::encode, encode::pages, decode::requests, decode::entries, log::append
 }
 criterion_main!(hot);

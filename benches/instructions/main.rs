@@ -5,46 +5,46 @@
 mod cases;
 
 use cases::{
-    BATCH, Entry, Node, Service, Shown, app_fragment, batch, command_of_renewal, register, registration,
-    renewal, xml_body,
+    BATCH_SIZE, BenchNode, Entry, SyntheticInstance, ViewFixture, app_fragment, batch, decode_registration,
+    encode_renewal_request, registration, renewal, xml_body,
 };
 use gungraun::prelude::*;
 use gungraun::{Callgrind, CallgrindMetrics, EventKind};
 use rs_registry_core::command::Command;
 use rs_registry_core::encoding::{EncodedBatch, EncodedCommands};
-use rs_registry_core::eureka::{Accepted, RequestFormat, WireFormat};
+use rs_registry_core::eureka::{RequestFormat, ValidatedInstance, WireFormat};
 use rs_registry_core::registry::{AppName, Registration};
-use rs_registry_core::view::{Bulk, Page};
+use rs_registry_core::view::{FetchKind, Page};
 
 const INSTANCES: usize = 10_000;
 /// Enough entries to average out hash table occupancy and heap state.
 const ENTRIES: usize = 31;
 
-type Next = fn(&mut Node, usize) -> Entry;
+type EntryBuilder = fn(&mut BenchNode, usize) -> Entry;
 
 /// Returns a node warmed up with one entry of this kind, and the entries to measure.
-fn next(next: Next) -> (Node, Vec<Entry>) {
-    let mut node = Node::with(INSTANCES);
-    let first = next(&mut node, BATCH);
+fn next(next: EntryBuilder) -> (BenchNode, Vec<Entry>) {
+    let mut node = BenchNode::with_instances(INSTANCES);
+    let first = next(&mut node, BATCH_SIZE);
     node.apply(first);
-    let entries = (0..ENTRIES).map(|_| next(&mut node, BATCH)).collect();
+    let entries = (0..ENTRIES).map(|_| next(&mut node, BATCH_SIZE)).collect();
     (node, entries)
 }
 
 #[library_benchmark]
-#[bench::renewals_1984(next(Node::renewals))]
-#[bench::registrations_1984(next(Node::registrations))]
-#[bench::status_changes_1984(next(Node::status_changes))]
-fn apply((mut node, entries): (Node, Vec<Entry>)) -> Node {
+#[bench::renewals_1984(next(BenchNode::renewals))]
+#[bench::registrations_1984(next(BenchNode::registrations))]
+#[bench::status_changes_1984(next(BenchNode::status_changes))]
+fn apply((mut node, entries): (BenchNode, Vec<Entry>)) -> BenchNode {
     entries.into_iter().for_each(|entry| node.apply(entry));
     node
 }
 
-fn services() -> impl Iterator<Item = Service> {
-    (0..BATCH).map(|number| Service { number, apps: 100 })
+fn services() -> impl Iterator<Item = SyntheticInstance> {
+    (0..BATCH_SIZE).map(|number| SyntheticInstance { number, apps: 100 })
 }
 
-fn entry(command: fn(Service) -> Command) -> EncodedBatch {
+fn entry(command: fn(SyntheticInstance) -> Command) -> EncodedBatch {
     let batch = batch(services().map(command), 1);
     decode_entry_of(&batch);
     batch
@@ -62,7 +62,7 @@ fn decode_entry(batch: EncodedBatch) -> Vec<Command> {
 }
 
 fn application(format: WireFormat) -> (AppName, Vec<Registration>) {
-    let application = Shown::with(1_000).application();
+    let application = ViewFixture::with_instances(1_000).application();
     app_fragment(format, &application);
     application
 }
@@ -75,58 +75,58 @@ fn encode(format: WireFormat, application: (AppName, Vec<Registration>)) -> Vec<
 }
 
 /// Returns a registry whose cached page was invalidated by one change.
-fn changed(gzip: bool) -> Shown {
-    let mut shown = Shown::with(INSTANCES);
-    shown.view().bulk(Bulk::Full, WireFormat::Json, gzip);
-    shown.change();
+fn changed(gzip: bool) -> ViewFixture {
+    let mut shown = ViewFixture::with_instances(INSTANCES);
+    shown.view().bulk(FetchKind::Full, WireFormat::Json, gzip);
+    shown.toggle_next_status();
     shown
 }
 
 #[library_benchmark]
 #[bench::plain(changed(false), false)]
 #[bench::gzip(changed(true), true)]
-fn page_after_a_change(shown: Shown, gzip: bool) -> (Shown, Page) {
-    let page = shown.view().bulk(Bulk::Full, WireFormat::Json, gzip);
+fn page_after_a_change(shown: ViewFixture, gzip: bool) -> (ViewFixture, Page) {
+    let page = shown.view().bulk(FetchKind::Full, WireFormat::Json, gzip);
     (shown, page)
 }
 
-type Sent = Vec<(Vec<u8>, String)>;
+type RegistrationBodies = Vec<(Vec<u8>, String)>;
 
-fn bodies(format: RequestFormat) -> Sent {
-    let body = |service: Service| match format {
+fn bodies(format: RequestFormat) -> RegistrationBodies {
+    let body = |service: SyntheticInstance| match format {
         RequestFormat::Json => service.json().into_bytes(),
         RequestFormat::Xml => xml_body(service),
     };
-    let sent: Sent = services().map(|service| (body(service), service.app())).collect();
+    let sent: RegistrationBodies = services().map(|service| (body(service), service.app())).collect();
     register_all(format, &sent);
     sent
 }
 
-fn register_all(format: RequestFormat, sent: &[(Vec<u8>, String)]) -> Vec<Accepted> {
-    sent.iter().map(|(body, app)| register(format, body, app)).collect()
+fn register_all(format: RequestFormat, sent: &[(Vec<u8>, String)]) -> Vec<ValidatedInstance> {
+    sent.iter().map(|(body, app)| decode_registration(format, body, app)).collect()
 }
 
 #[library_benchmark]
 #[bench::json_64(RequestFormat::Json, bodies(RequestFormat::Json))]
 #[bench::xml_64(RequestFormat::Xml, bodies(RequestFormat::Xml))]
-fn register_body(format: RequestFormat, sent: Sent) -> Vec<Accepted> {
+fn register_body(format: RequestFormat, sent: RegistrationBodies) -> Vec<ValidatedInstance> {
     register_all(format, &sent)
 }
 
 fn renewals() -> Vec<(String, String)> {
-    let sent: Vec<_> = services().map(Service::renewal).collect();
-    commands_of(&sent);
+    let sent: Vec<_> = services().map(SyntheticInstance::renewal).collect();
+    encode_renewals(&sent);
     sent
 }
 
-fn commands_of(sent: &[(String, String)]) -> Vec<EncodedCommands> {
-    sent.iter().map(command_of_renewal).collect()
+fn encode_renewals(sent: &[(String, String)]) -> Vec<EncodedCommands> {
+    sent.iter().map(encode_renewal_request).collect()
 }
 
 #[library_benchmark]
 #[bench::renewals_64(renewals())]
 fn request(sent: Vec<(String, String)>) -> Vec<EncodedCommands> {
-    commands_of(&sent)
+    encode_renewals(&sent)
 }
 
 library_benchmark_group!(

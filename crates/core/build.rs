@@ -1,14 +1,14 @@
 //! Generates the storage messages from `proto/registry.proto` without requiring a system `protoc`.
 
 /// Holds a symlink to the repository's schema, because a Cargo package cannot include outside files.
-const PROTO: &str = "proto";
+const PROTO_DIR: &str = "proto";
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
-    println!("cargo::rerun-if-changed={PROTO}/registry.proto");
-    let messages = protox::compile(["registry.proto"], [PROTO])?;
+    println!("cargo::rerun-if-changed={PROTO_DIR}/registry.proto");
+    let descriptors = protox::compile(["registry.proto"], [PROTO_DIR])?;
     // Boxed so that the rare alert update does not enlarge every decoded heartbeat.
     let config =
         tonic_prost_build::configure().boxed(".rs_registry.registry.v1.Command.command.update_alert");
-    config.bytes(".").btree_map(".").compile_fds(messages)?;
+    config.bytes(".").btree_map(".").compile_fds(descriptors)?;
     Ok(())
 }

@@ -7,11 +7,11 @@ use std::sync::Arc;
 
 use axum::http::Extensions;
 use rs_registry_core::command::{AuditEntry, Command};
-use rs_registry_core::registry::{Author, Outcome};
+use rs_registry_core::registry::{Author, CommandOutcome};
 use rs_registry_support::logging::AUDIT_TARGET;
 
 use crate::auth::{ANONYMOUS, Principal};
-use crate::config::Audit;
+use crate::config::AuditLevel;
 use crate::raft::propose::{ClientConnection, ProposeError};
 use crate::raft::{MembershipChange, MembershipError};
 
@@ -26,12 +26,12 @@ pub struct Requester {
 
 impl Requester {
     /// Returns the requester that the access control layer attached to the request.
-    pub fn of(extensions: &Extensions) -> Self {
+    pub fn from_extensions(extensions: &Extensions) -> Self {
         extensions.get().cloned().unwrap_or_default()
     }
 
     #[must_use]
-    pub fn because(&self, reason: Option<Arc<str>>) -> Self {
+    pub fn with_reason(&self, reason: Option<Arc<str>>) -> Self {
         Self { reason, ..self.clone() }
     }
 
@@ -46,7 +46,7 @@ impl Requester {
     pub fn author(&self) -> Author {
         let who = self.principal.as_ref().map(|principal| &*principal.name).filter(|name| *name != ANONYMOUS);
         Author {
-            who: who.unwrap_or_default().into(),
+            user: who.unwrap_or_default().into(),
             reason: self.reason.as_deref().unwrap_or_default().into(),
         }
     }
@@ -59,31 +59,31 @@ impl Requester {
 /// Guard for in-flight writes. Dropping it before they complete means that the client disconnected, and logs
 /// them with the outcome `client_gone`.
 #[derive(Debug)]
-pub struct Undecided<'w> {
-    audit: Audit,
+pub struct PendingWriteGuard<'w> {
+    audit: AuditLevel,
     requester: &'w Requester,
     commands: &'w [Command],
 }
 
-impl Undecided<'_> {
+impl PendingWriteGuard<'_> {
     /// Disarms the guard once the outcome is known; the caller then logs the writes.
-    pub fn end(mut self) {
+    pub fn disarm(mut self) {
         self.commands = &[];
     }
 }
 
-impl Drop for Undecided<'_> {
+impl Drop for PendingWriteGuard<'_> {
     fn drop(&mut self) {
         for command in self.commands {
-            self.audit.log_write(self.requester, command, Err(&ProposeError::ClientGone));
+            self.audit.log_write(self.requester, command, Err(&ProposeError::ClientDisconnected));
         }
     }
 }
 
-impl Audit {
+impl AuditLevel {
     /// Call this before proposing the writes.
-    pub fn begin<'w>(self, requester: &'w Requester, commands: &'w [Command]) -> Undecided<'w> {
-        Undecided { audit: self, requester, commands }
+    pub fn begin<'w>(self, requester: &'w Requester, commands: &'w [Command]) -> PendingWriteGuard<'w> {
+        PendingWriteGuard { audit: self, requester, commands }
     }
 
     /// Logs a write that was committed or whose outcome is unknown.
@@ -91,28 +91,29 @@ impl Audit {
         self,
         requester: &Requester,
         command: &Command,
-        decided: Result<(u64, &Outcome), &ProposeError>,
+        result: Result<(u64, &CommandOutcome), &ProposeError>,
     ) {
         let Some(AuditEntry { action, key, is_renewal }) = command.properties().audit else {
             return;
         };
         // Skip writes that definitely failed; they would flood the log on a node that cannot write at all.
-        let may_be_written = matches!(decided, Ok(_) | Err(ProposeError::Unknown | ProposeError::ClientGone));
-        let is_wanted = match self {
-            Audit::None => false,
-            Audit::Changes => !is_renewal,
-            Audit::All => true,
+        let may_be_written =
+            matches!(result, Ok(_) | Err(ProposeError::Unknown | ProposeError::ClientDisconnected));
+        let is_enabled = match self {
+            AuditLevel::None => false,
+            AuditLevel::Changes => !is_renewal,
+            AuditLevel::All => true,
         };
-        if !(is_wanted && may_be_written) {
+        if !(is_enabled && may_be_written) {
             return;
         }
-        let outcome = match &decided {
-            Ok((_, Outcome::Done | Outcome::Expired(_))) => "done",
-            Ok((_, Outcome::NotFound)) => "not_found",
-            Ok((_, Outcome::Conflict(_))) => "conflict",
-            Ok((_, Outcome::TooLarge)) => "too_large",
-            Ok((_, Outcome::TooManyOverrides)) => "too_many_overrides",
-            Err(ProposeError::ClientGone) => "client_gone",
+        let outcome = match &result {
+            Ok((_, CommandOutcome::Done | CommandOutcome::Expired(_))) => "done",
+            Ok((_, CommandOutcome::NotFound)) => "not_found",
+            Ok((_, CommandOutcome::Conflict(_))) => "conflict",
+            Ok((_, CommandOutcome::TooLarge)) => "too_large",
+            Ok((_, CommandOutcome::TooManyOverrides)) => "too_many_overrides",
+            Err(ProposeError::ClientDisconnected) => "client_gone",
             Err(_) => "unknown",
         };
         tracing::info!(
@@ -122,7 +123,7 @@ impl Audit {
             what = action,
             app = key.app.as_str(),
             instance = key.id.as_str(),
-            index = decided.ok().map(|(index, _)| index),
+            index = result.ok().map(|(index, _)| index),
             outcome,
             reason = requester.reason.as_deref(),
             "write"
@@ -134,9 +135,9 @@ impl Audit {
         self,
         requester: &Requester,
         change: &MembershipChange,
-        changed: &Result<String, MembershipError>,
+        result: &Result<String, MembershipError>,
     ) {
-        if self == Audit::None {
+        if self == AuditLevel::None {
             return;
         }
         let (what, node) = match change {
@@ -146,9 +147,9 @@ impl Audit {
             MembershipChange::SetAddress { node_id, .. } => ("set_address", Some(*node_id)),
             MembershipChange::TransferLeader { to } => ("transfer_leader", *to),
         };
-        let (outcome, details) = match changed {
+        let (outcome, details) = match result {
             Ok(done) => ("done", done.as_str()),
-            Err(MembershipError::Refused(reason)) => ("refused", reason.as_str()),
+            Err(MembershipError::Rejected(reason)) => ("refused", reason.as_str()),
             Err(MembershipError::NoLeader) => ("not_written", "no leader"),
             Err(MembershipError::Unknown(reason)) => ("unknown", reason.as_str()),
         };
@@ -166,7 +167,7 @@ impl Audit {
 
     /// Logs a backup, because taking one exposes the entire registry.
     pub fn log_backup(self, requester: &Requester, index: u64) {
-        if self == Audit::None {
+        if self == AuditLevel::None {
             return;
         }
         tracing::info!(

@@ -5,20 +5,20 @@ use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::{Context, bail};
-use rs_registry_support::input::{Layout, TomlFile, word};
+use rs_registry_support::input::{TomlFile, TomlLayout, word};
 use serde::de::{Deserialize, Deserializer, Error as _};
 use toml::Spanned;
 
 use super::accounts::{Account, Accounts};
-use super::applications::Applications;
-use super::credentials::Kind;
+use super::applications::AllowedApplications;
+use super::credentials::CredentialKind;
 use super::password_hash::check_hash;
-use super::{Limit, Principal, Role};
+use super::{Principal, Role, WriteScope};
 
 const MAX_NAME_LEN: usize = 64;
 /// The name recorded in the audit log for requests without credentials.
 pub const ANONYMOUS: &str = "anonymous";
-const LAYOUT: Layout = Layout { keys: &["anonymous", "rights"], repeated: &["user", "token"] };
+const LAYOUT: TomlLayout = TomlLayout { keys: &["anonymous", "rights"], table_arrays: &["user", "token"] };
 
 /// Whether the file is being loaded at startup or reloaded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -31,19 +31,19 @@ pub enum LoadPhase {
 #[serde(deny_unknown_fields)]
 struct AuthFile {
     #[serde(default, deserialize_with = "explicit_anonymous")]
-    anonymous: Option<Anonymous>,
+    anonymous: Option<AnonymousRole>,
     #[serde(default, deserialize_with = "word")]
     rights: Enforcement,
     #[serde(default)]
-    user: Vec<Spanned<User>>,
+    user: Vec<Spanned<UserEntry>>,
     #[serde(default)]
-    token: Vec<Spanned<Token>>,
+    token: Vec<Spanned<TokenEntry>>,
 }
 
 /// The role granted to requests without credentials.
 #[derive(Debug, Clone, Copy, serde::Deserialize)]
 #[serde(rename_all = "lowercase")]
-enum Anonymous {
+enum AnonymousRole {
     None,
     Read,
     Write,
@@ -60,48 +60,48 @@ enum Enforcement {
 
 #[derive(Debug, serde::Deserialize)]
 #[serde(deny_unknown_fields)]
-struct User {
+struct UserEntry {
     name: String,
     #[serde(deserialize_with = "hash")]
     password_hash: String,
     #[serde(deserialize_with = "word")]
     role: Role,
-    applications: Option<Spanned<Applications>>,
+    applications: Option<Spanned<AllowedApplications>>,
 }
 
 #[derive(Debug, serde::Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Token {
+struct TokenEntry {
     name: String,
     #[serde(deserialize_with = "hash")]
     token_hash: String,
     #[serde(deserialize_with = "word")]
     role: Role,
-    applications: Option<Spanned<Applications>>,
+    applications: Option<Spanned<AllowedApplications>>,
 }
 
 /// A user or token entry in normalized form.
-struct Entry {
-    kind: Kind,
+struct AccountEntry {
+    kind: CredentialKind,
     name: String,
     hash: String,
     role: Role,
-    applications: Option<Spanned<Applications>>,
+    applications: Option<Spanned<AllowedApplications>>,
 }
 
-impl From<User> for Entry {
-    fn from(User { name, password_hash: hash, role, applications }: User) -> Self {
-        Self { kind: Kind::User, name, hash, role, applications }
+impl From<UserEntry> for AccountEntry {
+    fn from(UserEntry { name, password_hash: hash, role, applications }: UserEntry) -> Self {
+        Self { kind: CredentialKind::User, name, hash, role, applications }
     }
 }
 
-impl From<Token> for Entry {
-    fn from(Token { name, token_hash: hash, role, applications }: Token) -> Self {
-        Self { kind: Kind::Token, name, hash, role, applications }
+impl From<TokenEntry> for AccountEntry {
+    fn from(TokenEntry { name, token_hash: hash, role, applications }: TokenEntry) -> Self {
+        Self { kind: CredentialKind::Token, name, hash, role, applications }
     }
 }
 
-fn explicit_anonymous<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Anonymous>, D::Error> {
+fn explicit_anonymous<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<AnonymousRole>, D::Error> {
     word(deserializer).map(Some)
 }
 
@@ -125,33 +125,35 @@ fn read(contents: &[u8], phase: LoadPhase) -> anyhow::Result<Accounts> {
     check_grants_access(&file, phase)?;
     let (user_count, token_count) = (file.user.len(), file.token.len());
     let is_enforced = file.rights == Enforcement::Enforce;
-    let users = file.user.into_iter().map(|user| (user.span().start, Entry::from(user.into_inner())));
-    let tokens = file.token.into_iter().map(|token| (token.span().start, Entry::from(token.into_inner())));
-    let mut known = HashMap::new();
-    for (start, Entry { kind, name, hash, role, applications }) in users.chain(tokens) {
-        let (line, what) = (text.line(start), format!("{} {name:?}", kind.as_str()));
-        check_name(kind, &name).with_context(|| format!("line {line}: {what}"))?;
-        check_hash(&hash).with_context(|| format!("line {line}: the hash of {what}"))?;
-        let limit = applications.map(|applications| {
+    let users = file.user.into_iter().map(|user| (user.span().start, AccountEntry::from(user.into_inner())));
+    let tokens =
+        file.token.into_iter().map(|token| (token.span().start, AccountEntry::from(token.into_inner())));
+    let mut by_name = HashMap::new();
+    for (start, AccountEntry { kind, name, hash, role, applications }) in users.chain(tokens) {
+        let (line, label) = (text.line(start), format!("{} {name:?}", kind.as_str()));
+        check_name(kind, &name).with_context(|| format!("line {line}: {label}"))?;
+        check_hash(&hash).with_context(|| format!("line {line}: the hash of {label}"))?;
+        let scope = applications.map(|applications| {
             let line = text.line(applications.span().start);
-            check_limited(role).with_context(|| format!("line {line}: the applications of {what}"))?;
-            anyhow::Ok(Limit { applications: applications.into_inner(), is_enforced })
+            check_role_can_be_restricted(role)
+                .with_context(|| format!("line {line}: the applications of {label}"))?;
+            anyhow::Ok(WriteScope { applications: applications.into_inner(), is_enforced })
         });
-        let limit = limit.transpose()?;
-        let principal = Arc::new(Principal { name: name.as_str().into(), role, kind: Some(kind), limit });
-        if known.insert((kind, name), Account { principal, hash }).is_some() {
+        let scope = scope.transpose()?;
+        let principal = Arc::new(Principal { name: name.as_str().into(), role, kind: Some(kind), scope });
+        if by_name.insert((kind, name), Account { principal, hash }).is_some() {
             bail!("line {line}: two {}s have the same name", kind.as_str());
         }
     }
     let anonymous = match file.anonymous {
-        None | Some(Anonymous::None) => None,
-        Some(Anonymous::Read) => Some(Role::Read),
-        Some(Anonymous::Write) => Some(Role::Write),
+        None | Some(AnonymousRole::None) => None,
+        Some(AnonymousRole::Read) => Some(Role::Read),
+        Some(AnonymousRole::Write) => Some(Role::Write),
     };
     let anonymous_role = anonymous.map_or("none", Role::as_str);
     let anonymous =
-        anonymous.map(|role| Arc::new(Principal { name: ANONYMOUS.into(), role, kind: None, limit: None }));
-    let accounts = Accounts::new(known, anonymous).context("failed to hash the dummy password")?;
+        anonymous.map(|role| Arc::new(Principal { name: ANONYMOUS.into(), role, kind: None, scope: None }));
+    let accounts = Accounts::new(by_name, anonymous).context("failed to hash the dummy password")?;
     tracing::info!(target: "rs_registry::access::auth_file", users = user_count, tokens = token_count, anonymous = anonymous_role, "auth file loaded");
     Ok(accounts)
 }
@@ -168,20 +170,20 @@ fn check_grants_access(file: &AuthFile, phase: LoadPhase) -> anyhow::Result<()> 
         return Ok(());
     }
     match (file.anonymous, phase) {
-        (Some(Anonymous::Read | Anonymous::Write), _) => Ok(()),
-        (Some(Anonymous::None), LoadPhase::Startup) => {
+        (Some(AnonymousRole::Read | AnonymousRole::Write), _) => Ok(()),
+        (Some(AnonymousRole::None), LoadPhase::Startup) => {
             tracing::warn!(target: "rs_registry::access::auth_file", "auth file has no users or tokens; all clients are denied");
             Ok(())
         }
         (None, LoadPhase::Startup) => {
             bail!("{PROBLEM}. To deny all clients on purpose, set anonymous = \"none\"")
         }
-        (None | Some(Anonymous::None), LoadPhase::Reload) => bail!(PROBLEM),
+        (None | Some(AnonymousRole::None), LoadPhase::Reload) => bail!(PROBLEM),
     }
 }
 
 /// Only the `write` role can be restricted to specific applications.
-fn check_limited(role: Role) -> anyhow::Result<()> {
+fn check_role_can_be_restricted(role: Role) -> anyhow::Result<()> {
     match role {
         Role::Write => Ok(()),
         Role::Read => bail!("the read role cannot write; remove this line or use the write role"),
@@ -190,19 +192,19 @@ fn check_limited(role: Role) -> anyhow::Result<()> {
 }
 
 pub fn check_token_name(name: &str) -> anyhow::Result<()> {
-    check_name(Kind::Token, name)
+    check_name(CredentialKind::Token, name)
 }
 
 /// Allows only names that are unambiguous in HTTP headers and log lines.
-fn check_name(kind: Kind, name: &str) -> anyhow::Result<()> {
-    let more: &[u8] = match kind {
-        Kind::User => b"_-.@",
-        Kind::Token => b"_-",
+fn check_name(kind: CredentialKind, name: &str) -> anyhow::Result<()> {
+    let punctuation: &[u8] = match kind {
+        CredentialKind::User => b"_-.@",
+        CredentialKind::Token => b"_-",
     };
-    let plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || more.contains(&byte));
-    if name.is_empty() || name.len() > MAX_NAME_LEN || !plain {
-        let more = String::from_utf8_lossy(more);
-        bail!("a name must be 1 to {MAX_NAME_LEN} characters from a-z A-Z 0-9 {more}");
+    let is_valid = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || punctuation.contains(&byte));
+    if name.is_empty() || name.len() > MAX_NAME_LEN || !is_valid {
+        let punctuation = String::from_utf8_lossy(punctuation);
+        bail!("a name must be 1 to {MAX_NAME_LEN} characters from a-z A-Z 0-9 {punctuation}");
     }
     if name == ANONYMOUS {
         bail!("this name is reserved for requests without credentials");
@@ -252,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_name_the_mistake_and_no_hash() {
+    fn errors_describe_the_problem_without_leaking_hashes() {
         let hash = hash(b"long enough").unwrap();
         let user = |name: &str, role: &str| {
             format!("[[user]]\nname = \"{name}\"\npassword_hash = \"{hash}\"\nrole = \"{role}\"\n")
@@ -291,14 +293,14 @@ mod tests {
     }
 
     #[test]
-    fn the_applications_of_a_user_are_read_or_their_line_is_named() {
+    fn parses_applications_and_reports_error_line() {
         let hash = hash(b"long enough").unwrap();
         let file = |role: &str, applications: &str| {
             let token = format!("[[token]]\nname = \"ci\"\ntoken_hash = \"{hash}\"\nrole = \"{role}\"\n");
             format!("rights = \"Log\"\n{token}applications = {applications}\n")
         };
-        for good in [r#"["ORDERS", "orders-*"]"#, r#""ORDERS, orders-*""#, r#"["*"]"#, "[\n'A',\n]"] {
-            assert!(read(file("write", good).as_bytes()).is_ok(), "{good}");
+        for valid in [r#"["ORDERS", "orders-*"]"#, r#""ORDERS, orders-*""#, r#"["*"]"#, "[\n'A',\n]"] {
+            assert!(read(file("write", valid).as_bytes()).is_ok(), "{valid}");
         }
         let many = format!("{:?}", vec!["A"; 101]);
         for (role, applications, expected) in [

@@ -12,102 +12,106 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use rs_registry_support::input::{Watched, Watcher};
+use rs_registry_support::input::{FileWatcher, Watched};
 use rs_registry_support::runtime::{blocking, lock};
 use tokio::sync::watch;
 
-use super::accounts::{Accounts, Tag, TagPrefix};
+use super::accounts::{Accounts, CredentialTag, TagPrefix};
 use super::auth_file::LoadPhase;
 use super::credentials::Credentials;
 use super::rate_limiter::RateLimiter;
 use super::{Principal, auth_file};
 
-const MAX_VERIFICATIONS: usize = 2;
+const MAX_CONCURRENT_VERIFICATIONS: usize = 2;
 /// Per-address rate and burst limits on verifications, which slow down password guessing.
 const GUESSES_PER_SECOND: NonZeroU32 = NonZeroU32::new(5).expect("nonzero");
 const GUESS_BURST: NonZeroU32 = NonZeroU32::new(50).expect("nonzero");
 
 /// Why authentication failed.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Refusal {
+pub enum AuthError {
     /// The credentials are missing or invalid.
-    Unknown,
+    InvalidCredentials,
     /// Too many other verifications are in flight.
     Busy,
     /// The source address exceeded its rate limit. Contains the time to wait before retrying.
-    TooManyGuesses(Duration),
+    RateLimited(Duration),
 }
 
-type Verdict = Option<Option<Arc<Principal>>>;
-type Verifying = HashMap<TagPrefix, (Tag, watch::Receiver<Verdict>)>;
+type VerificationState = Option<Option<Arc<Principal>>>;
+type InFlightVerifications = HashMap<TagPrefix, (CredentialTag, watch::Receiver<VerificationState>)>;
 
 pub struct Authenticator {
     accounts: Watched<Accounts>,
-    verifying: Arc<Mutex<Verifying>>,
+    in_flight: Arc<Mutex<InFlightVerifications>>,
     guesses: RateLimiter,
 }
 
 impl Authenticator {
     /// Loads the accounts from `auth_file`. Run the returned watcher to pick up changes to the file.
-    pub fn from_file(auth_file: PathBuf) -> anyhow::Result<(Self, Watcher<Accounts>)> {
+    pub fn from_file(auth_file: PathBuf) -> anyhow::Result<(Self, FileWatcher<Accounts>)> {
         let files = vec![auth_file.clone()];
         let is_loaded = AtomicBool::new(false);
-        let (accounts, watcher) = Watcher::new("auth file", files, move |contents| {
+        let (accounts, watcher) = FileWatcher::new("auth file", files, move |contents| {
             let phase =
                 if is_loaded.swap(true, Ordering::Relaxed) { LoadPhase::Reload } else { LoadPhase::Startup };
             auth_file::accounts(&auth_file, contents.first().map_or(&[], Vec::as_slice), phase)
         })?;
         let guesses = RateLimiter::new(GUESSES_PER_SECOND, GUESS_BURST);
-        Ok((Self { accounts, verifying: Arc::default(), guesses }, watcher))
+        Ok((Self { accounts, in_flight: Arc::default(), guesses }, watcher))
     }
 
     /// Resolves an `Authorization` header to a principal.
-    pub async fn authenticate(&self, header: Option<&[u8]>, from: IpAddr) -> Result<Arc<Principal>, Refusal> {
+    pub async fn authenticate(
+        &self,
+        header: Option<&[u8]>,
+        from: IpAddr,
+    ) -> Result<Arc<Principal>, AuthError> {
         let accounts = self.accounts.current();
         let Some(header) = header else {
-            return accounts.anonymous().cloned().ok_or(Refusal::Unknown);
+            return accounts.anonymous().cloned().ok_or(AuthError::InvalidCredentials);
         };
-        let credentials = Credentials::parse(header).ok_or(Refusal::Unknown)?;
+        let credentials = Credentials::parse(header).ok_or(AuthError::InvalidCredentials)?;
         let tag = accounts.tag(&credentials);
-        if let Some(principal) = accounts.remembered(&tag) {
+        if let Some(principal) = accounts.cached_principal(&tag) {
             return Ok(principal);
         }
-        let mut verdict = self.verification(accounts, credentials, tag, from)?;
-        let verdict = verdict.wait_for(Option::is_some).await;
-        let principal = verdict.map_err(|_| Refusal::Busy)?.clone().flatten();
-        principal.ok_or(Refusal::Unknown)
+        let mut result_rx = self.join_or_start_verification(accounts, credentials, tag, from)?;
+        let result_rx = result_rx.wait_for(Option::is_some).await;
+        let principal = result_rx.map_err(|_| AuthError::Busy)?.clone().flatten();
+        principal.ok_or(AuthError::InvalidCredentials)
     }
 
     /// Captures the current version of the accounts. Call this before authenticating the request.
-    pub fn rights(&self) -> Rights {
-        Rights { accounts: self.accounts.clone(), then: self.accounts.current() }
+    pub fn auth_version(&self) -> AuthVersion {
+        AuthVersion { accounts: self.accounts.clone(), snapshot: self.accounts.current() }
     }
 
     /// Joins the in-flight verification of these credentials, or starts a new one.
-    fn verification(
+    fn join_or_start_verification(
         &self,
         accounts: Arc<Accounts>,
         credentials: Credentials,
-        tag: Tag,
+        tag: CredentialTag,
         from: IpAddr,
-    ) -> Result<watch::Receiver<Verdict>, Refusal> {
-        let mut verifying = lock(&self.verifying);
-        if let Some((_, verdict)) = verifying.get(&tag.prefix()).filter(|(other, _)| other.equals(&tag)) {
-            return Ok(verdict.clone());
+    ) -> Result<watch::Receiver<VerificationState>, AuthError> {
+        let mut in_flight = lock(&self.in_flight);
+        if let Some((_, result_rx)) = in_flight.get(&tag.prefix()).filter(|(other, _)| other.equals(&tag)) {
+            return Ok(result_rx.clone());
         }
-        if verifying.len() >= MAX_VERIFICATIONS {
-            return Err(Refusal::Busy);
+        if in_flight.len() >= MAX_CONCURRENT_VERIFICATIONS {
+            return Err(AuthError::Busy);
         }
-        self.guesses.check(from).map_err(Refusal::TooManyGuesses)?;
-        let (sender, verdict) = watch::channel(None);
-        verifying.insert(tag.prefix(), (tag, verdict.clone()));
-        drop(verifying);
-        let place = Place { verifying: self.verifying.clone(), tag };
+        self.guesses.check(from).map_err(AuthError::RateLimited)?;
+        let (sender, result_rx) = watch::channel(None);
+        in_flight.insert(tag.prefix(), (tag, result_rx.clone()));
+        drop(in_flight);
+        let permit = VerificationPermit { in_flight: self.in_flight.clone(), tag };
         // Spawn a task, because other requests may still be waiting for the result if this one is canceled.
         tokio::spawn(async move {
             let name = credentials.name.clone();
             let verified = blocking(move || accounts.verify(&credentials, tag)).await;
-            drop(place);
+            drop(permit);
             if let Ok(principal) = verified {
                 if principal.is_none() {
                     tracing::warn!(target: rs_registry_support::logging::AUDIT_TARGET, who = name.as_str(), %from, "wrong credentials");
@@ -115,33 +119,33 @@ impl Authenticator {
                 sender.send_replace(Some(principal));
             }
         });
-        Ok(verdict)
+        Ok(result_rx)
     }
 }
 
 /// Detects whether the auth file was reloaded after a request was authenticated. Streams are closed when that
 /// happens, which forces their clients to authenticate again.
 #[derive(Clone)]
-pub struct Rights {
+pub struct AuthVersion {
     accounts: Watched<Accounts>,
-    then: Arc<Accounts>,
+    snapshot: Arc<Accounts>,
 }
 
-impl Rights {
-    pub fn hold(&self) -> bool {
-        Arc::ptr_eq(&self.accounts.current(), &self.then)
+impl AuthVersion {
+    pub fn is_current(&self) -> bool {
+        Arc::ptr_eq(&self.accounts.current(), &self.snapshot)
     }
 }
 
 /// One of the limited verification slots. Released on drop, however the verification ends.
-struct Place {
-    verifying: Arc<Mutex<Verifying>>,
-    tag: Tag,
+struct VerificationPermit {
+    in_flight: Arc<Mutex<InFlightVerifications>>,
+    tag: CredentialTag,
 }
 
-impl Drop for Place {
+impl Drop for VerificationPermit {
     fn drop(&mut self) {
-        lock(&self.verifying).remove(&self.tag.prefix());
+        lock(&self.in_flight).remove(&self.tag.prefix());
     }
 }
 
@@ -171,10 +175,10 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn many_with_the_same_credentials_share_one_verification() {
-        let (authenticator, right) = (open("none"), basic(SECRET));
+    async fn concurrent_requests_share_one_verification() {
+        let (authenticator, valid) = (open("none"), basic(SECRET));
         let many = 2 * GUESS_BURST.get();
-        let all = join_all((0..many).map(|_| authenticator.authenticate(Some(&right), FROM))).await;
+        let all = join_all((0..many).map(|_| authenticator.authenticate(Some(&valid), FROM))).await;
         assert!(
             all.iter().all(|result| result.as_ref().is_ok_and(|principal| &*principal.name == "eve")),
             "{all:?}"
@@ -182,14 +186,14 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn only_a_few_guesses_are_verified_at_once() {
+    async fn concurrent_verifications_are_limited() {
         let authenticator = open("none");
         let guesses: Vec<_> = (0..10).map(|n| basic(&format!("guess {n}"))).collect();
         let all = join_all(guesses.iter().map(|guess| authenticator.authenticate(Some(guess), FROM))).await;
         let count =
-            |refusal: &Refusal| all.iter().filter(|result| result.as_ref().err() == Some(refusal)).count();
-        assert_eq!(count(&Refusal::Unknown), MAX_VERIFICATIONS);
-        assert_eq!(count(&Refusal::Busy), all.len() - MAX_VERIFICATIONS);
+            |error: &AuthError| all.iter().filter(|result| result.as_ref().err() == Some(error)).count();
+        assert_eq!(count(&AuthError::InvalidCredentials), MAX_CONCURRENT_VERIFICATIONS);
+        assert_eq!(count(&AuthError::Busy), all.len() - MAX_CONCURRENT_VERIFICATIONS);
         assert!(
             authenticator.authenticate(Some(&basic(SECRET)), FROM).await.is_ok(),
             "verification permits were not released"
@@ -197,23 +201,23 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn guesses_of_an_address_are_limited_and_verified_credentials_are_not() {
-        let (authenticator, right) = (open("none"), basic(SECRET));
-        assert!(authenticator.authenticate(Some(&right), FROM).await.is_ok());
+    async fn cached_credentials_bypass_rate_limit() {
+        let (authenticator, valid) = (open("none"), basic(SECRET));
+        assert!(authenticator.authenticate(Some(&valid), FROM).await.is_ok());
         while authenticator.guesses.check(FROM).is_ok() {}
-        let refusal = authenticator.authenticate(Some(&basic("wrong")), FROM).await.unwrap_err();
-        assert!(matches!(refusal, Refusal::TooManyGuesses(_)), "{refusal:?}");
-        assert!(authenticator.authenticate(Some(&right), FROM).await.is_ok());
+        let error = authenticator.authenticate(Some(&basic("wrong")), FROM).await.unwrap_err();
+        assert!(matches!(error, AuthError::RateLimited(_)), "{error:?}");
+        assert!(authenticator.authenticate(Some(&valid), FROM).await.is_ok());
     }
 
     #[tokio::test]
     async fn only_requests_without_credentials_are_anonymous() {
-        assert_eq!(open("none").authenticate(None, FROM).await.err(), Some(Refusal::Unknown));
+        assert_eq!(open("none").authenticate(None, FROM).await.err(), Some(AuthError::InvalidCredentials));
         let authenticator = open("read");
         assert_eq!(authenticator.authenticate(None, FROM).await.unwrap().role, crate::auth::Role::Read);
         assert_eq!(
             authenticator.authenticate(Some(&basic("wrong")), FROM).await.err(),
-            Some(Refusal::Unknown)
+            Some(AuthError::InvalidCredentials)
         );
     }
 }

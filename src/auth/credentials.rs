@@ -5,7 +5,7 @@ use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 use serde::Deserialize;
 
 /// Longer secrets are rejected without the cost of hashing them.
-const MAX_BYTES: usize = 1024;
+const MAX_SECRET_BYTES: usize = 1024;
 const ANY_PADDING: GeneralPurposeConfig =
     GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent);
 const BASE64: GeneralPurpose = GeneralPurpose::new(&base64::alphabet::STANDARD, ANY_PADDING);
@@ -13,14 +13,14 @@ const BASE64_URL: GeneralPurpose = GeneralPurpose::new(&base64::alphabet::URL_SA
 
 /// The supported authentication schemes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub enum Kind {
+pub enum CredentialKind {
     /// `Basic`, which is how clients send the user and password from their URL.
     User,
     /// `Bearer NAME.SECRET`, or the [JWT-shaped variant](super::grpc_token) that gRPC clients send.
     Token,
 }
 
-impl Kind {
+impl CredentialKind {
     pub fn as_str(self) -> &'static str {
         match self {
             Self::User => "user",
@@ -37,7 +37,7 @@ struct JwtHeader {
 
 /// Deliberately not `Debug`: it holds a secret.
 pub struct Credentials {
-    pub kind: Kind,
+    pub kind: CredentialKind,
     pub name: String,
     pub secret: Vec<u8>,
 }
@@ -48,16 +48,16 @@ impl Credentials {
         let space = header.iter().position(|byte| *byte == b' ')?;
         let (scheme, value) = (&header[..space], header[space..].trim_ascii());
         let credentials = if scheme.eq_ignore_ascii_case(b"basic") {
-            Self::split(Kind::User, &BASE64.decode(value).ok()?, b':')
+            Self::split(CredentialKind::User, &BASE64.decode(value).ok()?, b':')
         } else if scheme.eq_ignore_ascii_case(b"bearer") {
-            Self::split(Kind::Token, value, b'.').map(Self::named_by_header)
+            Self::split(CredentialKind::Token, value, b'.').map(Self::resolve_jwt_name)
         } else {
             None
         };
-        credentials.filter(|credentials| (1..=MAX_BYTES).contains(&credentials.secret.len()))
+        credentials.filter(|credentials| (1..=MAX_SECRET_BYTES).contains(&credentials.secret.len()))
     }
 
-    fn split(kind: Kind, value: &[u8], separator: u8) -> Option<Self> {
+    fn split(kind: CredentialKind, value: &[u8], separator: u8) -> Option<Self> {
         let end = value.iter().position(|byte| *byte == separator)?;
         let name = std::str::from_utf8(&value[..end]).ok()?.to_owned();
         Some(Self { kind, name, secret: value[end + 1..].to_vec() })
@@ -65,7 +65,7 @@ impl Credentials {
 
     /// Takes the name from the JWT `kid`, if any. This is unambiguous: token names are never base64-encoded
     /// JSON.
-    fn named_by_header(self) -> Self {
+    fn resolve_jwt_name(self) -> Self {
         let header = BASE64_URL.decode(&self.name).ok().and_then(|json| serde_json::from_slice(&json).ok());
         match header {
             Some(JwtHeader { kid }) => Self { name: kid, ..self },
@@ -78,16 +78,16 @@ impl Credentials {
 mod tests {
     use super::*;
 
-    fn parsed(header: &str) -> Option<(Kind, String, Vec<u8>)> {
+    fn parsed(header: &str) -> Option<(CredentialKind, String, Vec<u8>)> {
         Credentials::parse(header.as_bytes()).map(|found| (found.kind, found.name, found.secret))
     }
 
     #[test]
-    fn both_kinds_are_read_with_or_without_padding() {
-        let user = Some((Kind::User, "eve".to_owned(), b"a:b".to_vec()));
+    fn parses_basic_and_bearer_with_optional_padding() {
+        let user = Some((CredentialKind::User, "eve".to_owned(), b"a:b".to_vec()));
         assert_eq!(parsed("Basic ZXZlOmE6Yg=="), user);
         assert_eq!(parsed("basic  ZXZlOmE6Yg"), user);
-        let token = Some((Kind::Token, "ci".to_owned(), b"x.y".to_vec()));
+        let token = Some((CredentialKind::Token, "ci".to_owned(), b"x.y".to_vec()));
         assert_eq!(parsed("Bearer ci.x.y"), token);
         // {"alg":"none","kid":"ci"}, and without kid.
         assert_eq!(parsed("Bearer eyJhbGciOiJub25lIiwia2lkIjoiY2kifQ.x.y"), token);
@@ -97,8 +97,8 @@ mod tests {
     }
 
     #[test]
-    fn other_headers_are_refused() {
-        let long = format!("Bearer ci.{}", "x".repeat(MAX_BYTES + 1));
+    fn rejects_invalid_headers() {
+        let long = format!("Bearer ci.{}", "x".repeat(MAX_SECRET_BYTES + 1));
         for header in
             ["", "Basic", "Basic %%%", "Basic ZXZl", "Bearer secret", "Bearer ci.", "Digest a.b", &long]
         {

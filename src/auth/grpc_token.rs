@@ -9,7 +9,7 @@ use serde_json::json;
 use super::password_hash::{SecretError, random};
 
 /// The end of 2099. In practice, a token is valid for as long as it is in the auth file.
-const ENDS_AT_SECS: i64 = 4_102_444_799;
+const EXPIRES_AT_SECS: i64 = 4_102_444_799;
 const SECRET_BYTES: usize = 32;
 
 pub struct GrpcToken {
@@ -24,7 +24,7 @@ impl GrpcToken {
     pub fn new(name: &str) -> Result<Self, SecretError> {
         let encoded = |bytes: &[u8]| BASE64_URL_SAFE_NO_PAD.encode(bytes);
         let header = encoded(json!({"alg": "none", "kid": name, "typ": "JWT"}).to_string().as_bytes());
-        let claims = encoded(json!({"exp": ENDS_AT_SECS}).to_string().as_bytes());
+        let claims = encoded(json!({"exp": EXPIRES_AT_SECS}).to_string().as_bytes());
         let secret = format!("{claims}.{}", encoded(&random::<SECRET_BYTES>()?));
         Ok(Self { text: format!("{header}.{secret}"), secret })
     }
@@ -36,7 +36,7 @@ mod tests {
     use crate::auth::credentials::Credentials;
 
     #[test]
-    fn a_token_is_known_by_its_name_and_secret() {
+    fn token_parses_to_its_name_and_secret() {
         let token = GrpcToken::new("billing").expect("generate token");
         let sent =
             Credentials::parse(format!("Bearer {}", token.text).as_bytes()).expect("parse credentials");

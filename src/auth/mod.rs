@@ -16,15 +16,15 @@ use std::fmt::{self, Display};
 use std::sync::Arc;
 
 pub use accounts::Accounts;
-use applications::Applications;
+use applications::AllowedApplications;
 pub use auth_file::{ANONYMOUS, check_token_name};
-pub use authenticator::{Authenticator, Refusal, Rights};
-use credentials::Kind;
+pub use authenticator::{AuthError, AuthVersion, Authenticator};
+use credentials::CredentialKind;
 pub use grpc_token::GrpcToken;
 pub use password_hash::{SecretError, hash};
 pub use rate_limiter::RateLimiter;
-pub use refused_writes::RefusedWrite;
-pub use write_rights::{Forbidden, Write, WriteRights};
+pub use refused_writes::DeniedWrite;
+pub use write_rights::{Forbidden, WriteAuthorizer, WriteIntent};
 
 /// Roles in ascending order of privilege. Each role includes the ones before it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, serde::Deserialize)]
@@ -51,30 +51,30 @@ pub struct Principal {
     pub name: Arc<str>,
     pub role: Role,
     /// `None` if the request had no credentials.
-    kind: Option<Kind>,
+    kind: Option<CredentialKind>,
     /// `None` if only the role restricts access.
-    limit: Option<Limit>,
+    scope: Option<WriteScope>,
 }
 
 /// Restricts a principal with the `write` role to specific applications.
 #[derive(Debug)]
-struct Limit {
-    applications: Applications,
+struct WriteScope {
+    applications: AllowedApplications,
     /// If false, violations are logged but allowed.
     is_enforced: bool,
 }
 
 impl Principal {
     /// Whether this principal is restricted to specific applications.
-    pub fn is_limited(&self) -> bool {
-        self.limit.is_some()
+    pub fn is_scoped(&self) -> bool {
+        self.scope.is_some()
     }
 
     /// Whether the scope allows writes to `application`. Always true in log-only mode. Does not check the
     /// role.
     pub fn may_write(&self, application: &str) -> bool {
-        let limit = self.limit.as_ref().filter(|limit| limit.is_enforced);
-        limit.is_none_or(|limit| limit.applications.include(application))
+        let scope = self.scope.as_ref().filter(|scope| scope.is_enforced);
+        scope.is_none_or(|scope| scope.applications.contains(application))
     }
 }
 
@@ -88,24 +88,25 @@ impl Display for Principal {
 }
 
 /// Joins names with commas for display, truncating long lists.
-fn listed(names: &[impl Display]) -> String {
-    const NAMED: usize = 10;
-    let mut text = names.iter().take(NAMED).map(ToString::to_string).collect::<Vec<_>>().join(", ");
-    if names.len() > NAMED {
-        text.push_str(&format!(" and {} more", names.len() - NAMED));
+fn join_truncated(names: &[impl Display]) -> String {
+    const MAX_LISTED_NAMES: usize = 10;
+    let mut text =
+        names.iter().take(MAX_LISTED_NAMES).map(ToString::to_string).collect::<Vec<_>>().join(", ");
+    if names.len() > MAX_LISTED_NAMES {
+        text.push_str(&format!(" and {} more", names.len() - MAX_LISTED_NAMES));
     }
     text
 }
 
 #[cfg(test)]
 impl Principal {
-    pub fn of_user(name: &str, role: Role) -> Self {
-        Self { name: name.into(), role, kind: Some(Kind::User), limit: None }
+    pub fn for_user(name: &str, role: Role) -> Self {
+        Self { name: name.into(), role, kind: Some(CredentialKind::User), scope: None }
     }
 
     /// A user who may write only these.
-    pub fn limited(name: &str, applications: &[&str]) -> Self {
-        let limit = Limit { applications: Applications::named(applications), is_enforced: true };
-        Self { limit: Some(limit), ..Self::of_user(name, Role::Write) }
+    pub fn scoped(name: &str, applications: &[&str]) -> Self {
+        let scope = WriteScope { applications: AllowedApplications::named(applications), is_enforced: true };
+        Self { scope: Some(scope), ..Self::for_user(name, Role::Write) }
     }
 }

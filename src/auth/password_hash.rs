@@ -15,13 +15,13 @@ pub enum SecretError {
     #[error("a secret must have at least {MIN_SECRET_BYTES} bytes")]
     TooShort,
     #[error("the system random number generator is unavailable")]
-    NoRandomness,
+    RngUnavailable,
     #[error("not an argon2id hash in PHC format; generate one with `rs-registry hash`: {0}")]
-    NotAHash(String),
+    InvalidHash(String),
     #[error(
         "hash is too expensive to verify: the limits are {MAX_MEMORY_KIB} KiB and {MAX_ROUNDS} rounds; generate one with `rs-registry hash`"
     )]
-    TooCostly,
+    TooExpensive,
     #[error("hashing failed: {0}")]
     Hashing(String),
 }
@@ -40,20 +40,20 @@ pub fn hash(secret: &[u8]) -> Result<String, SecretError> {
 /// Returns `N` cryptographically secure random bytes.
 pub fn random<const N: usize>() -> Result<[u8; N], SecretError> {
     let mut bytes = [0; N];
-    SystemRandom::new().fill(&mut bytes).map_err(|_| SecretError::NoRandomness)?;
+    SystemRandom::new().fill(&mut bytes).map_err(|_| SecretError::RngUnavailable)?;
     Ok(bytes)
 }
 
 /// Checks that `phc` is an argon2id hash that [`verify`] can check at an acceptable cost.
 pub fn check_hash(phc: &str) -> Result<(), SecretError> {
-    let not_a_hash = |error: argon2::password_hash::Error| SecretError::NotAHash(error.to_string());
-    let hash = PasswordHash::new(phc).map_err(not_a_hash)?;
+    let invalid_hash = |error: argon2::password_hash::Error| SecretError::InvalidHash(error.to_string());
+    let hash = PasswordHash::new(phc).map_err(invalid_hash)?;
     if hash.algorithm != Algorithm::Argon2id.ident() || hash.hash.is_none() || hash.salt.is_none() {
-        return Err(SecretError::NotAHash(format!("the algorithm is {}", hash.algorithm)));
+        return Err(SecretError::InvalidHash(format!("the algorithm is {}", hash.algorithm)));
     }
-    let params = Params::try_from(&hash).map_err(not_a_hash)?;
+    let params = Params::try_from(&hash).map_err(invalid_hash)?;
     if params.m_cost() > MAX_MEMORY_KIB || params.t_cost() > MAX_ROUNDS {
-        return Err(SecretError::TooCostly);
+        return Err(SecretError::TooExpensive);
     }
     Ok(())
 }
@@ -77,13 +77,13 @@ mod tests {
     }
 
     #[test]
-    fn short_secrets_and_other_hashes_are_refused() {
+    fn rejects_short_secrets_and_unsupported_hashes() {
         assert!(matches!(hash(b"short"), Err(SecretError::TooShort)));
         let argon2i = "$argon2i$v=19$m=4096,t=3,p=1$c29tZXNhbHQ$iWh06vD8Fy27wf9npn6FXWiCX4K6pW6Ue1Bnzz07Z8A";
         for phc in ["plain", "$2y$10$abcdefghijklmnopqrstuv", argon2i, "$argon2id$v=19$m=19456,t=2,p=1"] {
-            assert!(matches!(check_hash(phc), Err(SecretError::NotAHash(_))), "{phc}");
+            assert!(matches!(check_hash(phc), Err(SecretError::InvalidHash(_))), "{phc}");
         }
         let costly = hash(b"long enough").unwrap().replace("t=2", "t=99");
-        assert!(matches!(check_hash(&costly), Err(SecretError::TooCostly)));
+        assert!(matches!(check_hash(&costly), Err(SecretError::TooExpensive)));
     }
 }

@@ -11,20 +11,20 @@ use governor::{DefaultKeyedRateLimiter, Quota};
 /// Maximum number of individually tracked addresses. Any others share a single bucket.
 const MAX_ADDRESSES: usize = 65_536;
 /// Minimum interval between sweeps that evict addresses whose bucket has refilled.
-const FORGET: Duration = Duration::from_secs(1);
+const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 /// IPv6 addresses that share a prefix of this length count as one client.
-const IPV6_NETWORK_BITS: u32 = 64;
+const IPV6_PREFIX_BITS: u32 = 64;
 
 pub struct RateLimiter {
     limiter: DefaultKeyedRateLimiter<IpAddr>,
-    forgot: Mutex<Instant>,
+    last_sweep: Mutex<Instant>,
 }
 
 impl RateLimiter {
     /// Allows each address a burst of `burst` actions, refilled at `per_second`.
     pub fn new(per_second: NonZeroU32, burst: NonZeroU32) -> Self {
         let quota = Quota::per_second(per_second).allow_burst(burst);
-        Self { limiter: governor::RateLimiter::keyed(quota), forgot: Mutex::new(Instant::now()) }
+        Self { limiter: governor::RateLimiter::keyed(quota), last_sweep: Mutex::new(Instant::now()) }
     }
 
     /// Consumes one token. If the bucket is empty, returns the time to wait as the error.
@@ -36,7 +36,7 @@ impl RateLimiter {
     pub fn check_many(&self, address: IpAddr, actions: NonZeroU32) -> Result<(), Duration> {
         let mut key = network(address);
         if self.limiter.len() >= MAX_ADDRESSES {
-            self.forget();
+            self.evict_idle();
             if self.limiter.len() >= MAX_ADDRESSES {
                 key = IpAddr::V6(Ipv6Addr::UNSPECIFIED);
             }
@@ -48,12 +48,12 @@ impl RateLimiter {
         }
     }
 
-    fn forget(&self) {
-        let Ok(mut forgot) = self.forgot.try_lock() else {
+    fn evict_idle(&self) {
+        let Ok(mut last_sweep) = self.last_sweep.try_lock() else {
             return;
         };
-        if forgot.elapsed() >= FORGET {
-            *forgot = Instant::now();
+        if last_sweep.elapsed() >= SWEEP_INTERVAL {
+            *last_sweep = Instant::now();
             self.limiter.retain_recent();
         }
     }
@@ -63,7 +63,7 @@ fn network(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
         v4 @ IpAddr::V4(_) => v4,
         IpAddr::V6(v6) => {
-            let network = u128::MAX << (u128::BITS - IPV6_NETWORK_BITS);
+            let network = u128::MAX << (u128::BITS - IPV6_PREFIX_BITS);
             IpAddr::V6(Ipv6Addr::from_bits(v6.to_bits() & network))
         }
     }
@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn each_address_has_its_own_allowance() {
+    fn each_address_has_its_own_bucket() {
         let limiter = limiter(2);
         let (one, other) = ("10.0.0.1".parse().unwrap(), "10.0.0.2".parse().unwrap());
         assert!(limiter.check(one).is_ok() && limiter.check(one).is_ok());
@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn a_network_of_ipv6_is_one_address() {
+    fn ipv6_prefix_shares_one_bucket() {
         let limiter = limiter(1);
         assert!(limiter.check("2001:db8::1".parse().unwrap()).is_ok());
         assert!(limiter.check("2001:db8::ffff:2".parse().unwrap()).is_err());
@@ -107,10 +107,10 @@ mod tests {
             limiter.check(nth(n)).unwrap();
         }
         let since = Instant::now();
-        let beyond = (0..30).filter(|n| limiter.check(nth((1 << 24) + n)).is_ok()).count() as u64;
+        let allowed = (0..30).filter(|n| limiter.check(nth((1 << 24) + n)).is_ok()).count() as u64;
         assert!(
-            (1..=1 + since.elapsed().as_secs()).contains(&beyond),
-            "{beyond} allowed; expected a shared bucket"
+            (1..=1 + since.elapsed().as_secs()).contains(&allowed),
+            "{allowed} allowed; expected a shared bucket"
         );
         assert_eq!(limiter.limiter.len(), MAX_ADDRESSES + 1);
     }

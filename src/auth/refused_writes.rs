@@ -9,13 +9,13 @@ use tokio::time::Instant;
 
 /// An entry expires after this long without a recurrence. An ongoing one is logged again at this interval, or
 /// as soon as the permissions change.
-const PAUSE: Duration = Duration::from_secs(600);
+const DEDUP_WINDOW: Duration = Duration::from_secs(600);
 /// Beyond this limit, denied writes are only counted in metrics.
 const MAX_ENTRIES: usize = 200;
 
 /// Aggregates the denied writes of one principal to one application.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct RefusedWrite {
+pub struct DeniedWrite {
     /// For example, `user developers` or `token ci`.
     pub who: String,
     /// Comma-separated if there are several; empty if the request did not name one.
@@ -35,17 +35,17 @@ pub struct RefusedWrite {
 }
 
 #[derive(Debug, Default)]
-pub struct RefusedWrites(Mutex<Vec<Entry>>);
+pub struct DeniedWriteTracker(Mutex<Vec<TrackedDenial>>);
 
 #[derive(Debug)]
-struct Entry {
-    write: RefusedWrite,
-    last: Instant,
-    logged: Instant,
+struct TrackedDenial {
+    write: DeniedWrite,
+    last_seen: Instant,
+    last_logged: Instant,
 }
 
-impl RefusedWrites {
-    pub fn note(&self, write: RefusedWrite) {
+impl DeniedWriteTracker {
+    pub fn record(&self, write: DeniedWrite) {
         let (from, reason) = (write.from.map(tracing::field::display), write.reason.clone());
         let is_enforced = write.is_enforced;
         if !self.add(write) {
@@ -59,36 +59,38 @@ impl RefusedWrites {
     }
 
     /// Records a denial and returns whether it should be logged.
-    fn add(&self, write: RefusedWrite) -> bool {
+    fn add(&self, write: DeniedWrite) -> bool {
         let now = Instant::now();
         let mut entries = lock(&self.0);
-        entries.retain(|entry| now - entry.last < PAUSE);
-        let is_same =
-            |entry: &&mut Entry| entry.write.who == write.who && entry.write.application == write.application;
+        entries.retain(|entry| now - entry.last_seen < DEDUP_WINDOW);
+        let is_same = |entry: &&mut TrackedDenial| {
+            entry.write.who == write.who && entry.write.application == write.application
+        };
         if let Some(entry) = entries.iter_mut().find(is_same) {
-            let has_same_rights =
+            let has_same_permissions =
                 entry.write.may_write == write.may_write && entry.write.is_enforced == write.is_enforced;
-            let is_due = now - entry.logged >= PAUSE || !has_same_rights;
+            let should_log = now - entry.last_logged >= DEDUP_WINDOW || !has_same_permissions;
             let (first_ms, count) = (entry.write.first_ms, entry.write.count + 1);
-            entry.write = RefusedWrite { first_ms, count, ..write };
-            entry.last = now;
-            if is_due {
-                entry.logged = now;
+            entry.write = DeniedWrite { first_ms, count, ..write };
+            entry.last_seen = now;
+            if should_log {
+                entry.last_logged = now;
             }
-            return is_due;
+            return should_log;
         }
-        let has_place = entries.len() < MAX_ENTRIES;
-        if has_place {
-            entries.push(Entry { write, last: now, logged: now });
+        let has_capacity = entries.len() < MAX_ENTRIES;
+        if has_capacity {
+            entries.push(TrackedDenial { write, last_seen: now, last_logged: now });
         }
-        has_place
+        has_capacity
     }
 
-    pub fn recent(&self) -> Vec<RefusedWrite> {
+    pub fn recent(&self) -> Vec<DeniedWrite> {
         let now = Instant::now();
         let entries = lock(&self.0);
-        let mut recent: Vec<&Entry> = entries.iter().filter(|entry| now - entry.last < PAUSE).collect();
-        recent.sort_by_key(|entry| std::cmp::Reverse(entry.last));
+        let mut recent: Vec<&TrackedDenial> =
+            entries.iter().filter(|entry| now - entry.last_seen < DEDUP_WINDOW).collect();
+        recent.sort_by_key(|entry| std::cmp::Reverse(entry.last_seen));
         recent.into_iter().map(|entry| entry.write.clone()).collect()
     }
 }
@@ -97,8 +99,8 @@ impl RefusedWrites {
 mod tests {
     use super::*;
 
-    fn write(application: &str, now_ms: i64) -> RefusedWrite {
-        RefusedWrite {
+    fn write(application: &str, now_ms: i64) -> DeniedWrite {
+        DeniedWrite {
             who: "user developers".to_owned(),
             application: application.to_owned(),
             from: None,
@@ -112,32 +114,32 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn each_application_of_a_user_is_logged_once_in_ten_minutes() {
-        let refused = RefusedWrites::default();
+    async fn logs_once_per_user_and_application_every_ten_minutes() {
+        let tracker = DeniedWriteTracker::default();
         let half_minutes = 41;
         let mut lines = 0;
         for half_minute in 0..half_minutes {
-            lines += usize::from(refused.add(write("ORDERS", half_minute)));
+            lines += usize::from(tracker.add(write("ORDERS", half_minute)));
             tokio::time::advance(Duration::from_secs(30)).await;
         }
         assert_eq!(lines, 3);
-        assert!(refused.add(write("CART", 50)));
+        assert!(tracker.add(write("CART", 50)));
         assert!(
-            refused.add(RefusedWrite { is_enforced: false, ..write("CART", 51) }),
+            tracker.add(DeniedWrite { is_enforced: false, ..write("CART", 51) }),
             "a permission change should be logged"
         );
-        let recent = refused.recent();
+        let recent = tracker.recent();
         let seen: Vec<_> =
             recent.iter().map(|it| (&*it.application, it.first_ms, it.last_ms, it.count)).collect();
         assert_eq!(seen, [("CART", 50, 51, 2), ("ORDERS", 0, 40, 41)]);
-        tokio::time::advance(PAUSE).await;
-        assert!(refused.recent().is_empty() && refused.add(write("CART", 60)));
+        tokio::time::advance(DEDUP_WINDOW).await;
+        assert!(tracker.recent().is_empty() && tracker.add(write("CART", 60)));
     }
 
     #[tokio::test(start_paused = true)]
-    async fn the_entries_and_their_lines_are_bounded() {
-        let refused = RefusedWrites::default();
-        let lines = (0..3 * MAX_ENTRIES).filter(|name| refused.add(write(&name.to_string(), 0))).count();
-        assert_eq!((lines, refused.recent().len()), (MAX_ENTRIES, MAX_ENTRIES));
+    async fn entries_and_log_messages_are_bounded() {
+        let tracker = DeniedWriteTracker::default();
+        let lines = (0..3 * MAX_ENTRIES).filter(|name| tracker.add(write(&name.to_string(), 0))).count();
+        assert_eq!((lines, tracker.recent().len()), (MAX_ENTRIES, MAX_ENTRIES));
     }
 }

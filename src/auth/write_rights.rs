@@ -7,12 +7,12 @@ use rs_registry_support::input::printable;
 use rs_registry_support::metrics::Metrics;
 use rs_registry_support::runtime::WallClock;
 
-use super::refused_writes::{RefusedWrite, RefusedWrites};
-use super::{Applications, Principal, Role, listed};
+use super::refused_writes::{DeniedWrite, DeniedWriteTracker};
+use super::{AllowedApplications, Principal, Role, join_truncated};
 
 /// A write to be authorized.
 #[derive(Debug, Clone)]
-pub enum Write<'w> {
+pub enum WriteIntent<'w> {
     /// Acknowledges or silences an alert that is not about a single application.
     SharedAlert,
     /// Registers an instance under an application and these VIPs.
@@ -22,8 +22,8 @@ pub enum Write<'w> {
 }
 
 /// The part of a write that falls outside the principal's scope.
-struct Beyond {
-    wish: String,
+struct ScopeViolation {
+    action: String,
     application: String,
     /// The applications or VIPs that the principal has no permission for.
     names: String,
@@ -35,71 +35,84 @@ struct Beyond {
 #[error("{0}")]
 pub struct Forbidden(String);
 
-pub struct WriteRights {
+pub struct WriteAuthorizer {
     metrics: Arc<Metrics>,
     clock: WallClock,
-    refused: RefusedWrites,
+    denied: DeniedWriteTracker,
 }
 
-impl WriteRights {
+impl WriteAuthorizer {
     pub fn new(metrics: Arc<Metrics>, clock: WallClock) -> Self {
-        Self { metrics, clock, refused: RefusedWrites::default() }
+        Self { metrics, clock, denied: DeniedWriteTracker::default() }
     }
 
     /// Authorizes a write. Violations are counted, logged and recorded, and are an error unless the auth file
     /// sets `rights = "log"`.
-    pub fn check(&self, who: &Principal, from: Option<IpAddr>, write: &Write<'_>) -> Result<(), Forbidden> {
-        let Some(limit) = &who.limit else {
+    pub fn check(
+        &self,
+        principal: &Principal,
+        from: Option<IpAddr>,
+        write: &WriteIntent<'_>,
+    ) -> Result<(), Forbidden> {
+        let Some(scope) = &principal.scope else {
             return Ok(());
         };
-        let Some(Beyond { wish, application, names, is_vip }) = write.beyond(&limit.applications) else {
+        let Some(ScopeViolation { action, application, names, is_vip }) =
+            write.out_of_scope(&scope.applications)
+        else {
             return Ok(());
         };
-        let counts = &self.metrics.refused_writes;
-        match (limit.is_enforced, is_vip) {
-            (false, _) => &counts.only_logged,
+        let counts = &self.metrics.denied_writes;
+        match (scope.is_enforced, is_vip) {
+            (false, _) => &counts.log_only,
             (true, true) => &counts.vip,
             (true, false) => &counts.application,
         }
         .inc();
-        let may_write = limit.applications.to_string();
-        let reason = printable(&format!("{who} may not {wish}; it may write {may_write}"));
+        let may_write = scope.applications.to_string();
+        let reason = printable(&format!("{principal} may not {action}; it may write {may_write}"));
         let forbidden = Forbidden(format!(
             "{reason}. Use an allowed name, or ask the registry operator to add {} to the applications of \
-             {who} in auth_file",
+             {principal} in auth_file",
             printable(&names)
         ));
-        self.note(who, from, application, may_write, reason, limit.is_enforced);
-        if limit.is_enforced { Err(forbidden) } else { Ok(()) }
+        self.record_denial(principal, from, application, may_write, reason, scope.is_enforced);
+        if scope.is_enforced { Err(forbidden) } else { Ok(()) }
     }
 
     /// Records and denies a request that requires a higher role. `application` is empty if the request has
     /// none.
-    pub fn refuse_role(&self, who: &Principal, from: IpAddr, needed: Role, application: String) -> Forbidden {
-        self.metrics.refused_writes.role.inc();
-        let (has, needs) = (who.role.as_str(), needed.as_str());
-        let reason = format!("{who} has the {has} role, but this requires the {needs} role");
+    pub fn deny_for_role(
+        &self,
+        principal: &Principal,
+        from: IpAddr,
+        needed: Role,
+        application: String,
+    ) -> Forbidden {
+        self.metrics.denied_writes.role.inc();
+        let (has, needs) = (principal.role.as_str(), needed.as_str());
+        let reason = format!("{principal} has the {has} role, but this requires the {needs} role");
         let forbidden = Forbidden(format!(
             "{reason}. Use other credentials, or ask the registry operator to grant that role in auth_file"
         ));
-        let may_write = match &who.limit {
-            Some(limit) => limit.applications.to_string(),
-            None if who.role < Role::Write => "nothing".to_owned(),
+        let may_write = match &principal.scope {
+            Some(scope) => scope.applications.to_string(),
+            None if principal.role < Role::Write => "nothing".to_owned(),
             None => "*".to_owned(),
         };
-        self.note(who, Some(from), application, may_write, reason, true);
+        self.record_denial(principal, Some(from), application, may_write, reason, true);
         forbidden
     }
 
     /// Writes denied in the last ten minutes, most recent first: one entry per user and application, up to
     /// 200.
-    pub fn recent_refusals(&self) -> Vec<RefusedWrite> {
-        self.refused.recent()
+    pub fn recent_denials(&self) -> Vec<DeniedWrite> {
+        self.denied.recent()
     }
 
-    fn note(
+    fn record_denial(
         &self,
-        who: &Principal,
+        principal: &Principal,
         from: Option<IpAddr>,
         application: String,
         may_write: String,
@@ -107,8 +120,8 @@ impl WriteRights {
         is_enforced: bool,
     ) {
         let now_ms = self.clock.epoch_ms();
-        self.refused.note(RefusedWrite {
-            who: who.to_string(),
+        self.denied.record(DeniedWrite {
+            who: principal.to_string(),
             application,
             from,
             may_write,
@@ -121,30 +134,35 @@ impl WriteRights {
     }
 }
 
-impl Write<'_> {
-    fn beyond(&self, allowed: &Applications) -> Option<Beyond> {
-        let beyond = |names: &[&str]| {
-            let names: Vec<&str> = names.iter().copied().filter(|name| !allowed.include(name)).collect();
-            (!names.is_empty()).then(|| listed(&names))
+impl WriteIntent<'_> {
+    fn out_of_scope(&self, allowed: &AllowedApplications) -> Option<ScopeViolation> {
+        let out_of_scope = |names: &[&str]| {
+            let names: Vec<&str> = names.iter().copied().filter(|name| !allowed.contains(name)).collect();
+            (!names.is_empty()).then(|| join_truncated(&names))
         };
         match self {
             Self::SharedAlert => {
-                let wish = "change an alert that concerns all applications".to_owned();
-                Some(Beyond { wish, application: String::new(), names: beyond(&["*"])?, is_vip: false })
+                let action = "change an alert that concerns all applications".to_owned();
+                Some(ScopeViolation {
+                    action,
+                    application: String::new(),
+                    names: out_of_scope(&["*"])?,
+                    is_vip: false,
+                })
             }
             Self::Register { application, vips } => {
-                let (names, is_vip) = match beyond(&[application]) {
+                let (names, is_vip) = match out_of_scope(&[application]) {
                     Some(names) => (names, false),
-                    None => (beyond(vips)?, true),
+                    None => (out_of_scope(vips)?, true),
                 };
-                let by = if is_vip { format!(" with the VIP {names}") } else { String::new() };
-                let wish = format!("register {application}{by}");
-                Some(Beyond { wish, application: (*application).to_owned(), names, is_vip })
+                let vip_suffix = if is_vip { format!(" with the VIP {names}") } else { String::new() };
+                let action = format!("register {application}{vip_suffix}");
+                Some(ScopeViolation { action, application: (*application).to_owned(), names, is_vip })
             }
             Self::Change { applications } => {
-                let names = beyond(applications)?;
-                let wish = format!("change {names}");
-                Some(Beyond { wish, application: names.clone(), names, is_vip: false })
+                let names = out_of_scope(applications)?;
+                let action = format!("change {names}");
+                Some(ScopeViolation { action, application: names.clone(), names, is_vip: false })
             }
         }
     }
@@ -153,30 +171,31 @@ impl Write<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::auth::Limit;
+    use crate::auth::WriteScope;
 
     const FROM: Option<IpAddr> = Some(IpAddr::V4(std::net::Ipv4Addr::LOCALHOST));
 
-    fn rights() -> WriteRights {
-        WriteRights::new(Arc::default(), WallClock::new(|| 1_700_000_000_000))
+    fn authorizer() -> WriteAuthorizer {
+        WriteAuthorizer::new(Arc::default(), WallClock::new(|| 1_700_000_000_000))
     }
 
     fn developers(is_enforced: bool) -> Principal {
-        let limit = Limit { applications: Applications::named(&["DEV-*", "TEST"]), is_enforced };
-        Principal { limit: Some(limit), ..Principal::of_user("developers", Role::Write) }
+        let scope = WriteScope { applications: AllowedApplications::named(&["DEV-*", "TEST"]), is_enforced };
+        Principal { scope: Some(scope), ..Principal::for_user("developers", Role::Write) }
     }
 
-    fn register<'w>(application: &'w str, vips: &[&'w str]) -> Write<'w> {
-        Write::Register { application, vips: vips.to_vec() }
+    fn register<'w>(application: &'w str, vips: &[&'w str]) -> WriteIntent<'w> {
+        WriteIntent::Register { application, vips: vips.to_vec() }
     }
 
     #[test]
-    fn an_application_and_each_vip_need_the_right() {
-        let (rights, who) = (rights(), developers(true));
-        let refused =
-            |write: &Write<'_>| rights.check(&who, FROM, write).err().map(|error| error.to_string());
-        assert_eq!(refused(&register("DEV-1", &["dev-1", "test"])), None);
-        assert_eq!(refused(&Write::Change { applications: vec!["DEV-1", "TEST"] }), None);
+    fn application_and_every_vip_must_be_allowed() {
+        let (authorizer, principal) = (authorizer(), developers(true));
+        let denied = |write: &WriteIntent<'_>| {
+            authorizer.check(&principal, FROM, write).err().map(|error| error.to_string())
+        };
+        assert_eq!(denied(&register("DEV-1", &["dev-1", "test"])), None);
+        assert_eq!(denied(&WriteIntent::Change { applications: vec!["DEV-1", "TEST"] }), None);
         for (write, reason) in [
             (
                 register("ORDERS", &["dev-1"]),
@@ -184,35 +203,39 @@ mod tests {
             ),
             (register("DEV-1", &["dev-1", "orders"]), "may not register DEV-1 with the VIP orders; "),
             (register("OR\u{1b}[2J", &[]), "may not register OR\u{fffd}[2J; "),
-            (Write::Change { applications: vec!["CART", "TEST", "ORDERS"] }, "may not change CART, ORDERS; "),
+            (
+                WriteIntent::Change { applications: vec!["CART", "TEST", "ORDERS"] },
+                "may not change CART, ORDERS; ",
+            ),
         ] {
-            let told = refused(&write).expect("write should be denied");
-            assert!(told.contains(reason) && told.contains("auth_file"), "{told}");
+            let message = denied(&write).expect("write should be denied");
+            assert!(message.contains(reason) && message.contains("auth_file"), "{message}");
         }
-        let everything = Principal::of_user("apps", Role::Write);
-        assert_eq!(rights.check(&everything, FROM, &register("ORDERS", &["cart"])), Ok(()));
-        let counts = &rights.metrics.refused_writes;
-        assert_eq!((counts.application.get(), counts.vip.get(), counts.only_logged.get()), (3, 1, 0));
+        let unrestricted = Principal::for_user("apps", Role::Write);
+        assert_eq!(authorizer.check(&unrestricted, FROM, &register("ORDERS", &["cart"])), Ok(()));
+        let counts = &authorizer.metrics.denied_writes;
+        assert_eq!((counts.application.get(), counts.vip.get(), counts.log_only.get()), (3, 1, 0));
     }
 
     #[test]
-    fn what_is_only_logged_is_written_and_remembered() {
-        let rights = rights();
-        assert_eq!(rights.check(&developers(false), FROM, &register("ORDERS", &[])), Ok(()));
-        assert_eq!(rights.metrics.refused_writes.only_logged.get(), 1);
-        let refused = &rights.recent_refusals()[0];
-        assert_eq!((&*refused.who, &*refused.application), ("user developers", "ORDERS"));
-        assert!(!refused.is_enforced && refused.from == FROM && refused.may_write == "DEV-*, TEST");
+    fn log_only_mode_allows_and_records_violations() {
+        let authorizer = authorizer();
+        assert_eq!(authorizer.check(&developers(false), FROM, &register("ORDERS", &[])), Ok(()));
+        assert_eq!(authorizer.metrics.denied_writes.log_only.get(), 1);
+        let denied = &authorizer.recent_denials()[0];
+        assert_eq!((&*denied.who, &*denied.application), ("user developers", "ORDERS"));
+        assert!(!denied.is_enforced && denied.from == FROM && denied.may_write == "DEV-*, TEST");
     }
 
     #[test]
-    fn a_role_that_is_too_low_is_named() {
-        let rights = rights();
-        let reader = Principal::of_user("eve", Role::Read);
-        let told = rights.refuse_role(&reader, FROM.expect("FROM is set"), Role::Write, "ORDERS".to_owned());
+    fn insufficient_role_error_names_both_roles() {
+        let authorizer = authorizer();
+        let reader = Principal::for_user("eve", Role::Read);
+        let message =
+            authorizer.deny_for_role(&reader, FROM.expect("FROM is set"), Role::Write, "ORDERS".to_owned());
         assert!(
-            told.to_string().starts_with("user eve has the read role, but this requires the write role. ")
+            message.to_string().starts_with("user eve has the read role, but this requires the write role. ")
         );
-        assert_eq!(rights.recent_refusals()[0].may_write, "nothing");
+        assert_eq!(authorizer.recent_denials()[0].may_write, "nothing");
     }
 }

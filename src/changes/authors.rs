@@ -7,19 +7,19 @@ use rs_registry_core::registry::Author;
 
 /// Sorted ranges of change indexes with their authors. Unattributed changes are omitted.
 #[derive(Debug, Default)]
-pub struct Authors(Vec<(Range<usize>, Arc<Author>)>);
+pub struct ChangeAuthors(Vec<(Range<usize>, Arc<Author>)>);
 
-impl Authors {
+impl ChangeAuthors {
     /// Attributes a range of changes to `author`. Ranges must be added in ascending order.
-    pub fn sign(&mut self, places: Range<usize>, author: Author) {
-        if !author.is_unknown() && !places.is_empty() {
-            self.0.push((places, Arc::new(author)));
+    pub fn attribute(&mut self, range: Range<usize>, author: Author) {
+        if !author.is_unknown() && !range.is_empty() {
+            self.0.push((range, Arc::new(author)));
         }
     }
 
-    pub(super) fn of(&self, place: usize) -> Option<Arc<Author>> {
-        let next = self.0.partition_point(|(places, _)| places.end <= place);
-        let (_, author) = self.0.get(next).filter(|(places, _)| places.contains(&place))?;
+    pub(super) fn get(&self, index: usize) -> Option<Arc<Author>> {
+        let next = self.0.partition_point(|(range, _)| range.end <= index);
+        let (_, author) = self.0.get(next).filter(|(range, _)| range.contains(&index))?;
         Some(author.clone())
     }
 }

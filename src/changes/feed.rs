@@ -10,56 +10,57 @@ use rs_registry_support::runtime::lock;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep};
 
-use super::authors::Authors;
-use super::filter::{Filter, Seen};
-use super::history::{History, Outdated, Part, Recorded};
-use super::position::Position;
-use super::topic::Topic;
+use super::authors::ChangeAuthors;
+use super::filter::{InstanceFilter, WatchAction};
+use super::history::{ChangeHistory, ChangeRecord, HistoryBatch, PositionOutOfRange};
+use super::position::FeedPosition;
+use super::topic::ChangeTopic;
 
 /// Minimum interval between wakeup rounds. Changes within it are batched into one write per connection.
-const PAUSE: Duration = Duration::from_millis(20);
+const WAKE_INTERVAL: Duration = Duration::from_millis(20);
 /// Number of subscribers to wake before yielding to other tasks.
-const WOKEN_AT_ONCE: usize = 64;
+const WAKE_BATCH_SIZE: usize = 64;
 /// Maximum number of changes read per acquisition of the history lock.
-const MOST_AT_ONCE: usize = 256;
+const MAX_BATCH_CHANGES: usize = 256;
 
 /// A shared [`ChangeHistory`] with change notifications.
 #[derive(Debug)]
 pub struct ChangeFeed {
-    history: Mutex<History>,
+    history: Mutex<ChangeHistory>,
     /// Notified after each entry that has changes.
     recorded: Notify,
-    changed: Mutex<Changed>,
-    listeners: Mutex<Listeners>,
+    change_times: Mutex<ChangeTimes>,
+    listeners: Mutex<ListenersByTopic>,
 }
 
 /// When this node recorded recent changes.
 #[derive(Debug)]
-struct Changed {
+struct ChangeTimes {
     last: Instant,
     /// The oldest change that subscribers have not been woken for.
-    oldest_unheard: Option<Instant>,
+    oldest_unnotified: Option<Instant>,
 }
 
-impl Changed {
+impl ChangeTimes {
     fn now() -> Self {
-        Self { last: Instant::now(), oldest_unheard: None }
+        Self { last: Instant::now(), oldest_unnotified: None }
     }
 }
 
 /// Subscribers by topic. The `None` key holds those subscribed to all changes.
-type Listeners = HashMap<Option<Topic>, HashMap<u64, Arc<Alarm>, RandomState>, RandomState>;
+type ListenersByTopic =
+    HashMap<Option<ChangeTopic>, HashMap<u64, Arc<ListenerSignal>, RandomState>, RandomState>;
 
 /// Wakes one subscriber.
 #[derive(Debug, Default)]
-struct Alarm {
+struct ListenerSignal {
     notify: Notify,
     /// When this node recorded the oldest change that the subscriber has not picked up.
     since: Mutex<Option<Instant>>,
 }
 
-impl Alarm {
-    fn ring(&self, since: Option<Instant>) {
+impl ListenerSignal {
+    fn wake(&self, since: Option<Instant>) {
         let mut oldest = lock(&self.since);
         *oldest = oldest.or(since);
         drop(oldest);
@@ -69,69 +70,69 @@ impl Alarm {
 
 /// A subscription to the feed. [`ChangeListener::changed`] can return spuriously.
 #[derive(Debug)]
-pub struct Listener {
+pub struct ChangeListener {
     changes: Arc<ChangeFeed>,
     id: u64,
-    topics: Vec<Option<Topic>>,
-    alarm: Arc<Alarm>,
+    topics: Vec<Option<ChangeTopic>>,
+    signal: Arc<ListenerSignal>,
 }
 
 impl ChangeFeed {
     /// Creates an empty feed for a registry that has applied all entries up to `index`.
     pub fn after_entry(index: u64, registry: &Registry) -> Self {
         Self {
-            history: Mutex::new(History::after_entry(index, registry)),
+            history: Mutex::new(ChangeHistory::after_entry(index, registry)),
             recorded: Notify::new(),
-            changed: Mutex::new(Changed::now()),
+            change_times: Mutex::new(ChangeTimes::now()),
             listeners: Mutex::default(),
         }
     }
 
-    fn history(&self) -> MutexGuard<'_, History> {
+    fn history(&self) -> MutexGuard<'_, ChangeHistory> {
         lock(&self.history)
     }
 
-    fn listeners(&self) -> MutexGuard<'_, Listeners> {
+    fn listeners(&self) -> MutexGuard<'_, ListenersByTopic> {
         lock(&self.listeners)
     }
 
     /// Records the changes of the next log entry. `registry` is the state after the entry.
-    pub fn record(&self, index: u64, changes: &[Change], authors: &Authors, registry: &Registry) {
+    pub fn record(&self, index: u64, changes: &[Change], authors: &ChangeAuthors, registry: &Registry) {
         if self.history().record(index, changes, authors, registry) {
-            self.has_changed();
+            self.notify_changed();
         }
     }
 
-    fn has_changed(&self) {
-        let (mut changed, now) = (lock(&self.changed), Instant::now());
-        changed.last = now;
-        changed.oldest_unheard.get_or_insert(now);
-        drop(changed);
+    fn notify_changed(&self) {
+        let (mut times, now) = (lock(&self.change_times), Instant::now());
+        times.last = now;
+        times.oldest_unnotified.get_or_insert(now);
+        drop(times);
         self.recorded.notify_one();
     }
 
-    pub fn quiet(&self) -> Duration {
-        lock(&self.changed).last.elapsed()
+    pub fn time_since_last_change(&self) -> Duration {
+        lock(&self.change_times).last.elapsed()
     }
 
     /// Clears the history after a snapshot has replaced the state. All subscribers must resync.
-    pub fn begin_after(&self, index: u64, registry: &Registry) {
-        *self.history() = History::after_entry(index, registry);
-        self.has_changed();
+    pub fn reset(&self, index: u64, registry: &Registry) {
+        *self.history() = ChangeHistory::after_entry(index, registry);
+        self.notify_changed();
     }
 
     /// See [`ChangeHistory::start`].
-    pub fn since(&self) -> Position {
-        self.history().since()
+    pub fn start(&self) -> FeedPosition {
+        self.history().start()
     }
 
     /// The position after the last applied entry.
-    pub fn end(&self) -> Position {
+    pub fn end(&self) -> FeedPosition {
         self.history().end()
     }
 
     /// See [`ChangeHistory::position_at`].
-    pub fn position_at(&self, at_ms: i64) -> Position {
+    pub fn position_at(&self, at_ms: i64) -> FeedPosition {
         self.history().position_at(at_ms)
     }
 
@@ -141,65 +142,70 @@ impl ChangeFeed {
     }
 
     /// See [`ChangeHistory::covers`].
-    pub fn reaches_back_to(&self, at_ms: i64) -> bool {
-        self.history().reaches_back_to(at_ms)
+    pub fn covers(&self, at_ms: i64) -> bool {
+        self.history().covers(at_ms)
     }
 
     /// The next batch of changes after `position`. See [`ChangeHistory::after`].
-    pub fn after(&self, position: Position, topics: &[Topic]) -> Result<Part, Outdated> {
-        self.history().after(position, topics, MOST_AT_ONCE)
+    pub fn after(
+        &self,
+        position: FeedPosition,
+        topics: &[ChangeTopic],
+    ) -> Result<HistoryBatch, PositionOutOfRange> {
+        self.history().after(position, topics, MAX_BATCH_CHANGES)
     }
 
     /// Returns the next changes that match `filter`, at most `MAX_BATCH_CHANGES`, and advances `position`
     /// past them and any skipped ones. An empty result means that the subscriber is caught up.
     pub fn next(
         &self,
-        position: &mut Position,
-        filter: &Filter,
-    ) -> Result<Vec<(Arc<Recorded>, Seen)>, Outdated> {
+        position: &mut FeedPosition,
+        filter: &InstanceFilter,
+    ) -> Result<Vec<(Arc<ChangeRecord>, WatchAction)>, PositionOutOfRange> {
         loop {
-            let part = self.after(*position, filter.topics())?;
-            *position = part.position;
+            let batch = self.after(*position, filter.topics())?;
+            *position = batch.position;
             // The filter decodes documents, so it must run outside the lock.
-            let see = |recorded: Arc<Recorded>| filter.see(&recorded).map(|seen| (recorded, seen));
-            let seen: Vec<_> = part.changes.into_iter().filter_map(see).collect();
-            if !seen.is_empty() || part.is_last {
-                return Ok(seen);
+            let classify =
+                |recorded: Arc<ChangeRecord>| filter.classify(&recorded).map(|matched| (recorded, matched));
+            let matched: Vec<_> = batch.changes.into_iter().filter_map(classify).collect();
+            if !matched.is_empty() || batch.is_last {
+                return Ok(matched);
             }
         }
     }
 
     /// The highest log index through which a subscriber is up to date, given that it has received everything
     /// up to `index`.
-    pub fn complete_for(&self, index: u64, filter: &Filter) -> u64 {
-        let mut position = Position::end_of(index);
+    pub fn up_to_date_index(&self, index: u64, filter: &InstanceFilter) -> u64 {
+        let mut position = FeedPosition::end_of(index);
         match self.next(&mut position, filter) {
-            Ok(seen) if seen.is_empty() => position.complete_index(),
+            Ok(matched) if matched.is_empty() => position.complete_index(),
             _ => index,
         }
     }
 
     /// Subscribes to future changes on `topics`, or to all changes if `topics` is empty.
-    pub fn listen(self: &Arc<Self>, topics: &[Topic]) -> Listener {
-        let topics: Vec<Option<Topic>> = match topics {
+    pub fn subscribe(self: &Arc<Self>, topics: &[ChangeTopic]) -> ChangeListener {
+        let topics: Vec<Option<ChangeTopic>> = match topics {
             [] => vec![None],
             topics => topics.iter().cloned().map(Some).collect(),
         };
-        let (id, alarm) = (rand::random(), Arc::new(Alarm::default()));
+        let (id, signal) = (rand::random(), Arc::new(ListenerSignal::default()));
         let mut listeners = self.listeners();
         for topic in &topics {
-            listeners.entry(topic.clone()).or_default().insert(id, alarm.clone());
+            listeners.entry(topic.clone()).or_default().insert(id, signal.clone());
         }
-        Listener { changes: self.clone(), id, topics, alarm }
+        ChangeListener { changes: self.clone(), id, topics, signal }
     }
 
     /// Wakes all subscribers, regardless of topic.
     pub fn wake_all(&self) {
-        self.ring_all(None);
+        self.wake_all_since(None);
     }
 
-    fn ring_all(&self, since: Option<Instant>) {
-        self.listeners().values().flat_map(HashMap::values).for_each(|listener| listener.ring(since));
+    fn wake_all_since(&self, start: Option<Instant>) {
+        self.listeners().values().flat_map(HashMap::values).for_each(|listener| listener.wake(start));
     }
 
     /// Wakes the subscribers of changed topics. Each round first waits for `applied`, so that the view
@@ -214,58 +220,61 @@ impl ChangeFeed {
         self.wake_all();
         loop {
             self.recorded.notified().await;
-            let since = lock(&self.changed).oldest_unheard.take();
-            let (mut topics, mut is_outdated) = (BTreeSet::new(), false);
+            let start = lock(&self.change_times).oldest_unnotified.take();
+            let (mut topics, mut lagged) = (BTreeSet::new(), false);
             loop {
                 match self.after(position, &[]) {
-                    Ok(part) => {
-                        position = part.position;
-                        topics.extend(part.changes.iter().flat_map(|recorded| recorded.topics()).cloned());
-                        if part.is_last {
+                    Ok(batch) => {
+                        position = batch.position;
+                        topics.extend(batch.changes.iter().flat_map(|recorded| recorded.topics()).cloned());
+                        if batch.is_last {
                             break;
                         }
                     }
-                    Err(Outdated) => {
+                    Err(PositionOutOfRange) => {
                         position = self.end();
-                        is_outdated = true;
+                        lagged = true;
                     }
                 }
             }
             // An error means that the node is shutting down.
             drop(applied.wait_for(|applied| *applied >= position.index()).await);
             prepare().await;
-            if is_outdated {
-                self.ring_all(since);
+            if lagged {
+                self.wake_all_since(start);
             }
             for topic in std::iter::once(None).chain(topics.into_iter().map(Some)) {
-                let listeners: Vec<Arc<Alarm>> =
-                    self.listeners().get(&topic).map(|of| of.values().cloned().collect()).unwrap_or_default();
-                for some in listeners.chunks(WOKEN_AT_ONCE) {
-                    some.iter().for_each(|listener| listener.ring(since));
+                let listeners: Vec<Arc<ListenerSignal>> = self
+                    .listeners()
+                    .get(&topic)
+                    .map(|by_id| by_id.values().cloned().collect())
+                    .unwrap_or_default();
+                for chunk in listeners.chunks(WAKE_BATCH_SIZE) {
+                    chunk.iter().for_each(|listener| listener.wake(start));
                     tokio::task::yield_now().await;
                 }
             }
-            sleep(PAUSE).await;
+            sleep(WAKE_INTERVAL).await;
         }
     }
 }
 
-impl Listener {
+impl ChangeListener {
     /// Waits for the next change, or returns immediately if one occurred since the last call. Returns when
     /// this node recorded the oldest such change.
     pub async fn changed(&self) -> Option<Instant> {
-        self.alarm.notify.notified().await;
-        lock(&self.alarm.since).take()
+        self.signal.notify.notified().await;
+        lock(&self.signal.since).take()
     }
 }
 
-impl Drop for Listener {
+impl Drop for ChangeListener {
     fn drop(&mut self) {
         let mut listeners = self.changes.listeners();
         for topic in &self.topics {
-            if let Some(of_topic) = listeners.get_mut(topic) {
-                of_topic.remove(&self.id);
-                if of_topic.is_empty() {
+            if let Some(topic_listeners) = listeners.get_mut(topic) {
+                topic_listeners.remove(&self.id);
+                if topic_listeners.is_empty() {
                     listeners.remove(topic);
                 }
             }

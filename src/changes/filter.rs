@@ -4,26 +4,26 @@ use std::sync::Arc;
 
 use rs_registry_core::registry::{AppName, LaneApp, Registration, Status, vip_names};
 
-use super::history::{Recorded, What, Zones};
-use super::topic::Topic;
+use super::history::{ChangeKind, ChangeRecord, ZoneChange};
+use super::topic::ChangeTopic;
 
 /// Maximum number of values per parameter.
-const MOST_VALUES: usize = 100;
+const MAX_FILTER_VALUES: usize = 100;
 
 /// An instance matches if, for every parameter given, it has one of the listed values.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
-pub struct Filter {
+pub struct InstanceFilter {
     apps: Vec<AppName>,
     vips: Vec<String>,
     zones: Vec<String>,
     statuses: Vec<Status>,
     /// Derived from `apps`, or from `vips` if `apps` is empty.
-    topics: Vec<Topic>,
+    topics: Vec<ChangeTopic>,
 }
 
 /// How a change appears to a subscriber with a given filter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Seen {
+pub enum WatchAction {
     /// The instance was added or updated.
     Put,
     /// The instance was removed or no longer matches.
@@ -39,19 +39,19 @@ pub enum FilterError {
     #[error("unknown status {0:?}: expected UP, DOWN, STARTING, OUT_OF_SERVICE or UNKNOWN")]
     UnknownStatus(String),
     #[error("invalid application name {0:?}")]
-    BadApplication(String),
-    #[error("{0} has more than {MOST_VALUES} values: omit it to match everything")]
-    TooMany(&'static str),
+    InvalidApplication(String),
+    #[error("{0} has more than {MAX_FILTER_VALUES} values: omit it to match everything")]
+    TooManyValues(&'static str),
 }
 
-impl Filter {
+impl InstanceFilter {
     /// Adds a parameter's comma-separated values. Empty values are ignored.
     pub fn add(&mut self, name: &str, values: &str) -> Result<(), FilterError> {
         let values = || values.split(',').map(str::trim).filter(|value| !value.is_empty());
         match name {
             "app" => {
                 let app = |text: &str| {
-                    AppName::parse(text).map_err(|_| FilterError::BadApplication(text.to_owned()))
+                    AppName::parse(text).map_err(|_| FilterError::InvalidApplication(text.to_owned()))
                 };
                 extend(&mut self.apps, values().map(app), "app")
             }
@@ -61,14 +61,14 @@ impl Filter {
             _ => Err(FilterError::UnknownParameter(name.to_owned())),
         }?;
         self.topics = match &self.apps[..] {
-            [] => self.vips.iter().map(|vip| Topic::vip(vip)).collect(),
-            apps => apps.iter().cloned().map(Topic::App).collect(),
+            [] => self.vips.iter().map(|vip| ChangeTopic::vip(vip)).collect(),
+            apps => apps.iter().cloned().map(ChangeTopic::App).collect(),
         };
         Ok(())
     }
 
     /// Every matching change has at least one of these topics. Empty if any change can match.
-    pub fn topics(&self) -> &[Topic] {
+    pub fn topics(&self) -> &[ChangeTopic] {
         &self.topics
     }
 
@@ -84,27 +84,27 @@ impl Filter {
 
     /// Whether an instance matches. Decodes its document only if the filter requires it.
     pub fn matches(&self, app: &AppName, registration: &Registration) -> bool {
-        self.matches_but_for_zone(app, registration)
+        self.matches_except_zone(app, registration)
             && (self.zones.is_empty() || self.has_zone(zone_of(registration).as_ref()))
     }
 
-    fn matches_but_for_zone(&self, app: &AppName, registration: &Registration) -> bool {
+    fn matches_except_zone(&self, app: &AppName, registration: &Registration) -> bool {
         (self.apps.is_empty() || self.apps.contains(app))
-            && (self.asks_by_name() || LaneApp::of(app, &registration.instance).is_none())
+            && (self.selects_by_name() || LaneApp::from_instance(app, &registration.instance).is_none())
             && (self.statuses.is_empty() || self.statuses.contains(&registration.status))
             && (self.vips.is_empty() || self.has_vip(registration))
     }
 
     /// Lane instances only match filters that name an application or VIP.
-    fn asks_by_name(&self) -> bool {
+    fn selects_by_name(&self) -> bool {
         !self.apps.is_empty() || !self.vips.is_empty()
     }
 
     fn has_vip(&self, registration: &Registration) -> bool {
         let vips = registration.instance.vips();
         let addresses = [vips.vip_address, vips.secure_vip_address];
-        let is_wanted = |name: &str| self.vips.iter().any(|vip| *vip == name.trim().to_lowercase());
-        addresses.iter().flatten().any(|address| vip_names(address).any(is_wanted))
+        let is_selected = |name: &str| self.vips.iter().any(|vip| *vip == name.trim().to_lowercase());
+        addresses.iter().flatten().any(|address| vip_names(address).any(is_selected))
     }
 
     fn has_zone(&self, zone: Option<&String>) -> bool {
@@ -112,18 +112,18 @@ impl Filter {
     }
 
     /// How a change appears through this filter, or `None` if it is filtered out.
-    pub fn see(&self, recorded: &Recorded) -> Option<Seen> {
-        let What::Instance { key, before, after, .. } = &recorded.what else {
+    pub fn classify(&self, recorded: &ChangeRecord) -> Option<WatchAction> {
+        let ChangeKind::Instance { key, before, after, .. } = &recorded.kind else {
             return None;
         };
-        let matches = |of: &Option<Arc<Registration>>, zone: fn(&Zones) -> &Option<String>| {
-            of.as_deref().is_some_and(|registration| self.matches_but_for_zone(&key.app, registration))
+        let matches = |candidate: &Option<Arc<Registration>>, zone: fn(&ZoneChange) -> &Option<String>| {
+            candidate.as_deref().is_some_and(|registration| self.matches_except_zone(&key.app, registration))
                 && (self.zones.is_empty() || self.has_zone(zone(recorded.zones()).as_ref()))
         };
         if matches(after, |zones| &zones.after) {
-            Some(Seen::Put)
+            Some(WatchAction::Put)
         } else {
-            matches(before, |zones| &zones.before).then_some(Seen::Deleted)
+            matches(before, |zones| &zones.before).then_some(WatchAction::Deleted)
         }
     }
 }
@@ -140,17 +140,17 @@ fn status(text: &str) -> Result<Status, FilterError> {
 
 /// Keeps the values sorted and deduplicated, so that equivalent filters compare equal.
 fn extend<T: Ord>(
-    known: &mut Vec<T>,
+    sorted: &mut Vec<T>,
     values: impl Iterator<Item = Result<T, FilterError>>,
     name: &'static str,
 ) -> Result<(), FilterError> {
     for value in values {
         let value = value?;
-        if let Err(place) = known.binary_search(&value) {
-            known.insert(place, value);
+        if let Err(position) = sorted.binary_search(&value) {
+            sorted.insert(position, value);
         }
-        if known.len() > MOST_VALUES {
-            return Err(FilterError::TooMany(name));
+        if sorted.len() > MAX_FILTER_VALUES {
+            return Err(FilterError::TooManyValues(name));
         }
     }
     Ok(())
@@ -163,29 +163,31 @@ mod tests {
 
     use super::*;
 
-    fn filter(pairs: &[(&str, &str)]) -> Result<Filter, FilterError> {
-        let mut filter = Filter::default();
+    fn filter(pairs: &[(&str, &str)]) -> Result<InstanceFilter, FilterError> {
+        let mut filter = InstanceFilter::default();
         pairs.iter().try_for_each(|(name, value)| filter.add(name, value))?;
         Ok(filter)
     }
 
     #[test]
-    fn lanes_are_seen_by_those_who_name_them() {
+    fn lane_instances_match_only_when_selected_by_name() {
         let key = key_of("ORDERS-LANE-A", "laptop");
         let metadata = LaneName::parse("a").expect("valid lane name").metadata("orders");
         let instance =
             Instance { metadata, vip_address: Some("orders-lane-a".into()), ..plain_instance(&key) };
         let laptop = Registration { instance: instance.into(), ..plain_registration(&key) };
-        let sees = |pairs: &[(&str, &str)], of: &Registration| {
-            filter(pairs).expect("valid filter").matches(&key.app, of)
+        let is_match = |pairs: &[(&str, &str)], candidate: &Registration| {
+            filter(pairs).expect("valid filter").matches(&key.app, candidate)
         };
-        assert!(!sees(&[], &laptop) && !sees(&[("status", "UP")], &laptop));
-        assert!(sees(&[("app", "orders-lane-a")], &laptop) && sees(&[("vip", "orders-lane-a")], &laptop));
-        assert!(sees(&[], &plain_registration(&key)), "a qualified name alone does not make a lane");
+        assert!(!is_match(&[], &laptop) && !is_match(&[("status", "UP")], &laptop));
+        assert!(
+            is_match(&[("app", "orders-lane-a")], &laptop) && is_match(&[("vip", "orders-lane-a")], &laptop)
+        );
+        assert!(is_match(&[], &plain_registration(&key)), "a qualified name alone does not make a lane");
     }
 
     #[test]
-    fn values_are_read_as_people_write_them() {
+    fn filter_values_are_parsed_leniently() {
         let plain =
             filter(&[("app", "CART"), ("app", "ORDERS"), ("status", "OUT_OF_SERVICE"), ("zone", "a")]);
         let typed =
@@ -194,7 +196,7 @@ mod tests {
         assert!(plain.is_ok());
         assert_eq!(filter(&[("status", "UPP")]), Err(FilterError::UnknownStatus("UPP".to_owned())));
         assert_eq!(filter(&[("apps", "A")]), Err(FilterError::UnknownParameter("apps".to_owned())));
-        let many: Vec<String> = (0..=MOST_VALUES).map(|number| number.to_string()).collect();
-        assert_eq!(filter(&[("zone", &many.join(","))]), Err(FilterError::TooMany("zone")));
+        let many: Vec<String> = (0..=MAX_FILTER_VALUES).map(|number| number.to_string()).collect();
+        assert_eq!(filter(&[("zone", &many.join(","))]), Err(FilterError::TooManyValues("zone")));
     }
 }

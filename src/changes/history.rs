@@ -10,226 +10,237 @@ use bytes::Bytes;
 use foldhash::fast::RandomState;
 use rs_registry_core::cluster::ClusterId;
 use rs_registry_core::registry::{
-    AlertEvent, Author, Cause, Change, Key, Registration, Registry, Scope, SelfPreservation,
+    AlertEvent, Author, Change, ChangeCause, InstanceKey, PreservationScope, Registration, Registry,
+    SelfPreservation,
 };
 
-use super::authors::Authors;
+use super::authors::ChangeAuthors;
 use super::filter::zone_of;
-use super::outages::Counts;
-use super::position::{MarkedPosition, Position};
-use super::topic::Topic;
+use super::outages::OutageDetector;
+use super::position::{FeedPosition, QualifiedPosition};
+use super::topic::ChangeTopic;
 
 /// How long changes are retained, in log time.
 pub const RETENTION_MS: i64 = 180_000;
 /// Maximum number of retained changes.
 pub const MAX_CHANGES: usize = 20_000;
 /// Memory limit for the retained documents and their serialized forms.
-const MAX_BYTES: usize = 96 * 1024 * 1024;
+const MAX_HISTORY_BYTES: usize = 96 * 1024 * 1024;
 /// A serialized instance is about four times the size of its stored document.
-const TEXT_PER_DOCUMENT: usize = 4;
+const SERIALIZED_SIZE_FACTOR: usize = 4;
 /// Approximate memory per topic of a change, including its entry in the topic index.
 const TOPIC_BYTES: usize = 100;
 
 /// A change and its position in the history.
 #[derive(Debug)]
-pub struct Recorded {
-    pub position: Position,
+pub struct ChangeRecord {
+    pub position: FeedPosition,
     /// Log time in epoch milliseconds.
     pub at_ms: i64,
-    pub what: What,
+    pub kind: ChangeKind,
     pub author: Option<Arc<Author>>,
     /// The cluster ID prefix, or 0 if there is no ID yet.
     cluster: u32,
-    topics: Box<[Topic]>,
+    topics: Box<[ChangeTopic]>,
     /// Boxed, like `text`, because most changes never need it.
-    zones: OnceLock<Box<Zones>>,
+    zones: OnceLock<Box<ZoneChange>>,
     text: OnceLock<Box<Bytes>>,
 }
 
 #[derive(Debug, Clone, PartialEq)]
-pub enum What {
+pub enum ChangeKind {
     /// An instance was registered, changed or removed.
     Instance {
-        key: Key,
+        key: InstanceKey,
         /// `None` if the instance is new.
         before: Option<Arc<Registration>>,
         /// `None` if the instance was removed.
         after: Option<Arc<Registration>>,
-        cause: Cause,
+        cause: ChangeCause,
         /// If this change left the application without an `UP` instance, the number of instances that remain.
         outage: Option<usize>,
     },
     /// Self-preservation was activated, or deactivated (`None`).
-    SelfPreservation { scope: Scope, in_force: Option<SelfPreservation> },
+    SelfPreservation { scope: PreservationScope, active: Option<SelfPreservation> },
     /// See [`Change::Alert`].
     Alert(Option<Arc<AlertEvent>>),
 }
 
 /// An instance's lowercase zone before and after a change.
 #[derive(Debug, Default)]
-pub(super) struct Zones {
+pub(super) struct ZoneChange {
     pub before: Option<String>,
     pub after: Option<String>,
 }
 
 /// The result of one read from the history.
 #[derive(Debug)]
-pub struct Part {
-    pub changes: Vec<Arc<Recorded>>,
+pub struct HistoryBatch {
+    pub changes: Vec<Arc<ChangeRecord>>,
     /// Where to resume. No matching change up to this position was omitted.
-    pub position: Position,
+    pub position: FeedPosition,
     /// Whether the read reached the end of the history.
     pub is_last: bool,
 }
 
 /// The requested position has been evicted from the history or is ahead of it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Outdated;
+pub struct PositionOutOfRange;
 
 #[derive(Debug)]
-pub struct History {
-    changes: VecDeque<Arc<Recorded>>,
-    by_topic: HashMap<Topic, VecDeque<Arc<Recorded>>, RandomState>,
-    counts: Counts,
+pub struct ChangeHistory {
+    changes: VecDeque<Arc<ChangeRecord>>,
+    by_topic: HashMap<ChangeTopic, VecDeque<Arc<ChangeRecord>>, RandomState>,
+    counts: OutageDetector,
     bytes: usize,
     /// All changes after this position are retained.
-    since: Position,
+    start: FeedPosition,
     /// All changes after this log time are retained.
     since_ms: i64,
     /// The index of the last applied entry.
     end: u64,
 }
 
-impl Recorded {
+impl ChangeRecord {
     /// The serialized change, computed once and shared by all subscribers.
-    pub fn text(&self, make: impl FnOnce() -> Bytes) -> &Bytes {
-        self.text.get_or_init(|| make().into())
+    pub fn text(&self, serialize: impl FnOnce() -> Bytes) -> &Bytes {
+        self.text.get_or_init(|| serialize().into())
     }
 
     /// The event ID that is sent to clients.
-    pub fn id(&self) -> MarkedPosition {
-        MarkedPosition { position: self.position, cluster: self.cluster }
+    pub fn id(&self) -> QualifiedPosition {
+        QualifiedPosition { position: self.position, cluster: self.cluster }
     }
 
     /// The instance's zones, decoded once and shared by all subscribers.
-    pub(super) fn zones(&self) -> &Zones {
-        let zone = |of: &Option<Arc<Registration>>| of.as_deref().and_then(zone_of);
-        self.zones.get_or_init(|| match &self.what {
-            What::Instance { before, after, .. } => Zones { before: zone(before), after: zone(after) }.into(),
-            What::SelfPreservation { .. } | What::Alert(_) => Box::default(),
+    pub(super) fn zones(&self) -> &ZoneChange {
+        let zone = |registration: &Option<Arc<Registration>>| registration.as_deref().and_then(zone_of);
+        self.zones.get_or_init(|| match &self.kind {
+            ChangeKind::Instance { before, after, .. } => {
+                ZoneChange { before: zone(before), after: zone(after) }.into()
+            }
+            ChangeKind::SelfPreservation { .. } | ChangeKind::Alert(_) => Box::default(),
         })
     }
 
     /// Empty unless this is an instance change.
-    pub(super) fn topics(&self) -> &[Topic] {
+    pub(super) fn topics(&self) -> &[ChangeTopic] {
         &self.topics
     }
 
     /// Approximate memory usage.
     fn bytes(&self) -> usize {
-        let What::Instance { before, after, .. } = &self.what else {
+        let ChangeKind::Instance { before, after, .. } = &self.kind else {
             return size_of::<Self>();
         };
-        let document = |of: &Option<Arc<Registration>>| of.as_ref().map_or(0, |of| of.instance.bytes().len());
-        let documents = document(before) + (1 + TEXT_PER_DOCUMENT) * document(after);
+        let document = |registration: &Option<Arc<Registration>>| {
+            registration.as_ref().map_or(0, |registration| registration.instance.bytes().len())
+        };
+        let documents = document(before) + (1 + SERIALIZED_SIZE_FACTOR) * document(after);
         size_of::<Self>() + documents + TOPIC_BYTES * self.topics.len()
     }
 }
 
-impl History {
+impl ChangeHistory {
     /// An empty history that starts after log entry `index`. `registry` is the state after that entry.
     pub fn after_entry(index: u64, registry: &Registry) -> Self {
         Self {
             changes: VecDeque::new(),
             by_topic: HashMap::default(),
-            counts: Counts::of(registry),
+            counts: OutageDetector::from_registry(registry),
             bytes: 0,
-            since: Position::end_of(index),
+            start: FeedPosition::end_of(index),
             since_ms: registry.now_ms(),
             end: index,
         }
     }
 
     /// The position of the last evicted change. All later changes are retained.
-    pub fn since(&self) -> Position {
-        self.since
+    pub fn start(&self) -> FeedPosition {
+        self.start
     }
 
     /// The position after the last applied entry.
-    pub fn end(&self) -> Position {
-        Position::end_of(self.end)
+    pub fn end(&self) -> FeedPosition {
+        FeedPosition::end_of(self.end)
     }
 
     /// Records the changes of the next log entry and evicts old ones. `registry` is the state after the
     /// entry. Returns whether anything was recorded.
-    pub fn record(&mut self, index: u64, changes: &[Change], authors: &Authors, registry: &Registry) -> bool {
+    pub fn record(
+        &mut self,
+        index: u64,
+        changes: &[Change],
+        authors: &ChangeAuthors,
+        registry: &Registry,
+    ) -> bool {
         self.end = index;
         let at_ms = registry.now_ms();
-        let cluster = registry.cluster_id().map_or(0, ClusterId::mark);
+        let cluster = registry.cluster_id().map_or(0, ClusterId::prefix);
         let mut outages = self.counts.outages(changes);
         let mut number = 0;
-        for (place, change) in changes.iter().enumerate() {
-            let what = match change {
-                Change::Put { key, registration, former, cause } => What::Instance {
-                    outage: outages.remove(&place),
+        for (change_index, change) in changes.iter().enumerate() {
+            let kind = match change {
+                Change::Put { key, registration, previous: former, cause } => ChangeKind::Instance {
+                    outage: outages.remove(&change_index),
                     key: key.clone(),
                     before: former.clone(),
                     after: Some(registration.clone()),
                     cause: *cause,
                 },
-                Change::Removed { key, former, cause } => What::Instance {
-                    outage: outages.remove(&place),
+                Change::Removed { key, previous: former, cause } => ChangeKind::Instance {
+                    outage: outages.remove(&change_index),
                     key: key.clone(),
                     before: Some(former.clone()),
                     after: None,
                     cause: *cause,
                 },
                 // Record only activation and deactivation, not statistics updates.
-                Change::SelfPreservation { scope, in_force }
-                    if in_force.is_none_or(|in_force| in_force.since_ms == at_ms) =>
+                Change::SelfPreservation { scope, active }
+                    if active.is_none_or(|active| active.since_ms == at_ms) =>
                 {
-                    What::SelfPreservation { scope: scope.clone(), in_force: *in_force }
+                    ChangeKind::SelfPreservation { scope: scope.clone(), active: *active }
                 }
-                Change::Alert(event) => What::Alert(event.clone()),
+                Change::Alert(event) => ChangeKind::Alert(event.clone()),
                 _ => continue,
             };
             number += 1;
-            let position = Position::of_change(index, number);
-            let topics = match &what {
-                What::Instance { key, before, after, .. } => {
-                    Topic::of_change(key, before.as_deref(), after.as_deref())
+            let position = FeedPosition::of_change(index, number);
+            let topics = match &kind {
+                ChangeKind::Instance { key, before, after, .. } => {
+                    ChangeTopic::for_change(key, before.as_deref(), after.as_deref())
                 }
-                What::SelfPreservation { .. } | What::Alert(_) => Box::default(),
+                ChangeKind::SelfPreservation { .. } | ChangeKind::Alert(_) => Box::default(),
             };
-            let (author, zones, text) = (authors.of(place), OnceLock::new(), OnceLock::new());
-            self.add(Recorded { position, at_ms, what, author, cluster, topics, zones, text });
+            let (author, zones, text) = (authors.get(change_index), OnceLock::new(), OnceLock::new());
+            self.add(ChangeRecord { position, at_ms, kind, author, cluster, topics, zones, text });
         }
         self.trim(at_ms);
         number > 0
     }
 
-    fn add(&mut self, recorded: Recorded) {
-        let recorded = Arc::new(recorded);
-        self.bytes += recorded.bytes();
-        for topic in &recorded.topics {
-            self.by_topic.entry(topic.clone()).or_default().push_back(recorded.clone());
+    fn add(&mut self, record: ChangeRecord) {
+        let record = Arc::new(record);
+        self.bytes += record.bytes();
+        for topic in &record.topics {
+            self.by_topic.entry(topic.clone()).or_default().push_back(record.clone());
         }
-        self.changes.push_back(recorded);
+        self.changes.push_back(record);
     }
 
     fn trim(&mut self, now_ms: i64) {
-        let is_old = |oldest: &Recorded| oldest.at_ms < now_ms - RETENTION_MS;
+        let is_old = |oldest: &ChangeRecord| oldest.at_ms < now_ms - RETENTION_MS;
         while self.changes.len() > MAX_CHANGES
-            || self.bytes > MAX_BYTES
+            || self.bytes > MAX_HISTORY_BYTES
             || self.changes.front().is_some_and(|oldest| is_old(oldest))
         {
             let Some(oldest) = self.changes.pop_front() else { break };
-            (self.since, self.since_ms) = (oldest.position, oldest.at_ms);
+            (self.start, self.since_ms) = (oldest.position, oldest.at_ms);
             self.bytes -= oldest.bytes();
             for topic in &oldest.topics {
-                if let Some(of_topic) = self.by_topic.get_mut(topic) {
-                    of_topic.pop_front();
-                    if of_topic.is_empty() {
+                if let Some(topic_changes) = self.by_topic.get_mut(topic) {
+                    topic_changes.pop_front();
+                    if topic_changes.is_empty() {
                         self.by_topic.remove(topic);
                     }
                 }
@@ -240,33 +251,38 @@ impl History {
     /// Up to `limit` changes after `position`, restricted to `topics` unless that is empty.
     ///
     /// Fails if changes after `position` were evicted or `position` is past the last applied entry.
-    pub fn after(&self, position: Position, topics: &[Topic], most: usize) -> Result<Part, Outdated> {
-        if position < self.since || position > self.end() {
-            return Err(Outdated);
+    pub fn after(
+        &self,
+        position: FeedPosition,
+        topics: &[ChangeTopic],
+        limit: usize,
+    ) -> Result<HistoryBatch, PositionOutOfRange> {
+        if position < self.start || position > self.end() {
+            return Err(PositionOutOfRange);
         }
         let mut changes = match topics {
-            [] => later(&self.changes, position, most + 1),
+            [] => changes_after(&self.changes, position, limit + 1),
             topics => {
-                let of_topic = topics.iter().filter_map(|topic| self.by_topic.get(topic));
+                let topic_changes = topics.iter().filter_map(|topic| self.by_topic.get(topic));
                 let mut changes: Vec<_> =
-                    of_topic.flat_map(|changes| later(changes, position, most + 1)).collect();
-                changes.sort_unstable_by_key(|recorded| recorded.position);
+                    topic_changes.flat_map(|changes| changes_after(changes, position, limit + 1)).collect();
+                changes.sort_unstable_by_key(|record| record.position);
                 // A change can match several topics.
-                changes.dedup_by_key(|recorded| recorded.position);
+                changes.dedup_by_key(|record| record.position);
                 changes
             }
         };
-        let is_last = changes.len() <= most;
-        changes.truncate(most);
-        let last = changes.last().map(|recorded| recorded.position).filter(|_| !is_last);
-        Ok(Part { changes, position: last.unwrap_or(self.end()), is_last })
+        let is_last = changes.len() <= limit;
+        changes.truncate(limit);
+        let last = changes.last().map(|record| record.position).filter(|_| !is_last);
+        Ok(HistoryBatch { changes, position: last.unwrap_or(self.end()), is_last })
     }
 
     /// The position just before the first change after log time `at_ms`.
-    pub fn position_at(&self, at_ms: i64) -> Position {
-        let later = self.changes.partition_point(|recorded| recorded.at_ms <= at_ms);
-        let before = later.checked_sub(1).and_then(|place| self.changes.get(place));
-        before.map_or(self.since, |recorded| recorded.position)
+    pub fn position_at(&self, at_ms: i64) -> FeedPosition {
+        let first_later = self.changes.partition_point(|record| record.at_ms <= at_ms);
+        let before = first_later.checked_sub(1).and_then(|change_index| self.changes.get(change_index));
+        before.map_or(self.start, |record| record.position)
     }
 
     /// The log time after which all changes are retained.
@@ -275,13 +291,17 @@ impl History {
     }
 
     /// Whether all changes after log time `at_ms` are retained.
-    pub fn reaches_back_to(&self, at_ms: i64) -> bool {
+    pub fn covers(&self, at_ms: i64) -> bool {
         at_ms >= self.since_ms
     }
 }
 
 /// The first `limit` changes after `position`.
-fn later(changes: &VecDeque<Arc<Recorded>>, position: Position, most: usize) -> Vec<Arc<Recorded>> {
-    let first = changes.partition_point(|recorded| recorded.position <= position);
-    changes.range(first..).take(most).cloned().collect()
+fn changes_after(
+    changes: &VecDeque<Arc<ChangeRecord>>,
+    position: FeedPosition,
+    limit: usize,
+) -> Vec<Arc<ChangeRecord>> {
+    let first = changes.partition_point(|record| record.position <= position);
+    changes.range(first..).take(limit).cloned().collect()
 }

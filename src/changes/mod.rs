@@ -16,9 +16,9 @@ mod position;
 mod tests;
 mod topic;
 
-pub use authors::Authors;
-pub use feed::{ChangeFeed, Listener};
-pub use filter::{Filter, FilterError, Seen};
-pub use history::{History, Outdated, Part, Recorded, What};
-pub use position::{MarkedPosition, Position, PositionError};
-pub use topic::Topic;
+pub use authors::ChangeAuthors;
+pub use feed::{ChangeFeed, ChangeListener};
+pub use filter::{FilterError, InstanceFilter, WatchAction};
+pub use history::{ChangeHistory, ChangeKind, ChangeRecord, HistoryBatch, PositionOutOfRange};
+pub use position::{FeedPosition, ParsePositionError, QualifiedPosition};
+pub use topic::ChangeTopic;

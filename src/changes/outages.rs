@@ -8,22 +8,22 @@ use rs_registry_core::registry::{AppName, Change, Registration, Registry, Status
 
 /// Instance counts per application. Applications without instances have no entry.
 #[derive(Debug, Default)]
-pub struct Counts(HashMap<AppName, Count, RandomState>);
+pub struct OutageDetector(HashMap<AppName, InstanceCounts, RandomState>);
 
 #[derive(Debug, Clone, Copy, Default)]
-struct Count {
+struct InstanceCounts {
     registered: usize,
     up: usize,
 }
 
-impl Counts {
-    pub fn of(registry: &Registry) -> Self {
-        let count = |count: Count, registration: &Registration| Count {
+impl OutageDetector {
+    pub fn from_registry(registry: &Registry) -> Self {
+        let count = |count: InstanceCounts, registration: &Registration| InstanceCounts {
             registered: count.registered + 1,
             up: count.up + usize::from(is_up(Some(registration))),
         };
         let applications = registry.applications().map(|(app, instances)| {
-            (app.clone(), instances.fold(Count::default(), |counted, (_, it)| count(counted, it)))
+            (app.clone(), instances.fold(InstanceCounts::default(), |total, (_, it)| count(total, it)))
         });
         Self(applications.collect())
     }
@@ -32,26 +32,29 @@ impl Counts {
     /// application's remaining instance count. An outage that ends within the same entry is not reported.
     pub fn outages(&mut self, changes: &[Change]) -> HashMap<usize, usize> {
         let mut losses = HashMap::new();
-        for (place, change) in changes.iter().enumerate() {
+        for (change_index, change) in changes.iter().enumerate() {
             let (key, before, after) = match change {
-                Change::Put { key, former, registration, .. } => {
+                Change::Put { key, previous: former, registration, .. } => {
                     (key, former.as_deref(), Some(&**registration))
                 }
-                Change::Removed { key, former, .. } => (key, Some(&**former), None),
+                Change::Removed { key, previous: former, .. } => (key, Some(&**former), None),
                 _ => continue,
             };
             let count = self.0.entry(key.app.clone()).or_default();
-            let counted = |count: usize, before: bool, after: bool| {
+            let adjust = |count: usize, before: bool, after: bool| {
                 (count + usize::from(after)).saturating_sub(usize::from(before))
             };
-            count.registered = counted(count.registered, before.is_some(), after.is_some());
-            count.up = counted(count.up, is_up(before), is_up(after));
+            count.registered = adjust(count.registered, before.is_some(), after.is_some());
+            count.up = adjust(count.up, is_up(before), is_up(after));
             if is_up(before) && !is_up(after) && before.is_some_and(|it| it.is_monitored(&key.app)) {
-                losses.insert(&key.app, place);
+                losses.insert(&key.app, change_index);
             }
         }
-        let left = losses.into_iter().filter_map(|(app, place)| Some((place, self.0.get(app)?)));
-        let outages = left.filter(|(_, count)| count.up == 0).map(|(place, count)| (place, count.registered));
+        let remaining =
+            losses.into_iter().filter_map(|(app, change_index)| Some((change_index, self.0.get(app)?)));
+        let outages = remaining
+            .filter(|(_, count)| count.up == 0)
+            .map(|(change_index, count)| (change_index, count.registered));
         let outages = outages.collect();
         for change in changes {
             if let Change::Removed { key, .. } = change

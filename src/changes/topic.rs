@@ -1,22 +1,22 @@
 //! Subscription topics. A subscriber is not woken for changes on other topics and does not scan them.
 
-use rs_registry_core::registry::{AppName, Key, Registration, vip_names};
+use rs_registry_core::registry::{AppName, InstanceKey, Registration, vip_names};
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Topic {
+pub enum ChangeTopic {
     App(AppName),
     /// A lowercase VIP name.
     Vip(Box<str>),
 }
 
-impl Topic {
+impl ChangeTopic {
     pub fn vip(name: &str) -> Self {
         Self::Vip(name.trim().to_lowercase().into())
     }
 
     /// The topics of a change: the instance's application, and its VIPs before and after.
-    pub(super) fn of_change(
-        key: &Key,
+    pub(super) fn for_change(
+        key: &InstanceKey,
         before: Option<&Registration>,
         after: Option<&Registration>,
     ) -> Box<[Self]> {

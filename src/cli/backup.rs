@@ -38,7 +38,7 @@ pub struct BackupArgs {
     consistency: Consistency,
 
     #[command(subcommand)]
-    subcommand: Option<Subcommands>,
+    subcommand: Option<BackupCommand>,
 }
 
 #[derive(Debug, Clone, Copy, ValueEnum)]
@@ -48,7 +48,7 @@ enum Consistency {
 }
 
 #[derive(Debug, Subcommand)]
-enum Subcommands {
+enum BackupCommand {
     /// Verify a backup's integrity and print a summary
     Verify {
         #[arg(value_name = "FILE")]
@@ -57,13 +57,13 @@ enum Subcommands {
 }
 
 /// The end of the year 9999, the latest time that an HTTP date can represent.
-const LAST_TIME_MS: u64 = 253_402_300_799_999;
+const MAX_TIMESTAMP_MS: u64 = 253_402_300_799_999;
 
 /// Takes or verifies a backup.
 pub fn run(args: BackupArgs) -> anyhow::Result<()> {
     match (&args.subcommand, &args.out) {
-        (Some(Subcommands::Verify { file }), _) => print(&described(file, &read(file)?)),
-        (None, Some(out)) => take(&args, out),
+        (Some(BackupCommand::Verify { file }), _) => print(&summarize(file, &read(file)?)),
+        (None, Some(out)) => take_backup(&args, out),
         (None, None) => bail!("--out FILE is required"),
     }
 }
@@ -74,14 +74,14 @@ pub(super) fn read(file: &Path) -> anyhow::Result<Backup> {
     read_backup(&opened).with_context(|| format!("{}", file.display()))
 }
 
-fn take(args: &BackupArgs, out: &Path) -> anyhow::Result<()> {
+fn take_backup(args: &BackupArgs, out: &Path) -> anyhow::Result<()> {
     let exists = || format!("{} already exists; pass --force to overwrite it", out.display());
     if !args.force && out.try_exists().with_context(|| format!("cannot access {}", out.display()))? {
         bail!(exists());
     }
     let dir = out.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
     // Temporary files are readable only by their owner.
-    let writing = NamedTempFile::with_prefix_in(".backup-", dir)
+    let temp_file = NamedTempFile::with_prefix_in(".backup-", dir)
         .with_context(|| format!("cannot write to {}", dir.display()))?;
     let client = args.nodes.client()?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
@@ -91,24 +91,24 @@ fn take(args: &BackupArgs, out: &Path) -> anyhow::Result<()> {
         Consistency::Linearizable => "/api/backup",
         Consistency::Local => "/api/backup?consistency=local",
     };
-    let download = client.download(path, writing.as_file(), |bytes| bar.set_position(bytes));
+    let download = client.download(path, temp_file.as_file(), |bytes| bar.set_position(bytes));
     let from = runtime.block_on(download)?;
     bar.finish_and_clear();
-    writing.as_file().sync_all().with_context(|| format!("cannot write to {}", dir.display()))?;
-    let backup = read_backup(writing.as_file()).with_context(|| format!("the backup from {from}"))?;
-    let persisted = if args.force { writing.persist(out) } else { writing.persist_noclobber(out) };
+    temp_file.as_file().sync_all().with_context(|| format!("cannot write to {}", dir.display()))?;
+    let backup = read_backup(temp_file.as_file()).with_context(|| format!("the backup from {from}"))?;
+    let persisted = if args.force { temp_file.persist(out) } else { temp_file.persist_noclobber(out) };
     persisted.map_err(|error| match error.error.kind() {
         io::ErrorKind::AlreadyExists => anyhow::anyhow!(exists()),
         _ => anyhow::Error::new(error.error).context(format!("cannot write {}", out.display())),
     })?;
     sync_dir(dir).with_context(|| format!("cannot write to {}", dir.display()))?;
-    let limits = match args.consistency {
+    let caveat = match args.consistency {
         Consistency::Linearizable => String::new(),
         Consistency::Local => format!(
             "contains only the local state of {from}; the cluster may have acknowledged more writes\n"
         ),
     };
-    print(&format!("{}{limits}", described(out, &backup)))
+    print(&format!("{}{caveat}", summarize(out, &backup)))
 }
 
 fn bar() -> ProgressBar {
@@ -120,8 +120,8 @@ fn bar() -> ProgressBar {
         .with_finish(ProgressFinish::AndClear)
 }
 
-fn described(file: &Path, backup: &Backup) -> String {
-    let Backup { head, header, bytes, sha256, .. } = backup;
+fn summarize(file: &Path, backup: &Backup) -> String {
+    let Backup { metadata: head, header, bytes, sha256, .. } = backup;
     let applied = header.applied.unwrap_or_default();
     format!(
         "{}: cluster {:?}, log index {}, term {}, {} instances, {bytes} bytes, taken at {} by node {} (version {})\n\
@@ -131,14 +131,14 @@ fn described(file: &Path, backup: &Backup) -> String {
         applied.index,
         applied.term,
         header.registrations,
-        time(head.taken_ms),
+        format_time(head.taken_ms),
         head.node_id,
         head.program_version,
     )
 }
 
 /// Formats a backup's timestamp, clamped because the node's clock may have been arbitrarily wrong.
-fn time(epoch_ms: i64) -> String {
-    let since_epoch = Duration::from_millis(u64::try_from(epoch_ms).unwrap_or(0).min(LAST_TIME_MS));
+fn format_time(epoch_ms: i64) -> String {
+    let since_epoch = Duration::from_millis(u64::try_from(epoch_ms).unwrap_or(0).min(MAX_TIMESTAMP_MS));
     httpdate::fmt_http_date(UNIX_EPOCH + since_epoch)
 }

@@ -11,12 +11,12 @@ use std::time::Duration;
 use anyhow::Context;
 use clap::{Args, Subcommand};
 use hyper::Method;
-use rs_registry_support::input::whole_number;
+use rs_registry_support::input::integer_in_range;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
-use self::health::{relies_on_leader, unhealthy};
-use self::look::Look;
+use self::health::{first_problem, relies_on_leader};
+use self::look::ClusterSurvey;
 use self::reasons::reasons;
 use super::admin_client::AdminClient;
 use super::node_id::node_id;
@@ -35,11 +35,11 @@ pub struct ClusterArgs {
     nodes: NodesArgs,
 
     #[command(subcommand)]
-    subcommand: Subcommands,
+    subcommand: ClusterCommand,
 }
 
 #[derive(Debug, Subcommand)]
-enum Subcommands {
+enum ClusterCommand {
     /// Show the members, the leader and replication lag, or why there is no leader
     ///
     /// Queries every URL in --urls, so list all nodes.
@@ -54,7 +54,7 @@ enum Subcommands {
     /// Add a node started with --join as a learner, which replicates data and serves reads but cannot vote
     AddLearner {
         /// Node ID and peer address
-        #[arg(value_name = "ID=HOST:PORT", value_parser = new_member)]
+        #[arg(value_name = "ID=HOST:PORT", value_parser = parse_member)]
         member: (NodeId, HostPort),
     },
     /// Promote a learner to voter once it has caught up
@@ -66,7 +66,7 @@ enum Subcommands {
     /// Update a member's peer address after restarting it with a new one
     SetAddress {
         /// Member ID and new peer address
-        #[arg(value_name = "ID=HOST:PORT", value_parser = new_member)]
+        #[arg(value_name = "ID=HOST:PORT", value_parser = parse_member)]
         member: (NodeId, HostPort),
     },
     /// Remove a member permanently; its ID must never be reused
@@ -90,67 +90,71 @@ enum Subcommands {
     /// Queries each member, directly or through another node that can reach it.
     WaitHealthy {
         /// Exit with 1 if the cluster is not healthy after this many seconds
-        #[arg(long, value_name = "SECS", default_value_t = 60, value_parser = whole_number::<u32>(0..=1_000_000_000))]
+        #[arg(long, value_name = "SECS", default_value_t = 60, value_parser = integer_in_range::<u32>(0..=1_000_000_000))]
         timeout_secs: u32,
     },
 }
 
 /// The result of a successful command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Outcome {
+pub enum ClusterCommandOutcome {
     Done,
     /// There is no leader and `--exit-code` was set.
     NoLeader,
 }
 
 /// The leader takes up to a second to detect that a member has stopped.
-const LEADER_NOTICE_TIME: Duration = Duration::from_secs(2);
+const FAILURE_DETECTION_DELAY: Duration = Duration::from_secs(2);
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Fails if no node responds or the leader rejects the change.
-pub fn run(args: ClusterArgs) -> anyhow::Result<Outcome> {
+pub fn run(args: ClusterArgs) -> anyhow::Result<ClusterCommandOutcome> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
         .context("cannot start the client")?;
-    runtime.block_on(act(&args.nodes.client()?, args.subcommand))
+    runtime.block_on(execute(&args.nodes.client()?, args.subcommand))
 }
 
-async fn act(client: &AdminClient, subcommand: Subcommands) -> anyhow::Result<Outcome> {
+async fn execute(client: &AdminClient, subcommand: ClusterCommand) -> anyhow::Result<ClusterCommandOutcome> {
     let done = match subcommand {
-        Subcommands::Status { json, exit_code } => {
-            let has_leader = show(client, json).await?;
-            return Ok(if has_leader || !exit_code { Outcome::Done } else { Outcome::NoLeader });
+        ClusterCommand::Status { json, exit_code } => {
+            let has_leader = print_status(client, json).await?;
+            return Ok(if has_leader || !exit_code {
+                ClusterCommandOutcome::Done
+            } else {
+                ClusterCommandOutcome::NoLeader
+            });
         }
-        Subcommands::WaitHealthy { timeout_secs } => {
+        ClusterCommand::WaitHealthy { timeout_secs } => {
             wait_healthy(client, Duration::from_secs(timeout_secs.into())).await
         }
-        Subcommands::AddLearner { member: (node_id, peer_addr) } => {
+        ClusterCommand::AddLearner { member: (node_id, peer_addr) } => {
             let body = json!({"node_id": node_id, "peer_addr": peer_addr.to_string()});
             change(client, Method::POST, "/api/cluster/members", Some(body)).await
         }
-        Subcommands::Promote { node_id } => {
+        ClusterCommand::Promote { node_id } => {
             let path = format!("/api/cluster/members/{node_id}/promote");
             change_voters(client, Method::POST, &path, Some(json!({}))).await
         }
-        Subcommands::SetAddress { member: (node_id, peer_addr) } => {
+        ClusterCommand::SetAddress { member: (node_id, peer_addr) } => {
             let path = format!("/api/cluster/members/{node_id}/address");
             change(client, Method::POST, &path, Some(json!({"peer_addr": peer_addr.to_string()}))).await
         }
-        Subcommands::Remove { node_id } => {
+        ClusterCommand::Remove { node_id } => {
             change_voters(client, Method::DELETE, &format!("/api/cluster/members/{node_id}"), None).await
         }
-        Subcommands::TransferLeader { to } => {
+        ClusterCommand::TransferLeader { to } => {
             let body = to.map_or(json!({}), |to| json!({"to": to}));
             change(client, Method::POST, "/api/cluster/transfer-leader", Some(body)).await
         }
     };
-    done.map(|()| Outcome::Done)
+    done.map(|()| ClusterCommandOutcome::Done)
 }
 
 async fn change(client: &AdminClient, method: Method, path: &str, body: Option<Value>) -> anyhow::Result<()> {
-    let answer = client.ask(method, path, body.as_ref()).await?.good()?;
-    let done = answer["done"].as_str().context(
+    let response = client.request(method, path, body.as_ref()).await?.into_body()?;
+    let done = response["done"].as_str().context(
         "the server responded with 200 but did not confirm the change; check that --urls points to rs-registry nodes",
     )?;
     print(&format!("{done}\n"))
@@ -164,50 +168,50 @@ async fn change_voters(
 ) -> anyhow::Result<()> {
     change(client, method, path, body).await?;
     // The change is committed, so a failed status request must not fail the command.
-    if let Ok(look) = Look::at(client).await {
-        warn_about_voter_count(&look);
+    if let Ok(survey) = ClusterSurvey::collect(client).await {
+        warn_about_voter_count(&survey);
     }
     Ok(())
 }
 
-fn warn_about_voter_count(look: &Look) {
-    if let Some(warning) = voter_count_warning(look.status.voters.len()) {
+fn warn_about_voter_count(survey: &ClusterSurvey) {
+    if let Some(warning) = voter_count_warning(survey.status.voters.len()) {
         print_to_stderr(&format!("warning: {warning}"));
     }
 }
 
 /// Prints the status and returns whether there is a leader.
-async fn show(client: &AdminClient, json: bool) -> anyhow::Result<bool> {
-    let look = Look::at(client).await?;
-    let (status, reasons) = (look.status.to_string(), reasons(&look));
+async fn print_status(client: &AdminClient, json: bool) -> anyhow::Result<bool> {
+    let survey = ClusterSurvey::collect(client).await?;
+    let (status, reasons) = (survey.status.to_string(), reasons(&survey));
     if json {
-        print(&format!("{:#}\n", look.json()))?;
+        print(&format!("{:#}\n", survey.json()))?;
     } else if reasons.is_empty() {
         print(&format!("{status}\n"))?;
     } else {
         print(&format!("{}\n{reasons}", status.trim_end()))?;
     }
-    warn_about_voter_count(&look);
-    Ok(look.status.leader_id.is_some())
+    warn_about_voter_count(&survey);
+    Ok(survey.status.leader_id.is_some())
 }
 
-async fn wait_healthy(client: &AdminClient, patience: Duration) -> anyhow::Result<()> {
+async fn wait_healthy(client: &AdminClient, timeout: Duration) -> anyhow::Result<()> {
     let start = Instant::now();
-    let deadline = start + patience;
+    let deadline = start + timeout;
     let mut last_reason = String::new();
     let mut committed = None;
     loop {
-        let look = tokio::time::timeout_at(deadline, Look::at(client)).await;
-        let reason = match look {
-            Ok(Ok(look)) => {
+        let survey = tokio::time::timeout_at(deadline, ClusterSurvey::collect(client)).await;
+        let reason = match survey {
+            Ok(Ok(survey)) => {
                 // Pin the first commit index: under load, even a healthy member lags behind the latest.
-                committed = committed.or_else(|| look.committed_index());
-                match unhealthy(&look, committed.unwrap_or(0)) {
-                    None if relies_on_leader(&look) && start.elapsed() < LEADER_NOTICE_TIME => {
+                committed = committed.or_else(|| survey.committed_index());
+                match first_problem(&survey, committed.unwrap_or(0)) {
+                    None if relies_on_leader(&survey) && start.elapsed() < FAILURE_DETECTION_DELAY => {
                         "some members are visible only through the leader, which may not have detected a failure yet"
                             .to_owned()
                     }
-                    None => return print(&format!("healthy: {}\n", look.status.summary())),
+                    None => return print(&format!("healthy: {}\n", survey.status.summary())),
                     Some(reason) => reason,
                 }
             }
@@ -216,7 +220,7 @@ async fn wait_healthy(client: &AdminClient, patience: Duration) -> anyhow::Resul
             Err(_) => last_reason.clone(),
         };
         if Instant::now() >= deadline {
-            anyhow::bail!("not healthy after {} s: {reason}", patience.as_secs());
+            anyhow::bail!("not healthy after {} s: {reason}", timeout.as_secs());
         }
         if reason != last_reason {
             print_to_stderr(&format!("waiting: {reason}"));
@@ -226,7 +230,7 @@ async fn wait_healthy(client: &AdminClient, patience: Duration) -> anyhow::Resul
     }
 }
 
-fn new_member(text: &str) -> Result<(NodeId, HostPort), String> {
+fn parse_member(text: &str) -> Result<(NodeId, HostPort), String> {
     let (id, addr) = text.split_once('=').ok_or("expected ID=HOST:PORT, such as 4=node4.internal:9761")?;
     Ok((node_id(id)?, addr.parse().map_err(|error| format!("{error}"))?))
 }

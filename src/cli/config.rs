@@ -8,8 +8,8 @@ use clap::{Args, Subcommand};
 use rs_registry_support::logging::{self, LogFormat};
 use rs_registry_tools::cli::from_eureka::{self, FromEurekaArgs};
 
-use super::{one_line, other_variables, print, print_to_stderr};
-use crate::config::{BasePath, Config, Explained, Flags, remarks, variables_of_process};
+use super::{cli_env_vars, one_line, print, print_to_stderr};
+use crate::config::{BasePath, Config, ConfigFlags, EffectiveSetting, env_var_warnings, process_env_vars};
 use crate::node;
 use crate::raft::voter_count_warning;
 
@@ -17,11 +17,11 @@ use crate::raft::voter_count_warning;
 #[derive(Debug, Args)]
 pub struct ConfigArgs {
     #[command(subcommand)]
-    subcommand: Subcommands,
+    subcommand: ConfigCommand,
 }
 
 #[derive(Debug, Subcommand)]
-enum Subcommands {
+enum ConfigCommand {
     Check(CheckArgs),
     FromEureka(FromEurekaArgs),
 }
@@ -41,27 +41,29 @@ struct CheckArgs {
     settings_only: bool,
 
     #[command(flatten)]
-    settings: Flags,
+    settings: ConfigFlags,
 }
 
 pub fn run(args: ConfigArgs) -> anyhow::Result<()> {
     match args.subcommand {
-        Subcommands::Check(args) => check(&args),
-        Subcommands::FromEureka(args) => from_eureka::run(&args, |path| path.parse::<BasePath>().is_ok()),
+        ConfigCommand::Check(args) => check(&args),
+        ConfigCommand::FromEureka(args) => from_eureka::run(&args, |path| path.parse::<BasePath>().is_ok()),
     }
 }
 
 fn check(args: &CheckArgs) -> anyhow::Result<()> {
-    let variables = variables_of_process()?;
+    let variables = process_env_vars()?;
     let file = args.config.as_deref();
     print(&table(&Config::explain(&args.settings, file, variables.clone())?))?;
-    remarks(&variables, &other_variables()).iter().for_each(|remark| print_to_stderr(remark));
+    env_var_warnings(&variables, &cli_env_vars()).iter().for_each(|remark| print_to_stderr(remark));
     let config = Config::load(&args.settings, file, variables)?;
-    if let Some(warning) = node::unreachable_for_peers(&config) {
+    if let Some(warning) = node::peer_reachability_warning(&config) {
         print_to_stderr(&format!("warning: {warning}"));
     }
     // A joining node takes its membership from the cluster.
-    if let Some(warning) = voter_count_warning(config.initial_cluster.len()).filter(|_| !config.joins()) {
+    if let Some(warning) =
+        voter_count_warning(config.initial_cluster.len()).filter(|_| !config.joins_existing_cluster())
+    {
         print_to_stderr(&format!("warning: initial_cluster has two nodes, and {warning}"));
     }
     if args.settings_only {
@@ -90,7 +92,7 @@ fn check_machine(config: &Config) -> anyhow::Result<()> {
     }
 }
 
-fn table(explained: &[Explained]) -> String {
+fn table(explained: &[EffectiveSetting]) -> String {
     let cells = explained.iter().map(|setting| {
         let value = setting.value.as_deref().unwrap_or("-");
         (setting.key.as_str(), value, setting.origin.as_deref().unwrap_or("not set"))
@@ -109,8 +111,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_for_each_setting() {
-        let setting = |key: &str, value: Option<&str>, origin: Option<&str>| Explained {
+    fn table_lists_each_setting() {
+        let setting = |key: &str, value: Option<&str>, origin: Option<&str>| EffectiveSetting {
             key: key.to_owned(),
             value: value.map(str::to_owned),
             origin: origin.map(str::to_owned),

@@ -5,10 +5,10 @@ use clap::builder::StyledStr;
 use clap::error::{ContextKind, ContextValue, Error, ErrorKind};
 
 /// Names used by other tools, and the replacement or hint to suggest.
-type Habit = (&'static [&'static str], &'static str);
+type Suggestion = (&'static [&'static str], &'static str);
 
 /// Suggested commands, keyed by parent command. The empty string is the top level.
-const COMMANDS: [(&str, &[Habit]); 5] = [
+const COMMAND_SUGGESTIONS: [(&str, &[Suggestion]); 5] = [
     (
         "",
         &[
@@ -109,7 +109,7 @@ const COMMANDS: [(&str, &[Habit]); 5] = [
 ];
 
 /// Names with no equivalent command, and a hint for each.
-const NO_COMMANDS: [Habit; 2] = [
+const UNSUPPORTED_COMMAND_HINTS: [Suggestion; 2] = [
     (
         &["stop", "shutdown", "kill", "disable", "restart", "reload"],
         "stop a node with Ctrl-C or SIGTERM, or with 'systemctl stop rs-registry' if it runs as a service",
@@ -121,7 +121,7 @@ const NO_COMMANDS: [Habit; 2] = [
 ];
 
 /// Option names used by other tools, and our equivalents.
-const OPTIONS: [Habit; 4] = [
+const OPTION_SUGGESTIONS: [Suggestion; 4] = [
     (
         &[
             "endpoints",
@@ -144,49 +144,51 @@ const OPTIONS: [Habit; 4] = [
 
 /// Adds a suggestion to an unknown command or option error. `args` is the command line, and `cli` is the
 /// definition that it was parsed with.
-pub fn with_advice(mut error: Error, words: &[String], program: &Command) -> Error {
+pub fn with_suggestion(mut error: Error, args: &[String], cli: &Command) -> Error {
     let (kind, suggested) = match error.kind() {
         ErrorKind::InvalidSubcommand => (ContextKind::InvalidSubcommand, ContextKind::SuggestedSubcommand),
         ErrorKind::UnknownArgument => (ContextKind::InvalidArg, ContextKind::SuggestedArg),
         _ => return error,
     };
-    let Some(ContextValue::String(wrong)) = error.get(kind).cloned() else {
+    let Some(ContextValue::String(unknown)) = error.get(kind).cloned() else {
         return error;
     };
-    let (verb, command) = command_before(&wrong, words, program);
-    let advice = match wrong.strip_prefix("--") {
-        Some(option) => for_option(option, command),
-        None => for_command(&verb, &wrong),
+    let (parent_name, command) = command_before(&unknown, args, cli);
+    let hint = match unknown.strip_prefix("--") {
+        Some(option) => suggest_option(option, command),
+        None => suggest_command(&parent_name, &unknown),
     };
-    if let Some(advice) = advice {
+    if let Some(hint) = hint {
         error.remove(suggested);
-        let advice = StyledStr::from(advice);
-        error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![advice]));
+        let hint = StyledStr::from(hint);
+        error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![hint]));
     }
     error
 }
 
 /// The subcommand selected by the arguments before `unknown`, and its name.
-fn command_before<'c>(wrong: &str, words: &[String], program: &'c Command) -> (String, &'c Command) {
-    let before = words.iter().skip(1).take_while(|word| *word != wrong);
-    before.fold((String::new(), program), |(verb, command), word| match command.find_subcommand(word) {
+fn command_before<'c>(unknown: &str, args: &[String], cli: &'c Command) -> (String, &'c Command) {
+    let before = args.iter().skip(1).take_while(|word| *word != unknown);
+    before.fold((String::new(), cli), |(parent_name, command), word| match command.find_subcommand(word) {
         Some(found) => (found.get_name().to_owned(), found),
-        None => (verb, command),
+        None => (parent_name, command),
     })
 }
 
-fn for_command(verb: &str, wrong: &str) -> Option<String> {
-    let wrong = wrong.to_ascii_lowercase();
-    let (_, habits) = COMMANDS.iter().find(|(of, _)| *of == verb)?;
-    let meant = habits.iter().find(|(words, _)| words.contains(&wrong.as_str()));
-    let meant = meant.map(|(_, command)| format!("did you mean 'rs-registry {command}'?"));
-    let none = NO_COMMANDS.iter().find(|(words, _)| verb.is_empty() && words.contains(&wrong.as_str()));
-    meant.or_else(|| none.map(|(_, advice)| (*advice).to_owned()))
+fn suggest_command(parent_name: &str, unknown: &str) -> Option<String> {
+    let unknown = unknown.to_ascii_lowercase();
+    let (_, suggestions) = COMMAND_SUGGESTIONS.iter().find(|(name, _)| *name == parent_name)?;
+    let replacement = suggestions.iter().find(|(args, _)| args.contains(&unknown.as_str()));
+    let replacement = replacement.map(|(_, command)| format!("did you mean 'rs-registry {command}'?"));
+    let unsupported = UNSUPPORTED_COMMAND_HINTS
+        .iter()
+        .find(|(args, _)| parent_name.is_empty() && args.contains(&unknown.as_str()));
+    replacement.or_else(|| unsupported.map(|(_, hint)| (*hint).to_owned()))
 }
 
-fn for_option(wrong: &str, command: &Command) -> Option<String> {
-    let (_, meant) = OPTIONS.iter().find(|(words, _)| words.contains(&wrong))?;
-    let option = command.get_arguments().find(|option| option.get_long() == Some(meant))?;
+fn suggest_option(unknown: &str, command: &Command) -> Option<String> {
+    let (_, replacement) = OPTION_SUGGESTIONS.iter().find(|(args, _)| args.contains(&unknown))?;
+    let option = command.get_arguments().find(|option| option.get_long() == Some(replacement))?;
     let help = option.get_help().map(|help| format!(": {help}")).unwrap_or_default();
     Some(format!("use '{option}'{help}"))
 }
@@ -197,15 +199,15 @@ mod tests {
     use crate::cli::command;
 
     fn message(line: &str) -> String {
-        let words: Vec<String> = line.split(' ').map(str::to_owned).collect();
-        let mut program = command();
-        let error = program.try_get_matches_from_mut(&words).expect_err(line);
-        with_advice(error, &words, &program).to_string()
+        let args: Vec<String> = line.split(' ').map(str::to_owned).collect();
+        let mut cli = command();
+        let error = cli.try_get_matches_from_mut(&args).expect_err(line);
+        with_suggestion(error, &args, &cli).to_string()
     }
 
     #[test]
-    fn a_word_of_another_tool_leads_to_the_right_command() {
-        for (line, meant) in [
+    fn other_tools_commands_suggest_the_equivalent() {
+        for (line, replacement) in [
             ("rs-registry status", "'rs-registry cluster status'"),
             ("rs-registry list", "'rs-registry get'"),
             ("rs-registry start", "'rs-registry serve'"),
@@ -218,27 +220,34 @@ mod tests {
             ("rs-registry drain A a-1 --token secret", "'--token-file <FILE>'"),
         ] {
             let message = message(line);
-            assert!(message.contains(meant) && !message.contains("similar"), "{line}: {message}");
+            assert!(message.contains(replacement) && !message.contains("similar"), "{line}: {message}");
         }
-        let misspelt = message("rs-registry drian");
-        assert!(misspelt.contains("drain"), "{misspelt}");
+        let misspelled = message("rs-registry drian");
+        assert!(misspelled.contains("drain"), "{misspelled}");
         assert!(!message("rs-registry serve --endpoints a").contains("--urls"), "serve has no --urls option");
     }
 
     #[test]
-    fn every_command_that_is_named_exists_and_no_habit_is_one() {
-        let program = command();
-        for (verb, habits) in COMMANDS {
-            let parent = if verb.is_empty() { &program } else { program.find_subcommand(verb).expect(verb) };
-            for (words, meant) in habits {
-                let below = |command: &Command, word| command.find_subcommand(word).cloned();
-                let found = meant
+    fn suggestions_exist_and_do_not_shadow_real_commands() {
+        let cli = command();
+        for (parent_name, suggestions) in COMMAND_SUGGESTIONS {
+            let parent = if parent_name.is_empty() {
+                &cli
+            } else {
+                cli.find_subcommand(parent_name).expect(parent_name)
+            };
+            for (args, replacement) in suggestions {
+                let subcommand = |command: &Command, word| command.find_subcommand(word).cloned();
+                let found = replacement
                     .split(' ')
-                    .fold(program.clone(), |command, word| below(&command, word).unwrap_or(command));
+                    .fold(cli.clone(), |command, word| subcommand(&command, word).unwrap_or(command));
                 let is_complete = !found.is_subcommand_required_set();
-                assert!(is_complete || *meant == "--version", "rs-registry {meant} does not exist");
-                for word in *words {
-                    assert!(parent.find_subcommand(word).is_none(), "{verb} {word} is a command");
+                assert!(
+                    is_complete || *replacement == "--version",
+                    "rs-registry {replacement} does not exist"
+                );
+                for word in *args {
+                    assert!(parent.find_subcommand(word).is_none(), "{parent_name} {word} is a command");
                 }
             }
         }

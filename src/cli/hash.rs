@@ -42,7 +42,7 @@ const MAX_SECRET_BYTES: u64 = 1024;
 
 pub fn run(args: HashArgs) -> anyhow::Result<()> {
     if let (Some(name), Some(file)) = (&args.grpc_token, &args.write) {
-        return make_grpc_token(name, file);
+        return generate_grpc_token(name, file);
     }
     let secret = match (&args.file, &args.env) {
         (Some(file), _) => {
@@ -61,11 +61,11 @@ pub fn run(args: HashArgs) -> anyhow::Result<()> {
         ));
     }
     let secret = text.as_ref().map_or(&secret[..], |text| text.as_bytes());
-    let hash = auth::hash(without_line_break(secret))?;
+    let hash = auth::hash(strip_trailing_newline(secret))?;
     print(&format!("{hash}\n"))
 }
 
-fn make_grpc_token(name: &str, file: &Path) -> anyhow::Result<()> {
+fn generate_grpc_token(name: &str, file: &Path) -> anyhow::Result<()> {
     auth::check_token_name(name)?;
     let token = auth::GrpcToken::new(name)?;
     let hash = auth::hash(token.secret.as_bytes())?;
@@ -88,7 +88,7 @@ fn read(from: impl Read) -> anyhow::Result<Vec<u8>> {
     Ok(secret)
 }
 
-fn without_line_break(secret: &[u8]) -> &[u8] {
+fn strip_trailing_newline(secret: &[u8]) -> &[u8] {
     let secret = secret.strip_suffix(b"\n").unwrap_or(secret);
     secret.strip_suffix(b"\r").unwrap_or(secret)
 }
@@ -98,10 +98,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_line_break_at_the_end_is_left_out() {
+    fn one_trailing_newline_is_stripped() {
         for text in ["a secret", "a secret\n", "a secret\r\n"] {
-            assert_eq!(without_line_break(text.as_bytes()), b"a secret");
+            assert_eq!(strip_trailing_newline(text.as_bytes()), b"a secret");
         }
-        assert_eq!(without_line_break(b"\n\n"), b"\n");
+        assert_eq!(strip_trailing_newline(b"\n\n"), b"\n");
     }
 }

@@ -211,22 +211,23 @@ const EXAMPLES: [(&str, &[Example]); 39] = [
 ];
 
 /// The examples for a subcommand path such as `cluster status`.
-pub fn of(command: &str) -> &'static [Example] {
-    EXAMPLES.iter().find(|(of, _)| *of == command).map_or(&[], |(_, examples)| examples)
+pub fn examples_for(command: &str) -> &'static [Example] {
+    EXAMPLES.iter().find(|(examples_for, _)| *examples_for == command).map_or(&[], |(_, examples)| examples)
 }
 
 /// Appends the examples to the help of every command.
-pub fn added_to(program: Command) -> Command {
-    with_examples(program, "")
+pub fn attach(cli: Command) -> Command {
+    with_examples(cli, "")
 }
 
 fn with_examples(command: Command, name: &str) -> Command {
-    let names: Vec<String> = command.get_subcommands().map(|below| below.get_name().to_owned()).collect();
-    let command = names.into_iter().fold(command, |command, below| {
-        let full = format!("{name} {below}");
-        command.mut_subcommand(below, |below| with_examples(below, full.trim_start()))
+    let names: Vec<String> =
+        command.get_subcommands().map(|subcommand| subcommand.get_name().to_owned()).collect();
+    let command = names.into_iter().fold(command, |command, subcommand| {
+        let full = format!("{name} {subcommand}");
+        command.mut_subcommand(subcommand, |subcommand| with_examples(subcommand, full.trim_start()))
     });
-    match of(name) {
+    match examples_for(name) {
         [] => command,
         examples => command.after_help(text(examples)),
     }
@@ -234,7 +235,7 @@ fn with_examples(command: Command, name: &str) -> Command {
 
 fn text(examples: &[Example]) -> String {
     let header = *Styles::styled().get_header();
-    let lines = examples.iter().map(|(what, command)| format!("\n  # {what}\n  {command}"));
+    let lines = examples.iter().map(|(description, command)| format!("\n  # {description}\n  {command}"));
     format!("{header}Examples:{header:#}{}", lines.collect::<String>())
 }
 
@@ -247,7 +248,7 @@ mod tests {
     fn words(line: &str) -> Vec<String> {
         let line = line.replace("\\\n", " ");
         let quoted = line.split('"').enumerate();
-        let words = quoted.flat_map(|(place, part)| match place % 2 {
+        let words = quoted.flat_map(|(index, part)| match index % 2 {
             0 => part.split_whitespace().map(str::to_owned).collect(),
             _ => vec![part.to_owned()],
         });
@@ -255,13 +256,13 @@ mod tests {
     }
 
     #[test]
-    fn every_example_is_a_command_of_its_page_that_fits_a_terminal() {
+    fn examples_parse_match_their_command_and_fit_a_terminal() {
         for (name, examples) in EXAMPLES {
-            for (what, example) in examples {
+            for (description, example) in examples {
                 let words = words(example);
-                let is_own = words[1..].join(" ").starts_with(name);
-                assert!(is_own, "{example} is not an example of {name}");
-                assert!(what.len() < 76 && example.lines().all(|line| line.len() < 78), "{example}");
+                let matches_command = words[1..].join(" ").starts_with(name);
+                assert!(matches_command, "{example} is not an example of {name}");
+                assert!(description.len() < 76 && example.lines().all(|line| line.len() < 78), "{example}");
                 if let Err(error) = command().try_get_matches_from(words) {
                     panic!("{example}\n{error}");
                 }
@@ -271,14 +272,16 @@ mod tests {
 
     #[test]
     fn every_command_has_examples() {
-        fn lacking(command: &Command, name: &str) -> Vec<String> {
-            let below: Vec<String> = command
+        fn missing_examples(command: &Command, name: &str) -> Vec<String> {
+            let subcommand: Vec<String> = command
                 .get_subcommands()
-                .flat_map(|below| lacking(below, format!("{name} {}", below.get_name()).trim_start()))
+                .flat_map(|subcommand| {
+                    missing_examples(subcommand, format!("{name} {}", subcommand.get_name()).trim_start())
+                })
                 .collect();
-            let needs_none = !of(name).is_empty() || command.has_subcommands();
-            if needs_none { below } else { vec![name.to_owned()] }
+            let needs_none = !examples_for(name).is_empty() || command.has_subcommands();
+            if needs_none { subcommand } else { vec![name.to_owned()] }
         }
-        assert_eq!(lacking(&command(), ""), Vec::<String>::new());
+        assert_eq!(missing_examples(&command(), ""), Vec::<String>::new());
     }
 }

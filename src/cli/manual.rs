@@ -36,11 +36,11 @@ fn script(shell: Shell, command: &mut clap::Command) -> String {
     let name = command.get_name().to_owned();
     // For bash, clap_complete encodes a hyphen in the binary name inconsistently, so only the first word
     // completes. Generate with a hyphen-free name, then restore the real one in the `complete` line.
-    let plain = if shell == Shell::Bash { name.replace('-', "__") } else { name.clone() };
+    let safe_name = if shell == Shell::Bash { name.replace('-', "__") } else { name.clone() };
     let mut script = Vec::new();
-    clap_complete::generate(shell, command, plain.as_str(), &mut script);
+    clap_complete::generate(shell, command, safe_name.as_str(), &mut script);
     String::from_utf8_lossy(&script)
-        .replace(&format!("-o default {plain}\n"), &format!("-o default {name}\n"))
+        .replace(&format!("-o default {safe_name}\n"), &format!("-o default {name}\n"))
 }
 
 pub fn man(args: ManArgs, command: clap::Command) -> anyhow::Result<()> {
@@ -53,13 +53,13 @@ pub fn man(args: ManArgs, command: clap::Command) -> anyhow::Result<()> {
 
 /// Writes the pages of a command and all its subcommands. `name` excludes the binary name.
 fn write_pages(command: &clap::Command, name: &str, dir: &Path) -> io::Result<()> {
-    for below in command.get_subcommands().filter(|below| !below.is_hide_set()) {
-        write_pages(below, format!("{name} {}", below.get_name()).trim_start(), dir)?;
+    for subcommand in command.get_subcommands().filter(|subcommand| !subcommand.is_hide_set()) {
+        write_pages(subcommand, format!("{name} {}", subcommand.get_name()).trim_start(), dir)?;
     }
     let page = Man::new(command.clone());
     let mut text = Vec::new();
     page.render(&mut text)?;
-    examples(help_examples::of(name)).to_writer(&mut text)?;
+    examples(help_examples::examples_for(name)).to_writer(&mut text)?;
     std::fs::write(dir.join(page.get_filename()), text)
 }
 
@@ -69,10 +69,10 @@ fn examples(examples: &[Example]) -> Roff {
     if !examples.is_empty() {
         section.control("SH", ["EXAMPLES"]);
     }
-    for (what, command) in examples {
+    for (description, command) in examples {
         section
             .control("PP", [])
-            .text([roman(*what)])
+            .text([roman(*description)])
             .control("PP", [])
             .control("RS", ["4"])
             .control("nf", []);
@@ -94,21 +94,22 @@ mod tests {
     fn completed(words: &[&str]) -> String {
         let script = script(Shell::Bash, &mut crate::cli::command());
         let (current, before) = words.split_last().expect("a word");
-        let ask = r#"
+        let driver = r#"
             eval "$1"; current=$2; shift 2
             function=$(complete -p rs-registry | sed 's/.*-F \([^ ]*\) .*/\1/')
             COMP_WORDS=("$@" "$current") COMP_CWORD=$#
             "$function" rs-registry "$current" "${@: -1}"
             echo "${COMPREPLY[@]}"
         "#;
-        let asked = Command::new("bash").args(["-c", ask, "bash", &script, current]).args(before).output();
-        let asked = asked.expect("bash runs");
-        assert!(asked.status.success(), "{}", String::from_utf8_lossy(&asked.stderr));
-        String::from_utf8(asked.stdout).expect("UTF-8")
+        let output =
+            Command::new("bash").args(["-c", driver, "bash", &script, current]).args(before).output();
+        let output = output.expect("bash runs");
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        String::from_utf8(output.stdout).expect("UTF-8")
     }
 
     #[test]
-    fn man_pages_end_with_examples_line_by_line() {
+    fn man_page_examples_keep_their_line_breaks() {
         let dir = tempfile::tempdir().expect("a directory");
         man(ManArgs { dir: dir.path().to_owned() }, crate::cli::command()).expect("to write");
         let page = std::fs::read_to_string(dir.path().join("rs-registry-cluster-status.1")).expect("a page");

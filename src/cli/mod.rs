@@ -21,18 +21,18 @@ use std::process::ExitCode;
 use std::sync::LazyLock;
 
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
-use rs_registry_core::cluster::StorageFormats;
+use rs_registry_core::cluster::StorageFormatRange;
 use rs_registry_support::input::PathParser;
 use rs_registry_tools::cli::{
     admin_client, alerts, bench, dev, drain, health, import, instances, no_quorum, nodes, one_line, print,
     print_to_stderr, run, signals, table,
 };
 
-use self::cluster::Outcome;
+use self::cluster::ClusterCommandOutcome;
 
 /// The binary's version and the [storage formats](StorageFormats) it reads, which determine upgrade paths.
 static LONG_VERSION: LazyLock<String> = LazyLock::new(|| {
-    let formats = StorageFormats::THIS;
+    let formats = StorageFormatRange::SUPPORTED;
     format!("{} (reads formats {} to {})", env!("CARGO_PKG_VERSION"), formats.oldest(), formats.newest())
 });
 
@@ -41,11 +41,11 @@ static LONG_VERSION: LazyLock<String> = LazyLock::new(|| {
 #[command(name = "rs-registry", version, long_version = LONG_VERSION.as_str())]
 struct Cli {
     #[command(subcommand)]
-    subcommand: Subcommands,
+    subcommand: CliCommand,
 }
 
 #[derive(Debug, Subcommand)]
-enum Subcommands {
+enum CliCommand {
     Serve(serve::ServeArgs),
     Dev(dev::DevArgs),
     Cluster(cluster::ClusterArgs),
@@ -68,54 +68,54 @@ enum Subcommands {
 }
 
 /// The exit code of `cluster status --exit-code` if there is no leader.
-const NO_LEADER: u8 = 3;
+const EXIT_NO_LEADER: u8 = 3;
 
 /// Parses the process's arguments and runs the subcommand. Exits with 0 on success, 1 on failure and 2 on a
 /// usage error; `run` exits with its command's code. See `docs/commands.md` for the full list.
 pub fn run() -> ExitCode {
-    run_with(std::env::args_os(), StorageFormats::THIS)
+    run_with(std::env::args_os(), StorageFormatRange::SUPPORTED)
 }
 
 /// Runs the given command line, including the binary name, with the given storage formats. Tests use this to
 /// emulate other versions.
-pub fn run_with(words: impl IntoIterator<Item = OsString>, formats: StorageFormats) -> ExitCode {
-    let words: Vec<OsString> = words.into_iter().collect();
-    let mut program = help_examples::added_to(command());
-    let matches = program.try_get_matches_from_mut(&words).unwrap_or_else(|error| {
-        let words: Vec<String> = words.iter().map(|word| word.to_string_lossy().into_owned()).collect();
-        habits::with_advice(error, &words, &program).exit()
+pub fn run_with(argv: impl IntoIterator<Item = OsString>, formats: StorageFormatRange) -> ExitCode {
+    let argv: Vec<OsString> = argv.into_iter().collect();
+    let mut root_command = help_examples::attach(command());
+    let matches = root_command.try_get_matches_from_mut(&argv).unwrap_or_else(|error| {
+        let argv: Vec<String> = argv.iter().map(|word| word.to_string_lossy().into_owned()).collect();
+        habits::with_suggestion(error, &argv, &root_command).exit()
     });
     let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     let outcome = match cli.subcommand {
-        Subcommands::Serve(args) => serve::run(args, formats),
-        Subcommands::Dev(args) => dev::run(args),
-        Subcommands::Cluster(args) => match cluster::run(args) {
-            Ok(Outcome::NoLeader) => return ExitCode::from(NO_LEADER),
-            Ok(Outcome::Done) => Ok(()),
+        CliCommand::Serve(args) => serve::run(args, formats),
+        CliCommand::Dev(args) => dev::run(args),
+        CliCommand::Cluster(args) => match cluster::run(args) {
+            Ok(ClusterCommandOutcome::NoLeader) => return ExitCode::from(EXIT_NO_LEADER),
+            Ok(ClusterCommandOutcome::Done) => Ok(()),
             Err(error) => Err(error),
         },
-        Subcommands::Backup(args) => backup::run(args),
-        Subcommands::Restore(args) => restore::run(args),
-        Subcommands::Recover(args) => recover::run(args),
-        Subcommands::Import(args) => import::run(args),
-        Subcommands::Run(args) => match run::run(*args) {
+        CliCommand::Backup(args) => backup::run(args),
+        CliCommand::Restore(args) => restore::run(args),
+        CliCommand::Recover(args) => recover::run(args),
+        CliCommand::Import(args) => import::run(args),
+        CliCommand::Run(args) => match run::run(*args) {
             Ok(code) => return ExitCode::from(code),
             Err(error) => Err(error),
         },
-        Subcommands::Health(args) => health::run(args),
-        Subcommands::Get(args) => match instances::get(args) {
+        CliCommand::Health(args) => health::run(args),
+        CliCommand::Get(args) => match instances::get(args) {
             Ok(code) => return ExitCode::from(code),
             Err(error) => Err(error),
         },
-        Subcommands::Alert(args) => alerts::run(args),
-        Subcommands::PutStatus(args) => instances::put_status(args),
-        Subcommands::Delete(args) => instances::delete(args),
-        Subcommands::Drain(args) => drain::run(args),
-        Subcommands::Config(args) => config::run(args),
-        Subcommands::Hash(args) => hash::run(args),
-        Subcommands::Bench(args) => bench::run(args),
-        Subcommands::Completions(args) => manual::completions(args, command()),
-        Subcommands::Man(args) => manual::man(args, command()),
+        CliCommand::Alert(args) => alerts::run(args),
+        CliCommand::PutStatus(args) => instances::put_status(args),
+        CliCommand::Delete(args) => instances::delete(args),
+        CliCommand::Drain(args) => drain::run(args),
+        CliCommand::Config(args) => config::run(args),
+        CliCommand::Hash(args) => hash::run(args),
+        CliCommand::Bench(args) => bench::run(args),
+        CliCommand::Completions(args) => manual::completions(args, command()),
+        CliCommand::Man(args) => manual::man(args, command()),
     };
     match outcome {
         Ok(()) => ExitCode::SUCCESS,
@@ -141,12 +141,12 @@ fn with_path_parser(command: clap::Command) -> clap::Command {
 }
 
 /// The CLI's environment variables that are not `serve` settings.
-fn other_variables() -> Vec<String> {
-    fn of(command: &clap::Command) -> Vec<String> {
+fn cli_env_vars() -> Vec<String> {
+    fn env_vars(command: &clap::Command) -> Vec<String> {
         let own = command.get_arguments().filter_map(|arg| Some(arg.get_env()?.to_str()?.to_owned()));
-        own.chain(command.get_subcommands().flat_map(of)).collect()
+        own.chain(command.get_subcommands().flat_map(env_vars)).collect()
     }
-    of(&command())
+    env_vars(&command())
 }
 
 #[cfg(test)]
@@ -154,37 +154,37 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_manual_has_this_version_and_the_formats_that_it_reads() {
-        let formats = StorageFormats::THIS;
+    fn upgrade_guide_lists_this_version_and_its_formats() {
+        let formats = StorageFormatRange::SUPPORTED;
         let row = format!("| {} | {} to {} |", env!("CARGO_PKG_VERSION"), formats.oldest(), formats.newest());
         assert!(include_str!("../../docs/upgrade.md").contains(&row), "docs/upgrade.md lacks the row {row}");
     }
 
     #[test]
-    fn the_flags_are_consistent() {
+    fn cli_definition_is_valid() {
         command().debug_assert();
     }
 
     #[test]
-    fn a_path_of_any_subcommand_may_begin_with_the_home_directory() {
+    fn tilde_is_expanded_in_subcommand_paths() {
         let home = std::env::home_dir().expect("a home directory");
-        let words =
+        let argv =
             ["rs-registry", "restore", "--in", "~/a", "--data-dir", "/no/such/dir\r", "--node-id", "1"];
-        let words = words.into_iter().chain(["--initial-cluster", "1=a:1", "--same-name"]);
-        let matches = command().try_get_matches_from(words).expect("valid command line");
+        let argv = argv.into_iter().chain(["--initial-cluster", "1=a:1", "--same-name"]);
+        let matches = command().try_get_matches_from(argv).expect("valid command line");
         let (_, restore) = matches.subcommand().expect("restore");
         assert_eq!(restore.get_one("file"), Some(&home.join("a")));
         assert_eq!(restore.get_one("data_dir"), Some(&PathBuf::from("/no/such/dir")));
     }
 
     #[test]
-    fn a_url_that_is_wrong_is_not_repeated() {
-        for words in [
+    fn invalid_url_is_not_echoed() {
+        for argv in [
             &["rs-registry", "get", "--urls", "http://a:1,http://u:secret@b:x"][..],
             &["rs-registry", "import", "--from", "u:secret@b"],
             &["rs-registry", "serve", "--eureka-peer", "u:secret@b"],
         ] {
-            let error = command().try_get_matches_from(words).expect_err("no URL").to_string();
+            let error = command().try_get_matches_from(argv).expect_err("no URL").to_string();
             assert!(error.contains("is not a valid server URL") && !error.contains("secret"), "{error}");
         }
         assert!(
@@ -195,24 +195,26 @@ mod tests {
     }
 
     #[test]
-    fn a_text_in_place_of_a_number_is_refused_with_the_right_form() {
-        fn refusals(command: &clap::Command) -> Vec<String> {
+    fn numeric_options_explain_the_expected_format() {
+        fn parse_errors(command: &clap::Command) -> Vec<String> {
             let numbers =
                 [TypeId::of::<u16>(), TypeId::of::<u32>(), TypeId::of::<u64>(), TypeId::of::<usize>()];
             let is_number =
                 |arg: &&clap::Arg| numbers.iter().any(|kind| arg.get_value_parser().type_id() == *kind);
             let own = command.get_arguments().filter(is_number).map(|arg| {
-                let alone = clap::Arg::new("n").value_parser(arg.get_value_parser().clone());
-                let refused = clap::Command::new("test").arg(alone).try_get_matches_from(["test", "node4"]);
-                format!("{} {arg}: {}", command.get_name(), refused.expect_err("no number"))
+                let single_arg = clap::Arg::new("n").value_parser(arg.get_value_parser().clone());
+                let result =
+                    clap::Command::new("test").arg(single_arg).try_get_matches_from(["test", "node4"]);
+                format!("{} {arg}: {}", command.get_name(), result.expect_err("no number"))
             });
-            own.chain(command.get_subcommands().flat_map(refusals)).collect()
+            own.chain(command.get_subcommands().flat_map(parse_errors)).collect()
         }
-        let mut program = command();
-        program.build();
-        let refusals = refusals(&program);
-        assert!(refusals.len() > 40, "found only {} numeric options", refusals.len());
-        let unexplained: Vec<&String> = refusals.iter().filter(|text| text.contains("digit found")).collect();
+        let mut root_command = command();
+        root_command.build();
+        let parse_errors = parse_errors(&root_command);
+        assert!(parse_errors.len() > 40, "found only {} numeric options", parse_errors.len());
+        let unexplained: Vec<&String> =
+            parse_errors.iter().filter(|text| text.contains("digit found")).collect();
         assert!(unexplained.is_empty(), "{unexplained:#?}");
     }
 
@@ -226,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn dev_keeps_its_state_or_not() {
+    fn dev_validates_its_options() {
         assert!(Cli::try_parse_from(["rs-registry", "dev"]).is_ok());
         assert!(Cli::try_parse_from(["rs-registry", "dev", "--ephemeral"]).is_ok());
         assert!(Cli::try_parse_from(["rs-registry", "dev", "--ephemeral", "--data-dir", "d"]).is_err());

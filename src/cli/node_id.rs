@@ -23,7 +23,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_with_a_number_leads_to_the_id() {
+    fn node_name_suggests_its_id() {
         assert_eq!(node_id(" 4 "), Ok(4));
         for text in ["node4", "node-4", "n4"] {
             assert!(node_id(text).is_err_and(|error| error.ends_with("did you mean 4?")), "{text}");

@@ -5,11 +5,11 @@ use std::path::PathBuf;
 
 use anyhow::{Context, anyhow, bail};
 use clap::Args;
-use rs_registry_core::cluster::StorageFormats;
+use rs_registry_core::cluster::StorageFormatRange;
 
 use super::print;
 use crate::config::InitialCluster;
-use crate::node::{Recovery, StoppedNode};
+use crate::node::{RecoveryPlan, StoppedNode};
 use crate::raft::{AddressChange, NodeId};
 
 /// Recover a cluster that permanently lost quorum, or whose addresses have all changed
@@ -41,27 +41,27 @@ pub fn run(args: RecoverArgs) -> anyhow::Result<()> {
 }
 
 async fn recover(args: RecoverArgs) -> anyhow::Result<()> {
-    let node = StoppedNode::open(&args.data_dir, StorageFormats::THIS).await?;
+    let node = StoppedNode::open(&args.data_dir, StorageFormatRange::SUPPORTED).await?;
     let members = args.members.iter().map(|(id, addr)| (*id, addr.to_string())).collect();
     let node_id = node.marker.node_id;
-    let recovery =
-        Recovery::plan(node_id, &node.on_disk, &members).map_err(|reason| anyhow!("--members: {reason}"))?;
-    print(&format!("{}\n{}", found(&node), planned(&node, &recovery)))?;
+    let recovery = RecoveryPlan::plan(node_id, &node.on_disk, &members)
+        .map_err(|reason| anyhow!("--members: {reason}"))?;
+    print(&format!("{}\n{}", describe_node(&node), describe_plan(&node, &recovery)))?;
     if !args.yes {
         bail!("nothing was changed; run it again with --yes to make this change");
     }
     let copy = node.recover(&recovery).await?;
-    let kept = copy.map_or_else(String::new, |copy| {
+    let backup_notice = copy.map_or_else(String::new, |copy| {
         format!(
             "The old data is kept in {}. To roll back, start the node with that as its data_dir. Remove it once the \
              cluster is healthy.\n",
             copy.display()
         )
     });
-    print(&format!("\nDone. {kept}{}\n", next(node_id, &recovery, &args.members)))
+    print(&format!("\nDone. {backup_notice}{}\n", next_steps(node_id, &recovery, &args.members)))
 }
 
-fn found(node: &StoppedNode) -> String {
+fn describe_node(node: &StoppedNode) -> String {
     let on_disk = &node.on_disk;
     let members: Vec<String> = on_disk
         .members
@@ -80,9 +80,9 @@ fn found(node: &StoppedNode) -> String {
     )
 }
 
-fn planned(node: &StoppedNode, recovery: &Recovery) -> String {
+fn describe_plan(node: &StoppedNode, recovery: &RecoveryPlan) -> String {
     match recovery {
-        Recovery::Alone { peer_addr } => format!(
+        RecoveryPlan::SingleMember { peer_addr } => format!(
             "Node {} at {peer_addr} becomes the only member, and continues with the entries in its log.\n\
              Writes that the lost nodes acknowledged and that are not in this log are lost. If several nodes survive, run \
              this without --yes on each of them, and recover the one with the highest last log term, using the highest \
@@ -91,27 +91,27 @@ fn planned(node: &StoppedNode, recovery: &Recovery) -> String {
              new ID, but several such nodes could revive the old cluster, and a format 1 cluster has no ID.\n",
             node.marker.node_id
         ),
-        Recovery::Moved(moved) => format!(
+        RecoveryPlan::ChangeAddresses(moved) => format!(
             "The voters are unchanged, and nothing is lost. After it restarts, this node will connect to {}.\n",
-            moves(moved)
+            describe_moves(moved)
         ),
     }
 }
 
-fn moves(moved: &BTreeMap<NodeId, AddressChange>) -> String {
-    let moves =
+fn describe_moves(moved: &BTreeMap<NodeId, AddressChange>) -> String {
+    let describe_moves =
         moved.iter().map(|(id, AddressChange { from, to })| format!("node {id} at {to} instead of {from}"));
-    moves.collect::<Vec<_>>().join(", ")
+    describe_moves.collect::<Vec<_>>().join(", ")
 }
 
-fn next(node_id: NodeId, recovery: &Recovery, members: &InitialCluster) -> String {
+fn next_steps(node_id: NodeId, recovery: &RecoveryPlan, members: &InitialCluster) -> String {
     match recovery {
-        Recovery::Alone { peer_addr } => format!(
+        RecoveryPlan::SingleMember { peer_addr } => format!(
             "Start this node with rs-registry serve --peer-addr {peer_addr} \
              --initial-cluster {node_id}={peer_addr}. Then add other nodes, each with an empty data directory: start it with \
              --join, and use `rs-registry cluster add-learner` and `promote`."
         ),
-        Recovery::Moved(_) => format!(
+        RecoveryPlan::ChangeAddresses(_) => format!(
             "Do the same on every other node. Then start them all with rs-registry serve, each with its new --peer-addr and \
              --initial-cluster {members}."
         ),

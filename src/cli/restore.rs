@@ -51,8 +51,8 @@ pub struct RestoreArgs {
 /// On failure, the data directory is either unchanged, or left in a state that `serve` rejects and the next
 /// `restore` overwrites.
 pub fn run(args: RestoreArgs) -> anyhow::Result<()> {
-    let cluster_given = args.cluster_name.as_deref().map_or(Ok(()), check_cluster_name);
-    if let Err(problem) = cluster_given {
+    let name_check = args.cluster_name.as_deref().map_or(Ok(()), check_cluster_name);
+    if let Err(problem) = name_check {
         bail!("--cluster-name: {problem}");
     }
     if !args.initial_cluster.contains_key(&args.node_id) {
@@ -63,12 +63,12 @@ pub fn run(args: RestoreArgs) -> anyhow::Result<()> {
         );
     }
     let backup = read(&args.file)?;
-    let cluster_name = name(&args, &backup)?;
+    let cluster_name = resolve_cluster_name(&args, &backup)?;
     let members = args.initial_cluster.iter().map(|(id, addr)| (*id, addr.to_string())).collect();
     let target = RestoreTarget { data_dir: args.data_dir, node_id: args.node_id, cluster_name, members };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.context("cannot start the async runtime")?;
-    let begin = runtime.block_on(node::restore(&target, &backup))?;
+    let start_log_id = runtime.block_on(node::restore(&target, &backup))?;
     print(&format!(
         "{}: node {} of cluster {:?}, {} voters, {} instances, begins after log index {}\n\
          from {}, sha256 {}\n\
@@ -78,7 +78,7 @@ pub fn run(args: RestoreArgs) -> anyhow::Result<()> {
         target.cluster_name,
         target.members.len(),
         backup.header.registrations,
-        begin.index,
+        start_log_id.index,
         args.file.display(),
         backup.sha256,
         args.initial_cluster,
@@ -86,8 +86,8 @@ pub fn run(args: RestoreArgs) -> anyhow::Result<()> {
     ))
 }
 
-fn name(args: &RestoreArgs, backup: &Backup) -> anyhow::Result<String> {
-    let old = backup.head.cluster.as_str();
+fn resolve_cluster_name(args: &RestoreArgs, backup: &Backup) -> anyhow::Result<String> {
+    let old = backup.metadata.cluster.as_str();
     match args.cluster_name.as_deref() {
         Some(new) if args.same_name && new != old => {
             bail!(

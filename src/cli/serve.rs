@@ -5,14 +5,14 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::Context;
-use rs_registry_core::cluster::StorageFormats;
+use rs_registry_core::cluster::StorageFormatRange;
 use rs_registry_support::logging;
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
 use crate::cli::signals::StopSignals;
-use crate::cli::{other_variables, print_to_stderr};
-use crate::config::{Config, Flags, remarks, variables_of_process};
+use crate::cli::{cli_env_vars, print_to_stderr};
+use crate::config::{Config, ConfigFlags, env_var_warnings, process_env_vars};
 use crate::node;
 
 /// Run a cluster node
@@ -27,7 +27,7 @@ pub struct ServeArgs {
     config: Option<PathBuf>,
 
     #[command(flatten)]
-    settings: Flags,
+    settings: ConfigFlags,
 
     /// Stop when standard input is closed, so that the node does not outlive its parent process
     #[arg(long, hide = true)]
@@ -35,12 +35,12 @@ pub struct ServeArgs {
 }
 
 /// How long blocked threads, such as a DNS lookup, may delay the exit after shutdown.
-const LINGER: Duration = Duration::from_secs(1);
+const RUNTIME_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Runs the node until it has shut down gracefully.
-pub fn run(args: ServeArgs, formats: StorageFormats) -> anyhow::Result<()> {
-    let variables = variables_of_process()?;
-    let remarks = remarks(&variables, &other_variables());
+pub fn run(args: ServeArgs, formats: StorageFormatRange) -> anyhow::Result<()> {
+    let variables = process_env_vars()?;
+    let remarks = env_var_warnings(&variables, &cli_env_vars());
     let config = Config { formats, ..Config::load(&args.settings, args.config.as_deref(), variables)? };
     logging::init(config.log_format, &config.log_filter)?;
     remarks.iter().for_each(|remark| tracing::warn!("{remark}"));
@@ -52,21 +52,21 @@ pub fn run(args: ServeArgs, formats: StorageFormats) -> anyhow::Result<()> {
     let runtime = runtime.worker_threads(config.threads).enable_all().build();
     let runtime = runtime.context("cannot start the async runtime")?;
     let outcome = runtime.block_on(serve(config, args.stop_on_stdin_eof));
-    runtime.shutdown_timeout(LINGER);
+    runtime.shutdown_timeout(RUNTIME_SHUTDOWN_TIMEOUT);
     outcome
 }
 
 async fn serve(config: Config, stop_on_stdin_eof: bool) -> anyhow::Result<()> {
     let signals = StopSignals::listen().context("cannot listen for signals")?;
-    let (stdin_ended, stdin_end) = oneshot::channel();
+    let (stdin_eof_tx, stdin_eof_rx) = oneshot::channel();
     if stop_on_stdin_eof {
-        watch_stdin(stdin_ended).context("cannot watch standard input")?;
+        watch_stdin(stdin_eof_tx).context("cannot watch standard input")?;
     }
     let (stop, stopped) = oneshot::channel();
     // Use a separate task so that a second signal is handled even while the node blocks its thread.
     // Dropping the set aborts it.
     let mut watcher = JoinSet::new();
-    watcher.spawn(watch(signals, stdin_end, stop));
+    watcher.spawn(watch(signals, stdin_eof_rx, stop));
     node::run(config, async {
         // This fails only if the watcher has exited, in which case the node should stop too.
         let _ = stopped.await;
@@ -75,10 +75,10 @@ async fn serve(config: Config, stop_on_stdin_eof: bool) -> anyhow::Result<()> {
 }
 
 /// Starts a graceful shutdown on the first signal or on stdin EOF, and exits on the next signal.
-async fn watch(mut signals: StopSignals, stdin_end: oneshot::Receiver<()>, stop: oneshot::Sender<()>) {
+async fn watch(mut signals: StopSignals, stdin_eof_rx: oneshot::Receiver<()>, stop: oneshot::Sender<()>) {
     let cause = tokio::select! {
         signal = signals.next() => signal,
-        Ok(()) = stdin_end => "end of standard input",
+        Ok(()) = stdin_eof_rx => "end of standard input",
     };
     tracing::info!(cause, "stopping");
     let _ = stop.send(());
@@ -89,7 +89,7 @@ async fn watch(mut signals: StopSignals, stdin_end: oneshot::Receiver<()>, stop:
 
 /// Notifies `eof_tx` when stdin closes. Uses a dedicated thread because a stdin read cannot be canceled and
 /// would block runtime shutdown.
-fn watch_stdin(ended: oneshot::Sender<()>) -> io::Result<()> {
+fn watch_stdin(eof_tx: oneshot::Sender<()>) -> io::Result<()> {
     let wait = move || {
         let mut buffer = [0; 256];
         let mut stdin = io::stdin().lock();
@@ -100,7 +100,7 @@ fn watch_stdin(ended: oneshot::Sender<()>) -> io::Result<()> {
                 _ => break,
             }
         }
-        let _ = ended.send(());
+        let _ = eof_tx.send(());
     };
     std::thread::Builder::new().name("stdin".into()).spawn(wait).map(drop)
 }

@@ -24,17 +24,17 @@ pub struct InitialCluster(BTreeMap<u64, HostPort>);
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum AddressError {
     #[error("{0:?} is not HOST:PORT (for example 127.0.0.1:9761, node1.internal:9761 or [::1]:9761)")]
-    NotHostPort(String),
+    InvalidHostPort(String),
     #[error("{0:?} is missing a port; use {0}:PORT")]
-    NoPort(String),
+    MissingPort(String),
     #[error("{0:?} is not ID=HOST:PORT with a positive ID (for example 1=127.0.0.1:9761)")]
-    NotMember(String),
+    InvalidMember(String),
     #[error("no nodes listed; use a comma-separated list of ID=HOST:PORT")]
     Empty,
     #[error("duplicate node ID {0}")]
-    SameId(u64),
+    DuplicateId(u64),
     #[error("duplicate address {0}; each node needs its own")]
-    SameAddress(HostPort),
+    DuplicateAddress(HostPort),
 }
 
 const HOST_MAX_LEN: usize = 253;
@@ -62,9 +62,9 @@ impl FromStr for HostPort {
         if valid {
             Ok(Self(text.to_owned()))
         } else if is_host(text) {
-            Err(AddressError::NoPort(text.to_owned()))
+            Err(AddressError::MissingPort(text.to_owned()))
         } else {
-            Err(AddressError::NotHostPort(text.to_owned()))
+            Err(AddressError::InvalidHostPort(text.to_owned()))
         }
     }
 }
@@ -109,10 +109,10 @@ impl InitialCluster {
         let mut addresses = BTreeSet::new();
         for (id, address) in members {
             if !addresses.insert(address.clone()) {
-                return Err(AddressError::SameAddress(address));
+                return Err(AddressError::DuplicateAddress(address));
             }
             if by_id.insert(id, address).is_some() {
-                return Err(AddressError::SameId(id));
+                return Err(AddressError::DuplicateId(id));
             }
         }
         if by_id.is_empty() { Err(AddressError::Empty) } else { Ok(Self(by_id)) }
@@ -141,15 +141,15 @@ impl<'de> Deserialize<'de> for InitialCluster {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         #[derive(Deserialize)]
         #[serde(untagged, expecting = "expected ID=HOST:PORT,... or a table of ids and HOST:PORT")]
-        enum Form {
+        enum RawInitialCluster {
             Text(String),
             List(Vec<String>),
             Table(BTreeMap<String, String>),
         }
-        let parsed = match Form::deserialize(deserializer)? {
-            Form::Text(text) => text.parse(),
-            Form::List(members) => members.join(",").parse(),
-            Form::Table(table) => table
+        let parsed = match RawInitialCluster::deserialize(deserializer)? {
+            RawInitialCluster::Text(text) => text.parse(),
+            RawInitialCluster::List(members) => members.join(",").parse(),
+            RawInitialCluster::Table(table) => table
                 .iter()
                 .map(|(id, address)| parse_member(&format!("{id}={address}")))
                 .collect::<Result<Vec<_>, _>>()
@@ -170,9 +170,9 @@ impl fmt::Display for InitialCluster {
 }
 
 fn parse_member(member: &str) -> Result<(u64, HostPort), AddressError> {
-    let not_member = || AddressError::NotMember(member.to_owned());
-    let (id, address) = member.split_once('=').ok_or_else(not_member)?;
-    let id = id.trim().parse().ok().filter(|id| *id > 0).ok_or_else(not_member)?;
+    let invalid_member = || AddressError::InvalidMember(member.to_owned());
+    let (id, address) = member.split_once('=').ok_or_else(invalid_member)?;
+    let id = id.trim().parse().ok().filter(|id| *id > 0).ok_or_else(invalid_member)?;
     Ok((id, address.trim().parse()?))
 }
 
@@ -181,12 +181,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_host_and_a_port() {
+    fn parses_host_and_port() {
         for good in ["127.0.0.1:9761", "node-1.internal:1", "my_service:65535", "[::1]:9761"] {
             assert_eq!(good.parse::<HostPort>().map(|a| a.to_string()), Ok(good.to_owned()));
         }
         for host in ["host", "10.0.0.1", "[::1]"] {
-            assert_eq!(host.parse::<HostPort>(), Err(AddressError::NoPort(host.to_owned())));
+            assert_eq!(host.parse::<HostPort>(), Err(AddressError::MissingPort(host.to_owned())));
         }
         let bad = [
             "",
@@ -204,18 +204,18 @@ mod tests {
             "host:1/",
         ];
         for text in bad {
-            assert_eq!(text.parse::<HostPort>(), Err(AddressError::NotHostPort(text.to_owned())));
+            assert_eq!(text.parse::<HostPort>(), Err(AddressError::InvalidHostPort(text.to_owned())));
         }
     }
 
     #[test]
-    fn the_port_is_replaced_and_the_host_kept() {
+    fn with_port_preserves_the_host() {
         let v6: HostPort = "[::1]:9761".parse().expect("valid address");
         assert_eq!(v6.with_port(80).as_str(), "[::1]:80");
     }
 
     #[test]
-    fn a_cluster_is_read_and_written_alike() {
+    fn initial_cluster_round_trips() {
         let text = "1=127.0.0.1:9761,2=node2:9762,10=[::1]:9763";
         let cluster: InitialCluster = text.parse().expect("valid cluster");
         assert_eq!(cluster.len(), 3);
@@ -225,13 +225,13 @@ mod tests {
     }
 
     #[test]
-    fn ids_and_addresses_are_unique() {
-        assert_eq!("1=a:1,1=b:1".parse::<InitialCluster>(), Err(AddressError::SameId(1)));
-        let same = AddressError::SameAddress("a:1".parse().expect("valid address"));
-        assert_eq!("1=a:1,2=a:1".parse::<InitialCluster>(), Err(same));
+    fn rejects_duplicate_or_invalid_members() {
+        assert_eq!("1=a:1,1=b:1".parse::<InitialCluster>(), Err(AddressError::DuplicateId(1)));
+        let duplicate = AddressError::DuplicateAddress("a:1".parse().expect("valid address"));
+        assert_eq!("1=a:1,2=a:1".parse::<InitialCluster>(), Err(duplicate));
         assert_eq!(" , ".parse::<InitialCluster>(), Err(AddressError::Empty));
         for text in ["a:1", "0=a:1", "x=a:1", "-1=a:1"] {
-            assert_eq!(text.parse::<InitialCluster>(), Err(AddressError::NotMember(text.to_owned())));
+            assert_eq!(text.parse::<InitialCluster>(), Err(AddressError::InvalidMember(text.to_owned())));
         }
     }
 }

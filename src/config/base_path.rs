@@ -9,7 +9,7 @@ use thiserror::Error;
 
 /// First path segments of the node's routes. `eureka` is allowed as a base path because it contains only the
 /// Eureka API.
-const OWN: [&str; 9] =
+const RESERVED_SEGMENTS: [&str; 9] =
     ["actuator", "api", "dashboard", "livez", "metrics", "readyz", "serverinfo", "v1", "v2"];
 
 /// Either empty, or a path with a leading slash and no trailing slash.
@@ -22,7 +22,7 @@ pub enum BasePathError {
     #[error("invalid path {0:?}: segments may contain only a-z A-Z 0-9 . _ ~ - (for example /registry)")]
     Malformed(String),
     #[error("/{0} is reserved for the node's own routes; choose another path")]
-    Own(String),
+    Reserved(String),
 }
 
 impl Deref for BasePath {
@@ -41,15 +41,15 @@ impl FromStr for BasePath {
         if path.is_empty() {
             return Ok(Self::default());
         }
-        let is_plain = |segment: &str| {
+        let is_valid_segment = |segment: &str| {
             !matches!(segment, "" | "." | "..")
                 && segment.bytes().all(|b| b.is_ascii_alphanumeric() || b"._~-".contains(&b))
         };
-        if !path.split('/').all(is_plain) {
+        if !path.split('/').all(is_valid_segment) {
             return Err(BasePathError::Malformed(text.to_owned()));
         }
-        match path.split('/').next().filter(|first| OWN.contains(first)) {
-            Some(own) => Err(BasePathError::Own(own.to_owned())),
+        match path.split('/').next().filter(|first| RESERVED_SEGMENTS.contains(first)) {
+            Some(reserved) => Err(BasePathError::Reserved(reserved.to_owned())),
             None => Ok(Self(format!("/{path}").into())),
         }
     }
@@ -68,21 +68,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn slashes_around_a_path_do_not_matter() {
+    fn ignores_leading_and_trailing_slashes() {
         for text in ["registry", "/registry", "/registry/", " registry/ "] {
             assert_eq!(text.parse::<BasePath>().as_deref(), Ok("/registry"), "{text:?}");
         }
         assert_eq!("/infra/eureka-1".parse::<BasePath>().as_deref(), Ok("/infra/eureka-1"));
-        for none in ["", "/"] {
-            assert_eq!(none.parse::<BasePath>(), Ok(BasePath::default()), "{none:?}");
+        for empty in ["", "/"] {
+            assert_eq!(empty.parse::<BasePath>(), Ok(BasePath::default()), "{empty:?}");
         }
     }
 
     #[test]
-    fn what_is_no_path_or_one_of_the_nodes_own_is_refused() {
+    fn rejects_malformed_and_reserved_paths() {
         for text in ["http://n1/registry", "/a//b", "/../b", "/a b", "/a?b", "/{a}"] {
             assert_eq!(text.parse::<BasePath>(), Err(BasePathError::Malformed(text.to_owned())));
         }
-        assert_eq!("/api/eureka".parse::<BasePath>(), Err(BasePathError::Own("api".to_owned())));
+        assert_eq!("/api/eureka".parse::<BasePath>(), Err(BasePathError::Reserved("api".to_owned())));
     }
 }

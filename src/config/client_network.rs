@@ -8,49 +8,49 @@ use thiserror::Error;
 
 /// An IP network: all addresses that share the first `prefix_len` bits of `address`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Network {
+pub struct IpNetwork {
     address: IpAddr,
-    bits: u32,
+    prefix_len: u32,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[error("invalid network {0:?}: use CIDR notation (172.17.0.0/16, ::1/128) or a single address")]
-pub struct NetworkError(String);
+pub struct IpNetworkError(String);
 
-impl Network {
-    pub fn bits(&self) -> u32 {
-        self.bits
+impl IpNetwork {
+    pub fn prefix_len(&self) -> u32 {
+        self.prefix_len
     }
 
     pub fn contains(&self, address: IpAddr) -> bool {
-        let differing = match (self.address, address.to_canonical()) {
-            (IpAddr::V4(own), IpAddr::V4(other)) => (own.to_bits() ^ other.to_bits()).leading_zeros(),
-            (IpAddr::V6(own), IpAddr::V6(other)) => (own.to_bits() ^ other.to_bits()).leading_zeros(),
+        let common_prefix_len = match (self.address, address.to_canonical()) {
+            (IpAddr::V4(network), IpAddr::V4(other)) => (network.to_bits() ^ other.to_bits()).leading_zeros(),
+            (IpAddr::V6(network), IpAddr::V6(other)) => (network.to_bits() ^ other.to_bits()).leading_zeros(),
             _ => return false,
         };
-        differing >= self.bits
+        common_prefix_len >= self.prefix_len
     }
 }
 
-impl FromStr for Network {
-    type Err = NetworkError;
+impl FromStr for IpNetwork {
+    type Err = IpNetworkError;
 
-    fn from_str(text: &str) -> Result<Self, NetworkError> {
-        let malformed = || NetworkError(text.to_owned());
-        let (address, bits) = match text.split_once('/') {
-            Some((address, bits)) => (address, Some(bits)),
+    fn from_str(text: &str) -> Result<Self, IpNetworkError> {
+        let malformed = || IpNetworkError(text.to_owned());
+        let (address, prefix_len) = match text.split_once('/') {
+            Some((address, prefix_len)) => (address, Some(prefix_len)),
             None => (text, None),
         };
         let address: IpAddr = address.parse().map_err(|_| malformed())?;
-        let most = if address.is_ipv4() { 32 } else { 128 };
-        let bits = bits.map_or(Ok(most), str::parse).map_err(|_| malformed())?;
-        if bits > most { Err(malformed()) } else { Ok(Self { address, bits }) }
+        let max_prefix_len = if address.is_ipv4() { 32 } else { 128 };
+        let prefix_len = prefix_len.map_or(Ok(max_prefix_len), str::parse).map_err(|_| malformed())?;
+        if prefix_len > max_prefix_len { Err(malformed()) } else { Ok(Self { address, prefix_len }) }
     }
 }
 
-impl fmt::Display for Network {
+impl fmt::Display for IpNetwork {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{}", self.address, self.bits)
+        write!(f, "{}/{}", self.address, self.prefix_len)
     }
 }
 
@@ -59,7 +59,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_network_has_the_addresses_that_begin_like_it() {
+    fn contains_addresses_with_the_same_prefix() {
         for (network, inside, outside) in [
             ("127.0.0.0/8", "127.255.0.1", "128.0.0.1"),
             ("172.17.0.1/16", "172.17.255.255", "172.18.0.0"),
@@ -69,16 +69,16 @@ mod tests {
             ("fe80::/10", "febf::1", "fec0::1"),
             ("127.0.0.0/8", "::ffff:127.0.0.1", "::7f00:1"),
         ] {
-            let parsed: Network = network.parse().expect(network);
+            let parsed: IpNetwork = network.parse().expect(network);
             assert!(parsed.contains(inside.parse().unwrap()), "{inside} in {network}");
             assert!(!parsed.contains(outside.parse().unwrap()), "{outside} in {network}");
         }
     }
 
     #[test]
-    fn what_is_no_network_is_refused() {
+    fn rejects_invalid_networks() {
         for text in ["", "docker0", "172.17.0.0/33", "::/129", "172.17/16", "10.0.0.0/", "10.0.0.0/-1"] {
-            assert_eq!(text.parse::<Network>(), Err(NetworkError(text.to_owned())));
+            assert_eq!(text.parse::<IpNetwork>(), Err(IpNetworkError(text.to_owned())));
         }
     }
 }

@@ -2,14 +2,14 @@
 
 use rs_registry_core::cluster::StorageFormat;
 
-use super::{Config, HostPort, Violation};
+use super::{Config, ConfigViolation, HostPort};
 
 const CLUSTER_NAME_MAX_LEN: usize = 64;
 
 /// Validates a cluster name. The error message lists the allowed characters.
 pub fn check_cluster_name(name: &str) -> Result<(), String> {
-    let is_plain = name.bytes().all(|b| b.is_ascii_alphanumeric() || b"._-".contains(&b));
-    if is_plain && (1..=CLUSTER_NAME_MAX_LEN).contains(&name.len()) {
+    let has_valid_chars = name.bytes().all(|b| b.is_ascii_alphanumeric() || b"._-".contains(&b));
+    if has_valid_chars && (1..=CLUSTER_NAME_MAX_LEN).contains(&name.len()) {
         Ok(())
     } else {
         Err(format!("invalid name {name:?}: use 1 to 64 characters from a-z A-Z 0-9 . _ -"))
@@ -18,7 +18,7 @@ pub fn check_cluster_name(name: &str) -> Result<(), String> {
 
 impl Config {
     /// Whether this node joins a running cluster instead of bootstrapping one.
-    pub fn joins(&self) -> bool {
+    pub fn joins_existing_cluster(&self) -> bool {
         self.join || self.auto_join || self.replaces.is_some()
     }
 
@@ -38,38 +38,40 @@ impl Config {
         self.max_format.map_or(newest, |max| newest.min(StorageFormat::from_stored(max)))
     }
 
-    pub(super) fn check_cluster(&self) -> Result<(), Violation> {
+    pub(super) fn check_cluster(&self) -> Result<(), ConfigViolation> {
         check_cluster_name(&self.cluster_name)
-            .map_err(|problem| Violation { key: "cluster_name", problem })?;
+            .map_err(|problem| ConfigViolation { key: "cluster_name", problem })?;
         if self.data_dir.as_os_str().is_empty() {
-            return Err(Violation { key: "data_dir", problem: "is empty; specify a directory".into() });
+            return Err(ConfigViolation { key: "data_dir", problem: "is empty; specify a directory".into() });
         }
         if self.peer_addr == HostPort::from(self.http_addr) {
             let problem =
                 format!("{} is also http_addr; clients and peers need separate ports", self.peer_addr);
-            return Err(Violation { key: "peer_addr", problem });
+            return Err(ConfigViolation { key: "peer_addr", problem });
         }
-        if let Some(lost) = self.replaces.filter(|lost| self.initial_cluster.get(lost).is_some()) {
-            let problem = format!("node {lost} is also in initial_cluster; remove it from there");
-            return Err(Violation { key: "replaces", problem });
+        if let Some(replaced_id) =
+            self.replaces.filter(|replaced_id| self.initial_cluster.get(replaced_id).is_some())
+        {
+            let problem = format!("node {replaced_id} is also in initial_cluster; remove it from there");
+            return Err(ConfigViolation { key: "replaces", problem });
         }
-        for (key, is_given) in [("join", self.join), ("auto_join", self.auto_join)] {
-            if is_given && self.replaces.is_some() {
+        for (key, is_set) in [("join", self.join), ("auto_join", self.auto_join)] {
+            if is_set && self.replaces.is_some() {
                 let problem =
                     "cannot be combined with replaces, which joins automatically; remove one".to_owned();
-                return Err(Violation { key, problem });
+                return Err(ConfigViolation { key, problem });
             }
         }
         match self.initial_cluster.get(&self.node_id) {
             Some(address) if *address == self.peer_addr => Ok(()),
-            Some(address) => Err(Violation {
+            Some(address) => Err(ConfigViolation {
                 key: "initial_cluster",
                 problem: format!(
                     "lists node {} at {address}, but its peer_addr is {}; the two must match",
                     self.node_id, self.peer_addr
                 ),
             }),
-            None => Err(Violation {
+            None => Err(ConfigViolation {
                 key: "initial_cluster",
                 problem: format!(
                     "{} does not include this node; add {}={}",

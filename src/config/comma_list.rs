@@ -8,15 +8,15 @@ use serde::Deserialize;
 use serde::de::{Deserializer, Error as _};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct List<T>(Vec<T>);
+pub struct CommaList<T>(Vec<T>);
 
-impl<T> Default for List<T> {
+impl<T> Default for CommaList<T> {
     fn default() -> Self {
         Self(Vec::new())
     }
 }
 
-impl<T> Deref for List<T> {
+impl<T> Deref for CommaList<T> {
     type Target = [T];
 
     fn deref(&self) -> &[T] {
@@ -24,7 +24,7 @@ impl<T> Deref for List<T> {
     }
 }
 
-impl<T: FromStr> FromStr for List<T> {
+impl<T: FromStr> FromStr for CommaList<T> {
     type Err = T::Err;
 
     fn from_str(text: &str) -> Result<Self, T::Err> {
@@ -33,17 +33,17 @@ impl<T: FromStr> FromStr for List<T> {
     }
 }
 
-impl<'de, T: FromStr<Err: Display>> Deserialize<'de> for List<T> {
+impl<'de, T: FromStr<Err: Display>> Deserialize<'de> for CommaList<T> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         #[derive(Deserialize)]
         #[serde(untagged, expecting = "expected a comma-separated string or an array of strings")]
-        enum Form {
+        enum RawList {
             Text(String),
             Array(Vec<String>),
         }
-        let parsed = match Form::deserialize(deserializer)? {
-            Form::Text(text) => text.parse(),
-            Form::Array(values) => values.join(",").parse(),
+        let parsed = match RawList::deserialize(deserializer)? {
+            RawList::Text(text) => text.parse(),
+            RawList::Array(values) => values.join(",").parse(),
         };
         parsed.map_err(D::Error::custom)
     }
@@ -53,31 +53,36 @@ impl<'de, T: FromStr<Err: Display>> Deserialize<'de> for List<T> {
 mod tests {
     use std::io::Write;
 
-    use crate::config::tests::base;
-    use crate::config::{Config, Flags, Origin};
+    use crate::config::tests::required_flags;
+    use crate::config::{Config, ConfigFlags, CorsOrigin};
 
-    fn origins(file: &str, flags: &[(&str, &str)], variables: &[(&str, &str)]) -> Result<usize, String> {
-        let mut written = tempfile::NamedTempFile::new().expect("create temp file");
-        written.write_all(file.as_bytes()).expect("write temp file");
-        let flags = Flags::from_pairs(base().iter().chain(flags).copied());
+    fn count_origins(
+        file: &str,
+        flags: &[(&str, &str)],
+        variables: &[(&str, &str)],
+    ) -> Result<usize, String> {
+        let mut config_file = tempfile::NamedTempFile::new().expect("create temp file");
+        config_file.write_all(file.as_bytes()).expect("write temp file");
+        let flags = ConfigFlags::from_pairs(required_flags().iter().chain(flags).copied());
         let variables = variables.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
         let config =
-            Config::load(&flags, Some(written.path()), variables).map_err(|error| error.to_string())?;
-        let is_named = |origin: &Origin| matches!(origin, Origin::Of(name) if name.starts_with("http://"));
+            Config::load(&flags, Some(config_file.path()), variables).map_err(|error| error.to_string())?;
+        let is_named =
+            |origin: &CorsOrigin| matches!(origin, CorsOrigin::Exact(name) if name.starts_with("http://"));
         assert!(config.cors_origins.iter().all(is_named), "{:?}", config.cors_origins);
         Ok(config.cors_origins.len())
     }
 
     #[test]
-    fn a_list_is_the_same_as_text_and_as_an_array() {
+    fn string_and_array_forms_are_equivalent() {
         let text = "http://a, http://b,";
-        assert_eq!(origins("", &[], &[]), Ok(0));
-        assert_eq!(origins("", &[("cors_origins", text)], &[]), Ok(2));
-        assert_eq!(origins("", &[], &[("RS_REGISTRY_CORS_ORIGINS", text)]), Ok(2));
-        assert_eq!(origins(&format!("cors_origins = \"{text}\"\n"), &[], &[]), Ok(2));
-        assert_eq!(origins("cors_origins = [\"http://a\", \"http://b\"]\n", &[], &[]), Ok(2));
-        for wrong in ["cors_origins = [\"http://a\", \"b\"]\n", "cors_origins = \"http://a,b\"\n"] {
-            let error = origins(wrong, &[], &[]).unwrap_err();
+        assert_eq!(count_origins("", &[], &[]), Ok(0));
+        assert_eq!(count_origins("", &[("cors_origins", text)], &[]), Ok(2));
+        assert_eq!(count_origins("", &[], &[("RS_REGISTRY_CORS_ORIGINS", text)]), Ok(2));
+        assert_eq!(count_origins(&format!("cors_origins = \"{text}\"\n"), &[], &[]), Ok(2));
+        assert_eq!(count_origins("cors_origins = [\"http://a\", \"http://b\"]\n", &[], &[]), Ok(2));
+        for invalid in ["cors_origins = [\"http://a\", \"b\"]\n", "cors_origins = \"http://a,b\"\n"] {
+            let error = count_origins(invalid, &[], &[]).unwrap_err();
             assert!(
                 error.starts_with("cors_origins in the config file") && error.contains("\"b\""),
                 "{error}"

@@ -1,24 +1,24 @@
-//! CORS origins, normalized to the form that browsers send in the `Origin` header.
+//! CORS origins, normalized to the form that browsers send in the `CorsOrigin` header.
 
 use std::str::FromStr;
 
 use thiserror::Error;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Origin {
+pub enum CorsOrigin {
     Any,
     /// Lowercase `scheme://host[:port]`. The scheme's default port is omitted.
-    Of(String),
+    Exact(String),
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[error("invalid origin {0:?}: use https://HOST or https://HOST:PORT without a path, or * for any")]
-pub struct OriginError(String);
+pub struct CorsOriginError(String);
 
-impl FromStr for Origin {
-    type Err = OriginError;
+impl FromStr for CorsOrigin {
+    type Err = CorsOriginError;
 
-    fn from_str(text: &str) -> Result<Self, OriginError> {
+    fn from_str(text: &str) -> Result<Self, CorsOriginError> {
         if text == "*" {
             return Ok(Self::Any);
         }
@@ -27,9 +27,9 @@ impl FromStr for Origin {
         let default_port = match origin.split_once("://") {
             Some(("http", host)) if is_host(host) => ":80",
             Some(("https", host)) if is_host(host) => ":443",
-            _ => return Err(OriginError(text.to_owned())),
+            _ => return Err(CorsOriginError(text.to_owned())),
         };
-        Ok(Self::Of(origin.strip_suffix(default_port).unwrap_or(origin).to_owned()))
+        Ok(Self::Exact(origin.strip_suffix(default_port).unwrap_or(origin).to_owned()))
     }
 }
 
@@ -50,7 +50,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_origin_is_what_a_browser_makes_of_an_address() {
+    fn normalizes_origins_like_a_browser() {
         for (text, origin) in [
             ("https://portal.example", "https://portal.example"),
             ("HTTPS://Portal.Example:443/", "https://portal.example"),
@@ -59,13 +59,13 @@ mod tests {
             ("http://[::1]:3000", "http://[::1]:3000"),
             ("http://[::1]", "http://[::1]"),
         ] {
-            assert_eq!(text.parse(), Ok(Origin::Of(origin.to_owned())), "{text}");
+            assert_eq!(text.parse(), Ok(CorsOrigin::Exact(origin.to_owned())), "{text}");
         }
-        assert_eq!("*".parse(), Ok(Origin::Any));
+        assert_eq!("*".parse(), Ok(CorsOrigin::Any));
     }
 
     #[test]
-    fn what_no_browser_sends_is_refused() {
+    fn rejects_invalid_origins() {
         for text in [
             "portal.example",
             "https://",
@@ -75,7 +75,7 @@ mod tests {
             "ftp://a",
             "null",
         ] {
-            assert_eq!(text.parse::<Origin>(), Err(OriginError(text.to_owned())));
+            assert_eq!(text.parse::<CorsOrigin>(), Err(CorsOriginError(text.to_owned())));
         }
     }
 }

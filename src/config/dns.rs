@@ -6,7 +6,7 @@ use std::str::FromStr;
 use serde::Deserialize;
 use thiserror::Error;
 
-use super::Network;
+use super::IpNetwork;
 
 /// A lowercase domain without a trailing dot.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
@@ -65,7 +65,7 @@ impl fmt::Display for DnsDomain {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ZoneNetwork {
     pub zone: String,
-    pub network: Network,
+    pub network: IpNetwork,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
@@ -91,11 +91,11 @@ impl FromStr for ZoneNetwork {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::tests::base;
-    use crate::config::{Config, Flags};
+    use crate::config::tests::required_flags;
+    use crate::config::{Config, ConfigFlags};
 
     #[test]
-    fn a_domain_is_read_as_people_write_it() {
+    fn normalizes_and_validates_domains() {
         for text in ["eureka.internal", "Eureka.Internal.", " .eureka.internal", "*.eureka.internal"] {
             assert_eq!(text.parse(), Ok(DnsDomain("eureka.internal".to_owned())), "{text}");
         }
@@ -105,13 +105,13 @@ mod tests {
     }
 
     #[test]
-    fn settings_for_dns_have_units_and_lists() {
+    fn dns_settings_accept_units_and_lists() {
         let flags = [
             ("dns_addr", "localhost:8600"),
             ("dns_ttl", "2m"),
             ("dns_zone_networks", "a=10.1.0.0/16, b = 10.2.0.0/16, a=::1"),
         ];
-        let flags = Flags::from_pairs(base().iter().chain(&flags).copied());
+        let flags = ConfigFlags::from_pairs(required_flags().iter().chain(&flags).copied());
         let config = Config::load(&flags, None, []).expect("valid config");
         assert_eq!(config.dns_addr, Some("127.0.0.1:8600".parse().unwrap()));
         assert_eq!(config.dns_ttl, 120);

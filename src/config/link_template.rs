@@ -29,8 +29,8 @@ impl FromStr for LinkTemplate {
         let (name, url) = text.split_once('=').ok_or_else(malformed)?;
         let (name, url) = (name.trim(), url.trim());
         let lower = url.to_ascii_lowercase();
-        let is_web = ["http://", "https://"].iter().any(|scheme| lower.starts_with(scheme));
-        if name.is_empty() || !is_web || !has_only_placeholders(url) {
+        let is_http = ["http://", "https://"].iter().any(|scheme| lower.starts_with(scheme));
+        if name.is_empty() || !is_http || !has_only_placeholders(url) {
             return Err(malformed());
         }
         Ok(Self { name: name.to_owned(), url: url.to_owned() })
@@ -40,23 +40,24 @@ impl FromStr for LinkTemplate {
 /// Whether every brace in `url` belongs to a known placeholder.
 fn has_only_placeholders(url: &str) -> bool {
     let mut parts = url.split('{');
-    let before = parts.next().unwrap_or_default();
-    let is_good = |part: &str| {
+    let prefix = parts.next().unwrap_or_default();
+    let starts_with_placeholder = |part: &str| {
         part.split_once('}').is_some_and(|(name, rest)| PLACEHOLDERS.contains(&name) && !rest.contains('}'))
     };
-    !before.contains('}') && parts.all(is_good)
+    !prefix.contains('}') && parts.all(starts_with_placeholder)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::tests::base;
-    use crate::config::{Config, Flags};
+    use crate::config::tests::required_flags;
+    use crate::config::{Config, ConfigFlags};
 
     #[test]
-    fn links_have_a_name_and_a_url_with_known_placeholders() {
+    fn link_requires_a_name_and_known_placeholders() {
         let text = "Metrics = https://m.internal/d?var-app={app}&var-id={id}, Logs=HTTP://logs";
-        let flags = Flags::from_pairs(base().iter().chain(&[("dashboard_links", text)]).copied());
+        let flags =
+            ConfigFlags::from_pairs(required_flags().iter().chain(&[("dashboard_links", text)]).copied());
         let links = Config::load(&flags, None, []).expect("valid config").dashboard_links;
         let links: Vec<_> = links.iter().map(|link| (link.name.as_str(), link.url.as_str())).collect();
         let metrics = "https://m.internal/d?var-app={app}&var-id={id}";

@@ -26,22 +26,22 @@ mod webhooks;
 
 pub use address::{AddressError, HostPort, InitialCluster};
 pub use base_path::BasePath;
-pub use client_network::Network;
+pub use client_network::IpNetwork;
 pub use cluster::check_cluster_name;
-pub use comma_list::List;
-pub use cors_origin::Origin;
+pub use comma_list::CommaList;
+pub use cors_origin::CorsOrigin;
 pub use dns::{DnsDomain, ZoneNetwork};
 pub use eureka_peers::{EurekaPeer, EurekaPeers};
 pub use link_template::LinkTemplate;
-pub use security::Audit;
+pub use security::AuditLevel;
 pub use self_preservation::SelfPreservationSettings;
 pub use settings::Config;
-pub use sources::{ConfigError, Explained, Flags, remarks, variables_of_process};
+pub use sources::{ConfigError, ConfigFlags, EffectiveSetting, env_var_warnings, process_env_vars};
 pub use webhooks::{Webhook, WebhookEvents, WebhookFormat, Webhooks};
 
 /// A setting that failed validation.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Violation {
+pub struct ConfigViolation {
     /// The setting's key in the config file.
     pub key: &'static str,
     /// Describes the problem and the allowed values.
@@ -53,7 +53,7 @@ const GIB: u64 = 1024 * MIB;
 
 impl Config {
     /// Validates individual settings and their combinations, returning the first violation.
-    pub fn check(&self) -> Result<(), Violation> {
+    pub fn validate(&self) -> Result<(), ConfigViolation> {
         self.check_cluster()?;
         self.check_security()?;
         self.check_ranges()?;
@@ -65,9 +65,9 @@ impl Config {
 
     /// A single-node configuration for tests that do not bind ports.
     #[cfg(test)]
-    pub fn of_one_node(data_dir: &std::path::Path) -> Self {
+    pub fn single_node(data_dir: &std::path::Path) -> Self {
         let data_dir = data_dir.display().to_string();
-        let flags = Flags::from_pairs([
+        let flags = ConfigFlags::from_pairs([
             ("node_id", "1"),
             ("data_dir", data_dir.as_str()),
             ("http_addr", "127.0.0.1:1"),

@@ -4,10 +4,10 @@ use std::ops::RangeInclusive;
 
 use rs_registry_core::eureka::MAX_DOCUMENT_BYTES;
 
-use super::{Config, GIB, MIB, Violation};
+use super::{Config, ConfigViolation, GIB, MIB};
 
 /// A numeric setting and its allowed range.
-struct Ranged {
+struct BoundedSetting {
     key: &'static str,
     value: u64,
     range: RangeInclusive<u64>,
@@ -15,7 +15,7 @@ struct Ranged {
 
 impl Config {
     /// All range-checked settings. A test fails if a numeric setting is neither listed here nor exempted.
-    fn ranged(&self) -> impl Iterator<Item = Ranged> {
+    fn bounded_settings(&self) -> impl Iterator<Item = BoundedSetting> {
         let ranges = [
             ("node_id", self.node_id, 1..=u64::MAX),
             ("heartbeat_interval_ms", self.heartbeat_interval_ms, 10..=10_000),
@@ -42,12 +42,12 @@ impl Config {
             ("otlp_sample_one_in", self.otlp_sample_one_in, 1..=1_000_000_000),
             ("stop_timeout_ms", self.stop_timeout_ms, 10..=600_000),
         ];
-        ranges.into_iter().map(|(key, value, range)| Ranged { key, value, range })
+        ranges.into_iter().map(|(key, value, range)| BoundedSetting { key, value, range })
     }
 
-    pub(super) fn check_ranges(&self) -> Result<(), Violation> {
-        match self.ranged().find(|number| !number.range.contains(&number.value)) {
-            Some(Ranged { key, value, range }) => Err(Violation {
+    pub(super) fn check_ranges(&self) -> Result<(), ConfigViolation> {
+        match self.bounded_settings().find(|number| !number.range.contains(&number.value)) {
+            Some(BoundedSetting { key, value, range }) => Err(ConfigViolation {
                 key,
                 problem: format!("{value} is out of range; must be {} to {}", range.start(), range.end()),
             }),
@@ -55,24 +55,24 @@ impl Config {
         }
     }
 
-    pub(super) fn check_election(&self) -> Result<(), Violation> {
+    pub(super) fn check_election(&self) -> Result<(), ConfigViolation> {
         // An election starts no earlier than the leader lease (which is longer than the minimum election
         // timeout) plus that timeout after the last heartbeat. If fewer than three heartbeats fit into that
         // period, a single lost packet could trigger an election.
-        let least_ms = self.heartbeat_interval_ms * 3 / 2;
-        if self.election_timeout_min_ms < least_ms {
+        let min_ms = self.heartbeat_interval_ms * 3 / 2;
+        if self.election_timeout_min_ms < min_ms {
             let problem = format!(
-                "{} is below {least_ms} (1.5 times heartbeat_interval_ms)",
+                "{} is below {min_ms} (1.5 times heartbeat_interval_ms)",
                 self.election_timeout_min_ms
             );
-            return Err(Violation { key: "election_timeout_min_ms", problem });
+            return Err(ConfigViolation { key: "election_timeout_min_ms", problem });
         }
         if self.election_timeout_max_ms <= self.election_timeout_min_ms {
             let problem = format!(
                 "{} must be greater than election_timeout_min_ms ({})",
                 self.election_timeout_max_ms, self.election_timeout_min_ms
             );
-            return Err(Violation { key: "election_timeout_max_ms", problem });
+            return Err(ConfigViolation { key: "election_timeout_max_ms", problem });
         }
         Ok(())
     }
@@ -81,22 +81,23 @@ impl Config {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::sources::{Form, settings};
+    use crate::config::sources::{ValueSyntax, settings};
     use crate::config::tests::config;
 
     /// Numeric settings that accept any value.
-    const WITHOUT_RANGE: [&str; 4] = ["replaces", "client_requests_per_second", "client_burst", "max_format"];
+    const UNBOUNDED_SETTINGS: [&str; 4] =
+        ["replaces", "client_requests_per_second", "client_burst", "max_format"];
 
     #[test]
-    fn each_number_has_a_range_or_needs_none() {
+    fn every_numeric_setting_is_bounded_or_exempt() {
         let config = config();
-        let ranged: Vec<&str> = config.ranged().map(|number| number.key).collect();
+        let bounded_settings: Vec<&str> = config.bounded_settings().map(|number| number.key).collect();
         for setting in settings().get_arguments() {
             let key = setting.get_id().as_str();
-            let is_number = matches!(Form::of(setting), Form::Number(_));
-            let is_known = ranged.contains(&key) || WITHOUT_RANGE.contains(&key);
+            let is_number = matches!(ValueSyntax::of(setting), ValueSyntax::Number(_));
+            let is_listed = bounded_settings.contains(&key) || UNBOUNDED_SETTINGS.contains(&key);
             assert_eq!(
-                is_known,
+                is_listed,
                 is_number,
                 "add {key} to the ranges in {}, or exempt it in this test",
                 file!()
@@ -105,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn the_manual_has_each_setting_with_its_range() {
+    fn manual_documents_every_setting_and_range() {
         let manual = include_str!("../../docs/settings.md");
         let row = |key: &str| {
             let flag = format!("`--{}`", key.replace('_', "-"));
@@ -116,8 +117,10 @@ mod tests {
         for setting in settings().get_arguments() {
             row(setting.get_id().as_str());
         }
-        for Ranged { key, range, .. } in config().ranged().filter(|number| *number.range.end() < u64::MAX) {
-            let (start, end) = (written(key, *range.start()), written(key, *range.end()));
+        for BoundedSetting { key, range, .. } in
+            config().bounded_settings().filter(|number| *number.range.end() < u64::MAX)
+        {
+            let (start, end) = (format_number(key, *range.start()), format_number(key, *range.end()));
             assert!(
                 row(key).contains(&format!("{start} to {end}")),
                 "the manual should give {key} the range {start} to {end}: {}",
@@ -127,7 +130,7 @@ mod tests {
     }
 
     /// Formats a number the way the manual does: `10,000` or `64 MiB`.
-    fn written(key: &str, number: u64) -> String {
+    fn format_number(key: &str, number: u64) -> String {
         if key.ends_with("_bytes") {
             let unit =
                 [(GIB, "GiB"), (MIB, "MiB"), (1024, "KiB")].into_iter().find(|(unit, _)| number >= *unit);

@@ -13,7 +13,7 @@ pub struct SelfPreservationSettings {
     /// A lease counts as overdue this long before it expires. Capped at a third of the lease duration.
     pub window: Duration,
     /// Maximum time that a lease is held past its expiry.
-    pub longest_hold: Duration,
+    pub max_hold: Duration,
 }
 
 impl Config {
@@ -22,7 +22,7 @@ impl Config {
             enabled: self.self_preservation,
             threshold_percent: self.self_preservation_threshold_percent,
             window: Duration::from_millis(self.self_preservation_window_ms),
-            longest_hold: Duration::from_millis(self.self_preservation_longest_hold_ms),
+            max_hold: Duration::from_millis(self.self_preservation_longest_hold_ms),
         }
     }
 }

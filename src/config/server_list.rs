@@ -14,19 +14,19 @@ use serde::de::{DeserializeOwned, Deserializer, Error, MapAccess, SeqAccess, Vis
 use thiserror::Error;
 
 /// An entry of a [`ServerList`].
-pub trait Server: Sized {
+pub trait ServerEntry: Sized {
     /// The config file table for one server. A bare URL converts into a table.
     type Table: DeserializeOwned + From<String>;
     /// Describes the accepted syntax in error messages.
     const EXPECTED: &'static str;
-    const MOST: usize;
+    const MAX_ENTRIES: usize;
 
-    fn new(table: Self::Table) -> Result<Self, ServerError>;
+    fn new(table: Self::Table) -> Result<Self, ServerEntryError>;
 
     /// A description of the server with secrets removed.
-    fn shown(&self) -> String;
+    fn redacted(&self) -> String;
 
-    fn is_same(&self, other: &Self) -> bool;
+    fn is_same_server(&self, other: &Self) -> bool;
 }
 
 /// A possibly empty list of servers. `Display` omits secrets.
@@ -34,45 +34,45 @@ pub trait Server: Sized {
 pub struct ServerList<S>(Vec<S>);
 
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-pub enum ServerError {
+pub enum ServerEntryError {
     #[error(transparent)]
     Url(#[from] ServerUrlError),
     #[error(transparent)]
     File(#[from] PathError),
-    #[error("needs url, or urls with at most {most} entries")]
-    UrlCount { most: usize },
+    #[error("needs url, or urls with at most {max} entries")]
+    UrlCount { max: usize },
 }
 
 /// An invalid server list. Messages never quote the input, which may contain secrets.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum ServerListError {
     #[error("entry {number} {cause}")]
-    Server { number: usize, cause: ServerError },
+    InvalidEntry { number: usize, cause: ServerEntryError },
     #[error("entry {number}: duplicate server {server}")]
-    Twice { number: usize, server: String },
-    #[error("too many servers: got {there}, the maximum is {most}")]
-    TooMany { there: usize, most: usize },
+    Duplicate { number: usize, server: String },
+    #[error("too many servers: got {count}, the maximum is {max}")]
+    TooMany { count: usize, max: usize },
 }
 
-impl<S: Server> ServerList<S> {
+impl<S: ServerEntry> ServerList<S> {
     fn new(tables: impl IntoIterator<Item = S::Table>) -> Result<Self, ServerListError> {
-        let mut read: Vec<S> = Vec::new();
+        let mut servers: Vec<S> = Vec::new();
         for (table, number) in tables.into_iter().zip(1..) {
-            let server = S::new(table).map_err(|cause| ServerListError::Server { number, cause })?;
-            if read.iter().any(|other| other.is_same(&server)) {
-                return Err(ServerListError::Twice { number, server: server.shown() });
+            let server = S::new(table).map_err(|cause| ServerListError::InvalidEntry { number, cause })?;
+            if servers.iter().any(|other| other.is_same_server(&server)) {
+                return Err(ServerListError::Duplicate { number, server: server.redacted() });
             }
-            read.push(server);
+            servers.push(server);
         }
-        if read.len() > S::MOST {
-            return Err(ServerListError::TooMany { there: read.len(), most: S::MOST });
+        if servers.len() > S::MAX_ENTRIES {
+            return Err(ServerListError::TooMany { count: servers.len(), max: S::MAX_ENTRIES });
         }
-        Ok(Self(read))
+        Ok(Self(servers))
     }
 }
 
 /// Expands a leading `~`. Fails if there is no home directory.
-pub fn expanded(file: Option<PathBuf>) -> Result<Option<PathBuf>, PathError> {
+pub fn expand_optional_path(file: Option<PathBuf>) -> Result<Option<PathBuf>, PathError> {
     file.map(|file| input::expand_path(&file)).transpose()
 }
 
@@ -90,7 +90,7 @@ impl<S> Deref for ServerList<S> {
     }
 }
 
-impl<S: Server> FromStr for ServerList<S> {
+impl<S: ServerEntry> FromStr for ServerList<S> {
     type Err = ServerListError;
 
     fn from_str(text: &str) -> Result<Self, ServerListError> {
@@ -99,23 +99,23 @@ impl<S: Server> FromStr for ServerList<S> {
     }
 }
 
-impl<S: Server> fmt::Display for ServerList<S> {
+impl<S: ServerEntry> fmt::Display for ServerList<S> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let servers: Vec<String> = self.iter().map(S::shown).collect();
+        let servers: Vec<String> = self.iter().map(S::redacted).collect();
         f.write_str(&servers.join(","))
     }
 }
 
 /// Accepts the flag's string syntax, an array of URLs, or an array of tables.
-impl<'de, S: Server> Deserialize<'de> for ServerList<S> {
+impl<'de, S: ServerEntry> Deserialize<'de> for ServerList<S> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_any(ListVisitor(PhantomData))
+        deserializer.deserialize_any(ServerListVisitor(PhantomData))
     }
 }
 
-struct ListVisitor<S>(PhantomData<S>);
+struct ServerListVisitor<S>(PhantomData<S>);
 
-impl<'de, S: Server> Visitor<'de> for ListVisitor<S> {
+impl<'de, S: ServerEntry> Visitor<'de> for ServerListVisitor<S> {
     type Value = ServerList<S>;
 
     fn expecting(&self, f: &mut fmt::Formatter) -> fmt::Result {
@@ -128,7 +128,7 @@ impl<'de, S: Server> Visitor<'de> for ListVisitor<S> {
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<Self::Value, A::Error> {
         let mut tables = Vec::new();
-        while let Some(Item(table)) = items.next_element()? {
+        while let Some(UrlOrTable(table)) = items.next_element()? {
             tables.push(table);
         }
         ServerList::new(tables).map_err(A::Error::custom)
@@ -136,28 +136,28 @@ impl<'de, S: Server> Visitor<'de> for ListVisitor<S> {
 }
 
 /// A URL or a table. Not an untagged enum, because its errors would not name an unknown key.
-struct Item<T>(T);
+struct UrlOrTable<T>(T);
 
-impl<'de, T: Deserialize<'de> + From<String>> Deserialize<'de> for Item<T> {
+impl<'de, T: Deserialize<'de> + From<String>> Deserialize<'de> for UrlOrTable<T> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_any(ItemVisitor(PhantomData))
+        deserializer.deserialize_any(UrlOrTableVisitor(PhantomData))
     }
 }
 
-struct ItemVisitor<T>(PhantomData<T>);
+struct UrlOrTableVisitor<T>(PhantomData<T>);
 
-impl<'de, T: Deserialize<'de> + From<String>> Visitor<'de> for ItemVisitor<T> {
-    type Value = Item<T>;
+impl<'de, T: Deserialize<'de> + From<String>> Visitor<'de> for UrlOrTableVisitor<T> {
+    type Value = UrlOrTable<T>;
 
     fn expecting(&self, f: &mut fmt::Formatter) -> fmt::Result {
         f.write_str("a URL or a table with a url key")
     }
 
     fn visit_str<E: Error>(self, url: &str) -> Result<Self::Value, E> {
-        Ok(Item(url.to_owned().into()))
+        Ok(UrlOrTable(url.to_owned().into()))
     }
 
     fn visit_map<A: MapAccess<'de>>(self, table: A) -> Result<Self::Value, A::Error> {
-        T::deserialize(MapAccessDeserializer::new(table)).map(Item)
+        T::deserialize(MapAccessDeserializer::new(table)).map(UrlOrTable)
     }
 }

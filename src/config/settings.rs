@@ -5,13 +5,13 @@
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-use rs_registry_core::cluster::StorageFormats;
+use rs_registry_core::cluster::StorageFormatRange;
 use rs_registry_support::logging::LogFormat;
 use serde::Deserialize;
 
 use super::{
-    Audit, BasePath, DnsDomain, EurekaPeers, HostPort, InitialCluster, LinkTemplate, List, MIB, Network,
-    Origin, Webhooks, ZoneNetwork,
+    AuditLevel, BasePath, CommaList, CorsOrigin, DnsDomain, EurekaPeers, HostPort, InitialCluster, IpNetwork,
+    LinkTemplate, MIB, Webhooks, ZoneNetwork,
 };
 
 /// Node configuration. The first paragraph of each field's doc comment is its `--help` text.
@@ -85,21 +85,21 @@ pub struct Config {
     /// Explicitly listed origins may also send browser credentials.
     #[arg(long, value_name = "ORIGIN,...")]
     #[serde(default)]
-    pub cors_origins: List<Origin>,
+    pub cors_origins: CommaList<CorsOrigin>,
 
     /// Dashboard links to other tools, such as metrics and logs: NAME=URL,... [default: none]
     ///
     /// {app}, {id}, {host}, {ip}, {zone} and {version} in a URL are replaced with the instance's values.
     #[arg(long, value_name = "NAME=URL,...")]
     #[serde(default)]
-    pub dashboard_links: List<LinkTemplate>,
+    pub dashboard_links: CommaList<LinkTemplate>,
 
     /// Reject registrations with an ipAddr in these networks: 127.0.0.0/8,172.17.0.0/16 [default: none]
     ///
     /// Eureka servers may still replicate such instances.
     #[arg(long, value_name = "NETWORK,...")]
     #[serde(default)]
-    pub refused_networks: List<Network>,
+    pub refused_networks: CommaList<IpNetwork>,
 
     /// PEM certificate chain for client traffic, leaf first; enables HTTPS
     ///
@@ -144,7 +144,7 @@ pub struct Config {
 
     /// Writes to record in the audit log: none, changes (all except renewals) or all
     #[arg(long, value_enum, value_name = "WRITES", default_value = "changes")]
-    pub audit: Audit,
+    pub audit: AuditLevel,
 
     /// Maximum requests per second per client address; 0 disables the limit
     #[arg(long, value_name = "N", default_value_t = 0)]
@@ -274,10 +274,10 @@ pub struct Config {
     /// Map networks to zones so that SRV records prefer the client's zone: ZONE=NETWORK,... [default: none]
     #[arg(long, value_name = "ZONE=NETWORK,...")]
     #[serde(default)]
-    pub dns_zone_networks: List<ZoneNetwork>,
+    pub dns_zone_networks: CommaList<ZoneNetwork>,
 
     /// Worker threads for client requests and Raft; defaults to half the number of CPUs
-    #[arg(long, value_name = "N", default_value_t = half_of_the_processors())]
+    #[arg(long, value_name = "N", default_value_t = default_worker_threads())]
     pub threads: usize,
 
     /// Maximum concurrent HTTP connections
@@ -322,11 +322,11 @@ pub struct Config {
     /// The storage formats that this binary supports. Not user-configurable; tests override it.
     #[arg(skip)]
     #[serde(skip)]
-    pub formats: StorageFormats,
+    pub formats: StorageFormatRange,
 }
 
 /// A request takes a few microseconds, less than waking another CPU, so more workers do not help. The other
 /// half is left for disk I/O, encoding of large responses and the operating system.
-fn half_of_the_processors() -> usize {
-    std::thread::available_parallelism().map_or(1, |processors| processors.get().div_ceil(2))
+fn default_worker_threads() -> usize {
+    std::thread::available_parallelism().map_or(1, |cpus| cpus.get().div_ceil(2))
 }

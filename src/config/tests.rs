@@ -2,11 +2,11 @@
 
 use std::path::Path;
 
-use rs_registry_core::cluster::StorageFormats;
+use rs_registry_core::cluster::StorageFormatRange;
 
 use super::*;
 
-pub(super) fn base() -> [(&'static str, &'static str); 5] {
+pub(super) fn required_flags() -> [(&'static str, &'static str); 5] {
     [
         ("node_id", "2"),
         ("data_dir", "/data"),
@@ -17,18 +17,18 @@ pub(super) fn base() -> [(&'static str, &'static str); 5] {
 }
 
 pub(super) fn config() -> Config {
-    Config::load(&Flags::from_pairs(base()), None, []).expect("valid config")
+    Config::load(&ConfigFlags::from_pairs(required_flags()), None, []).expect("valid config")
 }
 
 pub(super) fn violation(change: impl FnOnce(&mut Config)) -> (&'static str, String) {
     let mut config = config();
     change(&mut config);
-    let violation = config.check().expect_err("invalid config");
+    let violation = config.validate().expect_err("invalid config");
     (violation.key, violation.problem)
 }
 
 #[test]
-fn the_node_must_be_in_its_cluster_at_its_own_address() {
+fn initial_cluster_must_list_this_node_at_peer_addr() {
     let (key, problem) = violation(|c| c.node_id = 3);
     assert_eq!(key, "initial_cluster");
     assert!(problem.contains("add 3=127.0.0.1:9762"), "{problem}");
@@ -39,36 +39,36 @@ fn the_node_must_be_in_its_cluster_at_its_own_address() {
 }
 
 #[test]
-fn a_node_that_is_replaced_is_not_there() {
+fn replaces_conflicts_with_initial_cluster_and_join() {
     assert_eq!(violation(|c| c.replaces = Some(1)).0, "replaces");
     let mut config = config();
     config.replaces = Some(3);
-    assert_eq!(config.check(), Ok(()));
-    let both = Config { join: true, ..config.clone() };
-    assert_eq!(both.check().expect_err("conflicting join modes").key, "join");
-    let both = Config { auto_join: true, ..config };
-    assert_eq!(both.check().expect_err("conflicting join modes").key, "auto_join");
+    assert_eq!(config.validate(), Ok(()));
+    let conflicting = Config { join: true, ..config.clone() };
+    assert_eq!(conflicting.validate().expect_err("conflicting join modes").key, "join");
+    let conflicting = Config { auto_join: true, ..config };
+    assert_eq!(conflicting.validate().expect_err("conflicting join modes").key, "auto_join");
 }
 
 #[test]
-fn clients_and_peers_need_a_port_each() {
+fn http_and_peer_addresses_must_differ() {
     let (key, _) = violation(|c| c.http_addr = "127.0.0.1:9762".parse().expect("valid address"));
     assert_eq!(key, "peer_addr");
 }
 
 #[test]
-fn elections_wait_for_three_heartbeats() {
+fn election_timeout_must_cover_three_heartbeats() {
     let (key, problem) = violation(|c| c.heartbeat_interval_ms = 101);
     assert_eq!(key, "election_timeout_min_ms");
     assert!(problem.contains("below 151"), "{problem}");
-    let mut at_the_edge = config();
-    at_the_edge.heartbeat_interval_ms = 100;
-    assert_eq!(at_the_edge.check(), Ok(()));
+    let mut boundary = config();
+    boundary.heartbeat_interval_ms = 100;
+    assert_eq!(boundary.validate(), Ok(()));
     assert_eq!(violation(|c| c.election_timeout_max_ms = 150).0, "election_timeout_max_ms");
 }
 
 #[test]
-fn each_number_has_a_range() {
+fn rejects_out_of_range_numbers() {
     assert_eq!(
         violation(|c| c.max_connections = 0),
         ("max_connections", "0 is out of range; must be 1 to 1000000".into())
@@ -78,14 +78,14 @@ fn each_number_has_a_range() {
 }
 
 #[test]
-fn the_cluster_name_is_plain() {
+fn rejects_invalid_cluster_names() {
     for name in ["", "two words", "a\nb", &"x".repeat(65)] {
         assert_eq!(violation(|c| c.cluster_name = name.into()).0, "cluster_name", "{name:?}");
     }
 }
 
 #[test]
-fn a_wildcard_is_not_advertised() {
+fn wildcard_address_is_not_advertised() {
     let mut config = config();
     assert_eq!(config.advertised_http_addr().as_str(), "127.0.0.1:8762");
     config.http_addr = "0.0.0.0:8762".parse().expect("valid address");
@@ -96,20 +96,21 @@ fn a_wildcard_is_not_advertised() {
 }
 
 #[test]
-fn the_format_is_raised_no_further_than_allowed_or_read() {
+fn highest_format_is_capped_by_max_format_and_binary() {
     let highest = |max_format| {
-        let config = Config { max_format, formats: StorageFormats::THIS.and_the_next(), ..config() };
+        let config =
+            Config { max_format, formats: StorageFormatRange::SUPPORTED.with_next_format(), ..config() };
         config.highest_format().number()
     };
-    let next = StorageFormats::THIS.and_the_next().newest().number();
+    let next = StorageFormatRange::SUPPORTED.with_next_format().newest().number();
     assert_eq!([None, Some(0), Some(1), Some(2), Some(99)].map(highest), [next, 1, 1, 2, next]);
 }
 
 #[test]
-fn what_is_installed_with_systemd_fits_the_settings() {
+fn systemd_unit_limits_match_the_example_config() {
     let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("deploy/systemd");
     let example = dir.join("node.toml");
-    let config = Config::load(&Flags::default(), Some(&example), []).expect("valid example config");
+    let config = Config::load(&ConfigFlags::default(), Some(&example), []).expect("valid example config");
     let unit = std::fs::read_to_string(dir.join("rs-registry.service")).expect("read unit file");
     let number = |key: &str| -> u64 {
         let value = unit.lines().find_map(|line| line.strip_prefix(key)).expect(key);

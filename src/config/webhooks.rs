@@ -7,20 +7,20 @@ use rs_registry_support::http_client::ServerUrl;
 use rs_registry_support::input::{NamePattern, word};
 use serde::Deserialize;
 
-use super::comma_list::List;
-use super::server_list::{Server, ServerError, ServerList, expanded};
-use super::{Config, Violation};
+use super::comma_list::CommaList;
+use super::server_list::{ServerEntry, ServerEntryError, ServerList, expand_optional_path};
+use super::{Config, ConfigViolation};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Webhook {
     /// The URL without its trailing slash and query string.
     pub url: ServerUrl,
     /// The trailing slash and query string, if any.
-    pub rest_of_url: String,
+    pub url_suffix: String,
     pub events: WebhookEvents,
     pub format: WebhookFormat,
     /// Send only events for these applications. Empty means all applications.
-    pub applications: List<NamePattern>,
+    pub applications: CommaList<NamePattern>,
     /// Send secret metadata values, such as `user.password`, instead of redacting them.
     pub include_secrets: bool,
     /// File containing the request signing secrets, one per line.
@@ -79,7 +79,7 @@ pub struct Table {
     #[serde(default, deserialize_with = "word")]
     format: WebhookFormat,
     #[serde(default)]
-    applications: List<NamePattern>,
+    applications: CommaList<NamePattern>,
     #[serde(default)]
     include_secrets: bool,
     secret_file: Option<PathBuf>,
@@ -103,51 +103,51 @@ impl From<String> for Table {
     }
 }
 
-impl Server for Webhook {
+impl ServerEntry for Webhook {
     type Table = Table;
     const EXPECTED: &'static str = "URL,... or [[webhook]] tables with url and optional events (all, alerts or \
      outages), format, applications, include_secrets, secret_file, token_file and ca_file";
-    const MOST: usize = 8;
+    const MAX_ENTRIES: usize = 8;
 
-    fn new(table: Table) -> Result<Self, ServerError> {
+    fn new(table: Table) -> Result<Self, ServerEntryError> {
         let text = table.url.trim();
         let (base, query) = text.split_at(text.find('?').unwrap_or(text.len()));
-        let has_path = base.split_once("://").is_some_and(|(_, place)| place.contains('/'));
+        let has_path = base.split_once("://").is_some_and(|(_, host_and_path)| host_and_path.contains('/'));
         let slash = if base.ends_with('/') || !has_path { "/" } else { "" };
         Ok(Self {
             url: base.parse()?,
-            rest_of_url: format!("{slash}{query}"),
+            url_suffix: format!("{slash}{query}"),
             events: table.events,
             format: table.format,
             applications: table.applications,
             include_secrets: table.include_secrets,
-            secret_file: expanded(table.secret_file)?,
-            token_file: expanded(table.token_file)?,
-            ca_file: expanded(table.ca_file)?,
+            secret_file: expand_optional_path(table.secret_file)?,
+            token_file: expand_optional_path(table.token_file)?,
+            ca_file: expand_optional_path(table.ca_file)?,
         })
     }
 
     /// Omits the path, which often contains a secret.
-    fn shown(&self) -> String {
+    fn redacted(&self) -> String {
         self.name() + "/…"
     }
 
-    fn is_same(&self, other: &Self) -> bool {
-        self.url == other.url && self.rest_of_url == other.rest_of_url
+    fn is_same_server(&self, other: &Self) -> bool {
+        self.url == other.url && self.url_suffix == other.url_suffix
     }
 }
 
 impl Config {
     /// Webhooks and Eureka peers share one limit because their delivery progress is stored in one list.
-    pub(super) fn check_webhooks(&self) -> Result<(), Violation> {
-        let both = self.webhook.len() + self.eureka_peer.len();
-        if both <= MAX_EUREKA_PEERS {
+    pub(super) fn check_webhooks(&self) -> Result<(), ConfigViolation> {
+        let total = self.webhook.len() + self.eureka_peer.len();
+        if total <= MAX_EUREKA_PEERS {
             return Ok(());
         }
-        Err(Violation {
+        Err(ConfigViolation {
             key: "webhook",
             problem: format!(
-                "too many webhooks and Eureka servers: got {both}, the combined maximum is {MAX_EUREKA_PEERS}"
+                "too many webhooks and Eureka servers: got {total}, the combined maximum is {MAX_EUREKA_PEERS}"
             ),
         })
     }
@@ -158,7 +158,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_url_is_sent_as_it_was_written_and_shown_without_its_path() {
+    fn url_is_preserved_but_displayed_without_its_path() {
         for (text, rest) in [
             ("https://hooks.example/T0/SECRET", ""),
             ("https://hooks.example/T0/", "/"),
@@ -167,7 +167,7 @@ mod tests {
             ("https://hooks.example/a?sig=SECRET", "?sig=SECRET"),
         ] {
             let webhooks: Webhooks = text.parse().expect(text);
-            assert_eq!(webhooks[0].rest_of_url, rest, "{text}");
+            assert_eq!(webhooks[0].url_suffix, rest, "{text}");
             assert_eq!(webhooks.to_string(), "https://hooks.example/…");
         }
         let error = "https://a/x,hooks.example/SECRET".parse::<Webhooks>().unwrap_err().to_string();
@@ -175,12 +175,12 @@ mod tests {
             error.starts_with("entry 2 is not a valid server URL") && !error.contains("SECRET"),
             "{error}"
         );
-        let twice = "http://a/x,http://a/x".parse::<Webhooks>().unwrap_err().to_string();
-        assert_eq!(twice, "entry 2: duplicate server http://a/…");
+        let duplicate = "http://a/x,http://a/x".parse::<Webhooks>().unwrap_err().to_string();
+        assert_eq!(duplicate, "entry 2: duplicate server http://a/…");
     }
 
     #[test]
-    fn tables_say_what_is_sent() {
+    fn parses_webhook_tables() {
         #[derive(Deserialize)]
         struct File {
             webhook: Webhooks,

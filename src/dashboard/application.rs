@@ -7,34 +7,34 @@ use rs_registry_core::registry::{AppName, ExpiredInstance, HealthState};
 use rs_registry_core::view::{AppView, View};
 use serde::Serialize;
 
-use crate::health::reachability::{Finding, Served, ServedNames, findings, is_local};
+use crate::health::reachability::{LookupName, LookupNameCounter, ReachabilityWarning, is_local, warnings};
 use crate::health::scan::{Counts, InstanceHealth, LeaseClock, ScannedApplication, ScannedInstance, scan};
 
 /// Response size limits: metadata can differ on every instance.
-const MOST_NAMES: usize = 100;
-const MOST_VALUES: usize = 8;
-const MOST_CELLS: usize = 400;
+const MAX_METADATA_KEYS: usize = 100;
+const MAX_VALUES_PER_KEY: usize = 8;
+const MAX_CELLS: usize = 400;
 
 #[derive(Debug, Serialize)]
-pub struct Application {
+pub struct ApplicationDetail {
     app: String,
     view_index: u64,
     now_ms: i64,
     counts: Counts,
     total: usize,
-    cells: Vec<Cell>,
+    cells: Vec<VersionZoneCell>,
     more_cells: usize,
-    served: Vec<Served>,
+    served: Vec<LookupName>,
     more_served: usize,
-    findings: Vec<Finding>,
-    metadata: Vec<Compared>,
+    findings: Vec<ReachabilityWarning>,
+    metadata: Vec<MetadataDistribution>,
     more_metadata: usize,
-    gone: Vec<GoneInstance>,
+    gone: Vec<ExpiredInstanceRow>,
 }
 
 /// Instance counts for one version in one zone.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-struct Cell {
+struct VersionZoneCell {
     version: Option<String>,
     zone: Option<String>,
     up: usize,
@@ -43,45 +43,46 @@ struct Cell {
 
 /// A metadata key and its most common values. The `None` entry counts instances that lack the key.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-struct Compared {
+struct MetadataDistribution {
     name: String,
     values: Vec<(Option<String>, usize)>,
     more_values: usize,
 }
 
 #[derive(Debug, Serialize)]
-struct GoneInstance {
+struct ExpiredInstanceRow {
     id: String,
     zone: Option<String>,
     at_ms: i64,
 }
 
-impl From<&ExpiredInstance> for GoneInstance {
+impl From<&ExpiredInstance> for ExpiredInstanceRow {
     fn from(ExpiredInstance { id, zone, at_ms }: &ExpiredInstance) -> Self {
         Self { id: id.to_string(), zone: zone.as_deref().map(str::to_owned), at_ms: *at_ms }
     }
 }
 
 /// Returns `None` if the application has neither instances nor an alert.
-pub fn application(
+pub fn application_detail(
     app: &AppName,
     health: &HealthState,
     view: &View,
     clock: LeaseClock,
-) -> Option<Application> {
-    let of_app = view.application(app).into_iter().flat_map(AppView::named_instances);
-    let scanned: Vec<ScannedInstance<'_>> = of_app.map(|named| ScannedInstance::new(named, clock)).collect();
+) -> Option<ApplicationDetail> {
+    let app_instances = view.application(app).into_iter().flat_map(AppView::named_instances);
+    let scanned: Vec<ScannedInstance<'_>> =
+        app_instances.map(|named| ScannedInstance::new(named, clock)).collect();
     let group = ScannedApplication::new(app, &scanned, health, clock.now_ms)?;
     let app = app.as_str();
-    let (mut names, mut is_distributed) = (ServedNames::of(app, &scanned), false);
+    let (mut names, mut is_distributed) = (LookupNameCounter::of(app, &scanned), false);
     for other in scan(view, clock) {
         names.count(&other);
         is_distributed |= !is_local(&other.summary);
     }
     let (served, more_served) = names.finish();
-    let (cells, more_cells) = limited(cells(group.instances), MOST_CELLS);
-    let (metadata, more_metadata) = limited(compared(group.instances), MOST_NAMES);
-    Some(Application {
+    let (cells, more_cells) = truncate_with_count(cells(group.instances), MAX_CELLS);
+    let (metadata, more_metadata) = truncate_with_count(compared(group.instances), MAX_METADATA_KEYS);
+    Some(ApplicationDetail {
         app: app.to_owned(),
         view_index: view.index(),
         now_ms: clock.now_ms,
@@ -91,31 +92,31 @@ pub fn application(
         more_cells,
         served,
         more_served,
-        findings: findings(app, group.instances, is_distributed),
+        findings: warnings(app, group.instances, is_distributed),
         metadata,
         more_metadata,
-        gone: group.expired.iter().copied().map(GoneInstance::from).collect(),
+        gone: group.expired.iter().copied().map(ExpiredInstanceRow::from).collect(),
     })
 }
 
 /// Returns the first `limit` items and the number omitted.
-fn limited<T>(mut items: Vec<T>, limit: usize) -> (Vec<T>, usize) {
+fn truncate_with_count<T>(mut items: Vec<T>, limit: usize) -> (Vec<T>, usize) {
     let more = items.len().saturating_sub(limit);
     items.truncate(limit);
     (items, more)
 }
 
 /// `(up, total)` instance counts, keyed by `(version, zone)`.
-type Counted<'s> = BTreeMap<(Option<&'s str>, Option<&'s str>), (usize, usize)>;
+type VersionZoneCounts<'s> = BTreeMap<(Option<&'s str>, Option<&'s str>), (usize, usize)>;
 
-fn cells(scanned: &[ScannedInstance<'_>]) -> Vec<Cell> {
-    let mut cells = Counted::new();
+fn cells(scanned: &[ScannedInstance<'_>]) -> Vec<VersionZoneCell> {
+    let mut cells = VersionZoneCounts::new();
     for scanned in scanned {
         let (up, total) =
             cells.entry((scanned.summary.version(), scanned.summary.zone.as_deref())).or_default();
         (*up, *total) = (*up + usize::from(scanned.health == InstanceHealth::Up), *total + 1);
     }
-    let cells = cells.into_iter().map(|((version, zone), (up, total))| Cell {
+    let cells = cells.into_iter().map(|((version, zone), (up, total))| VersionZoneCell {
         version: version.map(str::to_owned),
         zone: zone.map(str::to_owned),
         up,
@@ -126,26 +127,26 @@ fn cells(scanned: &[ScannedInstance<'_>]) -> Vec<Cell> {
 
 /// Returns the metadata keys whose values differ across instances. Keys with a unique value per instance,
 /// such as IDs and ports, are skipped as noise.
-fn compared(scanned: &[ScannedInstance<'_>]) -> Vec<Compared> {
+fn compared(scanned: &[ScannedInstance<'_>]) -> Vec<MetadataDistribution> {
     let mut names: BTreeMap<&str, BTreeMap<&str, usize>> = BTreeMap::new();
     for (name, value) in scanned.iter().flat_map(|scanned| &scanned.summary.metadata) {
         *names.entry(name).or_default().entry(value).or_default() += 1;
     }
     let differing = names.into_iter().filter_map(|(name, values)| {
-        let having: usize = values.values().sum();
-        let lacking = scanned.len() - having.min(scanned.len());
-        let is_own = values.len() == having && having > 2;
-        if is_own || (values.len() == 1 && lacking == 0) {
+        let with_key: usize = values.values().sum();
+        let without_key = scanned.len() - with_key.min(scanned.len());
+        let is_unique_per_instance = values.len() == with_key && with_key > 2;
+        if is_unique_per_instance || (values.len() == 1 && without_key == 0) {
             return None;
         }
         let mut values: Vec<(Option<String>, usize)> =
             values.into_iter().map(|(value, count)| (Some(value.to_owned()), count)).collect();
-        if lacking > 0 {
-            values.push((None, lacking));
+        if without_key > 0 {
+            values.push((None, without_key));
         }
         values.sort_by_key(|(_, count)| std::cmp::Reverse(*count));
-        let (values, more_values) = limited(values, MOST_VALUES);
-        Some(Compared { name: name.to_owned(), values, more_values })
+        let (values, more_values) = truncate_with_count(values, MAX_VALUES_PER_KEY);
+        Some(MetadataDistribution { name: name.to_owned(), values, more_values })
     });
     differing.collect()
 }
@@ -158,7 +159,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_application_is_compared_with_itself() {
+    fn detail_groups_instances_by_version_zone_and_metadata() {
         let mut registry = Registry::default();
         for (id, version, zone, vip, status) in [
             ("a", "1", "z1", "a", Status::Up),
@@ -176,11 +177,12 @@ mod tests {
             };
             registry.register(key, instance.into(), None, Origin::Client, &mut Vec::new());
         }
-        let view = View::of(&registry, 1);
+        let view = View::from_registry(&registry, 1);
         let clock = LeaseClock { now_ms: 0, run_since_ms: None };
-        let of = |app| application(&key_of(app, "a").app, &HealthState::default(), &view, clock);
-        let found = of("A").expect("application should exist");
-        let cells: Vec<_> = found
+        let detail_for =
+            |app| application_detail(&key_of(app, "a").app, &HealthState::default(), &view, clock);
+        let detail = detail_for("A").expect("application should exist");
+        let cells: Vec<_> = detail
             .cells
             .iter()
             .map(|cell| (cell.version.as_deref(), cell.zone.as_deref(), cell.up, cell.total))
@@ -189,13 +191,14 @@ mod tests {
             cells,
             [(Some("1"), Some("z1"), 1, 1), (Some("2"), Some("z1"), 1, 2), (Some("2"), Some("z2"), 1, 1)]
         );
-        let names: Vec<&str> = found.metadata.iter().map(|compared| compared.name.as_str()).collect();
+        let names: Vec<&str> =
+            detail.metadata.iter().map(|distribution| distribution.name.as_str()).collect();
         assert_eq!(names, ["version", "zone"]);
-        assert_eq!(found.metadata[0].values, [(Some("2".to_owned()), 3), (Some("1".to_owned()), 1)]);
+        assert_eq!(detail.metadata[0].values, [(Some("2".to_owned()), 3), (Some("1".to_owned()), 1)]);
         let served: Vec<_> =
-            found.served.iter().map(|served| (served.by, served.name.as_str(), served.called)).collect();
+            detail.served.iter().map(|served| (served.by, served.name.as_str(), served.called)).collect();
         assert_eq!(served, [("application", "A", 3), ("vip", "a", 2), ("vip", "b", 1)]);
-        assert!(found.findings.iter().any(|finding| finding.ids == ["d"]), "{:?}", found.findings);
-        assert!(of("B").is_none());
+        assert!(detail.findings.iter().any(|finding| finding.ids == ["d"]), "{:?}", detail.findings);
+        assert!(detail_for("B").is_none());
     }
 }

@@ -109,7 +109,7 @@ pub static ASSETS: [Asset; 47] = [
 
 /// Returns the Content-Security-Policy hash of the page's only inline script. The script appends a missing
 /// trailing slash to the page URL, because all other assets use relative URLs.
-pub fn script_in_page() -> String {
+pub fn inline_script_hash() -> String {
     let script =
         include_str!("page.html").split_once("<script>").and_then(|(_, rest)| rest.split_once("</script>"));
     let (script, _) = script.unwrap_or_default();
@@ -121,8 +121,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_file_that_is_referred_to_is_there() {
-        let known: Vec<&str> = ASSETS.iter().map(|asset| asset.path).collect();
+    fn all_referenced_assets_exist() {
+        let asset_paths: Vec<&str> = ASSETS.iter().map(|asset| asset.path).collect();
         for asset in &ASSETS {
             for quoted in asset.text.split('"').skip(1).step_by(2) {
                 let path = match quoted.strip_prefix("./") {
@@ -130,19 +130,19 @@ mod tests {
                     _ if quoted.starts_with("dashboard/") || quoted == "favicon.svg" => format!("/{quoted}"),
                     _ => continue,
                 };
-                assert!(known.contains(&path.as_str()), "{}: {path}", asset.path);
+                assert!(asset_paths.contains(&path.as_str()), "{}: {path}", asset.path);
             }
         }
     }
 
     #[test]
-    fn the_page_is_small() {
+    fn compressed_assets_fit_the_size_budget() {
         let packed: usize = ASSETS.iter().map(|asset| asset.packed().len()).sum();
         assert!(packed < 120 * 1024, "{packed}");
     }
 
     #[test]
-    fn whatever_the_page_asks_for_is_below_its_own_address() {
+    fn assets_use_only_relative_urls() {
         for asset in &ASSETS {
             for path in ["/api/", "/eureka/", "/dashboard/", "/favicon"] {
                 for quote in ['"', '`', '\''] {

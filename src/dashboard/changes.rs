@@ -7,15 +7,15 @@ use rs_registry_core::registry::{AppName, Author, InstanceId, Status};
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::instance_list::BadQuery;
-use crate::dashboard::event_log::{Difference, Event, Events, FieldChange, Noted};
+use super::instance_list::QueryError;
+use crate::dashboard::event_log::{EventKind, EventLogSnapshot, FieldChange, InstanceDiff, LoggedEvent};
 
 const DEFAULT_LIMIT: usize = 50;
 const MAX_LIMIT: usize = 200;
 /// Similar events within this window are grouped into one row.
-const TOGETHER_MS: i64 = 60_000;
+const GROUPING_WINDOW_MS: i64 = 60_000;
 /// Maximum number of instance IDs or application names listed in a row.
-const NAMED: usize = 20;
+const MAX_LISTED_NAMES: usize = 20;
 const PARAMETERS: &str = "app, id, zone, who, kind, until, causes, before or limit";
 
 /// Valid values of the `kind` parameter, in addition to the alias `gone`.
@@ -51,10 +51,10 @@ pub struct ChangesQuery {
 }
 
 impl ChangesQuery {
-    pub fn parse(parameters: impl IntoIterator<Item = (String, String)>) -> Result<Self, BadQuery> {
+    pub fn parse(parameters: impl IntoIterator<Item = (String, String)>) -> Result<Self, QueryError> {
         let mut query = Self::default();
         for (name, value) in parameters {
-            let bad = |name, wanted| BadQuery::Value { name, wanted };
+            let invalid = |name, wanted| QueryError::InvalidValue { name, wanted };
             match name.as_str() {
                 "app" => query.app = Some(value.to_uppercase()),
                 "id" => query.id = Some(value),
@@ -62,34 +62,35 @@ impl ChangesQuery {
                 "who" => query.who = Some(value.to_lowercase()),
                 "kind" if value == "gone" => query.kinds.extend(["cancelled", "expired"].map(str::to_owned)),
                 "kind" if KINDS.contains(&value.as_str()) => query.kinds.push(value),
-                "kind" => return Err(bad("kind", "an event kind, such as taken_out or gone")),
+                "kind" => return Err(invalid("kind", "an event kind, such as taken_out or gone")),
                 "until" => {
-                    let until_ms = value.parse().map_err(|_| bad("until", "a time in epoch milliseconds"))?;
+                    let until_ms =
+                        value.parse().map_err(|_| invalid("until", "a time in epoch milliseconds"))?;
                     query.until_ms = Some(until_ms);
                 }
                 "causes" if value == "yes" || value == "no" => query.by_cause = value == "yes",
-                "causes" => return Err(bad("causes", "yes or no")),
-                "before" => query.before = Some(value.parse().map_err(|_| bad("before", "a number"))?),
+                "causes" => return Err(invalid("causes", "yes or no")),
+                "before" => query.before = Some(value.parse().map_err(|_| invalid("before", "a number"))?),
                 "limit" => {
                     let limit = value.parse().ok().filter(|limit| (1..=MAX_LIMIT).contains(limit));
-                    query.limit = Some(limit.ok_or_else(|| bad("limit", "a number from 1 to 200"))?);
+                    query.limit = Some(limit.ok_or_else(|| invalid("limit", "a number from 1 to 200"))?);
                 }
-                _ => return Err(BadQuery::Unknown { name, known: PARAMETERS }),
+                _ => return Err(QueryError::UnknownParameter { name, known: PARAMETERS }),
             }
         }
         Ok(query)
     }
 
-    fn wants(&self, noted: &Noted, kind: &str) -> bool {
-        let is = |wanted: &Option<String>, found: Option<&str>| {
-            wanted.as_deref().is_none_or(|wanted| found == Some(wanted))
+    fn matches(&self, record: &LoggedEvent, kind: &str) -> bool {
+        let matches_filter = |expected: &Option<String>, actual: Option<&str>| {
+            expected.as_deref().is_none_or(|expected| actual == Some(expected))
         };
-        is(&self.app, noted.app.as_ref().map(|app| app.as_str()))
-            && is(&self.id, noted.id.as_ref().map(|id| id.as_str()))
-            && is(&self.zone, noted.zone.as_deref())
-            && self.until_ms.is_none_or(|until_ms| noted.at_ms <= until_ms)
-            && self.who.as_ref().is_none_or(|who| noted.author.who.to_lowercase() == *who)
-            && (self.kinds.is_empty() || self.kinds.iter().any(|wanted| wanted == kind))
+        matches_filter(&self.app, record.app.as_ref().map(|app| app.as_str()))
+            && matches_filter(&self.id, record.id.as_ref().map(|id| id.as_str()))
+            && matches_filter(&self.zone, record.zone.as_deref())
+            && self.until_ms.is_none_or(|until_ms| record.at_ms <= until_ms)
+            && self.who.as_ref().is_none_or(|who| record.author.user.to_lowercase() == *who)
+            && (self.kinds.is_empty() || self.kinds.iter().any(|expected| expected == kind))
     }
 }
 
@@ -99,12 +100,12 @@ pub struct ChangeList {
     now_ms: i64,
     since_ms: i64,
     next: Option<u64>,
-    changes: Vec<Line>,
+    changes: Vec<ChangeRow>,
 }
 
 /// A single event, or a group of similar events.
 #[derive(Debug, Serialize)]
-struct Line {
+struct ChangeRow {
     seq: u64,
     at_ms: i64,
     kind: &'static str,
@@ -127,15 +128,15 @@ struct Line {
 }
 
 /// Classifies an event. Returns `None` if nothing changed.
-fn kind(event: &Event) -> Option<&'static str> {
+fn kind(event: &EventKind) -> Option<&'static str> {
     Some(match event {
-        Event::Registered { .. } => "registered",
-        Event::Cancelled => "cancelled",
-        Event::Expired => "expired",
-        Event::PreservationBegan { .. } | Event::PreservationEnded => "self_preservation",
-        Event::Leader { .. } => "leader",
-        Event::NodeLost { .. } | Event::NodeBack { .. } => "node",
-        Event::Changed(Difference { status, overridden, fields, .. }) => {
+        EventKind::Registered { .. } => "registered",
+        EventKind::Cancelled => "cancelled",
+        EventKind::Expired => "expired",
+        EventKind::PreservationActivated { .. } | EventKind::PreservationDeactivated => "self_preservation",
+        EventKind::LeaderChanged { .. } => "leader",
+        EventKind::NodeUnreachable { .. } | EventKind::NodeRecovered { .. } => "node",
+        EventKind::Changed(InstanceDiff { status, overridden, fields, .. }) => {
             match (overridden.0 == overridden.1, overridden.1) {
                 (false, Some(Status::OutOfService)) => "taken_out",
                 (false, Some(_)) => "overridden",
@@ -149,50 +150,50 @@ fn kind(event: &Event) -> Option<&'static str> {
     })
 }
 
-fn details(event: &Event) -> Value {
+fn details(event: &EventKind) -> Value {
     match event {
-        Event::Changed(difference) => difference_json(difference),
-        Event::PreservationBegan { silent, leases } => {
+        EventKind::Changed(difference) => difference_json(difference),
+        EventKind::PreservationActivated { overdue: silent, leases } => {
             json!({"begins": true, "silent": silent, "leases": leases})
         }
-        Event::PreservationEnded => json!({"begins": false}),
-        Event::Leader { node_id } => json!({"node_id": node_id}),
-        Event::NodeLost { node_id } => json!({"node_id": node_id, "answers": false}),
-        Event::NodeBack { node_id } => json!({"node_id": node_id, "answers": true}),
-        Event::Registered { .. } | Event::Cancelled | Event::Expired => json!({}),
+        EventKind::PreservationDeactivated => json!({"begins": false}),
+        EventKind::LeaderChanged { node_id } => json!({"node_id": node_id}),
+        EventKind::NodeUnreachable { node_id } => json!({"node_id": node_id, "answers": false}),
+        EventKind::NodeRecovered { node_id } => json!({"node_id": node_id, "answers": true}),
+        EventKind::Registered { .. } | EventKind::Cancelled | EventKind::Expired => json!({}),
     }
 }
 
 /// Serializes an event's diff for the change list and the instance details.
-pub(super) fn difference_json(difference: &Difference) -> Value {
-    let word = |status: Option<Status>| status.map(Status::as_str);
-    let Difference { status, overridden, fields, .. } = difference;
+pub(super) fn difference_json(difference: &InstanceDiff) -> Value {
+    let status_name = |status: Option<Status>| status.map(Status::as_str);
+    let InstanceDiff { status, overridden, fields, .. } = difference;
     json!({
         "status": [status.0.as_str(), status.1.as_str()],
-        "overridden": [word(overridden.0), word(overridden.1)],
+        "overridden": [status_name(overridden.0), status_name(overridden.1)],
         "fields": fields.iter().map(field_json).collect::<Vec<_>>(),
     })
 }
 
 fn field_json(field: &FieldChange) -> Value {
-    json!({"name": field.name, "is_metadata": field.is_metadata, "former": field.former, "new": field.new})
+    json!({"name": field.name, "is_metadata": field.is_metadata, "former": field.old, "new": field.new})
 }
 
 /// Returns the author's name and reason, mapping empty strings to `None`.
-pub(super) fn author(author: &Author) -> (Option<String>, Option<String>) {
+pub(super) fn author_and_reason(author_and_reason: &Author) -> (Option<String>, Option<String>) {
     let text = |text: &str| Some(text.to_owned()).filter(|text| !text.is_empty());
-    (text(&author.who), text(&author.reason))
+    (text(&author_and_reason.user), text(&author_and_reason.reason))
 }
 
-impl Line {
-    fn new(noted: &Noted, kind: &'static str, details: Value) -> Self {
-        let (who, reason) = author(&noted.author);
+impl ChangeRow {
+    fn new(record: &LoggedEvent, kind: &'static str, details: Value) -> Self {
+        let (who, reason) = author_and_reason(&record.author);
         Self {
-            seq: noted.seq,
-            at_ms: noted.at_ms,
+            seq: record.seq,
+            at_ms: record.at_ms,
             kind,
-            app: noted.app.as_ref().map(ToString::to_string),
-            zone: noted.zone.as_deref().map(str::to_owned),
+            app: record.app.as_ref().map(ToString::to_string),
+            zone: record.zone.as_deref().map(str::to_owned),
             instances: 0,
             ids: Vec::new(),
             application_count: 0,
@@ -205,30 +206,31 @@ impl Line {
     }
 
     /// Returns the key that events are grouped by, or `None` for cluster events, which are never grouped.
-    fn alike(&self, by_cause: bool) -> Option<Alike> {
+    fn group_key(&self, by_cause: bool) -> Option<GroupKey> {
         let app = self.app.clone()?;
         let app = (!by_cause).then_some(app);
         Some((self.kind, app, self.who.clone(), self.reason.clone(), self.details.to_string()))
     }
 
     /// Adds an event to this row. Must also be called for the row's first event.
-    fn add(&mut self, noted: &Noted) {
-        self.zone = self.zone.take().filter(|zone| noted.zone.as_deref() == Some(zone));
-        let Some(app) = &noted.app else { return };
+    fn add(&mut self, record: &LoggedEvent) {
+        self.zone = self.zone.take().filter(|zone| record.zone.as_deref() == Some(zone));
+        let Some(app) = &record.app else { return };
         if !self.counted.contains_key(app) {
             self.add_application(app);
         }
-        let known = self.counted.entry(app.clone()).or_default();
-        let new_id = noted.id.as_ref().filter(|id| known.insert((*id).clone()));
-        self.instances += match noted.event {
+        let seen_ids = self.counted.entry(app.clone()).or_default();
+        let new_id = record.id.as_ref().filter(|id| seen_ids.insert((*id).clone()));
+        self.instances += match record.event {
             // A batch registration event carries only the first instance's ID.
-            Event::Registered { instances } => {
+            EventKind::Registered { instances } => {
                 u64::from(instances).saturating_sub(u64::from(new_id.is_none()))
             }
             _ => u64::from(new_id.is_some()),
         };
         // IDs are ambiguous in a row that spans several applications.
-        if let Some(id) = new_id.filter(|_| self.applications.is_empty() && self.ids.len() < NAMED) {
+        if let Some(id) = new_id.filter(|_| self.applications.is_empty() && self.ids.len() < MAX_LISTED_NAMES)
+        {
             self.ids.push(id.to_string());
         }
     }
@@ -240,45 +242,47 @@ impl Line {
         }
         self.ids.clear();
         self.applications.extend(self.app.take());
-        if self.applications.len() < NAMED {
+        if self.applications.len() < MAX_LISTED_NAMES {
             self.applications.push(app.to_string());
         }
     }
 }
 
 /// `(kind, application, author, reason, details)`. The application is `None` when grouping by cause.
-type Alike = (&'static str, Option<String>, Option<String>, Option<String>, String);
+type GroupKey = (&'static str, Option<String>, Option<String>, Option<String>, String);
 
 /// Returns the page of changes that match `query`.
-pub fn changes(events: &Events, query: &ChangesQuery, now_ms: i64) -> ChangeList {
+pub fn changes(events: &EventLogSnapshot, query: &ChangesQuery, now_ms: i64) -> ChangeList {
     let limit = query.limit.unwrap_or(DEFAULT_LIMIT);
-    let mut lines: Vec<Line> = Vec::new();
+    let mut rows: Vec<ChangeRow> = Vec::new();
     // Index of the last row per key. Earlier rows with that key are already outside the grouping window.
-    let mut places: HashMap<Alike, usize> = HashMap::new();
+    let mut row_indexes: HashMap<GroupKey, usize> = HashMap::new();
     let mut next = None;
-    let older = events.newest_first.iter().map(|noted| &**noted);
-    for noted in older.filter(|noted| query.before.is_none_or(|before| noted.seq < before)) {
-        let Some(kind) = kind(&noted.event).filter(|kind| query.wants(noted, kind)) else {
+    let records = events.newest_first.iter().map(|record| &**record);
+    for record in records.filter(|record| query.before.is_none_or(|before| record.seq < before)) {
+        let Some(kind) = kind(&record.event).filter(|kind| query.matches(record, kind)) else {
             continue;
         };
-        let mut line = Line::new(noted, kind, details(&noted.event));
-        let alike = line.alike(query.by_cause);
-        let place = alike.as_ref().and_then(|alike| places.get(alike));
-        let known = place.and_then(|place| lines.get_mut(*place));
-        if let Some(known) = known.filter(|known| known.at_ms - line.at_ms <= TOGETHER_MS) {
-            known.add(noted);
+        let mut row = ChangeRow::new(record, kind, details(&record.event));
+        let group_key = row.group_key(query.by_cause);
+        let row_index = group_key.as_ref().and_then(|group_key| row_indexes.get(group_key));
+        let existing_row = row_index.and_then(|row_index| rows.get_mut(*row_index));
+        if let Some(existing_row) =
+            existing_row.filter(|existing_row| existing_row.at_ms - row.at_ms <= GROUPING_WINDOW_MS)
+        {
+            existing_row.add(record);
             continue;
         }
-        if lines.len() == limit {
+        if rows.len() == limit {
             // `before` is exclusive, so the next page starts with this event.
-            next = Some(noted.seq + 1);
+            next = Some(record.seq + 1);
             break;
         }
-        places.extend(alike.map(|alike| (alike, lines.len())));
-        line.add(noted);
-        lines.push(line);
+        row_indexes.extend(group_key.map(|group_key| (group_key, rows.len())));
+        row.add(record);
+        rows.push(row);
     }
-    ChangeList { now_ms, since_ms: events.since_ms, next, changes: lines }
+    ChangeList { now_ms, since_ms: events.since_ms, next, changes: rows }
 }
 
 #[cfg(test)]

@@ -3,18 +3,20 @@
 use std::collections::BTreeMap;
 
 use rs_registry_core::eureka::{WireFormat, instance_document};
-use rs_registry_core::registry::{Instance, Key, LeaseOwner, Port, Registration, Status, Summary};
+use rs_registry_core::registry::{
+    Instance, InstanceKey, InstanceSummary, LeaseOwner, Port, Registration, Status,
+};
 use rs_registry_core::view::{AppView, View};
 use serde::Serialize;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
-use super::changes::{author, difference_json};
-use crate::dashboard::event_log::{Event, Noted};
+use super::changes::{author_and_reason, difference_json};
+use crate::dashboard::event_log::{EventKind, LoggedEvent};
 use crate::health::scan::{InstanceHealth, LeaseClock};
 
 #[derive(Debug, Serialize)]
-pub struct Detail {
+pub struct InstanceDetail {
     app: String,
     id: String,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -51,19 +53,19 @@ pub struct Detail {
 /// not track lease ownership.
 pub fn detail(
     view: &View,
-    key: &Key,
+    key: &InstanceKey,
     owner: Option<LeaseOwner>,
     clock: LeaseClock,
     history: Value,
-) -> Option<Detail> {
+) -> Option<InstanceDetail> {
     let app = view.application(&key.app)?;
-    let found = app.instance(key.id.as_str())?;
-    let mut registration = found.registration().redacted();
-    registration.lease.renewed_ms = found.renewed_ms();
-    let detail = described(key, &registration, owner);
-    Some(Detail {
+    let instance_view = app.instance(key.id.as_str())?;
+    let mut registration = instance_view.registration().redacted();
+    registration.lease.renewed_ms = instance_view.renewed_ms();
+    let detail = base_detail(key, &registration, owner);
+    Some(InstanceDetail {
         now_ms: Some(clock.now_ms),
-        standing: Some(clock.health(found)),
+        standing: Some(clock.health(instance_view)),
         override_expires_ms: registration.override_origin.as_ref().and_then(|origin| origin.expires_ms),
         usual: usual(app, &registration.instance.decode()),
         history: Some(history),
@@ -72,16 +74,17 @@ pub fn detail(
 }
 
 /// Describes an instance as of a change, without the current time or history. Secrets are not redacted.
-pub fn at_change(key: &Key, registration: &Registration) -> Detail {
-    described(key, registration, Some(registration.lease.owner))
+pub fn detail_at_change(key: &InstanceKey, registration: &Registration) -> InstanceDetail {
+    base_detail(key, registration, Some(registration.lease.owner))
 }
 
-fn described(key: &Key, registration: &Registration, owner: Option<LeaseOwner>) -> Detail {
+fn base_detail(key: &InstanceKey, registration: &Registration, owner: Option<LeaseOwner>) -> InstanceDetail {
     let instance = registration.instance.decode();
     let metadata = instance.metadata.iter().map(|(name, value)| (name.to_owned(), value.to_owned()));
     let origin = registration.override_origin.as_deref();
-    let (overridden_by, override_reason) = origin.map(|origin| author(&origin.author)).unwrap_or_default();
-    Detail {
+    let (overridden_by, override_reason) =
+        origin.map(|origin| author_and_reason(&origin.author)).unwrap_or_default();
+    InstanceDetail {
         app: key.app.to_string(),
         id: key.id.to_string(),
         now_ms: None,
@@ -107,21 +110,21 @@ fn described(key: &Key, registration: &Registration, owner: Option<LeaseOwner>) 
 /// Returns the majority value of each metadata key on which `instance` differs from the majority. `None`
 /// means that most instances lack the key.
 fn usual(app: &AppView, instance: &Instance) -> BTreeMap<String, Option<String>> {
-    let summaries: Vec<Summary> =
+    let summaries: Vec<InstanceSummary> =
         app.instances().map(|(_, other)| other.registration().instance.summary().redacted()).collect();
     let mut names: BTreeMap<&str, BTreeMap<&str, usize>> = BTreeMap::new();
     for (name, value) in summaries.iter().flat_map(|summary| &summary.metadata) {
         *names.entry(name).or_default().entry(value).or_default() += 1;
     }
-    let most = |count: usize| count * 2 > summaries.len();
+    let is_majority = |count: usize| count * 2 > summaries.len();
     let mut usual = BTreeMap::new();
     for (name, values) in names {
-        let own = instance.metadata.get(name);
-        let common = values.iter().find(|(_, count)| most(**count)).map(|(value, _)| *value);
-        let lacking = summaries.len().saturating_sub(values.values().sum());
-        if common.is_some_and(|common| own != Some(common)) {
-            usual.insert(name.to_owned(), common.map(str::to_owned));
-        } else if own.is_some() && most(lacking) {
+        let instance_value = instance.metadata.get(name);
+        let majority_value = values.iter().find(|(_, count)| is_majority(**count)).map(|(value, _)| *value);
+        let without_key = summaries.len().saturating_sub(values.values().sum());
+        if majority_value.is_some_and(|majority_value| instance_value != Some(majority_value)) {
+            usual.insert(name.to_owned(), majority_value.map(str::to_owned));
+        } else if instance_value.is_some() && is_majority(without_key) {
             usual.insert(name.to_owned(), None);
         }
     }
@@ -131,10 +134,10 @@ fn usual(app: &AppView, instance: &Instance) -> BTreeMap<String, Option<String>>
 fn lease(registration: &Registration, owner: Option<LeaseOwner>) -> Value {
     let (lease, terms) = (&registration.lease, registration.lease_terms());
     let owner = owner.and_then(|owner| match owner {
-        LeaseOwner::Client | LeaseOwner::MovedClient => Some("client"),
+        LeaseOwner::Client | LeaseOwner::MigratedClient => Some("client"),
         LeaseOwner::Peer => Some("eureka_server"),
         LeaseOwner::Import => Some("import"),
-        LeaseOwner::Nobody => None,
+        LeaseOwner::Unowned => None,
     });
     json!({
         "keeper": owner,
@@ -148,7 +151,7 @@ fn lease(registration: &Registration, owner: Option<LeaseOwner>) -> Value {
     })
 }
 
-fn facts(instance: &Instance, summary: Summary) -> Vec<(&'static str, String)> {
+fn facts(instance: &Instance, summary: InstanceSummary) -> Vec<(&'static str, String)> {
     let port = |port: Port| port.enabled.then(|| port.number.to_string());
     let text = |text: &Option<Box<str>>| text.as_deref().map(str::to_owned);
     let facts = [
@@ -162,8 +165,8 @@ fn facts(instance: &Instance, summary: Summary) -> Vec<(&'static str, String)> {
         ("Application group", text(&instance.app_group_name)),
         ("Auto scaling group", text(&instance.asg_name)),
     ];
-    let given = facts.into_iter().filter_map(|(name, value)| Some((name, value?)));
-    given.filter(|(_, value)| !value.is_empty()).collect()
+    let present = facts.into_iter().filter_map(|(name, value)| Some((name, value?)));
+    present.filter(|(_, value)| !value.is_empty()).collect()
 }
 
 fn links(instance: &Instance) -> Vec<(&'static str, String)> {
@@ -173,31 +176,31 @@ fn links(instance: &Instance) -> Vec<(&'static str, String)> {
         ("Health check", &instance.health_check_url),
         ("Secure health check", &instance.secure_health_check_url),
     ];
-    let given = links.into_iter().filter_map(|(name, url)| Some((name, url.as_deref()?.to_owned())));
-    given.filter(|(_, url)| !url.is_empty()).collect()
+    let present = links.into_iter().filter_map(|(name, url)| Some((name, url.as_deref()?.to_owned())));
+    present.filter(|(_, url)| !url.is_empty()).collect()
 }
 
 /// Serializes an instance's newest `limit` events and the number omitted. `since_ms` is the start of the
 /// history, in log time.
-pub fn events(events: &[Noted], limit: usize, since_ms: i64) -> Value {
+pub fn events(events: &[LoggedEvent], limit: usize, since_ms: i64) -> Value {
     let listed: Vec<Value> = events.iter().take(limit).map(event_json).collect();
     json!({"since_ms": since_ms, "events": listed, "more": events.len().saturating_sub(limit)})
 }
 
-fn event_json(noted: &Noted) -> Value {
-    let mut event = match &noted.event {
-        Event::Changed(difference) => difference_json(difference),
+fn event_json(record: &LoggedEvent) -> Value {
+    let mut event = match &record.event {
+        EventKind::Changed(difference) => difference_json(difference),
         _ => json!({}),
     };
-    let (who, reason) = author(&noted.author);
-    event["at_ms"] = noted.at_ms.into();
+    let (who, reason) = author_and_reason(&record.author);
+    event["at_ms"] = record.at_ms.into();
     event["who"] = json!(who);
     event["reason"] = json!(reason);
-    event["what"] = match &noted.event {
-        Event::Expired => "expired".into(),
-        Event::Changed(difference) => {
-            event["is_another_document"] = difference.is_another_document.into();
-            if difference.is_registered_again { "registered_again".into() } else { "changed".into() }
+    event["what"] = match &record.event {
+        EventKind::Expired => "expired".into(),
+        EventKind::Changed(difference) => {
+            event["is_another_document"] = difference.document_changed.into();
+            if difference.is_reregistration { "registered_again".into() } else { "changed".into() }
         }
         // Deregistration is the only remaining per-instance event.
         _ => "cancelled".into(),
@@ -213,7 +216,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_silent_instance_is_shown_as_silent() {
+    fn overdue_instance_is_reported_as_overdue() {
         let (mut registry, key) = (Registry::default(), key_of("A", "1"));
         registry.register(
             key.clone(),
@@ -222,12 +225,12 @@ mod tests {
             Origin::Client,
             &mut Vec::new(),
         );
-        let view = View::of(&registry, 1);
-        let standing = |now_ms| {
+        let view = View::from_registry(&registry, 1);
+        let health_at = |now_ms| {
             let clock = LeaseClock { now_ms, run_since_ms: Some(0) };
             let detail = detail(&view, &key, None, clock, Value::Null).expect("instance should exist");
             json!(detail)["standing"].clone()
         };
-        assert_eq!((standing(60_000), standing(60_001)), (json!("UP"), json!("SILENT")));
+        assert_eq!((health_at(60_000), health_at(60_001)), (json!("UP"), json!("SILENT")));
     }
 }

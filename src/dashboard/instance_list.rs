@@ -8,21 +8,21 @@ mod tests;
 
 use std::collections::BTreeMap;
 
-use labels::Labels;
-pub use query::{BadQuery, MAX_LIMIT, Query};
+use labels::IdShortener;
+pub use query::{InstanceQuery, MAX_LIMIT, QueryError};
 use rs_registry_core::registry::{AppName, InstanceId, Status};
 use rs_registry_core::view::{AppView, View};
 use serde::Serialize;
 
-use super::changes::author;
+use super::changes::author_and_reason;
 use crate::health::scan::{InstanceHealth, LeaseClock, ScannedInstance, scan};
 
 /// Maximum number of zones in a response. Most registries have only a few.
 const MAX_ZONES: usize = 100;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Sort {
-    Application,
+enum SortColumn {
+    ApplicationCounts,
     Instance,
     Host,
     Zone,
@@ -32,40 +32,40 @@ enum Sort {
     Changed,
 }
 
-impl Sort {
-    const WANTED: &str = "application, instance, host, zone, version, status, renewed or changed";
+impl SortColumn {
+    const VALID_VALUES: &str = "application, instance, host, zone, version, status, renewed or changed";
 
     fn parse(text: &str) -> Option<Self> {
         Some(match text {
-            "application" => Sort::Application,
-            "instance" => Sort::Instance,
-            "host" => Sort::Host,
-            "zone" => Sort::Zone,
-            "version" => Sort::Version,
-            "status" => Sort::Status,
-            "renewed" => Sort::Renewed,
-            "changed" => Sort::Changed,
+            "application" => SortColumn::ApplicationCounts,
+            "instance" => SortColumn::Instance,
+            "host" => SortColumn::Host,
+            "zone" => SortColumn::Zone,
+            "version" => SortColumn::Version,
+            "status" => SortColumn::Status,
+            "renewed" => SortColumn::Renewed,
+            "changed" => SortColumn::Changed,
             _ => return None,
         })
     }
 
-    fn rank(self, scanned: &ScannedInstance<'_>) -> Rank {
+    fn sort_key(self, scanned: &ScannedInstance<'_>) -> SortKey {
         match self {
-            Sort::Application => Rank::App(scanned.app.clone()),
-            Sort::Instance => Rank::Id(scanned.id.clone()),
-            Sort::Host => Rank::Text(scanned.summary.host_name.clone()),
-            Sort::Zone => Rank::Text(scanned.summary.zone.clone().unwrap_or_default()),
-            Sort::Version => Rank::Text(scanned.summary.version().unwrap_or_default().to_owned()),
-            Sort::Status => Rank::InstanceHealth(scanned.health),
-            Sort::Renewed => Rank::Time(scanned.instance.renewed_ms()),
-            Sort::Changed => Rank::Time(scanned.instance.registration().last_updated_ms),
+            SortColumn::ApplicationCounts => SortKey::App(scanned.app.clone()),
+            SortColumn::Instance => SortKey::Id(scanned.id.clone()),
+            SortColumn::Host => SortKey::Text(scanned.summary.host_name.clone()),
+            SortColumn::Zone => SortKey::Text(scanned.summary.zone.clone().unwrap_or_default()),
+            SortColumn::Version => SortKey::Text(scanned.summary.version().unwrap_or_default().to_owned()),
+            SortColumn::Status => SortKey::InstanceHealth(scanned.health),
+            SortColumn::Renewed => SortKey::Time(scanned.instance.renewed_ms()),
+            SortColumn::Changed => SortKey::Time(scanned.instance.registration().last_updated_ms),
         }
     }
 }
 
 /// The sort key of an instance. All keys in a list use the same variant.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-enum Rank {
+enum SortKey {
     App(AppName),
     Id(InstanceId),
     Text(String),
@@ -75,7 +75,7 @@ enum Rank {
 
 /// A page of instances, with totals and facet counts.
 #[derive(Debug, Serialize)]
-pub struct Listing<'v> {
+pub struct InstancePage<'v> {
     view_index: u64,
     now_ms: i64,
     total: usize,
@@ -89,18 +89,18 @@ pub struct Listing<'v> {
     zones: Vec<(String, usize)>,
     more_zones: usize,
     /// The applications that have an instance on the page.
-    applications: BTreeMap<&'v str, Application>,
-    instances: Vec<Row<'v>>,
+    applications: BTreeMap<&'v str, ApplicationCounts>,
+    instances: Vec<InstanceRow<'v>>,
 }
 
 #[derive(Debug, Serialize)]
-struct Application {
+struct ApplicationCounts {
     instances: usize,
     up: usize,
 }
 
 #[derive(Debug, Serialize)]
-struct Row<'v> {
+struct InstanceRow<'v> {
     app: &'v str,
     id: &'v str,
     /// The ID without the prefix and suffix shared by all instances of the application.
@@ -129,46 +129,46 @@ struct Row<'v> {
 }
 
 /// Returns the page of instances that match `query`.
-pub fn listing<'v>(view: &'v View, query: &Query, clock: LeaseClock) -> Listing<'v> {
+pub fn list_instances<'v>(view: &'v View, query: &InstanceQuery, clock: LeaseClock) -> InstancePage<'v> {
     let mut zones: BTreeMap<String, usize> = BTreeMap::new();
-    let mut statuses = BTreeMap::from(InstanceHealth::ALL.map(|standing| (standing, 0)));
-    let mut found = Vec::new();
+    let mut statuses = BTreeMap::from(InstanceHealth::ALL.map(|health| (health, 0)));
+    let mut matches = Vec::new();
     let mut hidden_in_lanes = 0;
     for scanned in scan(view, clock) {
         if query.hides_lane(scanned.app)
             && view.application(scanned.app.as_str()).is_some_and(|app| app.lane().is_some())
         {
-            hidden_in_lanes += usize::from(query.wants(&scanned));
+            hidden_in_lanes += usize::from(query.matches(&scanned));
             continue;
         }
         if let Some(zone) = &scanned.summary.zone {
-            count(&mut zones, zone);
+            count_zone(&mut zones, zone);
         }
         *statuses.entry(scanned.health).or_default() += 1;
-        if query.wants(&scanned) {
-            found.push((query.sort.rank(&scanned), (scanned.app, scanned.id, scanned.instance)));
+        if query.matches(&scanned) {
+            matches.push((query.sort.sort_key(&scanned), (scanned.app, scanned.id, scanned.instance)));
         }
     }
     // The sort is stable, so ties stay ordered by application and ID.
-    found.sort_by(|(one, _), (other, _)| {
-        let order = one.cmp(other);
+    matches.sort_by(|(left, _), (right, _)| {
+        let order = left.cmp(right);
         if query.is_descending { order.reverse() } else { order }
     });
-    let matched = found.len();
-    let page = found.into_iter().skip(query.offset).take(query.limit);
-    let mut labels: BTreeMap<&str, Labels> = BTreeMap::new();
+    let matched = matches.len();
+    let page = matches.into_iter().skip(query.offset).take(query.limit);
+    let mut labels: BTreeMap<&str, IdShortener> = BTreeMap::new();
     let mut applications = BTreeMap::new();
     let mut instances = Vec::new();
     for scanned in page.map(|(_, named)| ScannedInstance::new(named, clock)) {
         let name = scanned.app.as_str();
         if let Some(app) = view.application(name).filter(|_| !labels.contains_key(name)) {
-            labels.insert(name, Labels::of(app));
-            applications.insert(name, application(app));
+            labels.insert(name, IdShortener::for_app(app));
+            applications.insert(name, application_counts(app));
         }
         let label = labels.get(name).map(|labels| labels.label(scanned.id)).unwrap_or_default();
         instances.push(row(scanned, label));
     }
-    Listing {
+    InstancePage {
         view_index: view.index(),
         now_ms: clock.now_ms,
         total: statuses.values().sum(),
@@ -184,7 +184,7 @@ pub fn listing<'v>(view: &'v View, query: &Query, clock: LeaseClock) -> Listing<
 }
 
 /// Allocates only for a new zone.
-fn count(zones: &mut BTreeMap<String, usize>, zone: &str) {
+fn count_zone(zones: &mut BTreeMap<String, usize>, zone: &str) {
     if let Some(number) = zones.get_mut(zone) {
         *number += 1;
     } else {
@@ -192,18 +192,19 @@ fn count(zones: &mut BTreeMap<String, usize>, zone: &str) {
     }
 }
 
-fn application(app: &AppView) -> Application {
+fn application_counts(app: &AppView) -> ApplicationCounts {
     let up = app.instances().filter(|(_, instance)| instance.registration().status == Status::Up);
-    Application { instances: app.instance_count(), up: up.count() }
+    ApplicationCounts { instances: app.instance_count(), up: up.count() }
 }
 
-fn row(scanned: ScannedInstance<'_>, label: String) -> Row<'_> {
+fn row(scanned: ScannedInstance<'_>, label: String) -> InstanceRow<'_> {
     let registration = scanned.instance.registration();
     let terms = registration.lease_terms();
     let version = scanned.summary.version().map(str::to_owned);
     let origin = registration.override_origin.as_deref();
-    let (overridden_by, override_reason) = origin.map(|origin| author(&origin.author)).unwrap_or_default();
-    Row {
+    let (overridden_by, override_reason) =
+        origin.map(|origin| author_and_reason(&origin.author)).unwrap_or_default();
+    InstanceRow {
         app: scanned.app.as_str(),
         id: scanned.id.as_str(),
         label,

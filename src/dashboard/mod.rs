@@ -10,13 +10,13 @@ mod instance_list;
 mod override_list;
 mod rates;
 
-pub use application::application;
-pub use assets::{ASSETS, Asset, script_in_page};
+pub use application::application_detail;
+pub use assets::{ASSETS, Asset, inline_script_hash};
 pub use changes::{ChangesQuery, changes};
 pub use cluster_summary::ClusterSummary;
-pub use detail::{Detail, at_change, detail, events};
-pub use instance_list::{BadQuery, MAX_LIMIT, Query, listing};
+pub use detail::{InstanceDetail, detail, detail_at_change, events};
+pub use instance_list::{InstanceQuery, MAX_LIMIT, QueryError, list_instances};
 pub use override_list::override_list;
-pub use rates::{Rates, Series, Totals};
+pub use rates::{CounterTotals, RateHistory, Rates};
 
 use crate::changes::event_log;

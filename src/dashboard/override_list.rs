@@ -2,25 +2,27 @@
 
 use std::collections::BTreeMap;
 
-use rs_registry_core::registry::{AppName, KeptOverride, Key, OverrideEnd, OverrideOrigin, Status};
+use rs_registry_core::registry::{
+    AppName, InstanceKey, OperatorOverride, OverrideLifetime, OverrideOrigin, Status,
+};
 use rs_registry_core::view::{AppView, View};
 use serde::Serialize;
 
-use super::changes::author;
+use super::changes::author_and_reason;
 
 /// Maximum number of overrides in a response.
-const MOST: usize = 10_000;
+const MAX_OVERRIDES: usize = 10_000;
 
 /// Overrides, sorted by application name and instance ID.
 #[derive(Debug, Serialize)]
 pub struct OverrideList {
     now_ms: i64,
     total: usize,
-    overrides: Vec<Row>,
+    overrides: Vec<OverrideRow>,
 }
 
 #[derive(Debug, Serialize)]
-struct Row {
+struct OverrideRow {
     app: String,
     id: String,
     status: &'static str,
@@ -38,34 +40,40 @@ struct Row {
 /// Lists the overrides in `view` and those pending for unregistered instances, optionally for one `app`.
 pub fn override_list(
     view: &View,
-    waiting: &[(Key, KeptOverride)],
+    pending: &[(InstanceKey, OperatorOverride)],
     app: Option<&AppName>,
     now_ms: i64,
 ) -> OverrideList {
-    let mut found = BTreeMap::new();
-    for (key, KeptOverride { status, origin }) in waiting {
-        found.insert(key.clone(), row(key, *status, Some(origin), false, true));
+    let mut rows = BTreeMap::new();
+    for (key, OperatorOverride { status, origin }) in pending {
+        rows.insert(key.clone(), row(key, *status, Some(origin), false, true));
     }
     for (name, id, instance) in view.applications().flat_map(AppView::named_instances) {
-        let (key, registration) = (Key::new(name.clone(), id.clone()), instance.registration());
+        let (key, registration) = (InstanceKey::new(name.clone(), id.clone()), instance.registration());
         if let Some(status) = registration.overridden {
             let origin = registration.override_origin.as_deref();
             let row = row(&key, status, origin, instance.is_drained(), false);
-            found.insert(key, row);
+            rows.insert(key, row);
         }
     }
-    found.retain(|key, _| app.is_none_or(|app| key.app == *app));
-    OverrideList { now_ms, total: found.len(), overrides: found.into_values().take(MOST).collect() }
+    rows.retain(|key, _| app.is_none_or(|app| key.app == *app));
+    OverrideList { now_ms, total: rows.len(), overrides: rows.into_values().take(MAX_OVERRIDES).collect() }
 }
 
-fn row(key: &Key, status: Status, origin: Option<&OverrideOrigin>, is_drained: bool, is_away: bool) -> Row {
-    let (who, reason) = origin.map(|origin| author(&origin.author)).unwrap_or_default();
-    let until = match origin.map(|origin| origin.ends_with).unwrap_or_default() {
-        OverrideEnd::Removal => "removed",
-        OverrideEnd::Process if !is_drained => "process_ends",
-        OverrideEnd::Process | OverrideEnd::Registration => "next_registration",
+fn row(
+    key: &InstanceKey,
+    status: Status,
+    origin: Option<&OverrideOrigin>,
+    is_drained: bool,
+    is_away: bool,
+) -> OverrideRow {
+    let (who, reason) = origin.map(|origin| author_and_reason(&origin.author)).unwrap_or_default();
+    let until = match origin.map(|origin| origin.lifetime).unwrap_or_default() {
+        OverrideLifetime::UntilRemoved => "removed",
+        OverrideLifetime::UntilProcessExit if !is_drained => "process_ends",
+        OverrideLifetime::UntilProcessExit | OverrideLifetime::UntilNextRegistration => "next_registration",
     };
-    Row {
+    OverrideRow {
         app: key.app.to_string(),
         id: key.id.to_string(),
         status: status.as_str(),
@@ -88,10 +96,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_has_those_that_wait_and_says_what_ends_each() {
+    fn lists_pending_overrides_and_end_conditions() {
         let (mut registry, changes) = (Registry::default(), &mut Vec::new());
-        registry.raise_format(StorageFormat::LAST_WORD);
-        registry.act_for(Author { who: "oncall".into(), reason: "new disk".into() });
+        registry.raise_format(StorageFormat::STATUS_PRECEDENCE);
+        registry.set_author(Author { user: "oncall".into(), reason: "new disk".into() });
         for (id, until_removed) in [("away", true), ("held", true), ("hooked", false), ("plain", false)] {
             let key = key_of("ORDERS", id);
             registry.register(key.clone(), plain_instance(&key).into(), None, Origin::Client, changes);
@@ -100,8 +108,9 @@ mod tests {
             }
         }
         registry.cancel(&key_of("ORDERS", "away"), Origin::Client, changes);
-        let waiting = registry.waiting_overrides();
-        let list = |app: &AppName| json!(override_list(&View::of(&registry, 1), &waiting, Some(app), 5));
+        let pending = registry.pending_overrides();
+        let list =
+            |app: &AppName| json!(override_list(&View::from_registry(&registry, 1), &pending, Some(app), 5));
         let listed = list(&key_of("ORDERS", "a").app);
         let rows = listed["overrides"].as_array().expect("overrides should be an array").iter();
         let rows: Vec<_> = rows.map(|row| json!([row["id"], row["until"], row["is_away"]])).collect();

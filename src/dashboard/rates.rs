@@ -3,25 +3,25 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use rs_registry_support::metrics::{Metrics, Route};
+use rs_registry_support::metrics::{Metrics, RouteLabel};
 use serde::Serialize;
 
-const READS: [Route; 7] = [
-    Route::Apps,
-    Route::Delta,
-    Route::App,
-    Route::Instance,
-    Route::InstanceById,
-    Route::Vip,
-    Route::SecureVip,
+const READ_ROUTES: [RouteLabel; 7] = [
+    RouteLabel::Apps,
+    RouteLabel::Delta,
+    RouteLabel::App,
+    RouteLabel::Instance,
+    RouteLabel::InstanceById,
+    RouteLabel::Vip,
+    RouteLabel::SecureVip,
 ];
 
 /// Number of past samples sent to a newly opened dashboard.
-const KEPT: usize = 120;
+const MAX_SAMPLES: usize = 120;
 
 /// Cumulative counters since node startup.
 #[derive(Debug, Clone, Copy)]
-pub struct Totals {
+pub struct CounterTotals {
     renewals: u64,
     registrations: u64,
     cancellations: u64,
@@ -45,37 +45,37 @@ pub struct Rates {
 
 /// Recent rate samples, oldest first.
 #[derive(Debug, Default)]
-pub struct Series(VecDeque<Rates>);
+pub struct RateHistory(VecDeque<Rates>);
 
-impl Totals {
-    pub fn of(metrics: &Metrics) -> Self {
+impl CounterTotals {
+    pub fn from_metrics(metrics: &Metrics) -> Self {
         let (applied, proposals) = (&metrics.applied, &metrics.proposals);
-        let (led, forwarded) = (&proposals.commit_seconds, &proposals.forward_seconds);
+        let (local, forwarded) = (&proposals.commit_seconds, &proposals.forward_seconds);
         Self {
             renewals: applied.renewals.get(),
             registrations: applied.registrations.get(),
             cancellations: applied.cancellations.get(),
             expirations: applied.expirations.get(),
-            reads: metrics.http.count_of(&READS),
-            commits: led.count() + forwarded.count(),
-            commit_seconds: led.sum() + forwarded.sum(),
+            reads: metrics.http.request_count(&READ_ROUTES),
+            commits: local.count() + forwarded.count(),
+            commit_seconds: local.sum() + forwarded.sum(),
         }
     }
 }
 
 impl Rates {
-    pub fn between(former: &Totals, new: &Totals, passed: Duration) -> Self {
-        let seconds = passed.as_secs_f64().max(f64::EPSILON);
-        let rate = |former: u64, new: u64| rounded(new.saturating_sub(former) as f64 / seconds);
-        let commits = new.commits.saturating_sub(former.commits);
-        let took_ms = (new.commit_seconds - former.commit_seconds).max(0.0) * 1000.0;
+    pub fn between(previous: &CounterTotals, current: &CounterTotals, elapsed: Duration) -> Self {
+        let seconds = elapsed.as_secs_f64().max(f64::EPSILON);
+        let rate = |previous: u64, current: u64| rounded(current.saturating_sub(previous) as f64 / seconds);
+        let commits = current.commits.saturating_sub(previous.commits);
+        let total_commit_ms = (current.commit_seconds - previous.commit_seconds).max(0.0) * 1000.0;
         Self {
-            renewals: rate(former.renewals, new.renewals),
-            registrations: rate(former.registrations, new.registrations),
-            cancellations: rate(former.cancellations, new.cancellations),
-            expirations: rate(former.expirations, new.expirations),
-            reads: rate(former.reads, new.reads),
-            commit_ms: (commits > 0).then(|| rounded(took_ms / commits as f64)),
+            renewals: rate(previous.renewals, current.renewals),
+            registrations: rate(previous.registrations, current.registrations),
+            cancellations: rate(previous.cancellations, current.cancellations),
+            expirations: rate(previous.expirations, current.expirations),
+            reads: rate(previous.reads, current.reads),
+            commit_ms: (commits > 0).then(|| rounded(total_commit_ms / commits as f64)),
         }
     }
 }
@@ -85,10 +85,10 @@ fn rounded(value: f64) -> f64 {
     (value * 100.0).round() / 100.0
 }
 
-impl Series {
+impl RateHistory {
     pub fn add(&mut self, rates: Rates) {
         self.0.push_back(rates);
-        while self.0.len() > KEPT {
+        while self.0.len() > MAX_SAMPLES {
             self.0.pop_front();
         }
     }
@@ -103,27 +103,31 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rates_are_of_a_second() {
+    fn rates_are_per_second() {
         let metrics = Metrics::default();
-        let former = Totals::of(&metrics);
+        let previous = CounterTotals::from_metrics(&metrics);
         metrics.applied.renewals.inc_by(10);
-        metrics.http.answered(Route::Apps, 200, Duration::ZERO);
-        metrics.http.answered(Route::Metrics, 200, Duration::ZERO);
+        metrics.http.record(RouteLabel::Apps, 200, Duration::ZERO);
+        metrics.http.record(RouteLabel::Metrics, 200, Duration::ZERO);
         metrics.proposals.commit_seconds.observe(Duration::from_millis(2));
         metrics.proposals.forward_seconds.observe(Duration::from_millis(4));
-        let rates = Rates::between(&former, &Totals::of(&metrics), Duration::from_secs(2));
+        let rates = Rates::between(&previous, &CounterTotals::from_metrics(&metrics), Duration::from_secs(2));
         assert_eq!((rates.renewals, rates.reads, rates.registrations), (5.0, 0.5, 0.0));
         assert_eq!(rates.commit_ms, Some(3.0));
-        let still = Rates::between(&Totals::of(&metrics), &Totals::of(&metrics), Duration::from_secs(1));
-        assert_eq!(still.commit_ms, None);
+        let idle = Rates::between(
+            &CounterTotals::from_metrics(&metrics),
+            &CounterTotals::from_metrics(&metrics),
+            Duration::from_secs(1),
+        );
+        assert_eq!(idle.commit_ms, None);
     }
 
     #[test]
-    fn the_last_rates_are_kept() {
-        let (totals, mut series) = (Totals::of(&Metrics::default()), Series::default());
-        for _ in 0..KEPT + 5 {
+    fn history_is_capped_at_max_samples() {
+        let (totals, mut series) = (CounterTotals::from_metrics(&Metrics::default()), RateHistory::default());
+        for _ in 0..MAX_SAMPLES + 5 {
             series.add(Rates::between(&totals, &totals, Duration::from_secs(1)));
         }
-        assert_eq!(series.to_vec().len(), KEPT);
+        assert_eq!(series.to_vec().len(), MAX_SAMPLES);
     }
 }

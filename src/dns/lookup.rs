@@ -11,15 +11,15 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use rs_registry_core::registry::Endpoint;
-use rs_registry_core::view::{View, folded};
+use rs_registry_core::view::{View, normalized};
 
 /// `_tcp` as normalized by `folded`, like every label in this module.
-const TCP: &str = "-tcp";
-const ZONE: &str = "zone-";
-const TARGET: &str = "i-";
+const TCP_LABEL: &str = "-tcp";
+const ZONE_PREFIX: &str = "zone-";
+const TARGET_PREFIX: &str = "i-";
 
 #[derive(Debug)]
-pub enum Found<'v> {
+pub enum LookupResult<'v> {
     /// The `UP` instances of an application or VIP. May be empty.
     Service {
         endpoints: Vec<&'v Endpoint>,
@@ -27,17 +27,17 @@ pub enum Found<'v> {
         port: Option<ServicePort>,
     },
     /// The target of an SRV record.
-    Target(IpAddr),
+    SrvTarget(IpAddr),
     /// The name has no records of its own, but has subdomains.
-    Between,
-    Unknown,
+    EmptyNonTerminal,
+    NotFound,
 }
 
 /// The port that a query selects.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ServicePort {
     /// The port that clients use unless they request a specific one.
-    Usual,
+    Default,
     Secure,
     Grpc,
 }
@@ -45,17 +45,17 @@ pub enum ServicePort {
 impl ServicePort {
     /// Parses a normalized port label such as `_https`. Unknown labels select the default port, because its
     /// name varies (`_http`, `_web`).
-    fn named(label: &str) -> Self {
+    fn from_label(label: &str) -> Self {
         match label {
             "-https" => Self::Secure,
             "-grpc" => Self::Grpc,
-            _ => Self::Usual,
+            _ => Self::Default,
         }
     }
 
-    pub fn of(self, endpoint: &Endpoint) -> Option<u16> {
+    pub fn select(self, endpoint: &Endpoint) -> Option<u16> {
         match self {
-            Self::Usual => endpoint.port,
+            Self::Default => endpoint.port,
             Self::Secure => endpoint.secure_port,
             Self::Grpc => endpoint.grpc_port,
         }
@@ -63,49 +63,53 @@ impl ServicePort {
 }
 
 /// Resolves a name from its labels, which must be normalized with `folded`.
-pub fn find<'v>(view: &'v View, labels: &[String]) -> Found<'v> {
+pub fn resolve<'v>(view: &'v View, labels: &[String]) -> LookupResult<'v> {
     let name = labels.join(".");
     if let Some(endpoints) = view.endpoints(&name) {
-        return Found::Service { endpoints, port: None };
+        return LookupResult::Service { endpoints, port: None };
     }
     match labels {
-        [] => return Found::Between,
-        [service @ .., last] if last == TCP => return find_underscored(view, service),
-        [service @ .., last] if last.starts_with(ZONE) => return find(view, service).in_zone(last),
-        [port, protocol, service @ ..] if port.starts_with('-') && protocol == TCP => {
+        [] => return LookupResult::EmptyNonTerminal,
+        [service @ .., last] if last == TCP_LABEL => return resolve_srv_name(view, service),
+        [service @ .., last] if last.starts_with(ZONE_PREFIX) => {
+            return resolve(view, service).filter_by_zone(last);
+        }
+        [port, protocol, service @ ..] if port.starts_with('-') && protocol == TCP_LABEL => {
             return match view.endpoints(&service.join(".")) {
-                Some(endpoints) => Found::Service { endpoints, port: Some(ServicePort::named(port)) },
-                None => Found::Unknown,
+                Some(endpoints) => {
+                    LookupResult::Service { endpoints, port: Some(ServicePort::from_label(port)) }
+                }
+                None => LookupResult::NotFound,
             };
         }
         // `_tcp.orders`: the parent of the named-port records.
-        [protocol, service @ ..] if protocol == TCP && view.endpoints(&service.join(".")).is_some() => {
-            return Found::Between;
+        [protocol, service @ ..] if protocol == TCP_LABEL && view.endpoints(&service.join(".")).is_some() => {
+            return LookupResult::EmptyNonTerminal;
         }
-        [label] if let Some(address) = address_of(label) => return Found::Target(address),
+        [label] if let Some(address) = parse_target_label(label) => return LookupResult::SrvTarget(address),
         _ => {}
     }
-    if view.has_names_below(&name) { Found::Between } else { Found::Unknown }
+    if view.has_subdomains(&name) { LookupResult::EmptyNonTerminal } else { LookupResult::NotFound }
 }
 
 /// Resolves the part before `._tcp`: a name such as `_orders`, or a suffix of one.
-fn find_underscored<'v>(view: &'v View, labels: &[String]) -> Found<'v> {
-    let written = labels.join(".");
-    let name = written.strip_prefix('-').unwrap_or(&written);
+fn resolve_srv_name<'v>(view: &'v View, labels: &[String]) -> LookupResult<'v> {
+    let joined = labels.join(".");
+    let name = joined.strip_prefix('-').unwrap_or(&joined);
     match view.endpoints(name) {
-        Some(endpoints) => Found::Service { endpoints, port: Some(ServicePort::Usual) },
-        None if labels.is_empty() || view.has_names_below(&written) => Found::Between,
-        None => Found::Unknown,
+        Some(endpoints) => LookupResult::Service { endpoints, port: Some(ServicePort::Default) },
+        None if labels.is_empty() || view.has_subdomains(&joined) => LookupResult::EmptyNonTerminal,
+        None => LookupResult::NotFound,
     }
 }
 
-impl Found<'_> {
+impl LookupResult<'_> {
     /// Keeps only the instances in the zone that `label` names. `zone-a` matches both `a` and `zone-a`.
-    fn in_zone(mut self, label: &str) -> Self {
-        if let Found::Service { endpoints, .. } = &mut self {
+    fn filter_by_zone(mut self, label: &str) -> Self {
+        if let LookupResult::Service { endpoints, .. } = &mut self {
             endpoints.retain(|endpoint| {
-                let zone = endpoint.zone.as_deref().map(folded);
-                zone.is_some_and(|zone| label == zone || label.strip_prefix(ZONE) == Some(&zone))
+                let zone = endpoint.zone.as_deref().map(normalized);
+                zone.is_some_and(|zone| label == zone || label.strip_prefix(ZONE_PREFIX) == Some(&zone))
             });
         }
         self
@@ -118,19 +122,19 @@ impl Found<'_> {
 /// instance has deregistered. It includes the port because HAProxy merges instances with the same target.
 pub fn target_label(address: IpAddr, port: u16) -> String {
     match address {
-        IpAddr::V4(address) => format!("{TARGET}{:08x}-{port:x}", address.to_bits()),
-        IpAddr::V6(address) => format!("{TARGET}{:032x}-{port:x}", address.to_bits()),
+        IpAddr::V4(address) => format!("{TARGET_PREFIX}{:08x}-{port:x}", address.to_bits()),
+        IpAddr::V6(address) => format!("{TARGET_PREFIX}{:032x}-{port:x}", address.to_bits()),
     }
 }
 
-fn address_of(label: &str) -> Option<IpAddr> {
-    let (address, port) = label.strip_prefix(TARGET)?.split_once('-')?;
+fn parse_target_label(label: &str) -> Option<IpAddr> {
+    let (address, port) = label.strip_prefix(TARGET_PREFIX)?.split_once('-')?;
     let port = u16::from_str_radix(port, 16).ok()?;
     let bits = u128::from_str_radix(address, 16).ok()?;
-    let found = match address.len() {
+    let parsed = match address.len() {
         8 => Ipv4Addr::from_bits(bits as u32).into(),
         32 => Ipv6Addr::from_bits(bits).into(),
         _ => return None,
     };
-    (target_label(found, port) == label).then_some(found)
+    (target_label(parsed, port) == label).then_some(parsed)
 }

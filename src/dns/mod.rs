@@ -13,4 +13,4 @@ mod server;
 mod tests;
 
 pub use responder::Responder;
-pub use server::{DnsService, MAX_CONNECTIONS, Sockets};
+pub use server::{DnsService, DnsSockets, MAX_CONNECTIONS};

@@ -217,7 +217,7 @@ impl Alert {
     pub(super) fn by(self, author: Option<&Author>) -> Self {
         let text = |text: &str| (!text.is_empty()).then(|| text.to_owned());
         Self {
-            who: author.and_then(|it| text(&it.who)),
+            who: author.and_then(|it| text(&it.user)),
             reason: author.and_then(|it| text(&it.reason)),
             ..self
         }

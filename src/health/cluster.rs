@@ -6,7 +6,7 @@ use rs_registry_core::registry::Severity;
 use rs_registry_support::metrics::{Warning, WarningKind};
 
 use super::alert::{Alert, AlertKind, key, plural, some_of};
-use crate::changes::event_log::Event;
+use crate::changes::event_log::EventKind;
 use crate::raft::NodeId;
 
 /// A shorter silence is a pause.
@@ -67,8 +67,8 @@ pub struct ClusterWatch {
 
 impl ClusterWatch {
     /// Returns the current alerts, and the events since the previous call.
-    pub fn observe(&mut self, cluster: &ClusterSnapshot, now_ms: i64) -> (Vec<Alert>, Vec<Event>) {
-        let mut events: Vec<Event> = self.track_leader(cluster.leader(), now_ms).into_iter().collect();
+    pub fn observe(&mut self, cluster: &ClusterSnapshot, now_ms: i64) -> (Vec<Alert>, Vec<EventKind>) {
+        let mut events: Vec<EventKind> = self.track_leader(cluster.leader(), now_ms).into_iter().collect();
         let mut alerts: Vec<Alert> =
             cluster.nodes.iter().flat_map(|(id, node)| node_alerts(cluster, *id, node)).collect();
         alerts.extend(diverged(cluster).chain(version_skew(cluster)).chain(self.leader_flapping()));
@@ -97,19 +97,24 @@ impl ClusterWatch {
         });
         let mut unreachable = cluster.unreachable();
         unreachable.retain(|id| has_lasted(&unreachable_key(id), UNREACHABLE_AFTER_MS));
-        events.extend(self.unreachable.difference(&unreachable).map(|id| Event::NodeBack { node_id: *id }));
-        events.extend(unreachable.difference(&self.unreachable).map(|id| Event::NodeLost { node_id: *id }));
+        events.extend(
+            self.unreachable.difference(&unreachable).map(|id| EventKind::NodeRecovered { node_id: *id }),
+        );
+        events.extend(
+            unreachable.difference(&self.unreachable).map(|id| EventKind::NodeUnreachable { node_id: *id }),
+        );
         self.unreachable = unreachable;
         (alerts, events)
     }
 
-    fn track_leader(&mut self, leader: Option<NodeId>, now_ms: i64) -> Option<Event> {
+    fn track_leader(&mut self, leader: Option<NodeId>, now_ms: i64) -> Option<EventKind> {
         if leader.is_some() && leader != self.last_known_leader {
             self.leader_changes_ms.extend(self.last_known_leader.map(|_| now_ms));
             self.last_known_leader = leader;
         }
         self.leader_changes_ms.retain(|at_ms| now_ms - at_ms < LEADER_CHANGE_WINDOW_MS);
-        (std::mem::replace(&mut self.leader, leader) != leader).then_some(Event::Leader { node_id: leader })
+        (std::mem::replace(&mut self.leader, leader) != leader)
+            .then_some(EventKind::LeaderChanged { node_id: leader })
     }
 
     fn leader_flapping(&self) -> Option<Alert> {

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 
 use rs_registry_core::registry::{
-    APPLICATION_LABEL, InstanceId, KeptOverride, Key, Misconfiguration, OverrideOrigin, RECENT_MS, Severity,
-    Status, duplicate_addresses,
+    APPLICATION_LABEL, InstanceId, InstanceKey, Misconfiguration, OperatorOverride, OverrideOrigin,
+    RECENT_MS, Severity, Status, duplicate_addresses,
 };
 
 use super::alert::{Alert, AlertKind, key, plural, some_of};
 use super::failure_domains::FailureDomains;
-use super::reachability::{findings, is_local};
+use super::reachability::{is_local, warnings};
 use super::scan::{ScannedApplication, ScannedInstance};
 use crate::state_machine::DuplicateId;
 
@@ -24,7 +24,7 @@ struct Override<'s> {
 /// One alert per application. An override that has neither a reason nor an expiry becomes a warning after an hour.
 pub fn overrides(
     instances: &[ScannedInstance<'_>],
-    unregistered: &[(Key, KeptOverride)],
+    unregistered: &[(InstanceKey, OperatorOverride)],
     domains: &FailureDomains<'_>,
     now_ms: i64,
 ) -> Vec<Alert> {
@@ -48,7 +48,7 @@ pub fn overrides(
             is_registered: true,
         });
     }
-    for (Key { app, id }, KeptOverride { status, origin }) in unregistered {
+    for (InstanceKey { app, id }, OperatorOverride { status, origin }) in unregistered {
         let entry = Override {
             id,
             status: *status,
@@ -107,7 +107,7 @@ pub fn client_mistakes(applications: &[ScannedApplication<'_>]) -> Vec<Alert> {
 }
 
 fn undiscoverable(app: &ScannedApplication<'_>, is_distributed: bool) -> Option<Alert> {
-    let findings = findings(app.name, app.instances, is_distributed).into_iter().filter(|it| it.is_missed);
+    let findings = warnings(app.name, app.instances, is_distributed).into_iter().filter(|it| it.is_missed);
     let description = findings.map(|it| it.text).reduce(|all, text| format!("{all} {text}"))?;
     let alert = Alert::for_application(
         AlertKind::Undiscoverable,

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use rs_registry_core::registry::{
-    Acknowledgment, AlertRecord, AlertSilence, HealthState, KeptOverride, Key, Registry, Severity,
+    Acknowledgment, AlertRecord, AlertSilence, HealthState, InstanceKey, OperatorOverride, Registry, Severity,
 };
 use rs_registry_core::view::View;
 use serde::Serialize;
@@ -26,7 +26,7 @@ const OTHER_APPLICATIONS: &str = "(other)";
 /// What the evaluation needs besides the view. It is cheap to copy, so the registry is locked only briefly.
 pub struct RegistryFacts {
     pub health: HealthState,
-    pub unregistered_overrides: Vec<(Key, KeptOverride)>,
+    pub unregistered_overrides: Vec<(InstanceKey, OperatorOverride)>,
     pub preservation: Preservation,
     pub duplicate_ids: Vec<DuplicateId>,
     /// The event history is complete from this time on.
@@ -38,7 +38,7 @@ impl RegistryFacts {
         let scopes = registry.self_preservation().map(|(scope, active)| (scope.clone(), *active)).collect();
         Self {
             health: registry.health(),
-            unregistered_overrides: registry.waiting_overrides(),
+            unregistered_overrides: registry.pending_overrides(),
             preservation: Preservation { scopes, max_hold_ms },
             duplicate_ids: Vec::new(),
             events_since_ms: 0,

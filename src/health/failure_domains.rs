@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use rs_registry_core::registry::{APPLICATION_LABEL, Scope, SelfPreservation, Severity};
+use rs_registry_core::registry::{APPLICATION_LABEL, PreservationScope, SelfPreservation, Severity};
 
 use super::alert::{Alert, AlertKind, Visibility, key, plural};
 use super::scan::{Counts, InstanceHealth, LeaseClock, ScannedApplication, ScannedInstance};
@@ -16,7 +16,7 @@ const HOST_KEY_PREFIX: &str = "host_lost";
 /// Where self-preservation is active, and for how long it holds a lease.
 #[derive(Debug, Clone, Default)]
 pub struct Preservation {
-    pub scopes: Vec<(Scope, SelfPreservation)>,
+    pub scopes: Vec<(PreservationScope, SelfPreservation)>,
     pub max_hold_ms: u64,
 }
 
@@ -232,7 +232,7 @@ impl<'s> FailureDomains<'s> {
     }
 
     fn report_self_preservation(&mut self, applications: &[ScannedApplication<'_>]) {
-        for (scope, SelfPreservation { since_ms, silence }) in &self.preservation.scopes {
+        for (scope, SelfPreservation { since_ms, stats: silence }) in &self.preservation.scopes {
             let in_scope = applications
                 .iter()
                 .filter(|app| scope.application().is_none_or(|own| own.as_str() == app.name));
@@ -243,12 +243,12 @@ impl<'s> FailureDomains<'s> {
                 Alert::new(AlertKind::SelfPreservation, Severity::Warning, subject, "is in self-preservation")
             };
             let mut alert = match scope {
-                Scope::Cluster => Alert {
+                PreservationScope::Cluster => Alert {
                     legacy_key: Some(key("self_preservation", "All instances")),
                     ..alert("The registry".to_owned())
                 },
-                Scope::Site(site) => alert(format!("Site {site}")).label("site", site),
-                Scope::Application(app) => alert(app.to_string()).label(APPLICATION_LABEL, app),
+                PreservationScope::Site(site) => alert(format!("Site {site}")).label("site", site),
+                PreservationScope::Application(app) => alert(app.to_string()).label(APPLICATION_LABEL, app),
             };
             if !held.is_empty() && held.iter().all(|it| self.explains(it)) {
                 alert.visibility = Visibility::Inhibited;
@@ -256,7 +256,7 @@ impl<'s> FailureDomains<'s> {
             alert.until_ms = self.held_until_ms(held.into_iter());
             let description = format!(
                 "{} of {} stopped renewing together. They stay listed, so clients still call them.",
-                silence.silent,
+                silence.overdue,
                 plural(silence.leases as usize, "lease")
             );
             let next_step = "Check the network to these instances. Deregister those that you know are dead.";

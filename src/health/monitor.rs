@@ -6,7 +6,7 @@ use std::time::Duration;
 use rs_registry_core::cluster::StorageFormat;
 use rs_registry_core::command::Command;
 use rs_registry_core::registry::{
-    AlertUpdate, FoundTrouble, HealthState, MAX_TROUBLE_BYTES, Outcome, Registry,
+    AlertUpdate, CommandOutcome, HealthState, LegacyAlertDetails, MAX_LEGACY_ALERT_FIELD_BYTES, Registry,
 };
 use rs_registry_support::runtime::{WallClock, blocking, lock, millis};
 use tokio::sync::watch;
@@ -19,7 +19,7 @@ use super::notifier::Notifier;
 use super::scan::{LeaseClock, LeaseRun};
 use crate::changes::event_log::EventLog;
 use crate::raft::propose::Proposer;
-use crate::raft::{Comparison, Consensus, NodeReport, Peers, Role, obstacles};
+use crate::raft::{Consensus, NodeReport, Peers, Role, StateComparison, readiness_blockers};
 use crate::state_machine::StateMachine;
 
 const TICK: Duration = Duration::from_secs(1);
@@ -44,7 +44,7 @@ pub struct HealthMonitor {
     consensus: Consensus,
     machine: StateMachine,
     peers: Arc<Peers>,
-    comparison: watch::Receiver<Comparison>,
+    comparison: watch::Receiver<StateComparison>,
     wall_clock: WallClock,
     max_hold: Duration,
     lease_run: Mutex<LeaseRun>,
@@ -60,7 +60,7 @@ impl HealthMonitor {
         consensus: Consensus,
         machine: StateMachine,
         peers: Arc<Peers>,
-        comparison: watch::Receiver<Comparison>,
+        comparison: watch::Receiver<StateComparison>,
         wall_clock: WallClock,
         max_hold: Duration,
     ) -> Self {
@@ -92,7 +92,7 @@ impl HealthMonitor {
     /// The event history, brought up to date. Blocks.
     pub fn event_log(&self) -> MutexGuard<'_, EventLog> {
         let mut log = lock(&self.event_log);
-        log.follow(self.machine.changes());
+        log.catch_up(self.machine.changes());
         log
     }
 
@@ -155,20 +155,20 @@ impl HealthMonitor {
         let (cluster, now_ms) = (self.cluster_snapshot(), self.now_ms());
         let (alerts, events) = watch.observe(&cluster, now_ms);
         let mut log = self.event_log();
-        events.into_iter().for_each(|event| log.note_cluster(now_ms, event));
+        events.into_iter().for_each(|event| log.record_cluster_event(now_ms, event));
         (cluster, alerts)
     }
 
     fn cluster_snapshot(&self) -> ClusterSnapshot {
         let (consensus, status) = (&self.consensus, self.consensus.status());
-        let (answers, descriptions) = (self.peers.answers(), self.peers.descriptions());
+        let (answers, descriptions) = (self.peers.poll_results(), self.peers.descriptions());
         let peer = |id: &u64| {
             let answer = answers.get(id).map(|(_, answer)| answer);
             let report = answer.and_then(|answer| answer.report());
             let is_unreachable = if status.role == Role::Leader {
-                !status.answers(*id)
+                !status.is_responsive(*id)
             } else {
-                answer.is_some_and(|it| !it.is_reached())
+                answer.is_some_and(|it| !it.is_reachable())
             };
             NodeSnapshot {
                 is_unreachable,
@@ -182,7 +182,7 @@ impl HealthMonitor {
         let own = NodeSnapshot {
             version: Some(env!("CARGO_PKG_VERSION").to_owned()),
             leader: status.leader_id.filter(|_| consensus.knows_leader()),
-            not_ready: consensus.why_not_ready(),
+            not_ready: consensus.not_ready_reason(),
             warnings: consensus.warnings(),
             ..NodeSnapshot::default()
         };
@@ -196,7 +196,7 @@ impl HealthMonitor {
                 .collect(),
             voters: status.voters.clone(),
             diverged: self.comparison.borrow().differing.clone(),
-            advice: obstacles(consensus, &self.peers).into_iter().map(|it| it.text).collect(),
+            advice: readiness_blockers(consensus, &self.peers).into_iter().map(|it| it.text).collect(),
         }
     }
 
@@ -235,7 +235,7 @@ impl HealthMonitor {
                 updates.into_iter().filter_map(|(key, update)| update_command(format, &key, update))
             {
                 // After a failure or if the store is full, the next round plans the rest again.
-                if !matches!(proposer.propose_as_leader(&command).await, Ok(Outcome::Done)) {
+                if !matches!(proposer.propose_as_leader(&command).await, Ok(CommandOutcome::Done)) {
                     break;
                 }
             }
@@ -262,14 +262,19 @@ pub fn update_command(format: StorageFormat, key: &str, update: AlertUpdate) -> 
         return Some(Command::UpdateAlert { key, update });
     }
     match update {
-        _ if format < StorageFormat::REMEMBERS_LOSSES => None,
+        _ if format < StorageFormat::LEGACY_ALERTS => None,
         AlertUpdate::Fire(it) => {
-            let text = truncated(&format!("{}. {}", it.summary, it.description), MAX_TROUBLE_BYTES).into();
-            let found = FoundTrouble { since_ms: it.since_ms, text, app: it.application().map(Into::into) };
-            Some(Command::NoteTrouble { key, found: Some(found) })
+            let text =
+                truncated(&format!("{}. {}", it.summary, it.description), MAX_LEGACY_ALERT_FIELD_BYTES)
+                    .into();
+            let found =
+                LegacyAlertDetails { since_ms: it.since_ms, text, app: it.application().map(Into::into) };
+            Some(Command::UpdateLegacyAlert { key, details: Some(found) })
         }
-        AlertUpdate::End { resolution: Some(_) } => Some(Command::NoteTrouble { key, found: None }),
-        AlertUpdate::Acknowledge { who } => Some(Command::TakeTrouble { key, who: who.map(Into::into) }),
+        AlertUpdate::End { resolution: Some(_) } => Some(Command::UpdateLegacyAlert { key, details: None }),
+        AlertUpdate::Acknowledge { who } => {
+            Some(Command::AcknowledgeLegacyAlert { key, user: who.map(Into::into) })
+        }
         _ => None,
     }
 }

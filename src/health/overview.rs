@@ -8,10 +8,10 @@ use serde::Serialize;
 use super::scan::{Counts, InstanceHealth, LeaseClock, ScannedApplication};
 
 /// Each zone is a dashboard column; more would be unreadable, and most registries have only a few.
-const MOST_ZONES: usize = 12;
+const MAX_ZONES: usize = 12;
 /// Only the most common versions of an application are listed.
-const MOST_VERSIONS: usize = 3;
-const MOST_APPLICATIONS: usize = 5000;
+const MAX_VERSIONS: usize = 3;
+const MAX_APPLICATIONS: usize = 5000;
 
 /// Lanes are excluded from the counts and the table.
 #[derive(Debug, Serialize)]
@@ -63,11 +63,11 @@ pub(super) fn overview(
     }
     let mut largest: Vec<(&str, usize)> = sizes.into_iter().collect();
     largest.sort_by_key(|(_, size)| std::cmp::Reverse(*size));
-    let zones: BTreeSet<&str> = largest.into_iter().take(MOST_ZONES).map(|(zone, _)| zone).collect();
+    let zones: BTreeSet<&str> = largest.into_iter().take(MAX_ZONES).map(|(zone, _)| zone).collect();
     let mut applications: Vec<Application> = groups.iter().map(|group| application(group, &zones)).collect();
-    applications.sort_by_cached_key(Application::rank);
-    let more_applications = applications.len().saturating_sub(MOST_APPLICATIONS);
-    applications.truncate(MOST_APPLICATIONS);
+    applications.sort_by_cached_key(Application::sort_key);
+    let more_applications = applications.len().saturating_sub(MAX_APPLICATIONS);
+    applications.truncate(MAX_APPLICATIONS);
     Overview {
         view_index: view.index(),
         now_ms: clock.now_ms,
@@ -89,27 +89,27 @@ fn zones<'g>(group: &'g ScannedApplication<'_>) -> impl Iterator<Item = &'g str>
 
 impl Application {
     /// Sort key: severity bucket, then the per-mille share of instances that are up, then name.
-    fn rank(&self) -> (u8, usize, String) {
+    fn sort_key(&self) -> (u8, usize, String) {
         let up = self.counts.up;
-        let step = match up {
+        let severity = match up {
             0 => 0,
             _ if up * 2 <= self.total => 1,
             _ if up < self.total => 2,
             _ => 3,
         };
-        (step, up * 1000 / self.total.max(1), self.name.clone())
+        (severity, up * 1000 / self.total.max(1), self.name.clone())
     }
 }
 
 fn application(group: &ScannedApplication<'_>, zones: &BTreeSet<&str>) -> Application {
-    let mut of_zones: BTreeMap<String, (usize, usize)> = BTreeMap::new();
+    let mut zone_counts: BTreeMap<String, (usize, usize)> = BTreeMap::new();
     let mut versions: BTreeMap<&str, usize> = BTreeMap::new();
     for zone in self::zones(group).filter(|zone| zones.contains(zone)) {
-        of_zones.entry(zone.to_owned()).or_default().1 += 1;
+        zone_counts.entry(zone.to_owned()).or_default().1 += 1;
     }
     for scanned in group.instances {
         let zone = scanned.summary.zone.as_deref().filter(|_| scanned.health == InstanceHealth::Up);
-        if let Some((up, _)) = zone.and_then(|zone| of_zones.get_mut(zone)) {
+        if let Some((up, _)) = zone.and_then(|zone| zone_counts.get_mut(zone)) {
             *up += 1;
         }
         if let Some(version) = scanned.summary.version() {
@@ -119,14 +119,14 @@ fn application(group: &ScannedApplication<'_>, zones: &BTreeSet<&str>) -> Applic
     let mut versions: Vec<(String, usize)> =
         versions.into_iter().map(|(version, count)| (version.to_owned(), count)).collect();
     versions.sort_by_key(|(_, count)| std::cmp::Reverse(*count));
-    let more_versions = versions.len().saturating_sub(MOST_VERSIONS);
-    versions.truncate(MOST_VERSIONS);
+    let more_versions = versions.len().saturating_sub(MAX_VERSIONS);
+    versions.truncate(MAX_VERSIONS);
     let changed = group.instances.iter().map(|scanned| scanned.instance.registration().last_updated_ms);
     Application {
         name: group.name.to_owned(),
         total: group.total(),
         counts: group.counts,
-        zones: of_zones,
+        zones: zone_counts,
         versions,
         more_versions,
         changed_ms: changed.chain(group.history.and_then(|it| it.last_exit).map(|exit| exit.at_ms)).max(),

@@ -2,21 +2,21 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use rs_registry_core::registry::Summary;
+use rs_registry_core::registry::InstanceSummary;
 use serde::Serialize;
 
 use super::scan::{InstanceHealth, ScannedInstance};
 
 /// Maximum number of instance IDs listed in a warning.
-const NAMED: usize = 20;
+const MAX_LISTED_INSTANCES: usize = 20;
 /// Bounds the list of lookup names, because every instance can have its own VIPs.
-const MOST_SERVED: usize = 100;
+const MAX_LOOKUP_NAMES: usize = 100;
 /// Maximum number of other applications listed for a shared VIP.
-const MOST_OTHERS: usize = 100;
+const MAX_SHARING_APPLICATIONS: usize = 100;
 
 /// A likely misconfiguration of an application's instances.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct Finding {
+pub struct ReachabilityWarning {
     pub text: String,
     pub ids: Vec<String>,
     /// Whether clients fail to discover or call instances that are up.
@@ -25,7 +25,7 @@ pub struct Finding {
 
 /// A name that clients look up, and the number of routable instances it resolves to.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct Served {
+pub struct LookupName {
     /// `application`, `vip` or `secure_vip`.
     pub by: &'static str,
     pub name: String,
@@ -35,7 +35,7 @@ pub struct Served {
 }
 
 /// Whether an instance is reachable only from its own host. This is fine if all instances are local.
-pub fn is_local(summary: &Summary) -> bool {
+pub fn is_local(summary: &InstanceSummary) -> bool {
     let host = summary.host_name.as_str();
     host.eq_ignore_ascii_case("localhost")
         || host.starts_with("127.")
@@ -49,69 +49,74 @@ fn names(address: Option<&str>) -> BTreeSet<String> {
 }
 
 /// Checks the instances of one application for likely misconfigurations.
-pub fn findings(app: &str, scanned: &[ScannedInstance<'_>], is_distributed: bool) -> Vec<Finding> {
-    let called: Vec<&ScannedInstance<'_>> =
+pub fn warnings(
+    app: &str,
+    scanned: &[ScannedInstance<'_>],
+    is_distributed: bool,
+) -> Vec<ReachabilityWarning> {
+    let routable: Vec<&ScannedInstance<'_>> =
         scanned.iter().filter(|scanned| scanned.health.is_called()).collect();
-    let mut findings = Vec::new();
-    let mut find = |ids: Vec<&ScannedInstance<'_>>, is_missed: bool, text: &dyn Fn(&str) -> String| {
+    let mut warnings = Vec::new();
+    let mut add_warning = |ids: Vec<&ScannedInstance<'_>>, is_missed: bool, text: &dyn Fn(&str) -> String| {
         if !ids.is_empty() {
-            let number = format!("{} of {}", ids.len(), called.len());
-            let ids = ids.iter().take(NAMED).map(|scanned| scanned.id.to_string()).collect();
-            findings.push(Finding { text: text(&number), ids, is_missed });
+            let number = format!("{} of {}", ids.len(), routable.len());
+            let ids = ids.iter().take(MAX_LISTED_INSTANCES).map(|scanned| scanned.id.to_string()).collect();
+            warnings.push(ReachabilityWarning { text: text(&number), ids, is_missed });
         }
     };
     let name = app.to_lowercase();
-    if let Some(usual) = usual_vip(&called, &name) {
-        let lacking =
-            |scanned: &&&ScannedInstance<'_>| !names(scanned.summary.vip_address.as_deref()).contains(&usual);
-        let lacking: Vec<&ScannedInstance<'_>> = called.iter().filter(lacking).copied().collect();
+    if let Some(expected) = expected_vip(&routable, &name) {
+        let lacking = |scanned: &&&ScannedInstance<'_>| {
+            !names(scanned.summary.vip_address.as_deref()).contains(&expected)
+        };
+        let lacking: Vec<&ScannedInstance<'_>> = routable.iter().filter(lacking).copied().collect();
         let other = lacking
             .iter()
             .find_map(|scanned| scanned.summary.vip_address.clone().filter(|vip| !vip.is_empty()));
-        find(lacking, true, &|number| match &other {
+        add_warning(lacking, true, &|number| match &other {
             Some(other) => {
-                format!("Lookups of VIP {usual} miss {number} instances, which use VIP {other}.")
+                format!("Lookups of VIP {expected} miss {number} instances, which use VIP {other}.")
             }
-            None => format!("Lookups of VIP {usual} miss {number} instances, which have no VIP."),
+            None => format!("Lookups of VIP {expected} miss {number} instances, which have no VIP."),
         });
-        if is_misspelt(&usual, &name) {
-            find(called.clone(), true, &|_| {
-                format!("Lookups of {name} return no instances: the VIP is {usual}. Is it misspelled?")
+        if is_misspelled(&expected, &name) {
+            add_warning(routable.clone(), true, &|_| {
+                format!("Lookups of {name} return no instances: the VIP is {expected}. Is it misspelled?")
             });
         }
     }
     let has_no_port = |scanned: &&&ScannedInstance<'_>| scanned.summary.endpoint().port.is_none();
-    find(called.iter().filter(has_no_port).copied().collect(), true, &|number| {
+    add_warning(routable.iter().filter(has_no_port).copied().collect(), true, &|number| {
         format!("Clients cannot call {number} instances: the port is disabled or invalid.")
     });
     if is_distributed {
-        find(
-            called.iter().filter(|scanned| is_local(&scanned.summary)).copied().collect(),
+        add_warning(
+            routable.iter().filter(|scanned| is_local(&scanned.summary)).copied().collect(),
             true,
             &|number| format!("Other hosts cannot call {number} instances: they registered as localhost."),
         );
     }
     let unknown = scanned.iter().filter(|scanned| scanned.health == InstanceHealth::Unknown).collect();
-    find(unknown, false, &|_| "Some instances have status UNKNOWN, so clients skip them.".to_owned());
-    findings
+    add_warning(unknown, false, &|_| "Some instances have status UNKNOWN, so clients skip them.".to_owned());
+    warnings
 }
 
 /// Returns the VIP shared by a majority of instances. Without a majority, returns the application name if
 /// some instances use it and others misspell it.
-fn usual_vip(called: &[&ScannedInstance<'_>], app: &str) -> Option<String> {
+fn expected_vip(routable: &[&ScannedInstance<'_>], app: &str) -> Option<String> {
     let mut counts: BTreeMap<String, usize> = BTreeMap::new();
-    for scanned in called {
+    for scanned in routable {
         for name in names(scanned.summary.vip_address.as_deref()) {
             *counts.entry(name).or_default() += 1;
         }
     }
-    let is_name_misspelt = counts.contains_key(app) && counts.keys().any(|vip| is_misspelt(vip, app));
+    let is_name_misspelled = counts.contains_key(app) && counts.keys().any(|vip| is_misspelled(vip, app));
     let (vip, count) = counts.into_iter().max_by_key(|(_, count)| *count)?;
-    if count * 2 > called.len() { Some(vip) } else { is_name_misspelt.then(|| app.to_owned()) }
+    if count * 2 > routable.len() { Some(vip) } else { is_name_misspelled.then(|| app.to_owned()) }
 }
 
 /// Whether a VIP is one edit away from the application name. Digits are ignored: they may differ on purpose.
-fn is_misspelt(vip: &str, app: &str) -> bool {
+fn is_misspelled(vip: &str, app: &str) -> bool {
     let letters = |text: &str| text.chars().filter(|letter| letter.is_alphabetic()).collect::<String>();
     let (vip, app) = (letters(vip), letters(app));
     vip != app && app.chars().count() >= 4 && differ_by_one(&vip, &app)
@@ -120,10 +125,11 @@ fn is_misspelt(vip: &str, app: &str) -> bool {
 /// Whether the strings differ by one substitution, insertion, deletion or adjacent transposition.
 fn differ_by_one(one: &str, other: &str) -> bool {
     let (one, other): (Vec<char>, Vec<char>) = (one.chars().collect(), other.chars().collect());
-    let same_begin = one.iter().zip(&other).take_while(|(one, other)| one == other).count();
-    let (one, other) = (&one[same_begin..], &other[same_begin..]);
-    let same_end = one.iter().rev().zip(other.iter().rev()).take_while(|(one, other)| one == other).count();
-    let (one, other) = (&one[..one.len() - same_end], &other[..other.len() - same_end]);
+    let common_prefix = one.iter().zip(&other).take_while(|(one, other)| one == other).count();
+    let (one, other) = (&one[common_prefix..], &other[common_prefix..]);
+    let common_suffix =
+        one.iter().rev().zip(other.iter().rev()).take_while(|(one, other)| one == other).count();
+    let (one, other) = (&one[..one.len() - common_suffix], &other[..other.len() - common_suffix]);
     match (one, other) {
         ([_], [_] | []) | ([], [_]) => true,
         ([a, b], [c, d]) => a == d && b == c,
@@ -132,23 +138,24 @@ fn differ_by_one(one: &str, other: &str) -> bool {
 }
 
 /// Counts the routable instances behind each lookup name of an application.
-pub struct ServedNames<'a> {
+pub struct LookupNameCounter<'a> {
     app: &'a str,
-    by_name: Served,
-    vips: BTreeMap<String, Served>,
-    secure_vips: BTreeMap<String, Served>,
+    by_name: LookupName,
+    vips: BTreeMap<String, LookupName>,
+    secure_vips: BTreeMap<String, LookupName>,
 }
 
-impl<'a> ServedNames<'a> {
+impl<'a> LookupNameCounter<'a> {
     /// Collects the application's lookup names from its instances.
     pub fn of<'s, 'v: 's>(
         app: &'a str,
         instances: impl IntoIterator<Item = &'s ScannedInstance<'v>>,
     ) -> Self {
-        let new = |by, name: &str| Served { by, name: name.to_owned(), called: 0, others: BTreeSet::new() };
+        let new =
+            |by, name: &str| LookupName { by, name: name.to_owned(), called: 0, others: BTreeSet::new() };
         // Spring Cloud uses the application name as the VIP.
-        let own = app.to_lowercase();
-        let mut vips = BTreeMap::from([(own.clone(), new("vip", &own))]);
+        let default_vip = app.to_lowercase();
+        let mut vips = BTreeMap::from([(default_vip.clone(), new("vip", &default_vip))]);
         let mut secure_vips = BTreeMap::new();
         for scanned in instances {
             for name in names(scanned.summary.vip_address.as_deref()) {
@@ -166,31 +173,33 @@ impl<'a> ServedNames<'a> {
         if !scanned.health.is_called() {
             return;
         }
-        let is_own = scanned.app.as_str() == self.app;
-        self.by_name.called += usize::from(is_own);
+        let is_same_app = scanned.app.as_str() == self.app;
+        self.by_name.called += usize::from(is_same_app);
         let vip_address = scanned.summary.vip_address.as_deref();
         let secure_vip_address = scanned.summary.secure_vip_address.as_deref();
-        for (served, address) in [(&mut self.vips, vip_address), (&mut self.secure_vips, secure_vip_address)]
+        for (lookup_names, address) in
+            [(&mut self.vips, vip_address), (&mut self.secure_vips, secure_vip_address)]
         {
             for name in names(address) {
-                let Some(served) = served.get_mut(&name) else { continue };
-                served.called += 1;
-                if !is_own && served.others.len() < MOST_OTHERS {
-                    served.others.insert(scanned.app.to_string());
+                let Some(lookup_names) = lookup_names.get_mut(&name) else { continue };
+                lookup_names.called += 1;
+                if !is_same_app && lookup_names.others.len() < MAX_SHARING_APPLICATIONS {
+                    lookup_names.others.insert(scanned.app.to_string());
                 }
             }
         }
     }
 
     /// Returns up to [`MAX_LOOKUP_NAMES`] names and the number omitted.
-    pub fn finish(self) -> (Vec<Served>, usize) {
+    pub fn finish(self) -> (Vec<LookupName>, usize) {
         let count = 1 + self.vips.len() + self.secure_vips.len();
         let Self { app, by_name, mut vips, secure_vips } = self;
-        let own = vips.remove(&app.to_lowercase());
-        let others = own.into_iter().chain(vips.into_values()).chain(secure_vips.into_values());
-        let served: Vec<Served> = std::iter::once(by_name).chain(others).take(MOST_SERVED).collect();
-        let more = count - served.len();
-        (served, more)
+        let default_vip = vips.remove(&app.to_lowercase());
+        let others = default_vip.into_iter().chain(vips.into_values()).chain(secure_vips.into_values());
+        let lookup_names: Vec<LookupName> =
+            std::iter::once(by_name).chain(others).take(MAX_LOOKUP_NAMES).collect();
+        let more = count - lookup_names.len();
+        (lookup_names, more)
     }
 }
 
@@ -204,8 +213,8 @@ mod tests {
     use crate::health::scan::{LeaseClock, scan};
 
     #[test]
-    fn one_wrong_letter_is_a_misspelling() {
-        for (vip, is_wrong) in [
+    fn single_edit_counts_as_misspelling() {
+        for (vip, expected_misspelled) in [
             ("mialer", true),
             ("maler", true),
             ("mailler", true),
@@ -215,15 +224,15 @@ mod tests {
             ("mailer-api", false),
             ("billing", false),
         ] {
-            assert_eq!(is_misspelt(vip, "mailer"), is_wrong, "{vip}");
+            assert_eq!(is_misspelled(vip, "mailer"), expected_misspelled, "{vip}");
         }
-        assert!(!is_misspelt("pax", "pay"), "short names may differ by one letter on purpose");
+        assert!(!is_misspelled("pax", "pay"), "short names may differ by one letter on purpose");
     }
 
     #[test]
-    fn a_name_counts_the_instances_of_all_applications_and_only_some_names_are_listed() {
+    fn lookup_names_count_across_applications_and_are_truncated() {
         let mut registry = Registry::default();
-        let many = (0..MOST_SERVED * 2).map(|number| format!("v{number}")).collect::<Vec<_>>().join(",");
+        let many = (0..MAX_LOOKUP_NAMES * 2).map(|number| format!("v{number}")).collect::<Vec<_>>().join(",");
         for (app, id, vip, status) in [
             ("A", "1", "Shared, shared,a", Status::Up),
             ("A", "2", "shared", Status::Down),
@@ -234,20 +243,21 @@ mod tests {
             let instance = Instance { status, vip_address: Some(vip.into()), ..plain_instance(&key) };
             registry.register(key, instance.into(), None, Origin::Client, &mut Vec::new());
         }
-        let view = View::of(&registry, 1);
-        let served = |app: &str| {
+        let view = View::from_registry(&registry, 1);
+        let lookup_names = |app: &str| {
             let all: Vec<ScannedInstance<'_>> =
                 scan(&view, LeaseClock { now_ms: 0, run_since_ms: None }).collect();
-            let mut names = ServedNames::of(app, all.iter().filter(|scanned| scanned.app.as_str() == app));
+            let mut names =
+                LookupNameCounter::of(app, all.iter().filter(|scanned| scanned.app.as_str() == app));
             all.iter().for_each(|scanned| names.count(scanned));
             names.finish()
         };
-        let (of_a, more) = served("A");
-        let of_a: Vec<_> =
-            of_a.iter().map(|one| (one.by, &*one.name, one.called, one.others.len())).collect();
-        assert_eq!(of_a, [("application", "A", 1, 0), ("vip", "a", 1, 0), ("vip", "shared", 2, 1)]);
+        let (names_a, more) = lookup_names("A");
+        let names_a: Vec<_> =
+            names_a.iter().map(|one| (one.by, &*one.name, one.called, one.others.len())).collect();
+        assert_eq!(names_a, [("application", "A", 1, 0), ("vip", "a", 1, 0), ("vip", "shared", 2, 1)]);
         assert_eq!(more, 0);
-        let (of_many, more) = served("MANY");
-        assert_eq!((of_many.len(), more), (MOST_SERVED, MOST_SERVED + 2));
+        let (names_many, more) = lookup_names("MANY");
+        assert_eq!((names_many.len(), more), (MAX_LOOKUP_NAMES, MAX_LOOKUP_NAMES + 2));
     }
 }

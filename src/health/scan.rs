@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use rs_registry_core::registry::{
-    AppHistory, AppName, Author, ExpiredInstance, HealthState, InstanceId, LaneApp, MIN_INSTANCES,
-    Registration, Status, Summary,
+    AppHistory, AppName, Author, ExpiredInstance, HealthState, InstanceId, InstanceSummary, LaneApp,
+    MIN_INSTANCES, Registration, Status,
 };
-use rs_registry_core::view::{AppView, InstanceView, Named, View};
+use rs_registry_core::view::{AppView, InstanceView, NamedInstance, View};
 use serde::Serialize;
 
 /// Ordered worst first.
@@ -116,16 +116,20 @@ pub struct ScannedInstance<'v> {
     pub id: &'v InstanceId,
     pub instance: &'v InstanceView,
     /// Secrets are redacted.
-    pub summary: Summary,
+    pub summary: InstanceSummary,
     pub health: InstanceHealth,
 }
 
 impl<'v> ScannedInstance<'v> {
-    pub fn new(named: Named<'v>, clock: LeaseClock) -> Self {
+    pub fn new(named: NamedInstance<'v>, clock: LeaseClock) -> Self {
         Self::with_metadata(named, clock, |_| true)
     }
 
-    fn with_metadata((app, id, instance): Named<'v>, clock: LeaseClock, keep: fn(&str) -> bool) -> Self {
+    fn with_metadata(
+        (app, id, instance): NamedInstance<'v>,
+        clock: LeaseClock,
+        keep: fn(&str) -> bool,
+    ) -> Self {
         let mut summary = instance.registration().instance.summary();
         summary.metadata.retain(|(name, _)| keep(name));
         summary.metadata.shrink_to_fit();
@@ -259,7 +263,8 @@ impl<'s> ScannedApplication<'s> {
             [] => history.and_then(AppHistory::remembered_minimum),
             _ => instances.iter().filter_map(declared).max(),
         };
-        let is_in_lane = |it: &ScannedInstance<'_>| LaneApp::of(app, &it.registration().instance).is_some();
+        let is_in_lane =
+            |it: &ScannedInstance<'_>| LaneApp::from_instance(app, &it.registration().instance).is_some();
         let is_lane = !instances.is_empty() && instances.iter().all(is_in_lane);
         let min_instances = min_instances.map(|minimum| minimum as usize);
         Some(Self { name: app.as_str(), instances, history, expired, counts, min_instances, is_lane })

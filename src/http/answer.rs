@@ -10,30 +10,30 @@ use axum::body::{Body, Bytes};
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode, header};
 use futures_util::stream;
 use http_body::{Frame, SizeHint};
-use rs_registry_core::view::{Chunks, Page};
+use rs_registry_core::view::{Page, PageChunks};
 
 const CHALLENGE: HeaderValue = HeaderValue::from_static("Basic realm=\"rs-registry\", charset=\"UTF-8\"");
 
-pub type Answer = Response<Body>;
+pub type HttpResponse = Response<Body>;
 
 /// Response extension: how long a long poll waited. This time is excluded from the latency metrics.
 #[derive(Debug, Clone, Copy)]
-pub struct HeldFor(pub Duration);
+pub struct LongPollDuration(pub Duration);
 
-pub fn empty(status: StatusCode) -> Answer {
+pub fn empty(status: StatusCode) -> HttpResponse {
     let mut response = Response::new(Body::empty());
     *response.status_mut() = status;
     response
 }
 
 /// Omits `Content-Length`, which on a 304 would have to match the full document.
-pub fn not_modified() -> Answer {
+pub fn not_modified() -> HttpResponse {
     let mut response = Response::new(Body::from_stream(stream::empty::<Result<Bytes, Infallible>>()));
     *response.status_mut() = StatusCode::NOT_MODIFIED;
     response
 }
 
-pub fn text(status: StatusCode, media_type: &'static str, text: impl Into<Bytes>) -> Answer {
+pub fn text(status: StatusCode, media_type: &'static str, text: impl Into<Bytes>) -> HttpResponse {
     let mut response = Response::new(Body::from(text.into()));
     *response.status_mut() = status;
     response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(media_type));
@@ -41,39 +41,39 @@ pub fn text(status: StatusCode, media_type: &'static str, text: impl Into<Bytes>
 }
 
 /// A 400 for a path segment that is not valid UTF-8 after percent-decoding.
-pub fn not_utf8() -> Answer {
+pub fn not_utf8() -> HttpResponse {
     text(StatusCode::BAD_REQUEST, "text/plain", "path segment is not valid UTF-8")
 }
 
-pub fn json(status: StatusCode, value: &serde_json::Value) -> Answer {
+pub fn json(status: StatusCode, value: &serde_json::Value) -> HttpResponse {
     text(status, "application/json", value.to_string())
 }
 
 /// `location` must be relative to the request path, because a proxy may have added a prefix.
-pub fn redirect(place: &str) -> Answer {
-    let place = HeaderValue::try_from(place).unwrap_or(HeaderValue::from_static("./"));
-    with(empty(StatusCode::FOUND), header::LOCATION, place)
+pub fn redirect(location: &str) -> HttpResponse {
+    let location = HeaderValue::try_from(location).unwrap_or(HeaderValue::from_static("./"));
+    with_header(empty(StatusCode::FOUND), header::LOCATION, location)
 }
 
 /// A 401 with a Basic challenge. Browsers also get `page`, which they show if the user cancels the prompt.
-pub fn ask_who(headers: &HeaderMap, page: &'static str) -> Answer {
+pub fn unauthorized(headers: &HeaderMap, page: &'static str) -> HttpResponse {
     let accept = headers.get(header::ACCEPT).map(HeaderValue::as_bytes).unwrap_or_default();
-    let answer = if accept.starts_with(b"text/html") {
+    let response = if accept.starts_with(b"text/html") {
         text(StatusCode::UNAUTHORIZED, "text/html; charset=utf-8", page)
     } else {
         empty(StatusCode::UNAUTHORIZED)
     };
-    with(answer, header::WWW_AUTHENTICATE, CHALLENGE)
+    with_header(response, header::WWW_AUTHENTICATE, CHALLENGE)
 }
 
-pub fn with(mut answer: Answer, name: HeaderName, value: HeaderValue) -> Answer {
-    answer.headers_mut().insert(name, value);
-    answer
+pub fn with_header(mut response: HttpResponse, name: HeaderName, value: HeaderValue) -> HttpResponse {
+    response.headers_mut().insert(name, value);
+    response
 }
 
-pub fn page(page: Page) -> Answer {
-    let (media_type, gzip, left) = (page.media_type(), page.gzip(), page.len() as u64);
-    let mut response = Response::new(Body::new(PageBody { chunks: page.into_iter(), left }));
+pub fn page(page: Page) -> HttpResponse {
+    let (media_type, gzip, remaining) = (page.media_type(), page.gzip(), page.len() as u64);
+    let mut response = Response::new(Body::new(PageBody { chunks: page.into_iter(), remaining }));
     let headers = response.headers_mut();
     headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(media_type));
     if gzip {
@@ -84,8 +84,8 @@ pub fn page(page: Page) -> Answer {
 
 /// Streams a page's chunks without copying them, with an exact size hint.
 struct PageBody {
-    chunks: Chunks,
-    left: u64,
+    chunks: PageChunks,
+    remaining: u64,
 }
 
 impl http_body::Body for PageBody {
@@ -97,15 +97,15 @@ impl http_body::Body for PageBody {
         _: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
         let next = self.chunks.next();
-        self.left -= next.as_ref().map_or(0, |chunk| chunk.len() as u64);
+        self.remaining -= next.as_ref().map_or(0, |chunk| chunk.len() as u64);
         Poll::Ready(next.map(|chunk| Ok(Frame::data(chunk))))
     }
 
     fn is_end_stream(&self) -> bool {
-        self.left == 0
+        self.remaining == 0
     }
 
     fn size_hint(&self) -> SizeHint {
-        SizeHint::with_exact(self.left)
+        SizeHint::with_exact(self.remaining)
     }
 }

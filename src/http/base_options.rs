@@ -10,12 +10,12 @@ use std::time::Duration;
 use percent_encoding::percent_decode_str;
 use rs_registry_core::eureka::option_names::{ELSE, HOLD, LANE, ONLY, WITH_LANES};
 use rs_registry_core::registry::{AppName, LaneName, LaneNameError};
-use rs_registry_core::view::{Lanes, Layers};
+use rs_registry_core::view::{LaneLayers, LaneSelection};
 use rs_registry_support::input::parse_duration;
 
-const LONGEST_HOLD: Duration = Duration::from_secs(60);
-const MOST_APPLICATIONS: usize = 100;
-const MOST_OTHER_LANES: usize = 3;
+const MAX_HOLD: Duration = Duration::from_secs(60);
+const MAX_APPLICATIONS: usize = 100;
+const MAX_FALLBACK_LANES: usize = 3;
 
 /// The base URL options of a request.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -27,13 +27,13 @@ pub struct BaseOptions {
     /// Path offset of the client's lane name.
     lane_at: Option<NonZeroU16>,
     /// Path offsets of the fallback lanes, used for applications with no instance up in the client's lane.
-    else_at: [Option<NonZeroU16>; MOST_OTHER_LANES],
+    else_at: [Option<NonZeroU16>; MAX_FALLBACK_LANES],
     with_lanes: bool,
 }
 
 /// A recognized but malformed option.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum OptionError {
+pub enum BaseOptionError {
     #[error("invalid hold- option in URL: use a duration from 1ms to 60s, such as hold-900ms or hold-4s")]
     Hold,
     #[error(
@@ -42,52 +42,61 @@ pub enum OptionError {
     Only,
     #[error("invalid lane- or else- option in URL: use a lane name, such as lane-pr-512: {0}")]
     Lane(#[from] LaneNameError),
-    #[error("too many else- options in URL: the limit is {MOST_OTHER_LANES}")]
-    TooManyOthers,
+    #[error("too many else- options in URL: the limit is {MAX_FALLBACK_LANES}")]
+    TooManyFallbacks,
     #[error(
         "conflicting options in URL: with-lanes lists lanes separately, but lane- and else- merge them; remove one"
     )]
     WithLanes,
     #[error("duplicate option in URL: specify each option only once")]
-    Twice,
+    Duplicate,
 }
 
 impl BaseOptions {
     /// Adds the option `segment`, which starts at byte offset `start` of the path.
-    pub fn with(self, segment: &str, start: usize) -> Result<Self, OptionError> {
+    pub fn with(self, segment: &str, start: usize) -> Result<Self, BaseOptionError> {
         if let Some(time) = segment.strip_prefix(HOLD) {
-            let hold = Some(parse_hold(time).ok_or(OptionError::Hold)?);
-            return if self.hold.is_some() { Err(OptionError::Twice) } else { Ok(Self { hold, ..self }) };
+            let hold = Some(parse_hold(time).ok_or(BaseOptionError::Hold)?);
+            return if self.hold.is_some() {
+                Err(BaseOptionError::Duplicate)
+            } else {
+                Ok(Self { hold, ..self })
+            };
         }
         if segment == WITH_LANES {
             return if self.with_lanes {
-                Err(OptionError::Twice)
+                Err(BaseOptionError::Duplicate)
             } else {
-                Self { with_lanes: true, ..self }.checked()
+                Self { with_lanes: true, ..self }.validate()
             };
         }
         if let Some(name) = segment.strip_prefix(LANE) {
             LaneName::parse(name)?;
-            let lane_at = place(start + LANE.len());
-            let twice = self.lane_at.is_some();
-            return if twice { Err(OptionError::Twice) } else { Self { lane_at, ..self }.checked() };
+            let lane_at = path_offset(start + LANE.len());
+            let is_duplicate = self.lane_at.is_some();
+            return if is_duplicate {
+                Err(BaseOptionError::Duplicate)
+            } else {
+                Self { lane_at, ..self }.validate()
+            };
         }
         if let Some(name) = segment.strip_prefix(ELSE) {
             LaneName::parse(name)?;
             let mut with = self;
-            let free = with.else_at.iter_mut().find(|at| at.is_none()).ok_or(OptionError::TooManyOthers)?;
-            *free = place(start + ELSE.len());
-            return with.checked();
+            let slot =
+                with.else_at.iter_mut().find(|at| at.is_none()).ok_or(BaseOptionError::TooManyFallbacks)?;
+            *slot = path_offset(start + ELSE.len());
+            return with.validate();
         }
         let names = segment.strip_prefix(ONLY).unwrap_or_default();
-        parse_applications(names).ok_or(OptionError::Only)?;
+        parse_applications(names).ok_or(BaseOptionError::Only)?;
         let only_at = Some(start + ONLY.len());
-        if self.only_at.is_some() { Err(OptionError::Twice) } else { Ok(Self { only_at, ..self }) }
+        if self.only_at.is_some() { Err(BaseOptionError::Duplicate) } else { Ok(Self { only_at, ..self }) }
     }
 
-    fn checked(self) -> Result<Self, OptionError> {
-        let joins = self.lane_at.is_some() || self.else_at[0].is_some();
-        if self.with_lanes && joins { Err(OptionError::WithLanes) } else { Ok(self) }
+    fn validate(self) -> Result<Self, BaseOptionError> {
+        let merges_lanes = self.lane_at.is_some() || self.else_at[0].is_some();
+        if self.with_lanes && merges_lanes { Err(BaseOptionError::WithLanes) } else { Ok(self) }
     }
 
     /// Returns the lane that the client registers in. `path` is the request path.
@@ -96,14 +105,14 @@ impl BaseOptions {
     }
 
     /// Returns the lanes that the client reads, if any.
-    pub fn lanes(&self, path: &str) -> Option<Lanes> {
+    pub fn lanes(&self, path: &str) -> Option<LaneSelection> {
         if self.with_lanes {
-            return Some(Lanes::Listed);
+            return Some(LaneSelection::All);
         }
-        let (own, mut others) =
+        let (own_lane, mut fallbacks) =
             (self.lane(path), self.else_at.into_iter().filter_map(|at| lane_at(path, at)));
-        let is_any = own.is_some() || self.else_at[0].is_some();
-        is_any.then(|| Lanes::Layered(Layers::new(own, &mut others)))
+        let is_any = own_lane.is_some() || self.else_at[0].is_some();
+        is_any.then(|| LaneSelection::Layered(LaneLayers::new(own_lane, &mut fallbacks)))
     }
 
     /// Returns the sorted names, including lane-qualified ones, under which the requested applications may be
@@ -112,8 +121,8 @@ impl BaseOptions {
         let applications = self.applications(path)?;
         match self.lanes(path) {
             None => Some(applications),
-            Some(Lanes::Layered(layers)) => Some(layers.names_of(&applications)),
-            Some(Lanes::Listed) => None,
+            Some(LaneSelection::Layered(layers)) => Some(layers.names_of(&applications)),
+            Some(LaneSelection::All) => None,
         }
     }
 
@@ -129,7 +138,7 @@ impl BaseOptions {
 }
 
 /// An offset fits in a `u16` because the server rejects longer paths.
-fn place(at: usize) -> Option<NonZeroU16> {
+fn path_offset(at: usize) -> Option<NonZeroU16> {
     NonZeroU16::new(u16::try_from(at).ok()?)
 }
 
@@ -138,11 +147,11 @@ fn lane_at(path: &str, at: Option<NonZeroU16>) -> Option<LaneName> {
 }
 
 fn parse_hold(text: &str) -> Option<Duration> {
-    parse_duration(text).ok().filter(|hold| !hold.is_zero() && *hold <= LONGEST_HOLD)
+    parse_duration(text).ok().filter(|hold| !hold.is_zero() && *hold <= MAX_HOLD)
 }
 
 fn parse_applications(names: &str) -> Option<Vec<AppName>> {
-    if names.split('+').count() > MOST_APPLICATIONS {
+    if names.split('+').count() > MAX_APPLICATIONS {
         return None;
     }
     let parse = |name| AppName::parse(&percent_decode_str(name).decode_utf8().ok()?).ok();
@@ -157,7 +166,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_hold_lasts_up_to_a_minute() {
+    fn hold_is_limited_to_one_minute() {
         for (text, ms) in [("900ms", 900), ("4s", 4000), ("1ms", 1), ("60s", 60_000), ("1m", 60_000)] {
             assert_eq!(parse_hold(text), Some(Duration::from_millis(ms)), "{text}");
         }
@@ -167,29 +176,29 @@ mod tests {
     }
 
     #[test]
-    fn applications_are_named_as_in_paths() {
+    fn application_names_are_decoded_like_path_segments() {
         let names = |text: &str| {
             let applications = parse_applications(text)?;
             Some(applications.iter().map(AppName::to_string).collect::<Vec<_>>())
         };
-        for (text, wanted) in [
+        for (text, expected) in [
             ("ORDERS", vec!["ORDERS"]),
             ("orders+Billing", vec!["BILLING", "ORDERS"]),
             ("A+B+a", vec!["A", "B"]),
             ("a%20b%2Bc+%C5%BC", vec!["A B+C", "Ż"]),
         ] {
-            assert_eq!(names(text), Some(wanted.into_iter().map(str::to_owned).collect()), "{text}");
+            assert_eq!(names(text), Some(expected.into_iter().map(str::to_owned).collect()), "{text}");
         }
         for text in ["", "+", "A+", "+A", "A++B", "%ff", "%00", &"a".repeat(1025)] {
             assert_eq!(names(text), None, "{text}");
         }
         let many = |count| vec!["A"; count].join("+");
-        assert!(names(&many(MOST_APPLICATIONS)).is_some());
-        assert_eq!(names(&many(MOST_APPLICATIONS + 1)), None);
+        assert!(names(&many(MAX_APPLICATIONS)).is_some());
+        assert_eq!(names(&many(MAX_APPLICATIONS + 1)), None);
     }
 
     #[test]
-    fn lanes_are_joined_in_their_order_or_listed() {
+    fn lanes_are_layered_in_order_or_listed() {
         let lane = |name: &str| LaneName::parse(name).expect(name);
         let read = |path: &str| {
             let segments = path.match_indices('/').map(|(at, _)| at + 1);
@@ -198,8 +207,8 @@ mod tests {
             });
             options.map(|options| (options.lane(path), options.lanes(path)))
         };
-        let layered = |own, others: &[&'static str]| {
-            Some(Lanes::Layered(Layers::new(own, others.iter().copied().map(lane))))
+        let layered = |own_lane, fallbacks: &[&'static str]| {
+            Some(LaneSelection::Layered(LaneLayers::new(own_lane, fallbacks.iter().copied().map(lane))))
         };
         assert_eq!(
             read("/eureka/lane-PR-512"),
@@ -207,32 +216,32 @@ mod tests {
         );
         assert_eq!(read("/eureka/else-b/lane-a"), Ok((Some(lane("a")), layered(Some(lane("a")), &["b"]))));
         assert_eq!(read("/eureka/else-b/else-c/else-a"), Ok((None, layered(None, &["b", "c", "a"]))));
-        assert_eq!(read("/eureka/with-lanes/hold-1s"), Ok((None, Some(Lanes::Listed))));
+        assert_eq!(read("/eureka/with-lanes/hold-1s"), Ok((None, Some(LaneSelection::All))));
         assert_eq!(read("/eureka/hold-1s"), Ok((None, None)));
         for (path, error) in [
-            ("/eureka/lane-", OptionError::Lane(LaneNameError)),
-            ("/eureka/else-a_b", OptionError::Lane(LaneNameError)),
-            ("/eureka/lane-a/lane-b", OptionError::Twice),
-            ("/eureka/with-lanes/with-lanes", OptionError::Twice),
-            ("/eureka/else-a/else-b/else-c/else-d", OptionError::TooManyOthers),
-            ("/eureka/with-lanes/lane-a", OptionError::WithLanes),
-            ("/eureka/else-a/with-lanes", OptionError::WithLanes),
+            ("/eureka/lane-", BaseOptionError::Lane(LaneNameError)),
+            ("/eureka/else-a_b", BaseOptionError::Lane(LaneNameError)),
+            ("/eureka/lane-a/lane-b", BaseOptionError::Duplicate),
+            ("/eureka/with-lanes/with-lanes", BaseOptionError::Duplicate),
+            ("/eureka/else-a/else-b/else-c/else-d", BaseOptionError::TooManyFallbacks),
+            ("/eureka/with-lanes/lane-a", BaseOptionError::WithLanes),
+            ("/eureka/else-a/with-lanes", BaseOptionError::WithLanes),
         ] {
             assert_eq!(read(path), Err(error), "{path}");
         }
     }
 
     #[test]
-    fn an_option_stands_once() {
+    fn duplicate_option_is_rejected() {
         let options =
             BaseOptions::default().with("hold-1s", 8).and_then(|options| options.with("only-A", 16));
         let options = options.expect("both options are valid");
         assert_eq!(options.hold, Some(Duration::from_secs(1)));
         let path = "/eureka/hold-1s/only-A/apps";
         assert_eq!(options.applications(path), Some(vec![AppName::parse("A").unwrap()]));
-        assert_eq!(options.with("hold-1s", 23), Err(OptionError::Twice));
-        assert_eq!(options.with("only-B", 23), Err(OptionError::Twice));
-        assert_eq!(options.with("hold-1", 23), Err(OptionError::Hold));
+        assert_eq!(options.with("hold-1s", 23), Err(BaseOptionError::Duplicate));
+        assert_eq!(options.with("only-B", 23), Err(BaseOptionError::Duplicate));
+        assert_eq!(options.with("hold-1", 23), Err(BaseOptionError::Hold));
         assert_eq!(BaseOptions::default().applications(path), None);
     }
 }

@@ -3,15 +3,16 @@
 
 use axum::http::{HeaderValue, StatusCode, header};
 use rs_registry_core::eureka::{
-    MetadataNameTooLong, Refusal, RequestFormat, UnsupportedMediaType, WireFormat, cannot_parse_body,
+    InvalidRegistration, MetadataNameTooLong, RequestFormat, UnsupportedMediaType, WireFormat,
+    cannot_parse_body,
 };
 use rs_registry_core::registry::{
-    MAX_INSTANCE_BYTES, MAX_KEPT_OVERRIDES, MAX_RESERVED_PER_OWNER, MAX_SHARED_OVERRIDES, NameError,
+    MAX_INSTANCE_BYTES, MAX_OPERATOR_OVERRIDES, MAX_RESERVED_PER_OWNER, MAX_SHARED_OVERRIDES, NameError,
 };
 
 use crate::auth::Forbidden;
-use crate::http::answer::{Answer, empty, text, with};
-use crate::http::ip_address::AddressRefused;
+use crate::http::answer::{HttpResponse, empty, text, with_header};
+use crate::http::ip_address::DeniedAddressError;
 use crate::raft::NoQuorum;
 use crate::raft::propose::ProposeError;
 
@@ -25,22 +26,22 @@ pub enum HttpError {
     UnsupportedMediaType,
     #[error("unsupported Content-Encoding; send the body uncompressed or with gzip")]
     UnsupportedEncoding,
-    #[error("missing or invalid parameter {0}; expected {expected}", expected = meaning(.0))]
+    #[error("missing or invalid parameter {0}; expected {expected}", expected = valid_values(.0))]
     BadParameter(&'static str),
     #[error(transparent)]
     BadName(#[from] NameError),
     #[error(transparent)]
     BadMetadata(#[from] MetadataNameTooLong),
     #[error("cannot parse request body: {reason}")]
-    Unreadable { format: RequestFormat, content_type: Option<HeaderValue>, reason: String },
-    #[error("registration rejected: {refusal}")]
-    Refused { refusal: Refusal, format: WireFormat },
+    MalformedBody { format: RequestFormat, content_type: Option<HeaderValue>, reason: String },
+    #[error("registration rejected: {rejection}")]
+    InvalidRegistration { rejection: InvalidRegistration, format: WireFormat },
     #[error(
         "request too large: the body is limited to --max-body-bytes, and an instance's text fields to {MAX_INSTANCE_BYTES} bytes"
     )]
     TooLarge,
     #[error(
-        "too many overrides: the limit is {MAX_KEPT_OVERRIDES}, and beyond {MAX_SHARED_OVERRIDES} only users with fewer than \
+        "too many overrides: the limit is {MAX_OPERATOR_OVERRIDES}, and beyond {MAX_SHARED_OVERRIDES} only users with fewer than \
          {MAX_RESERVED_PER_OWNER} may add one. List them with rs-registry get overrides, and remove some with rs-registry \
          put-status APP INSTANCE remove"
     )]
@@ -52,63 +53,63 @@ pub enum HttpError {
     #[error(transparent)]
     Forbidden(#[from] Forbidden),
     #[error("incomplete request body")]
-    Incomplete,
+    IncompleteBody,
     #[error("no leader with a quorum")]
     NoLeader,
     #[error("this node has no registry data yet")]
-    NothingYet,
+    NoData,
     #[error("this node has not caught up with the cluster since it started")]
     NotCaughtUp,
     #[error("the client has already read a newer version from another node")]
-    Behind,
+    BehindClient,
     #[error(transparent)]
     NoQuorum(#[from] NoQuorum),
     #[error("write not confirmed: {0}")]
-    Undecided(#[from] ProposeError),
+    ProposalFailed(#[from] ProposeError),
     #[error(transparent)]
-    AddressRefused(#[from] AddressRefused),
+    AddressRejected(#[from] DeniedAddressError),
 }
 
-impl From<HttpError> for Answer {
+impl From<HttpError> for HttpResponse {
     fn from(error: HttpError) -> Self {
         tracing::debug!(%error, "request rejected");
-        let explained = |status| text(status, "text/plain", error.to_string());
+        let with_message = |status| text(status, "text/plain", error.to_string());
         match error {
             HttpError::NotAcceptable => empty(StatusCode::NOT_ACCEPTABLE),
             HttpError::NoContentType | HttpError::UnsupportedMediaType | HttpError::UnsupportedEncoding => {
-                explained(StatusCode::UNSUPPORTED_MEDIA_TYPE)
+                with_message(StatusCode::UNSUPPORTED_MEDIA_TYPE)
             }
             HttpError::BadParameter(_)
             | HttpError::BadName(_)
             | HttpError::BadMetadata(_)
-            | HttpError::AddressRefused(_) => explained(StatusCode::BAD_REQUEST),
-            HttpError::Unreadable { format, content_type, reason } => {
+            | HttpError::AddressRejected(_) => with_message(StatusCode::BAD_REQUEST),
+            HttpError::MalformedBody { format, content_type, reason } => {
                 let body = cannot_parse_body(format, &reason);
-                let answer = text(StatusCode::BAD_REQUEST, "application/json", body);
+                let response = text(StatusCode::BAD_REQUEST, "application/json", body);
                 match content_type {
-                    Some(value) => with(answer, header::CONTENT_TYPE, value),
-                    None => answer,
+                    Some(value) => with_header(response, header::CONTENT_TYPE, value),
+                    None => response,
                 }
             }
-            HttpError::Refused { refusal, format } => {
-                text(StatusCode::BAD_REQUEST, format.media_type(), refusal.to_string())
+            HttpError::InvalidRegistration { rejection, format } => {
+                text(StatusCode::BAD_REQUEST, format.media_type(), rejection.to_string())
             }
-            HttpError::TooLarge => explained(StatusCode::PAYLOAD_TOO_LARGE),
-            HttpError::TooManyOverrides | HttpError::NeedsUpgrade => explained(StatusCode::CONFLICT),
-            HttpError::Forbidden(_) => explained(StatusCode::FORBIDDEN),
-            HttpError::Incomplete => empty(StatusCode::REQUEST_TIMEOUT),
-            HttpError::Undecided(_)
+            HttpError::TooLarge => with_message(StatusCode::PAYLOAD_TOO_LARGE),
+            HttpError::TooManyOverrides | HttpError::NeedsUpgrade => with_message(StatusCode::CONFLICT),
+            HttpError::Forbidden(_) => with_message(StatusCode::FORBIDDEN),
+            HttpError::IncompleteBody => empty(StatusCode::REQUEST_TIMEOUT),
+            HttpError::ProposalFailed(_)
             | HttpError::NoQuorum(_)
             | HttpError::NoLeader
-            | HttpError::NothingYet
+            | HttpError::NoData
             | HttpError::NotCaughtUp
-            | HttpError::Behind => unavailable(),
+            | HttpError::BehindClient => unavailable(),
         }
     }
 }
 
 /// Describes the valid values of a parameter.
-fn meaning(parameter: &str) -> &'static str {
+fn valid_values(parameter: &str) -> &'static str {
     match parameter {
         "lastDirtyTimestamp" => "epoch milliseconds, such as 1700000000000",
         "consistency" => "local or linearizable",
@@ -121,6 +122,6 @@ fn meaning(parameter: &str) -> &'static str {
 }
 
 /// A retryable 503: the client may try this node again or fail over.
-fn unavailable() -> Answer {
-    with(empty(StatusCode::SERVICE_UNAVAILABLE), header::RETRY_AFTER, HeaderValue::from_static("1"))
+fn unavailable() -> HttpResponse {
+    with_header(empty(StatusCode::SERVICE_UNAVAILABLE), header::RETRY_AFTER, HeaderValue::from_static("1"))
 }

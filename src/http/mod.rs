@@ -32,10 +32,10 @@ mod write;
 
 pub use admin::events::send_dashboard_events;
 pub use middleware::access_control::AccessControl;
-pub use request::{AfterPause, Parameters};
+pub use request::{AfterIdle, QueryParameters};
 pub use route_table::EurekaAction;
-pub use routing::{LeadsTo, Target};
-pub use server::listen::{Guard, serve};
+pub use routing::{Destination, RouteMatch};
+pub use server::listen::{PortSecurity, serve};
 pub use service::HttpService;
 pub use state::{AppState, ClusterInfo};
 pub use watch::hold::encode_awaited_delta;

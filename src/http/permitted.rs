@@ -7,7 +7,7 @@ use rs_registry_core::command::Command;
 use rs_registry_core::registry::{AppName, vip_names};
 
 use crate::auth::audit::Requester;
-use crate::auth::{Forbidden, Write};
+use crate::auth::{Forbidden, WriteIntent};
 use crate::http::state::AppState;
 
 impl AppState {
@@ -15,12 +15,12 @@ impl AppState {
     ///
     /// Renewals are never denied, because a mistake in the auth file would expire all of a team's leases.
     /// An unauthorized renewal is stripped of everything but the lease extension.
-    pub fn permitted(&self, requester: &Requester, command: Command) -> Result<Command, Forbidden> {
-        let Some(who) = requester.principal.as_deref().filter(|who| who.is_limited()) else {
+    pub fn authorize(&self, requester: &Requester, command: Command) -> Result<Command, Forbidden> {
+        let Some(principal) = requester.principal.as_deref().filter(|principal| principal.is_scoped()) else {
             return Ok(command);
         };
         if let Command::Renew { key, origin, .. } = &command {
-            if who.may_write(key.app.as_str()) {
+            if principal.may_write(key.app.as_str()) {
                 return Ok(command);
             }
             let (key, origin) = (key.clone(), *origin);
@@ -30,16 +30,17 @@ impl AppState {
         let Some(application) = command.properties().audit.map(|entry| entry.key.app.as_str()) else {
             return Ok(command);
         };
-        let check = |write| self.write_rights.check(who, requester.from.map(|from| from.ip()), &write);
+        let check =
+            |write| self.write_permissions.check(principal, requester.from.map(|from| from.ip()), &write);
         if let Command::Register { instance, .. } = &command {
             let vips = instance.vips();
             let addresses = [vips.vip_address.as_deref(), vips.secure_vip_address.as_deref()];
             let names = addresses.into_iter().flatten().flat_map(vip_names).map(str::trim);
             // Clients without a VIP send an empty string.
             let names: BTreeSet<&str> = names.filter(|name| !name.is_empty()).collect();
-            check(Write::Register { application, vips: names.into_iter().collect() })?;
+            check(WriteIntent::Register { application, vips: names.into_iter().collect() })?;
         } else {
-            check(Write::Change { applications: vec![application] })?;
+            check(WriteIntent::Change { applications: vec![application] })?;
         }
         Ok(command)
     }
@@ -47,11 +48,12 @@ impl AppState {
     /// Checks that the requester may acknowledge or silence an alert. An alert that is not specific to one
     /// application affects every team, so it requires permission for all applications.
     pub fn check_alert(&self, requester: &Requester, application: Option<&str>) -> Result<(), Forbidden> {
-        let Some(who) = &requester.principal else {
+        let Some(principal) = &requester.principal else {
             return Ok(());
         };
-        let write = application.map_or(Write::SharedAlert, |app| Write::Change { applications: vec![app] });
-        self.write_rights.check(who, requester.from.map(|from| from.ip()), &write)
+        let write = application
+            .map_or(WriteIntent::SharedAlert, |app| WriteIntent::Change { applications: vec![app] });
+        self.write_permissions.check(principal, requester.from.map(|from| from.ip()), &write)
     }
 
     /// Checks that the requester may modify all of these applications. The error lists the denied ones.
@@ -60,12 +62,12 @@ impl AppState {
         requester: &Requester,
         applications: impl IntoIterator<Item = &'a AppName>,
     ) -> Result<(), Forbidden> {
-        let Some(who) = &requester.principal else {
+        let Some(principal) = &requester.principal else {
             return Ok(());
         };
         let applications: BTreeSet<&str> = applications.into_iter().map(AppName::as_str).collect();
-        let write = Write::Change { applications: applications.into_iter().collect() };
-        self.write_rights.check(who, requester.from.map(|from| from.ip()), &write)
+        let write = WriteIntent::Change { applications: applications.into_iter().collect() };
+        self.write_permissions.check(principal, requester.from.map(|from| from.ip()), &write)
     }
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use axum::http::{HeaderMap, HeaderName, header};
 use rs_registry_core::eureka::{WireFormat, check_dirty_time, response_format};
-use rs_registry_core::registry::{AppName, InstanceId, Key, MAX_REASON_BYTES, Origin, Status};
+use rs_registry_core::registry::{AppName, InstanceId, InstanceKey, MAX_REASON_BYTES, Origin, Status};
 
 use crate::http::error::HttpError;
 
@@ -15,16 +15,16 @@ const EUREKA_ACCEPT: HeaderName = HeaderName::from_static("x-eureka-accept");
 /// Marks a request that follows an idle period on its connection. The first request is never marked, because
 /// some clients open a new connection for every request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct AfterPause;
+pub struct AfterIdle;
 
 /// Marks a request on a single-request connection slot, which must not be held for long.
 #[derive(Debug, Clone, Copy)]
-pub struct OnLastPlace;
+pub struct SingleRequestSlot;
 
 /// Form-decoded query parameters. The first value of a repeated name wins; unnamed values are ignored.
-pub struct Parameters<'a>(&'a str);
+pub struct QueryParameters<'a>(&'a str);
 
-impl<'a> Parameters<'a> {
+impl<'a> QueryParameters<'a> {
     pub fn new(query: Option<&'a str>) -> Self {
         Self(query.unwrap_or_default())
     }
@@ -62,8 +62,8 @@ impl<'a> Parameters<'a> {
 }
 
 /// Trims a reason and checks its length. A blank reason is `None`.
-pub fn reason(given: Option<&str>) -> Result<Option<Arc<str>>, HttpError> {
-    let reason = given.map(str::trim).filter(|reason| !reason.is_empty());
+pub fn reason(raw: Option<&str>) -> Result<Option<Arc<str>>, HttpError> {
+    let reason = raw.map(str::trim).filter(|reason| !reason.is_empty());
     if reason.is_some_and(|reason| reason.len() > MAX_REASON_BYTES) {
         return Err(HttpError::BadParameter("reason"));
     }
@@ -78,13 +78,13 @@ pub struct InstancePath<'p> {
 }
 
 impl InstancePath<'_> {
-    pub fn key(self) -> Result<Key, HttpError> {
+    pub fn key(self) -> Result<InstanceKey, HttpError> {
         key(self.app, self.id)
     }
 }
 
-pub fn key(app: &str, id: &str) -> Result<Key, HttpError> {
-    Ok(Key::new(AppName::parse(app)?, InstanceId::parse(id)?))
+pub fn key(app: &str, id: &str) -> Result<InstanceKey, HttpError> {
+    Ok(InstanceKey::new(AppName::parse(app)?, InstanceId::parse(id)?))
 }
 
 /// Whether the request comes from a client or is replicated by a Eureka peer.
@@ -95,13 +95,13 @@ pub fn origin(headers: &HeaderMap) -> Origin {
 
 /// Negotiates the response format.
 pub fn format(headers: &HeaderMap) -> Result<WireFormat, HttpError> {
-    let accept = joined(headers, &header::ACCEPT);
-    let compact = joined(headers, &EUREKA_ACCEPT);
+    let accept = joined_header(headers, &header::ACCEPT);
+    let compact = joined_header(headers, &EUREKA_ACCEPT);
     response_format(accept.as_deref(), compact.as_deref()).map_err(|_| HttpError::NotAcceptable)
 }
 
 /// Joins all values of a header with commas.
-pub fn joined<'h>(headers: &'h HeaderMap, name: &HeaderName) -> Option<Cow<'h, str>> {
+pub fn joined_header<'h>(headers: &'h HeaderMap, name: &HeaderName) -> Option<Cow<'h, str>> {
     let mut values = headers.get_all(name).iter().map(|value| String::from_utf8_lossy(value.as_bytes()));
     let first = values.next()?;
     Some(values.fold(first, |joined, value| joined + "," + value))
@@ -112,17 +112,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn parameters_have_names() {
-        let pairs = |query| Parameters::new(Some(query)).pairs().collect::<Vec<_>>();
+    fn unnamed_parameters_are_ignored() {
+        let pairs = |query| QueryParameters::new(Some(query)).pairs().collect::<Vec<_>>();
         let pair = |name: &str, value: &str| (name.to_owned(), value.to_owned());
         assert_eq!(pairs("a=1&=2&=&&b&a=3"), [pair("a", "1"), pair("b", ""), pair("a", "3")]);
         assert_eq!(pairs("%C5%BC+x=%3D+"), [pair("ż x", "= ")]);
-        assert_eq!(Parameters::new(None).pairs().count(), 0);
+        assert_eq!(QueryParameters::new(None).pairs().count(), 0);
     }
 
     #[test]
-    fn a_reason_is_a_short_text() {
-        let reason = |query: &str| Parameters::new(Some(query)).reason();
+    fn reason_is_trimmed_and_length_limited() {
+        let reason = |query: &str| QueryParameters::new(Some(query)).reason();
         assert_eq!(reason("reason=+ticket+4711+").unwrap().as_deref(), Some("ticket 4711"));
         assert_eq!(reason("reason=+").unwrap(), None);
         assert!(reason(&format!("reason={}", "x".repeat(MAX_REASON_BYTES))).is_ok());

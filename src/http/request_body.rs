@@ -10,7 +10,7 @@ use rs_registry_support::input::gunzip;
 use serde::de::DeserializeOwned;
 use serde_json::json;
 
-use crate::http::answer::{Answer, json as json_answer};
+use crate::http::answer::{HttpResponse, json as json_answer};
 use crate::http::error::HttpError;
 use crate::http::request;
 use crate::http::state::AppState;
@@ -19,66 +19,68 @@ use crate::http::state::AppState;
 const MAX_REASON_CHARS: usize = 300;
 
 /// A request body and the format given by its Content-Type.
-pub struct SentBody {
+pub struct RequestPayload {
     pub format: RequestFormat,
     pub bytes: Bytes,
 }
 
 /// Determines the body format from the Content-Type.
 pub fn format(headers: &HeaderMap) -> Result<RequestFormat, HttpError> {
-    let content_type = request::joined(headers, &header::CONTENT_TYPE).ok_or(HttpError::NoContentType)?;
+    let content_type =
+        request::joined_header(headers, &header::CONTENT_TYPE).ok_or(HttpError::NoContentType)?;
     request_format(Some(&content_type)).map_err(|_| HttpError::UnsupportedMediaType)
 }
 
 /// Reads the entire body. The size limit applies both before and after decompression.
-pub async fn read(state: &AppState, headers: &HeaderMap, body: Body) -> Result<SentBody, HttpError> {
+pub async fn read(state: &AppState, headers: &HeaderMap, body: Body) -> Result<RequestPayload, HttpError> {
     let format = format(headers)?;
     let max_bytes = state.config.max_body_bytes;
-    let announced = headers.get(header::CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse().ok());
-    if announced.is_some_and(|length: u64| length > max_bytes as u64) {
+    let content_length =
+        headers.get(header::CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse().ok());
+    if content_length.is_some_and(|length: u64| length > max_bytes as u64) {
         return Err(HttpError::TooLarge);
     }
-    let patience = Duration::from_millis(state.config.request_header_timeout_ms);
-    let collecting = tokio::time::timeout(patience, Limited::new(body, max_bytes).collect());
-    let collected = collecting.await.map_err(|_| HttpError::Incomplete)?;
+    let read_timeout = Duration::from_millis(state.config.request_header_timeout_ms);
+    let collecting = tokio::time::timeout(read_timeout, Limited::new(body, max_bytes).collect());
+    let collected = collecting.await.map_err(|_| HttpError::IncompleteBody)?;
     let bytes = collected.map(|body| body.to_bytes()).map_err(|error| {
         let too_long = error.downcast_ref::<LengthLimitError>().is_some();
-        if too_long { HttpError::TooLarge } else { HttpError::Incomplete }
+        if too_long { HttpError::TooLarge } else { HttpError::IncompleteBody }
     })?;
     let encoding = headers.get(header::CONTENT_ENCODING).map(|encoding| encoding.as_bytes());
-    let is = |name: &[u8]| encoding.is_some_and(|encoding| encoding.eq_ignore_ascii_case(name));
+    let is_encoding = |name: &[u8]| encoding.is_some_and(|encoding| encoding.eq_ignore_ascii_case(name));
     match encoding {
-        None => Ok(SentBody { format, bytes }),
-        Some(_) if is(b"identity") => Ok(SentBody { format, bytes }),
+        None => Ok(RequestPayload { format, bytes }),
+        Some(_) if is_encoding(b"identity") => Ok(RequestPayload { format, bytes }),
         // `x-gzip` is an alias of `gzip` (RFC 9110).
-        Some(_) if is(b"gzip") || is(b"x-gzip") => {
-            let unreadable = |error: std::io::Error| unreadable(headers, format, error);
-            let bytes = gunzip(&bytes, max_bytes).map_err(unreadable)?.ok_or(HttpError::TooLarge)?;
-            Ok(SentBody { format, bytes })
+        Some(_) if is_encoding(b"gzip") || is_encoding(b"x-gzip") => {
+            let to_parse_error = |error: std::io::Error| parse_error(headers, format, error);
+            let bytes = gunzip(&bytes, max_bytes).map_err(to_parse_error)?.ok_or(HttpError::TooLarge)?;
+            Ok(RequestPayload { format, bytes })
         }
         Some(_) => Err(HttpError::UnsupportedEncoding),
     }
 }
 
 /// Deserializes a JSON body, or returns the error response.
-pub async fn json<T: DeserializeOwned>(state: &AppState, request: Request<Body>) -> Result<T, Answer> {
+pub async fn json<T: DeserializeOwned>(state: &AppState, request: Request<Body>) -> Result<T, HttpResponse> {
     let (head, body) = request.into_parts();
     let is_json = head.headers.contains_key(header::CONTENT_TYPE)
         && format(&head.headers).is_ok_and(|format| format == RequestFormat::Json);
     if !is_json {
         return Err(HttpError::UnsupportedMediaType.into());
     }
-    let sent = read(state, &head.headers, body).await?;
-    serde_json::from_slice(&sent.bytes)
+    let payload = read(state, &head.headers, body).await?;
+    serde_json::from_slice(&payload.bytes)
         .map_err(|error| json_answer(StatusCode::BAD_REQUEST, &json!({"error": error.to_string()})))
 }
 
 /// Builds the error for an unparsable body. The response echoes the request's media type, without parameters.
-pub fn unreadable(headers: &HeaderMap, format: RequestFormat, reason: impl ToString) -> HttpError {
+pub fn parse_error(headers: &HeaderMap, format: RequestFormat, reason: impl ToString) -> HttpError {
     let content_type = headers.get(header::CONTENT_TYPE).map(|value| value.as_bytes());
     let media_type = content_type.and_then(|value| value.split(|byte| *byte == b';').next());
     let media_type = media_type.and_then(|value| HeaderValue::from_bytes(value).ok());
     // Parser errors can quote arbitrarily long input.
     let reason = reason.to_string().chars().take(MAX_REASON_CHARS).collect();
-    HttpError::Unreadable { format, content_type: media_type, reason }
+    HttpError::MalformedBody { format, content_type: media_type, reason }
 }

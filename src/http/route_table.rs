@@ -4,13 +4,13 @@
 //! requires a handler.
 
 use axum::http::Method;
-use rs_registry_support::metrics::Route;
+use rs_registry_support::metrics::RouteLabel;
 
 use crate::auth::Role;
 use crate::dashboard::ASSETS;
 
 /// Segments in the longest route, including the Eureka prefix: `/eureka/v2/apps/{app}/{id}/status`.
-pub const MOST_WORDS: usize = 6;
+pub const MAX_SEGMENTS: usize = 6;
 
 /// The HTTP methods that routes distinguish. `HEAD` is served as `GET`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -25,7 +25,7 @@ pub enum Verb {
 
 /// The access level of a path. `GET`, `HEAD` and `OPTIONS` count as reads.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Access {
+pub enum RouteAccess {
     /// No authentication, and exempt from load shedding.
     Open,
     /// Reads require the `read` role; other methods require `write`.
@@ -40,19 +40,19 @@ pub enum Access {
 
 /// A route table entry: one path and its methods.
 #[derive(Debug, PartialEq, Eq)]
-pub struct Path<A: 'static> {
+pub struct RoutePath<A: 'static> {
     /// `{name}` matches any segment; [`FILE`] matches a dashboard asset.
-    pub words: &'static [&'static str],
-    pub access: Access,
-    pub methods: &'static [Endpoint<A>],
+    pub segments: &'static [&'static str],
+    pub access: RouteAccess,
+    pub methods: &'static [RouteMethod<A>],
 }
 
 /// One method of a path.
 #[derive(Debug, PartialEq, Eq)]
-pub struct Endpoint<A> {
+pub struct RouteMethod<A> {
     pub verb: Verb,
     pub action: A,
-    pub label: Route,
+    pub label: RouteLabel,
 }
 
 /// An operation of the Eureka API.
@@ -78,7 +78,7 @@ pub enum EurekaAction {
 
 /// A non-Eureka operation: health checks, metrics, the dashboard and the admin API.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Page {
+pub enum NodeAction {
     Live,
     Ready,
     Actuator,
@@ -122,151 +122,151 @@ const FILE: &str = "{file}";
 
 /// Eureka routes, relative to a prefix such as `/eureka`, `/eureka/v2` or `/v2`.
 #[rustfmt::skip]
-pub static EUREKA: &[Path<EurekaAction>] = {
+pub static EUREKA_ROUTES: &[RoutePath<EurekaAction>] = {
     use EurekaAction::*;
     &[
-        eureka(&["apps"], &[get(Applications, Route::Apps)]),
-        eureka(&["apps", "delta"], &[get(Delta, Route::Delta)]),
-        eureka(&["apps", "{app}"], &[get(Application, Route::App), post(Register, Route::Register)]),
+        eureka(&["apps"], &[get(Applications, RouteLabel::Apps)]),
+        eureka(&["apps", "delta"], &[get(Delta, RouteLabel::Delta)]),
+        eureka(&["apps", "{app}"], &[get(Application, RouteLabel::App), post(Register, RouteLabel::Register)]),
         eureka(&["apps", "{app}", "{id}"], &[
-            delete(Cancel, Route::Cancel),
-            get(Instance, Route::Instance),
-            put(Renew, Route::Renew),
+            delete(Cancel, RouteLabel::Cancel),
+            get(Instance, RouteLabel::Instance),
+            put(Renew, RouteLabel::Renew),
         ]),
         eureka(&["apps", "{app}", "{id}", "status"], &[
-            delete(RemoveStatus, Route::RemoveStatus),
-            put(SetStatus, Route::SetStatus),
+            delete(RemoveStatus, RouteLabel::RemoveStatus),
+            put(SetStatus, RouteLabel::SetStatus),
         ]),
-        eureka(&["apps", "{app}", "{id}", "metadata"], &[put(PutMetadata, Route::PutMetadata)]),
-        eureka(&["instances", "{id}"], &[get(InstanceById, Route::InstanceById)]),
-        eureka(&["vips", "{name}"], &[get(Vip, Route::Vip)]),
-        eureka(&["svips", "{name}"], &[get(SecureVip, Route::SecureVip)]),
-        eureka(&["peerreplication", "batch"], &[post(Replicate, Route::Replicate)]),
-        eureka(&["asg", "{name}", "status"], &[put(SetAsg, Route::Other)]),
-        eureka(&["status"], &[get(ServerStatus, Route::ServerStatus)]),
+        eureka(&["apps", "{app}", "{id}", "metadata"], &[put(PutMetadata, RouteLabel::PutMetadata)]),
+        eureka(&["instances", "{id}"], &[get(InstanceById, RouteLabel::InstanceById)]),
+        eureka(&["vips", "{name}"], &[get(Vip, RouteLabel::Vip)]),
+        eureka(&["svips", "{name}"], &[get(SecureVip, RouteLabel::SecureVip)]),
+        eureka(&["peerreplication", "batch"], &[post(Replicate, RouteLabel::Replicate)]),
+        eureka(&["asg", "{name}", "status"], &[put(SetAsg, RouteLabel::Other)]),
+        eureka(&["status"], &[get(ServerStatus, RouteLabel::ServerStatus)]),
     ]
 };
 
 /// Non-Eureka routes. `config/base_path.rs` rejects their first segments as a base path, except for the
 /// aliases of other servers' endpoints, which resolve to the same handlers under such a base path.
 #[rustfmt::skip]
-pub static PAGES: &[Path<Page>] = {
-    use Access::{Admin, Home, Open, Operations, Registry};
+pub static NODE_ROUTES: &[RoutePath<NodeAction>] = {
+    use RouteAccess::{Admin, Home, Open, Operations, Registry};
     &[
-        page(&["livez"], Open, &[get(Page::Live, Route::Livez)]),
-        page(&["readyz"], Open, &[get(Page::Ready, Route::Readyz)]),
-        page(&["actuator"], Registry, &[get(Page::Actuator, Route::Actuator)]),
+        page(&["livez"], Open, &[get(NodeAction::Live, RouteLabel::Livez)]),
+        page(&["readyz"], Open, &[get(NodeAction::Ready, RouteLabel::Readyz)]),
+        page(&["actuator"], Registry, &[get(NodeAction::Actuator, RouteLabel::Actuator)]),
         // Spring Boot health probes send no credentials.
-        page(&["actuator", "health"], Open, &[get(Page::ActuatorHealth, Route::Actuator)]),
-        page(&["actuator", "health", "liveness"], Open, &[get(Page::ActuatorLiveness, Route::Actuator)]),
-        page(&["actuator", "health", "readiness"], Open, &[get(Page::ActuatorHealth, Route::Actuator)]),
-        page(&["actuator", "info"], Registry, &[get(Page::ActuatorInfo, Route::Actuator)]),
-        page(&["actuator", "prometheus"], Registry, &[get(Page::Metrics, Route::Metrics)]),
+        page(&["actuator", "health"], Open, &[get(NodeAction::ActuatorHealth, RouteLabel::Actuator)]),
+        page(&["actuator", "health", "liveness"], Open, &[get(NodeAction::ActuatorLiveness, RouteLabel::Actuator)]),
+        page(&["actuator", "health", "readiness"], Open, &[get(NodeAction::ActuatorHealth, RouteLabel::Actuator)]),
+        page(&["actuator", "info"], Registry, &[get(NodeAction::ActuatorInfo, RouteLabel::Actuator)]),
+        page(&["actuator", "prometheus"], Registry, &[get(NodeAction::Metrics, RouteLabel::Metrics)]),
         // Spring Boot 1 and JHipster paths, polled by scripts that wait for a Eureka server.
-        page(&["health"], Open, &[get(Page::ActuatorHealth, Route::Actuator)]),
-        page(&["info"], Registry, &[get(Page::ActuatorInfo, Route::Actuator)]),
-        page(&["management", "health"], Open, &[get(Page::ActuatorHealth, Route::Actuator)]),
-        page(&["management", "info"], Registry, &[get(Page::ActuatorInfo, Route::Actuator)]),
-        page(&["management", "prometheus"], Registry, &[get(Page::Metrics, Route::Metrics)]),
-        page(&["metrics"], Registry, &[get(Page::Metrics, Route::Metrics)]),
-        page(&["serverinfo", "statusoverrides"], Registry, &[get(Page::StatusOverrides, Route::StatusOverrides)]),
-        page(&["api", "cluster"], Operations, &[get(Page::Cluster, Route::Cluster)]),
-        page(&["api", "cluster", "members"], Operations, &[post(Page::AddMember, Route::Cluster)]),
-        page(&["api", "cluster", "members", "{id}"], Operations, &[delete(Page::RemoveMember, Route::Cluster)]),
-        page(&["api", "cluster", "members", "{id}", "promote"], Operations, &[post(Page::PromoteMember, Route::Cluster)]),
-        page(&["api", "cluster", "members", "{id}", "address"], Operations, &[post(Page::SetMemberAddress, Route::Cluster)]),
-        page(&["api", "cluster", "transfer-leader"], Operations, &[post(Page::TransferLeadership, Route::Cluster)]),
+        page(&["health"], Open, &[get(NodeAction::ActuatorHealth, RouteLabel::Actuator)]),
+        page(&["info"], Registry, &[get(NodeAction::ActuatorInfo, RouteLabel::Actuator)]),
+        page(&["management", "health"], Open, &[get(NodeAction::ActuatorHealth, RouteLabel::Actuator)]),
+        page(&["management", "info"], Registry, &[get(NodeAction::ActuatorInfo, RouteLabel::Actuator)]),
+        page(&["management", "prometheus"], Registry, &[get(NodeAction::Metrics, RouteLabel::Metrics)]),
+        page(&["metrics"], Registry, &[get(NodeAction::Metrics, RouteLabel::Metrics)]),
+        page(&["serverinfo", "statusoverrides"], Registry, &[get(NodeAction::StatusOverrides, RouteLabel::StatusOverrides)]),
+        page(&["api", "cluster"], Operations, &[get(NodeAction::Cluster, RouteLabel::Cluster)]),
+        page(&["api", "cluster", "members"], Operations, &[post(NodeAction::AddMember, RouteLabel::Cluster)]),
+        page(&["api", "cluster", "members", "{id}"], Operations, &[delete(NodeAction::RemoveMember, RouteLabel::Cluster)]),
+        page(&["api", "cluster", "members", "{id}", "promote"], Operations, &[post(NodeAction::PromoteMember, RouteLabel::Cluster)]),
+        page(&["api", "cluster", "members", "{id}", "address"], Operations, &[post(NodeAction::SetMemberAddress, RouteLabel::Cluster)]),
+        page(&["api", "cluster", "transfer-leader"], Operations, &[post(NodeAction::TransferLeadership, RouteLabel::Cluster)]),
         // A backup exposes all data and is expensive to produce.
-        page(&["api", "backup"], Admin, &[get(Page::Backup, Route::Backup)]),
-        page(&["api", "instances"], Operations, &[get(Page::Instances, Route::Instances)]),
-        page(&["api", "instances", "{app}", "{id}"], Operations, &[get(Page::Instance, Route::Instances)]),
-        page(&["api", "applications"], Operations, &[get(Page::Applications, Route::Instances)]),
-        page(&["api", "applications", "{app}"], Operations, &[get(Page::Application, Route::Instances)]),
-        page(&["api", "applications", "{app}", "gone"], Registry, &[delete(Page::ForgetGone, Route::Instances)]),
-        page(&["api", "alerts"], Registry, &[get(Page::Alerts, Route::Instances)]),
-        page(&["api", "alerts", "acknowledge"], Registry, &[post(Page::AcknowledgeAlert, Route::Instances)]),
-        page(&["api", "alerts", "unacknowledge"], Registry, &[post(Page::UnacknowledgeAlert, Route::Instances)]),
-        page(&["api", "alerts", "silence"], Registry, &[post(Page::SilenceAlert, Route::Instances)]),
-        page(&["api", "alerts", "unsilence"], Registry, &[post(Page::UnsilenceAlert, Route::Instances)]),
+        page(&["api", "backup"], Admin, &[get(NodeAction::Backup, RouteLabel::Backup)]),
+        page(&["api", "instances"], Operations, &[get(NodeAction::Instances, RouteLabel::Instances)]),
+        page(&["api", "instances", "{app}", "{id}"], Operations, &[get(NodeAction::Instance, RouteLabel::Instances)]),
+        page(&["api", "applications"], Operations, &[get(NodeAction::Applications, RouteLabel::Instances)]),
+        page(&["api", "applications", "{app}"], Operations, &[get(NodeAction::Application, RouteLabel::Instances)]),
+        page(&["api", "applications", "{app}", "gone"], Registry, &[delete(NodeAction::ForgetGone, RouteLabel::Instances)]),
+        page(&["api", "alerts"], Registry, &[get(NodeAction::Alerts, RouteLabel::Instances)]),
+        page(&["api", "alerts", "acknowledge"], Registry, &[post(NodeAction::AcknowledgeAlert, RouteLabel::Instances)]),
+        page(&["api", "alerts", "unacknowledge"], Registry, &[post(NodeAction::UnacknowledgeAlert, RouteLabel::Instances)]),
+        page(&["api", "alerts", "silence"], Registry, &[post(NodeAction::SilenceAlert, RouteLabel::Instances)]),
+        page(&["api", "alerts", "unsilence"], Registry, &[post(NodeAction::UnsilenceAlert, RouteLabel::Instances)]),
         page(&["api", "troubles"], Registry, &[
-            get(Page::Troubles, Route::Instances),
-            post(Page::TakeTrouble, Route::Instances),
+            get(NodeAction::Troubles, RouteLabel::Instances),
+            post(NodeAction::TakeTrouble, RouteLabel::Instances),
         ]),
-        page(&["api", "changes"], Operations, &[get(Page::Changes, Route::Instances)]),
-        page(&["api", "lanes"], Operations, &[get(Page::Lanes, Route::Instances)]),
-        page(&["api", "overrides"], Operations, &[get(Page::Overrides, Route::Instances)]),
-        page(&["api", "drains"], Registry, &[post(Page::Drain, Route::SetStatus)]),
-        page(&["api", "readers"], Operations, &[get(Page::Readers, Route::Readers)]),
-        page(&["api", "watch"], Registry, &[get(Page::Watch, Route::Watch)]),
-        page(&["api", "prometheus"], Registry, &[get(Page::Prometheus, Route::Prometheus)]),
-        page(&["api", "dashboard", "events"], Operations, &[get(Page::DashboardEvents, Route::Dashboard)]),
-        page(&["api", "dashboard", "sign-out"], Operations, &[get(Page::SignOut, Route::Dashboard)]),
-        page(&[], Home, &[get(Page::Dashboard, Route::Dashboard)]),
-        page(&["favicon.svg"], Registry, &[get(Page::Dashboard, Route::Dashboard)]),
-        page(&["dashboard", FILE], Registry, &[get(Page::Dashboard, Route::Dashboard)]),
+        page(&["api", "changes"], Operations, &[get(NodeAction::Changes, RouteLabel::Instances)]),
+        page(&["api", "lanes"], Operations, &[get(NodeAction::Lanes, RouteLabel::Instances)]),
+        page(&["api", "overrides"], Operations, &[get(NodeAction::Overrides, RouteLabel::Instances)]),
+        page(&["api", "drains"], Registry, &[post(NodeAction::Drain, RouteLabel::SetStatus)]),
+        page(&["api", "readers"], Operations, &[get(NodeAction::Readers, RouteLabel::Readers)]),
+        page(&["api", "watch"], Registry, &[get(NodeAction::Watch, RouteLabel::Watch)]),
+        page(&["api", "prometheus"], Registry, &[get(NodeAction::Prometheus, RouteLabel::Prometheus)]),
+        page(&["api", "dashboard", "events"], Operations, &[get(NodeAction::DashboardEvents, RouteLabel::Dashboard)]),
+        page(&["api", "dashboard", "sign-out"], Operations, &[get(NodeAction::SignOut, RouteLabel::Dashboard)]),
+        page(&[], Home, &[get(NodeAction::Dashboard, RouteLabel::Dashboard)]),
+        page(&["favicon.svg"], Registry, &[get(NodeAction::Dashboard, RouteLabel::Dashboard)]),
+        page(&["dashboard", FILE], Registry, &[get(NodeAction::Dashboard, RouteLabel::Dashboard)]),
     ]
 };
 
 /// Unmatched paths inherit the access level and metrics label of their sibling routes.
-pub fn unknown(words: &[&str]) -> (Access, Route) {
-    match words {
-        ["actuator", "health", ..] => (Access::Open, Route::Actuator),
-        ["actuator", ..] => (Access::Registry, Route::Actuator),
-        ["dashboard", ..] => (Access::Registry, Route::Dashboard),
-        ["api", "cluster", ..] => (Access::Operations, Route::Cluster),
-        ["api", "instances", ..] => (Access::Operations, Route::Instances),
-        ["api", "readers", ..] => (Access::Operations, Route::Readers),
-        ["api", "dashboard", ..] => (Access::Operations, Route::Dashboard),
-        ["api", _, ..] => (Access::Operations, Route::Other),
-        _ => (Access::Registry, Route::Other),
+pub fn fallback_access(segments: &[&str]) -> (RouteAccess, RouteLabel) {
+    match segments {
+        ["actuator", "health", ..] => (RouteAccess::Open, RouteLabel::Actuator),
+        ["actuator", ..] => (RouteAccess::Registry, RouteLabel::Actuator),
+        ["dashboard", ..] => (RouteAccess::Registry, RouteLabel::Dashboard),
+        ["api", "cluster", ..] => (RouteAccess::Operations, RouteLabel::Cluster),
+        ["api", "instances", ..] => (RouteAccess::Operations, RouteLabel::Instances),
+        ["api", "readers", ..] => (RouteAccess::Operations, RouteLabel::Readers),
+        ["api", "dashboard", ..] => (RouteAccess::Operations, RouteLabel::Dashboard),
+        ["api", _, ..] => (RouteAccess::Operations, RouteLabel::Other),
+        _ => (RouteAccess::Registry, RouteLabel::Other),
     }
 }
 
 const fn page(
-    words: &'static [&'static str],
-    access: Access,
-    methods: &'static [Endpoint<Page>],
-) -> Path<Page> {
-    Path { words, access, methods }
+    segments: &'static [&'static str],
+    access: RouteAccess,
+    methods: &'static [RouteMethod<NodeAction>],
+) -> RoutePath<NodeAction> {
+    RoutePath { segments, access, methods }
 }
 
 const fn eureka(
-    words: &'static [&'static str],
-    methods: &'static [Endpoint<EurekaAction>],
-) -> Path<EurekaAction> {
-    Path { words, access: Access::Registry, methods }
+    segments: &'static [&'static str],
+    methods: &'static [RouteMethod<EurekaAction>],
+) -> RoutePath<EurekaAction> {
+    RoutePath { segments, access: RouteAccess::Registry, methods }
 }
 
-const fn delete<A: Copy>(action: A, label: Route) -> Endpoint<A> {
-    Endpoint { verb: Verb::Delete, action, label }
+const fn delete<A: Copy>(action: A, label: RouteLabel) -> RouteMethod<A> {
+    RouteMethod { verb: Verb::Delete, action, label }
 }
 
-const fn get<A: Copy>(action: A, label: Route) -> Endpoint<A> {
-    Endpoint { verb: Verb::Get, action, label }
+const fn get<A: Copy>(action: A, label: RouteLabel) -> RouteMethod<A> {
+    RouteMethod { verb: Verb::Get, action, label }
 }
 
-const fn post<A: Copy>(action: A, label: Route) -> Endpoint<A> {
-    Endpoint { verb: Verb::Post, action, label }
+const fn post<A: Copy>(action: A, label: RouteLabel) -> RouteMethod<A> {
+    RouteMethod { verb: Verb::Post, action, label }
 }
 
-const fn put<A: Copy>(action: A, label: Route) -> Endpoint<A> {
-    Endpoint { verb: Verb::Put, action, label }
+const fn put<A: Copy>(action: A, label: RouteLabel) -> RouteMethod<A> {
+    RouteMethod { verb: Verb::Put, action, label }
 }
 
-impl<A> Path<A> {
-    pub fn matches(&self, words: &[&str]) -> bool {
-        let matches = |(pattern, word): (&&str, &&str)| match *pattern {
-            FILE => ASSETS.iter().any(|asset| asset.path.strip_prefix("/dashboard/") == Some(word)),
-            pattern => pattern == *word || pattern.starts_with('{'),
+impl<A> RoutePath<A> {
+    pub fn matches(&self, segments: &[&str]) -> bool {
+        let matches = |(pattern, segment): (&&str, &&str)| match *pattern {
+            FILE => ASSETS.iter().any(|asset| asset.path.strip_prefix("/dashboard/") == Some(segment)),
+            pattern => pattern == *segment || pattern.starts_with('{'),
         };
-        self.words.len() == words.len() && self.words.iter().zip(words).all(matches)
+        self.segments.len() == segments.len() && self.segments.iter().zip(segments).all(matches)
     }
 
     pub fn verbs(&self) -> impl Iterator<Item = Verb> {
         self.methods.iter().map(|endpoint| endpoint.verb)
     }
 
-    pub fn endpoint(&self, verb: Verb) -> Option<&Endpoint<A>> {
+    pub fn endpoint(&self, verb: Verb) -> Option<&RouteMethod<A>> {
         self.methods.iter().find(|endpoint| endpoint.verb == verb)
     }
 }
@@ -296,15 +296,15 @@ impl Verb {
     }
 }
 
-impl Access {
+impl RouteAccess {
     /// The role that a request requires, or `None` if it is public.
     pub fn role(self, verb: Verb) -> Option<Role> {
-        let reads = matches!(verb, Verb::Get | Verb::Options);
+        let is_read = matches!(verb, Verb::Get | Verb::Options);
         match self {
             Self::Open => None,
             Self::Home if verb == Verb::Options => None,
             Self::Admin => Some(Role::Admin),
-            _ if reads => Some(Role::Read),
+            _ if is_read => Some(Role::Read),
             Self::Operations => Some(Role::Admin),
             Self::Registry | Self::Home => Some(Role::Write),
         }

@@ -1,4 +1,4 @@
-//! Dispatches each request to the handler for its [`Target`].
+//! Dispatches each request to the handler for its [`RouteMatch`].
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -8,15 +8,15 @@ use axum::BoxError;
 use axum::body::{Body, Bytes};
 use axum::http::{HeaderValue, Method, Request, StatusCode, header};
 
-use crate::auth::WriteRights;
-use crate::http::answer::{Answer, empty, not_utf8, redirect, text, with};
-use crate::http::routing::{LeadsTo, Target, is_eureka, is_prefix};
+use crate::auth::WriteAuthorizer;
+use crate::http::answer::{HttpResponse, empty, not_utf8, redirect, text, with_header};
+use crate::http::routing::{Destination, RouteMatch, is_eureka, is_prefix};
 use crate::http::state::AppState;
 use crate::http::watch::catch_up;
-use crate::http::watch::hold::{Hold, LastSent};
+use crate::http::watch::hold::{LastSentIndex, LongPoll};
 use crate::http::{admin, eureka, request};
-use crate::readers::{Readers, Reading};
-use crate::serving::Clients;
+use crate::readers::{InFlightRead, ReaderTracker};
+use crate::serving::ClientKind;
 use crate::xds::XdsService;
 
 /// Serves all routes of a node. Clones share their state.
@@ -30,76 +30,78 @@ impl HttpService {
         Self { state }
     }
 
-    pub fn readers(&self) -> &Readers {
+    pub fn readers(&self) -> &ReaderTracker {
         &self.state.readers
     }
 
     /// Identifies this cluster in reader cookies.
     pub fn cluster_mark(&self) -> u32 {
-        self.state.state_machine.cluster_mark()
+        self.state.state_machine.cluster_tag()
     }
 
-    pub fn write_rights(&self) -> &WriteRights {
-        &self.state.write_rights
+    pub fn write_permissions(&self) -> &WriteAuthorizer {
+        &self.state.write_permissions
     }
 
     pub fn xds(&self) -> &XdsService {
-        &self.state.following.xds
+        &self.state.subscriptions.xds
     }
 
     /// Whether this node accepts a new xDS stream.
-    pub fn serves_streams(&self) -> bool {
-        self.state.standing.now().serves(Clients::Stay) && self.state.following.xds.has_place()
+    pub fn accepts_xds_streams(&self) -> bool {
+        self.state.serving.current().serves(ClientKind::Streaming)
+            && self.state.subscriptions.xds.has_capacity()
     }
 
-    pub async fn answer<B>(&self, request: Request<B>) -> Answer
+    pub async fn handle<B>(&self, request: Request<B>) -> HttpResponse
     where
         B: http_body::Body<Data = Bytes> + Send + 'static,
         B::Error: Into<BoxError>,
     {
-        let target = Target::new(request.method(), request.uri().path());
-        self.answer_at(target, request).await
+        let target = RouteMatch::new(request.method(), request.uri().path());
+        self.handle_routed(target, request).await
     }
 
     /// Returns a future to await before handling the request, if it must wait: either for this node to
     /// catch up with the client, or as a long poll. The future resolves to the time waited. It is boxed to
     /// keep the per-connection future small, since few requests wait.
-    pub fn hold<B>(
+    pub fn pre_handler_wait<B>(
         &self,
-        target: &Target,
+        target: &RouteMatch,
         request: &Request<B>,
-        connection: &LastSent,
-        reading: Option<&Reading>,
+        connection: &LastSentIndex,
+        reading: Option<&InFlightRead>,
     ) -> Option<Pin<Box<dyn Future<Output = Duration> + Send>>> {
         let headers = request.headers();
-        let reads = matches!(target.leads_to, LeadsTo::Eureka(_))
+        let is_read = matches!(target.destination, Destination::Eureka(_))
             && matches!(*request.method(), Method::GET | Method::HEAD);
-        let missing = if reads { catch_up::missing(&self.state, headers) } else { None };
-        let hold = target.options.hold.and_then(|_| {
-            let is_known = reading.is_some_and(|it| self.state.readers.index_of(it.reader()).is_some());
-            let cluster = self.state.state_machine.cluster_mark();
-            Hold::new(target, request.uri().path(), headers, connection, is_known, cluster)
+        let unapplied_index = if is_read { catch_up::unapplied_index(&self.state, headers) } else { None };
+        let pre_handler_wait = target.options.hold.and_then(|_| {
+            let is_recent_reader =
+                reading.is_some_and(|it| self.state.readers.index_of(it.reader()).is_some());
+            let cluster = self.state.state_machine.cluster_tag();
+            LongPoll::new(target, request.uri().path(), headers, connection, is_recent_reader, cluster)
         });
-        if missing.is_none() && hold.is_none() {
+        if unapplied_index.is_none() && pre_handler_wait.is_none() {
             return None;
         }
         let state = self.state.clone();
         Some(Box::pin(async move {
-            let begin = Instant::now();
-            let longest = hold.as_ref().map_or(Duration::MAX, Hold::longest);
-            let has_all = match missing {
-                Some(index) => catch_up::wait(&state, index, longest).await,
+            let start = Instant::now();
+            let max_wait = pre_handler_wait.as_ref().map_or(Duration::MAX, LongPoll::max_wait);
+            let is_caught_up = match unapplied_index {
+                Some(index) => catch_up::wait(&state, index, max_wait).await,
                 None => true,
             };
-            if let Some(hold) = hold.filter(|_| has_all) {
-                hold.wait(&state, begin.elapsed()).await;
+            if let Some(pre_handler_wait) = pre_handler_wait.filter(|_| is_caught_up) {
+                pre_handler_wait.wait(&state, start.elapsed()).await;
             }
-            begin.elapsed()
+            start.elapsed()
         }))
     }
 
     /// Handles a request that has already been routed.
-    pub async fn answer_at<B>(&self, target: Target, request: Request<B>) -> Answer
+    pub async fn handle_routed<B>(&self, target: RouteMatch, request: Request<B>) -> HttpResponse
     where
         B: http_body::Body<Data = Bytes> + Send + 'static,
         B::Error: Into<BoxError>,
@@ -109,34 +111,36 @@ impl HttpService {
         if let Some((_, last)) = base_path.rsplit_once('/').filter(|_| path == base_path) {
             return redirect(&format!("{last}/"));
         }
-        let is_head_of_page = request.method() == Method::HEAD && !is_eureka(path);
+        let is_non_eureka_head = request.method() == Method::HEAD && !is_eureka(path);
         let request = request.map(|body| if body.is_end_stream() { Body::empty() } else { Body::new(body) });
         // Rarely used handlers are boxed, here and in `eureka`, to keep the per-connection future small.
-        let answer = match target.leads_to {
-            LeadsTo::Eureka(action) => eureka::handlers::answer(&self.state, target, action, request).await,
-            LeadsTo::Page(page) => {
-                Box::pin(admin::handlers::answer(&self.state, target, page, request)).await
+        let response = match target.destination {
+            Destination::Eureka(action) => {
+                eureka::handlers::handle(&self.state, target, action, request).await
+            }
+            Destination::Node(action) => {
+                Box::pin(admin::handlers::handle(&self.state, target, action, request)).await
             }
             // CONNECT has no path.
-            LeadsTo::OtherMethods(methods) if !request.uri().path().is_empty() => {
-                let asks_for_them = request.method() == Method::OPTIONS;
-                let status = if asks_for_them { StatusCode::OK } else { StatusCode::METHOD_NOT_ALLOWED };
-                return with(empty(status), header::ALLOW, methods.allow());
+            Destination::MethodNotAllowed(methods) if !request.uri().path().is_empty() => {
+                let is_options = request.method() == Method::OPTIONS;
+                let status = if is_options { StatusCode::OK } else { StatusCode::METHOD_NOT_ALLOWED };
+                return with_header(empty(status), header::ALLOW, methods.allow());
             }
-            LeadsTo::OtherMethods(_) | LeadsTo::Nothing => match way_to_dashboard(&request) {
-                Some(place) => return redirect(&place),
+            Destination::MethodNotAllowed(_) | Destination::NotFound => match dashboard_location(&request) {
+                Some(location) => return redirect(&location),
                 None => empty(StatusCode::NOT_FOUND),
             },
-            LeadsTo::NotUtf8 => not_utf8(),
-            LeadsTo::BadOption(error) => text(StatusCode::BAD_REQUEST, "text/plain", error.to_string()),
+            Destination::NotUtf8 => not_utf8(),
+            Destination::BadOption(error) => text(StatusCode::BAD_REQUEST, "text/plain", error.to_string()),
         };
-        if is_head_of_page { without_body(answer) } else { answer }
+        if is_non_eureka_head { without_body(response) } else { response }
     }
 }
 
 /// The relative path to the dashboard, for a browser that opens a bare Eureka prefix such as `/eureka/`.
-fn way_to_dashboard(request: &Request<Body>) -> Option<String> {
-    let accept = request::joined(request.headers(), &header::ACCEPT);
+fn dashboard_location(request: &Request<Body>) -> Option<String> {
+    let accept = request::joined_header(request.headers(), &header::ACCEPT);
     let is_browser = matches!(*request.method(), Method::GET | Method::HEAD)
         && accept.is_some_and(|accept| accept.contains("text/html"));
     let path = request.uri().path();
@@ -147,28 +151,28 @@ fn way_to_dashboard(request: &Request<Body>) -> Option<String> {
 }
 
 /// Converts a response for a HEAD request: drops the body, even a stream, but keeps its length if known.
-fn without_body(mut answer: Answer) -> Answer {
-    if let Some(length) = http_body::Body::size_hint(answer.body()).exact() {
-        answer.headers_mut().entry(header::CONTENT_LENGTH).or_insert(HeaderValue::from(length));
+fn without_body(mut response: HttpResponse) -> HttpResponse {
+    if let Some(length) = http_body::Body::size_hint(response.body()).exact() {
+        response.headers_mut().entry(header::CONTENT_LENGTH).or_insert(HeaderValue::from(length));
     }
-    *answer.body_mut() = Body::empty();
-    answer
+    *response.body_mut() = Body::empty();
+    response
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::node::leading_node;
+    use crate::node::single_node_leader;
 
     /// Every connection holds one of these futures, so the size is multiplied by the number of clients.
-    const MOST_BYTES: usize = 4500;
+    const MAX_FUTURE_BYTES: usize = 4500;
 
     #[tokio::test]
-    async fn the_future_of_an_answer_is_small() {
+    async fn handler_future_is_small() {
         let dir = tempfile::tempdir().unwrap();
-        let node = leading_node(dir.path()).await;
+        let node = single_node_leader(dir.path()).await;
         let service = node.http_service();
-        let answer = service.answer(Request::new(Body::empty()));
-        assert!(size_of_val(&answer) <= MOST_BYTES, "{} bytes", size_of_val(&answer));
+        let future = service.handle(Request::new(Body::empty()));
+        assert!(size_of_val(&future) <= MAX_FUTURE_BYTES, "{} bytes", size_of_val(&future));
     }
 }

@@ -10,7 +10,7 @@ use tokio::time::Instant;
 /// starved of CPU could not accept renewals either, so that time must not count against any lease.
 #[derive(Debug)]
 pub struct LeaseClock {
-    longest_step: Duration,
+    max_step: Duration,
     last_pulse: Instant,
     at_last_pulse: Duration,
 }
@@ -18,12 +18,12 @@ pub struct LeaseClock {
 impl LeaseClock {
     /// Creates a clock that expects a pulse every `pulse`.
     pub fn new(pulse: Duration, now: Instant) -> Self {
-        Self { longest_step: pulse * 2, last_pulse: now, at_last_pulse: Duration::ZERO }
+        Self { max_step: pulse * 2, last_pulse: now, at_last_pulse: Duration::ZERO }
     }
 
     /// Advances the clock, unless it is paused (`running` is false).
-    pub fn pulse(&mut self, now: Instant, counting: bool) {
-        if counting {
+    pub fn pulse(&mut self, now: Instant, running: bool) {
+        if running {
             self.at_last_pulse += self.step(now);
         }
         self.last_pulse = now;
@@ -34,13 +34,13 @@ impl LeaseClock {
     }
 
     /// Returns the current time, including the time since the last pulse.
-    pub fn read_ms(&self, now: Instant) -> u64 {
+    pub fn now_ms(&self, now: Instant) -> u64 {
         // Round up so that a deadline derived from this reading never fires early.
         millis(self.at_last_pulse + self.step(now)) + 1
     }
 
     fn step(&self, now: Instant) -> Duration {
-        now.saturating_duration_since(self.last_pulse).min(self.longest_step)
+        now.saturating_duration_since(self.last_pulse).min(self.max_step)
     }
 }
 
@@ -51,7 +51,7 @@ mod tests {
     const PULSE: Duration = Duration::from_millis(50);
 
     #[test]
-    fn passes_with_the_pulses() {
+    fn advances_with_each_pulse() {
         let start = Instant::now();
         let mut clock = LeaseClock::new(PULSE, start);
         clock.pulse(start + PULSE, true);
@@ -61,16 +61,16 @@ mod tests {
     }
 
     #[test]
-    fn a_stop_of_the_process_counts_as_two_pulses_at_most() {
+    fn process_stall_counts_as_at_most_two_pulses() {
         let start = Instant::now();
         let mut clock = LeaseClock::new(PULSE, start);
         clock.pulse(start + Duration::from_secs(60), true);
         assert_eq!(clock.at_last_pulse_ms(), 100);
-        assert!(clock.read_ms(start + Duration::from_secs(120)) <= 201);
+        assert!(clock.now_ms(start + Duration::from_secs(120)) <= 201);
     }
 
     #[test]
-    fn stands_still_while_not_counting() {
+    fn does_not_advance_while_paused() {
         let start = Instant::now();
         let mut clock = LeaseClock::new(PULSE, start);
         clock.pulse(start + PULSE, false);

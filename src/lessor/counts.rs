@@ -2,9 +2,9 @@
 //! incrementally, so reading them never requires a scan.
 
 use foldhash::HashMap;
-use rs_registry_core::registry::{AppName, LaneApp, Scope};
+use rs_registry_core::registry::{AppName, LaneApp, PreservationScope};
 
-use super::replacements::{Replacements, Role};
+use super::replacements::{ReplacementRole, ReplacementTracker};
 
 /// The state of a lease as tracked by the leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -13,7 +13,7 @@ pub enum LeaseState {
     Inherited,
     Renewed,
     /// Expired or about to expire.
-    Silent,
+    Overdue,
     /// Expired, but held by self-preservation.
     Held,
 }
@@ -22,7 +22,7 @@ pub enum LeaseState {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct CountedLease {
     pub state: LeaseState,
-    pub role: Role,
+    pub role: ReplacementRole,
     pub is_from_site: bool,
 }
 
@@ -32,72 +32,73 @@ pub struct LeaseCounts {
     pub leases: u32,
     pub inherited: u32,
     /// Includes held leases.
-    pub silent: u32,
+    pub overdue: u32,
 }
 
 #[derive(Debug, Default)]
 pub struct CountsByScope {
     /// Totals for the cluster and for each site.
-    totals: HashMap<Scope, Totals>,
-    applications: HashMap<AppName, Application>,
+    totals: HashMap<PreservationScope, ScopeTotals>,
+    applications: HashMap<AppName, ApplicationCounts>,
 }
 
 #[derive(Debug, Clone, Copy, Default)]
-struct Totals {
+struct ScopeTotals {
     counts: LeaseCounts,
-    silent_applications: u32,
+    overdue_applications: u32,
 }
 
 #[derive(Debug)]
-struct Application {
+struct ApplicationCounts {
     /// The cluster or site that this application counts toward.
-    enclosing: Scope,
+    enclosing: PreservationScope,
     /// Counts including replaced leases.
     all: LeaseCounts,
-    replacements: Replacements,
+    replacements: ReplacementTracker,
     replaced: u32,
 }
 
 impl CountsByScope {
-    pub fn of(&self, scope: &Scope) -> LeaseCounts {
+    pub fn get(&self, scope: &PreservationScope) -> LeaseCounts {
         match scope {
-            Scope::Cluster | Scope::Site(_) => self.totals(scope).counts,
-            Scope::Application(app) => {
-                self.applications.get(app).map(Application::counts).unwrap_or_default()
+            PreservationScope::Cluster | PreservationScope::Site(_) => self.totals(scope).counts,
+            PreservationScope::Application(app) => {
+                self.applications.get(app).map(ApplicationCounts::counts).unwrap_or_default()
             }
         }
     }
 
     /// Returns the number of applications with overdue leases in the cluster or a site.
-    pub fn silent_applications(&self, scope: &Scope) -> u32 {
-        self.totals(scope).silent_applications
+    pub fn overdue_applications(&self, scope: &PreservationScope) -> u32 {
+        self.totals(scope).overdue_applications
     }
 
     /// The scopes that contain an application's leases, widest first.
-    pub fn scopes_of(&self, app: &AppName) -> [Scope; 2] {
-        let enclosing = self.applications.get(app).map_or(Scope::Cluster, |it| it.enclosing.clone());
-        [enclosing, Scope::Application(app.clone())]
+    pub fn scopes_of(&self, app: &AppName) -> [PreservationScope; 2] {
+        let enclosing =
+            self.applications.get(app).map_or(PreservationScope::Cluster, |it| it.enclosing.clone());
+        [enclosing, PreservationScope::Application(app.clone())]
     }
 
-    fn totals(&self, scope: &Scope) -> Totals {
+    fn totals(&self, scope: &PreservationScope) -> ScopeTotals {
         self.totals.get(scope).copied().unwrap_or_default()
     }
 
     /// Records that a lease was added (`before` is `None`), removed (`after` is `None`) or updated.
-    pub fn change(&mut self, app: &AppName, before: Option<CountedLease>, after: Option<CountedLease>) {
+    pub fn update(&mut self, app: &AppName, before: Option<CountedLease>, after: Option<CountedLease>) {
         if before == after {
             return;
         }
         let is_from_site = after.or(before).is_some_and(|lease| lease.is_from_site);
         let application =
-            self.applications.entry(app.clone()).or_insert_with(|| Application::new(app, is_from_site));
-        let former = application.counts();
-        application.change(before, after);
+            self.applications.entry(app.clone()).or_insert_with(|| ApplicationCounts::new(app, is_from_site));
+        let previous = application.counts();
+        application.update(before, after);
         let counts = application.counts();
         let totals = self.totals.entry(application.enclosing.clone()).or_default();
-        totals.counts.replace(former, counts);
-        totals.silent_applications =
-            totals.silent_applications + u32::from(counts.silent > 0) - u32::from(former.silent > 0);
+        totals.counts.replace(previous, counts);
+        totals.overdue_applications =
+            totals.overdue_applications + u32::from(counts.overdue > 0) - u32::from(previous.overdue > 0);
         if totals.counts.leases == 0 {
             self.totals.remove(&application.enclosing);
         }
@@ -107,52 +108,57 @@ impl CountsByScope {
     }
 }
 
-impl Application {
+impl ApplicationCounts {
     fn new(app: &AppName, is_from_site: bool) -> Self {
-        let site = is_from_site.then(|| LaneApp::named(app)).flatten();
-        let enclosing = site.map_or(Scope::Cluster, |named| Scope::Site(named.lane));
-        Self { enclosing, all: LeaseCounts::default(), replacements: Replacements::default(), replaced: 0 }
+        let site = is_from_site.then(|| LaneApp::from_qualified_name(app)).flatten();
+        let enclosing = site.map_or(PreservationScope::Cluster, |named| PreservationScope::Site(named.lane));
+        Self {
+            enclosing,
+            all: LeaseCounts::default(),
+            replacements: ReplacementTracker::default(),
+            replaced: 0,
+        }
     }
 
     fn counts(&self) -> LeaseCounts {
-        let LeaseCounts { leases, inherited, silent } = self.all;
-        LeaseCounts { leases: leases - self.replaced, inherited, silent: silent - self.replaced }
+        let LeaseCounts { leases, inherited, overdue } = self.all;
+        LeaseCounts { leases: leases - self.replaced, inherited, overdue: overdue - self.replaced }
     }
 
-    fn change(&mut self, before: Option<CountedLease>, after: Option<CountedLease>) {
-        self.all.change(before.map(|lease| lease.state), after.map(|lease| lease.state));
+    fn update(&mut self, before: Option<CountedLease>, after: Option<CountedLease>) {
+        self.all.update(before.map(|lease| lease.state), after.map(|lease| lease.state));
         let (before, after) = (before.map(|lease| lease.role), after.map(|lease| lease.role));
         if before != after {
-            self.replacements.change(before, after);
+            self.replacements.update(before, after);
             self.replaced = self.replacements.count();
         }
     }
 }
 
 impl LeaseCounts {
-    fn change(&mut self, before: Option<LeaseState>, after: Option<LeaseState>) {
+    fn update(&mut self, before: Option<LeaseState>, after: Option<LeaseState>) {
         if let Some(state) = before {
             self.leases -= 1;
             self.inherited -= u32::from(state == LeaseState::Inherited);
-            self.silent -= u32::from(is_silent(state));
+            self.overdue -= u32::from(is_overdue(state));
         }
         if let Some(state) = after {
             self.leases += 1;
             self.inherited += u32::from(state == LeaseState::Inherited);
-            self.silent += u32::from(is_silent(state));
+            self.overdue += u32::from(is_overdue(state));
         }
     }
 
     /// Updates this sum after one of its terms changed from `previous` to `current`.
-    fn replace(&mut self, former: Self, now: Self) {
-        self.leases = self.leases + now.leases - former.leases;
-        self.inherited = self.inherited + now.inherited - former.inherited;
-        self.silent = self.silent + now.silent - former.silent;
+    fn replace(&mut self, previous: Self, current: Self) {
+        self.leases = self.leases + current.leases - previous.leases;
+        self.inherited = self.inherited + current.inherited - previous.inherited;
+        self.overdue = self.overdue + current.overdue - previous.overdue;
     }
 }
 
-fn is_silent(state: LeaseState) -> bool {
-    matches!(state, LeaseState::Silent | LeaseState::Held)
+fn is_overdue(state: LeaseState) -> bool {
+    matches!(state, LeaseState::Overdue | LeaseState::Held)
 }
 
 #[cfg(test)]
@@ -165,56 +171,56 @@ mod tests {
 
     /// The third lease is a replacement for the last.
     const LEASES: [CountedLease; 5] = [
-        CountedLease { state: LeaseState::Inherited, role: Role::None, is_from_site: false },
-        CountedLease { state: LeaseState::Renewed, role: Role::Started(5), is_from_site: false },
-        CountedLease { state: LeaseState::Renewed, role: Role::Started(20), is_from_site: false },
-        CountedLease { state: LeaseState::Silent, role: Role::Stopped(30), is_from_site: false },
-        CountedLease { state: LeaseState::Held, role: Role::Stopped(10), is_from_site: false },
+        CountedLease { state: LeaseState::Inherited, role: ReplacementRole::None, is_from_site: false },
+        CountedLease { state: LeaseState::Renewed, role: ReplacementRole::Started(5), is_from_site: false },
+        CountedLease { state: LeaseState::Renewed, role: ReplacementRole::Started(20), is_from_site: false },
+        CountedLease { state: LeaseState::Overdue, role: ReplacementRole::Stopped(30), is_from_site: false },
+        CountedLease { state: LeaseState::Held, role: ReplacementRole::Stopped(10), is_from_site: false },
     ];
 
-    fn counted(leases: &[CountedLease]) -> LeaseCounts {
+    fn expected_counts(leases: &[CountedLease]) -> LeaseCounts {
         let count =
-            |wanted: &[CountedLease]| leases.iter().filter(|lease| wanted.contains(lease)).count() as u32;
+            |kinds: &[CountedLease]| leases.iter().filter(|lease| kinds.contains(lease)).count() as u32;
         let replaced = count(&LEASES[2..3]).min(count(&LEASES[4..]));
         LeaseCounts {
             leases: leases.len() as u32 - replaced,
             inherited: count(&LEASES[..1]),
-            silent: count(&LEASES[3..]) - replaced,
+            overdue: count(&LEASES[3..]) - replaced,
         }
     }
 
     proptest! {
         #[test]
-        fn the_counts_are_those_of_a_scan(
+        fn incremental_counts_match_a_full_scan(
             changes in vec((0..3_usize, 0..4_usize, select(LEASES.to_vec())), 0..60)
         ) {
             let apps = ["A", "B", "C"].map(|app| AppName::parse(app).unwrap());
             let mut counts = CountsByScope::default();
-            let mut held: HashMap<(usize, usize), CountedLease> = HashMap::default();
-            let compare = |counts: &CountsByScope, held: &HashMap<(usize, usize), CountedLease>| {
-                let (mut all, mut silent_applications) = (LeaseCounts::default(), 0);
-                for (place, app) in apps.iter().enumerate() {
-                    let of_app = held.iter().filter(|((app, _), _)| *app == place).map(|(_, held)| *held);
-                    let expected = counted(&of_app.collect::<Vec<_>>());
+            let mut tracked: HashMap<(usize, usize), CountedLease> = HashMap::default();
+            let compare = |counts: &CountsByScope, tracked: &HashMap<(usize, usize), CountedLease>| {
+                let (mut all, mut overdue_applications) = (LeaseCounts::default(), 0);
+                for (index, app) in apps.iter().enumerate() {
+                    let of_app = tracked.iter().filter(|((app, _), _)| *app == index).map(|(_, tracked)| *tracked);
+                    let expected = expected_counts(&of_app.collect::<Vec<_>>());
                     all.replace(LeaseCounts::default(), expected);
-                    silent_applications += u32::from(expected.silent > 0);
-                    assert_eq!(counts.of(&Scope::Application(app.clone())), expected);
+                    overdue_applications += u32::from(expected.overdue > 0);
+                    assert_eq!(counts.get(&PreservationScope::Application(app.clone())), expected);
                 }
-                assert_eq!(counts.of(&Scope::Cluster), all);
-                assert_eq!(counts.silent_applications(&Scope::Cluster), silent_applications);
+                assert_eq!(counts.get(&PreservationScope::Cluster), all);
+                assert_eq!(counts.overdue_applications(&PreservationScope::Cluster), overdue_applications);
             };
             for (app, id, after) in changes {
-                let before = held.insert((app, id), after);
-                counts.change(&apps[app], before, Some(after));
-                compare(&counts, &held);
+                let before = tracked.insert((app, id), after);
+                counts.update(&apps[app], before, Some(after));
+                compare(&counts, &tracked);
             }
             // Remove renewed leases first so that they do not become replacements for the remaining ones.
-            let mut left: Vec<_> = held.clone().into_iter().collect();
-            left.sort_by_key(|(_, lease)| matches!(lease.role, Role::Stopped(_)));
-            for (place, lease) in left {
-                held.remove(&place);
-                counts.change(&apps[place.0], Some(lease), None);
-                compare(&counts, &held);
+            let mut remaining: Vec<_> = tracked.clone().into_iter().collect();
+            remaining.sort_by_key(|(_, lease)| matches!(lease.role, ReplacementRole::Stopped(_)));
+            for (index, lease) in remaining {
+                tracked.remove(&index);
+                counts.update(&apps[index.0], Some(lease), None);
+                compare(&counts, &tracked);
             }
             prop_assert!(counts.applications.is_empty());
         }

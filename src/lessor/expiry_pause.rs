@@ -7,23 +7,23 @@ use rs_registry_support::runtime::millis;
 use tokio::time::Instant;
 
 /// Above this write latency, renewals may time out at the client or on this node.
-const SLOW_WRITE: Duration = Duration::from_millis(300);
+const SLOW_WRITE_THRESHOLD: Duration = Duration::from_millis(300);
 /// Pauses at least this long are logged.
-const LONG_PAUSE: Duration = Duration::from_secs(1);
+const PAUSE_LOG_THRESHOLD: Duration = Duration::from_secs(1);
 
 /// A condition that can keep renewals from being committed. Leases must not expire while it holds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PauseReason {
-    OutOfTouch,
+    QuorumUnreachable,
     SlowWrites,
 }
 
 impl PauseReason {
     /// `stalled_for` is how long writes have been pending on this node without any of them completing.
-    pub fn find(in_touch: bool, undecided: Duration) -> Option<Self> {
-        if !in_touch {
-            Some(Self::OutOfTouch)
-        } else if undecided > SLOW_WRITE {
+    pub fn detect(has_quorum: bool, stalled_for: Duration) -> Option<Self> {
+        if !has_quorum {
+            Some(Self::QuorumUnreachable)
+        } else if stalled_for > SLOW_WRITE_THRESHOLD {
             Some(Self::SlowWrites)
         } else {
             None
@@ -34,7 +34,7 @@ impl PauseReason {
 impl fmt::Display for PauseReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::OutOfTouch => "quorum is unreachable",
+            Self::QuorumUnreachable => "quorum is unreachable",
             Self::SlowWrites => "writes are slow; check disk latency and CPU usage on the nodes",
         })
     }
@@ -59,7 +59,7 @@ impl ExpiryPause {
             return;
         };
         let since = *self.since.get_or_insert(now);
-        if !self.is_logged && now - since >= LONG_PAUSE {
+        if !self.is_logged && now - since >= PAUSE_LOG_THRESHOLD {
             self.is_logged = true;
             tracing::warn!(reason = %reason, "lease expiration paused");
         }

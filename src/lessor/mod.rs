@@ -17,46 +17,47 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use clock::LeaseClock;
-use deadlines::{Deadlines, Known, LeaseProfile};
+use deadlines::{Deadlines, LeaseDiscovery, LeaseProfile};
 use expiry_pause::{ExpiryPause, PauseReason};
 use rs_registry_core::cluster::StorageFormat;
 use rs_registry_core::command::Command;
 use rs_registry_core::registry::{
-    Cause, Change, Key, Lease, Outcome, Registration, Registry, Scope, Silence,
+    Change, ChangeCause, CommandOutcome, InstanceKey, Lease, OverdueStats, PreservationScope, Registration,
+    Registry,
 };
 use rs_registry_support::runtime::lock;
-use self_preservation::{Decisions, Ended, SelfPreservation};
+use self_preservation::{DeactivationReason, LessorDecisions, SelfPreservation};
 use tokio::time::{Instant, Interval, MissedTickBehavior};
 
 use crate::config::SelfPreservationSettings;
 use crate::raft::propose::Proposer;
-use crate::state_machine::Observer;
+use crate::state_machine::StateObserver;
 
 /// How often the lease clock advances. Pulses that a starved process misses are not counted.
-const PULSE: Duration = Duration::from_millis(50);
+const PULSE_INTERVAL: Duration = Duration::from_millis(50);
 /// Leases taken over per batch. A batch blocks the application of log entries.
-const TAKEN_OVER_AT_ONCE: usize = 2000;
+const TAKEOVER_BATCH_SIZE: usize = 2000;
 /// Maximum leases listed in one log line. Thousands can expire together.
-const NAMED: usize = 10;
+const MAX_LOGGED_LEASES: usize = 10;
 
 /// Tracks lease deadlines while this node is the leader.
 pub struct Lessor {
-    state: Mutex<State>,
+    state: Mutex<LessorState>,
 }
 
-struct State {
-    leading: bool,
+struct LessorState {
+    is_leader: bool,
     clock: LeaseClock,
     deadlines: Deadlines,
     self_preservation: SelfPreservation,
     expiry_pause: ExpiryPause,
-    take_over: TakeOver,
-    startup: Option<Startup>,
+    take_over: TakeoverProgress,
+    startup: Option<StartupInfo>,
 }
 
 /// The on-disk state at startup, used to distinguish restored leases from those renewed since.
 #[derive(Debug, Clone, Copy)]
-pub struct Startup {
+pub struct StartupInfo {
     /// Log time of the last entry on disk.
     pub last_entry_ms: i64,
     /// Time between that entry and startup.
@@ -65,55 +66,55 @@ pub struct Startup {
 
 /// A new leader's progress in assigning deadlines to the leases that it inherited.
 #[derive(Debug, Default)]
-enum TakeOver {
+enum TakeoverProgress {
     #[default]
     Done,
-    Begins,
+    NotStarted,
     /// All leases up to and including this key have a deadline.
-    After(Key),
+    After(InstanceKey),
 }
 
 impl Lessor {
     /// Creates a lessor that checks for expired leases every `tick`.
     pub fn new(tick: Duration, settings: SelfPreservationSettings) -> Self {
-        let state = State {
-            leading: false,
-            clock: LeaseClock::new(PULSE, Instant::now()),
+        let state = LessorState {
+            is_leader: false,
+            clock: LeaseClock::new(PULSE_INTERVAL, Instant::now()),
             deadlines: Deadlines::new(tick, settings.window),
             self_preservation: SelfPreservation::new(settings),
             expiry_pause: ExpiryPause::default(),
-            take_over: TakeOver::Done,
+            take_over: TakeoverProgress::Done,
             startup: None,
         };
         Self { state: Mutex::new(state) }
     }
 
     /// Must be called before this node can become leader.
-    pub fn set_startup(&self, startup: Startup) {
+    pub fn set_startup(&self, startup: StartupInfo) {
         self.state().startup = Some(startup);
     }
 
     /// Starts tracking deadlines. Every lease gets a full duration again when [`Self::take_over`] reaches it.
     /// The caller must ensure that no log entry is applied during the call.
-    pub fn lead(&self, registry: &Registry) {
+    pub fn promote(&self, registry: &Registry) {
         let mut state = self.state();
-        state.leading = true;
-        state.restart(registry);
+        state.is_leader = true;
+        state.reset(registry);
     }
 
     /// Takes over the next batch of inherited leases, and returns whether more may remain. Batching keeps a
     /// new leader responsive. The caller must ensure that no log entry is applied during the call.
     pub fn take_over(&self, registry: &Registry) -> bool {
         let mut state = self.state();
-        state.leading && state.take_over(registry)
+        state.is_leader && state.take_over(registry)
     }
 
     /// Stops tracking deadlines after this node loses leadership.
-    pub fn follow(&self) {
+    pub fn demote(&self) {
         let mut state = self.state();
-        state.leading = false;
+        state.is_leader = false;
         state.deadlines.clear();
-        state.take_over = TakeOver::Done;
+        state.take_over = TakeoverProgress::Done;
         state.expiry_pause = ExpiryPause::default();
     }
 
@@ -122,51 +123,52 @@ impl Lessor {
         let mut state = self.state();
         let now = Instant::now();
         state.clock.pulse(now, reason.is_none());
-        let reason = reason.filter(|_| state.leading);
+        let reason = reason.filter(|_| state.is_leader);
         state.expiry_pause.update(now, reason);
     }
 
     /// Decides which leases expire. Returns `None` unless this node is the leader and has finished the
     /// takeover, because the overdue counts are incomplete until then.
-    fn decide(&self) -> Option<Decisions> {
-        let State { leading, clock, deadlines, self_preservation, take_over, .. } = &mut *self.state();
-        let decides = *leading && matches!(take_over, TakeOver::Done);
-        decides.then(|| self_preservation.decide(deadlines, clock.at_last_pulse_ms()))
+    fn decide(&self) -> Option<LessorDecisions> {
+        let LessorState { is_leader, clock, deadlines, self_preservation, take_over, .. } =
+            &mut *self.state();
+        let is_ready = *is_leader && matches!(take_over, TakeoverProgress::Done);
+        is_ready.then(|| self_preservation.decide(deadlines, clock.at_last_pulse_ms()))
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, LessorState> {
         lock(&self.state)
     }
 }
 
-impl Observer for Lessor {
+impl StateObserver for Lessor {
     fn applied(&self, changes: &[Change]) {
         let mut state = self.state();
-        if !state.leading {
+        if !state.is_leader {
             return;
         }
-        let now_ms = state.clock.read_ms(Instant::now());
+        let now_ms = state.clock.now_ms(Instant::now());
         for change in changes {
             match change {
-                Change::Put { cause: Cause::AddressLost, .. } => {}
+                Change::Put { cause: ChangeCause::AddressLost, .. } => {}
                 Change::Put { key, registration, .. } => {
                     let (lease, profile) = (&registration.lease, LeaseProfile::of(&key.app, registration));
-                    let known = state.classify(lease, Known::Renewed);
-                    state.deadlines.put(key, lease, profile, known, now_ms);
+                    let discovery = state.classify(lease, LeaseDiscovery::Renewed);
+                    state.deadlines.put(key, lease, profile, discovery, now_ms);
                 }
                 Change::Renewed { key, lease, .. } => {
-                    let known = state.classify(lease, Known::Renewed);
-                    state.deadlines.renew(key, lease, known, now_ms);
+                    let discovery = state.classify(lease, LeaseDiscovery::Renewed);
+                    state.deadlines.renew(key, lease, discovery, now_ms);
                 }
                 Change::Removed { key, .. } => state.deadlines.remove(key),
-                Change::SelfPreservation { scope, in_force } => {
-                    state.self_preservation.set(scope, in_force.map(|in_force| in_force.silence));
+                Change::SelfPreservation { scope, active } => {
+                    state.self_preservation.set(scope, active.map(|active| active.stats));
                 }
                 Change::DeltaAdded { .. }
                 | Change::DeltaDropped { .. }
-                | Change::OverrideKept { .. }
+                | Change::OperatorOverrideChanged { .. }
                 | Change::StaleHeartbeat { .. }
-                | Change::TurnedOver { .. }
+                | Change::ChurnUpdated { .. }
                 | Change::HealthRecord(_)
                 | Change::Alert(_) => {}
             }
@@ -175,41 +177,41 @@ impl Observer for Lessor {
 
     fn replaced(&self, registry: &Registry) {
         let mut state = self.state();
-        if state.leading {
-            state.restart(registry);
+        if state.is_leader {
+            state.reset(registry);
         }
     }
 }
 
-impl State {
+impl LessorState {
     /// Returns `Restored` if the lease was last renewed before this node started. This also covers renewals
     /// in the log tail, which a restarted node may apply only after it has become leader.
-    fn classify(&self, lease: &Lease, otherwise: Known) -> Known {
+    fn classify(&self, lease: &Lease, fallback: LeaseDiscovery) -> LeaseDiscovery {
         let Some(startup) = self.startup.filter(|startup| lease.renewed_ms <= startup.last_entry_ms) else {
-            return otherwise;
+            return fallback;
         };
         // A brief restart during a network fault, as in a rolling upgrade, must not end self-preservation.
-        let continues_fault =
+        let is_ongoing_fault =
             self.self_preservation.is_active_anywhere() && startup.downtime_ms <= lease.duration_ms;
-        if continues_fault { Known::Inherited } else { Known::Restored }
+        if is_ongoing_fault { LeaseDiscovery::Inherited } else { LeaseDiscovery::Restored }
     }
 
-    fn restart(&mut self, registry: &Registry) {
+    fn reset(&mut self, registry: &Registry) {
         self.deadlines.clear();
-        self.deadlines.make_room(registry.instance_count());
-        self.take_over = TakeOver::Begins;
-        let in_force = registry.self_preservation();
-        self.self_preservation.restart(in_force.map(|(scope, is)| (scope.clone(), is.silence)));
+        self.deadlines.reserve(registry.instance_count());
+        self.take_over = TakeoverProgress::NotStarted;
+        let active = registry.self_preservation();
+        self.self_preservation.reset(active.map(|(scope, entry)| (scope.clone(), entry.stats)));
     }
 
     fn take_over(&mut self, registry: &Registry) -> bool {
         let last = match std::mem::take(&mut self.take_over) {
-            TakeOver::Done => None,
-            TakeOver::Begins => self.inherit(registry.registrations()),
-            TakeOver::After(key) => self.inherit(registry.registrations_after(&key)),
+            TakeoverProgress::Done => None,
+            TakeoverProgress::NotStarted => self.inherit(registry.registrations()),
+            TakeoverProgress::After(key) => self.inherit(registry.registrations_after(&key)),
         };
         if let Some(last) = last {
-            self.take_over = TakeOver::After(last);
+            self.take_over = TakeoverProgress::After(last);
             return true;
         }
         false
@@ -218,17 +220,21 @@ impl State {
     /// Assigns deadlines to the next batch of leases. Returns the last key if more may remain.
     fn inherit<'r>(
         &mut self,
-        registrations: impl Iterator<Item = (Key, &'r Arc<Registration>)>,
-    ) -> Option<Key> {
-        let now_ms = self.clock.read_ms(Instant::now());
-        let mut taken = 0;
+        registrations: impl Iterator<Item = (InstanceKey, &'r Arc<Registration>)>,
+    ) -> Option<InstanceKey> {
+        let now_ms = self.clock.now_ms(Instant::now());
+        let mut count = 0;
         for (key, registration) in registrations {
             // A lease that was renewed during the takeover has a deadline, but no profile yet.
-            let seen = if self.deadlines.is_renewed(&key) { Known::Renewed } else { Known::Inherited };
+            let discovery = if self.deadlines.is_renewed(&key) {
+                LeaseDiscovery::Renewed
+            } else {
+                LeaseDiscovery::Inherited
+            };
             let (lease, profile) = (&registration.lease, LeaseProfile::of(&key.app, registration));
-            self.deadlines.put(&key, lease, profile, self.classify(lease, seen), now_ms);
-            taken += 1;
-            if taken == TAKEN_OVER_AT_ONCE {
+            self.deadlines.put(&key, lease, profile, self.classify(lease, discovery), now_ms);
+            count += 1;
+            if count == TAKEOVER_BATCH_SIZE {
                 return Some(key);
             }
         }
@@ -238,11 +244,11 @@ impl State {
 
 /// Advances the lease clock as long as renewals can be committed: this node can reach a quorum and its writes
 /// complete promptly. Must run while this node is the leader; runs until dropped.
-pub async fn keep_time(lessor: &Lessor, proposer: &Proposer, in_touch: impl Fn() -> bool) {
-    let mut pulses = interval(PULSE);
+pub async fn run(lessor: &Lessor, proposer: &Proposer, has_quorum: impl Fn() -> bool) {
+    let mut pulses = interval(PULSE_INTERVAL);
     loop {
         pulses.tick().await;
-        lessor.pulse(PauseReason::find(in_touch(), proposer.undecided_for()));
+        lessor.pulse(PauseReason::detect(has_quorum(), proposer.stalled_for()));
     }
 }
 
@@ -265,44 +271,44 @@ pub async fn expire(
         while let Some(mut decisions) = lessor.decide() {
             // Older formats cannot record a site scope. Its leases are still held, one second at a time.
             decisions
-                .begin
+                .activate
                 .retain(|scope, _| scope.site().is_none() || format() >= StorageFormat::INDEPENDENT_SITES);
-            let begin = Instant::now();
-            let more = decisions.more;
-            let carried_out = carry_out(proposer, decisions).await;
-            if !(more && carried_out) {
+            let started_at = Instant::now();
+            let has_more = decisions.has_more;
+            let committed = expire_due_leases(proposer, decisions).await;
+            if !(has_more && committed) {
                 break;
             }
             // Cap the duty cycle at 50% so that mass expiration cannot starve renewals.
-            tokio::time::sleep(begin.elapsed()).await;
+            tokio::time::sleep(started_at.elapsed()).await;
         }
     }
 }
 
 /// Proposes the decisions and returns whether all of them were committed.
-async fn carry_out(proposer: &Proposer, decisions: Decisions) -> bool {
-    let Decisions { expire, begin, update, end, more: _ } = decisions;
-    let mut carried_out = true;
-    for (scope, silence) in begin {
-        let Silence { silent, leases } = silence;
+async fn expire_due_leases(proposer: &Proposer, decisions: LessorDecisions) -> bool {
+    let LessorDecisions { expire: expired, activate, update, deactivate, has_more: _ } = decisions;
+    let mut committed = true;
+    for (scope, overdue_counts) in activate {
+        let OverdueStats { overdue: silent, leases } = overdue_counts;
         tracing::warn!(
             %scope, silent, leases,
             "self-preservation activated: too many overdue leases; expiration is suspended"
         );
-        carried_out &= set_self_preservation(proposer, scope, Some(silence)).await;
+        committed &= set_self_preservation(proposer, scope, Some(overdue_counts)).await;
     }
-    for (scope, silence) in update {
-        carried_out &= set_self_preservation(proposer, scope, Some(silence)).await;
+    for (scope, overdue_counts) in update {
+        committed &= set_self_preservation(proposer, scope, Some(overdue_counts)).await;
     }
-    for (scope, ended) in end {
-        let reason = match ended {
-            Ended::FewSilent => "overdue leases are no longer above the threshold",
-            Ended::SwitchedOff => "disabled on the current leader",
+    for (scope, end_reason) in deactivate {
+        let reason = match end_reason {
+            DeactivationReason::BelowThreshold => "overdue leases are no longer above the threshold",
+            DeactivationReason::Disabled => "disabled on the current leader",
         };
         tracing::warn!(%scope, reason, "self-preservation deactivated");
-        carried_out &= set_self_preservation(proposer, scope, None).await;
+        committed &= set_self_preservation(proposer, scope, None).await;
     }
-    carried_out & expire_together(proposer, expire).await
+    committed & expire_batch(proposer, expired).await
 }
 
 fn interval(period: Duration) -> Interval {
@@ -311,15 +317,15 @@ fn interval(period: Duration) -> Interval {
     interval
 }
 
-async fn expire_together(proposer: &Proposer, leases: Vec<(Key, u64)>) -> bool {
+async fn expire_batch(proposer: &Proposer, leases: Vec<(InstanceKey, u64)>) -> bool {
     if leases.is_empty() {
         return true;
     }
-    let (due, instances) = (leases.len(), named(&leases));
+    let (due, instances) = (leases.len(), format_lease_list(&leases));
     match proposer.propose_as_leader(&Command::Expire { leases }).await {
         Ok(outcome) => {
             // Can be less than `due`: a lease that was renewed in the meantime does not expire.
-            let ended = if let Outcome::Expired(ended) = outcome { ended } else { 0 };
+            let ended = if let CommandOutcome::Expired(ended) = outcome { ended } else { 0 };
             tracing::info!(due, ended, instances, "leases expired");
         }
         Err(error) => {
@@ -331,16 +337,21 @@ async fn expire_together(proposer: &Proposer, leases: Vec<(Key, u64)>) -> bool {
 }
 
 /// Lists the first few leases by application and instance ID, followed by a count of the rest.
-fn named(leases: &[(Key, u64)]) -> String {
-    let mut names: Vec<String> = leases.iter().take(NAMED).map(|(key, _)| key.to_string()).collect();
-    if let Some(more) = leases.len().checked_sub(NAMED).filter(|more| *more > 0) {
+fn format_lease_list(leases: &[(InstanceKey, u64)]) -> String {
+    let mut names: Vec<String> =
+        leases.iter().take(MAX_LOGGED_LEASES).map(|(key, _)| key.to_string()).collect();
+    if let Some(more) = leases.len().checked_sub(MAX_LOGGED_LEASES).filter(|more| *more > 0) {
         names.push(format!("and {more} more"));
     }
     names.join(", ")
 }
 
-async fn set_self_preservation(proposer: &Proposer, scope: Scope, silence: Option<Silence>) -> bool {
-    let command = Command::SetSelfPreservation { scope: scope.clone(), silence };
+async fn set_self_preservation(
+    proposer: &Proposer,
+    scope: PreservationScope,
+    overdue_counts: Option<OverdueStats>,
+) -> bool {
+    let command = Command::SetSelfPreservation { scope: scope.clone(), stats: overdue_counts };
     match proposer.propose_as_leader(&command).await {
         Ok(_) => true,
         Err(error) => {

@@ -8,7 +8,7 @@ use rs_registry_core::registry::replaced_after_ms;
 
 /// A lease's role in replacement matching. Timestamps are in seconds of log time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Role {
+pub enum ReplacementRole {
     /// Not matched: the leader has not yet seen whether it is being renewed, or it was never `UP`.
     None,
     /// Renewed, and `UP` since this time.
@@ -17,20 +17,20 @@ pub enum Role {
     Stopped(i64),
 }
 
-impl Role {
+impl ReplacementRole {
     /// Returns the role of a renewed lease. `up_ms` is 0 if the instance was never `UP`.
     pub fn renewed(up_ms: i64) -> Self {
         if up_ms == 0 { Self::None } else { Self::Started(up_ms.div_euclid(1000)) }
     }
 
-    pub fn silent(up_ms: i64, renewed_ms: i64) -> Self {
+    pub fn overdue(up_ms: i64, renewed_ms: i64) -> Self {
         Self::Stopped(replaced_after_ms(up_ms, renewed_ms).div_euclid(1000))
     }
 }
 
-/// The leases of one application, indexed by [`Role`].
+/// The leases of one application, indexed by [`ReplacementRole`].
 #[derive(Debug, Default)]
-pub struct Replacements {
+pub struct ReplacementTracker {
     started: BTreeMap<i64, Started>,
     stopped: BTreeMap<i64, u32>,
 }
@@ -43,18 +43,18 @@ struct Started {
     used: u32,
 }
 
-impl Replacements {
+impl ReplacementTracker {
     /// Records that a lease was added (`before` is `None`), removed (`after` is `None`) or changed its role.
-    pub fn change(&mut self, before: Option<Role>, after: Option<Role>) {
+    pub fn update(&mut self, before: Option<ReplacementRole>, after: Option<ReplacementRole>) {
         match before {
-            Some(Role::Started(at)) => self.remove_started(at),
-            Some(Role::Stopped(at)) => self.remove_stopped(at),
-            Some(Role::None) | None => {}
+            Some(ReplacementRole::Started(at)) => self.remove_started(at),
+            Some(ReplacementRole::Stopped(at)) => self.remove_stopped(at),
+            Some(ReplacementRole::None) | None => {}
         }
         match (before, after) {
-            (_, Some(Role::Started(at))) => self.started.entry(at).or_default().leases += 1,
-            (_, Some(Role::Stopped(at))) => *self.stopped.entry(at).or_default() += 1,
-            (Some(Role::Stopped(at)), None) => self.use_up(at),
+            (_, Some(ReplacementRole::Started(at))) => self.started.entry(at).or_default().leases += 1,
+            (_, Some(ReplacementRole::Stopped(at))) => *self.stopped.entry(at).or_default() += 1,
+            (Some(ReplacementRole::Stopped(at)), None) => self.consume_replacement(at),
             _ => {}
         }
     }
@@ -74,9 +74,9 @@ impl Replacements {
             while let Some((_, later)) = started.next_if(|(started, _)| *started > stopped) {
                 free += later.leases - later.used;
             }
-            let found = free.min(*leases);
-            free -= found;
-            replaced += found;
+            let matched = free.min(*leases);
+            free -= matched;
+            replaced += matched;
         }
         replaced
     }
@@ -85,7 +85,7 @@ impl Replacements {
         self.started.range((Bound::Excluded(stopped), Bound::Unbounded))
     }
 
-    fn use_up(&mut self, stopped: i64) {
+    fn consume_replacement(&mut self, stopped: i64) {
         let mut later = self.started.range_mut((Bound::Excluded(stopped), Bound::Unbounded));
         if let Some((_, first)) = later.find(|(_, started)| started.used < started.leases) {
             first.used += 1;
@@ -119,60 +119,71 @@ mod tests {
 
     use super::*;
 
-    fn replacements(started: &[i64], stopped: &[i64]) -> Replacements {
-        let mut replacements = Replacements::default();
-        started.iter().for_each(|at| replacements.change(None, Some(Role::Started(*at))));
-        stopped.iter().for_each(|at| replacements.change(None, Some(Role::Stopped(*at))));
+    fn replacements(started: &[i64], stopped: &[i64]) -> ReplacementTracker {
+        let mut replacements = ReplacementTracker::default();
+        started.iter().for_each(|at| replacements.update(None, Some(ReplacementRole::Started(*at))));
+        stopped.iter().for_each(|at| replacements.update(None, Some(ReplacementRole::Stopped(*at))));
         replacements
     }
 
     /// Computes the maximum matching by brute force.
-    fn most(started: &[i64], stopped: &[i64]) -> u32 {
+    fn max_matching(started: &[i64], stopped: &[i64]) -> u32 {
         let Some((first, others)) = stopped.split_first() else {
             return 0;
         };
-        let choices = (0..started.len()).filter(|place| started[*place] > *first).map(|place| {
-            let mut left = started.to_vec();
-            left.remove(place);
-            1 + most(&left, others)
+        let choices = (0..started.len()).filter(|index| started[*index] > *first).map(|index| {
+            let mut remaining = started.to_vec();
+            remaining.remove(index);
+            1 + max_matching(&remaining, others)
         });
-        choices.chain([most(started, others)]).max().unwrap_or(0)
+        choices.chain([max_matching(started, others)]).max().unwrap_or(0)
     }
 
     proptest! {
         #[test]
-        fn as_many_are_replaced_as_can_be(started in vec(0..6_i64, 0..6), stopped in vec(0..6_i64, 0..6)) {
+        fn count_equals_the_maximum_matching(started in vec(0..6_i64, 0..6), stopped in vec(0..6_i64, 0..6)) {
             let mut replacements = replacements(&started, &stopped);
-            prop_assert_eq!(replacements.count(), most(&started, &stopped));
+            prop_assert_eq!(replacements.count(), max_matching(&started, &stopped));
             // Removing every lease must leave no state behind.
-            started.iter().for_each(|at| replacements.change(Some(Role::Started(*at)), None));
+            started.iter().for_each(|at| replacements.update(Some(ReplacementRole::Started(*at)), None));
             prop_assert_eq!(replacements.count(), 0);
-            stopped.iter().for_each(|at| replacements.change(Some(Role::Stopped(*at)), None));
+            stopped.iter().for_each(|at| replacements.update(Some(ReplacementRole::Stopped(*at)), None));
             prop_assert!(replacements.started.is_empty() && replacements.stopped.is_empty());
         }
     }
 
     /// Otherwise a single new instance could replace a whole application, one lease at a time.
     #[test]
-    fn an_instance_replaces_only_one_even_when_that_is_gone() {
+    fn replacement_is_not_reused_after_replaced_lease_is_removed() {
         let mut replacements = replacements(&[10, 11], &[5, 5, 5]);
         assert_eq!(replacements.count(), 2);
-        for left in [1, 0, 0] {
-            replacements.change(Some(Role::Stopped(5)), None);
-            assert_eq!(replacements.count(), left);
+        for remaining in [1, 0, 0] {
+            replacements.update(Some(ReplacementRole::Stopped(5)), None);
+            assert_eq!(replacements.count(), remaining);
         }
-        replacements.change(None, Some(Role::Stopped(5)));
+        replacements.update(None, Some(ReplacementRole::Stopped(5)));
         assert_eq!(replacements.count(), 0);
-        replacements.change(None, Some(Role::Started(12)));
+        replacements.update(None, Some(ReplacementRole::Started(12)));
         assert_eq!(replacements.count(), 1);
     }
 
     #[test]
-    fn a_replacement_may_start_before_the_old_instance_stops() {
+    fn replacement_may_start_before_the_old_instance_stops() {
         let (up_ms, renewed_ms) = (1_000_000, 2_000_000);
-        assert_eq!(Role::silent(up_ms, renewed_ms), Role::Stopped(1910));
-        assert_eq!(Role::silent(renewed_ms - 60_000, renewed_ms), Role::Stopped(2000), "recent start");
-        assert_eq!(Role::silent(renewed_ms - 1_000, renewed_ms), Role::Stopped(2029), "concurrent start");
-        assert_eq!((Role::renewed(0), Role::renewed(1_999_999)), (Role::None, Role::Started(1999)));
+        assert_eq!(ReplacementRole::overdue(up_ms, renewed_ms), ReplacementRole::Stopped(1910));
+        assert_eq!(
+            ReplacementRole::overdue(renewed_ms - 60_000, renewed_ms),
+            ReplacementRole::Stopped(2000),
+            "recent start"
+        );
+        assert_eq!(
+            ReplacementRole::overdue(renewed_ms - 1_000, renewed_ms),
+            ReplacementRole::Stopped(2029),
+            "concurrent start"
+        );
+        assert_eq!(
+            (ReplacementRole::renewed(0), ReplacementRole::renewed(1_999_999)),
+            (ReplacementRole::None, ReplacementRole::Started(1999))
+        );
     }
 }

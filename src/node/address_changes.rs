@@ -19,7 +19,7 @@ const FILE_NAME: &str = "ADDRESSES";
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Serialize, Deserialize)]
-struct FileContents {
+struct AddressesFile {
     moved: Vec<MovedMember>,
 }
 
@@ -31,18 +31,18 @@ struct MovedMember {
 }
 
 /// Durably writes the address changes, replacing any earlier ones.
-pub fn write(dir: &Path, moves: &BTreeMap<NodeId, AddressChange>) -> anyhow::Result<()> {
+pub fn write(dir: &Path, changes: &BTreeMap<NodeId, AddressChange>) -> anyhow::Result<()> {
     let moved =
-        moves.iter().map(|(id, addresses)| MovedMember { node_id: *id, addresses: addresses.clone() });
-    let text = toml::to_string(&FileContents { moved: moved.collect() })?;
-    let (path, writing) = (dir.join(FILE_NAME), dir.join(format!("{FILE_NAME}.tmp")));
-    let written = File::create(&writing).and_then(|mut file| {
+        changes.iter().map(|(id, addresses)| MovedMember { node_id: *id, addresses: addresses.clone() });
+    let text = toml::to_string(&AddressesFile { moved: moved.collect() })?;
+    let (path, temp_path) = (dir.join(FILE_NAME), dir.join(format!("{FILE_NAME}.tmp")));
+    let result = File::create(&temp_path).and_then(|mut file| {
         file.write_all(text.as_bytes())?;
         file.sync_all()?;
-        fs::rename(&writing, &path)?;
+        fs::rename(&temp_path, &path)?;
         sync_dir(dir)
     });
-    written.with_context(|| format!("cannot write {}", path.display()))
+    result.with_context(|| format!("cannot write {}", path.display()))
 }
 
 /// Reads address changes that may not be in the log yet. A missing file means no changes.
@@ -52,9 +52,9 @@ pub fn read(dir: &Path) -> anyhow::Result<BTreeMap<NodeId, AddressChange>> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(BTreeMap::new()),
         text => text.with_context(|| format!("cannot read {}", path.display()))?,
     };
-    let written: FileContents = toml::from_str(&text)
+    let contents: AddressesFile = toml::from_str(&text)
         .with_context(|| format!("cannot parse {}; run recover again", path.display()))?;
-    Ok(written.moved.into_iter().map(|moved| (moved.node_id, moved.addresses)).collect())
+    Ok(contents.moved.into_iter().map(|moved| (moved.node_id, moved.addresses)).collect())
 }
 
 /// Removes the file once the addresses are in the log. Call only if the file exists.
@@ -62,8 +62,8 @@ pub async fn remove_when_logged(dir: PathBuf, consensus: Consensus) {
     while !consensus.addresses().is_written() {
         tokio::time::sleep(CHECK_INTERVAL).await;
     }
-    let removing = move || fs::remove_file(dir.join(FILE_NAME)).and_then(|()| sync_dir(&dir));
-    match blocking(removing).await.flatten() {
+    let remove = move || fs::remove_file(dir.join(FILE_NAME)).and_then(|()| sync_dir(&dir));
+    match blocking(remove).await.flatten() {
         Ok(()) => tracing::info!("new member addresses written to the log"),
         Err(error) => {
             tracing::warn!(%error, "failed to remove {FILE_NAME} from the data directory; remove it manually")
@@ -76,13 +76,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_written_is_read_again() {
+    fn address_changes_round_trip() {
         let dir = tempfile::tempdir().expect("create temp dir");
         assert_eq!(read(dir.path()).expect("missing file is not an error"), BTreeMap::new());
         let to = |port: u16| AddressChange { from: "a:1".to_owned(), to: format!("a:{port}") };
-        for moves in [BTreeMap::from([(1, to(2)), (7, to(3))]), BTreeMap::from([(1, to(4))])] {
-            write(dir.path(), &moves).expect("written");
-            assert_eq!(read(dir.path()).expect("read"), moves);
+        for changes in [BTreeMap::from([(1, to(2)), (7, to(3))]), BTreeMap::from([(1, to(4))])] {
+            write(dir.path(), &changes).expect("written");
+            assert_eq!(read(dir.path()).expect("read"), changes);
         }
         fs::write(dir.path().join(FILE_NAME), "moved = 1").expect("write file");
         assert!(read(dir.path()).expect_err("corrupt file").to_string().contains("run recover again"));

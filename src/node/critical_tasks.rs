@@ -7,8 +7,8 @@ use tokio::task::{JoinError, JoinHandle, JoinSet};
 
 /// Resolves when one of `tasks` panics. Tasks that finish normally are ignored.
 pub async fn first_panic(tasks: &mut JoinSet<()>) -> String {
-    while let Some(ended) = tasks.join_next().await {
-        if let Err(error) = ended
+    while let Some(result) = tasks.join_next().await {
+        if let Err(error) = result
             && error.is_panic()
         {
             return format!("a critical task panicked: {}", reason(error));
@@ -18,7 +18,7 @@ pub async fn first_panic(tasks: &mut JoinSet<()>) -> String {
 }
 
 /// Resolves when `task`, which should run for the lifetime of the node, exits.
-pub async fn unexpected_end(name: &str, task: &mut JoinHandle<()>) -> String {
+pub async fn unexpected_exit(name: &str, task: &mut JoinHandle<()>) -> String {
     match task.await {
         Ok(()) => format!("{name} exited unexpectedly"),
         Err(error) => format!("{name} exited unexpectedly: {}", reason(error)),
@@ -49,33 +49,36 @@ mod tests {
 
     /// Starts a single-node cluster.
     async fn node(dir: &std::path::Path) -> Node {
-        let config = Config::of_one_node(dir);
+        let config = Config::single_node(dir);
         let any_port = "127.0.0.1:0".parse().unwrap();
         let (http, peer) = (listen(any_port).await.unwrap(), listen(any_port).await.unwrap());
         Node::start(&config, http, peer).await.unwrap()
     }
 
     #[tokio::test(flavor = "multi_thread")]
-    async fn a_node_that_loses_a_service_or_a_task_is_broken() {
-        const PATIENCE: Duration = Duration::from_secs(60);
-        type Break = fn(&mut Node);
-        let breaks: [(Break, &str); 3] = [
+    async fn losing_a_server_or_critical_task_is_fatal() {
+        const TIMEOUT: Duration = Duration::from_secs(60);
+        type InjectFault = fn(&mut Node);
+        let faults: [(InjectFault, &str); 3] = [
             (|node| node.http.abort(), "the HTTP server exited"),
             (|node| node.peers.abort(), "the peer server exited"),
             (|node| drop(node.file_tasks.spawn(async { panic!("injected") })), "panicked: injected"),
         ];
-        for (break_it, reason) in breaks {
+        for (inject, reason) in faults {
             let dir = tempfile::tempdir().unwrap();
             let mut node = node(dir.path()).await;
-            assert!(timeout(Duration::from_millis(200), node.broken()).await.is_err(), "node failed early");
-            break_it(&mut node);
-            let message = timeout(PATIENCE, node.broken()).await.expect("failure is detected");
+            assert!(
+                timeout(Duration::from_millis(200), node.fatal_error()).await.is_err(),
+                "node failed early"
+            );
+            inject(&mut node);
+            let message = timeout(TIMEOUT, node.fatal_error()).await.expect("failure is detected");
             assert!(message.contains(reason), "{message}");
         }
     }
 
     #[tokio::test]
-    async fn a_panic_is_reported_and_an_ordinary_end_is_not() {
+    async fn first_panic_ignores_normal_completion() {
         let mut tasks = JoinSet::new();
         tasks.spawn(async {});
         tasks.spawn(pending());
@@ -84,10 +87,10 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn any_end_of_a_service_is_reported() {
-        assert_eq!(unexpected_end("task", &mut tokio::spawn(async {})).await, "task exited unexpectedly");
+    async fn any_server_exit_is_reported() {
+        assert_eq!(unexpected_exit("task", &mut tokio::spawn(async {})).await, "task exited unexpectedly");
         assert_eq!(
-            unexpected_end("task", &mut tokio::spawn(async { panic!("bad") })).await,
+            unexpected_exit("task", &mut tokio::spawn(async { panic!("bad") })).await,
             "task exited unexpectedly: bad"
         );
     }

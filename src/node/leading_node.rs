@@ -4,16 +4,16 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use rs_registry_core::cluster::StorageFormats;
+use rs_registry_core::cluster::StorageFormatRange;
 use rs_registry_support::metrics::Metrics;
 use rs_registry_support::runtime::WallClock;
 use tonic::transport::{Channel, Endpoint, Error};
 
-use super::{Dependencies, NodeCore};
+use super::{NodeCore, NodeDependencies};
 use crate::config::Config;
 use crate::lessor::Lessor;
 use crate::outgoing::Outgoing;
-use crate::raft::{Connector, LOG_FILE_BYTES, Leader, LogStore};
+use crate::raft::{LOG_FILE_BYTES, Leader, LogStore, PeerConnector};
 use crate::state_machine::StateMachine;
 use crate::storage::{SnapshotDir, StateStore};
 
@@ -21,21 +21,21 @@ use crate::storage::{SnapshotDir, StateStore};
 struct NoPeers;
 
 #[tonic::async_trait]
-impl Connector for NoPeers {
+impl PeerConnector for NoPeers {
     async fn connect(&self, endpoint: Endpoint) -> Result<Channel, Error> {
         endpoint.connect().await
     }
 }
 
-pub async fn leading_node(dir: &Path) -> NodeCore {
-    let config = Config::of_one_node(dir);
+pub async fn single_node_leader(dir: &Path) -> NodeCore {
+    let config = Config::single_node(dir);
     let lessor = Arc::new(Lessor::new(Duration::from_secs(1), config.self_preservation_settings()));
     let path = |name| dir.join(name);
-    let store = StateStore::open(&path("state"), StorageFormats::THIS).unwrap();
-    let snapshots = SnapshotDir::open(&path("snapshot"), StorageFormats::THIS).unwrap();
+    let store = StateStore::open(&path("state"), StorageFormatRange::SUPPORTED).unwrap();
+    let snapshots = SnapshotDir::open(&path("snapshot"), StorageFormatRange::SUPPORTED).unwrap();
     let metrics: Arc<Metrics> = Arc::default();
-    let log = LogStore::open(&path("log"), LOG_FILE_BYTES, StorageFormats::THIS, &metrics).unwrap();
-    let dependencies = Dependencies {
+    let log = LogStore::open(&path("log"), LOG_FILE_BYTES, StorageFormatRange::SUPPORTED, &metrics).unwrap();
+    let dependencies = NodeDependencies {
         log,
         state_machine: StateMachine::open(store, None, snapshots, lessor.clone(), metrics).unwrap(),
         lessor,
@@ -44,6 +44,6 @@ pub async fn leading_node(dir: &Path) -> NodeCore {
         wall_clock: WallClock::new(|| 1_700_000_000_000),
     };
     let node = NodeCore::start(&config, dependencies).await.unwrap();
-    node.consensus().until_leader(|leader| leader == Leader::ThisNode).await;
+    node.consensus().wait_until_leader(|leader| leader == Leader::ThisNode).await;
     node
 }

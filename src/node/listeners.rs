@@ -15,11 +15,11 @@ pub async fn listen(addr: SocketAddr) -> anyhow::Result<TcpListener> {
 }
 
 /// Binds `dns_addr` if it is set.
-pub async fn listen_for_dns(config: &Config) -> anyhow::Result<Option<dns::Sockets>> {
+pub async fn listen_for_dns(config: &Config) -> anyhow::Result<Option<dns::DnsSockets>> {
     let Some(addr) = config.dns_addr else { return Ok(None) };
-    let bound = dns::Sockets::bind(addr).await;
-    let problem = || format!("dns_addr: cannot listen on {addr}; is another DNS server using the port?");
-    bound.map(Some).with_context(problem)
+    let bound = dns::DnsSockets::bind(addr).await;
+    let message = || format!("dns_addr: cannot listen on {addr}; is another DNS server using the port?");
+    bound.map(Some).with_context(message)
 }
 
 /// The address to bind for peer traffic: `peer_listen_addr` if set, otherwise the resolved `peer_addr`.
@@ -28,8 +28,8 @@ pub async fn peer_listen_addr(config: &Config) -> anyhow::Result<SocketAddr> {
         return Ok(addr);
     }
     let addr = config.peer_addr.to_string();
-    let mut found = tokio::net::lookup_host(&addr).await.with_context(|| {
+    let mut resolved = tokio::net::lookup_host(&addr).await.with_context(|| {
         format!("cannot resolve peer_addr {addr}; set peer_listen_addr if the name does not resolve yet")
     })?;
-    found.next().with_context(|| format!("peer_addr {addr} did not resolve to any address"))
+    resolved.next().with_context(|| format!("peer_addr {addr} did not resolve to any address"))
 }

@@ -34,18 +34,18 @@ use std::time::Duration;
 use anyhow::{Context, bail};
 use data_dir::DataDir;
 #[cfg(test)]
-pub use leading_node::leading_node;
-pub use node_core::{Dependencies, NodeCore};
-pub use peer_reachability::unreachable_for_peers;
+pub use leading_node::single_node_leader;
+pub use node_core::{NodeCore, NodeDependencies};
+pub use peer_reachability::peer_reachability_warning;
 use plain_peers::PlainPeerConnector;
-pub use preflight::{Preflight, preflight};
-pub use recover::{Recovery, StoppedNode};
+pub use preflight::{PreflightReport, preflight};
+pub use recover::{RecoveryPlan, StoppedNode};
 pub use restore::{RestoreTarget, restore};
 use rs_registry_support::dir_lock::DirLock;
 use rs_registry_support::metrics::Metrics;
 use rs_registry_support::runtime::{WallClock, blocking};
 use rs_registry_support::tls;
-use rs_registry_support::trace::{Otlp, ServiceIdentity, Traces};
+use rs_registry_support::trace::{OtlpSink, ServiceIdentity, Traces};
 use tls_peers::TlsPeerConnector;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
@@ -57,8 +57,8 @@ use crate::lessor::Lessor;
 use crate::outgoing::Outgoing;
 use crate::outgoing::eureka_peers::EurekaPeers;
 use crate::outgoing::webhooks::Webhooks;
-use crate::raft::{Connector, Resolver};
-use crate::serving::Clients;
+use crate::raft::{PeerConnector, Resolver};
+use crate::serving::ClientKind;
 use crate::{dns, http};
 
 /// Runs a node until `stop` resolves, then shuts it down gracefully.
@@ -75,7 +75,7 @@ pub async fn run(config: Config, stop: impl Future<Output = ()>) -> anyhow::Resu
     let dns_sockets = listeners::listen_for_dns(&config).await?;
     let mut node = Node::start(&config, http_listener, peer_listener).await?;
     if let Some(sockets) = dns_sockets {
-        node.answer_dns(&config, sockets);
+        node.serve_dns(&config, sockets);
     }
     tracing::info!(
         node = config.node_id,
@@ -91,10 +91,10 @@ pub async fn run(config: Config, stop: impl Future<Output = ()>) -> anyhow::Resu
     tokio::select! {
         () = &mut stop => {}
         // The state is wrong, so exit without transferring leadership or persisting it.
-        deviation = node.core.deviation() => return Err(data_dir::quarantine(&config, deviation).await),
+        divergence = node.core.divergence() => return Err(data_dir::quarantine(&config, divergence).await),
         // Do not persist the state here either: a panic may have left it partially updated, and the log has
         // every change.
-        reason = node.broken() => bail!("{reason}; exiting, restart the node to recover"),
+        reason = node.fatal_error() => bail!("{reason}; exiting, restart the node to recover"),
     }
     tracing::info!("stopping");
     status_reports.shutdown().await;
@@ -132,31 +132,31 @@ impl Node {
         let DataDir { lock, log, state_machine } = data_dir::open(config, lessor.clone(), metrics.clone())?;
         let address_changes = address_changes::read(&config.data_dir)?;
 
-        let connector: Arc<dyn Connector> = match &peer_tls {
+        let connector: Arc<dyn PeerConnector> = match &peer_tls {
             None => Arc::new(PlainPeerConnector(Resolver::system())),
             Some(tls) => Arc::new(TlsPeerConnector { tls: tls.clone(), resolver: Resolver::system() }),
         };
         let wall_clock = WallClock::system();
-        let dependencies = Dependencies { log, state_machine, lessor, outgoing, connector, wall_clock };
+        let dependencies = NodeDependencies { log, state_machine, lessor, outgoing, connector, wall_clock };
         let mut core = NodeCore::start(config, dependencies).await?;
         if !address_changes.is_empty() {
             core.consensus().addresses().set_changes(address_changes);
-            let removing =
+            let cleanup =
                 address_changes::remove_when_logged(config.data_dir.clone(), core.consensus().clone());
-            file_tasks.spawn(removing);
+            file_tasks.spawn(cleanup);
         }
         file_tasks.spawn(data_dir::update_marker(config.clone(), core.state_machine().clone()));
-        core.serve_followers();
-        warn_early(config, &mut core);
+        core.serve_subscribers();
+        spawn_monitors(config, &mut core);
 
         let (stop_peers, _) = watch::channel(false);
-        let peers_stopped = stopped(&stop_peers);
+        let peers_stopped = shutdown_signal(&stop_peers);
         let peers = match peer_tls {
             None => core.serve_peers(TcpIncoming::from(peer).with_nodelay(Some(true)), peers_stopped),
             Some(tls) => core.serve_peers(tls_peers::incoming(peer, tls), peers_stopped),
         };
         let (stop_http, _) = watch::channel(false);
-        let http_stopped = stopped(&stop_http);
+        let http_stopped = shutdown_signal(&stop_http);
         let (service, http_metrics, http_config) = (core.http_service(), metrics.clone(), config.clone());
         let http = tokio::spawn(async move {
             http::serve(service, http, &http_config, guard, http_metrics, http_stopped).await;
@@ -165,21 +165,23 @@ impl Node {
     }
 
     /// Serves DNS until the node shuts down.
-    fn answer_dns(&mut self, config: &Config, sockets: dns::Sockets) {
-        let (standing, state_machine) = (self.core.standing().clone(), self.core.state_machine().clone());
-        let view = move || standing.now().serves(Clients::Believe).then(|| state_machine.view());
+    fn serve_dns(&mut self, config: &Config, sockets: dns::DnsSockets) {
+        let (serving_monitor, state_machine) =
+            (self.core.serving_monitor().clone(), self.core.state_machine().clone());
+        let view =
+            move || serving_monitor.current().serves(ClientKind::NoFailover).then(|| state_machine.view());
         let service = dns::DnsService::new(dns::Responder::new(config), self.metrics.clone(), view);
         let (service, sockets) = (Arc::new(service), Arc::new(sockets));
-        self.core.optional_parts().run("dns", move || service.clone().serve(sockets.clone()));
+        self.core.supervisor().spawn("dns", move || service.clone().serve(sockets.clone()));
         tracing::info!(addr = ?config.dns_addr, domain = %config.dns_domain, "DNS server started");
     }
 
     /// Resolves with the reason when a component fails in a way that requires a process restart.
-    async fn broken(&mut self) -> String {
+    async fn fatal_error(&mut self) -> String {
         tokio::select! {
-            reason = self.core.broken() => reason,
-            reason = critical_tasks::unexpected_end("the HTTP server", &mut self.http) => reason,
-            reason = critical_tasks::unexpected_end("the peer server", &mut self.peers) => reason,
+            reason = self.core.fatal_error() => reason,
+            reason = critical_tasks::unexpected_exit("the HTTP server", &mut self.http) => reason,
+            reason = critical_tasks::unexpected_exit("the peer server", &mut self.peers) => reason,
             reason = critical_tasks::first_panic(&mut self.file_tasks) => reason,
         }
     }
@@ -187,24 +189,24 @@ impl Node {
     /// Shuts down gracefully: fails readiness, transfers leadership, drains client and then peer requests,
     /// persists the state and flushes traces. Each step gets a share of `stop_timeout_ms`.
     async fn stop(mut self, config: &Config) -> anyhow::Result<()> {
-        let patience = Duration::from_millis(config.stop_timeout_ms);
-        let stopping = async {
-            self.core.step_down(patience / 10).await;
+        let stop_timeout = Duration::from_millis(config.stop_timeout_ms);
+        let shutdown = async {
+            self.core.step_down(stop_timeout / 10).await;
             self.stop_http.send_replace(true);
-            if tokio::time::timeout(patience / 4, &mut self.http).await.is_err() {
+            if tokio::time::timeout(stop_timeout / 4, &mut self.http).await.is_err() {
                 tracing::warn!("timed out draining in-flight requests");
                 self.http.abort();
             }
             self.stop_peers.send_replace(true);
-            let stored = self.core.stop(patience / 4).await;
+            let stored = self.core.stop(stop_timeout / 4).await;
             self.peers.abort();
             let traces = self.metrics.traces.clone();
             // Losing the last traces does not make the shutdown a failure.
-            drop(blocking(move || traces.stop(patience / 10)).await);
+            drop(blocking(move || traces.shutdown(stop_timeout / 10)).await);
             stored
         };
-        let stopped = tokio::time::timeout(patience, stopping).await;
-        stopped
+        let result = tokio::time::timeout(stop_timeout, shutdown).await;
+        result
             .context("graceful shutdown timed out; no acknowledged writes were lost")?
             .context("failed to persist state on shutdown; no acknowledged writes were lost")?;
         tracing::info!("stopped");
@@ -213,14 +215,14 @@ impl Node {
 }
 
 /// Spawns monitors for certificate expiry, an unreachable peer address and file descriptor exhaustion.
-fn warn_early(config: &Config, core: &mut NodeCore) {
+fn spawn_monitors(config: &Config, core: &mut NodeCore) {
     let (metrics, failures) =
         (core.state_machine().metrics().clone(), core.state_machine().failures().clone());
-    let parts = core.optional_parts();
-    parts.run("certificates", move || tls::warn_before_expiry(metrics.clone(), WallClock::system()));
+    let tasks = core.supervisor();
+    tasks.spawn("certificates", move || tls::warn_before_expiry(metrics.clone(), WallClock::system()));
     let (settings, data_dir) = (config.clone(), config.data_dir.clone());
-    parts.run("reachability", move || peer_reachability::warn_if_unreachable(settings.clone()));
-    parts.run("open_files", move || file_limit::watch(data_dir.clone(), failures.clone()));
+    tasks.spawn("reachability", move || peer_reachability::warn_if_unreachable(settings.clone()));
+    tasks.spawn("open_files", move || file_limit::monitor_exhaustion(data_dir.clone(), failures.clone()));
 }
 
 /// Builds the trace exporter. Tracing is disabled unless `otlp_endpoint` is set.
@@ -233,11 +235,11 @@ fn traces(config: &Config) -> anyhow::Result<Traces> {
         cluster_name: config.cluster_name.clone(),
         service_name: config.otlp_service_name.clone(),
     };
-    Ok(Traces::sent_to(Arc::new(Otlp::new(endpoint, &identity)?), config.otlp_sample_one_in))
+    Ok(Traces::with_sink(Arc::new(OtlpSink::new(endpoint, &identity)?), config.otlp_sample_one_in))
 }
 
 /// Resolves when `stop` is set to true or dropped.
-fn stopped(stop: &watch::Sender<bool>) -> impl Future<Output = ()> + Send + 'static {
+fn shutdown_signal(stop: &watch::Sender<bool>) -> impl Future<Output = ()> + Send + 'static {
     let mut stop = stop.subscribe();
     async move { drop(stop.wait_for(|stop| *stop).await) }
 }

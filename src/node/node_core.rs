@@ -12,34 +12,34 @@ use tokio::sync::watch;
 use tokio::task::{JoinHandle, JoinSet};
 use tonic::transport::server::{Connected, Server};
 
-use super::background::Background;
-use super::critical_tasks::{first_panic, unexpected_end};
-use super::optional_parts::OptionalParts;
+use super::background::BackgroundTasks;
+use super::critical_tasks::{first_panic, unexpected_exit};
+use super::optional_parts::TaskSupervisor;
 use super::warnings::publish_warnings;
 use crate::config::Config;
 use crate::http::{self, AppState, ClusterInfo, HttpService};
-use crate::lessor::{Lessor, Startup};
+use crate::lessor::{Lessor, StartupInfo};
 use crate::outgoing::Outgoing;
 use crate::raft::peer::peer_server::PeerServer;
 use crate::raft::peer_service::{PeerService, RecipientCheck};
-use crate::raft::propose::{Batcher, Proposer, Timeouts};
+use crate::raft::propose::{Batcher, ProposalTimeouts, Proposer};
 use crate::raft::{
-    Comparer, Comparison, Connector, Consensus, ConsensusError, Deviation, Identity, MeteredConnection,
-    NodeLog, ObstacleKind, Peers, last_entry_ms, restore,
+    BlockerKind, ClusterIdentity, Comparer, Consensus, ConsensusError, MeteredConnection, NodeLog,
+    PeerConnector, Peers, StateComparison, StateDeviation, last_entry_ms, restore,
 };
-use crate::serving::StandingKeeper;
+use crate::serving::ServingMonitor;
 use crate::state_machine::StateMachine;
 
 /// HTTP/2 keepalive interval and timeout for incoming peer connections.
 const PEER_KEEP_ALIVE: Duration = Duration::from_secs(5);
 
 /// The components injected into [`NodeCore::start`]. `lessor` must be the state machine's observer.
-pub struct Dependencies<L> {
+pub struct NodeDependencies<L> {
     pub log: L,
     pub state_machine: StateMachine,
     pub lessor: Arc<Lessor>,
     pub outgoing: Outgoing,
-    pub connector: Arc<dyn Connector>,
+    pub connector: Arc<dyn PeerConnector>,
     pub wall_clock: WallClock,
 }
 
@@ -51,9 +51,9 @@ pub struct NodeCore {
     app_state: Arc<AppState>,
     recipient_check: RecipientCheck,
     background: JoinSet<()>,
-    optional_parts: OptionalParts,
+    supervisor: TaskSupervisor,
     batcher: JoinHandle<()>,
-    comparison: watch::Receiver<Comparison>,
+    comparison: watch::Receiver<StateComparison>,
 }
 
 impl NodeCore {
@@ -63,23 +63,24 @@ impl NodeCore {
     /// Fails if the configuration is inconsistent or the log does not match the state.
     pub async fn start<L: NodeLog>(
         config: &Config,
-        dependencies: Dependencies<L>,
+        dependencies: NodeDependencies<L>,
     ) -> Result<Self, ConsensusError> {
-        let Dependencies { mut log, state_machine, lessor, outgoing, connector, wall_clock } = dependencies;
-        let others = config.initial_cluster.iter().filter(|(id, _)| **id != config.node_id);
-        let others = others.map(|(id, addr)| (*id, addr.to_string()));
-        let identity = Identity::new(&config.cluster_name, &state_machine);
-        let peers = Arc::new(Peers::new(&identity, others, &connector));
-        peers.introduce(config.node_id, &config.peer_addr.to_string());
+        let NodeDependencies { mut log, state_machine, lessor, outgoing, connector, wall_clock } =
+            dependencies;
+        let other_members = config.initial_cluster.iter().filter(|(id, _)| **id != config.node_id);
+        let other_members = other_members.map(|(id, addr)| (*id, addr.to_string()));
+        let identity = ClusterIdentity::new(&config.cluster_name, &state_machine);
+        let peers = Arc::new(Peers::new(&identity, other_members, &connector));
+        peers.set_local_node(config.node_id, &config.peer_addr.to_string());
         let has_run_before = log.last_index() > 0 || state_machine.last_applied() > 0;
         restore(&mut log, &state_machine, &peers).await?;
         let last_entry_ms = last_entry_ms(&mut log, &state_machine).await?;
         let downtime_ms = u64::try_from(wall_clock.epoch_ms().saturating_sub(last_entry_ms)).unwrap_or(0);
-        lessor.set_startup(Startup { last_entry_ms, downtime_ms });
+        lessor.set_startup(StartupInfo { last_entry_ms, downtime_ms });
         let consensus =
             Consensus::start(config, identity.clone(), log, state_machine.clone(), connector).await?;
         consensus.close_admission();
-        let timeouts = Timeouts {
+        let timeouts = ProposalTimeouts {
             write: Duration::from_millis(config.write_timeout_ms),
             replication: Duration::from_millis(config.replication_timeout_ms),
         };
@@ -105,7 +106,7 @@ impl NodeCore {
             config,
             has_run_before,
         );
-        let background = Background {
+        let background = BackgroundTasks {
             config: config.clone(),
             consensus: consensus.clone(),
             state_machine: state_machine.clone(),
@@ -113,10 +114,10 @@ impl NodeCore {
             peers: peers.clone(),
             lessor,
         };
-        let mut optional_parts = OptionalParts::new(state_machine.metrics().clone());
-        background.start_sending(&outgoing, &mut optional_parts);
+        let mut supervisor = TaskSupervisor::new(state_machine.metrics().clone());
+        background.start_delivery_tasks(&outgoing, &mut supervisor);
         Ok(Self {
-            optional_parts,
+            supervisor,
             background: background.start(comparer),
             recipient_check: RecipientCheck::new(identity, config.node_id),
             batcher: tokio::spawn(Batcher::run(batcher)),
@@ -143,30 +144,30 @@ impl NodeCore {
     }
 
     /// Tracks which kinds of clients this node may currently serve.
-    pub fn standing(&self) -> &Arc<StandingKeeper> {
-        &self.app_state.standing
+    pub fn serving_monitor(&self) -> &Arc<ServingMonitor> {
+        &self.app_state.serving
     }
 
-    pub fn optional_parts(&mut self) -> &mut OptionalParts {
-        &mut self.optional_parts
+    pub fn supervisor(&mut self) -> &mut TaskSupervisor {
+        &mut self.supervisor
     }
 
     /// Starts the tasks that serve subscribers: dashboards, long polls, watchers and xDS clients.
-    pub fn serve_followers(&mut self) {
-        let parts = &mut self.optional_parts;
+    pub fn serve_subscribers(&mut self) {
+        let supervisor = &mut self.supervisor;
         let state = self.app_state.clone();
-        parts.run("dashboard", move || http::send_dashboard_events(state.clone()));
+        supervisor.spawn("dashboard", move || http::send_dashboard_events(state.clone()));
         let state = self.app_state.clone();
-        parts.run("troubles", move || state.health.clone().run(state.proposer.clone()));
+        supervisor.spawn("troubles", move || state.health.clone().run(state.proposer.clone()));
         let state = self.app_state.clone();
-        parts.run("warnings", move || publish_warnings(state.clone()));
-        let standing = self.app_state.standing.clone();
-        parts.run("standing", move || {
-            let standing = standing.clone();
-            async move { standing.keep().await }
+        supervisor.spawn("warnings", move || publish_warnings(state.clone()));
+        let serving_monitor = self.app_state.serving.clone();
+        supervisor.spawn("standing", move || {
+            let serving_monitor = serving_monitor.clone();
+            async move { serving_monitor.run().await }
         });
         let state = self.app_state.clone();
-        parts.run("changes", move || {
+        supervisor.spawn("changes", move || {
             let state = state.clone();
             async move {
                 let machine = &state.state_machine;
@@ -210,18 +211,18 @@ impl NodeCore {
     }
 
     /// The result of the latest state comparison with the other nodes.
-    pub fn comparison(&self) -> Comparison {
+    pub fn comparison(&self) -> StateComparison {
         self.comparison.borrow().clone()
     }
 
     /// Resolves when this node's state diverges from the other replicas. After that, the state must not be
     /// served or persisted.
-    pub fn deviation(&self) -> impl Future<Output = Deviation> + use<> {
+    pub fn divergence(&self) -> impl Future<Output = StateDeviation> + use<> {
         let mut comparison = self.comparison.clone();
         async move {
-            let found = comparison.wait_for(|comparison| comparison.deviation.is_some()).await;
-            match found.ok().and_then(|comparison| comparison.deviation.clone()) {
-                Some(deviation) => deviation,
+            let result = comparison.wait_for(|comparison| comparison.deviation.is_some()).await;
+            match result.ok().and_then(|comparison| comparison.deviation.clone()) {
+                Some(divergence) => divergence,
                 // The comparison task exited because the node is shutting down.
                 None => std::future::pending().await,
             }
@@ -229,31 +230,31 @@ impl NodeCore {
     }
 
     /// Resolves with the reason when a component fails in a way that requires a process restart.
-    pub async fn broken(&mut self) -> String {
+    pub async fn fatal_error(&mut self) -> String {
         tokio::select! {
-            reason = self.consensus.until_restart_is_needed() => reason,
+            reason = self.consensus.wait_until_restart_needed() => reason,
             reason = first_panic(&mut self.background) => reason,
-            reason = unexpected_end("the proposal batcher", &mut self.batcher) => reason,
+            reason = unexpected_exit("the proposal batcher", &mut self.batcher) => reason,
         }
     }
 
     /// Starts failing the readiness check and transfers leadership, waiting at most `timeout`.
-    pub async fn step_down(&self, patience: Duration) {
+    pub async fn step_down(&self, timeout: Duration) {
         self.app_state.stop();
-        self.consensus.obstacles().set(ObstacleKind::Stopping, "this node is shutting down");
-        self.consensus.transfer_leadership(patience).await;
+        self.consensus.blockers().set(BlockerKind::ShuttingDown, "this node is shutting down");
+        self.consensus.transfer_leadership(timeout).await;
     }
 
     /// Shuts down Raft and persists the state, waiting at most `timeout`. If the state is not persisted, no
     /// acknowledged write is lost; the next start just replays more of the log.
-    pub async fn stop(mut self, patience: Duration) -> anyhow::Result<()> {
-        self.optional_parts.stop().await;
+    pub async fn stop(mut self, timeout: Duration) -> anyhow::Result<()> {
+        self.supervisor.stop().await;
         self.background.shutdown().await;
         self.consensus.shutdown().await;
         self.batcher.abort();
         let state_machine = self.state_machine;
-        let storing = blocking(move || state_machine.store_durably());
-        let Ok(stored) = tokio::time::timeout(patience, storing).await else {
+        let flush = blocking(move || state_machine.flush_durably());
+        let Ok(stored) = tokio::time::timeout(timeout, flush).await else {
             tracing::warn!("timed out persisting state; the next start will replay the log");
             return Ok(());
         };

@@ -14,20 +14,20 @@ use tokio::time::sleep;
 use super::critical_tasks::panic_message;
 
 /// Delay before restarting a task, so that one that always panics does not spin a CPU.
-const PAUSE: Duration = Duration::from_secs(1);
+const RESTART_DELAY: Duration = Duration::from_secs(1);
 
-pub struct OptionalParts {
-    parts: JoinSet<()>,
+pub struct TaskSupervisor {
+    tasks: JoinSet<()>,
     metrics: Arc<Metrics>,
     /// Sending on this channel makes every running task panic.
     #[cfg(test)]
     pub panics: watch::Sender<()>,
 }
 
-impl OptionalParts {
+impl TaskSupervisor {
     pub fn new(metrics: Arc<Metrics>) -> Self {
         Self {
-            parts: JoinSet::new(),
+            tasks: JoinSet::new(),
             metrics,
             #[cfg(test)]
             panics: watch::Sender::new(()),
@@ -36,31 +36,31 @@ impl OptionalParts {
 
     /// Runs the future returned by `start` until it completes or the node shuts down, calling `start` again
     /// after each panic. `name` is the metric label.
-    pub fn run<P>(&mut self, name: &'static str, start: impl Fn() -> P + Send + Sync + 'static)
+    pub fn spawn<P>(&mut self, name: &'static str, start: impl Fn() -> P + Send + Sync + 'static)
     where
         P: Future<Output = ()> + Send + 'static,
     {
-        let panics = self.metrics.part_panics(name);
+        let panics = self.metrics.component_panics(name);
         #[cfg(test)]
-        let start = planted(start, self.panics.clone());
-        self.parts.spawn(async move {
+        let start = with_injected_panic(start, self.panics.clone());
+        self.tasks.spawn(async move {
             while let Err(panic) = AssertUnwindSafe(start()).catch_unwind().await {
                 panics.inc();
                 let reason = panic_message(&*panic).unwrap_or("no panic message");
                 tracing::error!(part = name, reason, "background task panicked; restarting");
-                sleep(PAUSE).await;
+                sleep(RESTART_DELAY).await;
             }
         });
     }
 
     pub async fn stop(&mut self) {
-        self.parts.shutdown().await;
+        self.tasks.shutdown().await;
     }
 }
 
 /// Wraps a task so that it panics when `panics` changes.
 #[cfg(test)]
-fn planted<P>(
+fn with_injected_panic<P>(
     start: impl Fn() -> P,
     panics: watch::Sender<()>,
 ) -> impl Fn() -> futures_util::future::BoxFuture<'static, ()>
@@ -68,10 +68,10 @@ where
     P: Future<Output = ()> + Send + 'static,
 {
     move || {
-        let (part, mut panics) = (start(), panics.subscribe());
+        let (task, mut panics) = (start(), panics.subscribe());
         Box::pin(async move {
             tokio::select! {
-                () = part => {}
+                () = task => {}
                 Ok(()) = panics.changed() => panic!("injected"),
             }
         })
@@ -93,7 +93,7 @@ mod tests {
     use crate::config::Config;
     use crate::dns;
 
-    const PATIENCE: Duration = Duration::from_secs(60);
+    const TIMEOUT: Duration = Duration::from_secs(60);
 
     /// A webhook receiver that accepts every request and forwards it to `received`.
     async fn receive_events(listener: TcpListener, received: mpsc::UnboundedSender<String>) {
@@ -103,8 +103,8 @@ mod tests {
                 stream.read_buf(&mut request).await.expect("read request");
             }
             received.send(String::from_utf8_lossy(&request).into()).expect("receiver is open");
-            let answer = b"HTTP/1.1 204 No Content\r\nConnection: close\r\n\r\n";
-            stream.write_all(answer).await.expect("write response");
+            let response = b"HTTP/1.1 204 No Content\r\nConnection: close\r\n\r\n";
+            stream.write_all(response).await.expect("write response");
         }
     }
 
@@ -114,48 +114,52 @@ mod tests {
             "dataCenterInfo": {{"@class": "com.netflix.appinfo.InstanceInfo$DefaultDataCenterInfo", "name": "MyOwn"}}}}}}"#
         );
         let request = Request::post("/eureka/apps/ORDERS").header(header::CONTENT_TYPE, "application/json");
-        let answer = node.core.http_service().answer(request.body(Body::from(instance)).unwrap()).await;
-        assert_eq!(answer.status().as_u16(), 204);
+        let response = node.core.http_service().handle(request.body(Body::from(instance)).unwrap()).await;
+        assert_eq!(response.status().as_u16(), 204);
     }
 
     #[tokio::test(flavor = "multi_thread")]
-    async fn a_node_goes_on_when_every_part_that_is_optional_panics() {
+    async fn node_survives_a_panic_in_every_supervised_task() {
         let any_port = "127.0.0.1:0".parse().unwrap();
         let (hook, (events, mut received)) = (listen(any_port).await.unwrap(), mpsc::unbounded_channel());
         let dir = tempfile::tempdir().unwrap();
-        let mut config = Config::of_one_node(dir.path());
+        let mut config = Config::single_node(dir.path());
         config.webhook = format!("http://{}/", hook.local_addr().unwrap()).parse().unwrap();
         tokio::spawn(receive_events(hook, events));
         let (http, peer) = (listen(any_port).await.unwrap(), listen(any_port).await.unwrap());
         let mut node = Node::start(&config, http, peer).await.unwrap();
-        let sockets = dns::Sockets::bind(any_port).await.unwrap();
+        let sockets = dns::DnsSockets::bind(any_port).await.unwrap();
         let dns_addr = sockets.local_addr().unwrap();
-        node.answer_dns(&config, sockets);
+        node.serve_dns(&config, sockets);
         register(&node, "first").await;
-        timeout(PATIENCE, received.recv()).await.expect("event in time").expect("channel is open");
+        timeout(TIMEOUT, received.recv()).await.expect("event in time").expect("channel is open");
 
-        node.core.optional_parts().panics.send_replace(());
+        node.core.supervisor().panics.send_replace(());
         let metrics = node.metrics.clone();
-        for part in
+        for task in
             ["certificates", "changes", "dashboard", "dns", "open_files", "progress", "standing", "webhook"]
         {
             let panicked = async {
-                while metrics.part_panics(part).get() == 0 {
+                while metrics.component_panics(task).get() == 0 {
                     sleep(Duration::from_millis(1)).await;
                 }
             };
-            timeout(PATIENCE, panicked).await.unwrap_or_else(|_| panic!("{part} did not panic"));
+            timeout(TIMEOUT, panicked).await.unwrap_or_else(|_| panic!("{task} did not panic"));
         }
         register(&node, "second").await;
-        let is_sent = async { while !received.recv().await.expect("channel is open").contains("second") {} };
-        timeout(PATIENCE, is_sent).await.expect("webhook delivery resumes");
-        let question = b"\0\x01\x01\0\0\x01\0\0\0\0\0\0\x06orders\x06eureka\x08internal\0\0\x01\0\x01";
+        let delivered =
+            async { while !received.recv().await.expect("channel is open").contains("second") {} };
+        timeout(TIMEOUT, delivered).await.expect("webhook delivery resumes");
+        let query = b"\0\x01\x01\0\0\x01\0\0\0\0\0\0\x06orders\x06eureka\x08internal\0\0\x01\0\x01";
         let client = UdpSocket::bind(any_port).await.unwrap();
-        client.send_to(question, dns_addr).await.unwrap();
-        let mut answer = [0; 512];
+        client.send_to(query, dns_addr).await.unwrap();
+        let mut response = [0; 512];
         let (length, _) =
-            timeout(PATIENCE, client.recv_from(&mut answer)).await.expect("DNS response").unwrap();
-        assert!(answer[..length].ends_with(&[10, 0, 0, 1]), "{:?}", &answer[..length]);
-        assert!(timeout(Duration::ZERO, node.broken()).await.is_err(), "the node should still be running");
+            timeout(TIMEOUT, client.recv_from(&mut response)).await.expect("DNS response").unwrap();
+        assert!(response[..length].ends_with(&[10, 0, 0, 1]), "{:?}", &response[..length]);
+        assert!(
+            timeout(Duration::ZERO, node.fatal_error()).await.is_err(),
+            "the node should still be running"
+        );
     }
 }

@@ -8,17 +8,17 @@ use crate::config::{Config, HostPort};
 
 /// Logs a warning if members on other hosts cannot connect to this node.
 pub async fn warn_if_unreachable(config: Config) {
-    if let Ok(Some(warning)) = blocking(move || unreachable_for_peers(&config)).await {
+    if let Ok(Some(warning)) = blocking(move || peer_reachability_warning(&config)).await {
         tracing::warn!("{warning}");
     }
 }
 
 /// Returns a warning, including the fix, if members on other hosts cannot connect to this node. Blocks on
 /// DNS resolution.
-pub fn unreachable_for_peers(config: &Config) -> Option<String> {
+pub fn peer_reachability_warning(config: &Config) -> Option<String> {
     warning(config, |address| {
-        let found = address.as_str().to_socket_addrs();
-        found.map(|addresses| addresses.map(|address| address.ip()).collect()).unwrap_or_default()
+        let resolved = address.as_str().to_socket_addrs();
+        resolved.map(|addresses| addresses.map(|address| address.ip()).collect()).unwrap_or_default()
     })
 }
 
@@ -26,14 +26,14 @@ fn warning(config: &Config, resolve: impl Fn(&HostPort) -> Vec<IpAddr>) -> Optio
     if config.peer_listen_addr.is_some() {
         return None;
     }
-    let own = resolve(&config.peer_addr).first().copied().filter(IpAddr::is_loopback)?;
+    let own_addr = resolve(&config.peer_addr).first().copied().filter(IpAddr::is_loopback)?;
     // Assume that an unresolvable name is remote: local names are in /etc/hosts.
-    let is_elsewhere = |address: &HostPort| !resolve(address).iter().any(IpAddr::is_loopback);
+    let is_remote = |address: &HostPort| !resolve(address).iter().any(IpAddr::is_loopback);
     let mut others = config.initial_cluster.iter().filter(|(id, _)| **id != config.node_id);
-    let (id, address) = others.find(|(_, address)| is_elsewhere(address))?;
+    let (id, address) = others.find(|(_, address)| is_remote(address))?;
     let port = config.peer_addr.port();
     Some(format!(
-        "peer_addr {} resolves to {own} on this host, so node {id} at {address} cannot connect; set \
+        "peer_addr {} resolves to {own_addr} on this host, so node {id} at {address} cannot connect; set \
          peer_listen_addr, for example to 0.0.0.0:{port} (Debian and Ubuntu map the host name to 127.0.1.1 in \
          /etc/hosts)",
         config.peer_addr
@@ -43,17 +43,17 @@ fn warning(config: &Config, resolve: impl Fn(&HostPort) -> Vec<IpAddr>) -> Optio
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::Flags;
+    use crate::config::ConfigFlags;
 
-    fn warning(own: &str, members: &str, more: &[(&str, &str)]) -> Option<String> {
+    fn warning(own_addr: &str, members: &str, extra_flags: &[(&str, &str)]) -> Option<String> {
         let base = [
             ("node_id", "1"),
             ("data_dir", "/data"),
             ("http_addr", "127.0.0.1:8761"),
-            ("peer_addr", own),
+            ("peer_addr", own_addr),
             ("initial_cluster", members),
         ];
-        let flags = Flags::from_pairs(base.iter().chain(more).copied());
+        let flags = ConfigFlags::from_pairs(base.iter().chain(extra_flags).copied());
         let config = Config::load(&flags, None, []).expect("valid config");
         super::warning(&config, |address| match address.as_str().rsplit_once(':').expect("has a port").0 {
             "node1" => vec!["127.0.1.1".parse().unwrap()],
@@ -64,7 +64,7 @@ mod tests {
     }
 
     #[test]
-    fn a_peer_addr_that_resolves_to_loopback_is_a_warning() {
+    fn warns_if_peer_addr_resolves_to_loopback() {
         for other in ["node2", "unknown", "10.0.0.2"] {
             let text = warning("node1:9761", &format!("1=node1:9761,2={other}:9762"), &[]).expect("warning");
             for part in
@@ -77,11 +77,11 @@ mod tests {
     }
 
     #[test]
-    fn there_is_no_warning_if_the_others_can_connect() {
+    fn no_warning_if_peers_can_connect() {
         assert_eq!(warning("node1:9761", "1=node1:9761", &[]), None);
         assert_eq!(warning("node1:9761", "1=node1:9761,2=127.0.0.1:9762", &[]), None);
         assert_eq!(warning("node2:9761", "1=node2:9761,2=10.0.0.3:9761", &[]), None);
-        let listens = [("peer_listen_addr", "0.0.0.0:9761")];
-        assert_eq!(warning("node1:9761", "1=node1:9761,2=node2:9761", &listens), None);
+        let listen_flag = [("peer_listen_addr", "0.0.0.0:9761")];
+        assert_eq!(warning("node1:9761", "1=node1:9761,2=node2:9761", &listen_flag), None);
     }
 }

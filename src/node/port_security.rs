@@ -42,16 +42,16 @@ pub fn check_listen_addresses(config: &Config, peer_addr: SocketAddr) -> anyhow:
 
 fn missing(settings: &[(&str, bool)]) -> String {
     let missing: Vec<&str> =
-        settings.iter().filter(|(_, is_given)| !is_given).map(|(setting, _)| *setting).collect();
+        settings.iter().filter(|(_, is_set)| !is_set).map(|(setting, _)| *setting).collect();
     missing.join(", and ")
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::Flags;
+    use crate::config::ConfigFlags;
 
-    fn config(more: &[(&str, &str)]) -> Config {
+    fn config(extra_flags: &[(&str, &str)]) -> Config {
         let base = [
             ("node_id", "1"),
             ("data_dir", "/data"),
@@ -59,22 +59,24 @@ mod tests {
             ("peer_addr", "127.0.0.1:9761"),
             ("initial_cluster", "1=127.0.0.1:9761"),
         ];
-        let pairs = base.iter().chain(more).copied();
-        Config::load(&Flags::from_pairs(pairs), None, []).expect("valid config")
+        let pairs = base.iter().chain(extra_flags).copied();
+        Config::load(&ConfigFlags::from_pairs(pairs), None, []).expect("valid config")
     }
 
     const LOOPBACK: &str = "[::1]:9761";
-    const ANYWHERE: &str = "0.0.0.0:9761";
+    const WILDCARD: &str = "0.0.0.0:9761";
     const TLS: [(&str, &str); 2] = [("tls_cert_file", "c"), ("tls_key_file", "k")];
     const PEER_TLS: [(&str, &str); 3] =
         [("peer_tls_cert_file", "c"), ("peer_tls_key_file", "k"), ("peer_tls_ca_file", "a")];
 
-    fn error(peer_addr: &str, more: &[(&str, &str)]) -> Option<String> {
-        check_listen_addresses(&config(more), peer_addr.parse().unwrap()).err().map(|error| error.to_string())
+    fn error(peer_addr: &str, extra_flags: &[(&str, &str)]) -> Option<String> {
+        check_listen_addresses(&config(extra_flags), peer_addr.parse().unwrap())
+            .err()
+            .map(|error| error.to_string())
     }
 
     #[test]
-    fn a_port_on_loopback_needs_nothing() {
+    fn loopback_needs_no_protection() {
         assert_eq!(error(LOOPBACK, &[]), None);
     }
 
@@ -93,12 +95,12 @@ mod tests {
 
     #[test]
     fn peers_need_tls_unless_insecure_is_set() {
-        let peers = error(ANYWHERE, &TLS).unwrap();
+        let peers = error(WILDCARD, &TLS).unwrap();
         assert!(
             peers.starts_with("peer_addr: 0.0.0.0:9761") && peers.contains("peer_tls_ca_file"),
             "{peers}"
         );
-        assert_eq!(error(ANYWHERE, &PEER_TLS), None);
-        assert_eq!(error(ANYWHERE, &[("insecure", "true")]), None);
+        assert_eq!(error(WILDCARD, &PEER_TLS), None);
+        assert_eq!(error(WILDCARD, &[("insecure", "true")]), None);
     }
 }

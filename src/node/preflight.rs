@@ -20,7 +20,7 @@ use crate::outgoing::webhooks::Webhooks;
 use crate::storage::marker::{self, Marker, MarkerError};
 
 #[derive(Debug)]
-pub struct Preflight {
+pub struct PreflightReport {
     /// Errors that would abort startup, plus expired certificates.
     pub problems: Vec<anyhow::Error>,
     /// Whether a node is already running on this data directory. If so, the ports were not checked.
@@ -28,7 +28,7 @@ pub struct Preflight {
 }
 
 /// Runs all checks. Writes nothing, but briefly binds the ports.
-pub async fn preflight(config: &Config) -> Preflight {
+pub async fn preflight(config: &Config) -> PreflightReport {
     let mut problems = Vec::new();
     let metrics = Arc::new(Metrics::with_traces(Traces::default()));
     // Dropped on return, before any watcher polls its files.
@@ -41,16 +41,16 @@ pub async fn preflight(config: &Config) -> Preflight {
     }
     problems.extend(peer_tls(config, &metrics, &mut watchers).err());
     // Expired certificates do not abort startup, but clients and peers reject them.
-    let ended = tls::ended_certificates(&metrics, &WallClock::system());
-    problems.extend(ended.into_iter().map(anyhow::Error::msg));
+    let expired = tls::expired_certificates(&metrics, &WallClock::system());
+    problems.extend(expired.into_iter().map(anyhow::Error::msg));
     problems.extend(EurekaPeers::new(&config.eureka_peer).err().map(anyhow::Error::from));
     let webhooks = Webhooks::new(&config.webhook, &config.cluster_name, &metrics);
     problems.extend(webhooks.err().map(anyhow::Error::from));
-    let own = Marker::new(&config.cluster_name, config.node_id);
-    let is_running = match marker::check_available(&config.data_dir, &own, config.formats) {
+    let expected_marker = Marker::new(&config.cluster_name, config.node_id);
+    let is_running = match marker::check_available(&config.data_dir, &expected_marker, config.formats) {
         Err(MarkerError::Dir(DirError::InUse { .. })) => true,
-        looked => {
-            problems.extend(looked.err().map(anyhow::Error::from));
+        result => {
+            problems.extend(result.err().map(anyhow::Error::from));
             false
         }
     };
@@ -67,7 +67,7 @@ pub async fn preflight(config: &Config) -> Preflight {
             }
         }
     }
-    Preflight { problems, is_running }
+    PreflightReport { problems, is_running }
 }
 
 #[cfg(test)]
@@ -76,14 +76,14 @@ mod tests {
     use std::path::Path;
     use std::time::{Duration, SystemTime};
 
-    use rs_registry_core::cluster::StorageFormats;
-    use rs_registry_testkit::test_ca::Authority;
+    use rs_registry_core::cluster::StorageFormatRange;
+    use rs_registry_testkit::test_ca::TestCa;
 
     use super::*;
-    use crate::config::Flags;
+    use crate::config::ConfigFlags;
 
     /// A configuration with ephemeral ports.
-    fn config(data_dir: &Path, more: &[(&str, &str)]) -> Config {
+    fn config(data_dir: &Path, overrides: &[(&str, &str)]) -> Config {
         let base = [
             ("node_id", "1"),
             ("data_dir", data_dir.to_str().expect("UTF-8")),
@@ -92,8 +92,9 @@ mod tests {
             ("peer_listen_addr", "127.0.0.1:0"),
             ("initial_cluster", "1=127.0.0.1:9761"),
         ];
-        let kept = base.iter().filter(|(key, _)| more.iter().all(|(other, _)| other != key));
-        Config::load(&Flags::from_pairs(kept.chain(more).copied()), None, []).expect("valid config")
+        let defaults = base.iter().filter(|(key, _)| overrides.iter().all(|(other, _)| other != key));
+        Config::load(&ConfigFlags::from_pairs(defaults.chain(overrides).copied()), None, [])
+            .expect("valid config")
     }
 
     async fn problems(config: &Config) -> Vec<String> {
@@ -101,7 +102,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_node_that_could_start_leaves_no_trace() {
+    async fn successful_preflight_creates_no_files() {
         let parent = tempfile::tempdir().unwrap();
         let dir = parent.path().join("node");
         assert_eq!(problems(&config(&dir, &[])).await, Vec::<String>::new());
@@ -109,61 +110,65 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn every_problem_has_the_error_of_a_start() {
+    async fn reports_every_startup_error() {
         let dir = tempfile::tempdir().unwrap();
-        let taken = TcpListener::bind("127.0.0.1:0").unwrap();
-        let addr = taken.local_addr().unwrap().to_string();
+        let occupied = TcpListener::bind("127.0.0.1:0").unwrap();
+        let addr = occupied.local_addr().unwrap().to_string();
         std::fs::write(dir.path().join("letter.txt"), "mine").unwrap();
-        let more = [
+        let overrides = [
             ("http_addr", addr.as_str()),
             ("auth_file", "/no/such/auth.toml"),
             ("tls_cert_file", "/no/such/cert.pem"),
             ("tls_key_file", "/no/such/node.key"),
         ];
-        let found = problems(&config(dir.path(), &more)).await;
-        assert_eq!(found.len(), 4, "{found:#?}");
+        let reported = problems(&config(dir.path(), &overrides)).await;
+        assert_eq!(reported.len(), 4, "{reported:#?}");
         for part in ["/no/such/cert.pem", "/no/such/auth.toml", "is not empty and has no MARKER", &addr] {
-            assert!(found.iter().any(|problem| problem.contains(part)), "{part}: {found:#?}");
+            assert!(reported.iter().any(|problem| problem.contains(part)), "{part}: {reported:#?}");
         }
     }
 
     #[tokio::test]
-    async fn a_certificate_that_has_ended_is_a_problem() {
-        let (dir, authority) = (tempfile::tempdir().unwrap(), Authority::new());
+    async fn reports_expired_certificate() {
+        let (dir, ca) = (tempfile::tempdir().unwrap(), TestCa::new());
         let yesterday = SystemTime::now() - Duration::from_secs(24 * 3600);
-        let issued = authority.issue_until("127.0.0.1", yesterday);
+        let issued = ca.issue_until("127.0.0.1", yesterday);
         let file = |name: &str, text: &str| {
             let file = dir.path().join(name);
             std::fs::write(&file, text).unwrap();
             file.display().to_string()
         };
         let (cert, key) = (file("cert.pem", &issued.cert), file("key.pem", &issued.key));
-        let more = [("tls_cert_file", cert.as_str()), ("tls_key_file", key.as_str())];
-        let found = problems(&config(&dir.path().join("node"), &more)).await;
-        assert_eq!(found.len(), 1, "{found:#?}");
-        assert!(found[0].contains("cert.pem expired on") && found[0].contains("replace it"), "{found:#?}");
-    }
-
-    #[tokio::test]
-    async fn a_directory_that_cannot_be_created_is_a_problem() {
-        let found = problems(&config(Path::new("/proc/node"), &[("auth_file", "/no/such/auth.toml")])).await;
-        assert_eq!(found.len(), 2, "{found:#?}");
+        let overrides = [("tls_cert_file", cert.as_str()), ("tls_key_file", key.as_str())];
+        let reported = problems(&config(&dir.path().join("node"), &overrides)).await;
+        assert_eq!(reported.len(), 1, "{reported:#?}");
         assert!(
-            found[0].contains("/no/such/auth.toml") && found[1].contains("cannot write to /proc"),
-            "{found:#?}"
+            reported[0].contains("cert.pem expired on") && reported[0].contains("replace it"),
+            "{reported:#?}"
         );
     }
 
     #[tokio::test]
-    async fn a_running_node_is_no_problem() {
+    async fn reports_uncreatable_data_dir() {
+        let reported =
+            problems(&config(Path::new("/proc/node"), &[("auth_file", "/no/such/auth.toml")])).await;
+        assert_eq!(reported.len(), 2, "{reported:#?}");
+        assert!(
+            reported[0].contains("/no/such/auth.toml") && reported[1].contains("cannot write to /proc"),
+            "{reported:#?}"
+        );
+    }
+
+    #[tokio::test]
+    async fn skips_port_checks_if_the_node_is_running() {
         let dir = tempfile::tempdir().unwrap();
-        let taken = TcpListener::bind("127.0.0.1:0").unwrap();
-        let addr = taken.local_addr().unwrap().to_string();
+        let occupied = TcpListener::bind("127.0.0.1:0").unwrap();
+        let addr = occupied.local_addr().unwrap().to_string();
         let config = config(dir.path(), &[("http_addr", addr.as_str())]);
-        let own = Marker::new(&config.cluster_name, config.node_id);
-        let running = marker::claim(dir.path(), &own, StorageFormats::THIS).unwrap();
-        let found = preflight(&config).await;
-        assert!(found.is_running && found.problems.is_empty(), "{found:?}");
+        let expected_marker = Marker::new(&config.cluster_name, config.node_id);
+        let running = marker::claim(dir.path(), &expected_marker, StorageFormatRange::SUPPORTED).unwrap();
+        let reported = preflight(&config).await;
+        assert!(reported.is_running && reported.problems.is_empty(), "{reported:?}");
         drop(running);
         assert_eq!(preflight(&config).await.problems.len(), 1, "the port should be reported as in use");
     }

@@ -16,22 +16,22 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const APPLIED_CHECK_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Upgrades the format as members are upgraded. Returns once the cluster has reached `highest`.
-pub async fn raise_format(
+pub async fn upgrade_format(
     consensus: &Consensus,
     machine: &StateMachine,
     peers: &Peers,
     proposer: &Proposer,
     highest: StorageFormat,
 ) {
-    let mut written = machine.format_raised();
-    let raising = || raise_while_leading(consensus, machine, peers, proposer, highest);
+    let mut current_format = machine.watch_format();
+    let upgrade = || upgrade_while_leading(consensus, machine, peers, proposer, highest);
     tokio::select! {
-        _ = written.wait_for(|format| *format >= highest) => {}
-        () = consensus.while_leading(raising) => {}
+        _ = current_format.wait_for(|format| *format >= highest) => {}
+        () = consensus.while_leading(upgrade) => {}
     }
 }
 
-async fn raise_while_leading(
+async fn upgrade_while_leading(
     consensus: &Consensus,
     machine: &StateMachine,
     peers: &Peers,
@@ -42,15 +42,15 @@ async fn raise_while_leading(
         tokio::time::sleep(APPLIED_CHECK_INTERVAL).await;
     }
     // Before the first registration, an unreachable member cannot hold any data in an older format.
-    let is_new = machine.with_registry(|registry| registry.sequence() == 0);
+    let is_new_cluster = machine.with_registry(|registry| registry.sequence() == 0);
     loop {
         let members = consensus.status().nodes;
         let others = members.into_keys().filter(|id| *id != consensus.node_id());
-        let read = peers.newest_formats_of(others).await;
-        let to = read_by_all(read.into_values(), highest, is_new);
-        if let Some(to) = to.filter(|to| *to > machine.format()) {
-            tracing::info!(format = to.number(), "all members support a newer storage format; upgrading");
-            if let Err(error) = proposer.propose_all_as_leader(&raise(consensus, to)).await {
+        let supported = peers.newest_formats_of(others).await;
+        let target = newest_common_format(supported.into_values(), highest, is_new_cluster);
+        if let Some(target) = target.filter(|target| *target > machine.format()) {
+            tracing::info!(format = target.number(), "all members support a newer storage format; upgrading");
+            if let Err(error) = proposer.propose_all_as_leader(&upgrade_commands(consensus, target)).await {
                 tracing::info!(%error, "storage format upgrade failed; will retry");
             }
         }
@@ -58,23 +58,23 @@ async fn raise_while_leading(
     }
 }
 
-fn raise(consensus: &Consensus, to: StorageFormat) -> Vec<Command> {
+fn upgrade_commands(consensus: &Consensus, target: StorageFormat) -> Vec<Command> {
     let has_id = consensus.identity().id().is_some();
-    let id = (to >= StorageFormat::WITH_CLUSTER_ID && !has_id)
+    let id = (target >= StorageFormat::CLUSTER_IDS && !has_id)
         .then(|| Command::SetClusterId { id: new_cluster_id(), replaces: None });
-    [Command::RaiseFormat { to }].into_iter().chain(id).collect()
+    [Command::RaiseFormat { to: target }].into_iter().chain(id).collect()
 }
 
 /// The newest format, up to `highest`, that all members support. `None` if a member is unreachable, since it
 /// may come back with an older version. Unreachable members are ignored in a new cluster.
-fn read_by_all(
-    read: impl IntoIterator<Item = Option<StorageFormat>>,
+fn newest_common_format(
+    supported: impl IntoIterator<Item = Option<StorageFormat>>,
     highest: StorageFormat,
-    is_new: bool,
+    is_new_cluster: bool,
 ) -> Option<StorageFormat> {
-    read.into_iter().try_fold(highest, |least, read| match read {
-        Some(read) => Some(least.min(read)),
-        None => is_new.then_some(least),
+    supported.into_iter().try_fold(highest, |lowest, supported| match supported {
+        Some(supported) => Some(lowest.min(supported)),
+        None => is_new_cluster.then_some(lowest),
     })
 }
 
@@ -83,13 +83,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_format_is_raised_when_every_member_reads_it() {
+    fn upgrade_requires_support_from_every_member() {
         let [one, two, three] = [1, 2, 3].map(StorageFormat::from_stored);
-        assert_eq!(read_by_all([Some(two), Some(three)], three, false), Some(two));
-        assert_eq!(read_by_all([Some(three), Some(three)], two, false), Some(two));
-        assert_eq!(read_by_all([], two, false), Some(two));
-        assert_eq!(read_by_all([Some(two), None], two, false), None);
-        assert_eq!(read_by_all([Some(two), None], two, true), Some(two));
-        assert_eq!(read_by_all([Some(one), None], two, true), Some(one));
+        assert_eq!(newest_common_format([Some(two), Some(three)], three, false), Some(two));
+        assert_eq!(newest_common_format([Some(three), Some(three)], two, false), Some(two));
+        assert_eq!(newest_common_format([], two, false), Some(two));
+        assert_eq!(newest_common_format([Some(two), None], two, false), None);
+        assert_eq!(newest_common_format([Some(two), None], two, true), Some(two));
+        assert_eq!(newest_common_format([Some(one), None], two, true), Some(one));
     }
 }

@@ -8,112 +8,118 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::Context;
-use rs_registry_core::cluster::StorageFormats;
+use rs_registry_core::cluster::StorageFormatRange;
 use rs_registry_core::registry::{Change, Registry};
 use rs_registry_support::dir_lock::DirLock;
 use rs_registry_support::metrics::Metrics;
 
 use super::address_changes;
 use super::data_dir::{open_log, open_state};
-use crate::raft::{AddressChange, NodeId, OnDisk, StoppedData};
-use crate::state_machine::{Observer, StateMachine};
+use crate::raft::{AddressChange, NodeId, OfflineStatus, OfflineStorage};
+use crate::state_machine::{StateMachine, StateObserver};
 use crate::storage::marker::{self, Marker};
 
 /// A stopped node's data directory. Holds the directory lock, so the node cannot start until this is dropped.
 pub struct StoppedNode {
     dir: PathBuf,
     pub marker: Marker,
-    pub on_disk: OnDisk,
-    stopped: StoppedData,
+    pub on_disk: OfflineStatus,
+    stopped: OfflineStorage,
     _lock: DirLock,
 }
 
 /// The recovery to perform, derived from the members that the operator lists.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Recovery {
+pub enum RecoveryPlan {
     /// The other members are lost, and this node becomes the only member.
-    Alone { peer_addr: String },
+    SingleMember { peer_addr: String },
     /// The membership is unchanged, but some members have new addresses.
-    Moved(BTreeMap<NodeId, AddressChange>),
+    ChangeAddresses(BTreeMap<NodeId, AddressChange>),
 }
 
-impl Recovery {
+impl RecoveryPlan {
     /// Chooses the recovery. `requested` must list either all voters, to change addresses, or only this node,
     /// if the others are lost. Otherwise the error message explains which members to list.
-    pub fn plan(node_id: NodeId, on_disk: &OnDisk, named: &BTreeMap<NodeId, String>) -> Result<Self, String> {
-        let OnDisk { voters, members, .. } = on_disk;
+    pub fn plan(
+        node_id: NodeId,
+        on_disk: &OfflineStatus,
+        requested: &BTreeMap<NodeId, String>,
+    ) -> Result<Self, String> {
+        let OfflineStatus { voters, members, .. } = on_disk;
         if members.is_empty() {
             return Err("this node has no data and needs no recovery; start it with serve".to_owned());
         }
-        let names_all_voters = voters.iter().all(|id| named.contains_key(id));
-        if !names_all_voters {
-            return match named.first_key_value() {
-                Some((id, peer_addr)) if *id == node_id && named.len() == 1 => {
-                    Ok(Self::Alone { peer_addr: peer_addr.clone() })
+        let includes_all_voters = voters.iter().all(|id| requested.contains_key(id));
+        if !includes_all_voters {
+            return match requested.first_key_value() {
+                Some((id, peer_addr)) if *id == node_id && requested.len() == 1 => {
+                    Ok(Self::SingleMember { peer_addr: peer_addr.clone() })
                 }
                 _ => Err(format!(
                     "list either all voters ({}) if only addresses changed, or node {node_id} alone if quorum is \
                      permanently lost; the others then rejoin as new nodes",
-                    list(voters)
+                    join_ids(voters)
                 )),
             };
         }
-        if let Some(stranger) = named.keys().find(|id| !members.contains_key(id)) {
-            return Err(format!("node {stranger} is not a member; add it once the cluster is running again"));
+        if let Some(unknown_id) = requested.keys().find(|id| !members.contains_key(id)) {
+            return Err(format!(
+                "node {unknown_id} is not a member; add it once the cluster is running again"
+            ));
         }
-        let moved = members.iter().filter_map(|(id, from)| {
-            let to = named.get(id).filter(|to| *to != from)?;
+        let changes = members.iter().filter_map(|(id, from)| {
+            let to = requested.get(id).filter(|to| *to != from)?;
             Some((*id, AddressChange { from: from.clone(), to: to.clone() }))
         });
-        let moved: BTreeMap<NodeId, AddressChange> = moved.collect();
-        if moved.is_empty() {
+        let changes: BTreeMap<NodeId, AddressChange> = changes.collect();
+        if changes.is_empty() {
             return Err("the cluster already has these members at these addresses".to_owned());
         }
-        Ok(Self::Moved(moved))
+        Ok(Self::ChangeAddresses(changes))
     }
 }
 
-fn list(ids: &BTreeSet<NodeId>) -> String {
+fn join_ids(ids: &BTreeSet<NodeId>) -> String {
     ids.iter().map(NodeId::to_string).collect::<Vec<_>>().join(", ")
 }
 
 /// Offline recovery has no lessor and does not replicate to Eureka servers.
-struct NoObserver;
+struct NoopObserver;
 
-impl Observer for NoObserver {
+impl StateObserver for NoopObserver {
     fn applied(&self, _: &[Change]) {}
     fn replaced(&self, _: &Registry) {}
 }
 
 impl StoppedNode {
     /// Locks the data directory and reads its log and state. Fails if the node is running.
-    pub async fn open(dir: &Path, formats: StorageFormats) -> anyhow::Result<Self> {
+    pub async fn open(dir: &Path, formats: StorageFormatRange) -> anyhow::Result<Self> {
         let (marker, lock) = marker::claim_stopped(dir, formats)?;
         let metrics = Arc::new(Metrics::default());
         let (log, snapshots) = open_log(dir, formats, &metrics)?;
         let (store, stored) = open_state(&dir.join("state"), formats)?;
-        let observer = Arc::new(NoObserver);
+        let observer = Arc::new(NoopObserver);
         let machine = StateMachine::open(store, stored, snapshots, observer, metrics)
             .context("cannot load the state")?;
-        let mut stopped = StoppedData::new(log, machine);
-        let on_disk = stopped.on_disk().await.context("cannot read the Raft log")?;
+        let mut stopped = OfflineStorage::new(log, machine);
+        let on_disk = stopped.status().await.context("cannot read the Raft log")?;
         Ok(Self { dir: dir.to_owned(), marker, on_disk, stopped, _lock: lock })
     }
 
     /// Durably applies the recovery. A membership change first backs up the data and returns the backup's
     /// path. Safe to retry after a failure.
-    pub async fn recover(mut self, recovery: &Recovery) -> anyhow::Result<Option<PathBuf>> {
+    pub async fn recover(mut self, recovery: &RecoveryPlan) -> anyhow::Result<Option<PathBuf>> {
         match recovery {
-            Recovery::Moved(moved) => {
-                address_changes::write(&self.dir, moved)?;
+            RecoveryPlan::ChangeAddresses(changes) => {
+                address_changes::write(&self.dir, changes)?;
                 Ok(None)
             }
-            Recovery::Alone { peer_addr } => {
+            RecoveryPlan::SingleMember { peer_addr } => {
                 self.stopped.fill_gap().await.context("cannot repair the Raft log")?;
-                let OnDisk { term, index, .. } = self.on_disk;
-                let copy = data_copy::keep(&self.dir, &format!("before-recovery-{term}-{index}"));
+                let OfflineStatus { term, index, .. } = self.on_disk;
+                let copy = data_copy::create_backup(&self.dir, &format!("before-recovery-{term}-{index}"));
                 let copy = copy.context("cannot back up the data directory; nothing was changed")?;
-                let written = self.stopped.make_only_member(self.marker.node_id, peer_addr).await;
+                let written = self.stopped.force_single_member(self.marker.node_id, peer_addr).await;
                 written.context("cannot write the Raft log")?;
                 Ok(Some(copy))
             }
@@ -125,21 +131,21 @@ impl StoppedNode {
 mod tests {
     use super::*;
 
-    fn addresses(named: &[(NodeId, &str)]) -> BTreeMap<NodeId, String> {
-        named.iter().map(|(id, addr)| (*id, (*addr).to_owned())).collect()
+    fn addresses(requested: &[(NodeId, &str)]) -> BTreeMap<NodeId, String> {
+        requested.iter().map(|(id, addr)| (*id, (*addr).to_owned())).collect()
     }
 
     /// Plans a recovery for a cluster with voters 1 to 3 and learner 4.
-    fn plan(node_id: NodeId, named: &[(NodeId, &str)]) -> Result<Recovery, String> {
+    fn plan(node_id: NodeId, requested: &[(NodeId, &str)]) -> Result<RecoveryPlan, String> {
         let members = addresses(&[(1, "a:1"), (2, "b:1"), (3, "c:1"), (4, "d:1")]);
-        let on_disk = OnDisk { term: 3, index: 70, voters: BTreeSet::from([1, 2, 3]), members };
-        Recovery::plan(node_id, &on_disk, &addresses(named))
+        let on_disk = OfflineStatus { term: 3, index: 70, voters: BTreeSet::from([1, 2, 3]), members };
+        RecoveryPlan::plan(node_id, &on_disk, &addresses(requested))
     }
 
     #[test]
-    fn a_node_that_is_named_alone_becomes_the_only_member() {
-        let alone = Ok(Recovery::Alone { peer_addr: "b:2".to_owned() });
-        assert_eq!(plan(2, &[(2, "b:2")]), alone);
+    fn listing_only_this_node_makes_it_the_sole_member() {
+        let single_member = Ok(RecoveryPlan::SingleMember { peer_addr: "b:2".to_owned() });
+        assert_eq!(plan(2, &[(2, "b:2")]), single_member);
         for several in [&[(3, "c:1")][..], &[(1, "a:1"), (2, "b:1")], &[(1, "a:1"), (4, "d:1")]] {
             let reason = plan(2, several).expect_err("their logs may differ");
             assert!(reason.contains("all voters (1, 2, 3)") && reason.contains("node 2 alone"), "{reason}");
@@ -147,26 +153,30 @@ mod tests {
     }
 
     #[test]
-    fn voters_may_have_new_addresses() {
+    fn listing_all_voters_changes_addresses() {
         let to = |from: &str, to: &str| AddressChange { from: from.to_owned(), to: to.to_owned() };
-        let moved = plan(1, &[(1, "a:2"), (2, "b:1"), (3, "c:2")]);
+        let changes = plan(1, &[(1, "a:2"), (2, "b:1"), (3, "c:2")]);
         assert_eq!(
-            moved,
-            Ok(Recovery::Moved(BTreeMap::from([(1, to("a:1", "a:2")), (3, to("c:1", "c:2"))])))
+            changes,
+            Ok(RecoveryPlan::ChangeAddresses(BTreeMap::from([(1, to("a:1", "a:2")), (3, to("c:1", "c:2"))])))
         );
         let all = plan(1, &[(1, "a:1"), (2, "b:1"), (3, "c:1")]);
         assert!(all.expect_err("nothing to do").contains("already"));
-        let more = plan(1, &[(1, "a:2"), (2, "b:1"), (3, "c:1"), (5, "e:1")]);
-        assert!(more.expect_err("unknown node").contains("node 5 is not a member"));
+        let with_unknown = plan(1, &[(1, "a:2"), (2, "b:1"), (3, "c:1"), (5, "e:1")]);
+        assert!(with_unknown.expect_err("unknown node").contains("node 5 is not a member"));
     }
 
     #[test]
-    fn the_only_voter_may_have_a_new_address() {
-        let on_disk =
-            OnDisk { term: 1, index: 7, voters: BTreeSet::from([1]), members: addresses(&[(1, "a:1")]) };
-        let moved = Recovery::plan(1, &on_disk, &addresses(&[(1, "a:2")]));
-        assert!(matches!(moved, Ok(Recovery::Moved(_))), "{moved:?}");
-        let nothing = OnDisk { term: 0, index: 0, voters: BTreeSet::new(), members: BTreeMap::new() };
-        assert!(Recovery::plan(1, &nothing, &addresses(&[(1, "a:2")])).is_err());
+    fn single_voter_can_change_its_address() {
+        let on_disk = OfflineStatus {
+            term: 1,
+            index: 7,
+            voters: BTreeSet::from([1]),
+            members: addresses(&[(1, "a:1")]),
+        };
+        let changes = RecoveryPlan::plan(1, &on_disk, &addresses(&[(1, "a:2")]));
+        assert!(matches!(changes, Ok(RecoveryPlan::ChangeAddresses(_))), "{changes:?}");
+        let empty = OfflineStatus { term: 0, index: 0, voters: BTreeSet::new(), members: BTreeMap::new() };
+        assert!(RecoveryPlan::plan(1, &empty, &addresses(&[(1, "a:2")])).is_err());
     }
 }

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use anyhow::Context;
-use rs_registry_core::cluster::StorageFormats;
+use rs_registry_core::cluster::StorageFormatRange;
 
-use crate::raft::{NodeId, Seeded, seed};
+use crate::raft::{NodeId, SeededCluster, seed};
 use crate::storage::Backup;
 use crate::storage::marker::{self, Marker};
 
@@ -22,13 +22,13 @@ pub struct RestoreTarget {
 
 /// Populates the data directory, which must be empty. If interrupted, no node will start from the partial
 /// result, and the restore can be rerun.
-pub async fn restore(target: &RestoreTarget, backup: &Backup) -> anyhow::Result<Seeded> {
+pub async fn restore(target: &RestoreTarget, backup: &Backup) -> anyhow::Result<SeededCluster> {
     let RestoreTarget { data_dir, node_id, cluster_name, members } = target;
     let provisioning = marker::provision(data_dir)?;
     let seeded = seed(data_dir, *node_id, members, backup).await;
     let seeded = seeded.with_context(|| format!("cannot restore into {}", data_dir.display()))?;
     provisioning.finish(&Marker {
-        format_version: StorageFormats::THIS.newest().number(),
+        format_version: StorageFormatRange::SUPPORTED.newest().number(),
         cluster_uid: Some(seeded.cluster_id),
         ..Marker::new(cluster_name, *node_id)
     })?;

@@ -9,14 +9,14 @@ use tokio::task::JoinSet;
 
 use crate::auth::Authenticator;
 use crate::config::Config;
-use crate::http::{AccessControl, Guard};
+use crate::http::{AccessControl, PortSecurity};
 
 /// Sets up TLS and authentication for the HTTP port, if configured.
 pub fn http_guard(
     config: &Config,
     metrics: &Arc<Metrics>,
     watchers: &mut JoinSet<()>,
-) -> anyhow::Result<Guard> {
+) -> anyhow::Result<PortSecurity> {
     let tls = match config.client_tls() {
         None => None,
         Some(files) => {
@@ -33,7 +33,7 @@ pub fn http_guard(
             Some(authenticator)
         }
     };
-    Ok(Guard { tls, access_control: AccessControl::new(config, authenticator) })
+    Ok(PortSecurity { tls, access_control: AccessControl::new(config, authenticator) })
 }
 
 /// Sets up TLS for peer connections, if configured.
@@ -45,8 +45,8 @@ pub fn peer_tls(
     let Some(files) = config.peer_tls() else {
         return Ok(None);
     };
-    let peers = tls::load_peer_tls(files, config.peer_addr.to_string(), metrics.clone());
-    let (tls, watcher) = peers.context("peer TLS")?;
+    let loaded = tls::load_peer_tls(files, config.peer_addr.to_string(), metrics.clone());
+    let (tls, watcher) = loaded.context("peer TLS")?;
     watchers.spawn(watcher.run());
     Ok(Some(tls))
 }

@@ -12,9 +12,9 @@ use crate::raft::{Consensus, Role};
 /// How often to check for a status change to report.
 const STATUS_INTERVAL: Duration = Duration::from_secs(1);
 /// Minimum interval between watchdog pings.
-const LEAST_INTERVAL: Duration = Duration::from_millis(10);
+const MIN_WATCHDOG_INTERVAL: Duration = Duration::from_millis(10);
 /// How long to wait for systemd to accept the shutdown notification.
-const PATIENCE: Duration = Duration::from_secs(1);
+const NOTIFY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Signals readiness, then sends status updates and watchdog pings until dropped. Readiness does not require
 /// a quorum; otherwise the first of three nodes could not finish starting before the second.
@@ -24,23 +24,23 @@ pub async fn report_status(consensus: Consensus) {
     }
     let watchdog = sd_notify::watchdog_enabled();
     let interval =
-        watchdog.map_or(STATUS_INTERVAL, |limit| (limit / 2).clamp(LEAST_INTERVAL, STATUS_INTERVAL));
+        watchdog.map_or(STATUS_INTERVAL, |limit| (limit / 2).clamp(MIN_WATCHDOG_INTERVAL, STATUS_INTERVAL));
     let mut reported = status_text(&consensus);
     if let Err(error) = notify(format!("READY=1\nSTATUS={reported}")).await {
         tracing::warn!(%error, "cannot write to NOTIFY_SOCKET: systemd will not see this node as ready");
         return;
     }
     loop {
-        let now = status_text(&consensus);
-        let changed = (now != reported).then(|| format!("STATUS={now}"));
-        let alive = watchdog.map(|_| "WATCHDOG=1".to_owned());
-        let lines: Vec<String> = alive.into_iter().chain(changed).collect();
+        let current = status_text(&consensus);
+        let changed = (current != reported).then(|| format!("STATUS={current}"));
+        let ping = watchdog.map(|_| "WATCHDOG=1".to_owned());
+        let lines: Vec<String> = ping.into_iter().chain(changed).collect();
         if !lines.is_empty()
             && let Err(error) = notify(lines.join("\n")).await
         {
             tracing::debug!(%error, "failed to report status to systemd");
         }
-        reported = now;
+        reported = current;
         sleep(interval).await;
     }
 }
@@ -48,7 +48,7 @@ pub async fn report_status(consensus: Consensus) {
 pub async fn notify_stopping() {
     if is_supervised() {
         // systemd waits for the process to exit even if this notification is lost.
-        let _ = timeout(PATIENCE, notify("STOPPING=1\nSTATUS=stopping".to_owned())).await;
+        let _ = timeout(NOTIFY_TIMEOUT, notify("STOPPING=1\nSTATUS=stopping".to_owned())).await;
     }
 }
 

@@ -9,7 +9,7 @@ use futures_util::{Stream, stream};
 use hyper_util::rt::TokioIo;
 use rs_registry_support::logging::LogThrottle;
 use rs_registry_support::tls::{
-    PeerTls, RemoteSide, is_without_tls, log_if_certificate_refused, outdated_certificate,
+    PeerTls, RemoteSide, describe_validity_error, is_plaintext_peer, log_if_certificate_rejected,
 };
 use rustls::pki_types::ServerName;
 use tokio::net::{TcpListener, TcpStream};
@@ -19,21 +19,21 @@ use tokio_rustls::{TlsAcceptor, TlsConnector, client, server};
 use tonic::transport::{Channel, Endpoint, Error};
 use tower::{Service, service_fn};
 
-use crate::raft::{Connector, Resolver};
+use crate::raft::{PeerConnector, Resolver};
 
 /// Longer than a peer's connect timeout.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum concurrent handshakes. Excess connections are closed rather than queued, since the peer would time
 /// out while waiting.
-const HANDSHAKES: usize = 64;
+const MAX_CONCURRENT_HANDSHAKES: usize = 64;
 /// Delay after an `accept` error, which usually means that file descriptors are exhausted.
-const ACCEPT_RETRY: Duration = Duration::from_millis(50);
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(50);
 /// Minimum interval between log messages about rejected connections.
-const REFUSAL_LOG_INTERVAL: Duration = Duration::from_secs(1);
+const REJECTION_LOG_INTERVAL: Duration = Duration::from_secs(1);
 /// Minimum interval between log messages about `accept` errors.
 const FAILURE_LOG_INTERVAL: Duration = Duration::from_secs(60);
 
-const TLS_EVERYWHERE: &str = "set peer_tls_cert_file, peer_tls_key_file and peer_tls_ca_file on that node";
+const ENABLE_TLS_HINT: &str = "set peer_tls_cert_file, peer_tls_key_file and peer_tls_ca_file on that node";
 
 /// Connects to peers over TLS, verifying their certificate against the configured CA and their host name.
 #[derive(Debug)]
@@ -43,11 +43,11 @@ pub struct TlsPeerConnector {
 }
 
 #[tonic::async_trait]
-impl Connector for TlsPeerConnector {
+impl PeerConnector for TlsPeerConnector {
     async fn connect(&self, endpoint: Endpoint) -> Result<Channel, Error> {
         let (tls, resolver) = (self.tls.clone(), self.resolver.clone());
-        let dialing = service_fn(move |peer| dial(tls.clone(), resolver.clone(), peer));
-        endpoint.connect_with_connector(dialing).await
+        let dialer = service_fn(move |peer| dial(tls.clone(), resolver.clone(), peer));
+        endpoint.connect_with_connector(dialer).await
     }
 }
 
@@ -60,62 +60,66 @@ async fn dial(
     let name = host.trim_matches(['[', ']']).to_owned();
     let name = ServerName::try_from(name).map_err(io::Error::other)?;
     let stream = resolver.connector().call(peer).await.map_err(io::Error::other)?;
-    let connector = TlsConnector::from(tls.current().connecting.clone());
+    let connector = TlsConnector::from(tls.current().client.clone());
     let connected = connector.connect(name, stream.into_inner()).await;
     connected.map(TokioIo::new).map_err(|error| {
-        log_if_certificate_refused(RemoteSide::Node, &error);
-        if let Some(problem) = outdated_certificate(&error) {
+        log_if_certificate_rejected(RemoteSide::Node, &error);
+        if let Some(problem) = describe_validity_error(&error) {
             return io::Error::other(format!("its certificate {problem}: {error}"));
         }
-        if !is_without_tls(&error) {
+        if !is_plaintext_peer(&error) {
             return error;
         }
-        io::Error::other(format!("this node uses TLS but the peer does not; {TLS_EVERYWHERE}"))
+        io::Error::other(format!("this node uses TLS but the peer does not; {ENABLE_TLS_HINT}"))
     })
 }
 
-type Peer = server::TlsStream<TcpStream>;
+type PeerTlsStream = server::TlsStream<TcpStream>;
 
 /// Accepts connections from peers with a certificate from the configured CA, until the stream is dropped.
-pub fn incoming(listener: TcpListener, tls: PeerTls) -> impl Stream<Item = io::Result<Peer>> + Send {
+pub fn incoming(listener: TcpListener, tls: PeerTls) -> impl Stream<Item = io::Result<PeerTlsStream>> + Send {
     let (accepted, mut peers) = mpsc::channel(1);
     tokio::spawn(accept(listener, tls, accepted));
     stream::poll_fn(move |cx| peers.poll_recv(cx).map(|peer| peer.map(Ok)))
 }
 
-async fn accept(listener: TcpListener, tls: PeerTls, accepted: mpsc::Sender<Peer>) {
+async fn accept(listener: TcpListener, tls: PeerTls, accepted: mpsc::Sender<PeerTlsStream>) {
     let mut handshakes = JoinSet::new();
-    let (mut refusals, mut failures) =
-        (LogThrottle::new(REFUSAL_LOG_INTERVAL), LogThrottle::new(FAILURE_LOG_INTERVAL));
+    let (mut rejections, mut failures) =
+        (LogThrottle::new(REJECTION_LOG_INTERVAL), LogThrottle::new(FAILURE_LOG_INTERVAL));
     loop {
         tokio::select! {
             () = accepted.closed() => return,
-            Some(ended) = handshakes.join_next() => {
-                if let Ok((from, Err(reason))) = ended {
-                    log_refusal(&mut refusals, from, &reason);
+            Some(result) = handshakes.join_next() => {
+                if let Ok((from, Err(reason))) = result {
+                    log_rejection(&mut rejections, from, &reason);
                 }
             }
             connected = listener.accept() => match connected {
-                Ok((_, from)) if handshakes.len() >= HANDSHAKES => {
-                    log_refusal(&mut refusals, from, &io::Error::other("too many concurrent handshakes"));
+                Ok((_, from)) if handshakes.len() >= MAX_CONCURRENT_HANDSHAKES => {
+                    log_rejection(&mut rejections, from, &io::Error::other("too many concurrent handshakes"));
                 }
                 Ok((stream, from)) => {
-                    let acceptor = TlsAcceptor::from(tls.current().accepting.clone());
+                    let acceptor = TlsAcceptor::from(tls.current().server.clone());
                     let accepted = accepted.clone();
                     handshakes.spawn(async move { (from, handshake(acceptor, stream, accepted).await) });
                 }
                 Err(error) => {
-                    if let Some(suppressed) = failures.due() {
+                    if let Some(suppressed) = failures.try_acquire() {
                         tracing::warn!(%error, untold = suppressed, "failed to accept peer connection; retrying");
                     }
-                    tokio::time::sleep(ACCEPT_RETRY).await;
+                    tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
                 }
             },
         }
     }
 }
 
-async fn handshake(acceptor: TlsAcceptor, stream: TcpStream, accepted: mpsc::Sender<Peer>) -> io::Result<()> {
+async fn handshake(
+    acceptor: TlsAcceptor,
+    stream: TcpStream,
+    accepted: mpsc::Sender<PeerTlsStream>,
+) -> io::Result<()> {
     stream.set_nodelay(true)?;
     let peer = tokio::time::timeout(HANDSHAKE_TIMEOUT, acceptor.accept(stream)).await??;
     // Sending fails only during shutdown.
@@ -123,23 +127,23 @@ async fn handshake(acceptor: TlsAcceptor, stream: TcpStream, accepted: mpsc::Sen
     Ok(())
 }
 
-fn log_refusal(refusals: &mut LogThrottle, from: SocketAddr, reason: &io::Error) {
-    if log_if_certificate_refused(RemoteSide::Node, reason) {
+fn log_rejection(rejections: &mut LogThrottle, from: SocketAddr, reason: &io::Error) {
+    if log_if_certificate_rejected(RemoteSide::Node, reason) {
         return;
     }
-    let Some(suppressed) = refusals.due() else {
+    let Some(suppressed) = rejections.try_acquire() else {
         return;
     };
-    let advice = if is_without_tls(reason) {
-        format!("{TLS_EVERYWHERE}, which connected without TLS")
-    } else if let Some(problem) = outdated_certificate(reason) {
+    let hint = if is_plaintext_peer(reason) {
+        format!("{ENABLE_TLS_HINT}, which connected without TLS")
+    } else if let Some(problem) = describe_validity_error(reason) {
         format!("its certificate {problem}")
     } else {
         "check its certificate, and peer_tls_ca_file on both nodes".to_owned()
     };
     tracing::warn!(
         %from, %reason, untold = suppressed,
-        "rejected connection on the peer port; if it came from a node, {advice}"
+        "rejected connection on the peer port; if it came from a node, {hint}"
     );
 }
 
@@ -148,37 +152,37 @@ mod tests {
     use std::sync::Arc;
 
     use rs_registry_support::metrics::Metrics;
-    use rs_registry_support::tls::{PairFiles, PeerFiles, load_peer_tls};
+    use rs_registry_support::tls::{CertKeyFiles, PeerTlsFiles, load_peer_tls};
     use rs_registry_support::trace::Traces;
-    use rs_registry_testkit::test_ca::Authority;
+    use rs_registry_testkit::test_ca::TestCa;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     use super::*;
 
     #[tokio::test]
-    async fn the_error_says_that_the_peer_speaks_without_tls() {
-        let (dir, authority) = (tempfile::tempdir().unwrap(), Authority::new());
-        let issued = authority.issue("127.0.0.1");
+    async fn error_explains_that_the_peer_has_no_tls() {
+        let (dir, ca) = (tempfile::tempdir().unwrap(), TestCa::new());
+        let issued = ca.issue("127.0.0.1");
         let file = |name: &str, text: &str| {
             let file = dir.path().join(name);
             std::fs::write(&file, text).unwrap();
             file
         };
-        let pair = PairFiles { cert_file: file("cert", &issued.cert), key_file: file("key", &issued.key) };
-        let files = PeerFiles { pair, ca_file: file("ca", &authority.pem()) };
+        let pair = CertKeyFiles { cert_file: file("cert", &issued.cert), key_file: file("key", &issued.key) };
+        let files = PeerTlsFiles { pair, ca_file: file("ca", &ca.pem()) };
         let metrics = Arc::new(Metrics::with_traces(Traces::default()));
         let (tls, _watcher) = load_peer_tls(files, "127.0.0.1:9761".to_owned(), metrics).unwrap();
 
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let peer = format!("http://{}", listener.local_addr().unwrap()).parse().unwrap();
-        let answering = async {
+        let plaintext_server = async {
             let (mut stream, _) = listener.accept().await.unwrap();
             stream.read_u8().await.unwrap();
             // The SETTINGS frame that starts a plaintext HTTP/2 connection.
             stream.write_all(&[0, 0, 0, 4, 0, 0, 0, 0, 0]).await.unwrap();
             stream
         };
-        let (dialed, _stream) = tokio::join!(dial(tls, Resolver::system(), peer), answering);
+        let (dialed, _stream) = tokio::join!(dial(tls, Resolver::system(), peer), plaintext_server);
         let error = dialed.expect_err("peer has no TLS").to_string();
         assert!(error.contains("but the peer does not") && error.contains("peer_tls_ca_file"), "{error}");
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use rs_registry_support::metrics::WarningKind;
 
-use crate::auth::WriteRights;
+use crate::auth::WriteAuthorizer;
 use crate::http::AppState;
 
 const INTERVAL: Duration = Duration::from_secs(2);
@@ -14,7 +14,7 @@ const INTERVAL: Duration = Duration::from_secs(2);
 pub async fn publish_warnings(state: Arc<AppState>) {
     loop {
         let warnings = &state.metrics.warnings;
-        warnings.set(WarningKind::DeniedWrites, "", denied_writes(&state.write_rights));
+        warnings.set(WarningKind::DeniedWrites, "", denied_writes(&state.write_permissions));
         for peer in state.cluster.eureka_peers.statuses() {
             let text = || {
                 format!(
@@ -28,8 +28,8 @@ pub async fn publish_warnings(state: Arc<AppState>) {
     }
 }
 
-fn denied_writes(rights: &WriteRights) -> Option<String> {
-    let denied = rights.recent_refusals();
+fn denied_writes(rights: &WriteAuthorizer) -> Option<String> {
+    let denied = rights.recent_denials();
     let last = denied.first()?;
     let count: u64 = denied.iter().map(|it| it.count).sum();
     let outcome = if last.is_enforced { "denied" } else { "allowed without permission" };

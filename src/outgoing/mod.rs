@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use eureka_peers::EurekaPeers;
 use futures_util::future::BoxFuture;
-pub use progress::keep_progress;
+pub use progress::checkpoint_progress;
 use rs_registry_support::runtime::blocking;
 use webhooks::Webhooks;
 
@@ -19,7 +19,7 @@ use crate::raft::propose::Proposer;
 use crate::state_machine::StateMachine;
 
 /// An external destination for changes.
-pub trait Receiver: Send + Sync + 'static {
+pub trait ChangeSink: Send + Sync + 'static {
     /// A human-readable name for this type of sink.
     fn kind(&self) -> &'static str;
 
@@ -30,14 +30,14 @@ pub trait Receiver: Send + Sync + 'static {
     fn received_ms(&self) -> Option<i64>;
 
     /// How far its progress must advance before a new checkpoint is written.
-    fn progress_step_ms(&self) -> i64;
+    fn checkpoint_step_ms(&self) -> i64;
 
     /// Delivers changes, starting at the last checkpoint. Runs until dropped on loss of leadership.
-    fn send<'s>(&'s self, machine: &'s StateMachine, proposer: &'s Proposer) -> BoxFuture<'s, ()>;
+    fn run<'s>(&'s self, machine: &'s StateMachine, proposer: &'s Proposer) -> BoxFuture<'s, ()>;
 }
 
 /// Runs work that scales with the registry size on a blocking thread. Propagates panics.
-async fn off_thread<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
     blocking(work).await.expect("blocking task panicked")
 }
 
@@ -49,9 +49,9 @@ pub struct Outgoing {
 }
 
 impl Outgoing {
-    pub fn receivers(&self) -> Vec<Arc<dyn Receiver>> {
-        let eureka_peers = self.eureka_peers.iter().map(|peer| peer.clone() as Arc<dyn Receiver>);
-        let webhooks = self.webhooks.iter().map(|webhook| webhook.clone() as Arc<dyn Receiver>);
+    pub fn sinks(&self) -> Vec<Arc<dyn ChangeSink>> {
+        let eureka_peers = self.eureka_peers.iter().map(|peer| peer.clone() as Arc<dyn ChangeSink>);
+        let webhooks = self.webhooks.iter().map(|webhook| webhook.clone() as Arc<dyn ChangeSink>);
         eureka_peers.chain(webhooks).collect()
     }
 }

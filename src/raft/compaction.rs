@@ -23,10 +23,10 @@ pub struct Compaction {
     log_bytes: Arc<dyn Fn() -> u64 + Send + Sync>,
     snapshots: SnapshotDir,
     retention: LogRetention,
-    policy: Policy,
+    policy: CompactionPolicy,
 }
 
-struct Policy {
+struct CompactionPolicy {
     max_bytes: u64,
     /// Entries to retain before the snapshot while the log is within `max_bytes`.
     keep_entries: u64,
@@ -48,26 +48,26 @@ struct LogStatus {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Step {
+enum CompactionStep {
     /// Purge up to this index once no append stream reads the entries.
     Purge(u64),
     /// Purge up to this index, and end the append streams that read the entries.
     ForcePurge(u64),
     /// Start a snapshot. Has no effect while one is being built.
     Snapshot,
-    Nothing,
+    Idle,
 }
 
-impl Policy {
+impl CompactionPolicy {
     /// An oversized log gets a snapshot and then a purge of everything it covers, however much was applied
     /// since. Only then is another snapshot useful.
-    fn next_step(&mut self, log: LogStatus) -> Step {
+    fn next_step(&mut self, log: LogStatus) -> CompactionStep {
         let is_oversized = log.bytes > self.max_bytes;
         let is_forced = log.bytes > self.max_bytes * MAX_CATCH_UP_FACTOR;
         // openraft retries a postponed purge only as leader or after a snapshot.
         let is_abandoned = self.requested_as_leader && !log.is_leader && self.requested_purge >= log.snapshot;
         if is_oversized && (log.purged >= log.snapshot || is_abandoned) {
-            return if log.applied > log.snapshot { Step::Snapshot } else { Step::Nothing };
+            return if log.applied > log.snapshot { CompactionStep::Snapshot } else { CompactionStep::Idle };
         }
         let keep_entries = if is_oversized { 0 } else { self.keep_entries };
         let limit = log.purge_limit.filter(|_| !is_forced).unwrap_or(u64::MAX);
@@ -77,9 +77,9 @@ impl Policy {
             (self.requested_purge, self.requested_as_leader) = (index, log.is_leader);
         }
         match (is_forced, is_new) {
-            (true, _) => Step::ForcePurge(index),
-            (false, true) => Step::Purge(index),
-            (false, false) => Step::Nothing,
+            (true, _) => CompactionStep::ForcePurge(index),
+            (false, true) => CompactionStep::Purge(index),
+            (false, false) => CompactionStep::Idle,
         }
     }
 }
@@ -92,7 +92,7 @@ impl Consensus {
             log_bytes: self.log_bytes.clone(),
             snapshots: self.machine().snapshots().clone(),
             retention: self.log_retention.clone(),
-            policy: Policy {
+            policy: CompactionPolicy {
                 max_bytes: config.snapshot_log_bytes,
                 keep_entries: config.snapshot_keep_entries,
                 requested_purge: 0,
@@ -111,15 +111,17 @@ impl Compaction {
                 return;
             }
             let step = self.policy.next_step(self.log_status());
-            self.retention.set_forced_purge(if let Step::ForcePurge(index) = step {
+            self.retention.set_forced_purge(if let CompactionStep::ForcePurge(index) = step {
                 Some(index)
             } else {
                 None
             });
             let triggered = match step {
-                Step::Purge(index) | Step::ForcePurge(index) => self.raft.trigger().purge_log(index).await,
-                Step::Snapshot => self.raft.trigger().snapshot().await,
-                Step::Nothing => Ok(()),
+                CompactionStep::Purge(index) | CompactionStep::ForcePurge(index) => {
+                    self.raft.trigger().purge_log(index).await
+                }
+                CompactionStep::Snapshot => self.raft.trigger().snapshot().await,
+                CompactionStep::Idle => Ok(()),
             };
             if triggered.is_err() {
                 return;
@@ -157,17 +159,25 @@ mod tests {
         is_leader: true,
     };
 
-    fn policy() -> Policy {
-        Policy { max_bytes: MAX_BYTES, keep_entries: 20, requested_purge: 0, requested_as_leader: false }
+    fn policy() -> CompactionPolicy {
+        CompactionPolicy {
+            max_bytes: MAX_BYTES,
+            keep_entries: 20,
+            requested_purge: 0,
+            requested_as_leader: false,
+        }
     }
 
     #[test]
     fn entries_before_the_snapshot_are_retained_within_the_size_limit() {
         let mut policy = policy();
-        assert_eq!(policy.next_step(LogStatus { snapshot: 15, purged: 0, ..LEADER }), Step::Nothing);
-        assert_eq!(policy.next_step(LEADER), Step::Purge(880));
-        assert_eq!(policy.next_step(LEADER), Step::Nothing);
-        assert_eq!(policy.next_step(LogStatus { bytes: MAX_BYTES + 1, ..LEADER }), Step::Purge(900));
+        assert_eq!(policy.next_step(LogStatus { snapshot: 15, purged: 0, ..LEADER }), CompactionStep::Idle);
+        assert_eq!(policy.next_step(LEADER), CompactionStep::Purge(880));
+        assert_eq!(policy.next_step(LEADER), CompactionStep::Idle);
+        assert_eq!(
+            policy.next_step(LogStatus { bytes: MAX_BYTES + 1, ..LEADER }),
+            CompactionStep::Purge(900)
+        );
     }
 
     #[test]
@@ -176,31 +186,35 @@ mod tests {
         let mut step = |applied, snapshot, purged| {
             policy.next_step(LogStatus { bytes: MAX_BYTES + 1, applied, snapshot, purged, ..LEADER })
         };
-        assert_eq!(step(1000, 0, 0), Step::Snapshot);
-        assert_eq!(step(1500, 1000, 0), Step::Purge(1000), "entries applied since must not start another");
-        assert_eq!(step(1550, 1000, 0), Step::Nothing);
-        assert_eq!(step(1600, 1000, 1000), Step::Snapshot, "the log is still oversized");
-        assert_eq!(step(1600, 1600, 1600), Step::Nothing);
+        assert_eq!(step(1000, 0, 0), CompactionStep::Snapshot);
+        assert_eq!(
+            step(1500, 1000, 0),
+            CompactionStep::Purge(1000),
+            "entries applied since must not start another"
+        );
+        assert_eq!(step(1550, 1000, 0), CompactionStep::Idle);
+        assert_eq!(step(1600, 1000, 1000), CompactionStep::Snapshot, "the log is still oversized");
+        assert_eq!(step(1600, 1600, 1600), CompactionStep::Idle);
     }
 
     #[test]
     fn a_snapshot_transfer_retains_the_log_up_to_twice_the_size_limit() {
         let mut policy = policy();
         let mut step = |bytes| policy.next_step(LogStatus { bytes, purge_limit: Some(300), ..LEADER });
-        assert_eq!(step(MAX_BYTES), Step::Purge(300));
-        assert_eq!(step(2 * MAX_BYTES), Step::Nothing);
-        assert_eq!(step(2 * MAX_BYTES + 1), Step::ForcePurge(900));
-        assert_eq!(step(2 * MAX_BYTES + 1), Step::ForcePurge(900), "until the purge has happened");
+        assert_eq!(step(MAX_BYTES), CompactionStep::Purge(300));
+        assert_eq!(step(2 * MAX_BYTES), CompactionStep::Idle);
+        assert_eq!(step(2 * MAX_BYTES + 1), CompactionStep::ForcePurge(900));
+        assert_eq!(step(2 * MAX_BYTES + 1), CompactionStep::ForcePurge(900), "until the purge has happened");
     }
 
     #[test]
     fn a_purge_that_was_postponed_before_a_leader_change_is_retried_with_a_snapshot() {
         let (mut policy, oversized) = (policy(), LogStatus { bytes: MAX_BYTES + 1, ..LEADER });
-        assert_eq!(policy.next_step(oversized), Step::Purge(900));
+        assert_eq!(policy.next_step(oversized), CompactionStep::Purge(900));
         let follower = LogStatus { is_leader: false, ..oversized };
-        assert_eq!(policy.next_step(follower), Step::Snapshot);
-        assert_eq!(policy.next_step(LogStatus { snapshot: 950, ..follower }), Step::Purge(950));
+        assert_eq!(policy.next_step(follower), CompactionStep::Snapshot);
+        assert_eq!(policy.next_step(LogStatus { snapshot: 950, ..follower }), CompactionStep::Purge(950));
         let purging = LogStatus { snapshot: 950, applied: 960, ..follower };
-        assert_eq!(policy.next_step(purging), Step::Nothing, "a follower's purge only takes time");
+        assert_eq!(policy.next_step(purging), CompactionStep::Idle, "a follower's purge only takes time");
     }
 }

@@ -14,7 +14,7 @@ use rs_registry_support::runtime::lock;
 use tokio::sync::watch;
 use tonic::metadata::MetadataMap;
 
-use super::runtime::Runtime;
+use super::runtime::RaftRuntime;
 use super::types::RaftEntry;
 use crate::state_machine::StateMachine;
 
@@ -23,11 +23,11 @@ pub const CLUSTER_HEADER: &str = "x-registry-cluster";
 /// The cluster IDs known to the sender: the current one first, then previous ones.
 pub const CLUSTER_ID_HEADER: &str = "x-registry-cluster-id";
 /// The ID of the intended recipient. Any other node must reject the request.
-pub const TO_HEADER: &str = "x-registry-to";
+pub const RECIPIENT_HEADER: &str = "x-registry-to";
 
 /// Shared handle to the node's cluster name and IDs.
 #[derive(Debug, Clone)]
-pub struct Identity {
+pub struct ClusterIdentity {
     name: Arc<str>,
     /// The IDs as of the last applied entry.
     ids: watch::Receiver<ClusterIds>,
@@ -41,7 +41,7 @@ pub struct Identity {
 
 /// Classifies the sender of an accepted request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Sender {
+pub enum SenderIdentity {
     SameCluster,
     /// The sender does not know the current cluster ID: it is new, lags far behind, or belongs to a cluster
     /// without an ID.
@@ -50,10 +50,10 @@ pub enum Sender {
 
 /// Generates a random cluster ID.
 pub fn new_cluster_id() -> ClusterId {
-    ClusterId::new(Runtime::thread_rng().random())
+    ClusterId::new(RaftRuntime::thread_rng().random())
 }
 
-impl Identity {
+impl ClusterIdentity {
     pub fn new(name: &str, machine: &StateMachine) -> Self {
         Self::with_ids(name, machine.cluster_ids())
     }
@@ -80,20 +80,20 @@ impl Identity {
     }
 
     pub fn id(&self) -> Option<ClusterId> {
-        self.ids.borrow().present()
+        self.ids.borrow().current()
     }
 
     /// The [`CLUSTER_ID_HEADER`] value for outgoing requests.
-    pub fn sent_ids(&self) -> Option<String> {
+    pub fn id_header_value(&self) -> Option<String> {
         let proposed = || *lock(&self.proposed);
         let ids = self.ids.borrow();
-        let present = ids.present().or_else(proposed)?;
-        let all = std::iter::once(&present).chain(ids.former()).map(ClusterId::to_string);
+        let current = ids.current().or_else(proposed)?;
+        let all = std::iter::once(&current).chain(ids.previous()).map(ClusterId::to_string);
         Some(all.collect::<Vec<_>>().join(","))
     }
 
     /// Records a cluster ID proposed in unapplied entries, unless one has already been applied.
-    pub fn note_proposed(&self, entries: &[RaftEntry]) {
+    pub fn record_proposed_id(&self, entries: &[RaftEntry]) {
         if self.id().is_some() {
             return;
         }
@@ -103,7 +103,7 @@ impl Identity {
     }
 
     /// Checks that a request comes from this node's cluster.
-    pub fn check(&self, headers: &MetadataMap) -> Result<Sender, OtherCluster> {
+    pub fn check(&self, headers: &MetadataMap) -> Result<SenderIdentity, ClusterMismatch> {
         let header = |name: &str| headers.get(name).and_then(|value| value.to_str().ok());
         let name = header(CLUSTER_HEADER).unwrap_or_default();
         let theirs: Vec<ClusterId> = header(CLUSTER_ID_HEADER)
@@ -112,26 +112,26 @@ impl Identity {
             .filter_map(|id| id.parse().ok())
             .collect();
         let ours = self.ids.borrow();
-        let sender = match (ours.present(), theirs.first()) {
+        let sender = match (ours.current(), theirs.first()) {
             (None, Some(_)) if self.expected.get().is_some_and(|id| !theirs.contains(id)) => None,
-            (None, _) => Some(Sender::SameCluster),
+            (None, _) => Some(SenderIdentity::SameCluster),
             // Also matches if the cluster has a new ID that this node has not applied yet.
-            (Some(id), Some(_)) if theirs.contains(&id) => Some(Sender::SameCluster),
-            (Some(_), Some(id)) if ours.former().contains(id) => Some(Sender::Unidentified),
-            (Some(_), None) => Some(Sender::Unidentified),
+            (Some(id), Some(_)) if theirs.contains(&id) => Some(SenderIdentity::SameCluster),
+            (Some(_), Some(id)) if ours.previous().contains(id) => Some(SenderIdentity::Unidentified),
+            (Some(_), None) => Some(SenderIdentity::Unidentified),
             (Some(_), Some(_)) => None,
         };
         // Building the error borrows the IDs again, which could deadlock with a writer waiting on this
         // borrow.
         drop(ours);
-        sender.filter(|_| name == &*self.name).ok_or_else(|| OtherCluster {
+        sender.filter(|_| name == &*self.name).ok_or_else(|| ClusterMismatch {
             this: self.to_string(),
             other: describe(name, theirs.first().copied()),
         })
     }
 }
 
-impl std::fmt::Display for Identity {
+impl std::fmt::Display for ClusterIdentity {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(&describe(&self.name, self.id().or(self.expected.get().copied())))
     }
@@ -144,21 +144,21 @@ fn describe(name: &str, id: Option<ClusterId>) -> String {
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("this node belongs to cluster {this}, but the request is from cluster {other}")]
-pub struct OtherCluster {
+pub struct ClusterMismatch {
     pub this: String,
     pub other: String,
 }
 
 /// Returns the last cluster ID that these entries set.
 pub(super) fn proposed_id(entries: &[RaftEntry]) -> Option<ClusterId> {
-    entries.iter().rev().find_map(id_in)
+    entries.iter().rev().find_map(cluster_id_in_entry)
 }
 
-fn id_in(entry: &RaftEntry) -> Option<ClusterId> {
+fn cluster_id_in_entry(entry: &RaftEntry) -> Option<ClusterId> {
     let EntryPayload::Normal(batch) = &entry.payload else {
         return None;
     };
-    if batch.format() < StorageFormat::WITH_CLUSTER_ID {
+    if batch.format() < StorageFormat::CLUSTER_IDS {
         return None;
     }
     let (_, commands) = batch.decode().ok()?;
@@ -178,63 +178,65 @@ mod tests {
     fn headers(name: &str, id: Option<u128>) -> MetadataMap {
         let mut headers = MetadataMap::new();
         headers.insert(CLUSTER_HEADER, name.parse().unwrap());
-        if let Some(ids) = identity(id).sent_ids() {
+        if let Some(ids) = identity(id).id_header_value() {
             headers.insert(CLUSTER_ID_HEADER, ids.parse().unwrap());
         }
         headers
     }
 
     /// `ids` are in chronological order, the current one last.
-    fn identity(ids: impl IntoIterator<Item = u128>) -> Identity {
+    fn identity(ids: impl IntoIterator<Item = u128>) -> ClusterIdentity {
         let (_, ids) = watch::channel(ids.into_iter().map(ClusterId::new).collect());
-        Identity { ids, ..Identity::named("blue") }
+        ClusterIdentity { ids, ..ClusterIdentity::named("blue") }
     }
 
     #[test]
-    fn a_cluster_with_a_new_id_accepts_nodes_that_do_not_know_it_yet() {
+    fn cluster_with_new_id_accepts_nodes_with_previous_id() {
         let mut recovered = headers("blue", None);
-        recovered.insert(CLUSTER_ID_HEADER, identity([1, 2]).sent_ids().unwrap().parse().unwrap());
-        assert_eq!(identity([1]).check(&recovered), Ok(Sender::SameCluster));
-        assert_eq!(identity([1, 2]).check(&headers("blue", Some(1))), Ok(Sender::Unidentified));
+        recovered.insert(CLUSTER_ID_HEADER, identity([1, 2]).id_header_value().unwrap().parse().unwrap());
+        assert_eq!(identity([1]).check(&recovered), Ok(SenderIdentity::SameCluster));
+        assert_eq!(identity([1, 2]).check(&headers("blue", Some(1))), Ok(SenderIdentity::Unidentified));
         assert!(identity([3]).check(&recovered).is_err());
     }
 
     #[test]
-    fn a_request_of_another_cluster_is_refused_and_both_are_named() {
-        let refused = identity(Some(1)).check(&headers("blue", Some(2))).unwrap_err().to_string();
-        assert!(refused.contains(&format!("blue (id {})", ClusterId::new(1))), "{refused}");
-        assert!(refused.contains(&format!("blue (id {})", ClusterId::new(2))), "{refused}");
+    fn rejects_other_cluster_and_names_both() {
+        let error = identity(Some(1)).check(&headers("blue", Some(2))).unwrap_err().to_string();
+        assert!(error.contains(&format!("blue (id {})", ClusterId::new(1))), "{error}");
+        assert!(error.contains(&format!("blue (id {})", ClusterId::new(2))), "{error}");
         assert!(identity(None).check(&headers("green", None)).is_err());
         assert!(identity(None).check(&MetadataMap::new()).is_err());
     }
 
     #[test]
-    fn without_an_id_on_both_sides_the_name_alone_counts() {
-        assert_eq!(identity(Some(1)).check(&headers("blue", Some(1))), Ok(Sender::SameCluster));
-        assert_eq!(identity(None).check(&headers("blue", Some(1))), Ok(Sender::SameCluster));
-        assert_eq!(identity(None).check(&headers("blue", None)), Ok(Sender::SameCluster));
-        assert_eq!(identity(Some(1)).check(&headers("blue", None)), Ok(Sender::Unidentified));
+    fn falls_back_to_name_if_either_side_has_no_id() {
+        assert_eq!(identity(Some(1)).check(&headers("blue", Some(1))), Ok(SenderIdentity::SameCluster));
+        assert_eq!(identity(None).check(&headers("blue", Some(1))), Ok(SenderIdentity::SameCluster));
+        assert_eq!(identity(None).check(&headers("blue", None)), Ok(SenderIdentity::SameCluster));
+        assert_eq!(identity(Some(1)).check(&headers("blue", None)), Ok(SenderIdentity::Unidentified));
     }
 
     #[test]
     fn a_node_that_lost_its_log_accepts_only_its_own_cluster() {
         let identity = identity(None);
         identity.expect_cluster(Some(ClusterId::new(1)));
-        assert_eq!(identity.check(&headers("blue", Some(1))), Ok(Sender::SameCluster));
-        assert_eq!(identity.check(&headers("blue", None)), Ok(Sender::SameCluster));
-        let refused = identity.check(&headers("blue", Some(2))).unwrap_err().to_string();
-        assert!(refused.contains(&format!("blue (id {})", ClusterId::new(1))), "{refused}");
+        assert_eq!(identity.check(&headers("blue", Some(1))), Ok(SenderIdentity::SameCluster));
+        assert_eq!(identity.check(&headers("blue", None)), Ok(SenderIdentity::SameCluster));
+        let error = identity.check(&headers("blue", Some(2))).unwrap_err().to_string();
+        assert!(error.contains(&format!("blue (id {})", ClusterId::new(1))), "{error}");
     }
 
     #[test]
-    fn an_id_that_is_only_proposed_is_sent_and_refuses_nobody() {
+    fn proposed_id_is_sent_but_not_enforced() {
         let identity = identity(None);
-        let mut commands = EncodedCommands::one(&Command::RaiseFormat { to: StorageFormat::WITH_CLUSTER_ID });
-        commands
-            .join(&EncodedCommands::one(&Command::SetClusterId { id: ClusterId::new(7), replaces: None }));
-        let payload = EntryPayload::Normal(commands.stamped(0, StorageFormat::FIRST));
-        identity.note_proposed(&[RaftEntry { log_id: log_id(1, 3), payload }]);
-        assert_eq!((identity.sent_ids(), identity.id()), (Some(ClusterId::new(7).to_string()), None));
-        assert_eq!(identity.check(&headers("blue", Some(8))), Ok(Sender::SameCluster));
+        let mut commands = EncodedCommands::single(&Command::RaiseFormat { to: StorageFormat::CLUSTER_IDS });
+        commands.append(&EncodedCommands::single(&Command::SetClusterId {
+            id: ClusterId::new(7),
+            replaces: None,
+        }));
+        let payload = EntryPayload::Normal(commands.into_batch(0, StorageFormat::FIRST));
+        identity.record_proposed_id(&[RaftEntry { log_id: log_id(1, 3), payload }]);
+        assert_eq!((identity.id_header_value(), identity.id()), (Some(ClusterId::new(7).to_string()), None));
+        assert_eq!(identity.check(&headers("blue", Some(8))), Ok(SenderIdentity::SameCluster));
     }
 }

@@ -12,7 +12,7 @@ use openraft::async_runtime::watch::WatchReceiver;
 use openraft::raft::{AppendEntriesRequest, VoteRequest, VoteResponse};
 use rs_registry_core::encoding::DecodeError;
 
-use super::consensus::{Consensus, DivergedHistory, Listening, NotAdmitted};
+use super::consensus::{AppendStreamGuard, Consensus, DivergedHistory, NotAdmitted};
 use super::rpc::{self, peer};
 use super::types::{NodeId, TypeConfig, log_id_at, position};
 use crate::state_machine::LogPosition;
@@ -22,13 +22,13 @@ pub enum IncomingError {
     #[error("malformed request: {0}")]
     Malformed(#[from] DecodeError),
     #[error("the snapshot transfer was interrupted: {0}")]
-    BrokenOff(String),
+    Interrupted(String),
     #[error("{0}")]
     CorruptSnapshot(String),
     #[error("cannot save the snapshot: {0}")]
     Disk(#[from] io::Error),
     #[error("the requested snapshot is not available yet; one is being built")]
-    NotYet,
+    SnapshotPending,
     #[error(transparent)]
     Untrusted(#[from] UntrustedSnapshot),
     #[error(transparent)]
@@ -60,7 +60,7 @@ pub(super) fn stopped(error: impl std::fmt::Display) -> IncomingError {
 
 /// The leader's commit index, or 0 until it has committed an entry of its own term: before that, it may not
 /// know what previous leaders committed.
-fn known_commit(request: &AppendEntriesRequest<TypeConfig>) -> u64 {
+fn leader_commit_index(request: &AppendEntriesRequest<TypeConfig>) -> u64 {
     let committed = request.leader_commit.as_ref().map(position);
     committed.filter(|committed| committed.term == request.vote.leader_id.term).map_or(0, |it| it.index)
 }
@@ -83,15 +83,15 @@ impl Consensus {
         self.check_running()?;
         self.admission.check().await?;
         let request = rpc::append_from_message(request, self.formats)
-            .inspect_err(|error| self.log_unreadable(error))?;
+            .inspect_err(|error| self.log_decode_error(error))?;
         self.check_append(&request)?;
-        self.identity().note_proposed(&request.entries);
-        let leader_commit = known_commit(&request);
+        self.identity().record_proposed_id(&request.entries);
+        let leader_commit = leader_commit_index(&request);
         let response = self.raft.append_entries(request).await.map_err(stopped)?;
         if !matches!(response, openraft::raft::AppendEntriesResponse::HigherVote(_)) {
-            self.contact.heard(leader_commit, self.machine().last_applied());
+            self.contact.record_leader_message(leader_commit, self.machine().last_applied());
         }
-        Ok(rpc::appended_to_message(&response))
+        Ok(rpc::append_response_to_message(&response))
     }
 
     /// Advances the commit index from a forwarded write's response, as if the leader had sent an empty
@@ -108,14 +108,14 @@ impl Consensus {
         self.check_running()?;
         self.admission.check().await?;
         let committed = Some(log_id_at(position));
-        let word = AppendEntriesRequest {
+        let request = AppendEntriesRequest {
             vote: Vote::new_committed(position.term, leader),
             prev_log_id: committed,
             entries: Vec::new(),
             leader_commit: committed,
         };
-        self.check_append(&word)?;
-        self.raft.append_entries(word).await.map(drop).map_err(stopped)
+        self.check_append(&request)?;
+        self.raft.append_entries(request).await.map(drop).map_err(stopped)
     }
 
     /// Handles a stream of appends. The response stream ends at the first malformed or rejected append.
@@ -132,32 +132,32 @@ impl Consensus {
         let committed = Arc::new(AtomicU64::new(0));
         let leader_commit = committed.clone();
         let consensus = self.clone();
-        let requests = requests.scan(Listening(self.contact.clone()), move |_, request| {
+        let requests = requests.scan(AppendStreamGuard(self.contact.clone()), move |_, request| {
             let read = |request| rpc::append_from_message(request, consensus.formats);
             let request = request.ok().map(read);
             let request =
-                request.and_then(|read| read.inspect_err(|error| consensus.log_unreadable(error)).ok());
+                request.and_then(|read| read.inspect_err(|error| consensus.log_decode_error(error)).ok());
             let request = request
                 .filter(|request| consensus.check_append(request).is_ok())
-                .inspect(|request| consensus.identity().note_proposed(&request.entries));
-            committed.fetch_max(request.as_ref().map_or(0, known_commit), Ordering::Relaxed);
+                .inspect(|request| consensus.identity().record_proposed_id(&request.entries));
+            committed.fetch_max(request.as_ref().map_or(0, leader_commit_index), Ordering::Relaxed);
             ready(request)
         });
         let (contact, machine) = (self.contact.clone(), self.machine().clone());
-        let answers = self.raft.stream_append(requests).map(move |result| {
+        let responses = self.raft.stream_append(requests).map(move |result| {
             let result = result.map_err(stopped)?;
             if !matches!(result, Err(openraft::raft::StreamAppendError::HigherVote(_))) {
-                contact.heard(leader_commit.load(Ordering::Relaxed), machine.last_applied());
+                contact.record_leader_message(leader_commit.load(Ordering::Relaxed), machine.last_applied());
             }
-            Ok(rpc::appended_to_message(&result.into()))
+            Ok(rpc::append_response_to_message(&result.into()))
         });
-        Ok(answers.boxed())
+        Ok(responses.boxed())
     }
 
     /// Logs a decode failure. An unsupported storage format is logged only once.
-    pub(super) fn log_unreadable(&self, error: &DecodeError) {
+    pub(super) fn log_decode_error(&self, error: &DecodeError) {
         match error {
-            DecodeError::Format(error) => self.note_outdated(error),
+            DecodeError::Format(error) => self.record_unsupported_format(error),
             error => tracing::warn!(%error, "failed to decode append request"),
         }
     }
@@ -165,35 +165,35 @@ impl Consensus {
     pub async fn vote(&self, request: peer::VoteRequest) -> Result<peer::VoteResponse, IncomingError> {
         self.check_running()?;
         let request = rpc::vote_request_from_message(request)?;
-        if let Some(refusal) = self.refused_vote(&request).await? {
-            return Ok(refusal);
+        if let Some(rejection) = self.vote_rejection(&request).await? {
+            return Ok(rejection);
         }
         let response = self.raft.vote(request).await;
-        Ok(rpc::voted_to_message(&response.map_err(stopped)?))
+        Ok(rpc::vote_response_to_message(&response.map_err(stopped)?))
     }
 
     pub async fn pre_vote(&self, request: peer::VoteRequest) -> Result<peer::VoteResponse, IncomingError> {
         self.check_running()?;
         let request = rpc::vote_request_from_message(request)?;
-        if let Some(refusal) = self.refused_vote(&request).await? {
-            return Ok(refusal);
+        if let Some(rejection) = self.vote_rejection(&request).await? {
+            return Ok(rejection);
         }
         let response = self.raft.pre_vote(request).await;
-        Ok(rpc::voted_to_message(&response.map_err(stopped)?))
+        Ok(rpc::vote_response_to_message(&response.map_err(stopped)?))
     }
 
     /// Returns a rejection if the candidate lacks entries that this node may have acknowledged.
-    async fn refused_vote(
+    async fn vote_rejection(
         &self,
         request: &VoteRequest<TypeConfig>,
     ) -> Result<Option<peer::VoteResponse>, IncomingError> {
         self.admission.check().await?;
         let term = request.vote.leader_id.term;
-        let Some(least_log) = self.admission.check_candidate(term, request.last_log_id)? else {
+        let Some(min_log_id) = self.admission.check_candidate(term, request.last_log_id)? else {
             return Ok(None);
         };
         let vote = self.raft.metrics().borrow_watched().vote;
-        Ok(Some(rpc::voted_to_message(&VoteResponse::new(vote, Some(least_log), false))))
+        Ok(Some(rpc::vote_response_to_message(&VoteResponse::new(vote, Some(min_log_id), false))))
     }
 
     pub async fn transfer_leader(
@@ -203,7 +203,7 @@ impl Consensus {
         self.check_running()?;
         self.admission.check().await?;
         let response = self.raft.handle_transfer_leader(rpc::transfer_from_message(request)?).await;
-        Ok(rpc::transferred_to_message(&response.map_err(stopped)?))
+        Ok(rpc::transfer_response_to_message(&response.map_err(stopped)?))
     }
 }
 
@@ -213,15 +213,15 @@ mod tests {
     use crate::raft::types::log_id;
 
     #[test]
-    fn a_new_leader_does_not_know_yet_what_is_committed() {
-        for (committed, known) in [(None, 0), (Some(log_id(8, 5)), 0), (Some(log_id(9, 6)), 6)] {
+    fn commit_index_is_unknown_until_leader_commits_in_its_term() {
+        for (committed, expected) in [(None, 0), (Some(log_id(8, 5)), 0), (Some(log_id(9, 6)), 6)] {
             let request = AppendEntriesRequest {
                 vote: Vote::new_committed(9, 1),
                 prev_log_id: None,
                 entries: Vec::new(),
                 leader_commit: committed,
             };
-            assert_eq!(known_commit(&request), known, "{committed:?}");
+            assert_eq!(leader_commit_index(&request), expected, "{committed:?}");
         }
     }
 }

@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use crate::raft::{Consensus, Leader, Peers};
 
 /// Delay before retrying when there is no leader or it has no quorum.
-const LEADER_RETRY: Duration = Duration::from_millis(10);
+const RETRY_DELAY: Duration = Duration::from_millis(10);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("timed out waiting for a leader with a quorum, or for this node to catch up with it")]
@@ -33,7 +33,7 @@ impl Linearizer {
     /// [`NoQuorum`] on timeout or if this node has failed.
     pub async fn wait(&self) -> Result<(), NoQuorum> {
         #[cfg(feature = "planted-bugs")]
-        if crate::planted::is_planted(crate::planted::Bug::ReadsOwnStateAtOnce) {
+        if crate::planted::is_injected(crate::planted::InjectedBug::SkipsReadIndex) {
             return Ok(());
         }
         let deadline = Instant::now() + self.timeout;
@@ -41,19 +41,19 @@ impl Linearizer {
             if let Some(index) = self.read_index(deadline).await {
                 break index;
             }
-            if Instant::now() + LEADER_RETRY >= deadline || self.consensus.failure().is_some() {
+            if Instant::now() + RETRY_DELAY >= deadline || self.consensus.failure().is_some() {
                 return Err(NoQuorum);
             }
-            tokio::time::sleep(LEADER_RETRY).await;
+            tokio::time::sleep(RETRY_DELAY).await;
         };
-        if self.consensus.reached(index, deadline).await { Ok(()) } else { Err(NoQuorum) }
+        if self.consensus.wait_applied(index, deadline).await { Ok(()) } else { Err(NoQuorum) }
     }
 
     async fn read_index(&self, deadline: Instant) -> Option<u64> {
-        let left = deadline.saturating_duration_since(Instant::now());
+        let remaining = deadline.saturating_duration_since(Instant::now());
         match self.consensus.leader() {
-            Leader::ThisNode => tokio::time::timeout(left, self.consensus.read_index()).await.ok()?,
-            Leader::Other(node) => self.peers.read_index(node, left).await,
+            Leader::ThisNode => tokio::time::timeout(remaining, self.consensus.read_index()).await.ok()?,
+            Leader::Other(node) => self.peers.read_index(node, remaining).await,
             Leader::Unknown => None,
         }
     }

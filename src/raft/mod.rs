@@ -30,32 +30,32 @@ mod tests;
 mod transport;
 mod types;
 
-pub use admission::{Start, ask_for_admission};
+pub use admission::{AdmissionOutcome, await_admission};
 pub use consensus::{
-    Consensus, ConsensusError, Freshness, Leader, RestoreError, Role, Status, WriteError, Written,
+    CommittedBatch, Consensus, ConsensusError, Freshness, Leader, RaftStatus, RestoreError, Role, WriteError,
 };
-pub use diagnosis::{keep_obstacles_logged, obstacles};
-pub use identity::{Identity, OtherCluster, Sender, TO_HEADER, new_cluster_id};
+pub use diagnosis::{log_readiness_blockers, readiness_blockers};
+pub use identity::{ClusterIdentity, ClusterMismatch, RECIPIENT_HEADER, SenderIdentity, new_cluster_id};
 pub use incoming::IncomingError;
-pub use leadership::follow_roles;
+pub use leadership::watch_role_changes;
 pub use linearize::{Linearizer, NoQuorum};
 pub use log::{LOG_FILE_BYTES, LogError, LogStore, NodeLog};
 pub use membership::{
-    MembershipChange, MembershipError, VoterChange, auto_join, keep_peers_current, replace_lost_node,
+    MembershipChange, MembershipError, VoterChange, auto_join, replace_lost_node, sync_peers_with_membership,
     voter_count_warning, warn_about_two_voters,
 };
-pub use obstacles::{Obstacle, ObstacleKind, Obstacles};
+pub use obstacles::{BlockerKind, ReadinessBlocker, ReadinessBlockers};
 pub use peers::{
-    ClusterReaders, FAILOVER_TIME, ForwardError, NodeReport, PeerAnswer, PeerDescription, Peers,
-    USUAL_INTERVAL, answer_for_readers,
+    ClusterReaders, DEFAULT_POLL_INTERVAL, FAILOVER_TIME, ForwardError, NodeReport, PeerDescription,
+    PeerPollResult, Peers, handle_readers_request,
 };
 pub use recovery::{
-    CapturedState, Comparer, Comparison, Deviation, OnDisk, SeedError, Seeded, StoppedData,
-    compare_with_peers, last_entry_ms, restore, seed,
+    CapturedState, Comparer, OfflineStatus, OfflineStorage, SeedError, SeededCluster, StateComparison,
+    StateDeviation, compare_with_peers, last_entry_ms, restore, seed,
 };
 pub use rpc::{MAX_MESSAGE_BYTES, peer};
 pub use transport::{
-    AddressBook, AddressChange, Arrivals, CallClock, Connector, Forwarded, MeteredConnection, ReceivedBytes,
-    Resolver,
+    AddressBook, AddressChange, ForwardedBatch, LateBatchDetector, MeteredConnection, PeerConnector,
+    ReceivedBytes, Resolver, StreamClock,
 };
 pub use types::{NodeId, TypeConfig};

@@ -10,45 +10,45 @@ use tokio::sync::watch;
 
 tokio::task_local! {
     /// The monitor of the node that owns the current task. Spawned tasks inherit it.
-    static PANICS: Panics;
+    static PANICS: PanicMonitor;
 }
 
 /// Shared flag that is set when any of the node's Raft tasks panics.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Panics(watch::Sender<bool>);
+pub(super) struct PanicMonitor(watch::Sender<bool>);
 
-impl Panics {
+impl PanicMonitor {
     /// Runs `start` and records panics in every task that it spawns, transitively.
     pub async fn watch<F: Future>(&self, start: F) -> F::Output {
         PANICS.scope(self.clone(), start).await
     }
 
-    pub fn any(&self) -> bool {
+    pub fn has_panicked(&self) -> bool {
         *self.0.borrow()
     }
 
     /// Waits until a task has panicked.
-    pub async fn first(&self) {
+    pub async fn wait_for_panic(&self) {
         // Cannot fail: `self` owns the sender.
-        drop(self.0.subscribe().wait_for(|any| *any).await);
+        drop(self.0.subscribe().wait_for(|has_panicked| *has_panicked).await);
     }
 }
 
 /// Wraps a task before it is spawned, so that a panic is recorded with the owning node's monitor, if any.
-pub(super) fn watched<F: Future>(task: F) -> impl Future<Output = F::Output> {
-    let panics = PANICS.try_with(Panics::clone).ok();
+pub(super) fn monitored<F: Future>(task: F) -> impl Future<Output = F::Output> {
+    let panics = PANICS.try_with(PanicMonitor::clone).ok();
     async move {
         let Some(panics) = panics else {
             return task.await;
         };
-        let _alarm = Alarm(panics.clone());
+        let _guard = PanicGuard(panics.clone());
         PANICS.scope(panics, task).await
     }
 }
 
-struct Alarm(Panics);
+struct PanicGuard(PanicMonitor);
 
-impl Drop for Alarm {
+impl Drop for PanicGuard {
     fn drop(&mut self) {
         if thread::panicking() {
             self.0.0.send_replace(true);

@@ -9,7 +9,7 @@ use openraft::alias::{SnapshotMetaOf, SnapshotOf};
 use openraft::storage::RaftSnapshotBuilder;
 use rs_registry_core::encoding::DecodeError;
 use rs_registry_core::encoding::message::StateHeader;
-use rs_registry_core::registry::Snapshot;
+use rs_registry_core::registry::RegistrySnapshot;
 use rs_registry_support::runtime::blocking;
 
 use super::types::{TypeConfig, log_id_from_message, stored_membership_from_message};
@@ -17,7 +17,7 @@ use crate::state_machine::{LoadedSnapshot, StateMachine};
 use crate::storage::{DiskFailures, DiskPart, SnapshotDir, SnapshotError, SnapshotFile};
 
 /// Delay before retrying a failed snapshot write.
-const RETRY_AFTER: Duration = Duration::from_secs(10);
+const RETRY_DELAY: Duration = Duration::from_secs(10);
 
 /// A snapshot as it passes through Raft.
 #[derive(Debug)]
@@ -34,7 +34,7 @@ pub type RaftSnapshot = SnapshotOf<TypeConfig, SnapshotData>;
 pub struct SnapshotBuilder {
     snapshots: SnapshotDir,
     failures: DiskFailures,
-    pub(super) captured: Option<(StateHeader, Snapshot)>,
+    pub(super) captured: Option<(StateHeader, RegistrySnapshot)>,
 }
 
 impl SnapshotBuilder {
@@ -42,7 +42,7 @@ impl SnapshotBuilder {
         Self {
             snapshots: machine.snapshots().clone(),
             failures: machine.failures().clone(),
-            captured: Some(machine.captured()),
+            captured: Some(machine.capture_snapshot()),
         }
     }
 }
@@ -55,8 +55,8 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
     async fn build_snapshot(&mut self) -> Result<RaftSnapshot, io::Error> {
         let captured = self.captured.take();
         let captured = Arc::new(captured.ok_or_else(|| io::Error::other("already built"))?);
-        let verifying = captured.clone();
-        blocking(move || verifying.1.verify_hash()).await?.map_err(|error| {
+        let to_verify = captured.clone();
+        blocking(move || to_verify.1.verify_hash()).await?.map_err(|error| {
             io::Error::other(format!(
                 "the state in memory is corrupt: {error}. A restart rebuilds it from disk; if this recurs, \
                  replace the machine"
@@ -67,7 +67,7 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
                 Ok(written) => break written,
                 Err(error) => self.failures.report(DiskPart::Snapshot, self.snapshots.dir(), &error),
             }
-            tokio::time::sleep(RETRY_AFTER).await;
+            tokio::time::sleep(RETRY_DELAY).await;
         };
         self.failures.clear(DiskPart::Snapshot);
         tracing::info!(
@@ -83,19 +83,22 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
 
 impl SnapshotBuilder {
     /// Writes the snapshot, unless a newer one was received in the meantime; then returns that one.
-    async fn write(&self, captured: Arc<(StateHeader, Snapshot)>) -> io::Result<(StateHeader, SnapshotFile)> {
+    async fn write(
+        &self,
+        captured: Arc<(StateHeader, RegistrySnapshot)>,
+    ) -> io::Result<(StateHeader, SnapshotFile)> {
         let snapshots = self.snapshots.clone();
-        let writing = blocking(move || {
+        let write_task = blocking(move || {
             let file = snapshots.write(&captured.0, &captured.1)?;
             Ok((file.header()?, file))
         });
-        writing.await?
+        write_task.await?
     }
 }
 
 /// Runs `check` on this node's snapshot before it is sent. Any failure, even a read error, schedules a
 /// rebuild.
-pub async fn verified(
+pub async fn verify_for_transfer(
     snapshot: SnapshotData,
     check: fn(&SnapshotFile) -> Result<(), SnapshotError>,
 ) -> io::Result<SnapshotFile> {
@@ -105,11 +108,11 @@ pub async fn verified(
             return Err(io::Error::other("no intact snapshot is available yet"));
         }
     };
-    let checking = blocking(move || {
+    let check_task = blocking(move || {
         check(&file).inspect_err(|error| file.mark_corrupt(error))?;
         Ok(file)
     });
-    checking.await?
+    check_task.await?
 }
 
 /// Extracts the Raft snapshot metadata from a state header.

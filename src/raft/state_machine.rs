@@ -6,7 +6,7 @@ use futures_util::{Stream, StreamExt};
 use openraft::alias::SnapshotMetaOf;
 use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend};
-use rs_registry_core::registry::Outcome;
+use rs_registry_core::registry::CommandOutcome;
 use rs_registry_support::runtime::blocking;
 
 use super::snapshot::{RaftSnapshot, SnapshotBuilder, SnapshotData, snapshot_meta};
@@ -15,7 +15,7 @@ use super::types::{
     stored_membership_from_message,
 };
 use crate::state_machine::{EntryContent, LoadedSnapshot, StateMachine};
-use crate::storage::retry_when_out_of_files;
+use crate::storage::retry_on_fd_exhaustion;
 
 impl RaftStateMachine<TypeConfig> for StateMachine {
     type SnapshotData = SnapshotData;
@@ -61,17 +61,17 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     }
 
     async fn get_current_snapshot(&mut self) -> Result<Option<RaftSnapshot>, io::Error> {
-        let reading = retry_when_out_of_files(|| {
+        let read_task = retry_on_fd_exhaustion(|| {
             let snapshots = self.snapshots().clone();
-            let reading = blocking(move || {
+            let read_task = blocking(move || {
                 let Some(file) = snapshots.current()? else {
                     return Ok::<_, io::Error>(None);
                 };
                 Ok(Some((file.header()?, file)))
             });
-            async { reading.await? }
+            async { read_task.await? }
         });
-        let Some((header, file)) = reading.await? else {
+        let Some((header, file)) = read_task.await? else {
             return Ok(None);
         };
         let meta = snapshot_meta(header).map_err(io::Error::other)?;
@@ -79,7 +79,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     }
 }
 
-fn apply_entry(machine: &StateMachine, entry: &RaftEntry) -> io::Result<Vec<Outcome>> {
+fn apply_entry(machine: &StateMachine, entry: &RaftEntry) -> io::Result<Vec<CommandOutcome>> {
     let content = match &entry.payload {
         EntryPayload::Blank => EntryContent::Blank,
         EntryPayload::Normal(batch) => EntryContent::Commands(batch),

@@ -6,11 +6,11 @@ use std::collections::BTreeSet;
 use openraft::alias::{EntryOf, LogIdOf, StoredMembershipOf, VoteOf};
 use openraft::impls::leader_id_std::LeaderId;
 use openraft::{EntryPayload, LogId, Membership, Vote};
-use rs_registry_core::cluster::{StorageFormat, StorageFormats};
+use rs_registry_core::cluster::{StorageFormat, StorageFormatRange};
 use rs_registry_core::encoding::{DecodeError, EncodedBatch, message};
-use rs_registry_core::registry::Outcome;
+use rs_registry_core::registry::CommandOutcome;
 
-use super::runtime::Runtime;
+use super::runtime::RaftRuntime;
 use crate::state_machine::LogPosition;
 
 /// A node's permanent ID, which it retains even after losing its disk.
@@ -32,11 +32,11 @@ impl std::fmt::Display for Node {
 openraft::declare_raft_types!(
     pub TypeConfig:
         D = EncodedBatch,
-        R = Vec<Outcome>,
+        R = Vec<CommandOutcome>,
         NodeId = NodeId,
         Node = Node,
         LeaderId = LeaderId<u64, NodeId>,
-        AsyncRuntime = Runtime,
+        AsyncRuntime = RaftRuntime,
 );
 
 pub type RaftEntry = EntryOf<TypeConfig>;
@@ -85,7 +85,7 @@ pub fn membership_to_message(membership: &RaftMembership) -> message::Membership
     let node = |node: &Node| message::Node { peer_addr: node.peer_addr.clone() };
     message::Membership {
         voters: voters.map(|ids| message::VoterSet { node_ids: ids.iter().copied().collect() }).collect(),
-        nodes: membership.nodes().map(|(id, known)| (*id, node(known))).collect(),
+        nodes: membership.nodes().map(|(id, member)| (*id, node(member))).collect(),
     }
 }
 
@@ -95,7 +95,7 @@ pub fn membership_from_message(message: message::Membership) -> Result<RaftMembe
         message.voters.into_iter().map(|set| set.node_ids.into_iter().collect()).collect();
     let node = |node: message::Node| Node { peer_addr: node.peer_addr };
     let nodes: std::collections::BTreeMap<_, _> =
-        message.nodes.into_iter().map(|(id, known)| (id, node(known))).collect();
+        message.nodes.into_iter().map(|(id, member)| (id, node(member))).collect();
     if voters.is_empty() && nodes.is_empty() {
         return Ok(Membership::default());
     }
@@ -135,7 +135,7 @@ pub fn entry_to_message(entry: &RaftEntry) -> message::Entry {
 /// Fails if the entry is incomplete or its format is not in `formats`.
 pub fn entry_from_message(
     message: message::Entry,
-    formats: StorageFormats,
+    formats: StorageFormatRange,
 ) -> Result<RaftEntry, DecodeError> {
     use message::entry::Payload;
     let log_id = message.log_id.as_ref().ok_or(DecodeError::Missing("a log ID"))?;

@@ -10,7 +10,7 @@ pub struct ReaderId(u64);
 
 /// The client that sent a read.
 #[derive(Debug, Clone, Copy)]
-pub struct Requester<'r> {
+pub struct ReadRequester<'r> {
     pub address: IpAddr,
     /// `DiscoveryIdentity-Id` if present, otherwise `User-Agent`.
     pub agent: &'r str,
@@ -33,7 +33,7 @@ impl ReaderId {
     }
 }
 
-impl Requester<'_> {
+impl ReadRequester<'_> {
     /// The cookie ID, falling back to a hash of the address and agent.
     pub fn id(&self) -> ReaderId {
         self.cookie.unwrap_or_else(|| self.id_by_address())

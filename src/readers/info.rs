@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::net::IpAddr;
 use std::time::Duration;
 
-use rs_registry_core::registry::Key;
+use rs_registry_core::registry::InstanceKey;
 use tokio::time::Instant;
 
 use super::ReaderId;
@@ -55,12 +55,12 @@ pub struct ReaderInfo {
     /// Whether it is a connected subscriber (watcher or xDS client).
     pub is_connected: bool,
     /// Registered instances at the reader's address. The reader is presumably one of them.
-    pub instances: Vec<Key>,
+    pub instances: Vec<InstanceKey>,
     pub interests: Vec<Interest<'static>>,
     /// The poll interval; `None` after only one read.
     pub interval: Option<Duration>,
     /// Time of the last read.
-    pub last: Instant,
+    pub last_read: Instant,
     /// The log index up to which all changes were delivered; 0 if no response has completed yet.
     pub index: u64,
 }
@@ -79,32 +79,34 @@ pub struct ReaderQuery {
 
 /// The result of a [`ReaderQuery`].
 #[derive(Debug)]
-pub struct Selected {
+pub struct ReaderSelection {
     /// Possibly truncated. Sorted by name, with registered services first.
     pub readers: Vec<ReaderInfo>,
     pub total: usize,
 }
 
 impl ReaderQuery {
-    pub fn asks_for(&self, reader: &ReaderInfo) -> bool {
+    pub fn matches(&self, reader: &ReaderInfo) -> bool {
         let may_call = |interest: &Interest<'_>| match interest {
             Interest::Everything | Interest::Vip(_) => true,
             Interest::Applications(names) => {
                 names.split('+').any(|name| self.applications.iter().any(|application| application == name))
             }
         };
-        (self.name.is_empty() || reader.names(&self.name))
+        (self.name.is_empty() || reader.reads_by_name(&self.name))
             && (self.applications.is_empty() || reader.interests.iter().any(may_call))
     }
 }
 
 impl ReaderInfo {
     /// Whether the reader requests this application or VIP by name, ignoring case.
-    pub fn names(&self, name: &str) -> bool {
+    pub fn reads_by_name(&self, name: &str) -> bool {
         let name = name.to_uppercase();
         self.interests.iter().any(|interest| match interest {
             Interest::Everything => false,
-            Interest::Applications(names) => names.split('+').any(|of| of == name),
+            Interest::Applications(reads_by_name) => {
+                reads_by_name.split('+').any(|candidate| candidate == name)
+            }
             Interest::Vip(vip) => vip.to_uppercase() == name,
         })
     }

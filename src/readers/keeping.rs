@@ -2,7 +2,7 @@
 //! they count as readers.
 
 /// `User-Agent` prefixes of tools that never cache. `Mozilla` also covers PowerShell.
-const TOOLS: [&str; 18] = [
+const TOOL_AGENTS: [&str; 18] = [
     "bruno-runtime",
     "check_http",
     "curl",
@@ -25,23 +25,23 @@ const TOOLS: [&str; 18] = [
 
 /// Whether a client caches the instance list, as inferred from its request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Keeps {
+pub enum CacheBehavior {
     /// An interactive or scripting tool.
-    Nothing,
+    NoCache,
     /// Assumed to cache if it polls regularly.
     Unknown,
     /// The client fetches deltas or sends `If-None-Match`, so it has a cache.
-    List,
+    Caches,
 }
 
 /// Whether the `User-Agent` belongs to a tool that never caches.
 pub fn is_tool(user_agent: &str) -> bool {
-    let is_it = |tool: &&str| {
+    let matches_tool = |tool: &&str| {
         let (name, rest) = user_agent.as_bytes().split_at_checked(tool.len()).unwrap_or_default();
         name.eq_ignore_ascii_case(tool.as_bytes()) && matches!(rest.first(), None | Some(b'/' | b' '))
     };
     // Java appends its version to a custom process-wide agent, which may imitate a tool.
-    TOOLS.iter().any(is_it) && !user_agent.contains(" Java/")
+    TOOL_AGENTS.iter().any(matches_tool) && !user_agent.contains(" Java/")
 }
 
 #[cfg(test)]
@@ -49,7 +49,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn tools_are_known_by_their_names() {
+    fn tools_are_detected_by_user_agent() {
         for tool in [
             "curl/8.5.0",
             "Wget/1.21.3",
@@ -67,8 +67,8 @@ mod tests {
     }
 
     #[test]
-    fn programs_that_may_keep_a_list_are_no_tools() {
-        for program in [
+    fn http_libraries_are_not_tools() {
+        for agent in [
             "",
             "Java/17.0.15",
             "Mozilla/5.0 Java/17.0.15",
@@ -87,7 +87,7 @@ mod tests {
             "curlew/1.0",
             "my-gateway",
         ] {
-            assert!(!is_tool(program), "{program}");
+            assert!(!is_tool(agent), "{agent}");
         }
     }
 }

@@ -17,43 +17,43 @@ mod tests;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-pub use followers::Following;
-use followers::{ABSENCE, Followers};
-pub use identity::{ReaderId, Requester};
-pub use info::{Interest, ReaderInfo, ReaderQuery, Selected};
-pub use keeping::{Keeps, is_tool};
-use pace::{Moment, USUAL_INTERVAL};
-use residents::{ByAddress, Residents};
+pub use followers::SubscriberGuard;
+use followers::{RECONNECT_GRACE, Subscribers};
+pub use identity::{ReadRequester, ReaderId};
+pub use info::{Interest, ReaderInfo, ReaderQuery, ReaderSelection};
+pub use keeping::{CacheBehavior, is_tool};
+use pace::{DEFAULT_FETCH_INTERVAL, Tick};
+use residents::{AddressIndex, InstancesByAddress};
 use rs_registry_core::view::View;
 use rs_registry_support::runtime::lock;
-use shard::{Place, Read, Reader, Request, Shard};
+use shard::{InterestState, ReadRequest, ReadSlot, ReaderShard, TrackedReader};
 use tokio::time::Instant;
 
 /// Maximum number of readers tracked per node.
-const MOST_READERS: usize = 100_000;
+const MAX_READERS: usize = 100_000;
 /// Number of lock shards, to reduce contention between reads.
 const SHARDS: usize = 64;
 
 /// The readers that this node has served recently.
-pub struct Readers {
+pub struct ReaderTracker {
     start: Instant,
     has_run_before: bool,
-    shards: [Arc<Mutex<Shard>>; SHARDS],
-    residents: Residents,
-    followers: Arc<Followers>,
+    shards: [Arc<Mutex<ReaderShard>>; SHARDS],
+    address_index: AddressIndex,
+    subscribers: Arc<Subscribers>,
 }
 
 /// An in-flight read, from the request to the last byte of the response. Dropping it records no delivery.
-pub struct Reading {
-    shard: Arc<Mutex<Shard>>,
-    place: Place,
-    begun: Moment,
+pub struct InFlightRead {
+    shard: Arc<Mutex<ReaderShard>>,
+    slot: ReadSlot,
+    started: Tick,
     start: Instant,
 }
 
-impl Readers {
+impl ReaderTracker {
     /// Maximum number of readers per node in a response.
-    pub const MOST_LISTED: usize = 1000;
+    pub const MAX_LISTED: usize = 1000;
 
     /// `view` returns the current view, used to name readers after the instances at their address.
     /// `has_run_before` is whether clients may have read from this node before this process started.
@@ -61,65 +61,76 @@ impl Readers {
         Self {
             start: Instant::now(),
             has_run_before,
-            shards: std::array::from_fn(|_| Arc::new(Mutex::new(Shard::new(MOST_READERS / SHARDS)))),
-            residents: Residents::new(Box::new(view)),
-            followers: Arc::default(),
+            shards: std::array::from_fn(|_| Arc::new(Mutex::new(ReaderShard::new(MAX_READERS / SHARDS)))),
+            address_index: AddressIndex::new(Box::new(view)),
+            subscribers: Arc::default(),
         }
     }
 
     /// Time since a restart, or `None` on the first start. Earlier readers are unknown until they read again.
-    pub fn listed_for(&self, now: Instant) -> Option<Duration> {
+    pub fn time_since_restart(&self, now: Instant) -> Option<Duration> {
         self.has_run_before.then(|| now.duration_since(self.start))
     }
 
     /// Records the start of a read.
-    pub fn begin(&self, who: Requester<'_>, interest: Interest<'_>, keeps: Keeps, now: Instant) -> Reading {
-        let (reader, begun) = (who.id(), moment(self.start, now));
-        let request = Request { who: &who, interest: &interest.bounded(), keeps, begun };
+    pub fn begin(
+        &self,
+        requester: ReadRequester<'_>,
+        interest: Interest<'_>,
+        cache_behavior: CacheBehavior,
+        now: Instant,
+    ) -> InFlightRead {
+        let (reader, started) = (requester.id(), tick_at(self.start, now));
+        let request =
+            ReadRequest { requester: &requester, interest: &interest.bounded(), cache_behavior, started };
         let shard = self.shard(reader);
-        let known = lock(shard).begin(reader, &request);
-        let place = known.unwrap_or_else(|| self.begin_unknown(reader, &request));
-        Reading { shard: shard.clone(), place, begun, start: self.start }
+        let existing = lock(shard).begin(reader, &request);
+        let slot = existing.unwrap_or_else(|| self.begin_unknown(reader, &request));
+        InFlightRead { shard: shard.clone(), slot, started, start: self.start }
     }
 
     /// Registers a subscriber. `index` returns the log index delivered to it.
-    pub fn follow(
+    pub fn subscribe(
         &self,
-        who: &Requester<'_>,
+        requester: &ReadRequester<'_>,
         interest: Interest<'_>,
         index: impl Fn() -> u64 + Send + Sync + 'static,
-    ) -> Following {
-        self.followers.begin(who, interest, index)
+    ) -> SubscriberGuard {
+        self.subscribers.subscribe(requester, interest, index)
     }
 
-    fn begin_unknown(&self, reader: ReaderId, request: &Request<'_>) -> Place {
+    fn begin_unknown(&self, reader: ReaderId, request: &ReadRequest<'_>) -> ReadSlot {
         // Carry over the client's first read, which had no cookie and was tracked by address.
-        let former = request.who.cookie.and_then(|cookie| {
-            let by_address = request.who.id_by_address();
+        let previous = request.requester.cookie.and_then(|cookie| {
+            let by_address = request.requester.id_by_address();
             lock(self.shard(by_address)).take_offered(by_address, cookie)
         });
-        lock(self.shard(reader)).add(reader, request, former)
+        lock(self.shard(reader)).add(reader, request, previous)
     }
 
     /// The log index delivered to a reader, if this node tracks it.
     pub fn index_of(&self, reader: ReaderId) -> Option<u64> {
         let shard = lock(self.shard(reader));
-        let known = shard.get(reader)?;
-        known.reads().map(|read| read.pace.index(known.known_by(0))).min().filter(|index| *index > 0)
+        let existing = shard.get(reader)?;
+        existing
+            .reads()
+            .map(|read| read.history.index(existing.identified_by(0)))
+            .min()
+            .filter(|index| *index > 0)
     }
 
     /// Returns the active readers that match a query.
-    pub fn select(&self, query: &ReaderQuery, now: Instant) -> Selected {
+    pub fn select(&self, query: &ReaderQuery, now: Instant) -> ReaderSelection {
         let mut readers = self.behind(query.behind.unwrap_or(u64::MAX), now);
-        readers.retain(|reader| query.asks_for(reader));
+        readers.retain(|reader| query.matches(reader));
         readers.sort_by_key(|reader| (reader.instances.is_empty(), reader.name()));
         let total = readers.len();
         let is_split =
             |end: &usize| readers.get(*end).is_some_and(|next| readers[*end - 1].address == next.address);
         // Never split readers with the same address: a lone one could be mistaken for the drained instance.
-        let end = (1..=Self::MOST_LISTED.min(total)).rev().find(|end| !is_split(end));
-        readers.truncate(end.unwrap_or(Self::MOST_LISTED));
-        Selected { readers, total }
+        let end = (1..=Self::MAX_LISTED.min(total)).rev().find(|end| !is_split(end));
+        readers.truncate(end.unwrap_or(Self::MAX_LISTED));
+        ReaderSelection { readers, total }
     }
 
     /// Returns all active readers.
@@ -131,28 +142,29 @@ impl Readers {
     /// blocking thread.
     pub fn behind(&self, index: u64, now: Instant) -> Vec<ReaderInfo> {
         let candidates = self.candidates(index, now);
-        if candidates.is_empty() && self.followers.is_empty(now) {
+        if candidates.is_empty() && self.subscribers.is_empty(now) {
             return Vec::new();
         }
-        let residents = self.residents.by_address(now);
-        let described =
-            candidates.into_iter().filter_map(|(id, reader)| self.describe(id, &reader, &residents, now));
-        let followers = self.followers.behind(index, &residents, now);
-        described.filter(|reader| reader.index < index).chain(followers).collect()
+        let instances_by_address = self.address_index.by_address(now);
+        let described = candidates
+            .into_iter()
+            .filter_map(|(id, reader)| self.describe(id, &reader, &instances_by_address, now));
+        let subscribers = self.subscribers.behind(index, &instances_by_address, now);
+        described.filter(|reader| reader.index < index).chain(subscribers).collect()
     }
 
     /// Clones every reader that could be active and behind. The exact check needs an address lookup, which
     /// runs outside the shard locks.
-    fn candidates(&self, index: u64, now: Instant) -> Vec<(ReaderId, Reader)> {
-        let now = moment(self.start, now);
-        let may_wait = |reader: &Reader| {
-            let known_by = reader.known_by(usize::MAX);
-            reader.read_lately(usize::MAX, now).any(|read| read.pace.index(known_by) < index)
+    fn candidates(&self, index: u64, now: Instant) -> Vec<(ReaderId, TrackedReader)> {
+        let now = tick_at(self.start, now);
+        let may_be_behind = |reader: &TrackedReader| {
+            let identified_by = reader.identified_by(usize::MAX);
+            reader.active_interests(usize::MAX, now).any(|read| read.history.index(identified_by) < index)
         };
         let mut found = Vec::new();
         for shard in &self.shards {
             let shard = lock(shard);
-            let candidates = shard.iter().filter(|(_, reader)| may_wait(reader));
+            let candidates = shard.iter().filter(|(_, reader)| may_be_behind(reader));
             found.extend(candidates.map(|(id, reader)| (id, reader.clone())));
         }
         found
@@ -162,14 +174,14 @@ impl Readers {
     fn describe(
         &self,
         id: ReaderId,
-        reader: &Reader,
-        residents: &ByAddress,
+        reader: &TrackedReader,
+        instances_by_address: &InstancesByAddress,
         now: Instant,
     ) -> Option<ReaderInfo> {
-        let instances = residents.get(&reader.address).cloned().unwrap_or_default();
-        let (known_by, at) = (reader.known_by(instances.len()), moment(self.start, now));
-        let kept: Vec<&Read> = reader.kept(instances.len(), at).collect();
-        let silence = kept.iter().map(|read| at.since(read.last)).min()?;
+        let instances = instances_by_address.get(&reader.address).cloned().unwrap_or_default();
+        let (identified_by, at) = (reader.identified_by(instances.len()), tick_at(self.start, now));
+        let cached: Vec<&InterestState> = reader.cached_interests(instances.len(), at).collect();
+        let idle_time = cached.iter().map(|read| at.since(read.last)).min()?;
         Some(ReaderInfo {
             reader: id,
             address: reader.address,
@@ -177,62 +189,67 @@ impl Readers {
             has_cookie: reader.has_cookie,
             is_connected: false,
             instances,
-            interests: kept.iter().map(|read| read.interest.to_interest()).collect(),
-            interval: kept.iter().filter_map(|read| read.pace.interval(known_by)).max(),
-            last: now.checked_sub(silence).unwrap_or(now),
-            index: kept.iter().map(|read| read.pace.index(known_by)).min().unwrap_or_default(),
+            interests: cached.iter().map(|read| read.interest.to_interest()).collect(),
+            interval: cached.iter().filter_map(|read| read.history.interval(identified_by)).max(),
+            last_read: now.checked_sub(idle_time).unwrap_or(now),
+            index: cached.iter().map(|read| read.history.index(identified_by)).min().unwrap_or_default(),
         })
     }
 
     /// The longest poll interval of any active reader, including unconfirmed ones. Zero if there are none.
-    pub fn longest_interval(&self, now: Instant) -> Duration {
-        let at = moment(self.start, now);
-        let longest = |reader: &Reader| {
-            let known_by = reader.known_by(0);
-            let interval = |read: &Read| read.pace.interval(known_by).unwrap_or(USUAL_INTERVAL);
-            reader.read_lately(0, at).map(interval).max()
+    pub fn max_interval(&self, now: Instant) -> Duration {
+        let at = tick_at(self.start, now);
+        let reader_max = |reader: &TrackedReader| {
+            let identified_by = reader.identified_by(0);
+            let interval =
+                |read: &InterestState| read.history.interval(identified_by).unwrap_or(DEFAULT_FETCH_INTERVAL);
+            reader.active_interests(0, at).map(interval).max()
         };
-        let of_shard = |shard: &Arc<Mutex<Shard>>| lock(shard).iter().filter_map(|(_, it)| longest(it)).max();
-        let following = (!self.followers.is_empty(now)).then_some(ABSENCE);
-        self.shards.iter().filter_map(of_shard).chain(following).max().unwrap_or_default()
+        let per_shard =
+            |shard: &Arc<Mutex<ReaderShard>>| lock(shard).iter().filter_map(|(_, it)| reader_max(it)).max();
+        let subscriber_grace = (!self.subscribers.is_empty(now)).then_some(RECONNECT_GRACE);
+        self.shards.iter().filter_map(per_shard).chain(subscriber_grace).max().unwrap_or_default()
     }
 
     /// Counts the active readers. May scan all instances, so call it from a blocking thread.
     pub fn count(&self, now: Instant) -> usize {
-        let (residents, at) = (self.residents.by_address(now), moment(self.start, now));
-        let counts = |(_, reader): &(ReaderId, &Reader)| {
-            reader.kept(residents.get(&reader.address).map_or(0, Vec::len), at).next().is_some()
+        let (instances_by_address, at) = (self.address_index.by_address(now), tick_at(self.start, now));
+        let counts = |(_, reader): &(ReaderId, &TrackedReader)| {
+            reader
+                .cached_interests(instances_by_address.get(&reader.address).map_or(0, Vec::len), at)
+                .next()
+                .is_some()
         };
-        let of_shard = |shard: &Arc<Mutex<Shard>>| lock(shard).iter().filter(counts).count();
-        self.shards.iter().map(of_shard).sum::<usize>() + self.followers.count()
+        let per_shard = |shard: &Arc<Mutex<ReaderShard>>| lock(shard).iter().filter(counts).count();
+        self.shards.iter().map(per_shard).sum::<usize>() + self.subscribers.count()
     }
 
-    fn shard(&self, reader: ReaderId) -> &Arc<Mutex<Shard>> {
+    fn shard(&self, reader: ReaderId) -> &Arc<Mutex<ReaderShard>> {
         &self.shards[(reader.to_u64() % SHARDS as u64) as usize]
     }
 }
 
-impl Reading {
+impl InFlightRead {
     pub fn reader(&self) -> ReaderId {
-        self.place.reader
+        self.slot.reader
     }
 
     /// The ID to offer in a new cookie, if the client has none and might return one.
     pub fn new_cookie(&self) -> Option<ReaderId> {
-        self.place.new_cookie
+        self.slot.new_cookie
     }
 
     /// The ID in the cookie that the client sent.
     pub fn cookie(&self) -> Option<ReaderId> {
-        self.place.cookie()
+        self.slot.cookie()
     }
 
     /// Records that the socket accepted the last byte of a response that covers `index`.
     pub fn delivered(self, index: u64, now: Instant) {
-        lock(&self.shard).deliver(&self.place, self.begun, moment(self.start, now), index);
+        lock(&self.shard).deliver(&self.slot, self.started, tick_at(self.start, now), index);
     }
 }
 
-fn moment(start: Instant, now: Instant) -> Moment {
-    Moment::after(now.duration_since(start))
+fn tick_at(start: Instant, now: Instant) -> Tick {
+    Tick::after(now.duration_since(start))
 }

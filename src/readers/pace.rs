@@ -21,46 +21,46 @@ use std::time::Duration;
 /// Timestamp resolution. A `u32` of ticks covers more than a year.
 const TICK: Duration = Duration::from_millis(10);
 /// Fetches this close together count as one: a delta hash mismatch triggers an immediate full fetch.
-const BURST: Duration = Duration::from_millis(250);
+const BURST_WINDOW: Duration = Duration::from_millis(250);
 /// The default fetch interval of Eureka clients.
-pub const USUAL_INTERVAL: Duration = Duration::from_secs(30);
+pub const DEFAULT_FETCH_INTERVAL: Duration = Duration::from_secs(30);
 /// How long fetches are retained: slightly more than [`DEFAULT_FETCH_INTERVAL`], to allow for late clients.
-const REMEMBERED: Duration = Duration::from_secs(31);
+const HISTORY_WINDOW: Duration = Duration::from_secs(31);
 /// Every process is assumed to fetch within this window, however many instances share the address.
-const COVERED: Duration = Duration::from_secs(2 * USUAL_INTERVAL.as_secs());
+const COVERAGE_WINDOW: Duration = Duration::from_secs(2 * DEFAULT_FETCH_INTERVAL.as_secs());
 /// Lower bound for interval estimates; clients configure their interval in whole seconds.
-const SHORTEST_INTERVAL: Duration = Duration::from_secs(1);
+const MIN_INTERVAL: Duration = Duration::from_secs(1);
 /// After a longer gap the history is discarded, because different processes may be fetching.
-const LONGEST_PAUSE: Duration = Duration::from_secs(600);
+const MAX_GAP: Duration = Duration::from_secs(600);
 /// Maximum number of processes that can be inferred behind one address.
-const MOST_PROCESSES: usize = 5;
+const MAX_PROCESSES: usize = 5;
 /// History length for a single process: enough for its last two intervals.
-pub const OF_ONE: usize = 3;
+pub const SINGLE_PROCESS_HISTORY_LEN: usize = 3;
 /// Minimum history length for several processes, regardless of age. Fewer fetches cannot reveal their number.
-const LEAST_REMEMBERED: usize = 2 * MOST_PROCESSES + 1;
-const MOST_REMEMBERED: usize = 100;
+const MIN_HISTORY_LEN: usize = 2 * MAX_PROCESSES + 1;
+const MAX_HISTORY_LEN: usize = 100;
 
 /// Time since the tracker was created, in [`TICK`]s.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Moment(u32);
+pub struct Tick(u32);
 
 /// A fully delivered read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Fetch {
-    pub begun: Moment,
+pub struct FetchRecord {
+    pub started: Tick,
     /// Time from the request to the last byte of the response, in [`TICK`]s.
-    took: u16,
+    duration_ticks: u16,
     /// Whether the client already had a cache and requested only changes.
-    has_list: bool,
+    has_cache: bool,
     /// Whether several fetches were merged into this one.
-    is_joined: bool,
+    is_merged: bool,
     /// The log index that the response covered.
     index: u64,
 }
 
 /// How a reader is identified, which bounds the number of processes behind it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum KnownBy {
+pub enum IdentifiedBy {
     Cookie,
     /// By address, with the number of registered instances at that address.
     Address(usize),
@@ -68,9 +68,9 @@ pub enum KnownBy {
 
 /// A reader's recent fetches, oldest first.
 #[derive(Debug, Clone, Default)]
-pub struct Pace(Vec<Fetch>);
+pub struct FetchHistory(Vec<FetchRecord>);
 
-impl Moment {
+impl Tick {
     pub fn after(elapsed: Duration) -> Self {
         // Wraps after more than a year; differences use wrapping arithmetic.
         Self((elapsed.as_millis() / TICK.as_millis()) as u32)
@@ -82,73 +82,73 @@ impl Moment {
     }
 }
 
-impl Fetch {
-    pub fn new(begun: Moment, ended: Moment, has_list: bool, index: u64) -> Self {
-        let mut new = Self { begun, took: 0, has_list, is_joined: false, index };
+impl FetchRecord {
+    pub fn new(started: Tick, ended: Tick, has_cache: bool, index: u64) -> Self {
+        let mut new = Self { started, duration_ticks: 0, has_cache, is_merged: false, index };
         new.end_at(ended);
         new
     }
 
-    fn ended(&self) -> Moment {
-        Moment(self.begun.0.wrapping_add(self.took.into()))
+    fn ended(&self) -> Tick {
+        Tick(self.started.0.wrapping_add(self.duration_ticks.into()))
     }
 
-    fn end_at(&mut self, ended: Moment) {
-        let took = ended.since(self.begun).as_millis() / TICK.as_millis();
-        self.took = self.took.max(u16::try_from(took).unwrap_or(u16::MAX));
+    fn end_at(&mut self, ended: Tick) {
+        let duration_ticks = ended.since(self.started).as_millis() / TICK.as_millis();
+        self.duration_ticks = self.duration_ticks.max(u16::try_from(duration_ticks).unwrap_or(u16::MAX));
     }
 }
 
-impl Pace {
+impl FetchHistory {
     /// Records a fetch. Without `has_capacity`, only the minimum history is retained.
-    pub fn add(&mut self, fetch: Fetch, known_by: KnownBy, has_room: bool) {
-        let is_one = known_by == KnownBy::Cookie;
+    pub fn add(&mut self, fetch: FetchRecord, identified_by: IdentifiedBy, has_capacity: bool) {
+        let is_single_process = identified_by == IdentifiedBy::Cookie;
         if let Some(newest) = self.0.last_mut() {
-            let pause = fetch.begun.since(newest.begun);
-            if pause < BURST && (is_one || (newest.has_list && !fetch.has_list)) {
+            let gap = fetch.started.since(newest.started);
+            if gap < BURST_WINDOW && (is_single_process || (newest.has_cache && !fetch.has_cache)) {
                 newest.end_at(fetch.ended());
-                newest.has_list = fetch.has_list;
+                newest.has_cache = fetch.has_cache;
                 // Without a cookie, the two fetches may come from different processes.
                 let (older, newer) = (newest.index.min(fetch.index), newest.index.max(fetch.index));
-                newest.index = if is_one { newer } else { older };
+                newest.index = if is_single_process { newer } else { older };
                 return;
             }
-            if pause > LONGEST_PAUSE && !is_one {
+            if gap > MAX_GAP && !is_single_process {
                 self.0.clear();
             }
         }
-        if self.0.len() < OF_ONE {
+        if self.0.len() < SINGLE_PROCESS_HISTORY_LEN {
             self.0.reserve_exact(1);
-        } else if is_one {
-            self.0.drain(..=self.0.len() - OF_ONE);
+        } else if is_single_process {
+            self.0.drain(..=self.0.len() - SINGLE_PROCESS_HISTORY_LEN);
         }
         self.0.push(fetch);
-        if !is_one {
-            self.forget(if has_room { MOST_REMEMBERED } else { LEAST_REMEMBERED });
+        if !is_single_process {
+            self.prune(if has_capacity { MAX_HISTORY_LEN } else { MIN_HISTORY_LEN });
         }
     }
 
     /// Drops obsolete fetches and limits the history to `max_len`.
-    fn forget(&mut self, most: usize) {
-        let old = self.0.len() - self.within(REMEMBERED);
+    fn prune(&mut self, max_len: usize) {
+        let old = self.0.len() - self.within(HISTORY_WINDOW);
         // Keep the newest obsolete fetch: it marks the start of the following interval.
-        let needless = old.saturating_sub(1).min(self.0.len().saturating_sub(LEAST_REMEMBERED));
-        self.0.drain(..needless);
-        if self.0.len() > most {
+        let obsolete = old.saturating_sub(1).min(self.0.len().saturating_sub(MIN_HISTORY_LEN));
+        self.0.drain(..obsolete);
+        if self.0.len() > max_len {
             // Merge adjacent fetches so that fewer entries cover the same time span.
-            let joined = REMEMBERED / (most - 1).min(30) as u32;
+            let merge_window = HISTORY_WINDOW / (max_len - 1).min(30) as u32;
             self.0.dedup_by(|newer, older| {
-                let is_same = newer.begun.since(older.begun) < joined;
-                if is_same {
+                let should_merge = newer.started.since(older.started) < merge_window;
+                if should_merge {
                     older.end_at(newer.ended());
-                    older.is_joined = true;
+                    older.is_merged = true;
                     older.index = older.index.min(newer.index);
                 }
-                is_same
+                should_merge
             });
         }
-        if self.0.len() > most {
-            self.0.drain(..self.0.len() - most);
+        if self.0.len() > max_len {
+            self.0.drain(..self.0.len() - max_len);
         }
     }
 
@@ -157,31 +157,32 @@ impl Pace {
     }
 
     /// The log index delivered to every process; 0 if nothing was delivered yet.
-    pub fn index(&self, known_by: KnownBy) -> u64 {
-        let of_all = self.0.iter().rev().take(self.fetches_of_all(known_by));
-        of_all.map(|fetch| fetch.index).min().unwrap_or_default()
+    pub fn index(&self, identified_by: IdentifiedBy) -> u64 {
+        let covering = self.0.iter().rev().take(self.covering_fetches(identified_by));
+        covering.map(|fetch| fetch.index).min().unwrap_or_default()
     }
 
     /// The poll interval of a single process; `None` after only one fetch.
-    pub fn interval(&self, known_by: KnownBy) -> Option<Duration> {
-        let of_all = self.fetches_of_all(known_by);
-        let begun = |place: usize| self.0.iter().rev().nth(place).or(self.0.first()).map(|it| it.begun);
-        let pause = |newer: usize| Some(begun(newer)?.since(begun(newer + of_all)?));
+    pub fn interval(&self, identified_by: IdentifiedBy) -> Option<Duration> {
+        let covering = self.covering_fetches(identified_by);
+        let started =
+            |position: usize| self.0.iter().rev().nth(position).or(self.0.first()).map(|it| it.started);
+        let gap = |newer: usize| Some(started(newer)?.since(started(newer + covering)?));
         // Also consider the previous interval: a client backs off while its server is unreachable, so the
         // last interval alone would be too short once it recovers.
-        let former = if self.0.len() > of_all + 1 { pause(1) } else { None };
-        let longest = pause(0).max(former).filter(|_| self.0.len() > 1)?.max(SHORTEST_INTERVAL);
-        let is_measured = known_by == KnownBy::Cookie || self.processes().is_some();
-        Some(if is_measured { longest } else { longest.min(USUAL_INTERVAL) })
+        let previous = if self.0.len() > covering + 1 { gap(1) } else { None };
+        let estimate = gap(0).max(previous).filter(|_| self.0.len() > 1)?.max(MIN_INTERVAL);
+        let is_measured = identified_by == IdentifiedBy::Cookie || self.processes().is_some();
+        Some(if is_measured { estimate } else { estimate.min(DEFAULT_FETCH_INTERVAL) })
     }
 
     /// The number of most recent fetches that includes at least one from every process.
-    fn fetches_of_all(&self, known_by: KnownBy) -> usize {
-        match known_by {
-            KnownBy::Cookie | KnownBy::Address(1) => 1,
-            KnownBy::Address(instances) => {
-                let counted = self.processes().unwrap_or_else(|| self.within(REMEMBERED).max(2));
-                counted.max(instances.min(self.within(COVERED)))
+    fn covering_fetches(&self, identified_by: IdentifiedBy) -> usize {
+        match identified_by {
+            IdentifiedBy::Cookie | IdentifiedBy::Address(1) => 1,
+            IdentifiedBy::Address(instances) => {
+                let counted = self.processes().unwrap_or_else(|| self.within(HISTORY_WINDOW).max(2));
+                counted.max(instances.min(self.within(COVERAGE_WINDOW)))
             }
         }
         .min(self.0.len())
@@ -190,31 +191,31 @@ impl Pace {
     /// The number of fetches that ended at most `time` before the newest one started.
     fn within(&self, time: Duration) -> usize {
         let Some(newest) = self.0.last() else { return 0 };
-        self.0.iter().rev().take_while(|fetch| newest.begun.since(fetch.ended()) <= time).count()
+        self.0.iter().rev().take_while(|fetch| newest.started.since(fetch.ended()) <= time).count()
     }
 
     /// Whether some process polls regularly: two fetches are [`DEFAULT_FETCH_INTERVAL`] apart, or three are
     /// evenly spaced and the next is not yet overdue.
-    pub fn is_steady(&self) -> bool {
+    pub fn is_periodic(&self) -> bool {
         let Some(newest) = self.0.last() else { return false };
-        self.0.iter().enumerate().rev().any(|(place, third)| {
-            let earlier = &self.0[..place];
+        self.0.iter().enumerate().rev().any(|(position, third)| {
+            let earlier = &self.0[..position];
             earlier.iter().rev().any(|second| {
-                let pause = third.begun.since(second.begun);
-                let tolerance = BURST / 2 + pause / 64;
+                let gap = third.started.since(second.started);
+                let tolerance = BURST_WINDOW / 2 + gap / 64;
                 // The earliest fetch that is at most one interval before `second`.
-                let first = earlier.partition_point(|it| second.begun.since(it.begun) > pause + tolerance);
-                let is_repeated = pause + BURST >= SHORTEST_INTERVAL
-                    && newest.begun.since(third.begun) <= 2 * pause
-                    && second.begun.since(earlier[first].begun) + tolerance >= pause;
-                is_repeated || pause.abs_diff(USUAL_INTERVAL) <= BURST
+                let first = earlier.partition_point(|it| second.started.since(it.started) > gap + tolerance);
+                let is_repeated = gap + BURST_WINDOW >= MIN_INTERVAL
+                    && newest.started.since(third.started) <= 2 * gap
+                    && second.started.since(earlier[first].started) + tolerance >= gap;
+                is_repeated || gap.abs_diff(DEFAULT_FETCH_INTERVAL) <= BURST_WINDOW
             })
         })
     }
 
     /// Removes the fetch that started at `started` and returns it as a new history.
-    pub fn take(&mut self, begun: Moment) -> Option<Self> {
-        let place = self.0.iter().position(|fetch| fetch.begun == begun)?;
-        Some(Self(vec![self.0.remove(place)]))
+    pub fn take(&mut self, started: Tick) -> Option<Self> {
+        let position = self.0.iter().position(|fetch| fetch.started == started)?;
+        Some(Self(vec![self.0.remove(position)]))
     }
 }

@@ -6,56 +6,61 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use foldhash::fast::RandomState;
-use rs_registry_core::registry::{Host, Key};
+use rs_registry_core::registry::{Host, InstanceKey};
 use rs_registry_core::view::View;
 use tokio::time::Instant;
 
 use super::lock;
 
 /// How long a stale index is reused, because rebuilding it scans all instances.
-const USED_FOR: Duration = Duration::from_millis(250);
+const MAX_STALENESS: Duration = Duration::from_millis(250);
 
-pub struct Residents {
+pub struct AddressIndex {
     view: Box<dyn Fn() -> Arc<View> + Send + Sync>,
-    latest: Mutex<Option<Latest>>,
+    latest: Mutex<Option<CachedAddressIndex>>,
 }
 
-pub type ByAddress = HashMap<IpAddr, Vec<Key>, RandomState>;
+pub type InstancesByAddress = HashMap<IpAddr, Vec<InstanceKey>, RandomState>;
 
-struct Latest {
-    made: Instant,
+struct CachedAddressIndex {
+    built_at: Instant,
     view_index: u64,
-    by_address: Arc<ByAddress>,
+    by_address: Arc<InstancesByAddress>,
 }
 
-impl Residents {
+impl AddressIndex {
     pub fn new(view: Box<dyn Fn() -> Arc<View> + Send + Sync>) -> Self {
         Self { view, latest: Mutex::default() }
     }
 
-    pub fn by_address(&self, now: Instant) -> Arc<ByAddress> {
+    pub fn by_address(&self, now: Instant) -> Arc<InstancesByAddress> {
         let view = (self.view)();
         // Build under the lock, so that concurrent callers share one rebuild.
         let mut latest = lock(&self.latest);
-        let is_current =
-            |of: &&Latest| of.view_index == view.index() || now.duration_since(of.made) < USED_FOR;
+        let is_current = |cached: &&CachedAddressIndex| {
+            cached.view_index == view.index() || now.duration_since(cached.built_at) < MAX_STALENESS
+        };
         if let Some(current) = latest.as_ref().filter(is_current) {
             return current.by_address.clone();
         }
         let by_address = Arc::new(by_address(&view));
-        *latest = Some(Latest { made: now, view_index: view.index(), by_address: by_address.clone() });
+        *latest = Some(CachedAddressIndex {
+            built_at: now,
+            view_index: view.index(),
+            by_address: by_address.clone(),
+        });
         by_address
     }
 }
 
-fn by_address(view: &View) -> ByAddress {
-    let mut found = ByAddress::default();
+fn by_address(view: &View) -> InstancesByAddress {
+    let mut instances = InstancesByAddress::default();
     for app in view.applications() {
         for (id, instance) in app.instances() {
             if let Host::Address(address) = instance.registration().instance.summary().endpoint().host {
-                found.entry(address).or_default().push(Key::new(app.name().clone(), id.clone()));
+                instances.entry(address).or_default().push(InstanceKey::new(app.name().clone(), id.clone()));
             }
         }
     }
-    found
+    instances
 }

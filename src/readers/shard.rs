@@ -7,27 +7,27 @@ use std::time::Duration;
 use arcstr::ArcStr;
 use foldhash::fast::RandomState;
 
-use super::identity::{ReaderId, Requester};
+use super::identity::{ReadRequester, ReaderId};
 use super::info::Interest;
-use super::keeping::Keeps;
-use super::pace::{Fetch, KnownBy, Moment, Pace, USUAL_INTERVAL};
+use super::keeping::CacheBehavior;
+use super::pace::{DEFAULT_FETCH_INTERVAL, FetchHistory, FetchRecord, IdentifiedBy, Tick};
 
 /// Maximum number of interests tracked per reader. Beyond that, the least recently read is evicted.
-const MOST_INTERESTS: usize = 16;
+const MAX_INTERESTS: usize = 16;
 /// A client that has ignored this many cookies is offered no more.
-const MOST_COOKIES: usize = 3;
+const MAX_COOKIE_OFFERS: usize = 3;
 /// Average fetch history budget per interest. Readers that consist of several processes use more.
-const FETCHES_EACH: usize = 8;
+const FETCHES_PER_INTEREST: usize = 8;
 /// Longer agent strings are truncated.
 const MAX_AGENT_BYTES: usize = 64;
 /// Readers that are idle for this long are evicted when the shard needs space.
-const FORGET_AFTER: Duration = Duration::from_secs(600);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(600);
 /// No eviction runs below this number of interests.
-const ROOM: usize = 16;
+const MIN_EVICTION_THRESHOLD: usize = 16;
 
 #[derive(Debug)]
-pub struct Shard {
-    readers: HashMap<ReaderId, Box<Reader>, RandomState>,
+pub struct ReaderShard {
+    readers: HashMap<ReaderId, Box<TrackedReader>, RandomState>,
     /// Interned agent strings.
     agents: HashSet<ArcStr, RandomState>,
     /// Total number of interests across all readers.
@@ -35,47 +35,47 @@ pub struct Shard {
     /// Total number of retained fetches.
     fetches: usize,
     /// The interest count that triggers the next eviction pass.
-    room: usize,
-    most: usize,
+    eviction_threshold: usize,
+    capacity: usize,
 }
 
 #[derive(Debug, Clone)]
-pub struct Reader {
+pub struct TrackedReader {
     pub address: IpAddr,
     pub agent: ArcStr,
     pub has_cookie: bool,
     /// Whether every request came from a non-caching tool.
     is_tool: bool,
     /// Cookies that were offered but not returned.
-    offers: [Option<Offer>; MOST_COOKIES],
+    offers: [Option<CookieOffer>; MAX_COOKIE_OFFERS],
     /// Stored inline, because most clients have a single interest.
-    first: Read,
-    others: Vec<Read>,
+    first: InterestState,
+    others: Vec<InterestState>,
 }
 
 /// A cookie that was set in a response.
 #[derive(Debug, Clone, Copy)]
-struct Offer {
+struct CookieOffer {
     /// The low 32 bits of the ID, enough to tell a reader's offers apart.
     id: u32,
     /// Start time of the read that set the cookie.
-    begun: Moment,
+    started: Tick,
 }
 
 /// One interest of a reader, and its fetch history.
 #[derive(Debug, Clone)]
-pub struct Read {
-    pub interest: Known,
+pub struct InterestState {
+    pub interest: StoredInterest,
     /// Time of the last read, even if its response was not fully delivered.
-    pub last: Moment,
+    pub last: Tick,
     /// Whether a recent request showed that the client caches the result.
-    keeps_list: bool,
-    pub pace: Pace,
+    is_cached: bool,
+    pub history: FetchHistory,
 }
 
 /// An owned, compact form of [`Interest`].
 #[derive(Debug, Clone)]
-pub enum Known {
+pub enum StoredInterest {
     Everything,
     Applications(ArcStr),
     Vip(ArcStr),
@@ -83,117 +83,136 @@ pub enum Known {
 
 /// A read to be recorded.
 #[derive(Debug, Clone, Copy)]
-pub struct Request<'r> {
-    pub who: &'r Requester<'r>,
+pub struct ReadRequest<'r> {
+    pub requester: &'r ReadRequester<'r>,
     pub interest: &'r Interest<'r>,
-    pub keeps: Keeps,
-    pub begun: Moment,
+    pub cache_behavior: CacheBehavior,
+    pub started: Tick,
 }
 
 /// Identifies the entry to update once a read is delivered.
 #[derive(Debug, Clone, Copy)]
-pub struct Place {
+pub struct ReadSlot {
     pub reader: ReaderId,
     interest: u8,
-    has_list: bool,
+    has_cache: bool,
     /// The ID to offer in a new cookie, if the client has none and might return one.
     pub new_cookie: Option<ReaderId>,
     has_cookie: bool,
 }
 
-impl Shard {
+impl ReaderShard {
     /// `capacity` counts interests, so readers with several interests use more of it.
-    pub fn new(most: usize) -> Self {
-        let room = ROOM.min(most);
-        Self { readers: HashMap::default(), agents: HashSet::default(), reads: 0, fetches: 0, room, most }
+    pub fn new(capacity: usize) -> Self {
+        let eviction_threshold = MIN_EVICTION_THRESHOLD.min(capacity);
+        Self {
+            readers: HashMap::default(),
+            agents: HashSet::default(),
+            reads: 0,
+            fetches: 0,
+            eviction_threshold,
+            capacity,
+        }
     }
 
     /// Records the start of a read. Returns `None` for an unknown reader.
-    pub fn begin(&mut self, reader: ReaderId, request: &Request<'_>) -> Option<Place> {
-        let known = self.readers.get_mut(&reader)?;
-        known.address = request.who.address.to_canonical();
-        let former = known.others.len();
-        let place = known.begin(reader, request, self.reads < self.most);
-        self.reads += known.others.len() - former;
-        Some(place)
+    pub fn begin(&mut self, reader: ReaderId, request: &ReadRequest<'_>) -> Option<ReadSlot> {
+        let existing = self.readers.get_mut(&reader)?;
+        existing.address = request.requester.address.to_canonical();
+        let previous_len = existing.others.len();
+        let slot = existing.begin(reader, request, self.reads < self.capacity);
+        self.reads += existing.others.len() - previous_len;
+        Some(slot)
     }
 
     /// Adds a reader with its first read. `previous` is the client's read from before it had a cookie.
-    pub fn add(&mut self, reader: ReaderId, request: &Request<'_>, former: Option<Read>) -> Place {
-        self.make_room(request.begun);
-        let mut new = Box::new(Reader {
-            address: request.who.address.to_canonical(),
-            agent: self.shared(request.who.agent),
-            has_cookie: request.who.cookie.is_some(),
+    pub fn add(
+        &mut self,
+        reader: ReaderId,
+        request: &ReadRequest<'_>,
+        previous: Option<InterestState>,
+    ) -> ReadSlot {
+        self.evict(request.started);
+        let mut new = Box::new(TrackedReader {
+            address: request.requester.address.to_canonical(),
+            agent: self.intern(request.requester.agent),
+            has_cookie: request.requester.cookie.is_some(),
             is_tool: true,
-            offers: [None; MOST_COOKIES],
-            first: former.unwrap_or_else(|| Read::new(request)),
+            offers: [None; MAX_COOKIE_OFFERS],
+            first: previous.unwrap_or_else(|| InterestState::new(request)),
             others: Vec::new(),
         });
-        let place = new.begin(reader, request, true);
+        let slot = new.begin(reader, request, true);
         // A concurrent request from the same client may have added it already.
         self.remove(reader);
         self.reads += new.reads().count();
         self.fetches += new.fetches();
         self.readers.insert(reader, new);
-        place
+        slot
     }
 
     /// Removes and returns the read that set `cookie`, which was attributed to the address-based `reader`.
-    pub fn take_offered(&mut self, reader: ReaderId, cookie: ReaderId) -> Option<Read> {
-        let known = self.readers.get_mut(&reader)?;
-        let begun = known.take_offer(cookie)?;
-        let read = known.take_read(begun);
+    pub fn take_offered(&mut self, reader: ReaderId, cookie: ReaderId) -> Option<InterestState> {
+        let existing = self.readers.get_mut(&reader)?;
+        let started = existing.take_offer(cookie)?;
+        let read = existing.take_read(started);
         self.fetches -= usize::from(read.is_some());
-        if known.fetches() == 0 {
+        if existing.fetches() == 0 {
             self.remove(reader);
         }
         read
     }
 
     /// Records a fully delivered response that ended at `ended` and covered `index`.
-    pub fn deliver(&mut self, place: &Place, begun: Moment, ended: Moment, index: u64) {
-        let has_room = self.fetches < FETCHES_EACH * self.most;
-        let Some(reader) = self.readers.get_mut(&place.reader) else { return };
-        let known_by = reader.known_by(0);
-        let read = match place.interest {
+    pub fn deliver(&mut self, slot: &ReadSlot, started: Tick, ended: Tick, index: u64) {
+        let has_capacity = self.fetches < FETCHES_PER_INTEREST * self.capacity;
+        let Some(reader) = self.readers.get_mut(&slot.reader) else { return };
+        let identified_by = reader.identified_by(0);
+        let read = match slot.interest {
             0 => Some(&mut reader.first),
             other => reader.others.get_mut(usize::from(other) - 1),
         };
         if let Some(read) = read {
             read.last = ended;
-            let former = read.pace.len();
-            read.pace.add(Fetch::new(begun, ended, place.has_list, index), known_by, has_room);
-            self.fetches = self.fetches + read.pace.len() - former;
+            let previous_len = read.history.len();
+            read.history.add(
+                FetchRecord::new(started, ended, slot.has_cache, index),
+                identified_by,
+                has_capacity,
+            );
+            self.fetches = self.fetches + read.history.len() - previous_len;
         }
     }
 
-    pub fn get(&self, reader: ReaderId) -> Option<&Reader> {
+    pub fn get(&self, reader: ReaderId) -> Option<&TrackedReader> {
         self.readers.get(&reader).map(|reader| &**reader)
     }
 
-    pub fn iter(&self) -> impl Iterator<Item = (ReaderId, &Reader)> {
+    pub fn iter(&self) -> impl Iterator<Item = (ReaderId, &TrackedReader)> {
         self.readers.iter().map(|(id, reader)| (*id, &**reader))
     }
 
     /// Evicts expired readers, then the least recently active ones while over capacity. Readers with a single
     /// fetch go first, so that forged cookies cannot evict established readers.
-    fn make_room(&mut self, now: Moment) {
-        if self.reads < self.room {
+    fn evict(&mut self, now: Tick) {
+        if self.reads < self.eviction_threshold {
             return;
         }
-        self.readers.retain(|_, reader| now.since(reader.last()) < FORGET_AFTER);
+        self.readers.retain(|_, reader| now.since(reader.last()) < IDLE_TIMEOUT);
         self.reads = self.readers.values().map(|reader| reader.reads().count()).sum();
         self.fetches = self.readers.values().map(|reader| reader.fetches()).sum();
-        while self.reads >= self.most {
-            let silence = |reader: &Reader| (reader.first.pace.len() < 2, now.since(reader.last()));
-            let oldest = self.readers.iter().max_by_key(|(_, reader)| silence(reader)).map(|(id, _)| *id);
+        while self.reads >= self.capacity {
+            let eviction_priority =
+                |reader: &TrackedReader| (reader.first.history.len() < 2, now.since(reader.last()));
+            let oldest =
+                self.readers.iter().max_by_key(|(_, reader)| eviction_priority(reader)).map(|(id, _)| *id);
             if !oldest.is_some_and(|oldest| self.remove(oldest)) {
                 break;
             }
         }
         self.agents.retain(|agent| ArcStr::strong_count(agent).is_none_or(|count| count > 1));
-        self.room = (2 * self.reads).clamp(ROOM.min(self.most), self.most);
+        self.eviction_threshold =
+            (2 * self.reads).clamp(MIN_EVICTION_THRESHOLD.min(self.capacity), self.capacity);
     }
 
     fn remove(&mut self, reader: ReaderId) -> bool {
@@ -205,12 +224,12 @@ impl Shard {
         removed.is_some()
     }
 
-    fn shared(&mut self, agent: &str) -> ArcStr {
+    fn intern(&mut self, agent: &str) -> ArcStr {
         let mut ends = (0..=agent.len().min(MAX_AGENT_BYTES)).rev();
         let end = ends.find(|end| agent.is_char_boundary(*end)).unwrap_or_default();
         let agent = &agent[..end];
         match self.agents.get(agent) {
-            Some(known) => known.clone(),
+            Some(existing) => existing.clone(),
             None => {
                 let new = ArcStr::from(agent);
                 self.agents.insert(new.clone());
@@ -220,40 +239,40 @@ impl Shard {
     }
 }
 
-impl Place {
+impl ReadSlot {
     /// The ID in the cookie that the client sent.
     pub fn cookie(&self) -> Option<ReaderId> {
         self.has_cookie.then_some(self.reader)
     }
 }
 
-impl Reader {
-    pub fn reads(&self) -> impl Iterator<Item = &Read> {
+impl TrackedReader {
+    pub fn reads(&self) -> impl Iterator<Item = &InterestState> {
         std::iter::once(&self.first).chain(&self.others)
     }
 
-    fn reads_mut(&mut self) -> impl Iterator<Item = &mut Read> {
+    fn reads_mut(&mut self) -> impl Iterator<Item = &mut InterestState> {
         std::iter::once(&mut self.first).chain(&mut self.others)
     }
 
     fn fetches(&self) -> usize {
-        self.reads().map(|read| read.pace.len()).sum()
+        self.reads().map(|read| read.history.len()).sum()
     }
 
-    fn last(&self) -> Moment {
+    fn last(&self) -> Tick {
         let reads = self.others.iter().map(|read| read.last);
         reads.fold(self.first.last, |last, other| if other.since(last).is_zero() { last } else { other })
     }
 
     /// How the reader is identified, given the number of registered instances at its address.
-    pub fn known_by(&self, instances: usize) -> KnownBy {
+    pub fn identified_by(&self, instances: usize) -> IdentifiedBy {
         if self.has_cookie {
-            KnownBy::Cookie
+            IdentifiedBy::Cookie
         } else if self.address.is_loopback() {
             // Every local process shares the loopback address.
-            KnownBy::Address(0)
+            IdentifiedBy::Address(0)
         } else {
-            KnownBy::Address(instances)
+            IdentifiedBy::Address(instances)
         }
     }
 
@@ -262,101 +281,103 @@ impl Reader {
     ///
     /// A reader counts immediately if it returns a cookie, shares an instance's address, or has shown that it
     /// caches. Any other reader counts once it polls at a regular interval, which ad hoc requests do not.
-    pub fn kept(&self, instances: usize, now: Moment) -> impl Iterator<Item = &Read> {
-        let known_by = self.known_by(instances);
-        let is_client = known_by != KnownBy::Address(0);
-        self.read_lately(instances, now)
-            .filter(move |read| is_client || read.keeps_list || read.pace.is_steady())
+    pub fn cached_interests(&self, instances: usize, now: Tick) -> impl Iterator<Item = &InterestState> {
+        let identified_by = self.identified_by(instances);
+        let is_client = identified_by != IdentifiedBy::Address(0);
+        self.active_interests(instances, now)
+            .filter(move |read| is_client || read.is_cached || read.history.is_periodic())
     }
 
     /// The unexpired interests, whether or not they are known to be cached. Empty for a tool.
-    pub fn read_lately(&self, instances: usize, now: Moment) -> impl Iterator<Item = &Read> {
-        let known_by = self.known_by(instances);
-        self.reads().filter(move |read| !self.is_tool && !read.is_silent(known_by, now))
+    pub fn active_interests(&self, instances: usize, now: Tick) -> impl Iterator<Item = &InterestState> {
+        let identified_by = self.identified_by(instances);
+        self.reads().filter(move |read| !self.is_tool && !read.is_expired(identified_by, now))
     }
 
-    fn begin(&mut self, reader: ReaderId, request: &Request<'_>, has_room: bool) -> Place {
-        self.is_tool &= request.keeps == Keeps::Nothing;
-        Place {
+    fn begin(&mut self, reader: ReaderId, request: &ReadRequest<'_>, has_capacity: bool) -> ReadSlot {
+        self.is_tool &= request.cache_behavior == CacheBehavior::NoCache;
+        ReadSlot {
             reader,
-            interest: self.place_of(request, has_room),
-            has_list: request.keeps == Keeps::List,
-            new_cookie: self.new_cookie(request.begun),
+            interest: self.interest_index(request, has_capacity),
+            has_cache: request.cache_behavior == CacheBehavior::Caches,
+            new_cookie: self.new_cookie(request.started),
             has_cookie: self.has_cookie,
         }
     }
 
     /// Returns the index of the request's interest. When full, evicts the least recently read one.
-    fn place_of(&mut self, request: &Request<'_>, has_room: bool) -> u8 {
-        for (place, read) in (0..).zip(self.reads_mut()) {
-            if read.interest.is(request.interest) {
+    fn interest_index(&mut self, request: &ReadRequest<'_>, has_capacity: bool) -> u8 {
+        for (slot, read) in (0..).zip(self.reads_mut()) {
+            if read.interest.matches(request.interest) {
                 read.begin(request);
-                return place;
+                return slot;
             }
         }
-        let new = Read::new(request);
-        if has_room && self.others.len() + 1 < MOST_INTERESTS {
+        let new = InterestState::new(request);
+        if has_capacity && self.others.len() + 1 < MAX_INTERESTS {
             self.others.push(new);
             return self.others.len() as u8;
         }
-        match (0..).zip(self.reads_mut()).max_by_key(|(_, read)| request.begun.since(read.last)) {
-            Some((place, oldest)) => {
+        match (0..).zip(self.reads_mut()).max_by_key(|(_, read)| request.started.since(read.last)) {
+            Some((slot, oldest)) => {
                 *oldest = new;
-                place
+                slot
             }
             None => 0,
         }
     }
 
-    fn new_cookie(&mut self, begun: Moment) -> Option<ReaderId> {
+    fn new_cookie(&mut self, started: Tick) -> Option<ReaderId> {
         let free = self.offers.iter_mut().find(|offer| offer.is_none()).filter(|_| !self.has_cookie)?;
         let cookie = ReaderId::random();
-        *free = Some(Offer { id: cookie.to_u64() as u32, begun });
+        *free = Some(CookieOffer { id: cookie.to_u64() as u32, started });
         Some(cookie)
     }
 
     /// Removes the offer of `cookie` and returns the start time of its read.
-    fn take_offer(&mut self, cookie: ReaderId) -> Option<Moment> {
-        let is_its = |offer: &&mut Option<Offer>| offer.is_some_and(|it| it.id == cookie.to_u64() as u32);
-        Some(self.offers.iter_mut().find(is_its)?.take()?.begun)
+    fn take_offer(&mut self, cookie: ReaderId) -> Option<Tick> {
+        let matches_cookie =
+            |offer: &&mut Option<CookieOffer>| offer.is_some_and(|it| it.id == cookie.to_u64() as u32);
+        Some(self.offers.iter_mut().find(matches_cookie)?.take()?.started)
     }
 
     /// Returns `None` if that read was not fully delivered.
-    fn take_read(&mut self, begun: Moment) -> Option<Read> {
-        let taken = self.reads_mut().find_map(|read| Some((read.pace.take(begun)?, read)));
-        taken.map(|(pace, read)| Read { last: begun, pace, ..read.clone() })
+    fn take_read(&mut self, started: Tick) -> Option<InterestState> {
+        let taken = self.reads_mut().find_map(|read| Some((read.history.take(started)?, read)));
+        taken.map(|(history, read)| InterestState { last: started, history, ..read.clone() })
     }
 }
 
-impl Read {
-    fn new(request: &Request<'_>) -> Self {
+impl InterestState {
+    fn new(request: &ReadRequest<'_>) -> Self {
         let interest = match request.interest {
-            Interest::Everything => Known::Everything,
-            Interest::Applications(names) => Known::Applications(ArcStr::from(names.as_ref())),
-            Interest::Vip(name) => Known::Vip(ArcStr::from(name.as_ref())),
+            Interest::Everything => StoredInterest::Everything,
+            Interest::Applications(names) => StoredInterest::Applications(ArcStr::from(names.as_ref())),
+            Interest::Vip(name) => StoredInterest::Vip(ArcStr::from(name.as_ref())),
         };
         Self {
             interest,
-            last: request.begun,
-            keeps_list: request.keeps == Keeps::List,
-            pace: Pace::default(),
+            last: request.started,
+            is_cached: request.cache_behavior == CacheBehavior::Caches,
+            history: FetchHistory::default(),
         }
     }
 
-    fn begin(&mut self, request: &Request<'_>) {
+    fn begin(&mut self, request: &ReadRequest<'_>) {
         // After a long gap, this may be a different client.
-        let is_same = request.begun.since(self.last) <= 2 * USUAL_INTERVAL;
-        self.keeps_list = request.keeps == Keeps::List || (self.keeps_list && is_same);
-        self.last = request.begun;
+        let is_same_client = request.started.since(self.last) <= 2 * DEFAULT_FETCH_INTERVAL;
+        self.is_cached =
+            request.cache_behavior == CacheBehavior::Caches || (self.is_cached && is_same_client);
+        self.last = request.started;
     }
 
     /// Whether two poll intervals have passed without a read.
-    fn is_silent(&self, known_by: KnownBy, now: Moment) -> bool {
-        now.since(self.last) > 2 * self.pace.interval(known_by).unwrap_or(USUAL_INTERVAL)
+    fn is_expired(&self, identified_by: IdentifiedBy, now: Tick) -> bool {
+        now.since(self.last) > 2 * self.history.interval(identified_by).unwrap_or(DEFAULT_FETCH_INTERVAL)
     }
 }
 
-impl Known {
+impl StoredInterest {
     pub fn to_interest(&self) -> Interest<'static> {
         match self {
             Self::Everything => Interest::Everything,
@@ -365,11 +386,13 @@ impl Known {
         }
     }
 
-    fn is(&self, interest: &Interest<'_>) -> bool {
+    fn matches(&self, interest: &Interest<'_>) -> bool {
         match (self, interest) {
             (Self::Everything, Interest::Everything) => true,
-            (Self::Applications(known), Interest::Applications(names)) => known.as_str() == names.as_ref(),
-            (Self::Vip(known), Interest::Vip(name)) => known.as_str() == name.as_ref(),
+            (Self::Applications(existing), Interest::Applications(names)) => {
+                existing.as_str() == names.as_ref()
+            }
+            (Self::Vip(existing), Interest::Vip(name)) => existing.as_str() == name.as_ref(),
             _ => false,
         }
     }

@@ -1,6 +1,6 @@
 use proptest::prelude::*;
 use rs_registry_core::eureka::{RequestFormat, decode_document};
-use rs_registry_core::registry::{AppName, InstanceId, Key, Origin, Registry};
+use rs_registry_core::registry::{AppName, InstanceId, InstanceKey, Origin, Registry};
 use serde_json::json;
 
 use super::*;
@@ -8,41 +8,41 @@ use super::*;
 const SECOND: Duration = Duration::from_secs(1);
 
 /// Returns a tracker for a registry with one instance, BILLING at 10.0.0.7, and a time after its creation.
-fn readers() -> (Readers, Instant) {
+fn readers() -> (ReaderTracker, Instant) {
     readers_at("10.0.0.7")
 }
 
-fn readers_at(address: &str) -> (Readers, Instant) {
+fn readers_at(address: &str) -> (ReaderTracker, Instant) {
     let document = json!({"instance": {
         "instanceId": "b-1", "hostName": "b-1", "app": "BILLING", "ipAddr": address, "status": "UP",
         "dataCenterInfo": {"@class": "com.netflix.appinfo.InstanceInfo$DefaultDataCenterInfo", "name": "MyOwn"},
     }});
     let read = decode_document(RequestFormat::Json, document.to_string().as_bytes());
     let accepted = read.unwrap().into_registration("BILLING").unwrap();
-    let key = Key::new(AppName::parse("BILLING").unwrap(), InstanceId::parse("b-1").unwrap());
+    let key = InstanceKey::new(AppName::parse("BILLING").unwrap(), InstanceId::parse("b-1").unwrap());
     let mut registry = Registry::default();
     registry.register(key, accepted.instance.into(), None, Origin::Client, &mut Vec::new());
-    let view = Arc::new(View::of(&registry, 1));
-    (Readers::new(move || view.clone(), false), Instant::now() + SECOND)
+    let view = Arc::new(View::from_registry(&registry, 1));
+    (ReaderTracker::new(move || view.clone(), false), Instant::now() + SECOND)
 }
 
-fn who(address: &str, cookie: Option<ReaderId>) -> Requester<'static> {
-    Requester { address: address.parse().unwrap(), agent: "Java", cookie }
+fn requester(address: &str, cookie: Option<ReaderId>) -> ReadRequester<'static> {
+    ReadRequester { address: address.parse().unwrap(), agent: "Java", cookie }
 }
 
 /// Performs a read that is delivered immediately. Returns the ID of the offered cookie, if any.
-fn read(readers: &Readers, who: Requester<'_>, index: u64, now: Instant) -> Option<ReaderId> {
-    read_by(readers, who, Keeps::Unknown, index, now)
+fn read(readers: &ReaderTracker, requester: ReadRequester<'_>, index: u64, now: Instant) -> Option<ReaderId> {
+    read_with(readers, requester, CacheBehavior::Unknown, index, now)
 }
 
-fn read_by(
-    readers: &Readers,
-    who: Requester<'_>,
-    keeps: Keeps,
+fn read_with(
+    readers: &ReaderTracker,
+    requester: ReadRequester<'_>,
+    cache_behavior: CacheBehavior,
     index: u64,
     now: Instant,
 ) -> Option<ReaderId> {
-    let reading = readers.begin(who, Interest::Everything, keeps, now);
+    let reading = readers.begin(requester, Interest::Everything, cache_behavior, now);
     let cookie = reading.new_cookie();
     reading.delivered(index, now);
     cookie
@@ -53,14 +53,14 @@ fn names(found: &[ReaderInfo]) -> Vec<String> {
 }
 
 #[test]
-fn a_client_that_sends_its_cookie_back_is_one_reader() {
+fn client_with_cookie_is_one_reader() {
     let (readers, start) = readers();
-    let cookie = read(&readers, who("10.0.0.9", None), 5, start);
+    let cookie = read(&readers, requester("10.0.0.9", None), 5, start);
     assert!(cookie.is_some());
     for round in 1..4 {
         let now = start + 30 * SECOND * round;
         assert_eq!(
-            read(&readers, who("10.0.0.9", cookie), 5 + u64::from(round), now),
+            read(&readers, requester("10.0.0.9", cookie), 5 + u64::from(round), now),
             None,
             "no second cookie should be offered"
         );
@@ -72,29 +72,29 @@ fn a_client_that_sends_its_cookie_back_is_one_reader() {
     assert!(readers.behind(8, now).is_empty());
     assert_eq!(names(&readers.behind(9, now)), ["10.0.0.9 (Java)"]);
     assert_eq!(cookie.and_then(|cookie| readers.index_of(cookie)), Some(8));
-    assert_eq!((readers.longest_interval(now), readers.count(now)), (30 * SECOND, 1));
+    assert_eq!((readers.max_interval(now), readers.count(now)), (30 * SECOND, 1));
 }
 
 #[test]
-fn a_client_without_cookies_is_known_by_its_address() {
+fn client_without_cookie_is_identified_by_address() {
     let (readers, start) = readers();
     for round in 0..10 {
-        let offered = read(&readers, who("10.0.0.9", None), 5, start + 10 * SECOND * round);
+        let offered = read(&readers, requester("10.0.0.9", None), 5, start + 10 * SECOND * round);
         assert_eq!(offered.is_some(), round < 3, "only three cookies are offered; round {round}");
     }
     assert_eq!(names(&readers.list(start + 90 * SECOND)), ["10.0.0.9 (Java)"]);
 }
 
 #[test]
-fn a_known_service_counts_from_its_first_read() {
+fn registered_service_counts_from_first_read() {
     let (readers, start) = readers();
-    read(&readers, who("10.0.0.9", None), 5, start);
-    read(&readers, who("::ffff:10.0.0.7", None), 5, start);
+    read(&readers, requester("10.0.0.9", None), 5, start);
+    read(&readers, requester("::ffff:10.0.0.7", None), 5, start);
     assert_eq!(names(&readers.behind(6, start)), ["BILLING (10.0.0.7)"]);
     for round in 1..3 {
         let selected = readers.select(&ReaderQuery::default(), start + 5 * SECOND * round);
         assert_eq!(names(&selected.readers), ["BILLING (10.0.0.7)"]);
-        read(&readers, who("10.0.0.9", None), 5, start + 5 * SECOND * round);
+        read(&readers, requester("10.0.0.9", None), 5, start + 5 * SECOND * round);
     }
     let selected = readers.select(&ReaderQuery::default(), start + 10 * SECOND);
     assert_eq!(names(&selected.readers), ["BILLING (10.0.0.7)", "10.0.0.9 (Java)"]);
@@ -102,95 +102,102 @@ fn a_known_service_counts_from_its_first_read() {
 }
 
 #[test]
-fn a_tool_never_counts() {
+fn tools_are_not_counted() {
     let (readers, start) = readers();
     for round in 0..5 {
         let now = start + 2 * SECOND * round;
-        let jar = read_by(&readers, who("10.0.0.7", None), Keeps::Nothing, 5, now);
-        read_by(&readers, who("10.0.0.7", jar), Keeps::Nothing, 5, now + SECOND);
+        let jar = read_with(&readers, requester("10.0.0.7", None), CacheBehavior::NoCache, 5, now);
+        read_with(&readers, requester("10.0.0.7", jar), CacheBehavior::NoCache, 5, now + SECOND);
         assert_eq!(
-            (readers.list(now), readers.count(now), readers.longest_interval(now)),
+            (readers.list(now), readers.count(now), readers.max_interval(now)),
             (vec![], 0, Duration::ZERO)
         );
     }
 }
 
 #[test]
-fn who_shows_that_it_has_a_list_counts_at_once() {
+fn caching_client_counts_immediately() {
     let (readers, start) = readers();
-    read(&readers, who("10.0.0.9", None), 5, start);
+    read(&readers, requester("10.0.0.9", None), 5, start);
     assert!(readers.list(start).is_empty());
     let second = start + 20 * SECOND;
-    read_by(&readers, who("10.0.0.9", None), Keeps::List, 5, second);
+    read_with(&readers, requester("10.0.0.9", None), CacheBehavior::Caches, 5, second);
     assert_eq!(names(&readers.list(second)), ["10.0.0.9 (Java)"]);
     // Much later, a different client at the same address reads once.
     let later = start + 200 * SECOND;
-    read(&readers, who("10.0.0.9", None), 5, later);
+    read(&readers, requester("10.0.0.9", None), 5, later);
     assert!(readers.list(later).is_empty());
 }
 
 #[test]
-fn a_loopback_address_says_nothing() {
+fn loopback_address_does_not_identify_a_service() {
     let (readers, start) = readers_at("127.0.0.1");
-    read(&readers, who("127.0.0.1", None), 5, start);
+    read(&readers, requester("127.0.0.1", None), 5, start);
     assert!(readers.list(start).is_empty());
-    read(&readers, who("127.0.0.1", None), 5, start + 30 * SECOND);
+    read(&readers, requester("127.0.0.1", None), 5, start + 30 * SECOND);
     assert_eq!(names(&readers.list(start + 30 * SECOND)), ["BILLING (127.0.0.1)"]);
 }
 
 #[test]
-fn clients_that_take_their_cookies_leave_the_others_at_their_address() {
+fn cookie_clients_split_off_from_address_based_reader() {
     let (readers, start) = readers();
     let at = |seconds: f64| start + Duration::from_secs_f64(seconds);
     // Four processes share an instance's address, and only three of them return cookies.
-    let mut cookies = [0.0, 0.1, 0.2].map(|time| read(&readers, who("10.0.0.7", None), 5, at(time)));
+    let mut cookies = [0.0, 0.1, 0.2].map(|time| read(&readers, requester("10.0.0.7", None), 5, at(time)));
     assert!(cookies.iter().all(Option::is_some));
-    read(&readers, who("10.0.0.7", None), 5, at(0.5));
+    read(&readers, requester("10.0.0.7", None), 5, at(0.5));
     cookies.rotate_left(1);
-    for (place, cookie) in (0..).zip(cookies) {
-        read(&readers, who("10.0.0.7", cookie), 6, at(2.0 + f64::from(place) / 10.0));
+    for (position, cookie) in (0..).zip(cookies) {
+        read(&readers, requester("10.0.0.7", cookie), 6, at(2.0 + f64::from(position) / 10.0));
     }
     let behind = readers.behind(6, at(2.3));
     assert_eq!((behind.len(), behind[0].has_cookie), (1, false), "{behind:?}");
-    read(&readers, who("10.0.0.7", None), 6, at(2.5));
-    read(&readers, who("10.0.0.7", None), 6, at(4.5));
+    read(&readers, requester("10.0.0.7", None), 6, at(2.5));
+    read(&readers, requester("10.0.0.7", None), 6, at(4.5));
     assert!(readers.behind(6, at(4.5)).is_empty());
     assert_eq!(readers.count(at(4.5)), 4);
 }
 
 #[test]
-fn a_reader_is_gone_after_two_intervals() {
+fn reader_expires_after_two_intervals() {
     let (readers, start) = readers();
-    let cookie = read(&readers, who("10.0.0.9", None), 5, start);
-    read(&readers, who("10.0.0.9", cookie), 5, start + 4 * SECOND);
+    let cookie = read(&readers, requester("10.0.0.9", None), 5, start);
+    read(&readers, requester("10.0.0.9", cookie), 5, start + 4 * SECOND);
     assert_eq!(readers.list(start + 12 * SECOND).len(), 1);
     assert!(readers.list(start + 13 * SECOND).is_empty());
-    assert_eq!(readers.longest_interval(start + 13 * SECOND), Duration::ZERO);
+    assert_eq!(readers.max_interval(start + 13 * SECOND), Duration::ZERO);
 }
 
 #[test]
-fn only_a_node_that_ran_before_lacks_readers() {
-    let of = |has_run_before| Readers::new(|| Arc::new(View::default()), has_run_before);
+fn only_restarted_node_has_unknown_readers() {
+    let tracker = |has_run_before| ReaderTracker::new(|| Arc::new(View::default()), has_run_before);
     let later = Instant::now() + 9 * SECOND;
-    assert_eq!(of(false).listed_for(later), None);
-    assert!(of(true).listed_for(later).is_some_and(|age| age > 8 * SECOND));
+    assert_eq!(tracker(false).time_since_restart(later), None);
+    assert!(tracker(true).time_since_restart(later).is_some_and(|age| age > 8 * SECOND));
 }
 
 #[test]
-fn an_answer_that_was_broken_off_counts_as_nothing() {
+fn aborted_response_is_not_delivered() {
     let (readers, start) = readers();
-    let cookie = read(&readers, who("10.0.0.7", None), 5, start);
-    drop(readers.begin(who("10.0.0.7", cookie), Interest::Everything, Keeps::Unknown, start + SECOND));
+    let cookie = read(&readers, requester("10.0.0.7", None), 5, start);
+    drop(readers.begin(
+        requester("10.0.0.7", cookie),
+        Interest::Everything,
+        CacheBehavior::Unknown,
+        start + SECOND,
+    ));
     assert_eq!(readers.behind(6, start + SECOND).len(), 1);
     assert_eq!(readers.behind(5, start + SECOND).len(), 0);
 }
 
 #[test]
-fn a_reader_has_a_change_once_it_has_it_of_all_that_it_reads() {
+fn reader_index_is_minimum_across_interests() {
     let (readers, start) = readers();
     let cookie = Some(ReaderId::random());
     let read = |interest: Interest<'static>, index| {
-        readers.begin(who("10.0.0.9", cookie), interest, Keeps::Unknown, start).delivered(index, start);
+        readers
+            .begin(requester("10.0.0.9", cookie), interest, CacheBehavior::Unknown, start)
+            .delivered(index, start);
     };
     read(Interest::Applications("Orders".into()), 5);
     read(Interest::Vip("pay".into()), 6);
@@ -205,7 +212,7 @@ fn a_reader_has_a_change_once_it_has_it_of_all_that_it_reads() {
     let callers = |interest, application: &str| {
         let reader = ReaderInfo { interests: vec![interest], ..found[0].clone() };
         let applications = vec![application.to_owned()];
-        ReaderQuery { applications, ..ReaderQuery::default() }.asks_for(&reader)
+        ReaderQuery { applications, ..ReaderQuery::default() }.matches(&reader)
     };
     assert!(callers(Interest::Everything, "CART") && callers(Interest::Vip("pay".into()), "CART"));
     assert!(callers(Interest::Applications("A+ORDERS".into()), "ORDERS"));
@@ -213,41 +220,50 @@ fn a_reader_has_a_change_once_it_has_it_of_all_that_it_reads() {
 }
 
 #[test]
-fn invented_cookies_drive_nobody_out() {
-    const MOST: usize = 10;
-    let mut shard = Shard::new(MOST);
+fn forged_cookies_do_not_evict_established_readers() {
+    const CAPACITY: usize = 10;
+    let mut shard = ReaderShard::new(CAPACITY);
     let mut read = |cookie: u64, at: u64| {
-        let (reader, now) = (ReaderId::from_u64(cookie), Moment::after(Duration::from_millis(500 * at)));
-        let who = who("10.0.0.9", Some(reader));
-        let request =
-            Request { who: &who, interest: &Interest::Everything, keeps: Keeps::Unknown, begun: now };
-        let place = shard.begin(reader, &request).unwrap_or_else(|| shard.add(reader, &request, None));
-        shard.deliver(&place, now, now, 1);
+        let (reader, now) = (ReaderId::from_u64(cookie), Tick::after(Duration::from_millis(500 * at)));
+        let requester = requester("10.0.0.9", Some(reader));
+        let request = ReadRequest {
+            requester: &requester,
+            interest: &Interest::Everything,
+            cache_behavior: CacheBehavior::Unknown,
+            started: now,
+        };
+        let position = shard.begin(reader, &request).unwrap_or_else(|| shard.add(reader, &request, None));
+        shard.deliver(&position, now, now, 1);
         shard.iter().count()
     };
     read(1, 0);
     read(1, 1);
-    for invented in 2..100 {
-        assert!(read(invented, invented) <= MOST);
+    for forged in 2..100 {
+        assert!(read(forged, forged) <= CAPACITY);
     }
     assert!(shard.get(ReaderId::from_u64(1)).is_some());
 }
 
 #[test]
-fn what_is_remembered_of_what_readers_read_is_bounded() {
-    const MOST: usize = 20;
-    let mut shard = Shard::new(MOST);
+fn tracked_interests_are_bounded() {
+    const CAPACITY: usize = 20;
+    let mut shard = ReaderShard::new(CAPACITY);
     for round in 0..1000 {
         let reader = ReaderId::from_u64(round % 7);
-        let who = who("10.0.0.9", Some(reader));
+        let requester = requester("10.0.0.9", Some(reader));
         let interest = Interest::Vip(format!("vip-{}", round % 31).into());
-        let now = Moment::after(Duration::from_millis(10 * round));
-        let request = Request { who: &who, interest: &interest, keeps: Keeps::Unknown, begun: now };
-        let place = shard.begin(reader, &request).unwrap_or_else(|| shard.add(reader, &request, None));
-        shard.deliver(&place, now, now, round);
+        let now = Tick::after(Duration::from_millis(10 * round));
+        let request = ReadRequest {
+            requester: &requester,
+            interest: &interest,
+            cache_behavior: CacheBehavior::Unknown,
+            started: now,
+        };
+        let position = shard.begin(reader, &request).unwrap_or_else(|| shard.add(reader, &request, None));
+        shard.deliver(&position, now, now, round);
         let reads: usize = shard.iter().map(|(_, reader)| reader.reads().count()).sum();
-        assert!(reads <= MOST, "{reads}");
-        let latest = shard.get(reader).and_then(|known| known.reads().find(|read| read.last == now));
+        assert!(reads <= CAPACITY, "{reads}");
+        let latest = shard.get(reader).and_then(|tracked| tracked.reads().find(|read| read.last == now));
         assert_eq!(latest.map(|read| read.interest.to_interest()), Some(interest));
     }
     let long = Interest::Vip("v".repeat(1000).into());
@@ -255,27 +271,27 @@ fn what_is_remembered_of_what_readers_read_is_bounded() {
 }
 
 #[test]
-fn a_reader_takes_little_memory() {
+fn reader_size_is_small() {
     // Includes the fetch history.
-    let size = size_of::<Reader>() + pace::OF_ONE * size_of::<pace::Fetch>();
+    let size = size_of::<TrackedReader>() + pace::SINGLE_PROCESS_HISTORY_LEN * size_of::<pace::FetchRecord>();
     assert!(size <= 184, "{size}");
 }
 
 proptest! {
     /// Clients with cookies read at random times, and some responses are aborted.
     #[test]
-    fn readers_that_are_behind_are_found(
+    fn lagging_readers_are_reported(
         reads in prop::collection::vec((0..6_u64, 300..3000_u64, 0..3_u64, any::<bool>()), 1..60),
     ) {
         let (readers, mut now) = readers();
         let mut newest = 1;
         let mut sent = [0; 6];
         let mut last = [None; 6];
-        for (client, pause_ms, changes, is_sent) in reads {
-            now += Duration::from_millis(pause_ms);
+        for (client, gap_ms, changes, is_sent) in reads {
+            now += Duration::from_millis(gap_ms);
             newest += changes;
             let cookie = Some(ReaderId::from_u64(client));
-            let reading = readers.begin(who("10.0.0.9", cookie), Interest::Everything, Keeps::Unknown, now);
+            let reading = readers.begin(requester("10.0.0.9", cookie), Interest::Everything, CacheBehavior::Unknown, now);
             last[client as usize] = Some(now);
             if is_sent {
                 reading.delivered(newest, now);

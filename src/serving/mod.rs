@@ -9,141 +9,141 @@ use tokio::time::sleep;
 use crate::raft::Consensus;
 
 /// How often the serving state is recomputed.
-const LOOK: Duration = Duration::from_millis(100);
+const REFRESH_INTERVAL: Duration = Duration::from_millis(100);
 /// Without leader contact for this long, the node sheds streaming clients. Longer than an election.
-const CUT_OFF: Duration = Duration::from_secs(5);
+const STALE_AFTER: Duration = Duration::from_secs(5);
 /// By this time, clients have failed over to a healthier node if there is one.
-const ALONE: Duration = Duration::from_secs(20);
+const ISOLATED_AFTER: Duration = Duration::from_secs(20);
 
 /// How far clients can rely on this node's copy of the registry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Standing {
+pub enum ServingState {
     /// The node has no registry data yet.
-    Nothing,
+    Empty,
     /// The node has restarted and may still list instances that deregistered while it was down.
     CatchingUp,
     Current,
     /// The node lost contact with the leader and has not caught up since. Other nodes have newer data.
-    Behind,
+    Stale,
     /// The node has had no leader for so long that other nodes probably have none either.
-    Alone,
+    Isolated,
     /// The process is shutting down.
     Stopping,
 }
 
 /// Classifies clients by how they handle stale or failed responses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Clients {
+pub enum ClientKind {
     /// Eureka clients, which poll and fail over on errors.
-    Read,
+    Polling,
     /// DNS clients and Prometheus, which trust any node that responds. HAProxy takes the first DNS answer.
-    Believe,
+    NoFailover,
     /// xDS clients, watchers and long polls, which stay on one node and depend on it for updates.
-    Stay,
+    Streaming,
 }
 
 /// The inputs that determine the serving state.
 #[derive(Debug, Clone, Copy)]
-pub struct Freshness {
+pub struct ServingInputs {
     pub has_state: bool,
     /// Whether the node has caught up at least once since it started.
     pub was_caught_up: bool,
     pub is_caught_up: bool,
     /// Time since the last leader contact, or since startup if there was none.
-    pub silence: Duration,
+    pub since_leader_contact: Duration,
 }
 
 /// Tracks this node's serving state and notifies waiters when it changes.
-pub struct StandingKeeper {
-    freshness: Box<dyn Fn() -> Freshness + Send + Sync>,
+pub struct ServingMonitor {
+    freshness: Box<dyn Fn() -> ServingInputs + Send + Sync>,
     is_stopping: AtomicBool,
-    standing: watch::Sender<Standing>,
+    state: watch::Sender<ServingState>,
 }
 
-impl Standing {
+impl ServingState {
     /// Whether this node serves `kind`. Stale data is better than none, unless another node has newer data.
-    pub fn serves(self, clients: Clients) -> bool {
+    pub fn serves(self, kind: ClientKind) -> bool {
         match self {
-            Self::Nothing => false,
-            Self::CatchingUp => clients == Clients::Read,
-            Self::Behind | Self::Stopping => clients != Clients::Stay,
-            Self::Current | Self::Alone => true,
+            Self::Empty => false,
+            Self::CatchingUp => kind == ClientKind::Polling,
+            Self::Stale | Self::Stopping => kind != ClientKind::Streaming,
+            Self::Current | Self::Isolated => true,
         }
     }
 
-    fn next(self, freshness: Freshness, is_stopping: bool) -> Self {
-        let Freshness { has_state, was_caught_up, is_caught_up, silence } = freshness;
+    fn next(self, freshness: ServingInputs, is_stopping: bool) -> Self {
+        let ServingInputs { has_state, was_caught_up, is_caught_up, since_leader_contact } = freshness;
         if !has_state {
-            Self::Nothing
-        } else if !was_caught_up && silence < ALONE {
+            Self::Empty
+        } else if !was_caught_up && since_leader_contact < ISOLATED_AFTER {
             Self::CatchingUp
         } else if is_stopping {
             Self::Stopping
-        } else if silence >= ALONE {
-            Self::Alone
-        } else if silence < CUT_OFF && (self == Self::Current || is_caught_up) {
+        } else if since_leader_contact >= ISOLATED_AFTER {
+            Self::Isolated
+        } else if since_leader_contact < STALE_AFTER && (self == Self::Current || is_caught_up) {
             // Hysteresis: a node that is already serving tolerates a small lag.
             Self::Current
         } else {
-            Self::Behind
+            Self::Stale
         }
     }
 }
 
-impl StandingKeeper {
+impl ServingMonitor {
     /// `freshness` is called on every refresh.
-    pub fn new(freshness: impl Fn() -> Freshness + Send + Sync + 'static) -> Self {
+    pub fn new(freshness: impl Fn() -> ServingInputs + Send + Sync + 'static) -> Self {
         Self {
             freshness: Box::new(freshness),
             is_stopping: AtomicBool::new(false),
-            standing: watch::Sender::new(Standing::Nothing),
+            state: watch::Sender::new(ServingState::Empty),
         }
     }
 
-    pub fn of(consensus: Consensus) -> Self {
-        Self::new(move || Freshness {
+    pub fn from_consensus(consensus: Consensus) -> Self {
+        Self::new(move || ServingInputs {
             has_state: consensus.has_state(),
             was_caught_up: consensus.was_caught_up(),
             is_caught_up: consensus.caught_up(),
-            silence: consensus.last_contact(),
+            since_leader_contact: consensus.last_contact(),
         })
     }
 
     /// Refreshes the serving state periodically, until the future is dropped.
-    pub async fn keep(&self) {
+    pub async fn run(&self) {
         loop {
-            self.look();
-            sleep(LOOK).await;
+            self.refresh();
+            sleep(REFRESH_INTERVAL).await;
         }
     }
 
-    pub fn now(&self) -> Standing {
-        let known = *self.standing.borrow();
+    pub fn current(&self) -> ServingState {
+        let cached = *self.state.borrow();
         // Recompute in any other state, because the node may have just caught up.
-        if known == Standing::Current { known } else { self.look() }
+        if cached == ServingState::Current { cached } else { self.refresh() }
     }
 
-    fn look(&self) -> Standing {
+    fn refresh(&self) -> ServingState {
         let (freshness, is_stopping) = ((self.freshness)(), self.is_stopping());
-        self.standing.send_if_modified(|standing| {
-            let next = standing.next(freshness, is_stopping);
-            std::mem::replace(standing, next) != next
+        self.state.send_if_modified(|state| {
+            let next = state.next(freshness, is_stopping);
+            std::mem::replace(state, next) != next
         });
-        *self.standing.borrow()
+        *self.state.borrow()
     }
 
     /// Resolves once this node no longer serves `kind`.
-    pub async fn until_closed_to(&self, clients: Clients) {
-        if self.now().serves(clients) {
+    pub async fn until_not_serving(&self, kind: ClientKind) {
+        if self.current().serves(kind) {
             // Cannot fail: `self` owns the sender.
-            drop(self.standing.subscribe().wait_for(|standing| !standing.serves(clients)).await);
+            drop(self.state.subscribe().wait_for(|state| !state.serves(kind)).await);
         }
     }
 
     /// Marks the node as shutting down, so that streaming clients move to other nodes.
     pub fn stop(&self) {
         self.is_stopping.store(true, Ordering::Relaxed);
-        self.look();
+        self.refresh();
     }
 
     pub fn is_stopping(&self) -> bool {
@@ -156,50 +156,57 @@ mod tests {
     use super::*;
 
     /// Returns the state after each value in a sequence of seconds since the last leader contact.
-    fn standings(begin: Standing, freshness: Freshness, silences: &[u64]) -> Vec<Standing> {
-        let next = |standing: &mut Standing, silence: &u64| {
-            *standing =
-                standing.next(Freshness { silence: Duration::from_secs(*silence), ..freshness }, false);
-            Some(*standing)
+    fn states(initial: ServingState, freshness: ServingInputs, contact_ages: &[u64]) -> Vec<ServingState> {
+        let next = |state: &mut ServingState, since_leader_contact: &u64| {
+            *state = state.next(
+                ServingInputs {
+                    since_leader_contact: Duration::from_secs(*since_leader_contact),
+                    ..freshness
+                },
+                false,
+            );
+            Some(*state)
         };
-        silences.iter().scan(begin, next).collect()
+        contact_ages.iter().scan(initial, next).collect()
     }
 
-    const WELL: Freshness =
-        Freshness { has_state: true, was_caught_up: true, is_caught_up: true, silence: Duration::ZERO };
+    const HEALTHY: ServingInputs = ServingInputs {
+        has_state: true,
+        was_caught_up: true,
+        is_caught_up: true,
+        since_leader_contact: Duration::ZERO,
+    };
 
     #[test]
-    fn a_node_stays_current_through_an_election_but_not_through_a_partition() {
-        use Standing::{Alone, Behind, Current};
+    fn stays_current_through_election_but_not_partition() {
+        use ServingState::{Current, Isolated, Stale};
         assert_eq!(
-            standings(Current, WELL, &[0, 4, 5, 19, 20, 0]),
-            [Current, Current, Behind, Behind, Alone, Current]
+            states(Current, HEALTHY, &[0, 4, 5, 19, 20, 0]),
+            [Current, Current, Stale, Stale, Isolated, Current]
         );
-        let late = Freshness { is_caught_up: false, ..WELL };
+        let lagging = ServingInputs { is_caught_up: false, ..HEALTHY };
         assert_eq!(
-            standings(Current, late, &[0, 6, 0]),
-            [Current, Behind, Behind],
+            states(Current, lagging, &[0, 6, 0]),
+            [Current, Stale, Stale],
             "the node must catch up before it is current again"
         );
     }
 
     #[test]
-    fn a_node_that_was_restarted_first_catches_up_or_finds_nobody() {
-        use Standing::{Alone, CatchingUp, Nothing};
-        let restarted = Freshness { was_caught_up: false, is_caught_up: false, ..WELL };
-        assert_eq!(
-            standings(Nothing, restarted, &[0, 19, 20, 0]),
-            [CatchingUp, CatchingUp, Alone, CatchingUp]
-        );
-        let new = Freshness { has_state: false, ..restarted };
-        assert_eq!(standings(Nothing, new, &[0, 30]), [Nothing, Nothing]);
+    fn restarted_node_catches_up_or_becomes_isolated() {
+        use ServingState::{CatchingUp, Empty, Isolated};
+        let restarted = ServingInputs { was_caught_up: false, is_caught_up: false, ..HEALTHY };
+        assert_eq!(states(Empty, restarted, &[0, 19, 20, 0]), [CatchingUp, CatchingUp, Isolated, CatchingUp]);
+        let new = ServingInputs { has_state: false, ..restarted };
+        assert_eq!(states(Empty, new, &[0, 30]), [Empty, Empty]);
     }
 
     #[test]
-    fn a_node_that_stops_answers_but_keeps_nobody() {
-        let stopping = Standing::Current.next(WELL, true);
-        assert_eq!(stopping, Standing::Stopping);
-        let served = [Clients::Read, Clients::Believe, Clients::Stay].map(|clients| stopping.serves(clients));
+    fn stopping_node_serves_all_but_streaming_clients() {
+        let stopping = ServingState::Current.next(HEALTHY, true);
+        assert_eq!(stopping, ServingState::Stopping);
+        let served = [ClientKind::Polling, ClientKind::NoFailover, ClientKind::Streaming]
+            .map(|kind| stopping.serves(kind));
         assert_eq!(served, [true, true, false]);
     }
 }

@@ -3,14 +3,14 @@
 use std::collections::VecDeque;
 
 /// Log entries between checkpoints. Small, because a cluster with few clients writes few entries.
-pub const EVERY_ENTRIES: u64 = 128;
+pub const CHECKPOINT_INTERVAL: u64 = 128;
 /// Number of checkpoints retained. If two nodes are further apart than this, they cannot be compared until
 /// one catches up.
-const KEPT: usize = 128;
+const MAX_CHECKPOINTS: usize = 128;
 
 /// Version of the hash. Bump it whenever the hashed data or the algorithm changes: nodes only compare hashes
 /// of the same version.
-pub const CHECKPOINT_FORM: u32 = 2;
+pub const STATE_HASH_VERSION: u32 = 2;
 
 /// The state hash immediately after applying the entry at `index`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -22,7 +22,7 @@ pub struct Checkpoint {
 }
 
 impl Checkpoint {
-    pub fn has_other_term_than(self, other: Self) -> bool {
+    pub fn has_conflicting_term(self, other: Self) -> bool {
         self.term != other.term && self.term != 0 && other.term != 0
     }
 }
@@ -38,8 +38,8 @@ pub struct StateHashes {
 
 impl StateHashes {
     pub fn at(&self, index: u64) -> Option<Checkpoint> {
-        let found = self.checkpoints.binary_search_by_key(&index, |checkpoint| checkpoint.index);
-        found.ok().map(|found| self.checkpoints[found])
+        let position = self.checkpoints.binary_search_by_key(&index, |checkpoint| checkpoint.index);
+        position.ok().map(|position| self.checkpoints[position])
     }
 
     pub fn is_independent_at(&self, index: u64) -> bool {
@@ -53,17 +53,17 @@ pub struct Checkpoints(VecDeque<Checkpoint>);
 
 impl Checkpoints {
     /// Whether a checkpoint is taken at `index`.
-    pub fn are_due_at(index: u64) -> bool {
-        index > 0 && index.is_multiple_of(EVERY_ENTRIES)
+    pub fn is_due_at(index: u64) -> bool {
+        index > 0 && index.is_multiple_of(CHECKPOINT_INTERVAL)
     }
 
     /// The first checkpoint index at or after `index`.
-    pub fn due_from(index: u64) -> Option<u64> {
-        index.max(1).checked_next_multiple_of(EVERY_ENTRIES)
+    pub fn next_due(index: u64) -> Option<u64> {
+        index.max(1).checked_next_multiple_of(CHECKPOINT_INTERVAL)
     }
 
     pub fn add(&mut self, checkpoint: Checkpoint) {
-        if self.0.len() == KEPT {
+        if self.0.len() == MAX_CHECKPOINTS {
             self.0.pop_front();
         }
         self.0.push_back(checkpoint);
@@ -79,13 +79,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_last_few_multiples_are_remembered() {
+    fn retains_only_the_most_recent_checkpoints() {
         let mut checkpoints = Checkpoints::default();
-        for index in (0..=200 * EVERY_ENTRIES + 7).filter(|index| Checkpoints::are_due_at(*index)) {
+        for index in (0..=200 * CHECKPOINT_INTERVAL + 7).filter(|index| Checkpoints::is_due_at(*index)) {
             checkpoints.add(Checkpoint { index, term: 1, hash: index * 3 });
         }
         let expected: Vec<_> = (73..=200)
-            .map(|at| at * EVERY_ENTRIES)
+            .map(|at| at * CHECKPOINT_INTERVAL)
             .map(|index| Checkpoint { index, term: 1, hash: index * 3 })
             .collect();
         assert_eq!(checkpoints.to_vec(), expected);

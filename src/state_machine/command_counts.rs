@@ -1,7 +1,7 @@
 //! Counts the successful commands in one log entry, so that the registry itself needs no metrics code.
 
-use rs_registry_core::command::Counter;
-use rs_registry_core::registry::Outcome;
+use rs_registry_core::command::CommandCounter;
+use rs_registry_core::registry::CommandOutcome;
 use rs_registry_support::metrics::AppliedCommands;
 
 #[derive(Debug, Default)]
@@ -13,14 +13,14 @@ pub(crate) struct CommandCounts {
 }
 
 impl CommandCounts {
-    pub fn note(&mut self, counter: Option<Counter>, outcome: &Outcome) {
-        let done = u64::from(matches!(outcome, Outcome::Done));
+    pub fn record(&mut self, counter: Option<CommandCounter>, outcome: &CommandOutcome) {
+        let done = u64::from(matches!(outcome, CommandOutcome::Done));
         match counter {
-            Some(Counter::Renewals) => self.renewals += done,
-            Some(Counter::Registrations) => self.registrations += done,
-            Some(Counter::Cancellations) => self.cancellations += done,
-            Some(Counter::Expirations) => {
-                if let Outcome::Expired(leases) = outcome {
+            Some(CommandCounter::Renewals) => self.renewals += done,
+            Some(CommandCounter::Registrations) => self.registrations += done,
+            Some(CommandCounter::Cancellations) => self.cancellations += done,
+            Some(CommandCounter::Expirations) => {
+                if let CommandOutcome::Expired(leases) = outcome {
                     self.expirations += u64::from(*leases);
                 }
             }
@@ -43,16 +43,16 @@ mod tests {
     #[test]
     fn only_successful_commands_count() {
         let mut counts = CommandCounts::default();
-        let noted = [
-            (Some(Counter::Renewals), Outcome::Done),
-            (Some(Counter::Renewals), Outcome::NotFound),
-            (Some(Counter::Registrations), Outcome::Done),
-            (Some(Counter::Registrations), Outcome::Conflict(None)),
-            (Some(Counter::Cancellations), Outcome::NotFound),
-            (None, Outcome::Done),
-            (Some(Counter::Expirations), Outcome::Expired(3)),
+        let results = [
+            (Some(CommandCounter::Renewals), CommandOutcome::Done),
+            (Some(CommandCounter::Renewals), CommandOutcome::NotFound),
+            (Some(CommandCounter::Registrations), CommandOutcome::Done),
+            (Some(CommandCounter::Registrations), CommandOutcome::Conflict(None)),
+            (Some(CommandCounter::Cancellations), CommandOutcome::NotFound),
+            (None, CommandOutcome::Done),
+            (Some(CommandCounter::Expirations), CommandOutcome::Expired(3)),
         ];
-        noted.iter().for_each(|(counter, outcome)| counts.note(*counter, outcome));
+        results.iter().for_each(|(counter, outcome)| counts.record(*counter, outcome));
         let applied = AppliedCommands::default();
         counts.add_to(&applied);
         counts.add_to(&applied);

@@ -3,52 +3,52 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use foldhash::HashMap;
-use rs_registry_core::registry::{AppName, Change, HealthKey, KeptOverride, Key, Registry};
+use rs_registry_core::registry::{AppName, Change, HealthKey, InstanceKey, OperatorOverride, Registry};
 
 use crate::storage::{InstanceUpdate, StateUpdate};
 
 #[derive(Debug, Default)]
-pub struct Dirty {
-    instances: HashMap<Key, Part>,
+pub struct DirtySet {
+    instances: HashMap<InstanceKey, InstanceChange>,
     delta_added: BTreeSet<u64>,
     delta_dropped: BTreeSet<u64>,
-    kept_overrides: BTreeMap<Key, Option<KeptOverride>>,
-    turnovers: BTreeSet<AppName>,
+    operator_overrides: BTreeMap<InstanceKey, Option<OperatorOverride>>,
+    churn: BTreeSet<AppName>,
     health: BTreeSet<HealthKey>,
     /// The whole state was replaced, so the next flush must rewrite all of it.
-    everything: bool,
+    all_dirty: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Part {
+enum InstanceChange {
     Lease,
-    Whole,
-    Gone,
+    Document,
+    Removed,
 }
 
-impl Dirty {
-    pub fn everything() -> Self {
-        Self { everything: true, ..Self::default() }
+impl DirtySet {
+    pub fn all_dirty() -> Self {
+        Self { all_dirty: true, ..Self::default() }
     }
 
-    pub fn is_everything(&self) -> bool {
-        self.everything
+    pub fn is_all_dirty(&self) -> bool {
+        self.all_dirty
     }
 
-    pub fn note(&mut self, changes: &[Change]) {
-        if self.everything {
+    pub fn record(&mut self, changes: &[Change]) {
+        if self.all_dirty {
             return;
         }
         for change in changes {
             match change {
                 Change::Put { key, .. } => {
-                    self.instances.insert(key.clone(), Part::Whole);
+                    self.instances.insert(key.clone(), InstanceChange::Document);
                 }
                 Change::Removed { key, .. } => {
-                    self.instances.insert(key.clone(), Part::Gone);
+                    self.instances.insert(key.clone(), InstanceChange::Removed);
                 }
                 Change::Renewed { key, .. } => {
-                    self.instances.entry(key.clone()).or_insert(Part::Lease);
+                    self.instances.entry(key.clone()).or_insert(InstanceChange::Lease);
                 }
                 Change::DeltaAdded { seq, .. } => {
                     self.delta_added.insert(*seq);
@@ -59,11 +59,11 @@ impl Dirty {
                         self.delta_dropped.insert(*seq);
                     }
                 }
-                Change::OverrideKept { key, kept } => {
-                    self.kept_overrides.insert(key.clone(), kept.clone());
+                Change::OperatorOverrideChanged { key, record: value } => {
+                    self.operator_overrides.insert(key.clone(), value.clone());
                 }
-                Change::TurnedOver { app } => {
-                    self.turnovers.insert(app.clone());
+                Change::ChurnUpdated { app } => {
+                    self.churn.insert(app.clone());
                 }
                 Change::HealthRecord(key) => {
                     self.health.insert(key.clone());
@@ -76,22 +76,24 @@ impl Dirty {
 
     /// Returns the current values of the dirty records and resets the set. The caller fills in the header.
     pub fn take(&mut self, registry: &Registry) -> StateUpdate {
-        let taken = std::mem::take(self);
-        let instances = taken.instances.into_iter().map(|(key, part)| {
-            let registration = if part == Part::Gone { None } else { registry.get(&key) };
+        let dirty = std::mem::take(self);
+        let instances = dirty.instances.into_iter().map(|(key, change)| {
+            let registration = if change == InstanceChange::Removed { None } else { registry.get(&key) };
             match registration {
                 None => InstanceUpdate::Removed(key),
-                Some(registration) if part == Part::Lease => InstanceUpdate::Lease(key, registration.clone()),
+                Some(registration) if change == InstanceChange::Lease => {
+                    InstanceUpdate::Lease(key, registration.clone())
+                }
                 Some(registration) => InstanceUpdate::Document(key, registration.clone()),
             }
         });
         StateUpdate {
             instances: instances.collect(),
-            delta_added: registry.delta().select(&taken.delta_added),
-            delta_dropped: taken.delta_dropped.into_iter().collect(),
-            kept_overrides: taken.kept_overrides.into_iter().collect(),
-            turnovers: taken.turnovers.into_iter().map(|app| registry.turnover(app)).collect(),
-            health: taken.health.iter().map(|key| registry.stored_health().record(key)).collect(),
+            delta_added: registry.delta().select(&dirty.delta_added),
+            delta_dropped: dirty.delta_dropped.into_iter().collect(),
+            operator_overrides: dirty.operator_overrides.into_iter().collect(),
+            churn: dirty.churn.into_iter().map(|app| registry.churn(app)).collect(),
+            health: dirty.health.iter().map(|key| registry.stored_health().record(key)).collect(),
             ..StateUpdate::default()
         }
     }

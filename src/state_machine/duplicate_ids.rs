@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::time::Duration;
 
-use rs_registry_core::registry::{Cause, Change, Key, Origin, Registration, Registry};
+use rs_registry_core::registry::{Change, ChangeCause, InstanceKey, Origin, Registration, Registry};
 use rs_registry_support::logging::LogThrottle;
 use rs_registry_support::runtime::lock;
 
@@ -21,7 +21,7 @@ const LOG_INTERVAL: Duration = Duration::from_secs(10);
 /// An instance id that more than one process uses.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DuplicateId {
-    pub key: Key,
+    pub key: InstanceKey,
     pub since_ms: i64,
     /// The address of the process whose registration was overwritten, if this node saw that happen.
     pub other_address: Option<String>,
@@ -39,7 +39,7 @@ struct Evidence {
 
 #[derive(Debug)]
 struct Tracker {
-    evidence: BTreeMap<Key, Evidence>,
+    evidence: BTreeMap<InstanceKey, Evidence>,
     log: LogThrottle,
 }
 
@@ -68,8 +68,8 @@ impl DuplicateIds {
                 Change::Put {
                     key,
                     registration,
-                    former: Some(previous),
-                    cause: Cause::Registered(Origin::Client),
+                    previous: Some(previous),
+                    cause: ChangeCause::Registered(Origin::Client),
                 } if previous.instance != registration.instance => {
                     let (old, new) = (address(previous), address(registration));
                     if old != new {
@@ -88,7 +88,7 @@ impl DuplicateIds {
         let tracker = lock(&self.0);
         let active =
             tracker.evidence.iter().filter(|(_, it)| it.overlaps >= MIN_OVERLAPS && now_ms < it.expires_ms);
-        let duplicate = |(key, evidence): (&Key, &Evidence)| DuplicateId {
+        let duplicate = |(key, evidence): (&InstanceKey, &Evidence)| DuplicateId {
             key: key.clone(),
             since_ms: evidence.since_ms,
             other_address: evidence.other_address.clone(),
@@ -99,7 +99,7 @@ impl DuplicateIds {
 
 impl Tracker {
     /// `update` returns whether it found an overlap.
-    fn record(&mut self, key: &Key, registry: &Registry, update: impl FnOnce(&mut Evidence) -> bool) {
+    fn record(&mut self, key: &InstanceKey, registry: &Registry, update: impl FnOnce(&mut Evidence) -> bool) {
         let Some(registration) = registry.get(key) else { return };
         let now_ms = registry.now_ms();
         let expires_ms =
@@ -110,7 +110,7 @@ impl Tracker {
         if update(&mut evidence) {
             evidence.overlaps = evidence.overlaps.saturating_add(1);
             evidence.expires_ms = expires_ms;
-            if evidence.overlaps == MIN_OVERLAPS && self.log.due().is_some() {
+            if evidence.overlaps == MIN_OVERLAPS && self.log.try_acquire().is_some() {
                 tracing::warn!(
                     app = %key.app,
                     instance = key.id.as_str(),
@@ -141,7 +141,7 @@ fn address(registration: &Registration) -> String {
 
 #[cfg(test)]
 mod tests {
-    use rs_registry_core::cluster::StorageFormats;
+    use rs_registry_core::cluster::StorageFormatRange;
     use rs_registry_core::registry::Instance;
     use rs_registry_core::registry::arbitrary::{START_MS, key_of, plain_instance};
 
@@ -158,10 +158,10 @@ mod tests {
     fn run(steps: &[Step]) -> (DuplicateIds, i64) {
         let (mut registry, duplicates, key) =
             (Registry::default(), DuplicateIds::default(), key_of("ORDERS", "same"));
-        registry.raise_format(StorageFormats::THIS.newest());
+        registry.raise_format(StorageFormatRange::SUPPORTED.newest());
         for (number, step) in (0..).zip(steps) {
             let mut changes = Vec::new();
-            registry.advance(START_MS + number * 15_000, &mut changes);
+            registry.advance_time(START_MS + number * 15_000, &mut changes);
             match *step {
                 Register(ip_addr, dirty_ms) => {
                     let instance = Instance { ip_addr: ip_addr.into(), ..plain_instance(&key) };

@@ -19,12 +19,12 @@ const SKEW_TOLERANCE_MS: i64 = 5000;
 
 /// A log time, and the monotonic instant at which this node observed it.
 #[derive(Debug, Clone, Copy)]
-struct Anchor {
+struct ClockAnchor {
     log_ms: i64,
     at: Instant,
 }
 
-impl Anchor {
+impl ClockAnchor {
     fn new(log_ms: i64) -> Self {
         Self { log_ms, at: Instant::now() }
     }
@@ -43,43 +43,48 @@ impl Anchor {
 }
 
 #[derive(Debug)]
-struct Anchors {
+struct ClockAnchors {
     /// The log time of the applied state.
-    applied: Anchor,
+    applied: ClockAnchor,
     /// Whether `applied` comes from the current leader. If not, it may be arbitrarily old, as after a
     /// restart.
     is_current: bool,
     /// The base of this node's stamps in the current term. It moves only when another clock overtakes it:
     /// restarting from `applied` for each batch would lose the commit latency every time, and under load that
     /// is nearly all of the elapsed time.
-    stamp_base: Option<Anchor>,
+    stamp_base: Option<ClockAnchor>,
 }
 
-impl Anchors {
+impl ClockAnchors {
     fn min_stamp_ms(&self) -> i64 {
-        self.stamp_base.map_or(i64::MIN, Anchor::slewed_ms).max(self.applied.slewed_ms())
+        self.stamp_base.map_or(i64::MIN, ClockAnchor::slewed_ms).max(self.applied.slewed_ms())
     }
 }
 
 /// All times are epoch milliseconds. This is local to the node, and not part of the replicated state.
 #[derive(Debug)]
-pub struct LogClock(Mutex<Anchors>);
+pub struct LogClock(Mutex<ClockAnchors>);
 
 impl LogClock {
     /// Starts from the log time of a loaded state.
     pub(crate) fn new(log_ms: i64) -> Self {
-        Self(Mutex::new(Anchors { applied: Anchor::new(log_ms), is_current: false, stamp_base: None }))
+        Self(Mutex::new(ClockAnchors {
+            applied: ClockAnchor::new(log_ms),
+            is_current: false,
+            stamp_base: None,
+        }))
     }
 
     /// Restarts from the log time of an installed snapshot.
     pub(crate) fn reset(&self, log_ms: i64) {
-        *lock(&self.0) = Anchors { applied: Anchor::new(log_ms), is_current: false, stamp_base: None };
+        *lock(&self.0) =
+            ClockAnchors { applied: ClockAnchor::new(log_ms), is_current: false, stamp_base: None };
     }
 
     /// Records the log time of an entry that is being applied.
     pub(crate) fn set(&self, log_ms: i64) {
         let mut anchors = lock(&self.0);
-        anchors.applied = Anchor::new(log_ms);
+        anchors.applied = ClockAnchor::new(log_ms);
         anchors.is_current = true;
     }
 
@@ -96,7 +101,7 @@ impl LogClock {
         let mut anchors = lock(&self.0);
         let stamp_ms = anchors.min_stamp_ms().max(wall_ms);
         if anchors.stamp_base.is_none_or(|base| base.slewed_ms() < stamp_ms) {
-            anchors.stamp_base = Some(Anchor::new(stamp_ms));
+            anchors.stamp_base = Some(ClockAnchor::new(stamp_ms));
         }
         stamp_ms
     }

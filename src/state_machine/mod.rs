@@ -16,29 +16,29 @@ use std::io;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use arc_swap::ArcSwap;
-pub use checkpoints::{CHECKPOINT_FORM, Checkpoint, StateHashes};
+pub use checkpoints::{Checkpoint, STATE_HASH_VERSION, StateHashes};
 pub use duplicate_ids::{DuplicateId, DuplicateIds};
 pub use loading::LoadedSnapshot;
 pub use position::{EntryContent, LogPosition};
 use rs_registry_core::cluster::{ClusterId, ClusterIds, StorageFormat};
 use rs_registry_core::encoding::message::{StateHeader, StoredMembership};
-use rs_registry_core::registry::{Change, Outcome, Registry, Snapshot, bound_conflicts};
+use rs_registry_core::registry::{Change, CommandOutcome, Registry, RegistrySnapshot, bound_conflicts};
 use rs_registry_core::view::View;
 use rs_registry_support::metrics::Metrics;
 use rs_registry_support::runtime::{blocking, lock};
 use tokio::sync::watch;
 
-use crate::changes::{Authors, ChangeFeed};
+use crate::changes::{ChangeAuthors, ChangeFeed};
 use crate::state_machine::command_counts::CommandCounts;
-use crate::state_machine::dirty::Dirty;
+use crate::state_machine::dirty::DirtySet;
 use crate::state_machine::loading::newest_state;
 use crate::state_machine::log_clock::LogClock;
-use crate::state_machine::state::{State, whole};
+use crate::state_machine::state::{MachineState, load_if_consistent};
 use crate::storage::{DiskFailures, Provenance, ProvenanceFile, SnapshotDir, StateStore, StoredState};
 
 /// Receives every change in log order. Callbacks run with the state locked, so they must be fast and must not
 /// call back into the state machine.
-pub trait Observer: Send + Sync + 'static {
+pub trait StateObserver: Send + Sync + 'static {
     fn applied(&self, changes: &[Change]);
     /// Called when the whole registry is replaced by a snapshot.
     fn replaced(&self, registry: &Registry);
@@ -46,21 +46,21 @@ pub trait Observer: Send + Sync + 'static {
 
 /// A handle to the state machine. Clones share the same state.
 #[derive(Clone)]
-pub struct StateMachine(Arc<Shared>);
+pub struct StateMachine(Arc<StateMachineInner>);
 
-struct Shared {
-    state: Mutex<State>,
+struct StateMachineInner {
+    state: Mutex<MachineState>,
     log_clock: LogClock,
     view: ArcSwap<View>,
     applied_index: watch::Sender<u64>,
     format: watch::Sender<StorageFormat>,
     cluster_ids: watch::Sender<ClusterIds>,
-    observer: Arc<dyn Observer>,
+    observer: Arc<dyn StateObserver>,
     changes: Arc<ChangeFeed>,
     duplicate_ids: DuplicateIds,
     store: StateStore,
     /// Held for the duration of a flush, so that updates are written in order.
-    storing: Mutex<()>,
+    flush_lock: Mutex<()>,
     snapshots: SnapshotDir,
     provenance: ProvenanceFile,
     failures: DiskFailures,
@@ -89,21 +89,21 @@ impl StateMachine {
         store: StateStore,
         stored: Option<StoredState>,
         snapshots: SnapshotDir,
-        observer: Arc<dyn Observer>,
+        observer: Arc<dyn StateObserver>,
         metrics: Arc<Metrics>,
     ) -> io::Result<Self> {
-        let state = newest_state(stored.and_then(whole), &snapshots)?;
+        let state = newest_state(stored.and_then(load_if_consistent), &snapshots)?;
         let provenance = ProvenanceFile::open(snapshots.dir())?;
         if state.applied.is_none() {
             provenance.update(|provenance| *provenance = Provenance::default())?;
         }
-        let view = View::of(&state.registry, state.visible_index);
+        let view = View::from_registry(&state.registry, state.visible_index);
         observer.replaced(&state.registry);
         let (applied_index, _) = watch::channel(state.applied_index());
         let (format, _) = watch::channel(state.registry.format());
         let (cluster_ids, _) = watch::channel(state.registry.cluster_ids().clone());
         let changes = Arc::new(ChangeFeed::after_entry(state.applied_index(), &state.registry));
-        Ok(Self(Arc::new(Shared {
+        Ok(Self(Arc::new(StateMachineInner {
             view: ArcSwap::from_pointee(view),
             log_clock: LogClock::new(state.registry.now_ms()),
             state: Mutex::new(state),
@@ -114,7 +114,7 @@ impl StateMachine {
             changes,
             duplicate_ids: DuplicateIds::default(),
             store,
-            storing: Mutex::default(),
+            flush_lock: Mutex::default(),
             snapshots,
             provenance,
             failures: DiskFailures::default(),
@@ -143,19 +143,19 @@ impl StateMachine {
     }
 
     /// Subscribes to the cluster's storage format.
-    pub fn format_raised(&self) -> watch::Receiver<StorageFormat> {
+    pub fn watch_format(&self) -> watch::Receiver<StorageFormat> {
         self.0.format.subscribe()
     }
 
     /// The current cluster ID, if known.
     pub fn cluster_id(&self) -> Option<ClusterId> {
-        self.0.cluster_ids.borrow().present()
+        self.0.cluster_ids.borrow().current()
     }
 
     /// A short tag embedded in the versions that clients echo back, to distinguish this cluster from others.
     /// Zero if the cluster ID is not known yet.
-    pub fn cluster_mark(&self) -> u32 {
-        self.cluster_id().map_or(0, ClusterId::mark)
+    pub fn cluster_tag(&self) -> u32 {
+        self.cluster_id().map_or(0, ClusterId::prefix)
     }
 
     /// Subscribes to the cluster's IDs.
@@ -173,8 +173,8 @@ impl StateMachine {
     }
 
     /// Runs `f` on the registry. Blocks the application of entries until it returns.
-    pub fn with_registry<T>(&self, look: impl FnOnce(&Registry) -> T) -> T {
-        look(&self.state().registry)
+    pub fn with_registry<T>(&self, f: impl FnOnce(&Registry) -> T) -> T {
+        f(&self.state().registry)
     }
 
     #[cfg(feature = "planted-bugs")]
@@ -227,15 +227,15 @@ impl StateMachine {
         &self.0.metrics
     }
 
-    pub(crate) fn captured(&self) -> (StateHeader, Snapshot) {
+    pub(crate) fn capture_snapshot(&self) -> (StateHeader, RegistrySnapshot) {
         let state = self.state();
-        let captured = (state.header(), state.registry.snapshot());
+        let capture_snapshot = (state.header(), state.registry.snapshot());
         #[cfg(feature = "planted-bugs")]
-        let captured = crate::planted::written(captured);
-        captured
+        let capture_snapshot = crate::planted::mutate_snapshot(capture_snapshot);
+        capture_snapshot
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, MachineState> {
         lock(&self.0.state)
     }
 
@@ -247,12 +247,16 @@ impl StateMachine {
 
     /// Applies one entry. Its changes are published before the outcomes are returned, so a client that has
     /// received its response sees its write in the view. Fails if the commands cannot be decoded.
-    pub fn apply_entry(&self, position: LogPosition, content: EntryContent<'_>) -> io::Result<Vec<Outcome>> {
+    pub fn apply_entry(
+        &self,
+        position: LogPosition,
+        content: EntryContent<'_>,
+    ) -> io::Result<Vec<CommandOutcome>> {
         let mut changes = Vec::new();
         let mut outcomes = Vec::new();
         let mut counts = CommandCounts::default();
-        let mut authors = Authors::default();
-        let _span = self.0.metrics.traces.applying(position.index);
+        let mut authors = ChangeAuthors::default();
+        let _span = self.0.metrics.traces.start_apply(position.index);
         let mut state = self.state();
         match content {
             EntryContent::Blank => self.0.log_clock.begin_term(),
@@ -262,27 +266,27 @@ impl StateMachine {
             }
             EntryContent::Commands(batch) => {
                 let (cluster_id, format) = (state.registry.cluster_id(), state.registry.format());
-                let (stamped_ms, commands) = batch.decode_signed().map_err(io::Error::other)?;
+                let (stamped_ms, commands) = batch.decode_with_authors().map_err(io::Error::other)?;
                 #[cfg(feature = "planted-bugs")]
-                let stamped_ms = crate::planted::time_of(stamped_ms);
-                state.registry.advance(stamped_ms, &mut changes);
+                let stamped_ms = crate::planted::apply_time(stamped_ms);
+                state.registry.advance_time(stamped_ms, &mut changes);
                 self.0.log_clock.set(state.registry.now_ms());
                 outcomes.reserve_exact(commands.len());
                 for (command, author) in commands {
                     #[cfg(feature = "planted-bugs")]
-                    let command = crate::planted::applied(command, &state.registry);
+                    let command = crate::planted::mutate_command(command, &state.registry);
                     let counter = command.properties().counter;
-                    let begin = changes.len();
-                    state.registry.act_for(author.clone());
+                    let first_change = changes.len();
+                    state.registry.set_author(author.clone());
                     let outcome = command.apply(&mut state.registry, &mut changes);
-                    authors.sign(begin..changes.len(), author);
-                    counts.note(counter, &outcome);
+                    authors.attribute(first_change..changes.len(), author);
+                    counts.record(counter, &outcome);
                     outcomes.push(outcome);
                 }
                 bound_conflicts(&mut outcomes);
                 if format < StorageFormat::ALERTS && state.registry.format() >= StorageFormat::ALERTS {
                     // The migration rewrote records.
-                    state.dirty = Dirty::everything();
+                    state.dirty = DirtySet::all_dirty();
                 }
                 if state.registry.cluster_id() != cluster_id {
                     self.publish_cluster_ids(&state);
@@ -290,7 +294,7 @@ impl StateMachine {
             }
         }
         state.applied = Some(position);
-        state.dirty.note(&changes);
+        state.dirty.record(&changes);
         self.0.observer.applied(&changes);
         self.0.duplicate_ids.observe(&changes, &state.registry);
         let view = self.0.view.load();
@@ -302,9 +306,9 @@ impl StateMachine {
             self.0.view.store(Arc::new(view));
         } else {
             self.0.changes.record(position.index, &changes, &authors, &state.registry);
-            view.renewed(&changes);
+            view.apply_renewals(&changes);
         }
-        state.pass_checkpoint();
+        state.checkpoint_if_due();
         self.publish_format(&state);
         drop(state);
         counts.add_to(&self.0.metrics.applied);
@@ -313,28 +317,28 @@ impl StateMachine {
     }
 
     /// Sets the cluster ID from the data directory marker, which may be newer than the state.
-    pub fn know_cluster_id(&self, id: ClusterId) {
+    pub fn set_cluster_id(&self, id: ClusterId) {
         self.0.cluster_ids.send_if_modified(|ids| {
-            let is_new = ids.present() != Some(id);
+            let is_new = ids.current() != Some(id);
             if is_new {
-                ids.go_on_as(id);
+                ids.push(id);
             }
             is_new
         });
     }
 
-    fn publish_cluster_ids(&self, state: &State) {
+    fn publish_cluster_ids(&self, state: &MachineState) {
         let ids = state.registry.cluster_ids();
-        if let Some(id) = ids.present() {
+        if let Some(id) = ids.current() {
             tracing::info!(%id, "cluster ID set");
             self.0.cluster_ids.send_replace(ids.clone());
         }
     }
 
-    fn publish_format(&self, state: &State) {
+    fn publish_format(&self, state: &MachineState) {
         let format = state.registry.format();
-        let raised = |known: &mut StorageFormat| std::mem::replace(known, format) != format;
-        if self.0.format.send_if_modified(raised) {
+        let update = |current: &mut StorageFormat| std::mem::replace(current, format) != format;
+        if self.0.format.send_if_modified(update) {
             tracing::info!(format = format.number(), "storage format upgraded");
         }
     }
@@ -343,7 +347,7 @@ impl StateMachine {
     /// so that a disk error rejects the snapshot instead of stopping Raft.
     pub(crate) async fn mark_copied(&self, snapshot: &LoadedSnapshot) -> io::Result<()> {
         #[cfg(feature = "planted-bugs")]
-        if crate::planted::is_planted(crate::planted::Bug::TrustsCopies) {
+        if crate::planted::is_injected(crate::planted::InjectedBug::TrustsCopies) {
             return Ok(());
         }
         let (file, index) = (self.0.provenance.clone(), snapshot.state.applied_index());
@@ -360,14 +364,14 @@ impl StateMachine {
         Ok(())
     }
 
-    fn replace(&self, state: State) {
+    fn replace(&self, state: MachineState) {
         let index = state.applied_index();
-        let view = View::of(&state.registry, state.visible_index);
+        let view = View::from_registry(&state.registry, state.visible_index);
         let mut current = self.state();
-        *current = State { dirty: Dirty::everything(), ..state };
+        *current = MachineState { dirty: DirtySet::all_dirty(), ..state };
         self.0.log_clock.reset(current.registry.now_ms());
         self.0.observer.replaced(&current.registry);
-        self.0.changes.begin_after(index, &current.registry);
+        self.0.changes.reset(index, &current.registry);
         self.0.view.store(Arc::new(view));
         self.publish_format(&current);
         self.publish_cluster_ids(&current);

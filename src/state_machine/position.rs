@@ -49,7 +49,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn positions_contradict_each_other_if_no_log_can_hold_both() {
+    fn detects_positions_that_cannot_share_a_log() {
         let committed = LogPosition { term: 3, index: 10 };
         let contradicts = |(term, index)| LogPosition { term, index }.contradicts(committed);
         assert_eq!([(2, 9), (3, 9), (3, 10), (3, 11), (4, 11)].map(contradicts), [false; 5]);

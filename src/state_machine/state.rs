@@ -3,36 +3,36 @@
 use prost::Message;
 use rs_registry_core::encoding::message::{Membership, StateHeader, StoredMembership};
 use rs_registry_core::encoding::{
-    DecodeError, encode_cluster_ids, encode_known_trouble, encode_peer_progress, encode_self_preservation,
+    DecodeError, encode_cluster_ids, encode_legacy_alert, encode_peer_progress, encode_self_preservation,
 };
 use rs_registry_core::registry::Registry;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::checkpoints::{Checkpoint, Checkpoints};
-use super::dirty::Dirty;
+use super::dirty::DirtySet;
 use super::position::LogPosition;
 use crate::storage::{SnapshotError, StoredState};
 
-pub(crate) struct State {
+pub(crate) struct MachineState {
     pub(crate) registry: Registry,
     pub(crate) applied: Option<LogPosition>,
     /// Stored only on behalf of Raft; nothing else in the state depends on it.
     pub(crate) membership: StoredMembership,
     pub(crate) visible_index: u64,
-    pub(crate) dirty: Dirty,
+    pub(crate) dirty: DirtySet,
     /// The position of the last flush. Meaningless while everything is dirty.
     pub(crate) stored: Option<LogPosition>,
     pub(crate) checkpoints: Checkpoints,
 }
 
-impl State {
+impl MachineState {
     pub(crate) fn empty() -> Self {
         Self {
             registry: Registry::default(),
             applied: None,
             membership: StoredMembership { log_id: None, membership: Some(Membership::default()) },
             visible_index: 0,
-            dirty: Dirty::everything(),
+            dirty: DirtySet::all_dirty(),
             stored: None,
             checkpoints: Checkpoints::default(),
         }
@@ -43,19 +43,19 @@ impl State {
         let mut state = Self {
             registry,
             applied: header.applied.map(LogPosition::from),
-            membership: complete(header.membership)?,
+            membership: validate_membership(header.membership)?,
             visible_index: header.visible_index,
-            dirty: Dirty::everything(),
+            dirty: DirtySet::all_dirty(),
             stored: None,
             checkpoints: Checkpoints::default(),
         };
-        state.pass_checkpoint();
+        state.checkpoint_if_due();
         Ok(state)
     }
 
     /// Adds a checkpoint if one is due.
-    pub(crate) fn pass_checkpoint(&mut self) {
-        if Checkpoints::are_due_at(self.applied_index())
+    pub(crate) fn checkpoint_if_due(&mut self) {
+        if Checkpoints::is_due_at(self.applied_index())
             && let Some(checkpoint) = self.checkpoint()
         {
             self.checkpoints.add(checkpoint);
@@ -86,16 +86,16 @@ impl State {
             peer_progress: encode_peer_progress(self.registry.peer_progress()),
             format: self.registry.format().to_stored(),
             cluster_ids: encode_cluster_ids(self.registry.cluster_ids()),
-            kept_overrides: self.registry.kept_overrides().len() as u64,
+            kept_overrides: self.registry.operator_overrides().len() as u64,
             health_records: self.registry.stored_health().record_count() as u64,
-            turnovers: self.registry.turnovers().len() as u64,
-            known_troubles: self.registry.known_troubles().map(encode_known_trouble).collect(),
+            turnovers: self.registry.churn_by_app().len() as u64,
+            known_troubles: self.registry.legacy_alerts().map(encode_legacy_alert).collect(),
         }
     }
 }
 
 /// Checks that the membership has the address of every voter.
-fn complete(stored: Option<StoredMembership>) -> Result<StoredMembership, DecodeError> {
+fn validate_membership(stored: Option<StoredMembership>) -> Result<StoredMembership, DecodeError> {
     let stored = stored.ok_or(DecodeError::Missing("a membership"))?;
     let membership = stored.membership.as_ref().ok_or(DecodeError::Missing("a membership"))?;
     let mut voters = membership.voters.iter().flat_map(|set| &set.node_ids);
@@ -106,9 +106,9 @@ fn complete(stored: Option<StoredMembership>) -> Result<StoredMembership, Decode
 }
 
 /// Loads the persisted state, or returns `None` if its records are inconsistent.
-pub(crate) fn whole(stored: StoredState) -> Option<State> {
-    match State::from_stored(stored) {
-        Ok(state) => Some(State { dirty: Dirty::default(), stored: state.applied, ..state }),
+pub(crate) fn load_if_consistent(stored: StoredState) -> Option<MachineState> {
+    match MachineState::from_stored(stored) {
+        Ok(state) => Some(MachineState { dirty: DirtySet::default(), stored: state.applied, ..state }),
         Err(error) => {
             tracing::warn!(%error, "stored state is inconsistent; rebuilding it from the snapshot and log");
             None

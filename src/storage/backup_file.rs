@@ -8,10 +8,10 @@ use std::io::{self, BufReader, Read, Seek, SeekFrom, Write};
 
 use prost::Message;
 use ring::digest::{Context, Digest, SHA256, SHA256_OUTPUT_LEN};
-use rs_registry_core::cluster::StorageFormats;
+use rs_registry_core::cluster::StorageFormatRange;
 use rs_registry_core::encoding::DecodeError;
 use rs_registry_core::encoding::message::{BackupHead, StateHeader};
-use rs_registry_core::registry::{LoadError, Registry, Snapshot};
+use rs_registry_core::registry::{Registry, RegistryLoadError, RegistrySnapshot};
 
 use super::snapshot_format::{SnapshotError, read_state, write_state};
 
@@ -19,7 +19,7 @@ const MAGIC: &[u8; 8] = b"RSRGBKUP";
 /// The backup format that this version writes, and the newest that it can read.
 const FORMAT_VERSION: u32 = 1;
 /// Upper bound on the metadata, which holds only a few names and numbers.
-const MAX_HEAD_BYTES: usize = 64 << 10;
+const MAX_METADATA_BYTES: usize = 64 << 10;
 
 /// An unusable backup file. Messages are meant to follow the file name.
 #[derive(Debug, thiserror::Error)]
@@ -27,29 +27,29 @@ pub enum BackupError {
     #[error("cannot be read: {0}")]
     Io(#[from] io::Error),
     #[error("is not a backup; use a file created by rs-registry backup")]
-    Foreign,
+    NotABackup,
     #[error(
         "has format {0}, but this version supports up to {FORMAT_VERSION}; use the version that created it or a newer one"
     )]
     NewerFormat(u32),
     #[error("is truncated; use another copy or backup")]
-    CutShort,
-    #[error("is corrupt or truncated: SHA-256 is {found}, expected {stored}; use another copy or backup")]
-    Checksum { stored: String, found: String },
+    Truncated,
+    #[error("is corrupt or truncated: SHA-256 is {actual}, expected {stored}; use another copy or backup")]
+    Checksum { stored: String, actual: String },
     #[error("has unreadable metadata: {0}; use the version that created it or a newer one")]
-    Head(String),
+    Metadata(String),
     #[error("has unreadable state: {0}; use the version that created it or a newer one")]
     State(#[from] SnapshotError),
     #[error("has inconsistent state: {0}; use another backup")]
-    Load(#[from] LoadError),
+    Load(#[from] RegistryLoadError),
 }
 
 /// The verified contents of a backup file.
 #[derive(Debug)]
 pub struct Backup {
-    pub head: BackupHead,
+    pub metadata: BackupHead,
     pub header: StateHeader,
-    pub snapshot: Snapshot,
+    pub snapshot: RegistrySnapshot,
     pub bytes: u64,
     /// SHA-256 of the whole file, in hexadecimal.
     pub sha256: String,
@@ -57,16 +57,16 @@ pub struct Backup {
 
 pub fn write_backup(
     out: impl Write,
-    head: &BackupHead,
+    metadata: &BackupHead,
     header: &StateHeader,
-    snapshot: &Snapshot,
+    snapshot: &RegistrySnapshot,
 ) -> io::Result<()> {
     let mut out = DigestWriter { out, digest: Context::new(&SHA256) };
-    let head = head.encode_to_vec();
+    let metadata = metadata.encode_to_vec();
     out.write_all(MAGIC)?;
     out.write_all(&FORMAT_VERSION.to_be_bytes())?;
-    out.write_all(&u32::try_from(head.len()).map_err(io::Error::other)?.to_be_bytes())?;
-    out.write_all(&head)?;
+    out.write_all(&u32::try_from(metadata.len()).map_err(io::Error::other)?.to_be_bytes())?;
+    out.write_all(&metadata)?;
     write_state(&mut out, header, snapshot)?;
     let DigestWriter { mut out, digest } = out;
     out.write_all(digest.finish().as_ref())?;
@@ -79,77 +79,74 @@ pub fn read_backup(mut file: &File) -> Result<Backup, BackupError> {
     let bytes = file.metadata()?.len();
     file.rewind()?;
     check_format(&mut file)?;
-    let covered = bytes.checked_sub(SHA256_OUTPUT_LEN as u64).ok_or(BackupError::CutShort)?;
+    let checksummed_len = bytes.checked_sub(SHA256_OUTPUT_LEN as u64).ok_or(BackupError::Truncated)?;
     file.rewind()?;
-    let sha256 = verify(file, covered)?;
+    let sha256 = verify(file, checksummed_len)?;
     file.seek(SeekFrom::Start((MAGIC.len() + size_of::<u32>()) as u64))?;
     let mut reader = BufReader::new(file);
-    let head = read_head(&mut reader)?;
-    let (header, snapshot) = read_state(&mut reader, StorageFormats::THIS)?;
+    let metadata = read_metadata(&mut reader)?;
+    let (header, snapshot) = read_state(&mut reader, StorageFormatRange::SUPPORTED)?;
     // Validate the records. The clone is cheap because they are shared.
     Registry::from_snapshot(snapshot.clone())?;
-    Ok(Backup { head, header, snapshot, bytes, sha256 })
+    Ok(Backup { metadata, header, snapshot, bytes, sha256 })
 }
 
 fn check_format(reader: &mut impl Read) -> Result<(), BackupError> {
     let mut magic = [0; MAGIC.len()];
-    read_or(reader, &mut magic, || BackupError::Foreign)?;
+    read_exact_or(reader, &mut magic, || BackupError::NotABackup)?;
     if &magic != MAGIC {
-        return Err(BackupError::Foreign);
+        return Err(BackupError::NotABackup);
     }
     let mut version = [0; size_of::<u32>()];
-    read_or(reader, &mut version, || BackupError::CutShort)?;
+    read_exact_or(reader, &mut version, || BackupError::Truncated)?;
     match u32::from_be_bytes(version) {
         FORMAT_VERSION => Ok(()),
         version => Err(BackupError::NewerFormat(version)),
     }
 }
 
-fn read_or(
+fn read_exact_or(
     reader: &mut impl Read,
     buffer: &mut [u8],
-    too_short: impl FnOnce() -> BackupError,
+    on_eof: impl FnOnce() -> BackupError,
 ) -> Result<(), BackupError> {
     match reader.read_exact(buffer) {
-        Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Err(too_short()),
+        Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Err(on_eof()),
         read => Ok(read?),
     }
 }
 
 /// Verifies the trailing checksum. Returns the SHA-256 of the whole file, including that checksum.
-fn verify(file: &File, covered: u64) -> Result<String, BackupError> {
+fn verify(file: &File, checksummed_len: u64) -> Result<String, BackupError> {
     let mut reader = BufReader::with_capacity(1 << 16, file);
     let mut digest_writer = DigestWriter { out: io::sink(), digest: Context::new(&SHA256) };
-    io::copy(&mut (&mut reader).take(covered), &mut digest_writer)?;
-    let mut whole = digest_writer.digest.clone();
+    io::copy(&mut (&mut reader).take(checksummed_len), &mut digest_writer)?;
+    let mut file_digest = digest_writer.digest.clone();
     let mut stored = [0; SHA256_OUTPUT_LEN];
-    read_or(&mut reader, &mut stored, || BackupError::CutShort)?;
-    let found = digest_writer.digest.finish();
-    if found.as_ref() != stored {
-        return Err(BackupError::Checksum {
-            stored: hexadecimal(&stored),
-            found: hexadecimal(found.as_ref()),
-        });
+    read_exact_or(&mut reader, &mut stored, || BackupError::Truncated)?;
+    let actual = digest_writer.digest.finish();
+    if actual.as_ref() != stored {
+        return Err(BackupError::Checksum { stored: to_hex(&stored), actual: to_hex(actual.as_ref()) });
     }
-    whole.update(&stored);
-    let whole: Digest = whole.finish();
-    Ok(hexadecimal(whole.as_ref()))
+    file_digest.update(&stored);
+    let file_digest: Digest = file_digest.finish();
+    Ok(to_hex(file_digest.as_ref()))
 }
 
-fn read_head(reader: &mut impl Read) -> Result<BackupHead, BackupError> {
+fn read_metadata(reader: &mut impl Read) -> Result<BackupHead, BackupError> {
     let mut length = [0; size_of::<u32>()];
     reader.read_exact(&mut length)?;
     let length = u32::from_be_bytes(length) as usize;
-    if length > MAX_HEAD_BYTES {
-        return Err(BackupError::Head(format!("invalid length of {length} bytes")));
+    if length > MAX_METADATA_BYTES {
+        return Err(BackupError::Metadata(format!("invalid length of {length} bytes")));
     }
-    let mut head = vec![0; length];
-    reader.read_exact(&mut head)?;
-    BackupHead::decode(head.as_slice())
-        .map_err(|error| BackupError::Head(DecodeError::from(error).to_string()))
+    let mut metadata = vec![0; length];
+    reader.read_exact(&mut metadata)?;
+    BackupHead::decode(metadata.as_slice())
+        .map_err(|error| BackupError::Metadata(DecodeError::from(error).to_string()))
 }
 
-fn hexadecimal(bytes: &[u8]) -> String {
+fn to_hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use tokio::sync::watch;
 
-use super::open_files::OutOfFiles;
+use super::open_files::FdExhaustion;
 
 /// Parts of the data directory that can fail independently.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -63,9 +63,9 @@ impl DiskFailures {
     /// Records that `part` was written successfully.
     pub fn clear(&self, part: DiskPart) {
         if self.0.send_if_modified(|failures| failures.remove(&part).is_some()) {
-            let again =
+            let recovery_message =
                 if part == DiskPart::Files { "files can be opened again" } else { "disk writes recovered" };
-            tracing::info!(part = part.as_str(), "{again}");
+            tracing::info!(part = part.as_str(), "{recovery_message}");
         }
     }
 
@@ -92,13 +92,13 @@ fn message(part: DiskPart, dir: &Path, error: &io::Error) -> String {
              the log cannot be compacted"
         ),
         DiskPart::State => {
-            let then = if OutOfFiles::from_error(error).is_some() {
+            let next_step = if FdExhaustion::from_error(error).is_some() {
                 "it is retried automatically"
             } else {
                 "restart this node"
             };
             format!(
-                "the state cannot be written: {error} ({dir}); {hint}, then {then}; no data is lost, but the next \
+                "the state cannot be written: {error} ({dir}); {hint}, then {next_step}; no data is lost, but the next \
                  start replays more of the log"
             )
         }
@@ -111,7 +111,7 @@ fn message(part: DiskPart, dir: &Path, error: &io::Error) -> String {
 
 /// Suggests how the operator can fix `error`.
 pub fn fix_hint(error: &io::Error) -> &'static str {
-    if let Some(out_of_files) = OutOfFiles::from_error(error) {
+    if let Some(out_of_files) = FdExhaustion::from_error(error) {
         return out_of_files.fix_hint();
     }
     match error.kind() {
@@ -125,22 +125,22 @@ pub fn fix_hint(error: &io::Error) -> &'static str {
 mod tests {
     use super::*;
 
-    const NO_SPACE: i32 = 28;
-    const INPUT_OUTPUT: i32 = 5;
+    const ENOSPC: i32 = 28;
+    const EIO: i32 = 5;
 
     #[test]
-    fn the_reason_names_the_error_the_place_and_what_to_do() {
-        let error = io::Error::from_raw_os_error(NO_SPACE);
+    fn message_includes_error_path_and_fix() {
+        let error = io::Error::from_raw_os_error(ENOSPC);
         assert_eq!(
             message(DiskPart::Log, Path::new("/data/log"), &error),
             "the log cannot be written: No space left on device (os error 28) (/data/log); free up disk space, \
              then restart this node"
         );
-        let error = io::Error::from_raw_os_error(INPUT_OUTPUT);
-        let mended = message(DiskPart::Log, Path::new("/data/log"), &error);
+        let error = io::Error::from_raw_os_error(EIO);
+        let io_message = message(DiskPart::Log, Path::new("/data/log"), &error);
         assert!(
-            mended.contains("Input/output error (os error 5) (/data/log); repair the disk, then"),
-            "{mended}"
+            io_message.contains("Input/output error (os error 5) (/data/log); repair the disk, then"),
+            "{io_message}"
         );
         let error = io::Error::from(ErrorKind::ReadOnlyFilesystem);
         for part in DiskPart::ALL {
@@ -150,34 +150,34 @@ mod tests {
     }
 
     #[test]
-    fn a_lack_of_file_descriptors_is_no_fault_of_the_disk() {
-        const SYSTEM_FILES: i32 = 23;
-        const PROCESS_FILES: i32 = 24;
-        for (code, wanted) in [(SYSTEM_FILES, "fs.file-max"), (PROCESS_FILES, "LimitNOFILE")] {
+    fn fd_exhaustion_is_not_reported_as_a_disk_fault() {
+        const ENFILE: i32 = 23;
+        const EMFILE: i32 = 24;
+        for (code, expected) in [(ENFILE, "fs.file-max"), (EMFILE, "LimitNOFILE")] {
             for part in DiskPart::ALL {
                 let text = message(part, Path::new("/data/it"), &io::Error::from_raw_os_error(code));
-                assert!(text.contains(wanted) && !text.contains("repair the disk"), "{text}");
+                assert!(text.contains(expected) && !text.contains("repair the disk"), "{text}");
                 assert_eq!(text.contains("restart this node"), part == DiskPart::Log, "{text}");
             }
         }
     }
 
     #[test]
-    fn the_first_failure_is_kept_until_it_is_over() {
+    fn first_failure_is_retained_until_cleared() {
         let failures = DiskFailures::default();
-        let mut watched = failures.watch();
+        let mut receiver = failures.watch();
         assert_eq!(failures.reason(DiskPart::State), None);
-        for error in [NO_SPACE, INPUT_OUTPUT] {
+        for error in [ENOSPC, EIO] {
             failures.report(DiskPart::State, Path::new("s"), &io::Error::from_raw_os_error(error));
             assert!(failures.reason(DiskPart::State).is_some_and(|text| text.contains("os error 28")));
-            assert_eq!(watched.has_changed().unwrap(), error == NO_SPACE);
-            watched.mark_unchanged();
+            assert_eq!(receiver.has_changed().unwrap(), error == ENOSPC);
+            receiver.mark_unchanged();
         }
         assert_eq!(failures.reason(DiskPart::Log), None);
         failures.clear(DiskPart::Log);
-        assert!(!watched.has_changed().unwrap());
+        assert!(!receiver.has_changed().unwrap());
         failures.clear(DiskPart::State);
-        assert!(watched.has_changed().unwrap());
+        assert!(receiver.has_changed().unwrap());
         assert_eq!(failures.reason(DiskPart::State), None);
     }
 }

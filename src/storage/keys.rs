@@ -3,10 +3,10 @@
 /// Key of the header, which determines which blocks are valid.
 pub const HEADER: &[u8] = b"h";
 /// Prefix of block keys, followed by the generation and the block number, both big-endian.
-pub const BLOCK: u8 = b'b';
+pub const BLOCK_PREFIX: u8 = b'b';
 
 pub fn generation(generation: u64) -> Vec<u8> {
-    let mut bytes = vec![BLOCK];
+    let mut bytes = vec![BLOCK_PREFIX];
     bytes.extend_from_slice(&generation.to_be_bytes());
     bytes
 }

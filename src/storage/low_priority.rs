@@ -40,7 +40,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_work_has_a_low_priority() {
+    fn caller_priority_is_unchanged() {
         let niceness = || rustix::process::getpriority_process(None).expect("get priority");
         let before = niceness();
         assert_eq!(low_priority(niceness).expect("spawn thread"), NICENESS.max(before));
@@ -49,7 +49,7 @@ mod tests {
 
     #[test]
     #[should_panic(expected = "tried to serialize")]
-    fn a_panic_is_passed_on() {
+    fn propagates_panics() {
         drop(low_priority(|| panic!("tried to serialize")));
     }
 }

@@ -15,8 +15,8 @@ use std::path::{Path, PathBuf};
 pub use available::check_available;
 pub use error::MarkerError;
 pub use provisioning::{Provisioning, provision};
-use rs_registry_core::cluster::{ClusterId, StorageFormat, StorageFormats};
-use rs_registry_support::dir_lock::{DirLock, LOCK_NAME, create_dir, sync_dir};
+use rs_registry_core::cluster::{ClusterId, StorageFormat, StorageFormatRange};
+use rs_registry_support::dir_lock::{DirLock, LOCK_FILE_NAME, create_dir, sync_dir};
 use serde::{Deserialize, Serialize};
 pub use stopped::claim_stopped;
 
@@ -38,7 +38,7 @@ const MARKER_NAME: &str = "MARKER";
 const MARKER_TMP_NAME: &str = "MARKER.tmp";
 /// Entries that an unused directory may contain: leftovers from an interrupted first start, and `lost+found`
 /// on a new volume.
-const NAMES_OF_AN_EMPTY_DIR: [&str; 3] = [MARKER_TMP_NAME, LOCK_NAME, "lost+found"];
+const IGNORED_ENTRIES: [&str; 3] = [MARKER_TMP_NAME, LOCK_FILE_NAME, "lost+found"];
 /// Bounds the read in case the file is not a marker. Markers of every version are smaller.
 const MARKER_MAX_BYTES: u64 = 4096;
 
@@ -59,12 +59,12 @@ impl Marker {
     pub fn check_or_create(
         dir: &Path,
         expected: &Marker,
-        formats: StorageFormats,
+        formats: StorageFormatRange,
     ) -> Result<Marker, MarkerError> {
         match Self::read(dir, formats)? {
-            Some(found) => found.check(dir, expected),
+            Some(existing) => existing.check(dir, expected),
             None => {
-                refuse_foreign(dir, &[])?;
+                reject_unknown_files(dir, &[])?;
                 expected.write(dir)?;
                 Ok(expected.clone())
             }
@@ -72,24 +72,24 @@ impl Marker {
     }
 
     /// Durably records the storage format and cluster ID. Call this whenever either changes.
-    pub fn renew(
+    pub fn update(
         dir: &Path,
         format: StorageFormat,
         cluster_uid: Option<ClusterId>,
-        formats: StorageFormats,
+        formats: StorageFormatRange,
     ) -> Result<(), MarkerError> {
         let Some(marker) = Self::read(dir, formats)? else {
             return Ok(());
         };
-        let renewed = Marker {
+        let updated = Marker {
             format_version: marker.format_version.max(format.number()),
             cluster_uid: cluster_uid.or(marker.cluster_uid),
             ..marker.clone()
         };
-        if renewed == marker { Ok(()) } else { renewed.write(dir) }
+        if updated == marker { Ok(()) } else { updated.write(dir) }
     }
 
-    fn read(dir: &Path, formats: StorageFormats) -> Result<Option<Marker>, MarkerError> {
+    fn read(dir: &Path, formats: StorageFormatRange) -> Result<Option<Marker>, MarkerError> {
         let path = dir.join(MARKER_NAME);
         let mut text = String::new();
         let read = File::open(&path).and_then(|file| file.take(MARKER_MAX_BYTES).read_to_string(&mut text));
@@ -99,21 +99,22 @@ impl Marker {
             Err(cause) => return Err(MarkerError::Io { action: "cannot read", path, cause }),
         }
         // A newer format may have different keys, so parse only the version first.
-        let version = toml::from_str::<Version>(&text).map_err(|error| damaged(path.clone(), &error))?;
+        let version =
+            toml::from_str::<MarkerVersion>(&text).map_err(|error| corrupt_marker(path.clone(), &error))?;
         formats
             .check("its data", StorageFormat::from_stored(version.format_version))
             .map_err(|cause| MarkerError::Format { dir: dir.to_owned(), cause })?;
-        toml::from_str(&text).map(Some).map_err(|error| damaged(path, &error))
+        toml::from_str(&text).map(Some).map_err(|error| corrupt_marker(path, &error))
     }
 
     fn check(self, dir: &Path, expected: &Marker) -> Result<Marker, MarkerError> {
         let dir = dir.to_owned();
         if self.cluster_id != expected.cluster_id {
             let expected = expected.cluster_id.clone();
-            return Err(MarkerError::OtherCluster { dir, found: self.cluster_id, expected });
+            return Err(MarkerError::ClusterMismatch { dir, found: self.cluster_id, expected });
         }
         if self.node_id != expected.node_id {
-            return Err(MarkerError::OtherNode { dir, found: self.node_id, expected: expected.node_id });
+            return Err(MarkerError::NodeMismatch { dir, found: self.node_id, expected: expected.node_id });
         }
         Ok(self)
     }
@@ -139,12 +140,12 @@ impl Marker {
 pub fn claim(
     dir: &Path,
     expected: &Marker,
-    formats: StorageFormats,
+    formats: StorageFormatRange,
 ) -> Result<(Marker, DirLock), MarkerError> {
     create_dir(dir)?;
     match Marker::read(dir, formats)? {
-        Some(found) => found.check(dir, expected).map(drop)?,
-        None => refuse_foreign(dir, &[])?,
+        Some(existing) => existing.check(dir, expected).map(drop)?,
+        None => reject_unknown_files(dir, &[])?,
     }
     let lock = DirLock::acquire(dir)?;
     // Check again: another process may have written a marker before we took the lock.
@@ -152,26 +153,26 @@ pub fn claim(
 }
 
 #[derive(Deserialize)]
-struct Version {
+struct MarkerVersion {
     format_version: u32,
 }
 
 /// Rejects a directory that contains anything other than `allowed` and [`IGNORED_ENTRIES`].
-fn refuse_foreign(dir: &Path, ours: &[&str]) -> Result<(), MarkerError> {
+fn reject_unknown_files(dir: &Path, allowed: &[&str]) -> Result<(), MarkerError> {
     let unreadable =
         |cause| MarkerError::Io { action: "cannot read data directory", path: dir.to_owned(), cause };
     for entry in fs::read_dir(dir).map_err(unreadable)? {
         let name = entry.map_err(unreadable)?.file_name();
-        if !NAMES_OF_AN_EMPTY_DIR.iter().chain(ours).any(|known| name == *known) {
-            return Err(MarkerError::Foreign { dir: dir.to_owned() });
+        if !IGNORED_ENTRIES.iter().chain(allowed).any(|known| name == *known) {
+            return Err(MarkerError::NotEmpty { dir: dir.to_owned() });
         }
     }
     Ok(())
 }
 
-fn damaged(path: PathBuf, error: &toml::de::Error) -> MarkerError {
+fn corrupt_marker(path: PathBuf, error: &toml::de::Error) -> MarkerError {
     let problem = error.message().split_whitespace().collect::<Vec<_>>().join(" ");
-    MarkerError::Damaged { path, problem }
+    MarkerError::Corrupt { path, problem }
 }
 
 #[cfg(test)]
@@ -180,7 +181,7 @@ mod tests {
 
     use super::*;
 
-    const FORMATS: StorageFormats = StorageFormats::THIS;
+    const FORMATS: StorageFormatRange = StorageFormatRange::SUPPORTED;
 
     fn dir() -> tempfile::TempDir {
         tempfile::tempdir().expect("create temp dir")
@@ -196,31 +197,34 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_directory_is_marked_and_known_again() {
+    fn creates_marker_in_empty_dir_and_accepts_it_later() {
         let dir = dir();
         fs::create_dir(dir.path().join("lost+found")).expect("create dir");
         fs::write(dir.path().join(MARKER_TMP_NAME), "torn").expect("write file");
-        let ours = Marker::new("rs-registry", 2);
-        assert_eq!(Marker::check_or_create(dir.path(), &ours, FORMATS).expect("marked"), ours);
+        let marker = Marker::new("rs-registry", 2);
+        assert_eq!(Marker::check_or_create(dir.path(), &marker, FORMATS).expect("marked"), marker);
         assert_eq!(names(dir.path()), ["MARKER", "lost+found"]);
-        assert_eq!(Marker::check_or_create(dir.path(), &ours, FORMATS).expect("known"), ours);
+        assert_eq!(Marker::check_or_create(dir.path(), &marker, FORMATS).expect("known"), marker);
     }
 
     #[test]
-    fn the_directory_of_another_node_or_cluster_is_refused() {
+    fn rejects_dir_of_another_node_or_cluster() {
         let dir = dir();
         Marker::check_or_create(dir.path(), &Marker::new("blue", 2), FORMATS).expect("marked");
         let error =
             Marker::check_or_create(dir.path(), &Marker::new("blue", 3), FORMATS).expect_err("other node");
-        assert!(matches!(error, MarkerError::OtherNode { found: 2, expected: 3, .. }), "{error}");
+        assert!(matches!(error, MarkerError::NodeMismatch { found: 2, expected: 3, .. }), "{error}");
         assert!(error.to_string().contains("set node_id to 2"), "{error}");
         let error = Marker::check_or_create(dir.path(), &Marker::new("green", 2), FORMATS)
             .expect_err("other cluster");
-        assert!(matches!(&error, MarkerError::OtherCluster { found, .. } if found == "blue"), "{error}");
+        assert!(
+            matches!(&error, MarkerError::ClusterMismatch { found: existing, .. } if existing == "blue"),
+            "{error}"
+        );
     }
 
     #[test]
-    fn nothing_is_left_in_a_directory_that_is_refused() {
+    fn rejected_claim_creates_no_files() {
         let dir = dir();
         Marker::check_or_create(dir.path(), &Marker::new("blue", 2), FORMATS).expect("marked");
         claim(dir.path(), &Marker::new("blue", 3), FORMATS).expect_err("other node");
@@ -228,10 +232,10 @@ mod tests {
     }
 
     #[test]
-    fn a_newer_format_is_told_from_damage() {
+    fn distinguishes_newer_format_from_corruption() {
         let dir = dir();
         let path = dir.path().join(MARKER_NAME);
-        let newer = FORMATS.and_the_next().newest();
+        let newer = FORMATS.with_next_format().newest();
         fs::write(&path, format!("format_version = {newer}\nowner = \"someone\"\n")).expect("write file");
         let error = Marker::check_or_create(dir.path(), &Marker::new("c", 1), FORMATS).expect_err("newer");
         assert!(matches!(error, MarkerError::Format { .. }), "{error}");
@@ -242,61 +246,61 @@ mod tests {
             fs::write(&path, text).expect("write file");
             let error =
                 Marker::check_or_create(dir.path(), &Marker::new("c", 1), FORMATS).expect_err("corrupt");
-            assert!(matches!(error, MarkerError::Damaged { .. }), "{text:?}: {error}");
+            assert!(matches!(error, MarkerError::Corrupt { .. }), "{text:?}: {error}");
             assert_eq!(error.to_string().lines().count(), 1);
             assert_eq!(fs::read_to_string(&path).expect("read file"), text);
         }
     }
 
     #[test]
-    fn a_format_is_raised_and_never_lowered() {
-        let (dir, ours) = (dir(), Marker::new("c", 1));
-        let (both, id) = (FORMATS.and_the_next(), ClusterId::new(7));
-        Marker::check_or_create(dir.path(), &ours, FORMATS).expect("marked");
-        Marker::renew(dir.path(), both.newest(), Some(id), both).expect("raised");
-        Marker::renew(dir.path(), StorageFormat::FIRST, None, both).expect("no-op update");
-        let found = Marker::check_or_create(dir.path(), &ours, both).expect("known");
-        let format_version = both.newest().number();
-        assert_eq!(found, Marker { format_version, cluster_uid: Some(id), ..ours.clone() });
-        let error = claim(dir.path(), &ours, FORMATS).expect_err("newer").to_string();
+    fn format_is_never_downgraded() {
+        let (dir, marker) = (dir(), Marker::new("c", 1));
+        let (newer_formats, id) = (FORMATS.with_next_format(), ClusterId::new(7));
+        Marker::check_or_create(dir.path(), &marker, FORMATS).expect("marked");
+        Marker::update(dir.path(), newer_formats.newest(), Some(id), newer_formats).expect("raised");
+        Marker::update(dir.path(), StorageFormat::FIRST, None, newer_formats).expect("no-op update");
+        let existing = Marker::check_or_create(dir.path(), &marker, newer_formats).expect("known");
+        let format_version = newer_formats.newest().number();
+        assert_eq!(existing, Marker { format_version, cluster_uid: Some(id), ..marker.clone() });
+        let error = claim(dir.path(), &marker, FORMATS).expect_err("newer").to_string();
         assert!(error.contains("the newest that this version supports"), "{error}");
     }
 
     #[test]
-    fn a_directory_of_something_else_is_left_as_it_is() {
+    fn foreign_dir_is_left_unmodified() {
         let dir = dir();
         fs::write(dir.path().join("thesis.tex"), "").expect("write file");
         let error = claim(dir.path(), &Marker::new("c", 1), FORMATS).expect_err("foreign");
-        assert!(matches!(error, MarkerError::Foreign { .. }), "{error}");
+        assert!(matches!(error, MarkerError::NotEmpty { .. }), "{error}");
         let error = Marker::check_or_create(dir.path(), &Marker::new("c", 1), FORMATS).expect_err("foreign");
-        assert!(matches!(error, MarkerError::Foreign { .. }), "{error}");
+        assert!(matches!(error, MarkerError::NotEmpty { .. }), "{error}");
         assert_eq!(names(dir.path()), ["thesis.tex"]);
     }
 
     #[test]
-    fn a_directory_is_held_by_one_at_a_time() {
+    fn claim_is_exclusive() {
         let parent = dir();
         let dir = parent.path().join("a/b");
-        let ours = Marker::new("c", 1);
-        let held = claim(&dir, &ours, FORMATS).expect("free");
-        let error = claim(&dir, &ours, FORMATS).expect_err("held");
+        let marker = Marker::new("c", 1);
+        let held = claim(&dir, &marker, FORMATS).expect("free");
+        let error = claim(&dir, &marker, FORMATS).expect_err("held");
         assert!(
             matches!(error, MarkerError::Dir(DirError::InUse { pid: Some(pid), .. }) if pid == std::process::id()),
             "{error}"
         );
         drop(held);
-        assert_eq!(claim(&dir, &ours, FORMATS).expect("lock was released").0, ours);
+        assert_eq!(claim(&dir, &marker, FORMATS).expect("lock was released").0, marker);
     }
 
     #[test]
-    fn a_lock_alone_is_not_foreign_use() {
+    fn leftover_lock_file_is_ignored() {
         let dir = dir();
         drop(DirLock::acquire(dir.path()).expect("free"));
         claim(dir.path(), &Marker::new("c", 1), FORMATS).expect("free");
     }
 
     #[test]
-    fn a_file_in_the_place_of_the_directory_is_an_error() {
+    fn rejects_data_dir_that_is_a_file() {
         let parent = dir();
         let path = parent.path().join("file");
         fs::write(&path, "").expect("write file");

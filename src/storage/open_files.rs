@@ -8,22 +8,22 @@ use std::time::Duration;
 /// Delay between attempts while file descriptors are exhausted.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
-const SYSTEM_LIMIT: i32 = rustix::io::Errno::NFILE.raw_os_error();
-const PROCESS_LIMIT: i32 = rustix::io::Errno::MFILE.raw_os_error();
+const ENFILE: i32 = rustix::io::Errno::NFILE.raw_os_error();
+const EMFILE: i32 = rustix::io::Errno::MFILE.raw_os_error();
 
 /// Which open file limit was reached.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum OutOfFiles {
+pub enum FdExhaustion {
     Process,
     System,
 }
 
-impl OutOfFiles {
+impl FdExhaustion {
     /// Returns `None` unless `error` is `EMFILE` or `ENFILE`.
     pub fn from_error(error: &io::Error) -> Option<Self> {
         match error.raw_os_error()? {
-            PROCESS_LIMIT => Some(Self::Process),
-            SYSTEM_LIMIT => Some(Self::System),
+            EMFILE => Some(Self::Process),
+            ENFILE => Some(Self::System),
             _ => None,
         }
     }
@@ -41,16 +41,16 @@ impl OutOfFiles {
 
 /// Retries `attempt` for as long as it fails with file descriptor exhaustion. Use this where an error would
 /// take the node out of the cluster until it is restarted. Drop the future to cancel.
-pub async fn retry_when_out_of_files<T, F>(mut attempt: impl FnMut() -> F) -> io::Result<T>
+pub async fn retry_on_fd_exhaustion<T, F>(mut attempt: impl FnMut() -> F) -> io::Result<T>
 where
     F: Future<Output = io::Result<T>>,
 {
     loop {
         match attempt().await {
-            Err(error) if OutOfFiles::from_error(&error).is_some() => {
+            Err(error) if FdExhaustion::from_error(&error).is_some() => {
                 tokio::time::sleep(RETRY_INTERVAL).await
             }
-            done => return done,
+            result => return result,
         }
     }
 }
@@ -60,19 +60,19 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn only_a_lack_of_file_descriptors_is_retried() {
-        let mut answers = vec![PROCESS_LIMIT, SYSTEM_LIMIT, PROCESS_LIMIT];
-        let opened = retry_when_out_of_files(|| {
-            let answer = answers.pop();
-            async move { answer.map_or(Ok("opened"), |code| Err(io::Error::from_raw_os_error(code))) }
+    async fn retries_only_on_fd_exhaustion() {
+        let mut errnos = vec![EMFILE, ENFILE, EMFILE];
+        let opened = retry_on_fd_exhaustion(|| {
+            let errno = errnos.pop();
+            async move { errno.map_or(Ok("opened"), |code| Err(io::Error::from_raw_os_error(code))) }
         });
         assert_eq!(opened.await.unwrap(), "opened");
-        let mut tries = 0;
-        let refused = retry_when_out_of_files(|| {
-            tries += 1;
+        let mut attempts = 0;
+        let denied = retry_on_fd_exhaustion(|| {
+            attempts += 1;
             async { Err::<(), _>(io::ErrorKind::PermissionDenied.into()) }
         });
-        assert_eq!(refused.await.unwrap_err().kind(), io::ErrorKind::PermissionDenied);
-        assert_eq!(tries, 1);
+        assert_eq!(denied.await.unwrap_err().kind(), io::ErrorKind::PermissionDenied);
+        assert_eq!(attempts, 1);
     }
 }

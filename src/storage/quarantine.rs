@@ -7,24 +7,24 @@ use std::path::Path;
 
 use rs_registry_support::dir_lock::sync_dir;
 
-const MARK_NAME: &str = "DISTRUSTED";
+const FLAG_FILE: &str = "DISTRUSTED";
 /// The state files and the names that they are moved to for inspection.
 const MOVED_FILES: [(&str, &str); 2] =
     [("state", "state.distrusted"), ("snapshot/current", "snapshot/distrusted")];
 
 /// Durably flags the state in `data_dir` as diverged. The log and the vote remain in use.
 pub fn quarantine(data_dir: &Path, reason: &str) -> io::Result<()> {
-    let mut mark = File::create(data_dir.join(MARK_NAME))?;
-    writeln!(mark, "{reason}")?;
-    mark.sync_all()?;
+    let mut flag = File::create(data_dir.join(FLAG_FILE))?;
+    writeln!(flag, "{reason}")?;
+    flag.sync_all()?;
     sync_dir(data_dir)
 }
 
 /// Moves flagged state aside and returns whether there was any. Call this before opening the state. After a
 /// failure, the next start retries.
 pub fn move_quarantined(data_dir: &Path) -> io::Result<bool> {
-    let mark = data_dir.join(MARK_NAME);
-    if !mark.try_exists()? {
+    let flag = data_dir.join(FLAG_FILE);
+    if !flag.try_exists()? {
         return Ok(false);
     }
     for (name, aside) in MOVED_FILES {
@@ -33,7 +33,7 @@ pub fn move_quarantined(data_dir: &Path) -> io::Result<bool> {
             continue;
         }
         match fs::metadata(&aside) {
-            Ok(former) if former.is_dir() => fs::remove_dir_all(&aside)?,
+            Ok(previous) if previous.is_dir() => fs::remove_dir_all(&aside)?,
             Ok(_) => fs::remove_file(&aside)?,
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => return Err(error),
@@ -42,7 +42,7 @@ pub fn move_quarantined(data_dir: &Path) -> io::Result<bool> {
         sync_dir(path.parent().unwrap_or(data_dir))?;
     }
     // Remove the flag last, so that an interrupted move is retried.
-    fs::remove_file(mark)?;
+    fs::remove_file(flag)?;
     sync_dir(data_dir)?;
     Ok(true)
 }
@@ -63,24 +63,24 @@ mod tests {
     }
 
     #[test]
-    fn a_state_that_is_not_marked_stays() {
+    fn unflagged_state_is_not_moved() {
         let dir = data_dir();
         assert!(!move_quarantined(dir.path()).unwrap());
         assert!(dir.path().join("state/db").exists() && dir.path().join("snapshot/current").exists());
     }
 
     #[test]
-    fn a_marked_state_is_put_aside_once_and_the_log_stays() {
+    fn flagged_state_is_moved_once_and_the_log_is_retained() {
         let dir = data_dir();
         for _ in 0..2 {
             quarantine(dir.path(), "diverged").unwrap();
             assert!(move_quarantined(dir.path()).unwrap());
             assert!(!move_quarantined(dir.path()).unwrap());
-            for gone in ["state", "snapshot/current", MARK_NAME] {
-                assert!(!dir.path().join(gone).exists(), "{gone}");
+            for removed in ["state", "snapshot/current", FLAG_FILE] {
+                assert!(!dir.path().join(removed).exists(), "{removed}");
             }
-            for kept in ["state.distrusted/db", "snapshot/distrusted", "log/0"] {
-                assert!(dir.path().join(kept).exists(), "{kept}");
+            for retained in ["state.distrusted/db", "snapshot/distrusted", "log/0"] {
+                assert!(dir.path().join(retained).exists(), "{retained}");
             }
             // A second divergence replaces the previously quarantined state.
             fs::create_dir(dir.path().join("state")).unwrap();
@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_interrupted_is_done_at_the_next_start() {
+    fn interrupted_move_completes_on_the_next_start() {
         let dir = data_dir();
         quarantine(dir.path(), "diverged").unwrap();
         fs::rename(dir.path().join("state"), dir.path().join("state.distrusted")).unwrap();

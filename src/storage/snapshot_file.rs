@@ -8,17 +8,17 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use rs_registry_core::cluster::StorageFormats;
+use rs_registry_core::cluster::StorageFormatRange;
 use rs_registry_core::encoding::message::StateHeader;
-use rs_registry_core::registry::Snapshot;
+use rs_registry_core::registry::RegistrySnapshot;
 use rs_registry_support::runtime::lock;
 
 use super::snapshot_format::{SnapshotError, read_header, read_state, read_u32, write_state};
 
-const CURRENT: &str = "current";
-const WRITING: &str = "writing";
+const CURRENT_FILE: &str = "current";
+const TEMP_FILE: &str = "writing";
 const INCOMING_PREFIX: &str = "incoming-";
-const DAMAGED: &str = "damaged";
+const CORRUPT_FILE: &str = "damaged";
 
 /// An open snapshot file, which remains readable after a newer one replaces it. If it never became the
 /// current snapshot, it is deleted on drop.
@@ -27,20 +27,20 @@ pub struct SnapshotFile {
     path: PathBuf,
     file: File,
     /// Set if this file is, or was, the current snapshot.
-    adopted: Option<Arc<Adopted>>,
-    formats: StorageFormats,
+    adopted: Option<Arc<AdoptedSnapshot>>,
+    formats: StorageFormatRange,
 }
 
 /// State shared by all open handles of a current snapshot.
 #[derive(Debug)]
-struct Adopted {
+struct AdoptedSnapshot {
     /// Cached so that Raft still gets valid metadata after the file has become corrupt. Raft treats a failure
     /// to read the metadata as fatal.
     header: StateHeader,
     is_corrupt: AtomicBool,
 }
 
-impl Adopted {
+impl AdoptedSnapshot {
     fn new(header: StateHeader) -> Arc<Self> {
         Arc::new(Self { header, is_corrupt: AtomicBool::new(false) })
     }
@@ -56,32 +56,38 @@ pub struct SnapshotDir {
     dir: PathBuf,
     /// Held open so that the directory can be synced even when file descriptors are exhausted. A failed sync
     /// after replacing the current snapshot would take the node out of the cluster.
-    opened: Arc<File>,
+    dir_handle: Arc<File>,
     /// The current snapshot, once its checksum has been verified. Locked during replacement, so that the
     /// newer of two concurrent snapshots wins.
-    current: Arc<Mutex<Option<Arc<Adopted>>>>,
-    received: Arc<AtomicU64>,
-    formats: StorageFormats,
+    current: Arc<Mutex<Option<Arc<AdoptedSnapshot>>>>,
+    next_incoming_id: Arc<AtomicU64>,
+    formats: StorageFormatRange,
 }
 
 impl SnapshotDir {
     /// Opens or creates the directory and removes unfinished files. Only snapshots in `formats` can be read.
-    pub fn open(dir: &Path, formats: StorageFormats) -> io::Result<Self> {
+    pub fn open(dir: &Path, formats: StorageFormatRange) -> io::Result<Self> {
         std::fs::create_dir_all(dir)?;
         for entry in std::fs::read_dir(dir)? {
             let entry = entry?;
             let name = entry.file_name();
             let name = name.to_string_lossy();
-            if name == WRITING || name.starts_with(INCOMING_PREFIX) {
+            if name == TEMP_FILE || name.starts_with(INCOMING_PREFIX) {
                 std::fs::remove_file(entry.path())?;
             }
         }
-        let opened = Arc::new(File::open(dir)?);
-        Ok(Self { dir: dir.to_owned(), opened, current: Arc::default(), received: Arc::default(), formats })
+        let dir_handle = Arc::new(File::open(dir)?);
+        Ok(Self {
+            dir: dir.to_owned(),
+            dir_handle,
+            current: Arc::default(),
+            next_incoming_id: Arc::default(),
+            formats,
+        })
     }
 
     /// The supported storage formats.
-    pub fn formats(&self) -> StorageFormats {
+    pub fn formats(&self) -> StorageFormatRange {
         self.formats
     }
 
@@ -90,13 +96,17 @@ impl SnapshotDir {
     }
 
     /// Durably writes a snapshot and makes it current. On failure, the current snapshot is unchanged.
-    pub fn write(&self, header: &StateHeader, snapshot: &Snapshot) -> Result<SnapshotFile, SnapshotError> {
-        let writing = self.create(WRITING)?;
-        let mut out = BufWriter::new(&writing.file);
+    pub fn write(
+        &self,
+        header: &StateHeader,
+        snapshot: &RegistrySnapshot,
+    ) -> Result<SnapshotFile, SnapshotError> {
+        let temp_file = self.create(TEMP_FILE)?;
+        let mut out = BufWriter::new(&temp_file.file);
         write_state(&mut out, header, snapshot)?;
         out.flush()?;
         drop(out);
-        match self.adopt(writing)? {
+        match self.adopt(temp_file)? {
             Some(written) => Ok(written),
             None => Ok(self.current()?.ok_or_else(|| io::Error::from(io::ErrorKind::NotFound))?),
         }
@@ -105,7 +115,7 @@ impl SnapshotDir {
     /// Creates an empty file for receiving a snapshot from another node.
     pub fn incoming(&self) -> io::Result<SnapshotFile> {
         // Use a unique name, since a previous leader may still be sending another snapshot.
-        let number = self.received.fetch_add(1, Ordering::Relaxed);
+        let number = self.next_incoming_id.fetch_add(1, Ordering::Relaxed);
         self.create(&format!("{INCOMING_PREFIX}{number}"))
     }
 
@@ -120,9 +130,9 @@ impl SnapshotDir {
     pub fn adopt(&self, mut finished: SnapshotFile) -> Result<Option<SnapshotFile>, SnapshotError> {
         // Syncing can be slow, so do it before taking the lock that readers also need.
         finished.file.sync_all()?;
-        let adopted = Adopted::new(finished.header()?);
+        let adopted = AdoptedSnapshot::new(finished.header()?);
         let mut current = self.lock_current();
-        let path = self.dir.join(CURRENT);
+        let path = self.dir.join(CURRENT_FILE);
         if finished.path == path {
             return Ok(Some(finished));
         }
@@ -133,7 +143,7 @@ impl SnapshotDir {
         finished.adopted = Some(adopted.clone());
         finished.path = path;
         *current = Some(adopted);
-        self.opened.sync_all()?;
+        self.dir_handle.sync_all()?;
         Ok(Some(finished))
     }
 
@@ -141,7 +151,7 @@ impl SnapshotDir {
     /// aside. An unsupported format is an error.
     pub fn current(&self) -> io::Result<Option<SnapshotFile>> {
         let mut current = self.lock_current();
-        let path = self.dir.join(CURRENT);
+        let path = self.dir.join(CURRENT_FILE);
         let file = match File::open(&path) {
             Ok(file) => file,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
@@ -149,7 +159,7 @@ impl SnapshotDir {
         };
         if current.is_none() {
             match verify_checksum(&file).and_then(|()| read_header(&mut reader(&file)?, self.formats)) {
-                Ok(header) => *current = Some(Adopted::new(header)),
+                Ok(header) => *current = Some(AdoptedSnapshot::new(header)),
                 Err(error) if error.is_corruption() => return self.move_aside(&error).map(|()| None),
                 Err(error) => return Err(error.into()),
             }
@@ -166,10 +176,10 @@ impl SnapshotDir {
     }
 
     fn move_aside(&self, error: &SnapshotError) -> io::Result<()> {
-        let aside = self.dir.join(DAMAGED);
+        let aside = self.dir.join(CORRUPT_FILE);
         tracing::warn!(%error, aside = %aside.display(), "snapshot is corrupt; moving it aside");
-        std::fs::rename(self.dir.join(CURRENT), &aside)?;
-        self.opened.sync_all()
+        std::fs::rename(self.dir.join(CURRENT_FILE), &aside)?;
+        self.dir_handle.sync_all()
     }
 
     /// Whether the current snapshot is [marked corrupt](SnapshotFile::mark_corrupt) and not yet replaced.
@@ -177,7 +187,7 @@ impl SnapshotDir {
         self.lock_current().as_ref().is_some_and(|current| current.is_corrupt.load(Ordering::Relaxed))
     }
 
-    fn lock_current(&self) -> MutexGuard<'_, Option<Arc<Adopted>>> {
+    fn lock_current(&self) -> MutexGuard<'_, Option<Arc<AdoptedSnapshot>>> {
         lock(&self.current)
     }
 }
@@ -209,7 +219,7 @@ impl SnapshotFile {
     }
 
     /// Verifies the checksum and reads the state.
-    pub fn read(&self) -> Result<(StateHeader, Snapshot), SnapshotError> {
+    pub fn read(&self) -> Result<(StateHeader, RegistrySnapshot), SnapshotError> {
         self.verify()?;
         read_state(&mut reader(&self.file)?, self.formats)
     }
@@ -233,22 +243,22 @@ impl SnapshotFile {
 
 fn verify_checksum(file: &File) -> Result<(), SnapshotError> {
     const CHECKSUM_BYTES: u64 = 4;
-    let Some(mut left) = file.metadata()?.len().checked_sub(CHECKSUM_BYTES) else {
-        return Err(SnapshotError::Magic);
+    let Some(mut remaining) = file.metadata()?.len().checked_sub(CHECKSUM_BYTES) else {
+        return Err(SnapshotError::BadMagic);
     };
     let mut reader = reader(file)?;
     let mut crc = crc32fast::Hasher::new();
     let mut buffer = [0; 64 * 1024];
-    while left > 0 {
-        let wanted = buffer.len().min(usize::try_from(left).unwrap_or(usize::MAX));
-        reader.read_exact(&mut buffer[..wanted])?;
-        crc.update(&buffer[..wanted]);
-        left -= wanted as u64;
+    while remaining > 0 {
+        let chunk_len = buffer.len().min(usize::try_from(remaining).unwrap_or(usize::MAX));
+        reader.read_exact(&mut buffer[..chunk_len])?;
+        crc.update(&buffer[..chunk_len]);
+        remaining -= chunk_len as u64;
     }
     let stored = read_u32(&mut reader)?;
-    let found = crc.finalize();
-    if stored != found {
-        return Err(SnapshotError::Checksum { stored, found });
+    let actual = crc.finalize();
+    if stored != actual {
+        return Err(SnapshotError::Checksum { stored, actual });
     }
     Ok(())
 }

@@ -9,14 +9,14 @@ use std::io::{self, Read, Write};
 use std::sync::Arc;
 
 use prost::Message;
-use rs_registry_core::cluster::{FormatError, StorageFormat, StorageFormats};
+use rs_registry_core::cluster::{FormatError, StorageFormat, StorageFormatRange};
 use rs_registry_core::encoding::message::{self, StateHeader};
 use rs_registry_core::encoding::{
-    DecodeError, decode_cluster_ids, decode_delta_entry, decode_kept_override, decode_known_trouble,
-    decode_peer_progress, decode_registration, decode_self_preservation, decode_turnover, encode_delta_entry,
-    encode_kept_override, encode_registration, encode_turnover,
+    DecodeError, decode_churn, decode_cluster_ids, decode_delta_entry, decode_legacy_alert,
+    decode_operator_override, decode_peer_progress, decode_registration, decode_self_preservation,
+    encode_churn, encode_delta_entry, encode_operator_override, encode_registration,
 };
-use rs_registry_core::registry::{LoadError, Snapshot};
+use rs_registry_core::registry::{RegistryLoadError, RegistrySnapshot};
 
 const MAGIC: &[u8; 8] = b"RSRGSNP2";
 /// Upper bound on a record's size. Instances and headers have much lower limits.
@@ -27,15 +27,15 @@ pub enum SnapshotError {
     #[error("snapshot I/O failed: {0}")]
     Io(#[from] io::Error),
     #[error("the snapshot is corrupt or incompatible: bad magic number")]
-    Magic,
-    #[error("the snapshot is corrupt: checksum is {found:08x}, expected {stored:08x}")]
-    Checksum { stored: u32, found: u32 },
+    BadMagic,
+    #[error("the snapshot is corrupt: checksum is {actual:08x}, expected {stored:08x}")]
+    Checksum { stored: u32, actual: u32 },
     #[error("the snapshot is corrupt: invalid record length {0}")]
-    Record(usize),
+    RecordTooLarge(usize),
     #[error("the snapshot is corrupt: {0}")]
     Decode(#[from] DecodeError),
     #[error("the snapshot is corrupt: {0}")]
-    Inconsistent(#[from] LoadError),
+    Inconsistent(#[from] RegistryLoadError),
     #[error(transparent)]
     Format(#[from] FormatError),
 }
@@ -46,9 +46,9 @@ impl SnapshotError {
         match self {
             Self::Io(error) => error.kind() == io::ErrorKind::UnexpectedEof,
             Self::Format(_) => false,
-            Self::Magic
+            Self::BadMagic
             | Self::Checksum { .. }
-            | Self::Record(_)
+            | Self::RecordTooLarge(_)
             | Self::Decode(_)
             | Self::Inconsistent(_) => true,
         }
@@ -64,7 +64,7 @@ impl From<SnapshotError> for io::Error {
     }
 }
 
-pub fn write_state(out: impl Write, header: &StateHeader, snapshot: &Snapshot) -> io::Result<()> {
+pub fn write_state(out: impl Write, header: &StateHeader, snapshot: &RegistrySnapshot) -> io::Result<()> {
     let mut out = ChecksumWriter { out, crc: crc32fast::Hasher::new() };
     out.write_all(MAGIC)?;
     write_record(&mut out, header)?;
@@ -74,11 +74,11 @@ pub fn write_state(out: impl Write, header: &StateHeader, snapshot: &Snapshot) -
     for (seq, entry) in &snapshot.delta {
         write_record(&mut out, &encode_delta_entry(*seq, entry))?;
     }
-    for (key, kept) in &snapshot.kept_overrides {
-        write_record(&mut out, &encode_kept_override(key, Some(kept)))?;
+    for (key, override_record) in &snapshot.operator_overrides {
+        write_record(&mut out, &encode_operator_override(key, Some(override_record)))?;
     }
-    for (app, turnover) in &snapshot.turnovers {
-        write_record(&mut out, &encode_turnover(app, turnover))?;
+    for (app, churn) in &snapshot.churn_by_app {
+        write_record(&mut out, &encode_churn(app, churn))?;
     }
     for record in snapshot.health.records() {
         write_record(&mut out, &message::HealthRecord::from(&record))?;
@@ -91,10 +91,10 @@ pub fn write_state(out: impl Write, header: &StateHeader, snapshot: &Snapshot) -
 /// its format is not in `formats`.
 pub fn read_state(
     reader: &mut impl Read,
-    formats: StorageFormats,
-) -> Result<(StateHeader, Snapshot), SnapshotError> {
+    formats: StorageFormatRange,
+) -> Result<(StateHeader, RegistrySnapshot), SnapshotError> {
     let header = read_header(reader, formats)?;
-    let mut snapshot = Snapshot {
+    let mut snapshot = RegistrySnapshot {
         now_ms: header.now_ms,
         sequence: header.sequence,
         state_hash: header.state_hash,
@@ -102,8 +102,8 @@ pub fn read_state(
         peer_progress: decode_peer_progress(&header.peer_progress),
         format: StorageFormat::from_stored(header.format),
         cluster_ids: decode_cluster_ids(&header.cluster_ids)?,
-        known_troubles: header.known_troubles.iter().map(decode_known_trouble).collect(),
-        ..Snapshot::default()
+        legacy_alerts: header.known_troubles.iter().map(decode_legacy_alert).collect(),
+        ..RegistrySnapshot::default()
     };
     for _ in 0..header.registrations {
         let record: message::Registration = read_record(reader)?;
@@ -114,13 +114,14 @@ pub fn read_state(
         snapshot.delta.push(decode_delta_entry(read_record(reader)?)?);
     }
     // Early format 2 binaries stored the highest node id under this field number.
-    let kept_overrides = if snapshot.format >= StorageFormat::LAST_WORD { header.kept_overrides } else { 0 };
-    for _ in 0..kept_overrides {
-        let (key, kept) = decode_kept_override(read_record(reader)?)?;
-        snapshot.kept_overrides.extend(kept.map(|kept| (key, kept)));
+    let override_count =
+        if snapshot.format >= StorageFormat::STATUS_PRECEDENCE { header.kept_overrides } else { 0 };
+    for _ in 0..override_count {
+        let (key, override_record) = decode_operator_override(read_record(reader)?)?;
+        snapshot.operator_overrides.extend(override_record.map(|override_record| (key, override_record)));
     }
     for _ in 0..header.turnovers {
-        snapshot.turnovers.push(decode_turnover(read_record(reader)?)?);
+        snapshot.churn_by_app.push(decode_churn(read_record(reader)?)?);
     }
     for _ in 0..header.health_records {
         snapshot.health.put(read_record::<message::HealthRecord>(reader)?.try_into()?);
@@ -129,11 +130,14 @@ pub fn read_state(
 }
 
 /// Reads the header at the start of a snapshot. Fails if its format is not in `formats`.
-pub fn read_header(reader: &mut impl Read, formats: StorageFormats) -> Result<StateHeader, SnapshotError> {
+pub fn read_header(
+    reader: &mut impl Read,
+    formats: StorageFormatRange,
+) -> Result<StateHeader, SnapshotError> {
     let mut magic = [0; MAGIC.len()];
     reader.read_exact(&mut magic)?;
     if &magic != MAGIC {
-        return Err(SnapshotError::Magic);
+        return Err(SnapshotError::BadMagic);
     }
     let header: StateHeader = read_record(reader)?;
     formats.check("a snapshot", StorageFormat::from_stored(header.format))?;
@@ -162,7 +166,7 @@ fn write_record<W: Write>(out: &mut ChecksumWriter<W>, record: &impl Message) ->
 fn read_record<M: Message + Default>(reader: &mut impl Read) -> Result<M, SnapshotError> {
     let length = read_u32(reader)? as usize;
     if length > MAX_RECORD_BYTES {
-        return Err(SnapshotError::Record(length));
+        return Err(SnapshotError::RecordTooLarge(length));
     }
     let mut bytes = vec![0; length];
     reader.read_exact(&mut bytes)?;

@@ -12,18 +12,19 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::Bytes;
 use prost::Message;
-use rs_registry_core::cluster::{FormatError, StorageFormat, StorageFormats};
+use rs_registry_core::cluster::{FormatError, StorageFormat, StorageFormatRange};
 use rs_registry_core::encoding::message::{StateHeader, StoredHeader};
 use rs_registry_core::encoding::{
-    DecodeError, decode_cluster_ids, decode_known_trouble, decode_peer_progress, decode_self_preservation,
+    DecodeError, decode_cluster_ids, decode_legacy_alert, decode_peer_progress, decode_self_preservation,
 };
 use rs_registry_core::registry::{
-    AppName, DeltaEntry, HealthRecord, KeptOverride, Key, Registration, Snapshot, Turnover,
+    AppName, DeltaEntry, HealthRecord, InstanceChurn, InstanceKey, OperatorOverride, Registration,
+    RegistrySnapshot,
 };
 use rs_registry_support::runtime::lock;
 
-use super::open_files::OutOfFiles;
-use super::state_block::{Records, StateDecoder};
+use super::open_files::FdExhaustion;
+use super::state_block::{DecodedRecords, StateDecoder};
 use super::state_compression::{compress, decompress};
 use super::{keys, state_block};
 
@@ -31,20 +32,20 @@ use super::{keys, state_block};
 /// the limit only after 64 accesses to one of its 256 shards, and may exceed it until then.
 const CACHE_BYTES: u64 = 1 << 20;
 /// Blocks per sled batch. sled holds a whole batch in memory.
-const BATCH_BLOCKS: usize = 32;
+const BLOCKS_PER_BATCH: usize = 32;
 /// A new image is written once the changes since the last one exceed both this and half the image size.
-const LEAST_CHANGES_BYTES: u64 = 1 << 20;
+const MIN_COMPACTION_BYTES: u64 = 1 << 20;
 
 #[derive(Debug, thiserror::Error)]
-pub enum StateError {
+pub enum StateStoreError {
     #[error("the stored state in {dir} cannot be used: {source}")]
     Sled { dir: PathBuf, source: sled::Error },
     #[error("the stored state in {dir} cannot be synced: {source}")]
     Sync { dir: PathBuf, source: io::Error },
     #[error("cannot spawn a thread to write the stored state: {0}; raise this user's thread limit")]
-    NoThread(#[source] io::Error),
+    ThreadSpawn(#[source] io::Error),
     #[error("the stored state has a corrupt record: {0}")]
-    Record(#[from] DecodeError),
+    CorruptRecord(#[from] DecodeError),
     #[error("the stored state is missing {0}")]
     Missing(&'static str),
     #[error(transparent)]
@@ -53,17 +54,17 @@ pub enum StateError {
     Panicked { dir: PathBuf },
 }
 
-impl StateError {
+impl StateStoreError {
     /// The underlying I/O error, if this is a disk failure rather than corruption.
     pub fn disk_error(&self) -> Option<io::Error> {
         let error = match self {
-            StateError::Sled { source: sled::Error::Io(error), .. } => error,
-            StateError::Sync { source, .. } => source,
+            StateStoreError::Sled { source: sled::Error::Io(error), .. } => error,
+            StateStoreError::Sync { source, .. } => source,
             _ => return None,
         };
         // sled retains only the `Debug` text of the OS error, so rebuild a readable message.
         Some(match error.kind() {
-            _ if OutOfFiles::from_error(error).is_some() => {
+            _ if FdExhaustion::from_error(error).is_some() => {
                 error.raw_os_error().map_or(error.kind().into(), io::Error::from_raw_os_error)
             }
             kind @ (io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded) => kind.into(),
@@ -80,22 +81,22 @@ pub struct StateUpdate {
     pub delta_added: Vec<(u64, DeltaEntry)>,
     pub delta_dropped: Vec<u64>,
     /// Changed operator overrides. `None` means removed.
-    pub kept_overrides: Vec<(Key, Option<KeptOverride>)>,
+    pub operator_overrides: Vec<(InstanceKey, Option<OperatorOverride>)>,
     /// An empty value replaces churn data that is no longer tracked.
-    pub turnovers: Vec<(AppName, Turnover)>,
+    pub churn: Vec<(AppName, InstanceChurn)>,
     pub health: Vec<HealthRecord>,
 }
 
 #[derive(Debug)]
 pub enum InstanceUpdate {
-    Document(Key, Arc<Registration>),
+    Document(InstanceKey, Arc<Registration>),
     /// Only the lease changed; the document is already stored.
-    Lease(Key, Arc<Registration>),
-    Removed(Key),
+    Lease(InstanceKey, Arc<Registration>),
+    Removed(InstanceKey),
 }
 
 /// A persisted state. The header gives the last log entry that it includes.
-pub type StoredState = (StateHeader, Snapshot);
+pub type StoredState = (StateHeader, RegistrySnapshot);
 
 /// Stores a full image of the state followed by blocks of incremental changes. When the changes grow too
 /// large, a new image starts a new generation. Blocks are append-only, and only those referenced by the
@@ -106,16 +107,16 @@ pub struct StateStore {
     dir: PathBuf,
     /// The last header written, or `None` if the store is empty.
     header: Mutex<Option<StoredHeader>>,
-    formats: StorageFormats,
+    formats: StorageFormatRange,
 }
 
 impl StateStore {
     /// Opens the store, failing if its format is not in `formats`. The contents are not validated until
     /// [`StateStore::load`].
-    pub fn open(dir: &Path, formats: StorageFormats) -> Result<Self, StateError> {
+    pub fn open(dir: &Path, formats: StorageFormatRange) -> Result<Self, StateStoreError> {
         let config = sled::Config::new().path(dir).cache_capacity(CACHE_BYTES).flush_every_ms(None);
         let opened = catch_panic(dir, || config.open())?;
-        let db = opened.map_err(|source| StateError::Sled { dir: dir.to_owned(), source })?;
+        let db = opened.map_err(|source| StateStoreError::Sled { dir: dir.to_owned(), source })?;
         let store = Self { db, dir: dir.to_owned(), header: Mutex::default(), formats };
         *store.header() = catch_panic(dir, || store.read_header())??;
         Ok(store)
@@ -127,12 +128,12 @@ impl StateStore {
 
     /// Reads the stored state, or returns `None` if the store is empty. Consistency between records is
     /// checked later, by [`rs_registry_core::registry::Registry::from_snapshot`].
-    pub fn load(&self) -> Result<Option<StoredState>, StateError> {
+    pub fn load(&self) -> Result<Option<StoredState>, StateStoreError> {
         catch_panic(&self.dir, || self.read_all())?
     }
 
-    fn read_header(&self) -> Result<Option<StoredHeader>, StateError> {
-        let header = self.db.get(keys::HEADER).map_err(|error| self.sled(error))?;
+    fn read_header(&self) -> Result<Option<StoredHeader>, StateStoreError> {
+        let header = self.db.get(keys::HEADER).map_err(|error| self.sled_error(error))?;
         let Some(header) = header else {
             return Ok(None);
         };
@@ -142,17 +143,17 @@ impl StateStore {
         Ok(Some(header))
     }
 
-    fn read_all(&self) -> Result<Option<StoredState>, StateError> {
+    fn read_all(&self) -> Result<Option<StoredState>, StateStoreError> {
         let Some(stored) = self.read_header()? else {
             return Ok(None);
         };
         let mut decoder = StateDecoder::default();
         let mut blocks = self.db.scan_prefix(keys::generation(stored.generation));
         for number in 0..stored.blocks {
-            let block = blocks.next().ok_or(StateError::Missing("a block"))?;
-            let (key, block) = block.map_err(|error| self.sled(error))?;
+            let block = blocks.next().ok_or(StateStoreError::Missing("a block"))?;
+            let (key, block) = block.map_err(|error| self.sled_error(error))?;
             if key != keys::block(stored.generation, number) {
-                return Err(StateError::Missing("a block"));
+                return Err(StateStoreError::Missing("a block"));
             }
             let block = if stored.packed { decompress(&block)? } else { Bytes::copy_from_slice(&block) };
             if number < stored.image_blocks {
@@ -161,9 +162,9 @@ impl StateStore {
                 decoder.add_changes(block)?;
             }
         }
-        let header = stored.state.ok_or(StateError::Missing("its header"))?;
-        let Records { registrations, delta, kept_overrides, turnovers, health } = decoder.finish()?;
-        let snapshot = Snapshot {
+        let header = stored.state.ok_or(StateStoreError::Missing("its header"))?;
+        let DecodedRecords { registrations, delta, operator_overrides, churn, health } = decoder.finish()?;
+        let snapshot = RegistrySnapshot {
             now_ms: header.now_ms,
             sequence: header.sequence,
             state_hash: header.state_hash,
@@ -173,43 +174,43 @@ impl StateStore {
             cluster_ids: decode_cluster_ids(&header.cluster_ids)?,
             registrations,
             delta,
-            kept_overrides,
-            turnovers,
+            operator_overrides,
+            churn_by_app: churn,
             health,
-            known_troubles: header.known_troubles.iter().map(decode_known_trouble).collect(),
+            legacy_alerts: header.known_troubles.iter().map(decode_legacy_alert).collect(),
         };
         Ok(Some((header, snapshot)))
     }
 
     /// Whether the next write must be a full image: the store is empty, predates block compression, or has
     /// accumulated too many changes.
-    pub fn needs_whole(&self) -> bool {
+    pub fn needs_full_image(&self) -> bool {
         self.header().as_ref().is_none_or(|stored| {
             let changes_bytes = stored.bytes.saturating_sub(stored.image_bytes);
-            !stored.packed || changes_bytes > LEAST_CHANGES_BYTES.max(stored.image_bytes / 2)
+            !stored.packed || changes_bytes > MIN_COMPACTION_BYTES.max(stored.image_bytes / 2)
         })
     }
 
     /// Atomically appends the changes since the last write. Fails if the store has no image yet.
-    pub fn write(&self, update: &StateUpdate) -> Result<(), StateError> {
+    pub fn write(&self, update: &StateUpdate) -> Result<(), StateStoreError> {
         let mut header = self.header();
-        let mut stored = header.clone().ok_or(StateError::Missing("a full image"))?;
-        self.append(&mut stored, state_block::changes(update))?;
+        let mut stored = header.clone().ok_or(StateStoreError::Missing("a full image"))?;
+        self.append(&mut stored, state_block::encode_changes(update))?;
         stored.state = Some(update.header.clone());
-        self.finish(&mut header, stored)
+        self.commit_header(&mut header, stored)
     }
 
     /// Replaces the stored state with a full image. On failure, the previous state remains intact.
-    pub fn replace(&self, state: &StateHeader, snapshot: &Snapshot) -> Result<(), StateError> {
+    pub fn replace(&self, state: &StateHeader, snapshot: &RegistrySnapshot) -> Result<(), StateStoreError> {
         let mut header = self.header();
         let generation = header.as_ref().map_or(0, |stored| stored.generation + 1);
         let mut stored = StoredHeader { generation, packed: true, ..StoredHeader::default() };
-        self.append(&mut stored, state_block::image(snapshot))?;
+        self.append(&mut stored, state_block::encode_image(snapshot))?;
         stored.state = Some(state.clone());
         stored.image_blocks = stored.blocks;
         stored.image_bytes = stored.bytes;
-        self.finish(&mut header, stored)?;
-        self.remove_all_but(generation)
+        self.commit_header(&mut header, stored)?;
+        self.remove_other_generations(generation)
     }
 
     /// Appends blocks. They take effect once the header references them.
@@ -217,11 +218,11 @@ impl StateStore {
         &self,
         stored: &mut StoredHeader,
         blocks: impl Iterator<Item = Vec<u8>>,
-    ) -> Result<(), StateError> {
+    ) -> Result<(), StateStoreError> {
         let mut blocks = blocks.peekable();
         while blocks.peek().is_some() {
             let mut batch = sled::Batch::default();
-            for block in blocks.by_ref().take(BATCH_BLOCKS) {
+            for block in blocks.by_ref().take(BLOCKS_PER_BATCH) {
                 stored.bytes += block.len() as u64;
                 let block = if stored.packed { compress(&block) } else { block };
                 batch.insert(keys::block(stored.generation, stored.blocks), block);
@@ -232,32 +233,36 @@ impl StateStore {
         Ok(())
     }
 
-    fn finish(&self, header: &mut Option<StoredHeader>, stored: StoredHeader) -> Result<(), StateError> {
+    fn commit_header(
+        &self,
+        header: &mut Option<StoredHeader>,
+        stored: StoredHeader,
+    ) -> Result<(), StateStoreError> {
         let mut batch = sled::Batch::default();
         batch.insert(keys::HEADER, stored.encode_to_vec());
         self.apply(batch)?;
         *header = Some(stored);
-        self.db.flush().map(drop).map_err(|error| self.sled(error))
+        self.db.flush().map(drop).map_err(|error| self.sled_error(error))
     }
 
     /// Removes the blocks of all other generations, including unfinished ones.
-    fn remove_all_but(&self, generation: u64) -> Result<(), StateError> {
-        let kept = keys::generation(generation);
-        let mut keys = self.db.scan_prefix([keys::BLOCK]).keys();
+    fn remove_other_generations(&self, generation: u64) -> Result<(), StateStoreError> {
+        let current_prefix = keys::generation(generation);
+        let mut keys = self.db.scan_prefix([keys::BLOCK_PREFIX]).keys();
         loop {
             let mut batch = sled::Batch::default();
-            let mut records = 0;
+            let mut removed = 0;
             for key in keys.by_ref() {
-                let key = key.map_err(|error| self.sled(error))?;
-                if !key.starts_with(&kept) {
+                let key = key.map_err(|error| self.sled_error(error))?;
+                if !key.starts_with(&current_prefix) {
                     batch.remove(key);
-                    records += 1;
+                    removed += 1;
                 }
-                if records == BATCH_BLOCKS {
+                if removed == BLOCKS_PER_BATCH {
                     break;
                 }
             }
-            if records == 0 {
+            if removed == 0 {
                 return Ok(());
             }
             self.apply(batch)?;
@@ -269,32 +274,33 @@ impl StateStore {
     }
 
     /// Syncs all previous writes so that they survive power loss.
-    pub fn sync(&self) -> Result<(), StateError> {
-        self.db.flush().map_err(|error| self.sled(error))?;
+    pub fn sync(&self) -> Result<(), StateStoreError> {
+        self.db.flush().map_err(|error| self.sled_error(error))?;
         let synced = File::open(self.dir.join("db")).and_then(|file| file.sync_data());
-        synced.map_err(|source| StateError::Sync { dir: self.dir.clone(), source })
+        synced.map_err(|source| StateStoreError::Sync { dir: self.dir.clone(), source })
     }
 
     #[cfg(test)]
-    pub(super) fn records(&self) -> &sled::Db {
+    pub(super) fn raw_db(&self) -> &sled::Db {
         &self.db
     }
 
-    fn apply(&self, batch: sled::Batch) -> Result<(), StateError> {
-        let applied = self.db.apply_batch(batch).map_err(|error| self.sled(error));
+    fn apply(&self, batch: sled::Batch) -> Result<(), StateStoreError> {
+        let applied = self.db.apply_batch(batch).map_err(|error| self.sled_error(error));
         collect_garbage();
         applied
     }
 
-    fn sled(&self, source: sled::Error) -> StateError {
-        StateError::Sled { dir: self.dir.clone(), source }
+    fn sled_error(&self, source: sled::Error) -> StateStoreError {
+        StateStoreError::Sled { dir: self.dir.clone(), source }
     }
 }
 
 /// Converts a panic into an error, because sled panics on some kinds of corruption. The panic message still
 /// goes to stderr.
-fn catch_panic<T>(dir: &Path, read: impl FnOnce() -> T) -> Result<T, StateError> {
-    std::panic::catch_unwind(AssertUnwindSafe(read)).map_err(|_| StateError::Panicked { dir: dir.to_owned() })
+fn catch_panic<T>(dir: &Path, read: impl FnOnce() -> T) -> Result<T, StateStoreError> {
+    std::panic::catch_unwind(AssertUnwindSafe(read))
+        .map_err(|_| StateStoreError::Panicked { dir: dir.to_owned() })
 }
 
 /// Frees the pages that a batch replaced. The epoch collector frees a little each time a thread enters sled,
@@ -312,16 +318,16 @@ mod tests {
 
     #[test]
     fn only_io_errors_are_disk_errors() {
-        let sled = |source| StateError::Sled { dir: PathBuf::from("state"), source };
+        let sled = |source| StateStoreError::Sled { dir: PathBuf::from("state"), source };
         let full = io::Error::new(io::ErrorKind::StorageFull, "Os { code: 28 }");
         let text = sled(sled::Error::Io(full)).disk_error().map(|error| error.to_string());
         assert_eq!(text.as_deref(), Some("no storage space"));
         assert!(sled(sled::Error::ReportableBug("damage".to_owned())).disk_error().is_none());
-        assert!(StateError::Missing("a lease").disk_error().is_none());
+        assert!(StateStoreError::Missing("a lease").disk_error().is_none());
     }
 
     #[test]
-    fn a_panic_of_sled_is_an_error_that_names_the_directory() {
+    fn sled_panic_becomes_an_error_with_the_path() {
         let panicked = catch_panic(Path::new("some/state"), || panic!("tried to serialize"));
         let text = panicked.map(|()| "none").expect_err("panic is caught").to_string();
         assert!(text.contains("some/state"), "{text}");

@@ -7,43 +7,46 @@ use bytes::Bytes;
 use prost::Message;
 use rs_registry_core::encoding::message::StateBlock;
 use rs_registry_core::encoding::{
-    DecodeError, StoredKeys, decode_delta_entry, decode_kept_override, decode_lease, decode_turnover,
-    encode_delta_entry, encode_kept_override, encode_lease, encode_registration, encode_removal,
-    encode_turnover, message,
+    DecodeError, KeyDecoder, decode_churn, decode_delta_entry, decode_lease, decode_operator_override,
+    encode_churn, encode_delta_entry, encode_lease, encode_operator_override, encode_registration,
+    encode_removal, message,
 };
 use rs_registry_core::registry::{
-    AppName, DeltaEntry, EncodedInstance, HealthRecord, HealthState, KeptOverride, Key, Registration,
-    Snapshot, Turnover,
+    AppName, DeltaEntry, EncodedInstance, HealthRecord, HealthState, InstanceChurn, InstanceKey,
+    OperatorOverride, Registration, RegistrySnapshot,
 };
 
 use super::state::{InstanceUpdate, StateUpdate};
 
 /// Target block size. sled rewrites up to 16 adjacent records at a time and spills anything over 128 KiB to a
 /// separate file. Sixteen blocks stay below that even if they are incompressible.
-const BLOCK_BYTES: usize = 7 << 10;
+const TARGET_BLOCK_BYTES: usize = 7 << 10;
 
 /// Encodes a full image of the state.
-pub fn image(snapshot: &Snapshot) -> impl Iterator<Item = Vec<u8>> {
-    let registrations = snapshot.registrations.iter().map(|(key, held)| encode_registration(key, held));
+pub fn encode_image(snapshot: &RegistrySnapshot) -> impl Iterator<Item = Vec<u8>> {
+    let registrations = snapshot.registrations.iter().map(|(key, record)| encode_registration(key, record));
     let delta = snapshot.delta.iter().map(|(seq, entry)| encode_delta_entry(*seq, entry));
-    let kept = snapshot.kept_overrides.iter().map(|(key, kept)| kept_override(key, Some(kept)));
-    let turnovers = snapshot.turnovers.iter().map(turnover);
+    let override_record = snapshot
+        .operator_overrides
+        .iter()
+        .map(|(key, override_record)| override_block(key, Some(override_record)));
+    let churn = snapshot.churn_by_app.iter().map(app_churn);
     let health = snapshot.health.records().map(|record| health_record(&record));
-    blocks(
+    merge_blocks(
         registrations
             .map(registration)
             .chain(delta.map(delta_entry))
-            .chain(kept)
-            .chain(turnovers)
+            .chain(override_record)
+            .chain(churn)
             .chain(health),
     )
 }
 
 /// Encodes the changes since the last flush.
-pub fn changes(update: &StateUpdate) -> impl Iterator<Item = Vec<u8>> {
+pub fn encode_changes(update: &StateUpdate) -> impl Iterator<Item = Vec<u8>> {
     let instances = update.instances.iter().map(|instance| match instance {
-        InstanceUpdate::Document(key, held) => encode_registration(key, held),
-        InstanceUpdate::Lease(key, held) => encode_lease(key, held),
+        InstanceUpdate::Document(key, record) => encode_registration(key, record),
+        InstanceUpdate::Lease(key, record) => encode_lease(key, record),
         InstanceUpdate::Removed(key) => encode_removal(key),
     });
     let added = update.delta_added.iter().map(|(seq, entry)| encode_delta_entry(*seq, entry));
@@ -51,15 +54,18 @@ pub fn changes(update: &StateUpdate) -> impl Iterator<Item = Vec<u8>> {
         .delta_dropped
         .iter()
         .map(|seq| StateBlock { delta_dropped: vec![*seq], ..StateBlock::default() });
-    let kept = update.kept_overrides.iter().map(|(key, kept)| kept_override(key, kept.as_ref()));
-    let turnovers = update.turnovers.iter().map(turnover);
-    blocks(
+    let override_record = update
+        .operator_overrides
+        .iter()
+        .map(|(key, override_record)| override_block(key, override_record.as_ref()));
+    let churn = update.churn.iter().map(app_churn);
+    merge_blocks(
         instances
             .map(registration)
             .chain(added.map(delta_entry))
             .chain(dropped)
-            .chain(kept)
-            .chain(turnovers)
+            .chain(override_record)
+            .chain(churn)
             .chain(update.health.iter().map(health_record)),
     )
 }
@@ -72,27 +78,30 @@ fn delta_entry(entry: message::DeltaEntry) -> StateBlock {
     StateBlock { delta: vec![entry], ..StateBlock::default() }
 }
 
-fn kept_override(key: &Key, kept: Option<&KeptOverride>) -> StateBlock {
-    StateBlock { kept_overrides: vec![encode_kept_override(key, kept)], ..StateBlock::default() }
+fn override_block(key: &InstanceKey, override_record: Option<&OperatorOverride>) -> StateBlock {
+    StateBlock {
+        kept_overrides: vec![encode_operator_override(key, override_record)],
+        ..StateBlock::default()
+    }
 }
 
 fn health_record(record: &HealthRecord) -> StateBlock {
     StateBlock { health: vec![record.into()], ..StateBlock::default() }
 }
 
-fn turnover((app, turnover): &(AppName, Turnover)) -> StateBlock {
-    StateBlock { turnovers: vec![encode_turnover(app, turnover)], ..StateBlock::default() }
+fn app_churn((app, app_churn): &(AppName, InstanceChurn)) -> StateBlock {
+    StateBlock { turnovers: vec![encode_churn(app, app_churn)], ..StateBlock::default() }
 }
 
 /// Merges single-record blocks into larger ones. This relies on concatenated protobuf messages decoding as
 /// one merged message.
-fn blocks(small: impl Iterator<Item = StateBlock>) -> impl Iterator<Item = Vec<u8>> {
-    let mut small = small.peekable();
+fn merge_blocks(records: impl Iterator<Item = StateBlock>) -> impl Iterator<Item = Vec<u8>> {
+    let mut records = records.peekable();
     std::iter::from_fn(move || {
-        small.peek()?;
+        records.peek()?;
         let mut bytes = Vec::new();
-        while bytes.len() < BLOCK_BYTES
-            && let Some(next) = small.next()
+        while bytes.len() < TARGET_BLOCK_BYTES
+            && let Some(next) = records.next()
         {
             bytes.extend_from_slice(&next.encode_to_vec());
         }
@@ -103,22 +112,22 @@ fn blocks(small: impl Iterator<Item = StateBlock>) -> impl Iterator<Item = Vec<u
 /// Decodes a stored state from its blocks, which must be added in write order.
 #[derive(Default)]
 pub struct StateDecoder {
-    keys: StoredKeys,
-    registrations: Vec<(Key, Arc<Registration>)>,
-    changed: BTreeMap<Key, ChangedInstance>,
+    keys: KeyDecoder,
+    registrations: Vec<(InstanceKey, Arc<Registration>)>,
+    changed: BTreeMap<InstanceKey, ChangedInstance>,
     delta: BTreeMap<u64, DeltaEntry>,
-    kept_overrides: BTreeMap<Key, KeptOverride>,
-    turnovers: BTreeMap<AppName, Turnover>,
+    operator_overrides: BTreeMap<InstanceKey, OperatorOverride>,
+    churn: BTreeMap<AppName, InstanceChurn>,
     health: HealthState,
 }
 
 /// The decoded records. Delta entries are sorted by sequence number and all others by key.
 #[derive(Default)]
-pub struct Records {
-    pub registrations: Vec<(Key, Arc<Registration>)>,
+pub struct DecodedRecords {
+    pub registrations: Vec<(InstanceKey, Arc<Registration>)>,
     pub delta: Vec<(u64, DeltaEntry)>,
-    pub kept_overrides: Vec<(Key, KeptOverride)>,
-    pub turnovers: Vec<(AppName, Turnover)>,
+    pub operator_overrides: Vec<(InstanceKey, OperatorOverride)>,
+    pub churn: Vec<(AppName, InstanceChurn)>,
     pub health: HealthState,
 }
 
@@ -134,13 +143,13 @@ impl StateDecoder {
     pub fn add_image(&mut self, block: Bytes) -> Result<(), DecodeError> {
         let block = StateBlock::decode(block)?;
         for stored in block.registrations {
-            let key = self.keys.key(&stored.app, &stored.id)?;
+            let key = self.keys.decode(&stored.app, &stored.id)?;
             let lease = stored.lease.ok_or(DecodeError::Missing("a lease"))?;
-            let registration = decode_lease(lease, EncodedInstance::stored(&stored.instance))?;
+            let registration = decode_lease(lease, EncodedInstance::from_stored(&stored.instance))?;
             self.registrations.push((key, Arc::new(registration)));
         }
-        self.add_kept_overrides(block.kept_overrides)?;
-        self.add_turnovers(block.turnovers)?;
+        self.add_operator_overrides(block.kept_overrides)?;
+        self.add_churn(block.turnovers)?;
         self.add_health(block.health)?;
         self.add_delta(block.delta, block.delta_dropped)
     }
@@ -149,7 +158,7 @@ impl StateDecoder {
     pub fn add_changes(&mut self, block: Bytes) -> Result<(), DecodeError> {
         let block = StateBlock::decode(block)?;
         for stored in block.registrations {
-            let key = self.keys.key(&stored.app, &stored.id)?;
+            let key = self.keys.decode(&stored.app, &stored.id)?;
             let changed = match stored.lease {
                 None => ChangedInstance::Removed,
                 Some(lease) if stored.instance.is_empty() => match self.changed.remove(&key) {
@@ -161,14 +170,15 @@ impl StateDecoder {
                     }
                     Some(ChangedInstance::Lease(_)) | None => ChangedInstance::Lease(lease),
                 },
-                Some(lease) => {
-                    ChangedInstance::Replaced(decode_lease(lease, EncodedInstance::stored(&stored.instance))?)
-                }
+                Some(lease) => ChangedInstance::Replaced(decode_lease(
+                    lease,
+                    EncodedInstance::from_stored(&stored.instance),
+                )?),
             };
             self.changed.insert(key, changed);
         }
-        self.add_kept_overrides(block.kept_overrides)?;
-        self.add_turnovers(block.turnovers)?;
+        self.add_operator_overrides(block.kept_overrides)?;
+        self.add_churn(block.turnovers)?;
         self.add_health(block.health)?;
         self.add_delta(block.delta, block.delta_dropped)
     }
@@ -177,19 +187,19 @@ impl StateDecoder {
         stored.into_iter().try_for_each(|record| record.try_into().map(|record| self.health.put(record)))
     }
 
-    fn add_turnovers(&mut self, stored: Vec<message::Turnover>) -> Result<(), DecodeError> {
+    fn add_churn(&mut self, stored: Vec<message::Turnover>) -> Result<(), DecodeError> {
         for stored in stored {
-            let (app, turnover) = decode_turnover(stored)?;
-            self.turnovers.insert(app, turnover);
+            let (app, app_churn) = decode_churn(stored)?;
+            self.churn.insert(app, app_churn);
         }
         Ok(())
     }
 
-    fn add_kept_overrides(&mut self, stored: Vec<message::KeptOverride>) -> Result<(), DecodeError> {
+    fn add_operator_overrides(&mut self, stored: Vec<message::KeptOverride>) -> Result<(), DecodeError> {
         for stored in stored {
-            match decode_kept_override(stored)? {
-                (key, Some(kept)) => drop(self.kept_overrides.insert(key, kept)),
-                (key, None) => drop(self.kept_overrides.remove(&key)),
+            match decode_operator_override(stored)? {
+                (key, Some(override_record)) => drop(self.operator_overrides.insert(key, override_record)),
+                (key, None) => drop(self.operator_overrides.remove(&key)),
             }
         }
         Ok(())
@@ -207,35 +217,35 @@ impl StateDecoder {
     }
 
     /// Applies the changes to the image. Fails if a lease has no document.
-    pub fn finish(self) -> Result<Records, DecodeError> {
+    pub fn finish(self) -> Result<DecodedRecords, DecodeError> {
         let delta = self.delta.into_iter().collect();
-        let kept_overrides = self.kept_overrides.into_iter().collect();
-        let turnovers = self.turnovers.into_iter().collect();
+        let operator_overrides = self.operator_overrides.into_iter().collect();
+        let churn = self.churn.into_iter().collect();
         if self.changed.is_empty() {
-            return Ok(Records {
+            return Ok(DecodedRecords {
                 registrations: self.registrations,
                 delta,
-                kept_overrides,
-                turnovers,
+                operator_overrides,
+                churn,
                 health: self.health,
             });
         }
         let mut merged = Vec::with_capacity(self.registrations.len() + self.changed.len());
         let mut changed = self.changed.into_iter().peekable();
         for (key, before) in self.registrations {
-            while let Some((new, change)) = changed.next_if(|(new, _)| *new < key) {
-                merged.extend(change.apply(None)?.map(|after| (new, after)));
+            while let Some((changed_key, change)) = changed.next_if(|(changed_key, _)| *changed_key < key) {
+                merged.extend(change.apply(None)?.map(|after| (changed_key, after)));
             }
-            let after = match changed.next_if(|(new, _)| *new == key) {
+            let after = match changed.next_if(|(changed_key, _)| *changed_key == key) {
                 Some((_, change)) => change.apply(Some(before))?,
                 None => Some(before),
             };
             merged.extend(after.map(|after| (key, after)));
         }
-        for (new, change) in changed {
-            merged.extend(change.apply(None)?.map(|after| (new, after)));
+        for (changed_key, change) in changed {
+            merged.extend(change.apply(None)?.map(|after| (changed_key, after)));
         }
-        Ok(Records { registrations: merged, delta, kept_overrides, turnovers, health: self.health })
+        Ok(DecodedRecords { registrations: merged, delta, operator_overrides, churn, health: self.health })
     }
 }
 

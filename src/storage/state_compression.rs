@@ -15,15 +15,15 @@ pub fn compress(block: &[u8]) -> Vec<u8> {
 
 /// Reverses [`compress`]. An implausible length is rejected before any memory is allocated.
 pub fn decompress(compressed: &[u8]) -> Result<Bytes, DecodeError> {
-    let (length, rest) = uncompressed_size(compressed).map_err(|_| NOT_COMPRESSED)?;
+    let (length, rest) = uncompressed_size(compressed).map_err(|_| INVALID_BLOCK)?;
     if length > rest.len().saturating_mul(MAX_RATIO) {
-        return Err(NOT_COMPRESSED);
+        return Err(INVALID_BLOCK);
     }
-    let block = block::decompress(rest, length).map_err(|_| NOT_COMPRESSED)?;
-    if block.len() == length { Ok(block.into()) } else { Err(NOT_COMPRESSED) }
+    let block = block::decompress(rest, length).map_err(|_| INVALID_BLOCK)?;
+    if block.len() == length { Ok(block.into()) } else { Err(INVALID_BLOCK) }
 }
 
-const NOT_COMPRESSED: DecodeError = DecodeError::Missing("a compressed block");
+const INVALID_BLOCK: DecodeError = DecodeError::Missing("a compressed block");
 
 #[cfg(test)]
 mod tests {
@@ -33,20 +33,20 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_was_compressed_comes_back(
+        fn compression_round_trips(
             words in proptest::collection::vec("[a-c]{0,9}", 0..300),
             noise in proptest::collection::vec(any::<u8>(), 0..300),
         ) {
             let block = [words.concat().as_bytes(), &noise, words.concat().as_bytes()].concat();
-            let packed = compress(&block);
-            prop_assert_eq!(decompress(&packed).unwrap(), &block);
-            for cut in 0..packed.len() {
-                prop_assert!(decompress(&packed[..cut]).is_err(), "truncated to {}", cut);
+            let compressed = compress(&block);
+            prop_assert_eq!(decompress(&compressed).unwrap(), &block);
+            for cut in 0..compressed.len() {
+                prop_assert!(decompress(&compressed[..cut]).is_err(), "truncated to {}", cut);
             }
         }
 
         #[test]
-        fn other_bytes_are_an_error_or_stay_small(bytes in proptest::collection::vec(any::<u8>(), 0..300)) {
+        fn arbitrary_input_fails_or_has_bounded_output(bytes in proptest::collection::vec(any::<u8>(), 0..300)) {
             if let Ok(block) = decompress(&bytes) {
                 prop_assert!(block.len() <= bytes.len() * MAX_RATIO);
             }
@@ -54,11 +54,11 @@ mod tests {
     }
 
     #[test]
-    fn a_false_length_is_refused() {
-        let mut packed = compress(&[7; 1000]);
-        packed[..4].copy_from_slice(&u32::MAX.to_le_bytes());
-        assert!(decompress(&packed).is_err());
-        packed[..4].copy_from_slice(&1001_u32.to_le_bytes());
-        assert!(decompress(&packed).is_err());
+    fn rejects_wrong_length_prefix() {
+        let mut compressed = compress(&[7; 1000]);
+        compressed[..4].copy_from_slice(&u32::MAX.to_le_bytes());
+        assert!(decompress(&compressed).is_err());
+        compressed[..4].copy_from_slice(&1001_u32.to_le_bytes());
+        assert!(decompress(&compressed).is_err());
     }
 }

@@ -4,13 +4,13 @@ use std::path::Path;
 use std::{fs, io};
 
 use proptest::prelude::*;
-use rs_registry_core::cluster::StorageFormats;
+use rs_registry_core::cluster::StorageFormatRange;
 use rs_registry_core::encoding::message::{LogId, StateHeader, StoredHeader};
 use rs_registry_core::encoding::{
-    encode_cluster_ids, encode_known_trouble, encode_peer_progress, encode_self_preservation,
+    encode_cluster_ids, encode_legacy_alert, encode_peer_progress, encode_self_preservation,
 };
-use rs_registry_core::registry::arbitrary::{Entry, entries, key_of, plain_instance};
-use rs_registry_core::registry::{LoadError, Origin, Registry, Snapshot};
+use rs_registry_core::registry::arbitrary::{TestEntry, entries, key_of, plain_instance};
+use rs_registry_core::registry::{Origin, Registry, RegistryLoadError, RegistrySnapshot};
 
 use super::state_compression::decompress;
 use super::*;
@@ -26,17 +26,17 @@ fn header(registry: &Registry) -> StateHeader {
         peer_progress: encode_peer_progress(registry.peer_progress()),
         format: registry.format().to_stored(),
         cluster_ids: encode_cluster_ids(registry.cluster_ids()),
-        kept_overrides: registry.kept_overrides().len() as u64,
-        turnovers: registry.turnovers().len() as u64,
+        kept_overrides: registry.operator_overrides().len() as u64,
+        turnovers: registry.churn_by_app().len() as u64,
         health_records: registry.stored_health().record_count() as u64,
-        known_troubles: registry.known_troubles().map(encode_known_trouble).collect(),
+        known_troubles: registry.legacy_alerts().map(encode_legacy_alert).collect(),
         ..StateHeader::default()
     }
 }
 
 fn small_registry() -> Registry {
     let mut registry = Registry::default();
-    registry.advance(1_700_000_000_000, &mut Vec::new());
+    registry.advance_time(1_700_000_000_000, &mut Vec::new());
     for id in ["a", "b"] {
         let key = key_of("APP", id);
         let instance = plain_instance(&key).into();
@@ -61,26 +61,26 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(32))]
 
     #[test]
-    fn a_snapshot_comes_back_as_it_was_written(entries in entries(20)) {
+    fn snapshot_round_trips(entries in entries(20)) {
         let mut registry = Registry::default();
-        entries.iter().for_each(|entry: &Entry| drop(entry.apply(&mut registry)));
+        entries.iter().for_each(|entry: &TestEntry| drop(entry.apply(&mut registry)));
         let dir = tempfile::tempdir().unwrap();
-        let snapshots = SnapshotDir::open(dir.path(), StorageFormats::THIS).unwrap();
+        let snapshots = SnapshotDir::open(dir.path(), StorageFormatRange::SUPPORTED).unwrap();
         let expected = (header(&registry), registry.snapshot());
         prop_assert_eq!(&write(&snapshots, &registry).read().unwrap(), &expected);
-        let current = SnapshotDir::open(dir.path(), StorageFormats::THIS).unwrap().current().unwrap().unwrap();
+        let current = SnapshotDir::open(dir.path(), StorageFormatRange::SUPPORTED).unwrap().current().unwrap().unwrap();
         prop_assert_eq!(&current.header().unwrap(), &expected.0);
         prop_assert_eq!(current.read().unwrap(), expected);
     }
 
     #[test]
-    fn a_state_stored_as_a_whole_comes_back(first in entries(10), second in entries(10)) {
+    fn full_image_round_trips(first in entries(10), second in entries(10)) {
         let dir = tempfile::tempdir().unwrap();
-        let store = StateStore::open(dir.path(), StorageFormats::THIS).unwrap();
+        let store = StateStore::open(dir.path(), StorageFormatRange::SUPPORTED).unwrap();
         prop_assert!(store.load().unwrap().is_none());
         for entries in [first, second] {
             let mut registry = Registry::default();
-            entries.iter().for_each(|entry: &Entry| drop(entry.apply(&mut registry)));
+            entries.iter().for_each(|entry: &TestEntry| drop(entry.apply(&mut registry)));
             store.replace(&header(&registry), &registry.snapshot()).unwrap();
             store.sync().unwrap();
             prop_assert_eq!(store.load().unwrap().unwrap(), (header(&registry), registry.snapshot()));
@@ -89,25 +89,25 @@ proptest! {
 }
 
 /// Asserts that a current snapshot with these bytes is moved aside instead of being read.
-fn assert_moved_aside(bytes: &[u8], damage: &str) {
+fn assert_moved_aside(bytes: &[u8], corruption: &str) {
     let dir = tempfile::tempdir().unwrap();
     fs::write(dir.path().join("current"), bytes).unwrap();
-    let snapshots = SnapshotDir::open(dir.path(), StorageFormats::THIS).unwrap();
-    assert!(snapshots.current().unwrap().is_none(), "{damage}");
-    assert_eq!(names(dir.path()), ["damaged"], "{damage}");
-    assert_eq!(fs::read(dir.path().join("damaged")).unwrap(), bytes, "{damage}");
-    assert!(snapshots.current().unwrap().is_none(), "{damage}");
+    let snapshots = SnapshotDir::open(dir.path(), StorageFormatRange::SUPPORTED).unwrap();
+    assert!(snapshots.current().unwrap().is_none(), "{corruption}");
+    assert_eq!(names(dir.path()), ["damaged"], "{corruption}");
+    assert_eq!(fs::read(dir.path().join("damaged")).unwrap(), bytes, "{corruption}");
+    assert!(snapshots.current().unwrap().is_none(), "{corruption}");
 
     // The same bytes must also be rejected when received from another node.
     let incoming = snapshots.incoming().unwrap();
     io::Write::write_all(&mut incoming.file(), bytes).unwrap();
-    incoming.read().expect_err(damage);
+    incoming.read().expect_err(corruption);
 }
 
 #[test]
-fn a_snapshot_that_is_cut_short_anywhere_is_refused() {
+fn rejects_truncated_snapshot() {
     let dir = tempfile::tempdir().unwrap();
-    write(&SnapshotDir::open(dir.path(), StorageFormats::THIS).unwrap(), &small_registry());
+    write(&SnapshotDir::open(dir.path(), StorageFormatRange::SUPPORTED).unwrap(), &small_registry());
     let bytes = fs::read(dir.path().join("current")).unwrap();
     for length in 0..bytes.len() {
         assert_moved_aside(&bytes[..length], &format!("{length} bytes"));
@@ -116,23 +116,23 @@ fn a_snapshot_that_is_cut_short_anywhere_is_refused() {
 }
 
 #[test]
-fn a_snapshot_with_any_byte_changed_is_refused() {
+fn rejects_snapshot_with_any_corrupt_byte() {
     let dir = tempfile::tempdir().unwrap();
-    write(&SnapshotDir::open(dir.path(), StorageFormats::THIS).unwrap(), &small_registry());
+    write(&SnapshotDir::open(dir.path(), StorageFormatRange::SUPPORTED).unwrap(), &small_registry());
     let bytes = fs::read(dir.path().join("current")).unwrap();
     for at in 0..bytes.len() {
         for flip in [1, 0x80, 0xff] {
-            let mut damaged = bytes.clone();
-            damaged[at] ^= flip;
-            assert_moved_aside(&damaged, &format!("byte {at} ^ {flip:02x}"));
+            let mut corrupt = bytes.clone();
+            corrupt[at] ^= flip;
+            assert_moved_aside(&corrupt, &format!("byte {at} ^ {flip:02x}"));
         }
     }
 }
 
 /// The files are not corrupt, so the newer version must still be able to use them.
 #[test]
-fn files_of_a_newer_program_are_refused_and_not_changed() {
-    let newer = StorageFormats::THIS.and_the_next();
+fn files_in_a_newer_format_are_rejected_and_preserved() {
+    let newer = StorageFormatRange::SUPPORTED.with_next_format();
     let mut registry = small_registry();
     registry.raise_format(newer.newest());
     let dir = tempfile::tempdir().unwrap();
@@ -142,11 +142,17 @@ fn files_of_a_newer_program_are_refused_and_not_changed() {
     store.replace(&header(&registry), &registry.snapshot()).unwrap();
     drop(store);
 
-    let refused =
-        SnapshotDir::open(&snapshots, StorageFormats::THIS).unwrap().current().unwrap_err().to_string();
-    assert!(refused.contains("the newest that this version supports"), "{refused}");
+    let error = SnapshotDir::open(&snapshots, StorageFormatRange::SUPPORTED)
+        .unwrap()
+        .current()
+        .unwrap_err()
+        .to_string();
+    assert!(error.contains("the newest that this version supports"), "{error}");
     assert_eq!(names(&snapshots), ["current"]);
-    assert!(matches!(StateStore::open(&state, StorageFormats::THIS), Err(StateError::Format(_))));
+    assert!(matches!(
+        StateStore::open(&state, StorageFormatRange::SUPPORTED),
+        Err(StateStoreError::Format(_))
+    ));
 
     let read = SnapshotDir::open(&snapshots, newer).unwrap().current().unwrap().unwrap().read().unwrap();
     assert_eq!(Registry::from_snapshot(read.1).unwrap().format(), newer.newest());
@@ -157,7 +163,7 @@ fn files_of_a_newer_program_are_refused_and_not_changed() {
 #[test]
 fn only_unfinished_files_are_removed() {
     let dir = tempfile::tempdir().unwrap();
-    let snapshots = SnapshotDir::open(dir.path(), StorageFormats::THIS).unwrap();
+    let snapshots = SnapshotDir::open(dir.path(), StorageFormatRange::SUPPORTED).unwrap();
     write(&snapshots, &small_registry());
     fs::write(dir.path().join("writing"), b"half").unwrap();
     let incoming = snapshots.incoming().unwrap();
@@ -168,7 +174,7 @@ fn only_unfinished_files_are_removed() {
     drop(incoming);
     assert_eq!(names(dir.path()), ["current", "damaged", "incoming-7", "writing"]);
 
-    let snapshots = SnapshotDir::open(dir.path(), StorageFormats::THIS).unwrap();
+    let snapshots = SnapshotDir::open(dir.path(), StorageFormatRange::SUPPORTED).unwrap();
     assert_eq!(names(dir.path()), ["current", "damaged"]);
     assert_eq!(snapshots.current().unwrap().unwrap().read().unwrap().1, small_registry().snapshot());
 }
@@ -176,7 +182,7 @@ fn only_unfinished_files_are_removed() {
 #[test]
 fn an_open_snapshot_stays_readable_after_it_is_replaced() {
     let dir = tempfile::tempdir().unwrap();
-    let snapshots = SnapshotDir::open(dir.path(), StorageFormats::THIS).unwrap();
+    let snapshots = SnapshotDir::open(dir.path(), StorageFormatRange::SUPPORTED).unwrap();
     let older = write(&snapshots, &small_registry());
     let newer = write(&snapshots, &Registry::default());
     assert_eq!(older.read().unwrap().1, small_registry().snapshot());
@@ -188,7 +194,7 @@ fn an_open_snapshot_stays_readable_after_it_is_replaced() {
 #[test]
 fn an_older_snapshot_does_not_replace_a_newer_one() {
     let dir = tempfile::tempdir().unwrap();
-    let snapshots = SnapshotDir::open(dir.path(), StorageFormats::THIS).unwrap();
+    let snapshots = SnapshotDir::open(dir.path(), StorageFormatRange::SUPPORTED).unwrap();
     let at = |index| StateHeader { applied: Some(LogId { term: 1, index }), ..header(&small_registry()) };
     let snapshot = small_registry().snapshot();
     snapshots.write(&at(9), &snapshot).unwrap();
@@ -199,106 +205,108 @@ fn an_older_snapshot_does_not_replace_a_newer_one() {
 }
 
 /// Stores a state, corrupts its records and reloads it.
-fn load_after(damage: impl FnOnce(&sled::Db)) -> Result<Option<StoredState>, StateError> {
+fn load_after(corruption: impl FnOnce(&sled::Db)) -> Result<Option<StoredState>, StateStoreError> {
     let dir = tempfile::tempdir().unwrap();
     let registry = small_registry();
-    let store = StateStore::open(dir.path(), StorageFormats::THIS).unwrap();
+    let store = StateStore::open(dir.path(), StorageFormatRange::SUPPORTED).unwrap();
     store.replace(&header(&Registry::default()), &Registry::default().snapshot()).unwrap();
-    store.write(&everything(&registry)).unwrap();
+    store.write(&full_update(&registry)).unwrap();
     assert_eq!(store.load().unwrap().unwrap().1, registry.snapshot());
-    damage(store.records());
+    corruption(store.raw_db());
     store.load()
 }
 
 /// An update that turns an empty registry into `registry`.
-fn everything(registry: &Registry) -> StateUpdate {
+fn full_update(registry: &Registry) -> StateUpdate {
     let instances = registry.registrations();
     StateUpdate {
         header: header(registry),
-        instances: instances.map(|(key, held)| InstanceUpdate::Document(key, held.clone())).collect(),
-        delta_added: registry.snapshot().delta,
-        kept_overrides: registry
-            .kept_overrides()
-            .map(|(key, kept)| (key.clone(), Some(kept.clone())))
+        instances: instances
+            .map(|(key, registration)| InstanceUpdate::Document(key, registration.clone()))
             .collect(),
-        turnovers: registry.snapshot().turnovers,
+        delta_added: registry.snapshot().delta,
+        operator_overrides: registry
+            .operator_overrides()
+            .map(|(key, entry)| (key.clone(), Some(entry.clone())))
+            .collect(),
+        churn: registry.snapshot().churn_by_app,
         health: registry.stored_health().records().collect(),
         ..StateUpdate::default()
     }
 }
 
-fn is_whole(loaded: Result<Option<StoredState>, StateError>) -> bool {
+fn is_consistent(loaded: Result<Option<StoredState>, StateStoreError>) -> bool {
     let Ok(Some((_, snapshot))) = loaded else { return false };
-    let registry: Result<Registry, LoadError> = Registry::from_snapshot(snapshot);
+    let registry: Result<Registry, RegistryLoadError> = Registry::from_snapshot(snapshot);
     registry.is_ok()
 }
 
 #[test]
-fn a_lost_or_damaged_record_of_the_stored_state_is_an_error() {
+fn detects_missing_or_corrupt_state_record() {
     let mut records: Vec<(Vec<u8>, Vec<u8>)> = Vec::new();
-    assert!(is_whole(load_after(|db| {
+    assert!(is_consistent(load_after(|db| {
         records = db.iter().map(|record| record.unwrap()).map(|(k, v)| (k.to_vec(), v.to_vec())).collect();
     })));
     // The header, and one block of changes after an empty image.
     assert_eq!(records.len(), 2);
     for (key, value) in &records {
         let lost = load_after(|db| drop(db.remove(key).unwrap()));
-        assert!(!is_whole(lost), "without {key:?}");
+        assert!(!is_consistent(lost), "without {key:?}");
         if key.as_slice() == keys::HEADER {
             continue;
         }
         let mut harmless = 0;
         for at in 0..value.len() {
-            let mut damaged = value.clone();
-            damaged[at] ^= 1;
-            let loaded = load_after(|db| drop(db.insert(key, damaged.clone()).unwrap()));
+            let mut corrupt = value.clone();
+            corrupt[at] ^= 1;
+            let loaded = load_after(|db| drop(db.insert(key, corrupt.clone()).unwrap()));
             // LZ4 can encode the same data in several ways, so a flipped bit may be harmless.
-            let says_the_same = decompress(&damaged).is_ok_and(|block| block == decompress(value).unwrap());
-            assert_eq!(is_whole(loaded), says_the_same, "byte {at} of {key:?}");
-            harmless += usize::from(says_the_same);
+            let is_equivalent = decompress(&corrupt).is_ok_and(|block| block == decompress(value).unwrap());
+            assert_eq!(is_consistent(loaded), is_equivalent, "byte {at} of {key:?}");
+            harmless += usize::from(is_equivalent);
         }
         assert!(harmless * 10 < value.len(), "{harmless} of {} bytes", value.len());
     }
 }
 
 #[test]
-fn a_state_without_compression_is_read_and_replaced() {
+fn uncompressed_state_is_read_and_migrated() {
     use prost::Message;
     let dir = tempfile::tempdir().unwrap();
-    let store = StateStore::open(dir.path(), StorageFormats::THIS).unwrap();
+    let store = StateStore::open(dir.path(), StorageFormatRange::SUPPORTED).unwrap();
     let registry = small_registry();
     store.replace(&header(&registry), &registry.snapshot()).unwrap();
-    store.write(&everything(&registry)).unwrap();
-    for (key, block) in store.records().scan_prefix([keys::BLOCK]).map(Result::unwrap) {
-        drop(store.records().insert(key, decompress(&block).unwrap().to_vec()).unwrap());
+    store.write(&full_update(&registry)).unwrap();
+    for (key, block) in store.raw_db().scan_prefix([keys::BLOCK_PREFIX]).map(Result::unwrap) {
+        drop(store.raw_db().insert(key, decompress(&block).unwrap().to_vec()).unwrap());
     }
-    let packed = store.records().get(keys::HEADER).unwrap().unwrap();
+    let packed = store.raw_db().get(keys::HEADER).unwrap().unwrap();
     let plain = StoredHeader { packed: false, ..StoredHeader::decode(&*packed).unwrap() };
-    drop(store.records().insert(keys::HEADER, plain.encode_to_vec()).unwrap());
+    drop(store.raw_db().insert(keys::HEADER, plain.encode_to_vec()).unwrap());
     drop(store);
 
-    let store = StateStore::open(dir.path(), StorageFormats::THIS).unwrap();
+    let store = StateStore::open(dir.path(), StorageFormatRange::SUPPORTED).unwrap();
     assert_eq!(store.load().unwrap().unwrap().1, registry.snapshot());
-    assert!(store.needs_whole());
-    store.write(&everything(&registry)).unwrap();
+    assert!(store.needs_full_image());
+    store.write(&full_update(&registry)).unwrap();
     assert_eq!(store.load().unwrap().unwrap().1, registry.snapshot());
     store.replace(&header(&registry), &registry.snapshot()).unwrap();
-    assert!(!store.needs_whole());
+    assert!(!store.needs_full_image());
     assert_eq!(store.load().unwrap().unwrap().1, registry.snapshot());
 }
 
 #[test]
-fn a_header_that_does_not_match_the_state_is_refused() {
+fn rejects_header_that_does_not_match_the_state() {
     use prost::Message;
     let registry = small_registry();
     let good = header(&registry);
     let stored =
         |state| StoredHeader { state: Some(state), blocks: 1, packed: true, ..StoredHeader::default() };
-    let as_it_was = load_after(|db| {
+    let unmodified = load_after(|db| {
         let header = stored(good.clone()).encode_to_vec();
         drop(db.insert(keys::HEADER, header).unwrap());
     });
-    assert!(is_whole(as_it_was));
+    assert!(is_consistent(unmodified));
     for other in [
         StateHeader { now_ms: good.now_ms + 1, ..good.clone() },
         StateHeader { sequence: good.sequence + 1, ..good.clone() },
@@ -306,18 +314,19 @@ fn a_header_that_does_not_match_the_state_is_refused() {
     ] {
         let loaded =
             load_after(|db| drop(db.insert(keys::HEADER, stored(other.clone()).encode_to_vec()).unwrap()));
-        assert!(!is_whole(loaded), "{other:?}");
+        assert!(!is_consistent(loaded), "{other:?}");
     }
-    let empty: Snapshot = load_after(|db| db.clear().unwrap()).unwrap().map(|(_, it)| it).unwrap_or_default();
-    assert_eq!(empty, Snapshot::default());
+    let empty: RegistrySnapshot =
+        load_after(|db| db.clear().unwrap()).unwrap().map(|(_, it)| it).unwrap_or_default();
+    assert_eq!(empty, RegistrySnapshot::default());
 }
 
 #[test]
 fn changes_are_appended_until_a_new_image_is_due() {
     const INSTANCES: usize = 100;
     let dir = tempfile::tempdir().unwrap();
-    let store = StateStore::open(dir.path(), StorageFormats::THIS).unwrap();
-    assert!(store.needs_whole());
+    let store = StateStore::open(dir.path(), StorageFormatRange::SUPPORTED).unwrap();
+    assert!(store.needs_full_image());
     let (mut registry, mut changes) = (Registry::default(), Vec::new());
     let keys: Vec<_> = (0..INSTANCES).map(|number| key_of("APP", &format!("i{number:03}"))).collect();
     for key in &keys {
@@ -326,7 +335,7 @@ fn changes_are_appended_until_a_new_image_is_due() {
     store.replace(&header(&registry), &registry.snapshot()).unwrap();
     let mut written = 0;
     let mut stored_delta: Vec<u64> = registry.snapshot().delta.iter().map(|(seq, _)| *seq).collect();
-    while !store.needs_whole() {
+    while !store.needs_full_image() {
         // One instance is new, one is removed, and the others are renewed.
         let (old, new) = (&keys[written % INSTANCES], key_of("APP", &format!("n{written:05}")));
         registry.cancel(old, Origin::Client, &mut changes);
@@ -345,7 +354,7 @@ fn changes_are_appended_until_a_new_image_is_due() {
             delta_added: delta.iter().filter(|(seq, _)| !before.contains(seq)).cloned().collect(),
             delta_dropped: before
                 .into_iter()
-                .filter(|seq| !delta.iter().any(|(kept, _)| kept == seq))
+                .filter(|seq| !delta.iter().any(|(entry, _)| entry == seq))
                 .collect(),
             ..StateUpdate::default()
         };
@@ -353,30 +362,30 @@ fn changes_are_appended_until_a_new_image_is_due() {
         stored_delta.extend(delta.iter().map(|(seq, _)| *seq));
         written += 1;
         // Loading gets slower with each update, so check at exponential intervals.
-        if written.is_power_of_two() || store.needs_whole() {
+        if written.is_power_of_two() || store.needs_full_image() {
             assert_eq!(store.load().unwrap().unwrap(), (header(&registry), registry.snapshot()));
         }
     }
     assert!(written > 10, "{written}");
     store.replace(&header(&registry), &registry.snapshot()).unwrap();
-    assert!(!store.needs_whole());
+    assert!(!store.needs_full_image());
     assert_eq!(store.load().unwrap().unwrap(), (header(&registry), registry.snapshot()));
-    let blocks = store.records().scan_prefix([keys::BLOCK]).keys().map(Result::unwrap);
+    let blocks = store.raw_db().scan_prefix([keys::BLOCK_PREFIX]).keys().map(Result::unwrap);
     assert!(blocks.into_iter().all(|key| key.starts_with(&keys::generation(1))));
 }
 
 #[test]
 fn unfinished_writes_are_ignored() {
     let dir = tempfile::tempdir().unwrap();
-    let store = StateStore::open(dir.path(), StorageFormats::THIS).unwrap();
+    let store = StateStore::open(dir.path(), StorageFormatRange::SUPPORTED).unwrap();
     let registry = small_registry();
     store.replace(&header(&registry), &registry.snapshot()).unwrap();
     // Unreferenced blocks in the current generation and the next one.
     for (generation, number) in [(0, 1), (0, 2), (1, 0), (1, 1)] {
-        store.records().insert(keys::block(generation, number), b"half of it").unwrap();
+        store.raw_db().insert(keys::block(generation, number), b"half of it").unwrap();
     }
     assert_eq!(store.load().unwrap().unwrap().1, registry.snapshot());
-    store.write(&StateUpdate { delta_dropped: vec![0], ..everything(&registry) }).unwrap();
+    store.write(&StateUpdate { delta_dropped: vec![0], ..full_update(&registry) }).unwrap();
     assert_eq!(store.load().unwrap().unwrap().1, registry.snapshot());
     store.replace(&header(&registry), &registry.snapshot()).unwrap();
     assert_eq!(store.load().unwrap().unwrap().1, registry.snapshot());

@@ -8,23 +8,23 @@ use std::sync::{Arc, Mutex};
 use bytes::Bytes;
 use prost::Message;
 use rs_registry_core::registry::AppName;
-use rs_registry_core::view::{AppView, Members, View};
+use rs_registry_core::view::{AppView, ServiceMembers, View};
 use rs_registry_support::metrics::XdsMetrics;
 use rs_registry_support::runtime::lock;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::client::Client;
+use super::client::XdsClient;
 use super::clusters::cluster;
-use super::endpoints::assignment;
+use super::endpoints::load_assignment;
 use super::listener::listener;
 use super::name;
 use super::resource_type::ResourceType;
 
 /// Size limit of the resource cache, including keys. The cache is cleared when it is exceeded.
-const MOST_BYTES: usize = 64 * 1024 * 1024;
+const MAX_CACHE_BYTES: usize = 64 * 1024 * 1024;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Resource {
+pub struct EncodedResource {
     /// A content hash, so that all nodes agree on it. For endpoints it also covers the cluster's content.
     pub version: u64,
     pub value: Bytes,
@@ -34,39 +34,39 @@ pub struct Resource {
 
 /// Cache of encoded resources. An entry is valid while the stamp of its instances is unchanged.
 #[derive(Debug, Default)]
-pub struct Catalog {
-    kept: Mutex<Kept>,
+pub struct ResourceCatalog {
+    cache: Mutex<ResourceCache>,
     metrics: Arc<XdsMetrics>,
 }
 
 #[derive(Debug, Default)]
-struct Kept {
-    resources: HashMap<Key, Made>,
+struct ResourceCache {
+    resources: HashMap<CacheKey, CacheEntry>,
     bytes: usize,
 }
 
 #[derive(Debug, Clone)]
-struct Made {
+struct CacheEntry {
     stamp: u64,
-    resource: Resource,
+    resource: EncodedResource,
     /// The zones in which the resource has endpoints.
     zones: Arc<[String]>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-struct Key {
+struct CacheKey {
     resource_type: ResourceType,
     name: Box<str>,
     /// The VIP address that the name resolves to, if it is not an application name.
     vip: Option<Box<str>>,
-    client: Client,
+    client: XdsClient,
 }
 
 /// Provides the resources of one view for one client.
-pub struct Source<'s> {
-    pub catalog: &'s Catalog,
+pub struct ResourceSource<'s> {
+    pub catalog: &'s ResourceCatalog,
     pub view: &'s View,
-    pub client: &'s Client,
+    pub client: &'s XdsClient,
     pub changed_since: ChangedSince<'s>,
 }
 
@@ -74,35 +74,35 @@ pub struct Source<'s> {
 /// may include changes that are not in the view yet.
 pub type ChangedSince<'s> = &'s dyn Fn(u64) -> Option<BTreeSet<AppName>>;
 
-impl Catalog {
+impl ResourceCatalog {
     pub fn new(metrics: Arc<XdsMetrics>) -> Self {
-        Self { kept: Mutex::default(), metrics }
+        Self { cache: Mutex::default(), metrics }
     }
 }
 
-impl Kept {
-    fn put(&mut self, key: Key, made: Made) {
-        let size = |made: &Made| {
-            let texts = made.zones.iter().map(String::len).sum::<usize>() + made.resource.value.len();
-            size_of::<(Key, Made)>() + key.name.len() + key.client.zone.len() + texts
+impl ResourceCache {
+    fn insert(&mut self, key: CacheKey, entry: CacheEntry) {
+        let size = |entry: &CacheEntry| {
+            let payload = entry.zones.iter().map(String::len).sum::<usize>() + entry.resource.value.len();
+            size_of::<(CacheKey, CacheEntry)>() + key.name.len() + key.client.zone.len() + payload
         };
-        let new = size(&made);
-        if self.bytes + new > MOST_BYTES {
+        let entry_size = size(&entry);
+        if self.bytes + entry_size > MAX_CACHE_BYTES {
             *self = Self::default();
         }
-        self.bytes += new;
-        if let Some(former) = self.resources.get(&key) {
-            self.bytes -= size(former);
+        self.bytes += entry_size;
+        if let Some(previous) = self.resources.get(&key) {
+            self.bytes -= size(previous);
         }
-        self.resources.insert(key, made);
+        self.resources.insert(key, entry);
     }
 }
 
-impl Source<'_> {
+impl ResourceSource<'_> {
     /// Returns the resource names of a wildcard subscription, optionally limited to the applications in
     /// `among`. Listeners must be requested by name. An application with a gRPC port has a second cluster for
     /// it.
-    pub fn names<'n>(
+    pub fn wildcard_names<'n>(
         &'n self,
         resource_type: &ResourceType,
         among: Option<&'n BTreeSet<AppName>>,
@@ -112,25 +112,25 @@ impl Source<'_> {
             (_, None) => Box::new(self.view.applications()),
             (_, Some(among)) => Box::new(among.iter().filter_map(|name| self.view.application(name))),
         };
-        Box::new(applications.flat_map(|application| self.names_of(application)))
+        Box::new(applications.flat_map(|application| self.cluster_names(application)))
     }
 
-    fn names_of<'n>(&self, application: &'n AppView) -> impl Iterator<Item = Cow<'n, str>> + use<'n> {
+    fn cluster_names<'n>(&self, application: &'n AppView) -> impl Iterator<Item = Cow<'n, str>> + use<'n> {
         let name = application.name().as_str();
-        let has_second = !self.client.is_grpc && application.has_grpc_port();
-        let for_grpc = has_second.then(|| Cow::Owned(name::with_grpc(name)));
+        let has_grpc_cluster = !self.client.is_grpc && application.has_grpc_port();
+        let for_grpc = has_grpc_cluster.then(|| Cow::Owned(name::with_grpc_suffix(name)));
         [Some(Cow::Borrowed(name)), for_grpc].into_iter().flatten()
     }
 
     /// Whether a wildcard subscription includes this name.
-    pub fn is_listed(&self, name: &str) -> bool {
+    pub fn matches_wildcard(&self, name: &str) -> bool {
         let for_grpc = || self.view.application(name::without_port(name));
         self.view.application(name).is_some()
-            || for_grpc().is_some_and(|it| self.names_of(it).any(|listed| listed == name))
+            || for_grpc().is_some_and(|it| self.cluster_names(it).any(|listed| listed == name))
     }
 
     /// Whether the resource is known to be unchanged since this log index. May return false negatives.
-    pub fn is_same_since(&self, index: u64, name: &str) -> bool {
+    pub fn is_unchanged_since(&self, index: u64, name: &str) -> bool {
         let members = name::members(self.view, name).filter(|members| members.vip().is_none());
         members.is_some_and(|members| members.applications().all(|it| it.changed_at() <= index))
     }
@@ -146,65 +146,76 @@ impl Source<'_> {
         resource_type: &ResourceType,
         name: &str,
         had_instances: bool,
-    ) -> Option<Resource> {
-        let needs_one = *resource_type == ResourceType::Endpoints
+    ) -> Option<EncodedResource> {
+        let always_exists = *resource_type == ResourceType::Endpoints
             || self.client.is_node_js
             || (self.client.is_grpc && !had_instances);
-        if !needs_one && !self.is_registered(name) {
+        if !always_exists && !self.is_registered(name) {
             return None;
         }
-        let in_no_zone = Client { zone: Box::default(), ..*self.client };
-        let made = self.made(resource_type, name, &in_no_zone)?;
+        let zoneless_client = XdsClient { zone: Box::default(), ..*self.client };
+        let get_or_encode = self.get_or_encode(resource_type, name, &zoneless_client)?;
         // Clients in zones without instances share one cache entry: some report their host name as their
         // zone.
-        let is_near = made.zones.iter().any(|zone| self.client.is_in_zone(zone));
-        let made = if is_near { self.made(resource_type, name, self.client)? } else { made };
-        Some(made.resource)
+        let has_local_endpoints = get_or_encode.zones.iter().any(|zone| self.client.is_in_zone(zone));
+        let get_or_encode = if has_local_endpoints {
+            self.get_or_encode(resource_type, name, self.client)?
+        } else {
+            get_or_encode
+        };
+        Some(get_or_encode.resource)
     }
 
     fn is_registered(&self, name: &str) -> bool {
-        let is_for_grpc = !self.client.is_grpc && name::wants_grpc(name);
+        let is_for_grpc = !self.client.is_grpc && name::has_grpc_suffix(name);
         let members = name::members(self.view, name);
         members.is_some_and(|members| !is_for_grpc || members.applications().any(AppView::has_grpc_port))
     }
 
-    fn made(&self, resource_type: &ResourceType, name: &str, client: &Client) -> Option<Made> {
+    fn get_or_encode(
+        &self,
+        resource_type: &ResourceType,
+        name: &str,
+        client: &XdsClient,
+    ) -> Option<CacheEntry> {
         let members = name::members(self.view, name);
         let stamp = match (&members, resource_type) {
             (_, ResourceType::Other(_)) => return None,
-            (Some(members), _) => members.stamp(),
+            (Some(members), _) => members.fingerprint(),
             (None, _) => return Some(self.encode(resource_type, name, client, None)),
         };
-        let vip = members.as_ref().and_then(Members::vip).map(Box::from);
+        let vip = members.as_ref().and_then(ServiceMembers::vip).map(Box::from);
         let key =
-            Key { resource_type: resource_type.clone(), name: name.into(), vip, client: client.clone() };
-        let lock = || lock(&self.catalog.kept);
-        if let Some(made) = lock().resources.get(&key).filter(|made| made.stamp == stamp) {
-            return Some(made.clone());
+            CacheKey { resource_type: resource_type.clone(), name: name.into(), vip, client: client.clone() };
+        let lock = || lock(&self.catalog.cache);
+        if let Some(get_or_encode) =
+            lock().resources.get(&key).filter(|get_or_encode| get_or_encode.stamp == stamp)
+        {
+            return Some(get_or_encode.clone());
         }
-        let made = self.encode(resource_type, name, client, members);
-        lock().put(key, made.clone());
-        Some(made)
+        let get_or_encode = self.encode(resource_type, name, client, members);
+        lock().insert(key, get_or_encode.clone());
+        Some(get_or_encode)
     }
 
     fn encode(
         &self,
         resource_type: &ResourceType,
         name: &str,
-        client: &Client,
-        members: Option<Members<'_>>,
-    ) -> Made {
-        let stamp = members.as_ref().map_or(0, Members::stamp);
+        client: &XdsClient,
+        members: Option<ServiceMembers<'_>>,
+    ) -> CacheEntry {
+        let stamp = members.as_ref().map_or(0, ServiceMembers::fingerprint);
         let is_registered = members.is_some();
-        let registrations = members.iter().flat_map(Members::registrations);
+        let registrations = members.iter().flat_map(ServiceMembers::registrations);
         let (mut seed, mut zones) = (0, Vec::new());
         let value = match resource_type {
             ResourceType::Clusters => cluster(name, registrations, client).encode_to_vec(),
             ResourceType::Endpoints => {
-                let (assignment, left_out) = assignment(name, registrations, client);
-                self.catalog.metrics.without_address.inc_by(left_out.without_address);
-                self.catalog.metrics.without_port.inc_by(left_out.without_port);
-                self.catalog.metrics.replaced.inc_by(left_out.replaced);
+                let (assignment, skipped) = load_assignment(name, registrations, client);
+                self.catalog.metrics.without_address.inc_by(skipped.without_address);
+                self.catalog.metrics.without_port.inc_by(skipped.without_port);
+                self.catalog.metrics.replaced.inc_by(skipped.replaced);
                 // Envoy does not activate an updated cluster until it receives endpoints for it. Seeding with
                 // the cluster version forces a resend, even if Envoy reconnects between the two responses.
                 seed =
@@ -219,7 +230,7 @@ impl Source<'_> {
         // Change the version when an empty cluster gains instances, so that it is resent and the subscription
         // records `had_instances`.
         let version = xxh3_64_with_seed(&value, seed.wrapping_add(u64::from(is_registered)));
-        let resource = Resource { version, value: value.into(), is_registered };
-        Made { stamp, resource, zones: zones.into() }
+        let resource = EncodedResource { version, value: value.into(), is_registered };
+        CacheEntry { stamp, resource, zones: zones.into() }
     }
 }

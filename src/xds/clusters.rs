@@ -2,8 +2,8 @@
 
 use rs_registry_core::registry::Registration;
 
-use super::client::Client;
-use super::cluster_traits::{Balancing, ClusterTraits};
+use super::client::XdsClient;
+use super::cluster_traits::{BalancingPolicy, ClusterOptions};
 use super::message::api_config_source::ApiType;
 use super::message::cluster::{DiscoveryType, LbPolicy};
 use super::message::config_source::ApiVersion;
@@ -13,43 +13,43 @@ use super::message::{
     AggregatedConfigSource, Any, ApiConfigSource, Cluster, ConfigSource, EdsClusterConfig, GrpcService,
     LoadBalancingPolicy, TypedExtensionConfig, WrrLocality,
 };
-use super::resource_type::any;
+use super::resource_type::pack_any;
 
 /// The documented name of the Envoy cluster that points to the registry when it is not the ADS server.
-const REGISTRY: &str = "registry";
+const REGISTRY_CLUSTER: &str = "registry";
 const LB_POLICIES: &str = "type.googleapis.com/envoy.extensions.load_balancing_policies";
 
 pub fn cluster<'r>(
     name: &str,
     registrations: impl Iterator<Item = &'r Registration>,
-    client: &Client,
+    client: &XdsClient,
 ) -> Cluster {
-    let traits = ClusterTraits::of(name, registrations);
-    let is_least_request = traits.balancing == Balancing::LeastRequest && !client.is_grpc;
+    let options = ClusterOptions::of(name, registrations);
+    let is_least_request = options.balancing == BalancingPolicy::LeastRequest && !client.is_grpc;
     let mut cluster = Cluster {
         name: name.to_owned(),
         r#type: DiscoveryType::Eds.into(),
-        eds_cluster_config: Some(EdsClusterConfig { eds_config: Some(source(client)) }),
+        eds_cluster_config: Some(EdsClusterConfig { eds_config: Some(eds_config_source(client)) }),
         // A gRPC client rejects the entire response if it does not support the policy in this field.
         lb_policy: if is_least_request { LbPolicy::LeastRequest } else { LbPolicy::RoundRobin }.into(),
-        circuit_breakers: Some(traits.circuit_breakers()),
+        circuit_breakers: Some(options.circuit_breakers()),
         ..Cluster::default()
     };
     if client.is_grpc {
-        cluster.load_balancing_policy = grpc_policy(traits.balancing);
+        cluster.load_balancing_policy = grpc_policy(options.balancing);
     } else {
-        traits.add_for_envoy(&mut cluster);
+        options.apply_envoy_options(&mut cluster);
     }
     cluster
 }
 
-fn source(client: &Client) -> ConfigSource {
+fn eds_config_source(client: &XdsClient) -> ConfigSource {
     let resource_api_version = ApiVersion::V3.into();
-    if !client.is_apart {
+    if !client.is_non_ads {
         let ads = Some(AggregatedConfigSource {});
         return ConfigSource { ads, resource_api_version, ..ConfigSource::default() };
     }
-    let registry = GrpcService { envoy_grpc: Some(EnvoyGrpc { cluster_name: REGISTRY.to_owned() }) };
+    let registry = GrpcService { envoy_grpc: Some(EnvoyGrpc { cluster_name: REGISTRY_CLUSTER.to_owned() }) };
     let api_config_source = Some(ApiConfigSource {
         api_type: ApiType::Grpc.into(),
         grpc_services: vec![registry],
@@ -59,16 +59,18 @@ fn source(client: &Client) -> ConfigSource {
 }
 
 /// Returns a policy list, so that clients that do not support the preferred policy fall back to round robin.
-fn grpc_policy(balancing: Balancing) -> Option<LoadBalancingPolicy> {
-    let first = match balancing {
-        Balancing::RoundRobin => return None,
-        Balancing::LeastRequest => "least_request.v3.LeastRequest",
-        Balancing::WeightedRoundRobin => "client_side_weighted_round_robin.v3.ClientSideWeightedRoundRobin",
+fn grpc_policy(balancing: BalancingPolicy) -> Option<LoadBalancingPolicy> {
+    let preferred = match balancing {
+        BalancingPolicy::RoundRobin => return None,
+        BalancingPolicy::LeastRequest => "least_request.v3.LeastRequest",
+        BalancingPolicy::WeightedRoundRobin => {
+            "client_side_weighted_round_robin.v3.ClientSideWeightedRoundRobin"
+        }
     };
     let empty = |name: &str| Any { type_url: format!("{LB_POLICIES}.{name}"), ..Any::default() };
-    let policies = [empty(first), empty("round_robin.v3.RoundRobin")].map(policy).into();
+    let policies = [empty(preferred), empty("round_robin.v3.RoundRobin")].map(policy).into();
     let by_locality = WrrLocality { endpoint_picking_policy: Some(LoadBalancingPolicy { policies }) };
-    let by_locality = any(&format!("{LB_POLICIES}.wrr_locality.v3.WrrLocality"), &by_locality);
+    let by_locality = pack_any(&format!("{LB_POLICIES}.wrr_locality.v3.WrrLocality"), &by_locality);
     Some(LoadBalancingPolicy { policies: vec![policy(by_locality)] })
 }
 

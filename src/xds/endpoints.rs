@@ -8,10 +8,10 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::net::SocketAddr;
 
-use rs_registry_core::registry::{Endpoint, Host, Registration, Status, Summary};
+use rs_registry_core::registry::{Endpoint, Host, InstanceSummary, Registration, Status};
 
-use super::client::Client;
-use super::cluster_traits::{TLS, texts};
+use super::client::XdsClient;
+use super::cluster_traits::{TLS_KEY, string_struct};
 use super::message::lb_endpoint::HealthStatus;
 use super::message::{
     self, Address, ClusterLoadAssignment, LbEndpoint, Locality, LocalityLbEndpoints, Metadata, SocketAddress,
@@ -20,18 +20,18 @@ use super::message::{
 use super::name;
 
 /// xDS weights are integers. An instance weight of 1 maps to this value, which allows fractional weights.
-const WEIGHT_STEP: f64 = 100.0;
+const WEIGHT_SCALE: f64 = 100.0;
 
 /// Envoy's metadata namespaces for subset load balancing and for transport socket matching.
-const FOR_ROUTES: &str = "envoy.lb";
-const FOR_SOCKETS: &str = "envoy.transport_socket_match";
+const LB_NAMESPACE: &str = "envoy.lb";
+const TRANSPORT_SOCKET_NAMESPACE: &str = "envoy.transport_socket_match";
 /// Limits on the number and size of an endpoint's metadata entries. Subset selectors are short.
-const MOST_METADATA: usize = 32;
+const MAX_METADATA_ENTRIES: usize = 32;
 const MAX_METADATA_BYTES: usize = 128;
 
 /// Counts of instances that should receive traffic but were skipped, by reason.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct LeftOut {
+pub struct SkippedInstances {
     /// The instance has a host name instead of an IP address.
     pub without_address: u64,
     pub without_port: u64,
@@ -40,7 +40,7 @@ pub struct LeftOut {
 }
 
 /// An instance that is included in the load assignment.
-struct Served {
+struct EligibleInstance {
     /// Region and zone. Both may be empty.
     locality: (String, String),
     /// Whether it receives new requests.
@@ -57,20 +57,21 @@ struct Served {
 ///
 /// `OUT_OF_SERVICE` instances are listed as draining, but only while their zone has an `UP` instance: Envoy
 /// routes to endpoints of any status when it has no healthy ones. Instances with weight 0 are omitted.
-pub fn assignment<'r>(
+pub fn load_assignment<'r>(
     name: &str,
     registrations: impl Iterator<Item = &'r Registration>,
-    client: &Client,
-) -> (ClusterLoadAssignment, LeftOut) {
-    let (served, left_out) = served(registrations, client, name::wants_grpc(name));
-    let most_weight = f64::from(u32::MAX) / served.len().max(1) as f64;
-    let are_weighted = served.values().any(|instance| instance.is_up && instance.weight != 1.0);
+    client: &XdsClient,
+) -> (ClusterLoadAssignment, SkippedInstances) {
+    let (eligible_instances, skipped) =
+        eligible_instances(registrations, client, name::has_grpc_suffix(name));
+    let max_weight = f64::from(u32::MAX) / eligible_instances.len().max(1) as f64;
+    let are_weighted = eligible_instances.values().any(|instance| instance.is_up && instance.weight != 1.0);
     let mut localities: BTreeMap<(String, String), (u32, Vec<LbEndpoint>)> = BTreeMap::new();
-    for (addr, instance) in served {
+    for (addr, instance) in eligible_instances {
         let (up, endpoints) = localities.entry(instance.locality).or_default();
         *up += u32::from(instance.is_up);
         // The sum of all weights must fit in 32 bits.
-        let weight = (instance.weight * WEIGHT_STEP).round().clamp(1.0, most_weight.floor()) as u32;
+        let weight = (instance.weight * WEIGHT_SCALE).round().clamp(1.0, max_weight.floor()) as u32;
         endpoints.push(LbEndpoint {
             endpoint: Some(message::Endpoint { address: Some(address(addr)), hostname: instance.host_name }),
             health_status: if instance.is_up { HealthStatus::Healthy } else { HealthStatus::Draining }.into(),
@@ -79,23 +80,23 @@ pub fn assignment<'r>(
         });
     }
     localities.retain(|_, (up, _)| *up > 0);
-    let has_near = localities.keys().any(|(_, zone)| client.is_in_zone(zone));
+    let has_local_zone = localities.keys().any(|(_, zone)| client.is_in_zone(zone));
     let endpoints = localities.into_iter().map(|((region, zone), (up, lb_endpoints))| LocalityLbEndpoints {
-        priority: u32::from(has_near && !client.is_in_zone(&zone)),
+        priority: u32::from(has_local_zone && !client.is_in_zone(&zone)),
         locality: Some(Locality { region, zone }),
         lb_endpoints,
         // Exclude draining endpoints, or the rest of the locality would absorb their share.
         load_balancing_weight: Some(UInt32Value { value: up }),
     });
-    (ClusterLoadAssignment { cluster_name: name.to_owned(), endpoints: endpoints.collect() }, left_out)
+    (ClusterLoadAssignment { cluster_name: name.to_owned(), endpoints: endpoints.collect() }, skipped)
 }
 
-fn served<'r>(
+fn eligible_instances<'r>(
     registrations: impl Iterator<Item = &'r Registration>,
-    client: &Client,
+    client: &XdsClient,
     is_for_grpc: bool,
-) -> (BTreeMap<SocketAddr, Served>, LeftOut) {
-    let (mut served, mut left_out) = (BTreeMap::new(), LeftOut::default());
+) -> (BTreeMap<SocketAddr, EligibleInstance>, SkippedInstances) {
+    let (mut eligible_instances, mut skipped) = (BTreeMap::new(), SkippedInstances::default());
     for registration in registrations {
         let is_up = match registration.status {
             Status::Up => true,
@@ -118,51 +119,53 @@ fn served<'r>(
         let metadata = (!client.is_grpc).then(|| metadata(&summary, &endpoint, has_tls));
         let Endpoint { host, region, zone, weight, .. } = endpoint;
         let Host::Address(ip) = host else {
-            left_out.without_address += 1;
+            skipped.without_address += 1;
             continue;
         };
         if ip.is_multicast() {
-            left_out.without_address += 1;
+            skipped.without_address += 1;
             continue;
         }
         let Some(port) = port else {
-            left_out.without_port += 1;
+            skipped.without_port += 1;
             continue;
         };
         let registered_ms = registration.lease.registered_ms;
         let locality = (region.unwrap_or_default().into(), zone.unwrap_or_default().into());
         let host_name = if has_tls && !client.is_grpc { summary.host_name } else { String::new() };
-        let new = Served { locality, is_up, weight, registered_ms, metadata, host_name };
-        match served.entry(SocketAddr::new(ip, port)) {
-            Entry::Vacant(place) => {
-                place.insert(new);
+        let candidate = EligibleInstance { locality, is_up, weight, registered_ms, metadata, host_name };
+        match eligible_instances.entry(SocketAddr::new(ip, port)) {
+            Entry::Vacant(slot) => {
+                slot.insert(candidate);
             }
             Entry::Occupied(mut other) => {
-                left_out.replaced += 1;
+                skipped.replaced += 1;
                 // A draining instance must not take the address out of service for one that is up.
                 if (other.get().is_up, other.get().registered_ms) <= (is_up, registered_ms) {
-                    other.insert(new);
+                    other.insert(candidate);
                 }
             }
         }
     }
-    (served, left_out)
+    (eligible_instances, skipped)
 }
 
 /// Returns the endpoint metadata for subset routing: the instance's metadata and zone. Keys that contain a
 /// dot are skipped, because they are application settings and may be secret, like Spring Boot Admin's
 /// `user.password`.
-fn metadata(summary: &Summary, endpoint: &Endpoint, has_tls: bool) -> Metadata {
-    let is_for_routes = |(name, value): &(&str, &str)| {
+fn metadata(summary: &InstanceSummary, endpoint: &Endpoint, has_tls: bool) -> Metadata {
+    let is_subset_key = |(name, value): &(&str, &str)| {
         !name.contains('.') && !value.is_empty() && name.len().max(value.len()) <= MAX_METADATA_BYTES
     };
     let pairs = summary.metadata.iter().map(|(name, value)| (name.as_str(), value.trim()));
     let zone = endpoint.zone.as_deref().map(|zone| ("zone", zone));
-    let for_routes = texts(pairs.filter(is_for_routes).take(MOST_METADATA).chain(zone));
-    let of = |filter: &str, metadata| (filter.to_owned(), metadata);
+    let lb_metadata = string_struct(pairs.filter(is_subset_key).take(MAX_METADATA_ENTRIES).chain(zone));
+    let in_namespace = |filter: &str, metadata| (filter.to_owned(), metadata);
     let mut filter_metadata = BTreeMap::new();
-    filter_metadata.extend((!for_routes.fields.is_empty()).then(|| of(FOR_ROUTES, for_routes)));
-    filter_metadata.extend(has_tls.then(|| of(FOR_SOCKETS, texts([(TLS, "true")]))));
+    filter_metadata.extend((!lb_metadata.fields.is_empty()).then(|| in_namespace(LB_NAMESPACE, lb_metadata)));
+    filter_metadata.extend(
+        has_tls.then(|| in_namespace(TRANSPORT_SOCKET_NAMESPACE, string_struct([(TLS_KEY, "true")]))),
+    );
     Metadata { filter_metadata }
 }
 

@@ -1,8 +1,8 @@
 //! xDS server: serves endpoints from this node's view to Envoy and to proxyless gRPC clients
 //! (`xds:///orders`).
 //!
-//! [`Source`] builds resources as a pure function of the view, the name and the client. The per-stream state
-//! machines for the two protocol variants, [`StateOfTheWorld`] and [`Delta`], perform no I/O either: they
+//! [`ResourceSource`] builds resources as a pure function of the view, the name and the client. The per-stream state
+//! machines for the two protocol variants, [`StateOfTheWorld`] and [`DeltaXds`], perform no I/O either: they
 //! consume requests and return the resources that the client is missing. [`XdsService`] exposes both over
 //! gRPC and wakes streams when the registry changes.
 
@@ -28,9 +28,9 @@ mod tests;
 mod wanted_name;
 mod warming;
 
-pub use catalog::{Catalog, Source};
-pub use client::Client;
-pub use delta::Delta;
-pub use protocol::Protocol;
-pub use service::{Asker, XdsServer, XdsService, method_for_all};
+pub use catalog::{ResourceCatalog, ResourceSource};
+pub use client::XdsClient;
+pub use delta::DeltaXds;
+pub use protocol::XdsProtocol;
+pub use service::{XdsCaller, XdsServer, XdsService, ads_method_for};
 pub use state_of_the_world::StateOfTheWorld;

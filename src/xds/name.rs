@@ -1,21 +1,21 @@
 //! Resolves resource names: an application name or VIP address, with an optional port suffix.
 
-use rs_registry_core::view::{Members, View};
+use rs_registry_core::view::{ServiceMembers, View};
 
 /// The port suffix with which Envoy selects the gRPC port, as in `ORDERS:grpc`.
-const GRPC: &str = "grpc";
+const GRPC_PORT_NAME: &str = "grpc";
 
 /// Returns the instances that `name` resolves to.
-pub fn members<'v>(view: &'v View, name: &str) -> Option<Members<'v>> {
-    spoken(view, name).map(|(_, members)| members)
+pub fn members<'v>(view: &'v View, name: &str) -> Option<ServiceMembers<'v>> {
+    resolve(view, name).map(|(_, members)| members)
 }
 
 /// Returns the registered name and its instances. Users often append a port out of habit, so `orders:8080`
 /// resolves to `orders` unless `orders:8080` is itself registered. `ORDERS:grpc` always resolves to `ORDERS`
 /// if that is registered.
-pub fn spoken<'n, 'v>(view: &'v View, name: &'n str) -> Option<(&'n str, Members<'v>)> {
+pub fn resolve<'n, 'v>(view: &'v View, name: &'n str) -> Option<(&'n str, ServiceMembers<'v>)> {
     let bare = without_port(name);
-    let names = if wants_grpc(name) { [bare, name] } else { [name, bare] };
+    let names = if has_grpc_suffix(name) { [bare, name] } else { [name, bare] };
     names.into_iter().find_map(|name| Some((name, view.members(name)?)))
 }
 
@@ -27,17 +27,17 @@ pub fn without_port(name: &str) -> &str {
 }
 
 /// Whether the name ends in `:grpc`.
-pub fn wants_grpc(name: &str) -> bool {
-    name.rsplit_once(':').is_some_and(|(_, port)| port.eq_ignore_ascii_case(GRPC))
+pub fn has_grpc_suffix(name: &str) -> bool {
+    name.rsplit_once(':').is_some_and(|(_, port)| port.eq_ignore_ascii_case(GRPC_PORT_NAME))
 }
 
 /// Returns the name of the Envoy cluster for an application's gRPC port.
-pub fn with_grpc(application: &str) -> String {
-    format!("{application}:{GRPC}")
+pub fn with_grpc_suffix(application: &str) -> String {
+    format!("{application}:{GRPC_PORT_NAME}")
 }
 
 fn is_port(text: &str) -> bool {
-    text.eq_ignore_ascii_case(GRPC) || text.parse::<u16>().is_ok()
+    text.eq_ignore_ascii_case(GRPC_PORT_NAME) || text.parse::<u16>().is_ok()
 }
 
 #[cfg(test)]
@@ -45,12 +45,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_port_behind_a_name_is_no_part_of_it() {
+    fn port_suffix_is_stripped() {
         for (name, expected) in
             [("orders:8080", "orders"), ("ORDERS:grpc", "ORDERS"), ("orders", "orders"), ("a:b", "a:b")]
         {
             assert_eq!(without_port(name), expected);
         }
-        assert!(wants_grpc(&with_grpc("ORDERS")) && !wants_grpc("grpc") && !wants_grpc("orders:80"));
+        assert!(
+            has_grpc_suffix(&with_grpc_suffix("ORDERS"))
+                && !has_grpc_suffix("grpc")
+                && !has_grpc_suffix("orders:80")
+        );
     }
 }

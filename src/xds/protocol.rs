@@ -4,35 +4,35 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use rs_registry_core::view::{AppView, View};
-use rs_registry_support::runtime::FEW_INSTANCES;
+use rs_registry_support::runtime::MAX_INLINE_INSTANCES;
 
-use super::catalog::Source;
+use super::catalog::ResourceSource;
 use super::message::Node;
 use super::name;
 use super::resource_type::ResourceType;
-use super::subscription::{Refusal, Subscription};
+use super::subscription::{Nack, TypeSubscription};
 use super::wanted_name::TooManyNames;
 
 /// Maximum resource types per stream. Envoy has about a dozen.
-const MOST_TYPES: usize = 32;
+const MAX_RESOURCE_TYPES: usize = 32;
 const MAX_URL_BYTES: usize = 1024;
 /// Memory limit for a stream's resource names across all types. Fits over 100,000 clusters and their
 /// endpoints.
-const MOST_BYTES: usize = 32 * 1024 * 1024;
+const MAX_SUBSCRIPTION_BYTES: usize = 32 * 1024 * 1024;
 
 /// Resolving more names than this is considered expensive.
-const MANY_NAMES: usize = 64;
+const LARGE_SUBSCRIPTION_NAMES: usize = 64;
 
-fn instances_of(subscription: &Subscription, view: &View) -> usize {
-    let members = subscription.given_names().filter_map(|name| name::members(view, name));
+fn instance_count(subscription: &TypeSubscription, view: &View) -> usize {
+    let members = subscription.explicit_names().filter_map(|name| name::members(view, name));
     members.map(|members| members.applications().map(AppView::instance_count).sum::<usize>()).sum()
 }
 
 /// The resource name that subscribes to all resources of a type.
-pub const EVERYTHING: &str = "*";
+pub const WILDCARD: &str = "*";
 
 /// The protocol state of one stream.
-pub trait Protocol: Default + Send + 'static {
+pub trait XdsProtocol: Default + Send + 'static {
     type Request: Send + 'static;
     type Response: Send + 'static;
 
@@ -43,10 +43,10 @@ pub trait Protocol: Default + Send + 'static {
     ///
     /// # Errors
     /// Fails if the request exceeds a subscription limit. The caller must then close the stream.
-    fn take(&mut self, request: Self::Request) -> Result<Option<Refusal>, TooMuch>;
+    fn handle_request(&mut self, request: Self::Request) -> Result<Option<Nack>, SubscriptionLimitError>;
 
     /// Returns the next response, or `None` if there is nothing to send yet.
-    fn next(&mut self, source: &Source<'_>) -> Option<Self::Response>;
+    fn next_response(&mut self, source: &ResourceSource<'_>) -> Option<Self::Response>;
 
     fn subscriptions(&self) -> &Subscriptions;
 }
@@ -54,57 +54,62 @@ pub trait Protocol: Default + Send + 'static {
 /// A stream's subscriptions, in the order in which they are served.
 #[derive(Debug, Default)]
 pub struct Subscriptions {
-    by_type: BTreeMap<ResourceType, Subscription>,
+    by_type: BTreeMap<ResourceType, TypeSubscription>,
 }
 
 /// A stream exceeded a subscription limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum TooMuch {
+pub enum SubscriptionLimitError {
     #[error(transparent)]
     Names(#[from] TooManyNames),
     #[error(
-        "resource type limit exceeded: at most {MOST_TYPES} types, with URLs of up to {MAX_URL_BYTES} bytes"
+        "resource type limit exceeded: at most {MAX_RESOURCE_TYPES} types, with URLs of up to {MAX_URL_BYTES} bytes"
     )]
     Types,
-    #[error("resource names exceed {} MiB per stream: request fewer or shorter names", MOST_BYTES >> 20)]
+    #[error("resource names exceed {} MiB per stream: request fewer or shorter names", MAX_SUBSCRIPTION_BYTES >> 20)]
     Bytes,
 }
 
 impl Subscriptions {
     /// Returns the subscription for this type, creating it if the type limits allow.
-    pub fn of(&mut self, resource_type: &ResourceType) -> Result<&mut Subscription, TooMuch> {
+    pub fn get_or_create(
+        &mut self,
+        resource_type: &ResourceType,
+    ) -> Result<&mut TypeSubscription, SubscriptionLimitError> {
         let is_known = self.by_type.contains_key(resource_type);
-        if !is_known && (self.by_type.len() >= MOST_TYPES || resource_type.url().len() > MAX_URL_BYTES) {
-            return Err(TooMuch::Types);
+        if !is_known
+            && (self.by_type.len() >= MAX_RESOURCE_TYPES || resource_type.url().len() > MAX_URL_BYTES)
+        {
+            return Err(SubscriptionLimitError::Types);
         }
-        let new = || Subscription::new(resource_type.clone());
+        let new = || TypeSubscription::new(resource_type.clone());
         Ok(self.by_type.entry(resource_type.clone()).or_insert_with(new))
     }
 
     /// Enforces the memory limit. Call after adding names.
-    pub fn check_size(&self) -> Result<(), TooMuch> {
-        let bytes: usize = self.iter().map(Subscription::bytes).sum();
-        if bytes > MOST_BYTES { Err(TooMuch::Bytes) } else { Ok(()) }
+    pub fn check_size(&self) -> Result<(), SubscriptionLimitError> {
+        let bytes: usize = self.iter().map(TypeSubscription::bytes).sum();
+        if bytes > MAX_SUBSCRIPTION_BYTES { Err(SubscriptionLimitError::Bytes) } else { Ok(()) }
     }
 
-    pub fn iter(&self) -> impl Iterator<Item = &Subscription> {
+    pub fn iter(&self) -> impl Iterator<Item = &TypeSubscription> {
         self.by_type.values()
     }
 
-    pub fn iter_mut(&mut self) -> impl Iterator<Item = &mut Subscription> {
+    pub fn iter_mut(&mut self) -> impl Iterator<Item = &mut TypeSubscription> {
         self.by_type.values_mut()
     }
 
     /// Returns the log index up to which the client has acknowledged every resource that it does not reject,
     /// or `None` until it has acknowledged a response of each type.
-    pub fn delivered(&self) -> Option<u64> {
-        self.iter().map(Subscription::delivered).min().flatten()
+    pub fn acked_index(&self) -> Option<u64> {
+        self.iter().map(TypeSubscription::acked_index).min().flatten()
     }
 
     /// Returns the last accepted log index and the names of the resources that the client rejects, if any.
-    pub fn refused(&self) -> Option<(u64, BTreeSet<&str>)> {
-        let refused = self.iter().filter_map(Subscription::refused);
-        refused.reduce(|(index, mut names), (other_index, others)| {
+    pub fn rejected(&self) -> Option<(u64, BTreeSet<&str>)> {
+        let rejected = self.iter().filter_map(TypeSubscription::rejected);
+        rejected.reduce(|(index, mut names), (other_index, others)| {
             names.extend(others);
             (index.min(other_index), names)
         })
@@ -113,16 +118,18 @@ impl Subscriptions {
     /// Returns the requested endpoint names that match no registration. Empty for large subscriptions.
     pub fn unknown_names(&self, view: &View) -> impl Iterator<Item = &str> {
         let endpoints = self.iter().find(|it| *it.resource_type() == ResourceType::Endpoints);
-        let endpoints = endpoints.filter(|it| it.name_count() <= MANY_NAMES).into_iter();
-        endpoints.flat_map(Subscription::given_names).filter(|name| name::members(view, name).is_none())
+        let endpoints = endpoints.filter(|it| it.name_count() <= LARGE_SUBSCRIPTION_NAMES).into_iter();
+        endpoints
+            .flat_map(TypeSubscription::explicit_names)
+            .filter(|name| name::members(view, name).is_none())
     }
 
     /// Whether computing a response for these subscriptions may be expensive.
-    pub fn are_large(&self, view: &View) -> bool {
+    pub fn are_expensive(&self, view: &View) -> bool {
         self.iter().any(|subscription| {
-            subscription.wants_all()
-                || subscription.name_count() > MANY_NAMES
-                || instances_of(subscription, view) > FEW_INSTANCES
+            subscription.is_wildcard()
+                || subscription.name_count() > LARGE_SUBSCRIPTION_NAMES
+                || instance_count(subscription, view) > MAX_INLINE_INSTANCES
         })
     }
 }

@@ -3,30 +3,30 @@
 use std::collections::BTreeSet;
 
 use rs_registry_core::registry::AppName;
-use rs_registry_core::view::{AppView, Members, View};
+use rs_registry_core::view::{AppView, ServiceMembers, View};
 
 use super::name;
 use super::protocol::Subscriptions;
 use super::resource_type::ResourceType;
-use crate::changes::Topic;
+use crate::changes::ChangeTopic;
 use crate::readers::Interest;
 
 /// A stream with more names than this watches all changes.
-const MOST_NAMES: usize = 64;
+const MAX_WATCHED_NAMES: usize = 64;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Scope {
+pub struct WatchScope {
     /// Sorted by name. Empty if the stream watches all changes.
-    names: Vec<Meaning>,
+    names: Vec<ResolvedName>,
 }
 
 /// A requested name and the applications it resolves to in a view.
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct Meaning {
+struct ResolvedName {
     /// The name as the client sent it.
     name: Box<str>,
     /// The name without its port suffix, unless the suffix is part of the registered name.
-    spoken: Box<str>,
+    registered_name: Box<str>,
     /// The applications that its instances belong to. Empty if nothing is registered under the name.
     applications: Vec<AppName>,
     /// Log index of the first view in which the name resolved to these applications. The applications
@@ -34,42 +34,43 @@ struct Meaning {
     since: u64,
 }
 
-impl Scope {
+impl WatchScope {
     /// Resolves the subscribed names against `view`.
     pub fn of(subscriptions: &Subscriptions, view: &View) -> Self {
         let mut names = BTreeSet::new();
         // Unsupported types never have resources, so no change affects them.
-        let known = subscriptions.iter().filter(|it| !matches!(it.resource_type(), ResourceType::Other(_)));
-        for subscription in known {
-            if subscription.wants_all() {
-                return Self::everything();
+        let supported =
+            subscriptions.iter().filter(|it| !matches!(it.resource_type(), ResourceType::Other(_)));
+        for subscription in supported {
+            if subscription.is_wildcard() {
+                return Self::all();
             }
-            names.extend(subscription.given_names().take(MOST_NAMES + 1));
+            names.extend(subscription.explicit_names().take(MAX_WATCHED_NAMES + 1));
         }
-        Self::of_names(&names, view)
+        Self::from_names(&names, view)
     }
 
-    fn everything() -> Self {
+    fn all() -> Self {
         Self { names: Vec::new() }
     }
 
     /// Returns the scope that covers exactly these names.
-    pub fn of_names(names: &BTreeSet<&str>, view: &View) -> Self {
-        if names.len() > MOST_NAMES {
-            return Self::everything();
+    pub fn from_names(names: &BTreeSet<&str>, view: &View) -> Self {
+        if names.len() > MAX_WATCHED_NAMES {
+            return Self::all();
         }
-        Self { names: names.iter().map(|name| Meaning::of(name, view)).collect() }
+        Self { names: names.iter().map(|name| ResolvedName::of(name, view)).collect() }
     }
 
     /// Carries over `since` from the previous scope for names that still resolve to the same applications.
     #[must_use]
-    pub fn after(mut self, former: &Self) -> Self {
-        for meaning in &mut self.names {
-            let place = former.names.binary_search_by(|known| known.name.cmp(&meaning.name));
-            if let Ok(place) = place
-                && former.names[place].applications == meaning.applications
+    pub fn inherit_from(mut self, previous: &Self) -> Self {
+        for resolved in &mut self.names {
+            let index = previous.names.binary_search_by(|entry| entry.name.cmp(&resolved.name));
+            if let Ok(index) = index
+                && previous.names[index].applications == resolved.applications
             {
-                meaning.since = former.names[place].since;
+                resolved.since = previous.names[index].since;
             }
         }
         self
@@ -77,20 +78,22 @@ impl Scope {
 
     /// Returns the change feed topics to watch; empty means all. Each name is watched as both an application
     /// and a VIP address, because it can become either at any time.
-    pub fn topics(&self) -> Vec<Topic> {
-        let application = |name: &str| AppName::parse(name).ok().map(Topic::App);
-        let names = self.names.iter().flat_map(|meaning| [&*meaning.name, name::without_port(&meaning.name)]);
-        let topics = names.flat_map(|name| [application(name), Some(Topic::vip(name))]);
-        topics.flatten().collect::<BTreeSet<Topic>>().into_iter().collect()
+    pub fn topics(&self) -> Vec<ChangeTopic> {
+        let application = |name: &str| AppName::parse(name).ok().map(ChangeTopic::App);
+        let names =
+            self.names.iter().flat_map(|resolved| [&*resolved.name, name::without_port(&resolved.name)]);
+        let topics = names.flat_map(|name| [application(name), Some(ChangeTopic::vip(name))]);
+        topics.flatten().collect::<BTreeSet<ChangeTopic>>().into_iter().collect()
     }
 
     /// Describes the scope for the list of readers.
     pub fn interest(&self) -> Interest<'static> {
         match &self.names[..] {
             [] => Interest::Everything,
-            [only] if only.is_vip() => Interest::Vip(only.spoken.to_string().into()),
+            [only] if only.is_vip() => Interest::Vip(only.registered_name.to_string().into()),
             names => {
-                let applications: BTreeSet<String> = names.iter().flat_map(Meaning::applications).collect();
+                let applications: BTreeSet<String> =
+                    names.iter().flat_map(ResolvedName::applications).collect();
                 Interest::Applications(Vec::from_iter(applications).join("+").into())
             }
         }
@@ -98,45 +101,45 @@ impl Scope {
 
     /// Returns the log index of the last change that affects the stream.
     pub fn last_change(&self, view: &View) -> u64 {
-        let last = |meaning: &Meaning| meaning.last_change(view);
-        self.names.iter().map(last).max().unwrap_or_else(|| view.newest_change(None))
+        let last = |resolved: &ResolvedName| resolved.last_change(view);
+        self.names.iter().map(last).max().unwrap_or_else(|| view.latest_delta_index(None))
     }
 }
 
-impl Meaning {
+impl ResolvedName {
     fn of(name: &str, view: &View) -> Self {
-        let (spoken, members) = match name::spoken(view, name) {
-            Some((spoken, members)) => (spoken, Some(members)),
+        let (registered_name, members) = match name::resolve(view, name) {
+            Some((registered_name, members)) => (registered_name, Some(members)),
             None => (name::without_port(name), None),
         };
         let applications = applications(members.as_ref()).map(|application| application.name().clone());
         let applications = applications.collect();
-        Self { name: name.into(), spoken: spoken.into(), applications, since: view.index() }
+        Self { name: name.into(), registered_name: registered_name.into(), applications, since: view.index() }
     }
 
     fn is_vip(&self) -> bool {
-        self.applications.first().is_some_and(|first| *first.as_str() != *self.spoken.to_uppercase())
+        self.applications.first().is_some_and(|first| *first.as_str() != *self.registered_name.to_uppercase())
     }
 
     /// Returns the applications that the name resolves to, or would resolve to once registered.
     fn applications(&self) -> Vec<String> {
         if self.applications.is_empty() {
-            return vec![self.spoken.to_uppercase()];
+            return vec![self.registered_name.to_uppercase()];
         }
         self.applications.iter().map(AppName::to_string).collect()
     }
 
     fn last_change(&self, view: &View) -> u64 {
         let members = name::members(view, &self.name);
-        let now = || applications(members.as_ref());
-        if !now().map(AppView::name).eq(&self.applications) {
+        let current = || applications(members.as_ref());
+        if !current().map(AppView::name).eq(&self.applications) {
             // The resolution changed and the stream has not processed that yet, so it cannot be up to date.
             return u64::MAX;
         }
-        now().map(AppView::changed_at).max().unwrap_or_default().max(self.since)
+        current().map(AppView::changed_at).max().unwrap_or_default().max(self.since)
     }
 }
 
-fn applications<'m>(members: Option<&'m Members<'_>>) -> impl Iterator<Item = &'m AppView> {
-    members.into_iter().flat_map(Members::applications)
+fn applications<'m>(members: Option<&'m ServiceMembers<'_>>) -> impl Iterator<Item = &'m AppView> {
+    members.into_iter().flat_map(ServiceMembers::applications)
 }

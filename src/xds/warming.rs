@@ -5,24 +5,24 @@
 
 use std::collections::BTreeSet;
 
-use super::subscription::{Found, Subscription};
+use super::subscription::{ResourceUpdate, TypeSubscription};
 
 /// The clusters that were added or updated since their endpoints were last resent.
 #[derive(Debug, Default)]
-pub struct Warming(BTreeSet<Box<str>>);
+pub struct WarmingClusters(BTreeSet<Box<str>>);
 
-impl Warming {
+impl WarmingClusters {
     /// Records the new and updated clusters in a response. Envoy ignores unchanged ones.
-    pub fn note(&mut self, clusters: &[Found]) {
+    pub fn record(&mut self, clusters: &[ResourceUpdate]) {
         let new = clusters.iter().filter(|cluster| cluster.is_new && cluster.resource.is_some());
         self.0.extend(new.map(|cluster| cluster.name.clone()));
     }
 
     /// Schedules the endpoints of the warming clusters to be sent again.
-    pub fn repeat(&mut self, endpoints: &mut Subscription) {
+    pub fn resend_endpoints(&mut self, endpoints: &mut TypeSubscription) {
         let clusters = std::mem::take(&mut self.0);
         if !clusters.is_empty() {
-            endpoints.repeat(|name| clusters.contains(name));
+            endpoints.resend(|name| clusters.contains(name));
         }
     }
 }

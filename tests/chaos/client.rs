@@ -13,29 +13,29 @@ use hyper_util::rt::TokioExecutor;
 use rs_registry_testkit::Request;
 
 /// Maximum idle connections per node.
-const IDLE_CONNECTIONS: usize = 64;
+const MAX_IDLE_CONNECTIONS: usize = 64;
 
 #[derive(Clone)]
-pub struct Client {
+pub struct FailoverClient {
     pool: Pool<HttpConnector, Full<Bytes>>,
-    limit: Duration,
+    timeout: Duration,
 }
 
 #[derive(Debug, Clone)]
-pub struct Answer {
+pub struct ClientResponse {
     pub status: u16,
     pub etag: Option<String>,
     pub body: Bytes,
 }
 
-impl Client {
+impl FailoverClient {
     /// Creates a client whose timeout covers the whole response, including the body.
-    pub fn new(limit: Duration) -> Self {
+    pub fn new(timeout: Duration) -> Self {
         let mut pool = Pool::builder(TokioExecutor::new());
-        Self { pool: pool.pool_max_idle_per_host(IDLE_CONNECTIONS).build_http(), limit }
+        Self { pool: pool.pool_max_idle_per_host(MAX_IDLE_CONNECTIONS).build_http(), timeout }
     }
 
-    pub async fn send(&self, addr: SocketAddr, request: &Request) -> Result<Answer, String> {
+    pub async fn send(&self, addr: SocketAddr, request: &Request) -> Result<ClientResponse, String> {
         let mut builder = hyper::Request::builder()
             .method(request.method())
             .uri(format!("http://{addr}{}", request.path()));
@@ -49,30 +49,30 @@ impl Client {
             let (head, body) = response.into_parts();
             let etag = head.headers.get(ETAG).and_then(|tag| tag.to_str().ok()).map(str::to_owned);
             let body = body.collect().await.map_err(|error| error.to_string())?.to_bytes();
-            Ok(Answer { status: head.status.as_u16(), etag, body })
+            Ok(ClientResponse { status: head.status.as_u16(), etag, body })
         };
-        tokio::time::timeout(self.limit, exchange)
+        tokio::time::timeout(self.timeout, exchange)
             .await
             .unwrap_or_else(|_| Err("no answer in time".to_owned()))
     }
 
     /// Tries each node once, starting at index `node_index`, until one returns a non-5xx response. Leaves
     /// `node_index` at that node. On failure, the error lists each node's status or error.
-    pub async fn send_to_any(
+    pub async fn send_with_failover(
         &self,
         addrs: &[SocketAddr],
-        at: &mut usize,
+        node_index: &mut usize,
         request: &Request,
-    ) -> Result<Answer, String> {
+    ) -> Result<ClientResponse, String> {
         let mut failures = Vec::new();
         for _ in addrs {
-            let addr = addrs[*at % addrs.len()];
+            let addr = addrs[*node_index % addrs.len()];
             match self.send(addr, request).await {
-                Ok(answer) if answer.status < 500 => return Ok(answer),
-                Ok(answer) => failures.push(format!("{addr}: {}", answer.status)),
+                Ok(response) if response.status < 500 => return Ok(response),
+                Ok(response) => failures.push(format!("{addr}: {}", response.status)),
                 Err(error) => failures.push(format!("{addr}: {error}")),
             }
-            *at = (*at + 1) % addrs.len();
+            *node_index = (*node_index + 1) % addrs.len();
         }
         Err(failures.join("; "))
     }

@@ -9,32 +9,32 @@ use serde_json::Value;
 
 use super::trial::{NODES, Trial};
 
-const LIBRARIES: &str = "/usr/lib";
-const LIBRARY: &str = "faketime/libfaketimeMT.so.1";
+const LIBRARY_DIR: &str = "/usr/lib";
+const FAKETIME_LIBRARY: &str = "faketime/libfaketimeMT.so.1";
 const HOUR_MS: i64 = 60 * 60 * 1000;
 /// Tolerance for reported timestamps; much smaller than any jump.
 const TOLERANCE_MS: i64 = 10 * 60 * 1000;
 /// Delay between the two registrations whose timestamps are compared.
-const MOMENT: Duration = Duration::from_millis(1500);
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(1500);
 /// Allows for rounding. Well below the 150 ms by which slewing shortens [`SAMPLE_INTERVAL`].
 const SLEW_TOLERANCE_MS: i64 = 20;
 
 #[test]
 #[ignore = "takes minutes: tests/chaos/run.sh"]
-fn the_leader_s_clock_jumps_back_and_ahead() {
+fn leader_clock_jumps_backward_and_forward() {
     let name = "wall clock of the leader, 1 h back and 1 h ahead";
     let (mut trial, clocks) = start(name);
-    trial.fault(|trial| {
+    trial.with_fault(|trial| {
         let leader = trial.cluster.leader();
         clocks.set(leader, -1);
         assert_slewed(&trial.cluster);
     });
-    trial.fault(|trial| {
+    trial.with_fault(|trial| {
         let leader = trial.cluster.leader();
         clocks.set(leader, 1);
         assert_ahead(trial, 1);
     });
-    trial.fault(|trial| {
+    trial.with_fault(|trial| {
         let leader = trial.cluster.leader();
         clocks.set(leader, 0);
         assert_slewed(&trial.cluster);
@@ -44,18 +44,18 @@ fn the_leader_s_clock_jumps_back_and_ahead() {
 
 #[test]
 #[ignore = "takes minutes: tests/chaos/run.sh"]
-fn a_follower_s_clock_jumps_before_it_leads() {
+fn follower_clock_jumps_before_it_becomes_leader() {
     let name = "wall clock of a follower, which then leads";
     let (mut trial, clocks) = start(name);
     // The first new leader's clock is ahead of log time; the second one's is behind it.
     for hours in [1, -1] {
-        trial.fault(|trial| {
+        trial.with_fault(|trial| {
             let leader = trial.cluster.leader();
             (0..trial.cluster.nodes.len())
-                .filter(|place| *place != leader)
-                .for_each(|place| clocks.set(place, hours));
+                .filter(|index| *index != leader)
+                .for_each(|index| clocks.set(index, hours));
             trial.cluster.nodes[leader].kill();
-            trial.until_another_leads(leader);
+            trial.wait_for_new_leader(leader);
             match hours {
                 1 => assert_ahead(trial, hours),
                 _ => assert_slewed(&trial.cluster),
@@ -106,18 +106,18 @@ fn log_time_keeps_advancing_after_a_forward_jump_and_a_restart() {
 
 #[test]
 #[ignore = "needs libfaketime: tests/chaos/run.sh"]
-fn the_default_last_dirty_timestamp_is_not_in_the_future_after_a_forward_jump() {
+fn default_last_dirty_timestamp_is_not_in_the_future_after_a_forward_jump() {
     let (cluster, clocks) = single_node(&[]);
     jump_forward_and_back(&cluster, &clocks);
     let instance = register_probe(&cluster);
     let dirty_ms: i64 = instance["lastDirtyTimestamp"].as_str().expect("a string").parse().expect("millis");
-    assert!((dirty_ms - true_ms()).abs() < TOLERANCE_MS, "{instance}");
+    assert!((dirty_ms - real_time_ms()).abs() < TOLERANCE_MS, "{instance}");
 }
 
 /// Starts a one-node cluster without load, whose wall clock the test controls.
-fn single_node(flags: &[&str]) -> (Cluster, Clocks) {
+fn single_node(flags: &[&str]) -> (Cluster, FakeClocks) {
     let library = library().expect("libfaketime is missing; tests/chaos/run.sh installs it");
-    let clocks = Clocks { dir: tempfile::tempdir().expect("a temporary directory") };
+    let clocks = FakeClocks { dir: tempfile::tempdir().expect("a temporary directory") };
     clocks.set(0, 0);
     let cluster = Cluster::start_prepared(1, |specs| {
         clocks.install(&library, 0, &mut specs[0]);
@@ -132,21 +132,21 @@ fn single_node(flags: &[&str]) -> (Cluster, Clocks) {
 }
 
 /// Leaves the log time of a one-node cluster an hour ahead of its wall clock.
-fn jump_forward_and_back(cluster: &Cluster, clocks: &Clocks) {
+fn jump_forward_and_back(cluster: &Cluster, clocks: &FakeClocks) {
     clocks.set(0, 1);
-    assert!(registered_ms(cluster) > true_ms() + HOUR_MS - TOLERANCE_MS, "the clock did not jump");
+    assert!(registered_ms(cluster) > real_time_ms() + HOUR_MS - TOLERANCE_MS, "the clock did not jump");
     clocks.set(0, 0);
 }
 
 /// Fake wall clocks, one file per node. libfaketime rereads the file on every clock call.
-struct Clocks {
+struct FakeClocks {
     // Dropping this deletes the files.
     dir: tempfile::TempDir,
 }
 
-impl Clocks {
-    fn file(dir: &Path, place: usize) -> PathBuf {
-        dir.join(format!("clock-{place}"))
+impl FakeClocks {
+    fn file(dir: &Path, index: usize) -> PathBuf {
+        dir.join(format!("clock-{index}"))
     }
 
     /// Configures a node to read its wall clock from the clock file at `index`.
@@ -162,38 +162,41 @@ impl Clocks {
     }
 
     /// Sets a node's clock to the real time plus `hours`.
-    fn set(&self, place: usize, hours: i64) {
+    fn set(&self, index: usize, hours: i64) {
         // Replace the file atomically so that the node never reads a partial write.
         let next = self.dir.path().join("next");
         fs::write(&next, format!("{hours:+}h\n")).expect("write the clock file");
-        fs::rename(next, Self::file(self.dir.path(), place)).expect("replace the clock file");
+        fs::rename(next, Self::file(self.dir.path(), index)).expect("replace the clock file");
     }
 }
 
-fn start(name: &str) -> (Trial, Clocks) {
-    let library =
-        library().unwrap_or_else(|| panic!("{LIBRARIES}/*/{LIBRARY} not found: install libfaketime"));
-    let clocks = Clocks { dir: tempfile::tempdir().expect("a temporary directory") };
-    (0..NODES as usize).for_each(|place| clocks.set(place, 0));
+fn start(name: &str) -> (Trial, FakeClocks) {
+    let library = library()
+        .unwrap_or_else(|| panic!("{LIBRARY_DIR}/*/{FAKETIME_LIBRARY} not found: install libfaketime"));
+    let clocks = FakeClocks { dir: tempfile::tempdir().expect("a temporary directory") };
+    (0..NODES as usize).for_each(|index| clocks.set(index, 0));
     let prepare = |specs: &mut [NodeSpec]| {
-        for (place, spec) in specs.iter_mut().enumerate() {
-            clocks.install(&library, place, spec);
+        for (index, spec) in specs.iter_mut().enumerate() {
+            clocks.install(&library, index, spec);
         }
     };
     (Trial::start_prepared(name, NODES, prepare), clocks)
 }
 
 fn library() -> Option<PathBuf> {
-    let triplets = fs::read_dir(LIBRARIES).ok()?;
-    let candidates = triplets.filter_map(|triplet| Some(triplet.ok()?.path().join(LIBRARY)));
+    let triplets = fs::read_dir(LIBRARY_DIR).ok()?;
+    let candidates = triplets.filter_map(|triplet| Some(triplet.ok()?.path().join(FAKETIME_LIBRARY)));
     candidates.into_iter().find(|candidate| candidate.exists())
 }
 
 /// Asserts that client-visible timestamps are `hours` ahead of the real time.
 fn assert_ahead(trial: &mut Trial, hours: i64) {
-    let ahead_ms = registered_ms(&trial.cluster) - true_ms();
-    let wanted_ms = hours * HOUR_MS;
-    assert!((ahead_ms - wanted_ms).abs() < TOLERANCE_MS, "ahead by {ahead_ms} ms instead of {wanted_ms} ms");
+    let ahead_ms = registered_ms(&trial.cluster) - real_time_ms();
+    let expected_ms = hours * HOUR_MS;
+    assert!(
+        (ahead_ms - expected_ms).abs() < TOLERANCE_MS,
+        "ahead by {ahead_ms} ms instead of {expected_ms} ms"
+    );
 }
 
 /// Checks that log time advances at 90% of real time, as it must while it is ahead of the leader's wall clock.
@@ -201,7 +204,7 @@ fn assert_slewed(cluster: &Cluster) {
     let outer = Instant::now();
     let before_ms = registered_ms(cluster);
     let inner = Instant::now();
-    thread::sleep(MOMENT);
+    thread::sleep(SAMPLE_INTERVAL);
     let min_elapsed = inner.elapsed();
     let advanced_ms = registered_ms(cluster) - before_ms;
     let slewed_ms = |elapsed: Duration| elapsed.as_millis() as i64 * 9 / 10;
@@ -221,18 +224,18 @@ fn register_probe(cluster: &Cluster) -> Value {
     let addrs = cluster.addrs();
     until("an instance is registered and read", || {
         for addr in &addrs {
-            let registered = document.register().send(*addr).is_ok_and(|answer| answer.status == 204);
+            let registered = document.register().send(*addr).is_ok_and(|response| response.status == 204);
             if !registered {
                 continue;
             }
-            let mut shown = Request::get(&document.path()).accept_json().expect(*addr).value();
+            let mut body = Request::get(&document.path()).accept_json().expect(*addr).value();
             assert_eq!(document.cancel().expect(*addr).status, 200);
-            return Ok(shown["instance"].take());
+            return Ok(body["instance"].take());
         }
         Err("no node accepted the registration".to_owned())
     })
 }
 
-fn true_ms() -> i64 {
+fn real_time_ms() -> i64 {
     SystemTime::now().duration_since(UNIX_EPOCH).expect("a time after 1970").as_millis() as i64
 }

@@ -20,17 +20,17 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use client::Client;
-use history::{Done, History};
+use client::WorkloadClient;
+use history::{History, HistoryEntry};
 use nemesis::Nemesis;
-use plan::{Choices, Fault, Faults, Role, Task};
+use plan::{ClientRole, ClientTask, Fault, FaultSchedule, Workload};
 use rs_registry_testkit::{Cluster, applications, until};
-use session::Session;
-use tally::Tally;
+use session::ClientSession;
+use tally::OperationStats;
 use tokio::runtime::{Builder, Runtime};
 
-use super::linearizability::{Action, Operation, Verdict, check, first_unexplained};
-use super::network::Network;
+use super::linearizability::{CheckResult, InstanceAction, Operation, check, first_violation};
+use super::network::NamespaceNetwork;
 use super::replay;
 use super::trial::NODES;
 
@@ -41,9 +41,9 @@ const DEFAULT_ROUNDS: u64 = 2 * Fault::ALL.len() as u64;
 const CLIENTS_PER_NODE: u64 = 4;
 const INSTANCES: usize = 4;
 /// How long clients keep running after a fault heals, so that they observe its effects.
-const AFTERMATH: Duration = Duration::from_secs(1);
+const POST_FAULT_DURATION: Duration = Duration::from_secs(1);
 /// Number of preceding operations printed with a non-linearizable response.
-const TOLD: usize = 40;
+const CONTEXT_OPERATIONS: usize = 40;
 
 #[test]
 #[ignore = "takes minutes: tests/chaos/run.sh"]
@@ -52,12 +52,12 @@ fn contended_instances_are_linearizable() {
     let min_duration = Duration::from_secs(60 * env_number("CHAOS_MINUTES").unwrap_or(0));
     let seed = replay::seed();
     println!("\nchaos: {NAME}: SEED={seed}");
-    let mut contest = Contest::start(seed);
-    let begin = Instant::now();
-    while contest.rounds < rounds || begin.elapsed() < min_duration {
-        contest.round();
+    let mut test = ContentionTest::start(seed);
+    let start = Instant::now();
+    while test.rounds < rounds || start.elapsed() < min_duration {
+        test.run_round();
     }
-    contest.finish();
+    test.finish();
 }
 
 fn env_number(name: &str) -> Option<u64> {
@@ -65,23 +65,24 @@ fn env_number(name: &str) -> Option<u64> {
     Some(value.parse::<NonZeroU64>().unwrap_or_else(|error| panic!("{name}={value}: {error}")).get())
 }
 
-struct Contest {
+struct ContentionTest {
     seed: u64,
     // Declared before `cluster` so that the clients stop before the nodes.
     runtime: Runtime,
     cluster: Cluster,
-    network: Network,
+    network: NamespaceNetwork,
     nemesis: Nemesis,
-    faults: Faults,
+    faults: FaultSchedule,
     history: Arc<History>,
-    tally: Tally,
+    tally: OperationStats,
     rounds: u64,
 }
 
-impl Contest {
+impl ContentionTest {
     fn start(seed: u64) -> Self {
-        let network = Network::build();
-        let cluster = Cluster::start_in(replay::directory(NAME, seed), NODES, |specs| network.place(specs));
+        let network = NamespaceNetwork::build();
+        let cluster =
+            Cluster::start_in(replay::directory(NAME, seed), NODES, |specs| network.assign_namespaces(specs));
         Self {
             seed,
             runtime: Builder::new_multi_thread().worker_threads(1).enable_all().build().expect("a runtime"),
@@ -89,22 +90,26 @@ impl Contest {
             history: Arc::new(History::create(&cluster.scratch("history.jsonl"))),
             cluster,
             network,
-            faults: Faults::new(seed),
-            tally: Tally::default(),
+            faults: FaultSchedule::new(seed),
+            tally: OperationStats::default(),
             rounds: 0,
         }
     }
 
     /// Injects a fault while the clients run, and checks the histories.
-    fn round(&mut self) {
+    fn run_round(&mut self) {
         self.rounds += 1;
         let ids: Vec<String> = (0..INSTANCES).map(|number| format!("i-{}-{number}", self.rounds)).collect();
         let ids = Arc::new(ids);
         let stop = Arc::<AtomicBool>::default();
         let clients: Vec<_> = (0..NODES * CLIENTS_PER_NODE)
             .map(|number| {
-                let role = if number / NODES == CLIENTS_PER_NODE - 1 { Role::Reads } else { Role::DoesAll };
-                let choices = Choices::new(self.seed, self.rounds, (number, role), INSTANCES);
+                let role = if number / NODES == CLIENTS_PER_NODE - 1 {
+                    ClientRole::ReadOnly
+                } else {
+                    ClientRole::ReadWrite
+                };
+                let choices = Workload::new(self.seed, self.rounds, (number, role), INSTANCES);
                 let run = self.client(number).run(ids.clone(), choices, stop.clone());
                 self.runtime.spawn(run)
             })
@@ -112,60 +117,69 @@ impl Contest {
         let injection = self.faults.next().expect("the fault schedule is infinite");
         self.nemesis.inject(injection, &mut self.cluster, &self.network, &self.history);
         self.cluster.leader();
-        sleep(AFTERMATH);
+        sleep(POST_FAULT_DURATION);
         stop.store(true, Ordering::Relaxed);
         for client in clients {
             self.runtime.block_on(client).expect("client task panicked");
         }
-        self.read_everywhere(&ids);
-        self.judge();
+        self.read_from_all_nodes(&ids);
+        self.check_histories();
         self.cluster.assert_states_equal();
     }
 
-    fn client(&self, number: u64) -> Client {
+    fn client(&self, number: u64) -> WorkloadClient {
         let node = &self.cluster.nodes[(number % NODES) as usize].spec;
-        Client { number, node: node.id, session: Session::new(node.http), history: self.history.clone() }
+        WorkloadClient {
+            number,
+            node: node.id,
+            session: ClientSession::new(node.http),
+            history: self.history.clone(),
+        }
     }
 
     /// Reads the final state of each instance from every node and adds the reads to the round's history.
-    fn read_everywhere(&self, ids: &[String]) {
+    fn read_from_all_nodes(&self, ids: &[String]) {
         for number in NODES * CLIENTS_PER_NODE..NODES * (CLIENTS_PER_NODE + 1) {
             let mut reader = self.client(number);
             for id in ids {
                 until(&format!("node {} serves a read of {id}", reader.node), || {
-                    let answer = self.runtime.block_on(reader.operate(id, Task::patient(Action::Read)));
-                    answer.ok_or_else(|| "no response".to_owned())
+                    let response = self
+                        .runtime
+                        .block_on(reader.execute(id, ClientTask::with_default_timeout(InstanceAction::Read)));
+                    response.ok_or_else(|| "no response".to_owned())
                 });
             }
         }
     }
 
-    fn judge(&mut self) {
-        for (id, done) in self.history.take() {
-            let operations: Vec<Operation> = done.iter().map(|done| done.operation).collect();
-            let begin = Instant::now();
+    fn check_histories(&mut self) {
+        for (id, entries) in self.history.take() {
+            let operations: Vec<Operation> = entries.iter().map(|entries| entries.operation).collect();
+            let start = Instant::now();
             match check(&operations) {
-                Verdict::Linearizable => self.tally.judged(&operations, begin.elapsed()),
-                Verdict::NotLinearizable => self.refuse(&id, &done, &operations),
-                Verdict::GaveUp => panic!(
+                CheckResult::Linearizable => self.tally.record_history(&operations, start.elapsed()),
+                CheckResult::NotLinearizable => self.report_violation(&id, &entries, &operations),
+                CheckResult::Inconclusive => panic!(
                     "{id}: linearizability check of {} operations gave up after {:?}; use more instances \
                      or fewer operations per instance",
                     operations.len(),
-                    begin.elapsed()
+                    start.elapsed()
                 ),
             }
         }
     }
 
-    fn refuse(&self, id: &str, done: &[Done], operations: &[Operation]) -> ! {
-        let lines: Vec<String> =
-            done.iter().map(|done| serde_json::to_string(done).expect("serialize the entry")).collect();
+    fn report_violation(&self, id: &str, entries: &[HistoryEntry], operations: &[Operation]) -> ! {
+        let lines: Vec<String> = entries
+            .iter()
+            .map(|entries| serde_json::to_string(entries).expect("serialize the entry"))
+            .collect();
         let file: PathBuf = self.cluster.scratch("not-linearizable.jsonl");
         fs::write(&file, lines.join("\n")).unwrap_or_else(|error| panic!("{}: {error}", file.display()));
-        let Some(first) = first_unexplained(operations) else {
+        let Some(first) = first_violation(operations) else {
             panic!("{id} is not linearizable; see the history in {}", file.display());
         };
-        let before = &lines[first.saturating_sub(TOLD)..first];
+        let before = &lines[first.saturating_sub(CONTEXT_OPERATIONS)..first];
         panic!(
             "{id} is not linearizable; see the history in {}. No valid ordering for\n{}\nafter\n{}",
             file.display(),
@@ -177,9 +191,9 @@ impl Contest {
     fn finish(mut self) {
         self.cluster.assert_states_equal();
         let addrs = self.cluster.addrs();
-        let shown = applications(addrs[0]);
+        let expected = applications(addrs[0]);
         for addr in &addrs {
-            assert_eq!(applications(*addr), shown, "{addr} and {} serve different registries", addrs[0]);
+            assert_eq!(applications(*addr), expected, "{addr} and {} serve different registries", addrs[0]);
         }
         let injected = self.nemesis.injected.iter().map(|(fault, count)| format!("{count} {fault:?}"));
         let injected: Vec<String> = injected.collect();
@@ -187,7 +201,7 @@ impl Contest {
         println!("chaos: {NAME}: {}", self.tally);
         println!(
             "chaos: {NAME}: all nodes hold the same {} instances",
-            shown.values().map(|app| app.len()).sum::<usize>()
+            expected.values().map(|app| app.len()).sum::<usize>()
         );
     }
 }

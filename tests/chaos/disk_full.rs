@@ -10,40 +10,40 @@ use serde_json::json;
 use tempfile::TempDir;
 
 use super::command::run;
-use super::registering::Registering;
-use super::withdrawn::{Which, assert_withdrawn, until_unready};
+use super::registering::RegistrationLoad;
+use super::withdrawn::{FaultTarget, assert_withdrawn, wait_until_unready};
 
 const NO_SPACE: &str = "No space left on device (os error 28)";
 
 #[test]
 #[ignore = "takes minutes: tests/chaos/run.sh"]
-fn the_disk_of_the_leader_is_full() {
-    fill_up("full disk of the leader", Which::Leader);
+fn leader_disk_is_full() {
+    fill_disk("full disk of the leader", FaultTarget::Leader);
 }
 
 #[test]
 #[ignore = "takes minutes: tests/chaos/run.sh"]
-fn the_disk_of_a_follower_is_full() {
-    fill_up("full disk of a follower", Which::Follower);
+fn follower_disk_is_full() {
+    fill_disk("full disk of a follower", FaultTarget::Follower);
 }
 
-fn fill_up(name: &str, which: Which) {
+fn fill_disk(name: &str, target: FaultTarget) {
     let disks = small_disks();
     let mut cluster = start(&disks, &[]);
-    let registering = Registering::start(&cluster.addrs(), 1000, 1000);
-    let place = which.place(&mut cluster);
-    let addr = cluster.addrs()[place];
-    registering.wait_for(50, addr);
-    disks[place].fill(0);
-    assert_withdrawn(&cluster, place, &registering, &format!("the log cannot be written: {NO_SPACE}"));
-    assert_withdrawn(&cluster, place, &registering, "log); free up disk space, then restart this node");
+    let load = RegistrationLoad::start(&cluster.addrs(), 1000, 1000);
+    let index = target.index(&mut cluster);
+    let addr = cluster.addrs()[index];
+    load.wait_for(50, addr);
+    disks[index].fill(0);
+    assert_withdrawn(&cluster, index, &load, &format!("the log cannot be written: {NO_SPACE}"));
+    assert_withdrawn(&cluster, index, &load, "log); free up disk space, then restart this node");
 
     // Restarted on a full disk, the node must either exit with ENOSPC or report it on `/readyz`.
-    cluster.nodes[place].kill();
-    cluster.nodes[place].start();
+    cluster.nodes[index].kill();
+    cluster.nodes[index].start();
     until("the restarted node reports the full disk", || {
-        if !cluster.nodes[place].is_running() {
-            let log = cluster.nodes[place].log();
+        if !cluster.nodes[index].is_running() {
+            let log = cluster.nodes[index].log();
             let last = log.lines().last().unwrap_or_default();
             assert!(last.starts_with("rs-registry: ") && last.contains(NO_SPACE), "{last}");
             return Ok(());
@@ -52,43 +52,43 @@ fn fill_up(name: &str, which: Which) {
         assert_eq!(ready.status, 503, "{}", ready.text());
         ready.text().contains(NO_SPACE).then_some(()).ok_or_else(|| ready.text())
     });
-    disks[place].free();
-    cluster.nodes[place].restart();
-    registering.finish(name, &mut cluster, addr);
+    disks[index].free();
+    cluster.nodes[index].restart();
+    load.finish(name, &mut cluster, addr);
 }
 
 #[test]
 #[ignore = "takes minutes: tests/chaos/run.sh"]
-fn a_follower_has_no_space_for_the_snapshot_of_the_leader() {
-    const BYTES: usize = 20_000;
+fn follower_has_no_space_to_install_a_snapshot() {
+    const METADATA_BYTES: usize = 20_000;
     const INSTANCES: usize = 100;
     let disks = small_disks();
     let mut cluster = start(&disks, &["--snapshot-entries", "100", "--snapshot-keep-entries", "10"]);
-    let place = cluster.follower();
+    let index = cluster.follower();
     let leader = cluster.leader();
-    let (addr, leader_addr) = (cluster.addrs()[place], cluster.addrs()[leader]);
-    let before = cluster.settled()[place].last_log_index;
-    cluster.nodes[place].kill();
+    let (addr, leader_addr) = (cluster.addrs()[index], cluster.addrs()[leader]);
+    let before = cluster.wait_converged()[index].last_log_index;
+    cluster.nodes[index].kill();
     for number in 0..3 * INSTANCES {
         let document = Document::new("LARGE", &format!("i-{}", number % INSTANCES))
-            .set("metadata", json!({"pad": "x".repeat(BYTES)}));
+            .set("metadata", json!({"pad": "x".repeat(METADATA_BYTES)}));
         assert_eq!(document.register().expect(leader_addr).status, 204);
     }
     until("the leader has purged the entries that the follower missed", || {
         let view = cluster.nodes[leader].view()?;
         (view.purged_index > before).then_some(()).ok_or_else(|| format!("{view:?}"))
     });
-    disks[place].fill(INSTANCES * BYTES / 4);
-    cluster.nodes[place].start();
-    until_unready(addr, &format!("catching up with the leader; no snapshot can be written: {NO_SPACE}"));
-    let snapshots = cluster.nodes[place].spec.data_dir.join("snapshot");
+    disks[index].fill(INSTANCES * METADATA_BYTES / 4);
+    cluster.nodes[index].start();
+    wait_until_unready(addr, &format!("catching up with the leader; no snapshot can be written: {NO_SPACE}"));
+    let snapshots = cluster.nodes[index].spec.data_dir.join("snapshot");
     until("the partial snapshot is removed", || {
-        let left: Vec<_> =
+        let leftovers: Vec<_> =
             fs::read_dir(&snapshots).expect("a directory").flatten().map(|it| it.path()).collect();
-        left.is_empty().then_some(()).ok_or_else(|| format!("{left:?}"))
+        leftovers.is_empty().then_some(()).ok_or_else(|| format!("{leftovers:?}"))
     });
-    disks[place].free();
-    cluster.nodes[place].wait_ready();
+    disks[index].free();
+    cluster.nodes[index].wait_ready();
     cluster.assert_states_equal();
     assert_eq!(applications(addr)["LARGE"].len(), INSTANCES);
 }

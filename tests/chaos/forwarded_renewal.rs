@@ -13,27 +13,30 @@ const ROUNDS: usize = 2;
 const RENEWALS: usize = 20;
 /// Outlasts these tests, because the load does not renew these leases.
 const LEASE_SECS: u32 = 300;
-const PATIENCE: Duration = Duration::from_secs(30);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a client waits before it fails over to another node.
-const TIME_OUT: Duration = Duration::from_millis(300);
+const FAILOVER_TIMEOUT: Duration = Duration::from_millis(300);
 
 #[test]
 #[ignore = "takes minutes: tests/chaos/run.sh"]
-fn a_follower_that_is_behind_never_says_404_by_itself() {
+fn lagging_follower_does_not_return_404_from_stale_state() {
     let mut trial = Trial::start("renewals at a follower that is behind");
     for round in 0..ROUNDS {
         let documents = documents(&format!("behind-{round}"));
-        trial.fault(|trial| {
-            let Paused { follower, behind, other, mut connections } = Paused::new(trial, PATIENCE);
-            register(&documents, other);
+        trial.with_fault(|trial| {
+            let PausedFollower { follower, follower_addr, leader_addr, mut connections } =
+                PausedFollower::new(trial, RESPONSE_TIMEOUT);
+            register(&documents, leader_addr);
             for (document, connection) in documents.iter().zip(&mut connections) {
-                connection.send(&document.renew().bytes(behind)).expect("the kernel buffers the request");
+                connection
+                    .send(&document.renew().bytes(follower_addr))
+                    .expect("the kernel buffers the request");
             }
             trial.cluster.nodes[follower].resume();
             for (document, connection) in documents.iter().zip(&mut connections) {
-                let answer =
+                let response =
                     connection.receive("PUT").unwrap_or_else(|error| panic!("{document:?}: {error}"));
-                assert_eq!(answer.status, 200, "renewal of {} on a lagging follower", document.id);
+                assert_eq!(response.status, 200, "renewal of {} on a lagging follower", document.id);
             }
         });
         cancel(&documents, trial.cluster.addrs()[0]);
@@ -43,23 +46,26 @@ fn a_follower_that_is_behind_never_says_404_by_itself() {
 
 #[test]
 #[ignore = "takes minutes: tests/chaos/run.sh"]
-fn a_client_that_turns_to_another_node_gets_the_right_answer_there() {
+fn client_gets_the_correct_response_after_failover() {
     let mut trial = Trial::start("renewals at another node after a time-out");
     for round in 0..ROUNDS {
         let documents = documents(&format!("again-{round}"));
         let (renewed, cancelled) = documents.split_at(RENEWALS / 2);
-        trial.fault(|trial| {
-            let Paused { follower, behind, other, mut connections } = Paused::new(trial, TIME_OUT);
-            register(&documents, other);
+        trial.with_fault(|trial| {
+            let PausedFollower { follower, follower_addr, leader_addr, mut connections } =
+                PausedFollower::new(trial, FAILOVER_TIMEOUT);
+            register(&documents, leader_addr);
             for (document, connection) in documents.iter().zip(&mut connections) {
-                connection.send(&document.renew().bytes(behind)).expect("the kernel buffers the request");
+                connection
+                    .send(&document.renew().bytes(follower_addr))
+                    .expect("the kernel buffers the request");
             }
             for connection in &mut connections {
                 connection.receive("PUT").expect_err("a paused node must not respond");
             }
-            assert_status(200, renewed.iter().map(Document::renew), other);
-            cancel(cancelled, other);
-            assert_status(404, cancelled.iter().map(Document::renew), other);
+            assert_status(200, renewed.iter().map(Document::renew), leader_addr);
+            cancel(cancelled, leader_addr);
+            assert_status(404, cancelled.iter().map(Document::renew), leader_addr);
             trial.cluster.nodes[follower].resume();
         });
         // The renewals that the follower forwarded late must not resurrect or remove any instance.
@@ -79,24 +85,24 @@ fn documents(name: &str) -> Vec<Document> {
 }
 
 /// A paused follower and connections that were opened before it was paused.
-struct Paused {
+struct PausedFollower {
     follower: usize,
-    behind: SocketAddr,
-    other: SocketAddr,
+    follower_addr: SocketAddr,
+    leader_addr: SocketAddr,
     connections: Vec<Connection>,
 }
 
-impl Paused {
-    fn new(trial: &mut Trial, limit: Duration) -> Self {
+impl PausedFollower {
+    fn new(trial: &mut Trial, timeout: Duration) -> Self {
         let (leader, follower) = (trial.cluster.leader(), trial.cluster.follower());
         let addrs = trial.cluster.addrs();
-        let (behind, other) = (addrs[follower], addrs[leader]);
-        let open = |_| Connection::open(behind, limit).expect("connect to the follower");
+        let (follower_addr, leader_addr) = (addrs[follower], addrs[leader]);
+        let open = |_| Connection::open(follower_addr, timeout).expect("connect to the follower");
         let connections = (0..RENEWALS).map(open).collect();
         trial.cluster.nodes[follower].pause();
         // Let the follower apply everything it has received, so that it lacks only later writes.
-        thread::sleep(TIME_OUT);
-        Self { follower, behind, other, connections }
+        thread::sleep(FAILOVER_TIMEOUT);
+        Self { follower, follower_addr, leader_addr, connections }
     }
 }
 

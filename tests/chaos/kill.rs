@@ -6,14 +6,14 @@ const KILLS: usize = 2;
 
 #[test]
 #[ignore = "takes minutes: tests/chaos/run.sh"]
-fn kill_9_of_the_leader() {
+fn leader_is_killed() {
     let mut trial = Trial::start("kill -9 of the leader");
     for _ in 0..KILLS {
-        trial.fault(|trial| {
+        trial.with_fault(|trial| {
             let leader = trial.cluster.leader();
             trial.cluster.nodes[leader].kill();
-            trial.until_another_leads(leader);
-            trial.until_renewed();
+            trial.wait_for_new_leader(leader);
+            trial.wait_for_renewals();
             trial.cluster.nodes[leader].start();
             trial.cluster.nodes[leader].wait_ready();
         });
@@ -23,10 +23,10 @@ fn kill_9_of_the_leader() {
 
 #[test]
 #[ignore = "takes minutes: tests/chaos/run.sh"]
-fn kill_9_of_a_follower() {
+fn follower_is_killed() {
     let mut trial = Trial::start("kill -9 of a follower");
     for _ in 0..KILLS {
-        trial.fault(|trial| {
+        trial.with_fault(|trial| {
             let follower = trial.cluster.follower();
             trial.cluster.nodes[follower].restart();
         });
@@ -36,10 +36,10 @@ fn kill_9_of_a_follower() {
 
 #[test]
 #[ignore = "takes minutes: tests/chaos/run.sh"]
-fn kill_9_of_all_nodes_at_once() {
+fn all_nodes_are_killed_simultaneously() {
     let mut trial = Trial::start("kill -9 of all nodes at once");
     for _ in 0..KILLS {
-        trial.fault(|trial| {
+        trial.with_fault(|trial| {
             let nodes = &mut trial.cluster.nodes;
             nodes.iter_mut().for_each(|node| node.kill());
             nodes.iter_mut().for_each(|node| node.start());

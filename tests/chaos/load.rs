@@ -10,45 +10,45 @@ use rand::{RngExt, SeedableRng};
 use rs_registry_testkit::Document;
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::client::Client;
-use super::record::{Kind, Record};
+use super::client::FailoverClient;
+use super::record::{TrialRecorder, ViolationKind};
 use super::{LEASE, LEASE_SECS};
 
 pub const LEASES: usize = 1000;
 const APPS: usize = 10;
 const RENEWAL_INTERVAL: Duration = Duration::from_millis(LEASE.as_millis() as u64 / 3);
 /// Renewal timeout. Shorter than the lease, so that a client of a hung node has time to fail over.
-const CLIENT_LIMIT: Duration = Duration::from_secs(1);
+const CLIENT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Backoff after a request has failed on every node.
-const PAUSE: Duration = Duration::from_millis(250);
-const PULSE: Duration = Duration::from_millis(20);
+const RETRY_DELAY: Duration = Duration::from_millis(250);
+const DELAY_PROBE_INTERVAL: Duration = Duration::from_millis(20);
 
-pub struct Load {
-    shared: Arc<Shared>,
+pub struct RenewalLoad {
+    shared: Arc<RenewalLoadState>,
 }
 
-struct Shared {
+struct RenewalLoadState {
     addrs: Vec<SocketAddr>,
-    client: Client,
-    record: Arc<Record>,
+    client: FailoverClient,
+    recorder: Arc<TrialRecorder>,
     start: Instant,
     /// The time of each instance's last successful renewal, in milliseconds since the start.
     renewed_ms: Vec<AtomicU64>,
 }
 
-impl Load {
+impl RenewalLoad {
     /// Starts the clients on the current runtime.
-    pub fn start(addrs: &[SocketAddr], record: Arc<Record>, seed: u64) -> Self {
+    pub fn start(addrs: &[SocketAddr], recorder: Arc<TrialRecorder>, seed: u64) -> Self {
         let renewed_ms = (0..LEASES).map(|_| AtomicU64::new(0)).collect();
-        let (addrs, client, start) = (addrs.to_vec(), Client::new(CLIENT_LIMIT), Instant::now());
-        let shared = Arc::new(Shared { addrs, client, record, start, renewed_ms });
+        let (addrs, client, start) = (addrs.to_vec(), FailoverClient::new(CLIENT_TIMEOUT), Instant::now());
+        let shared = Arc::new(RenewalLoadState { addrs, client, recorder, start, renewed_ms });
         let mut rng = StdRng::seed_from_u64(seed);
         for number in 0..LEASES {
             let phase = LEASE.mul_f32(rng.random());
             let node = rng.random_range(0..shared.addrs.len());
-            tokio::spawn(live(shared.clone(), number, phase, node));
+            tokio::spawn(run_client(shared.clone(), number, phase, node));
         }
-        tokio::spawn(feel_pulse(shared.record.clone()));
+        tokio::spawn(measure_scheduling_delay(shared.recorder.clone()));
         Self { shared }
     }
 
@@ -65,7 +65,7 @@ pub fn document(number: usize) -> Document {
     Document::new(&format!("LIVE-{}", number % APPS), &format!("live-{number}")).lease_secs(LEASE_SECS)
 }
 
-async fn live(shared: Arc<Shared>, number: usize, phase: Duration, mut node: usize) {
+async fn run_client(shared: Arc<RenewalLoadState>, number: usize, phase: Duration, mut node: usize) {
     let document = document(number);
     let mut due = Instant::now() + phase;
     sleep_until(due).await;
@@ -79,31 +79,36 @@ async fn live(shared: Arc<Shared>, number: usize, phase: Duration, mut node: usi
     }
 }
 
-impl Shared {
+impl RenewalLoadState {
     /// Retries until the registration succeeds. Measurement starts only once all instances are registered.
     async fn register(&self, document: &Document, node: &mut usize) {
         let request = document.register();
-        while !self.client.send_to_any(&self.addrs, node, &request).await.is_ok_and(|it| it.status == 204) {
-            sleep(PAUSE).await;
+        while !self
+            .client
+            .send_with_failover(&self.addrs, node, &request)
+            .await
+            .is_ok_and(|it| it.status == 204)
+        {
+            sleep(RETRY_DELAY).await;
         }
     }
 
     async fn renew(&self, document: &Document, number: usize, node: &mut usize) {
         let request = document.renew();
         let (mut passes, mut last_failure) = (0, None);
-        let begin = Instant::now();
+        let start = Instant::now();
         loop {
-            match self.client.send_to_any(&self.addrs, node, &request).await {
-                Ok(answer) if answer.status == 200 => {
-                    self.record.renewed(begin.elapsed());
+            match self.client.send_with_failover(&self.addrs, node, &request).await {
+                Ok(response) if response.status == 200 => {
+                    self.recorder.record_renewal(start.elapsed());
                     return self.renewed_ms[number].store(millis(self.start.elapsed()), Ordering::Relaxed);
                 }
-                Ok(answer) => {
-                    let (id, addr, status) = (&document.id, self.addrs[*node], answer.status);
+                Ok(response) => {
+                    let (id, addr, status) = (&document.id, self.addrs[*node], response.status);
                     let last_ms = self.renewed_ms[number].load(Ordering::Relaxed);
                     let ago_ms = millis(self.start.elapsed()) - last_ms;
-                    return self.record.violated(
-                        Kind::Renewal,
+                    return self.recorder.record_violation(
+                        ViolationKind::Renewal,
                         &format!(
                             "{addr} returned {status} for {id}, {ago_ms} ms after a 200 and {passes} failed \
                              passes over all nodes; last failure: {last_failure:?}"
@@ -113,7 +118,7 @@ impl Shared {
                 Err(failure) => {
                     passes += 1;
                     last_failure = Some(failure);
-                    sleep(PAUSE).await;
+                    sleep(RETRY_DELAY).await;
                 }
             }
         }
@@ -121,11 +126,11 @@ impl Shared {
 }
 
 /// Records this runtime's scheduling delay. A client stalled past its lease by the host expires legitimately.
-async fn feel_pulse(record: Arc<Record>) {
+async fn measure_scheduling_delay(recorder: Arc<TrialRecorder>) {
     loop {
-        let due = Instant::now() + PULSE;
+        let due = Instant::now() + DELAY_PROBE_INTERVAL;
         sleep_until(due).await;
-        record.delayed(due.elapsed());
+        recorder.record_delay(due.elapsed());
     }
 }
 

@@ -13,76 +13,79 @@ use rs_registry_testkit::NodeSpec;
 use super::command::run;
 use super::trial::NODES;
 
-const NOBODY: &str = "02:00:00:00:00:ff";
+const BLACKHOLE_MAC: &str = "02:00:00:00:00:ff";
 const HTTP_PORT: u16 = 8761;
 const PEER_PORT: u16 = 9761;
 /// Last octet of the clients' address. Nodes are numbered from 1.
-const CLIENTS: u8 = 254;
+const CLIENT_HOST: u8 = 254;
 const INTERFACE: &str = "eth0";
 
 /// Gives each network a unique number, because tests run concurrently.
-static NEXT: AtomicU8 = AtomicU8::new(0);
+static NEXT_NETWORK_NUMBER: AtomicU8 = AtomicU8::new(0);
 
 /// A bridge with one namespace per node. Dropping it deletes the namespaces and disconnects their processes.
-pub struct Network {
+pub struct NamespaceNetwork {
     number: u8,
 }
 
-impl Network {
+impl NamespaceNetwork {
     pub fn build() -> Self {
         Self::try_build().expect("partitions need iproute2 and permission to create network namespaces")
     }
 
     fn try_build() -> Result<Self, String> {
-        let network = Self { number: NEXT.fetch_add(1, Ordering::Relaxed) };
+        let network = Self { number: NEXT_NETWORK_NUMBER.fetch_add(1, Ordering::Relaxed) };
         let bridge = &network.bridge();
         ip(&["link", "add", bridge, "type", "bridge"])?;
-        ip(&["addr", "add", &format!("{}/24", network.addr(CLIENTS)), "dev", bridge])?;
+        ip(&["addr", "add", &format!("{}/24", network.addr(CLIENT_HOST)), "dev", bridge])?;
         ip(&["link", "set", bridge, "up"])?;
-        for place in 0..NODES as usize {
-            let (namespace, outer) = (network.namespace(place), network.link(place));
+        for index in 0..NODES as usize {
+            let (namespace, outer) = (network.namespace(index), network.link(index));
             ip(&["netns", "add", &namespace])?;
             let inner = ["peer", "name", INTERFACE, "netns", &namespace];
             ip(&[["link", "add", &outer, "type", "veth"].as_slice(), &inner].concat())?;
             ip(&["link", "set", &outer, "master", bridge, "up"])?;
-            network
-                .inside(place, &["addr", "add", &format!("{}/24", network.node(place)), "dev", INTERFACE])?;
-            network.inside(place, &["link", "set", INTERFACE, "up"])?;
-            network.inside(place, &["link", "set", "lo", "up"])?;
+            network.ip_in_namespace(
+                index,
+                &["addr", "add", &format!("{}/24", network.node_ip(index)), "dev", INTERFACE],
+            )?;
+            network.ip_in_namespace(index, &["link", "set", INTERFACE, "up"])?;
+            network.ip_in_namespace(index, &["link", "set", "lo", "up"])?;
         }
         Ok(network)
     }
 
     /// Assigns nodes to their namespaces. Call this before starting them.
-    pub fn place(&self, specs: &mut [NodeSpec]) {
+    pub fn assign_namespaces(&self, specs: &mut [NodeSpec]) {
         let peers: Vec<String> = (0..specs.len())
-            .map(|place| format!("{}={}", specs[place].id, SocketAddr::new(self.node(place), PEER_PORT)))
+            .map(|index| format!("{}={}", specs[index].id, SocketAddr::new(self.node_ip(index), PEER_PORT)))
             .collect();
-        for (place, spec) in specs.iter_mut().enumerate() {
-            spec.http = SocketAddr::new(self.node(place), HTTP_PORT);
-            spec.peer = SocketAddr::new(self.node(place), PEER_PORT);
+        for (index, spec) in specs.iter_mut().enumerate() {
+            spec.http = SocketAddr::new(self.node_ip(index), HTTP_PORT);
+            spec.peer = SocketAddr::new(self.node_ip(index), PEER_PORT);
             spec.initial_cluster = peers.join(",");
             // Nodes require authentication by default on non-loopback addresses.
             spec.extra_flags.push("--insecure".to_owned());
-            spec.wrapper = ["ip", "netns", "exec", &self.namespace(place)].map(str::to_owned).to_vec();
+            spec.wrapper = ["ip", "netns", "exec", &self.namespace(index)].map(str::to_owned).to_vec();
         }
     }
 
     /// Drops everything that `from` sends to `to`.
     pub fn cut(&self, from: usize, to: usize) {
-        let to = self.node(to).to_string();
-        let neighbour = ["neigh", "replace", &to, "lladdr", NOBODY, "dev", INTERFACE, "nud", "permanent"];
-        self.inside(from, &neighbour).expect("cut the link");
+        let to = self.node_ip(to).to_string();
+        let neighbor =
+            ["neigh", "replace", &to, "lladdr", BLACKHOLE_MAC, "dev", INTERFACE, "nud", "permanent"];
+        self.ip_in_namespace(from, &neighbor).expect("cut the link");
     }
 
-    /// Undoes [`Network::cut`].
+    /// Undoes [`NamespaceNetwork::cut`].
     pub fn heal(&self, from: usize, to: usize) {
-        let to = self.node(to).to_string();
-        self.inside(from, &["neigh", "del", &to, "dev", INTERFACE]).expect("heal the link");
+        let to = self.node_ip(to).to_string();
+        self.ip_in_namespace(from, &["neigh", "del", &to, "dev", INTERFACE]).expect("heal the link");
     }
 
-    fn inside(&self, place: usize, words: &[&str]) -> Result<(), String> {
-        ip(&[&["-n", &self.namespace(place)], words].concat())
+    fn ip_in_namespace(&self, index: usize, args: &[&str]) -> Result<(), String> {
+        ip(&[&["-n", &self.namespace(index)], args].concat())
     }
 
     // Linux limits interface names to 15 characters.
@@ -91,16 +94,16 @@ impl Network {
     }
 
     /// The name of the host end of a node's veth pair.
-    fn link(&self, place: usize) -> String {
-        format!("{}-{place}", self.bridge())
+    fn link(&self, index: usize) -> String {
+        format!("{}-{index}", self.bridge())
     }
 
-    fn namespace(&self, place: usize) -> String {
-        format!("chaos-{}", self.link(place))
+    fn namespace(&self, index: usize) -> String {
+        format!("chaos-{}", self.link(index))
     }
 
-    fn node(&self, place: usize) -> IpAddr {
-        self.addr(u8::try_from(place + 1).expect("the node index fits in one octet"))
+    fn node_ip(&self, index: usize) -> IpAddr {
+        self.addr(u8::try_from(index + 1).expect("the node index fits in one octet"))
     }
 
     /// An address in this network's subnet of 198.18.0.0/15, the range reserved for benchmarking.
@@ -109,18 +112,18 @@ impl Network {
     }
 }
 
-impl Drop for Network {
+impl Drop for NamespaceNetwork {
     fn drop(&mut self) {
         // Ignore errors: some resources do not exist if setup failed partway.
-        for place in 0..NODES as usize {
+        for index in 0..NODES as usize {
             // Delete the link explicitly, because namespace deletion removes it only asynchronously.
-            let _ = ip(&["link", "del", &self.link(place)]);
-            let _ = ip(&["netns", "del", &self.namespace(place)]);
+            let _ = ip(&["link", "del", &self.link(index)]);
+            let _ = ip(&["netns", "del", &self.namespace(index)]);
         }
         let _ = ip(&["link", "del", &self.bridge()]);
     }
 }
 
-fn ip(words: &[&str]) -> Result<(), String> {
-    run(&[&["ip"], words].concat()).map(drop)
+fn ip(args: &[&str]) -> Result<(), String> {
+    run(&[&["ip"], args].concat()).map(drop)
 }

@@ -10,32 +10,33 @@ use super::LEASE;
 use super::trial::Trial;
 
 /// Well above the time within which a node must reject a write.
-const HANGS_AFTER: Duration = Duration::from_secs(15);
+const REJECTION_TIMEOUT: Duration = Duration::from_secs(15);
 
 #[test]
 #[ignore = "takes minutes: tests/chaos/run.sh"]
-fn leases_outlast_the_loss_of_the_quorum() {
+fn leases_survive_quorum_loss() {
     let mut trial = Trial::start("no quorum");
     for _ in 0..2 {
-        trial.fault(|trial| {
-            let last = trial.cluster.follower();
-            let addr = trial.cluster.addrs()[last];
-            let others: Vec<usize> = (0..trial.cluster.nodes.len()).filter(|place| *place != last).collect();
-            others.iter().for_each(|place| trial.cluster.nodes[*place].kill());
-            let before = until_out_of_touch(addr);
-            assert_writes_are_refused(&trial.live_document(), addr);
+        trial.with_fault(|trial| {
+            let survivor = trial.cluster.follower();
+            let addr = trial.cluster.addrs()[survivor];
+            let others: Vec<usize> =
+                (0..trial.cluster.nodes.len()).filter(|index| *index != survivor).collect();
+            others.iter().for_each(|index| trial.cluster.nodes[*index].kill());
+            let before = wait_for_leader_loss(addr);
+            assert_writes_are_rejected(&trial.live_document(), addr);
             trial.hold(LEASE * 2);
-            let after = until_out_of_touch(addr);
+            let after = wait_for_leader_loss(addr);
             assert!(after >= before + LEASE * 2, "last contact only went from {before:?} to {after:?}");
-            others.iter().for_each(|place| trial.cluster.nodes[*place].start());
-            others.iter().for_each(|place| trial.cluster.nodes[*place].wait_ready());
+            others.iter().for_each(|index| trial.cluster.nodes[*index].start());
+            others.iter().for_each(|index| trial.cluster.nodes[*index].wait_ready());
         });
     }
     trial.finish();
 }
 
 /// Waits until the node serves a read with no known leader. Returns the time since its last leader contact.
-fn until_out_of_touch(addr: SocketAddr) -> Duration {
+fn wait_for_leader_loss(addr: SocketAddr) -> Duration {
     until("a read reports no known leader", || {
         let read = Request::get("/eureka/apps").expect(addr);
         assert_eq!(read.status, 200);
@@ -52,7 +53,7 @@ fn last_contact(read: &Response) -> Duration {
 }
 
 /// Asserts that writes are rejected. Avoids registering or canceling `live`, which would disturb the load.
-fn assert_writes_are_refused(live: &Document, addr: SocketAddr) {
+fn assert_writes_are_rejected(live: &Document, addr: SocketAddr) {
     let unknown = Document::new("UNKNOWN", "i-1");
     let writes = [
         unknown.cancel(),
@@ -62,7 +63,7 @@ fn assert_writes_are_refused(live: &Document, addr: SocketAddr) {
         Request::put(&format!("{}/metadata?k=v", unknown.path())),
     ];
     for write in writes {
-        let response = write.clone().read_timeout(HANGS_AFTER).expect(addr);
+        let response = write.clone().read_timeout(REJECTION_TIMEOUT).expect(addr);
         assert_eq!(response.status, 503, "{write:?}: {response:?}");
         assert_eq!(response.header("retry-after"), Some("1"), "{response:?}");
         assert!(response.body.is_empty(), "{response:?}");

@@ -8,10 +8,10 @@ use super::trial::Trial;
 
 #[test]
 #[ignore = "takes minutes: tests/chaos/run.sh"]
-fn a_paused_leader() {
+fn leader_is_paused() {
     let mut trial = Trial::start("a paused leader");
     for leases in [0.5, 1.0, 2.0, 5.0] {
-        trial.fault(|trial| {
+        trial.with_fault(|trial| {
             let leader = trial.cluster.leader();
             trial.cluster.nodes[leader].pause();
             trial.hold(LEASE.mul_f32(leases));
@@ -24,10 +24,10 @@ fn a_paused_leader() {
 /// A single node has no peer messages to miss, so it can detect the pause only from its clock.
 #[test]
 #[ignore = "takes minutes: tests/chaos/run.sh"]
-fn the_only_node_paused() {
+fn single_node_is_paused() {
     let mut trial = Trial::start_sized("the only node paused", 1);
     for leases in [1.0, 2.0] {
-        trial.fault(|trial| {
+        trial.with_fault(|trial| {
             trial.cluster.nodes[0].pause();
             trial.hold(LEASE.mul_f32(leases));
             trial.cluster.nodes[0].resume();
@@ -38,10 +38,10 @@ fn the_only_node_paused() {
 
 #[test]
 #[ignore = "takes minutes: tests/chaos/run.sh"]
-fn all_nodes_paused_at_once() {
+fn all_nodes_are_paused_simultaneously() {
     let mut trial = Trial::start("all nodes paused at once");
     for leases in [1.0, 2.0] {
-        trial.fault(|trial| {
+        trial.with_fault(|trial| {
             trial.cluster.nodes.iter().for_each(|node| node.pause());
             trial.hold(LEASE.mul_f32(leases));
             trial.cluster.nodes.iter().for_each(|node| node.resume());
@@ -53,17 +53,17 @@ fn all_nodes_paused_at_once() {
 /// Simulates an overloaded host: the node runs in short bursts and sees its clock jump between them.
 #[test]
 #[ignore = "takes minutes: tests/chaos/run.sh"]
-fn the_only_node_starved() {
-    const RUNS: Duration = Duration::from_millis(15);
-    const STANDS: Duration = Duration::from_millis(485);
+fn single_node_is_starved_of_cpu() {
+    const RUN_DURATION: Duration = Duration::from_millis(15);
+    const PAUSE_DURATION: Duration = Duration::from_millis(485);
     let mut trial = Trial::start_sized("the only node starved", 1);
-    trial.fault(|trial| {
+    trial.with_fault(|trial| {
         let end = Instant::now() + LEASE.mul_f32(4.0);
         while Instant::now() < end {
             trial.cluster.nodes[0].pause();
-            trial.hold(STANDS);
+            trial.hold(PAUSE_DURATION);
             trial.cluster.nodes[0].resume();
-            sleep(RUNS);
+            sleep(RUN_DURATION);
         }
     });
     trial.finish();

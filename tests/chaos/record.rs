@@ -7,33 +7,33 @@ use std::time::{Duration, Instant};
 use std::{fmt, thread};
 
 /// Maximum violations of each kind to print. One fault can cause thousands.
-const TOLD: usize = 8;
+const MAX_PRINTED_VIOLATIONS: usize = 8;
 /// How long a failed test keeps running, so that clients can discover whether they lost their leases.
-const AFTERMATH: Duration = Duration::from_secs(2);
+const POST_FAILURE_DELAY: Duration = Duration::from_secs(2);
 
-pub struct Record {
+pub struct TrialRecorder {
     start: Instant,
-    violations: Mutex<BTreeMap<Kind, Vec<String>>>,
+    violations: Mutex<BTreeMap<ViolationKind, Vec<String>>>,
     renewals: AtomicU64,
     reads: AtomicU64,
-    longest_wait: Longest,
-    longest_delay: Longest,
+    max_renewal_latency: MaxDuration,
+    max_scheduling_delay: MaxDuration,
 }
 
 /// The maximum observed duration and the time at which it ended.
 #[derive(Default)]
-struct Longest(Mutex<(Duration, Duration)>);
+struct MaxDuration(Mutex<(Duration, Duration)>);
 
-impl Longest {
-    fn take(&self, duration: Duration, now: Duration) {
-        let mut longest = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if duration > longest.0 {
-            *longest = (duration, now);
+impl MaxDuration {
+    fn observe(&self, duration: Duration, now: Duration) {
+        let mut max = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if duration > max.0 {
+            *max = (duration, now);
         }
     }
 }
 
-impl fmt::Display for Longest {
+impl fmt::Display for MaxDuration {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (duration, now) = *self.0.lock().unwrap_or_else(PoisonError::into_inner);
         write!(f, "{} ms at {:.2} s", duration.as_millis(), now.as_secs_f32())
@@ -42,42 +42,42 @@ impl fmt::Display for Longest {
 
 /// The type of request that exposed a violation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Kind {
+pub enum ViolationKind {
     Renewal,
     Read,
     Operation,
 }
 
-impl Record {
+impl TrialRecorder {
     pub fn new() -> Self {
         Self {
             start: Instant::now(),
             violations: Mutex::default(),
             renewals: AtomicU64::new(0),
             reads: AtomicU64::new(0),
-            longest_wait: Longest::default(),
-            longest_delay: Longest::default(),
+            max_renewal_latency: MaxDuration::default(),
+            max_scheduling_delay: MaxDuration::default(),
         }
     }
 
-    pub fn violated(&self, kind: Kind, what: &str) {
-        let text = format!("{:.2} s: {what}", self.start.elapsed().as_secs_f32());
+    pub fn record_violation(&self, kind: ViolationKind, description: &str) {
+        let text = format!("{:.2} s: {description}", self.start.elapsed().as_secs_f32());
         self.violations().entry(kind).or_default().push(text);
     }
 
     /// Records a successful renewal and its latency.
-    pub fn renewed(&self, waited: Duration) {
-        self.longest_wait.take(waited, self.start.elapsed());
+    pub fn record_renewal(&self, latency: Duration) {
+        self.max_renewal_latency.observe(latency, self.start.elapsed());
         self.renewals.fetch_add(1, Ordering::Relaxed);
     }
 
-    pub fn read(&self) {
+    pub fn record_read(&self) {
         self.reads.fetch_add(1, Ordering::Relaxed);
     }
 
     /// Records a scheduling delay of the load generator, caused by a busy host.
-    pub fn delayed(&self, delay: Duration) {
-        self.longest_delay.take(delay, self.start.elapsed());
+    pub fn record_delay(&self, delay: Duration) {
+        self.max_scheduling_delay.observe(delay, self.start.elapsed());
     }
 
     pub fn renewals(&self) -> u64 {
@@ -88,28 +88,28 @@ impl Record {
         self.reads.load(Ordering::Relaxed)
     }
 
-    pub fn assert_unviolated(&self) {
+    pub fn assert_no_violations(&self) {
         if self.violations().is_empty() {
             return;
         }
-        thread::sleep(AFTERMATH);
+        thread::sleep(POST_FAILURE_DELAY);
         let mut text = String::new();
         for (kind, violations) in self.violations().iter() {
-            let first = violations[..violations.len().min(TOLD)].join("\n");
+            let first = violations[..violations.len().min(MAX_PRINTED_VIOLATIONS)].join("\n");
             text.push_str(&format!("\n{kind:?}: {} violations, starting with:\n{first}", violations.len()));
         }
-        panic!("{}; violations:{text}", self.waits());
+        panic!("{}; violations:{text}", self.latency_summary());
     }
 
     /// Formats the maximum latency and scheduling delay, which show whether the cluster or the host was slow.
-    pub fn waits(&self) -> String {
+    pub fn latency_summary(&self) -> String {
         format!(
             "longest wait for a renewal {}, longest delay of the load itself {}",
-            self.longest_wait, self.longest_delay
+            self.max_renewal_latency, self.max_scheduling_delay
         )
     }
 
-    fn violations(&self) -> MutexGuard<'_, BTreeMap<Kind, Vec<String>>> {
+    fn violations(&self) -> MutexGuard<'_, BTreeMap<ViolationKind, Vec<String>>> {
         self.violations.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

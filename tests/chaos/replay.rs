@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use rs_registry_testkit::Directory;
+use rs_registry_testkit::TestDir;
 
 /// Returns the seed from the `SEED` environment variable, or a random one.
 pub fn seed() -> u64 {
@@ -13,10 +13,10 @@ pub fn seed() -> u64 {
 }
 
 /// Creates `target/chaos/NAME-SEED` for the nodes' logs and data. It is retained if the test fails.
-pub fn directory(name: &str, seed: u64) -> Directory {
+pub fn directory(name: &str, seed: u64) -> TestDir {
     let words = name.split(|letter: char| !letter.is_ascii_alphanumeric());
     let words: Vec<&str> = words.filter(|word| !word.is_empty()).collect();
-    let directory = Directory::kept_on_failure("chaos", &format!("{}-{seed}", words.join("-")));
+    let directory = TestDir::retained_on_failure("chaos", &format!("{}-{seed}", words.join("-")));
     let file = directory.path().join("seed");
     fs::write(&file, format!("{seed}\n")).unwrap_or_else(|error| panic!("{}: {error}", file.display()));
     directory

@@ -9,45 +9,45 @@ use rs_registry_testkit::NodeSpec;
 use super::command::run;
 use super::trial::{NODES, Trial};
 
-const SOURCE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/chaos/slow_names.c");
+const SHIM_SOURCE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/chaos/slow_names.c");
 /// Enough for several elections on a busy machine.
-const NEW_LEADER_WITHIN: Duration = Duration::from_secs(5);
+const MAX_FAILOVER_TIME: Duration = Duration::from_secs(5);
 
 #[test]
 #[ignore = "takes minutes: tests/chaos/run.sh"]
-fn the_leader_is_killed_while_names_are_slow() {
-    look_up_in("slow names", 150);
+fn leader_is_killed_while_dns_is_slow() {
+    kill_leader_with_dns_delay("slow names", 150);
 }
 
 #[test]
 #[ignore = "takes minutes: tests/chaos/run.sh"]
-fn the_leader_is_killed_while_no_name_is_found() {
-    look_up_in("names that hang", 8000);
+fn leader_is_killed_while_dns_hangs() {
+    kill_leader_with_dns_delay("names that hang", 8000);
 }
 
-fn look_up_in(name: &str, slow_ms: u64) {
+fn kill_leader_with_dns_delay(name: &str, delay_ms: u64) {
     let dir = tempfile::tempdir().expect("a directory");
-    let (library, look_up_ms) = (dir.path().join("slow_names.so"), dir.path().join("look_up_ms"));
+    let (library, delay_file) = (dir.path().join("slow_names.so"), dir.path().join("look_up_ms"));
     let path = |path: &Path| path.display().to_string();
-    run(&["cc", "-shared", "-fPIC", "-o", &path(&library), SOURCE, "-ldl"])
+    run(&["cc", "-shared", "-fPIC", "-o", &path(&library), SHIM_SOURCE, "-ldl"])
         .expect("this test needs a C compiler");
-    let take = |ms: u64| fs::write(&look_up_ms, ms.to_string()).expect("write the delay file");
-    take(0);
+    let set_delay = |ms: u64| fs::write(&delay_file, ms.to_string()).expect("write the delay file");
+    set_delay(0);
     let mut trial = Trial::start_prepared(name, NODES, |specs| {
         for spec in specs.iter_mut() {
-            call_by_name(spec, &library, &look_up_ms);
+            use_host_names(spec, &library, &delay_file);
         }
     });
-    trial.fault(|trial| {
+    trial.with_fault(|trial| {
         let leader = trial.cluster.leader();
-        take(slow_ms);
+        set_delay(delay_ms);
         trial.hold(Duration::from_secs(1));
         trial.cluster.nodes[leader].kill();
-        let killed = Instant::now();
-        trial.until_another_leads(leader);
-        assert!(killed.elapsed() < NEW_LEADER_WITHIN, "leader election took {:?}", killed.elapsed());
-        trial.until_renewed();
-        take(0);
+        let killed_at = Instant::now();
+        trial.wait_for_new_leader(leader);
+        assert!(killed_at.elapsed() < MAX_FAILOVER_TIME, "leader election took {:?}", killed_at.elapsed());
+        trial.wait_for_renewals();
+        set_delay(0);
         trial.cluster.nodes[leader].start();
         trial.cluster.nodes[leader].wait_ready();
     });
@@ -55,10 +55,10 @@ fn look_up_in(name: &str, slow_ms: u64) {
 }
 
 /// Replaces a node's peer addresses with host names, which the preloaded `library` resolves.
-fn call_by_name(spec: &mut NodeSpec, library: &Path, look_up_ms: &Path) {
+fn use_host_names(spec: &mut NodeSpec, library: &Path, delay_file: &Path) {
     let path = |path: &Path| path.display().to_string();
     spec.environment.push(("LD_PRELOAD".to_owned(), path(library)));
-    spec.environment.push(("LOOK_UP_MS".to_owned(), path(look_up_ms)));
+    spec.environment.push(("LOOK_UP_MS".to_owned(), path(delay_file)));
     let (addr, name) = (spec.peer.to_string(), format!("localhost:{}", spec.peer.port()));
     spec.initial_cluster = spec.initial_cluster.replace("127.0.0.1:", "localhost:");
     // The harness generates the node's own address flag, so the wrapper script below rewrites it.

@@ -16,11 +16,11 @@ pub struct Strace {
 impl Strace {
     /// Injects `fault` (such as `error=EIO`; see strace's `--inject`) into `syscalls` (such as
     /// `fsync,fdatasync`). Returns once every thread is traced. The calls are logged to the file `trace`.
-    pub fn attach(pid: u32, calls: &str, fault: &str, trace: PathBuf) -> Result<Self, String> {
+    pub fn attach(pid: u32, syscalls: &str, fault: &str, trace: PathBuf) -> Result<Self, String> {
         let strace = Command::new("strace")
             .args(["--follow-forks", "--attach", &pid.to_string()])
-            .args(["-e", &format!("trace={calls}")])
-            .args(["-e", &format!("inject={calls}:{fault}")])
+            .args(["-e", &format!("trace={syscalls}")])
+            .args(["-e", &format!("inject={syscalls}:{fault}")])
             .arg("--output")
             .arg(&trace)
             .stdin(Stdio::null())
@@ -37,28 +37,28 @@ impl Strace {
     }
 
     /// Fails early, before a cluster is started, if this machine cannot inject the fault.
-    pub fn require(calls: &str, fault: &str) {
-        Self::try_out(calls, fault).expect("this test needs strace and permission to trace processes");
+    pub fn require(syscalls: &str, fault: &str) {
+        Self::probe(syscalls, fault).expect("this test needs strace and permission to trace processes");
     }
 
-    fn try_out(calls: &str, fault: &str) -> Result<(), String> {
+    fn probe(syscalls: &str, fault: &str) -> Result<(), String> {
         let dir = tempfile::tempdir().map_err(|error| error.to_string())?;
         let sleep = Command::new("sleep").arg("60").spawn();
         let mut sleep = sleep.map_err(|error| error.to_string())?;
-        let attached = Self::attach(sleep.id(), calls, fault, dir.path().join("strace"));
-        let ended = attached.map(Self::detach);
+        let attached = Self::attach(sleep.id(), syscalls, fault, dir.path().join("strace"));
+        let detached = attached.map(Self::detach);
         sleep.kill().and_then(|()| sleep.wait()).map_err(|error| error.to_string())?;
-        ended.map(drop)
+        detached.map(drop)
     }
 
     /// Ends the fault, releasing any calls that are currently delayed, and returns the trace.
     pub fn detach(mut self) -> String {
-        let traced = fs::read_to_string(&self.trace).unwrap_or_default();
+        let trace_output = fs::read_to_string(&self.trace).unwrap_or_default();
         kill_process(Pid::from_child(&self.strace), Signal::TERM).expect("signal strace");
         until("strace detaches", || {
             self.strace.try_wait().expect("poll strace").ok_or_else(|| "still attached".to_owned())
         });
-        traced
+        trace_output
     }
 }
 

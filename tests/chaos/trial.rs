@@ -10,10 +10,10 @@ use rand::{RngExt, SeedableRng};
 use rs_registry_testkit::{Cluster, Document, NodeSpec, Request, until};
 use tokio::runtime::{Builder, Runtime};
 
-use super::load::{self, LEASES, Load};
-use super::record::Record;
+use super::load::{self, LEASES, RenewalLoad};
+use super::record::TrialRecorder;
 use super::replay::{self, seed};
-use super::watch::{self, Registered};
+use super::watch::{self, RegistrationTimes};
 use super::{LEASE, LEASE_SECS};
 
 pub const NODES: u64 = 3;
@@ -26,9 +26,9 @@ pub struct Trial {
     runtime: Runtime,
     pub cluster: Cluster,
     rng: StdRng,
-    load: Load,
-    record: Arc<Record>,
-    registered: Arc<Registered>,
+    load: RenewalLoad,
+    recorder: Arc<TrialRecorder>,
+    registered: Arc<RegistrationTimes>,
     dead: Vec<Document>,
     faults: usize,
 }
@@ -56,21 +56,21 @@ impl Trial {
         });
         let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build().expect("a runtime");
         let addrs = cluster.addrs();
-        let record = Arc::new(Record::new());
+        let recorder = Arc::new(TrialRecorder::new());
         let context = runtime.enter();
-        let load = Load::start(&addrs, record.clone(), seed);
-        until_renewed(&load, &record, Instant::now());
-        let registered = Arc::new(first_registered(addrs[0]));
-        watch::start(&addrs, &registered, &record);
+        let load = RenewalLoad::start(&addrs, recorder.clone(), seed);
+        wait_for_renewals(&load, &recorder, Instant::now());
+        let registered = Arc::new(initial_registrations(addrs[0]));
+        watch::start(&addrs, &registered, &recorder);
         drop(context);
         let rng = StdRng::seed_from_u64(seed);
         let (dead, faults) = (Vec::new(), 0);
-        Self { name: name.to_owned(), runtime, cluster, rng, load, record, registered, dead, faults }
+        Self { name: name.to_owned(), runtime, cluster, rng, load, recorder, registered, dead, faults }
     }
 
     /// Registers a few instances that are never renewed and calls `inject` after a random delay. Then waits
     /// until every client has renewed its lease and the dead instances have expired on every node.
-    pub fn fault<T>(&mut self, inject: impl FnOnce(&mut Self) -> T) -> T {
+    pub fn with_fault<T>(&mut self, inject: impl FnOnce(&mut Self) -> T) -> T {
         thread::sleep(LEASE.mul_f32(self.rng.random::<f32>() / 4.0));
         self.register_dead();
         self.faults += 1;
@@ -82,21 +82,21 @@ impl Trial {
     /// Holds the current fault for `duration` while the load continues.
     pub fn hold(&self, duration: Duration) {
         thread::sleep(duration);
-        self.record.assert_unviolated();
+        self.recorder.assert_no_violations();
     }
 
     /// Waits until every client has renewed its lease again.
-    pub fn until_renewed(&self) {
-        until_renewed(&self.load, &self.record, Instant::now());
+    pub fn wait_for_renewals(&self) {
+        wait_for_renewals(&self.load, &self.recorder, Instant::now());
     }
 
     /// Waits until a node other than `old` is the leader, and returns its index.
-    pub fn until_another_leads(&mut self, old: usize) -> usize {
+    pub fn wait_for_new_leader(&mut self, old: usize) -> usize {
         let nodes = &self.cluster.nodes;
         until("a new leader is elected", || {
-            let leads = |place: &usize| nodes[*place].view().is_ok_and(|view| view.leads());
-            let others = (0..nodes.len()).filter(|place| *place != old);
-            others.into_iter().find(leads).ok_or_else(|| "no new leader".to_owned())
+            let is_leader = |index: &usize| nodes[*index].view().is_ok_and(|view| view.is_leader());
+            let others = (0..nodes.len()).filter(|index| *index != old);
+            others.into_iter().find(is_leader).ok_or_else(|| "no new leader".to_owned())
         })
     }
 
@@ -108,10 +108,10 @@ impl Trial {
     /// Asserts that no node ever lost a live lease and that all nodes have the same state. Prints a summary.
     pub fn finish(mut self) {
         for addr in self.cluster.addrs() {
-            let shown = self.shown(addr);
-            assert!(shown == *self.registered, "{addr} differs from the initial registrations: {shown:?}");
+            let actual = self.shown(addr);
+            assert!(actual == *self.registered, "{addr} differs from the initial registrations: {actual:?}");
         }
-        self.record.assert_unviolated();
+        self.recorder.assert_no_violations();
         self.runtime.shutdown_background();
         self.cluster.assert_states_equal();
         println!(
@@ -119,15 +119,15 @@ impl Trial {
             self.name,
             self.faults,
             if self.faults == 1 { "" } else { "s" },
-            grouped(LEASES as u64),
-            grouped(self.record.renewals()),
-            grouped(self.record.reads()),
+            format_count(LEASES as u64),
+            format_count(self.recorder.renewals()),
+            format_count(self.recorder.reads()),
             self.faults * DEAD_PER_FAULT,
-            self.record.waits(),
+            self.recorder.latency_summary(),
         );
     }
 
-    fn shown(&self, addr: SocketAddr) -> Registered {
+    fn shown(&self, addr: SocketAddr) -> RegistrationTimes {
         let response = Request::get("/eureka/apps").accept_json().expect(addr);
         watch::registered(&response.body, |id| self.registered.contains_key(id)).expect("a valid body")
     }
@@ -144,11 +144,11 @@ impl Trial {
     }
 
     fn recover(&mut self) {
-        self.until_renewed();
+        self.wait_for_renewals();
         for document in self.dead.drain(..) {
             for addr in self.cluster.addrs() {
                 until(&format!("{} expires at {addr}", document.id), || {
-                    self.record.assert_unviolated();
+                    self.recorder.assert_no_violations();
                     match document.read().send(addr).map_err(|error| error.to_string())?.status {
                         404 => Ok(()),
                         status => Err(format!("got status {status}")),
@@ -156,13 +156,13 @@ impl Trial {
                 });
             }
         }
-        self.record.assert_unviolated();
+        self.recorder.assert_no_violations();
     }
 }
 
-fn until_renewed(load: &Load, record: &Record, since: Instant) {
+fn wait_for_renewals(load: &RenewalLoad, recorder: &TrialRecorder, since: Instant) {
     until("every client has renewed its lease", || {
-        record.assert_unviolated();
+        recorder.assert_no_violations();
         match load.unrenewed_since(since) {
             0 => Ok(()),
             unrenewed => Err(format!("{unrenewed} not renewed")),
@@ -170,7 +170,7 @@ fn until_renewed(load: &Load, record: &Record, since: Instant) {
     });
 }
 
-fn first_registered(addr: SocketAddr) -> Registered {
+fn initial_registrations(addr: SocketAddr) -> RegistrationTimes {
     let response = Request::get("/eureka/apps?consistency=linearizable").accept_json().expect(addr);
     let registered = watch::registered(&response.body, |_| true).expect("a valid body");
     assert_eq!(registered.len(), LEASES);
@@ -178,14 +178,14 @@ fn first_registered(addr: SocketAddr) -> Registered {
 }
 
 /// Formats a number with thousands separators.
-pub fn grouped(number: u64) -> String {
+pub fn format_count(number: u64) -> String {
     let digits = number.to_string();
-    let mut grouped = String::new();
-    for (place, digit) in digits.chars().enumerate() {
-        if place > 0 && (digits.len() - place).is_multiple_of(3) {
-            grouped.push(',');
+    let mut formatted = String::new();
+    for (index, digit) in digits.chars().enumerate() {
+        if index > 0 && (digits.len() - index).is_multiple_of(3) {
+            formatted.push(',');
         }
-        grouped.push(digit);
+        formatted.push(digit);
     }
-    grouped
+    formatted
 }

@@ -9,37 +9,37 @@ use rs_registry_testkit::Request;
 use serde_json::Value;
 use tokio::time::sleep;
 
-use super::client::{Answer, Client};
-use super::record::{Kind, Record};
+use super::client::{ClientResponse, FailoverClient};
+use super::record::{TrialRecorder, ViolationKind};
 
-const INTERVAL: Duration = Duration::from_millis(300);
-const LIMIT: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(300);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Registration timestamps by instance ID.
-pub type Registered = BTreeMap<String, u64>;
+pub type RegistrationTimes = BTreeMap<String, u64>;
 
 /// Spawns one reader per node on the current runtime.
-pub fn start(addrs: &[SocketAddr], registered: &Arc<Registered>, record: &Arc<Record>) {
+pub fn start(addrs: &[SocketAddr], registered: &Arc<RegistrationTimes>, recorder: &Arc<TrialRecorder>) {
     for addr in addrs {
-        let watch = Watch {
+        let checker = RegistryChecker {
             addr: *addr,
-            client: Client::new(LIMIT),
+            client: FailoverClient::new(REQUEST_TIMEOUT),
             registered: registered.clone(),
-            record: record.clone(),
+            recorder: recorder.clone(),
         };
-        tokio::spawn(watch.read_on());
+        tokio::spawn(checker.run());
     }
 }
 
 /// Parses an `/eureka/apps` response body and returns the instances whose ID matches `filter`.
-pub fn registered(body: &[u8], wanted: impl Fn(&str) -> bool) -> Result<Registered, String> {
+pub fn registered(body: &[u8], filter: impl Fn(&str) -> bool) -> Result<RegistrationTimes, String> {
     let body: Value = serde_json::from_slice(body).map_err(|error| error.to_string())?;
-    let mut registered = Registered::new();
+    let mut registered = RegistrationTimes::new();
     for instance in instances(&body) {
         let id = instance["instanceId"].as_str().ok_or("an instance without an id")?;
-        let since = instance["leaseInfo"]["registrationTimestamp"].as_u64().ok_or("no timestamp")?;
-        if wanted(id) {
-            registered.insert(id.to_owned(), since);
+        let registered_ms = instance["leaseInfo"]["registrationTimestamp"].as_u64().ok_or("no timestamp")?;
+        if filter(id) {
+            registered.insert(id.to_owned(), registered_ms);
         }
     }
     Ok(registered)
@@ -50,52 +50,52 @@ fn instances(body: &Value) -> impl Iterator<Item = &Value> {
     apps.flat_map(|app| app["instance"].as_array().into_iter().flatten())
 }
 
-struct Watch {
+struct RegistryChecker {
     addr: SocketAddr,
-    client: Client,
-    registered: Arc<Registered>,
-    record: Arc<Record>,
+    client: FailoverClient,
+    registered: Arc<RegistrationTimes>,
+    recorder: Arc<TrialRecorder>,
 }
 
-impl Watch {
-    async fn read_on(self) {
-        let (mut all, mut delta) = (None, None);
+impl RegistryChecker {
+    async fn run(self) {
+        let (mut full_etag, mut delta_etag) = (None, None);
         loop {
-            sleep(INTERVAL).await;
-            if let Some(answer) = self.read("/eureka/apps", &mut all).await {
-                self.check_all(&answer.body);
+            sleep(POLL_INTERVAL).await;
+            if let Some(response) = self.read("/eureka/apps", &mut full_etag).await {
+                self.check_full_registry(&response.body);
             }
-            if let Some(answer) = self.read("/eureka/apps/delta", &mut delta).await {
-                self.check_delta(&answer.body);
+            if let Some(response) = self.read("/eureka/apps/delta", &mut delta_etag).await {
+                self.check_delta(&response.body);
             }
         }
     }
 
     /// Sends a conditional GET. Returns `None` if the node is unreachable or the resource is unchanged.
-    async fn read(&self, path: &str, etag: &mut Option<String>) -> Option<Answer> {
+    async fn read(&self, path: &str, etag: &mut Option<String>) -> Option<ClientResponse> {
         let mut request = Request::get(path).accept_json();
         if let Some(etag) = etag {
             request = request.header("If-None-Match", etag);
         }
-        let answer = self.client.send(self.addr, &request).await.ok()?;
-        self.record.read();
-        match answer.status {
+        let response = self.client.send(self.addr, &request).await.ok()?;
+        self.recorder.record_read();
+        match response.status {
             304 => return None,
-            200 => etag.clone_from(&answer.etag),
-            status => self.violated(&format!("GET {path} returned {status}")),
+            200 => etag.clone_from(&response.etag),
+            status => self.report_violation(&format!("GET {path} returned {status}")),
         }
-        Some(answer)
+        Some(response)
     }
 
-    fn check_all(&self, body: &[u8]) {
+    fn check_full_registry(&self, body: &[u8]) {
         match registered(body, |id| self.registered.contains_key(id)) {
-            Err(error) => self.violated(&error),
-            Ok(shown) => {
+            Err(error) => self.report_violation(&error),
+            Ok(actual) => {
                 for (id, first) in self.registered.iter() {
-                    match shown.get(id) {
-                        Some(since) if since == first => {}
-                        Some(_) => self.violated(&format!("{id} was lost and re-registered")),
-                        None => self.violated(&format!("{id} is missing")),
+                    match actual.get(id) {
+                        Some(registered_ms) if registered_ms == first => {}
+                        Some(_) => self.report_violation(&format!("{id} was lost and re-registered")),
+                        None => self.report_violation(&format!("{id} is missing")),
                     }
                 }
             }
@@ -105,16 +105,16 @@ impl Watch {
     fn check_delta(&self, body: &[u8]) {
         let body: Value = match serde_json::from_slice(body) {
             Ok(body) => body,
-            Err(error) => return self.violated(&error.to_string()),
+            Err(error) => return self.report_violation(&error.to_string()),
         };
         let deleted = instances(&body).filter(|instance| instance["actionType"] == "DELETED");
         let ids: BTreeSet<&str> = deleted.filter_map(|instance| instance["instanceId"].as_str()).collect();
         for id in ids.into_iter().filter(|id| self.registered.contains_key(*id)) {
-            self.violated(&format!("the delta reports {id} as deleted"));
+            self.report_violation(&format!("the delta reports {id} as deleted"));
         }
     }
 
-    fn violated(&self, what: &str) {
-        self.record.violated(Kind::Read, &format!("{}: {what}", self.addr));
+    fn report_violation(&self, description: &str) {
+        self.recorder.record_violation(ViolationKind::Read, &format!("{}: {description}", self.addr));
     }
 }

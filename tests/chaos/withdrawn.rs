@@ -6,40 +6,43 @@ use std::time::Duration;
 
 use rs_registry_testkit::{Cluster, Document, Request, until};
 
-use super::registering::Registering;
+use super::registering::RegistrationLoad;
 
 /// How long to observe the remaining nodes: several election timeouts.
-const WATCHED: Duration = Duration::from_secs(2);
+const OBSERVATION_PERIOD: Duration = Duration::from_secs(2);
 /// Registrations to wait for on each remaining node.
-const SOME: usize = 20;
+const MIN_REGISTRATIONS: usize = 20;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Which {
+pub enum FaultTarget {
     Leader,
     Follower,
 }
 
-impl Which {
-    pub fn place(self, cluster: &mut Cluster) -> usize {
+impl FaultTarget {
+    pub fn index(self, cluster: &mut Cluster) -> usize {
         match self {
-            Which::Leader => cluster.leader(),
-            Which::Follower => cluster.follower(),
+            FaultTarget::Leader => cluster.leader(),
+            FaultTarget::Follower => cluster.follower(),
         }
     }
 }
 
 /// Waits until a node has withdrawn and reports `reason`. Then asserts that it still serves reads, that it
 /// rejects writes, and that the other nodes stay available.
-pub fn assert_withdrawn(cluster: &Cluster, place: usize, registering: &Registering, reason: &str) {
-    let addr = cluster.addrs()[place];
-    until_unready(addr, reason);
+pub fn assert_withdrawn(cluster: &Cluster, index: usize, load: &RegistrationLoad, reason: &str) {
+    let addr = cluster.addrs()[index];
+    wait_until_unready(addr, reason);
     assert_eq!(Request::get("/livez").expect(addr).status, 200);
-    let seen = Request::get("/api/cluster").expect(addr).value();
-    assert_eq!(seen["role"], "stopped", "{seen}");
-    assert!(seen["leader_id"].is_null(), "{seen}");
-    assert!(seen["failing"][0].as_str().is_some_and(|is_reported| is_reported.contains(reason)), "{seen}");
+    let status = Request::get("/api/cluster").expect(addr).value();
+    assert_eq!(status["role"], "stopped", "{status}");
+    assert!(status["leader_id"].is_null(), "{status}");
+    assert!(
+        status["failing"][0].as_str().is_some_and(|is_reported| is_reported.contains(reason)),
+        "{status}"
+    );
     assert_metric(addr, "log", true);
-    let log = cluster.nodes[place].log();
+    let log = cluster.nodes[index].log();
     let is_reported =
         |line: &&str| line.contains("\"ERROR\"") && line.contains(reason) && line.contains("rs_registry");
     assert!(log.lines().any(|line| is_reported(&line)), "no error log line contains {reason}: {log}");
@@ -48,19 +51,19 @@ pub fn assert_withdrawn(cluster: &Cluster, place: usize, registering: &Registeri
     assert_eq!((read.status, read.header("x-registry-known-leader")), (200, Some("false")));
     assert_unavailable(&Request::get("/eureka/apps?consistency=linearizable"), addr);
     assert_unavailable(&Document::new("DISK", "refused").register(), addr);
-    assert_others_go_on(cluster, place, registering);
-    let lines = cluster.nodes[place].log().lines().count() - log.lines().count();
+    assert_others_stay_available(cluster, index, load);
+    let lines = cluster.nodes[index].log().lines().count() - log.lines().count();
     assert!(lines < 10, "the withdrawn node logged {lines} more lines");
 }
 
 /// Asserts that the other nodes retain their leader and acknowledge writes.
-fn assert_others_go_on(cluster: &Cluster, place: usize, registering: &Registering) {
-    let others: Vec<usize> = (0..cluster.nodes.len()).filter(|other| *other != place).collect();
+fn assert_others_stay_available(cluster: &Cluster, index: usize, load: &RegistrationLoad) {
+    let others: Vec<usize> = (0..cluster.nodes.len()).filter(|other| *other != index).collect();
     let terms = || -> Result<Vec<u64>, String> {
         let views: Result<Vec<_>, _> = others.iter().map(|other| cluster.nodes[*other].view()).collect();
         let views = views?;
         let leader =
-            views.iter().find(|view| view.leads()).ok_or_else(|| format!("no leader in {views:?}"))?;
+            views.iter().find(|view| view.is_leader()).ok_or_else(|| format!("no leader in {views:?}"))?;
         if views.iter().all(|view| view.leader_id == Some(leader.node_id)) {
             Ok(views.iter().map(|view| view.term).collect())
         } else {
@@ -69,25 +72,21 @@ fn assert_others_go_on(cluster: &Cluster, place: usize, registering: &Registerin
     };
     let before = until("the remaining nodes agree on a leader", terms);
     for other in &others {
-        registering.wait_for(SOME, cluster.addrs()[*other]);
+        load.wait_for(MIN_REGISTRATIONS, cluster.addrs()[*other]);
     }
-    let acknowledged = registering.count(cluster.addrs()[place]);
-    thread::sleep(WATCHED);
+    let acknowledged = load.count(cluster.addrs()[index]);
+    thread::sleep(OBSERVATION_PERIOD);
     assert_eq!(terms().expect("the remaining nodes still have a leader"), before, "unexpected election");
-    assert_eq!(
-        registering.count(cluster.addrs()[place]),
-        acknowledged,
-        "the withdrawn node acknowledged a write"
-    );
+    assert_eq!(load.count(cluster.addrs()[index]), acknowledged, "the withdrawn node acknowledged a write");
 }
 
 /// Asserts that the node stays unready after its disk recovers, and that a restart brings it back.
-pub fn assert_restart_helps(cluster: &mut Cluster, place: usize) {
-    let addr = cluster.addrs()[place];
+pub fn assert_recovers_after_restart(cluster: &mut Cluster, index: usize) {
+    let addr = cluster.addrs()[index];
     assert_eq!(Request::get("/readyz").expect(addr).status, 503, "the node recovered without a restart");
-    cluster.nodes[place].kill();
-    cluster.nodes[place].start();
-    cluster.nodes[place].wait_ready();
+    cluster.nodes[index].kill();
+    cluster.nodes[index].start();
+    cluster.nodes[index].wait_ready();
     assert_eq!(Request::get("/readyz").expect(addr).text(), "ready\n");
     for part in ["log", "snapshot", "state"] {
         assert_metric(addr, part, false);
@@ -95,7 +94,7 @@ pub fn assert_restart_helps(cluster: &mut Cluster, place: usize) {
 }
 
 /// Waits until `/readyz` returns 503 with `reason`.
-pub fn until_unready(addr: SocketAddr, reason: &str) {
+pub fn wait_until_unready(addr: SocketAddr, reason: &str) {
     until(&format!("/readyz of {addr} reports {reason}"), || {
         let ready = Request::get("/readyz").send(addr).map_err(|error| error.to_string())?;
         if ready.status == 503 && ready.text().contains(reason) {
@@ -107,7 +106,7 @@ pub fn until_unready(addr: SocketAddr, reason: &str) {
 }
 
 /// Waits until `/readyz` returns 200 and reports `reason` for `part`, or no failure if `reason` is `None`.
-pub fn until_ready_but(addr: SocketAddr, part: &str, reason: Option<&str>) {
+pub fn wait_until_ready_with_warning(addr: SocketAddr, part: &str, reason: Option<&str>) {
     until(&format!("/readyz of {addr} returns 200 and reports {reason:?}"), || {
         let ready = Request::get("/readyz").send(addr).map_err(|error| error.to_string())?;
         let (status, text) = (ready.status, ready.text());
@@ -123,10 +122,10 @@ pub fn until_ready_but(addr: SocketAddr, part: &str, reason: Option<&str>) {
 fn assert_metric(addr: SocketAddr, part: &str, failed: bool) {
     let line = format!("rs_registry_disk_failed{{part=\"{part}\"}} {}", u8::from(failed));
     let metrics = Request::get("/metrics").expect(addr).text();
-    assert!(metrics.lines().any(|found| found == line), "{line} is not in {metrics}");
+    assert!(metrics.lines().any(|actual| actual == line), "{line} is not in {metrics}");
 }
 
 fn assert_unavailable(request: &Request, addr: SocketAddr) {
-    let answer = request.expect(addr);
-    assert_eq!((answer.status, answer.header("retry-after")), (503, Some("1")), "{request:?}");
+    let response = request.expect(addr);
+    assert_eq!((response.status, response.header("retry-after")), (503, Some("1")), "{request:?}");
 }

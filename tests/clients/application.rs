@@ -36,19 +36,19 @@ use rs_registry_testkit::until;
 use serde::de::DeserializeOwned;
 
 /// Longer than the reply timeout because a JVM starts slowly on a busy machine.
-const START_LIMIT: Duration = Duration::from_secs(300);
-const ANSWER_LIMIT: Duration = Duration::from_secs(60);
+const STARTUP_TIMEOUT: Duration = Duration::from_secs(300);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(60);
 const LOG_TAIL_LINES: usize = 80;
 
 /// A client process. Killed on drop; its stderr is printed if the test failed.
-pub struct Application {
+pub struct ClientProcess {
     child: Child,
     stdin: ChildStdin,
     lines: Receiver<String>,
     log_file: PathBuf,
 }
 
-impl Application {
+impl ClientProcess {
     /// Starts the process and waits until it has registered.
     pub fn start(command: &mut Command, log_file: PathBuf) -> Self {
         let log = File::create(&log_file).unwrap_or_else(|error| panic!("{}: {error}", log_file.display()));
@@ -66,28 +66,28 @@ impl Application {
             }
         });
         let application = Self { child, stdin, lines, log_file };
-        assert_eq!(application.hear(START_LIMIT), "ready");
+        assert_eq!(application.read_line(STARTUP_TIMEOUT), "ready");
         application
     }
 
     /// Sends a command and parses its JSON reply.
-    pub fn ask<T: DeserializeOwned>(&mut self, command: &str, names: &[&str]) -> Result<T, String> {
-        let answer = self.answer_to(command, names)?;
-        serde_json::from_str(&answer)
-            .map_err(|error| format!("invalid reply {answer} to {command} {names:?}: {error}"))
+    pub fn query<T: DeserializeOwned>(&mut self, command: &str, args: &[&str]) -> Result<T, String> {
+        let reply = self.send_command(command, args)?;
+        serde_json::from_str(&reply)
+            .map_err(|error| format!("invalid reply {reply} to {command} {args:?}: {error}"))
     }
 
     /// Sends a command and expects the reply `done`.
-    pub fn execute(&mut self, command: &str, names: &[&str]) -> Result<(), String> {
-        match self.answer_to(command, names)?.as_str() {
+    pub fn execute(&mut self, command: &str, args: &[&str]) -> Result<(), String> {
+        match self.send_command(command, args)?.as_str() {
             "done" => Ok(()),
-            answer => Err(format!("unexpected reply {answer} to {command} {names:?}")),
+            reply => Err(format!("unexpected reply {reply} to {command} {args:?}")),
         }
     }
 
     /// Shuts the process down gracefully so that it deregisters.
     pub fn stop(mut self) {
-        assert_eq!(self.answer_to("stop", &[]), Ok("stopped".to_owned()));
+        assert_eq!(self.send_command("stop", &[]), Ok("stopped".to_owned()));
         let status = until("the client exits", || match self.child.try_wait() {
             Ok(Some(status)) => Ok(status),
             Ok(None) => Err("still running".to_owned()),
@@ -96,27 +96,27 @@ impl Application {
         assert!(status.success(), "client exited with {status}");
     }
 
-    fn answer_to(&mut self, command: &str, names: &[&str]) -> Result<String, String> {
+    fn send_command(&mut self, command: &str, args: &[&str]) -> Result<String, String> {
         let mut line = command.to_owned();
-        for name in names {
+        for name in args {
             line.push(' ');
             line.extend(utf8_percent_encode(name, NON_ALPHANUMERIC));
         }
         writeln!(self.stdin, "{line}")
             .unwrap_or_else(|error| panic!("cannot send {line} to the client: {error}"));
-        let answer = self.hear(ANSWER_LIMIT);
-        match answer.strip_prefix("failed:") {
+        let reply = self.read_line(REPLY_TIMEOUT);
+        match reply.strip_prefix("failed:") {
             Some(reason) => Err(format!("{line} failed:{reason}")),
-            None => Ok(answer),
+            None => Ok(reply),
         }
     }
 
-    fn hear(&self, limit: Duration) -> String {
-        self.lines.recv_timeout(limit).unwrap_or_else(|error| panic!("no reply from the client: {error}"))
+    fn read_line(&self, timeout: Duration) -> String {
+        self.lines.recv_timeout(timeout).unwrap_or_else(|error| panic!("no reply from the client: {error}"))
     }
 }
 
-impl Drop for Application {
+impl Drop for ClientProcess {
     fn drop(&mut self) {
         // Fails only if the process has already exited.
         let _ = self.child.kill();

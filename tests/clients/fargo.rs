@@ -2,31 +2,37 @@
 //! polls applications individually. It does not escape IDs in paths, so `%`, `#`, `?` and `/` act as URL
 //! syntax. It picks a random URL for each call and does not fail over.
 
-use super::client::{Client, Read, as_in_xml, as_registered};
+use super::client::{ClientLibrary, ReadOperation, unchanged_key, xml_escaped_key};
 use super::program::fargo;
-use super::scenario::live_through_failover;
+use super::scenario::run_failover_scenario;
 
 #[test]
 #[ignore = "needs a client: tests/clients/run.sh"]
-fn fargo_lives_through_failover() {
-    live_through_failover(client("xml", as_in_xml));
+fn fargo_survives_failover() {
+    run_failover_scenario(client("xml", xml_escaped_key));
 }
 
 #[test]
 #[ignore = "needs a client: tests/clients/run.sh"]
-fn fargo_with_json_lives_through_failover() {
-    live_through_failover(client("json", as_registered));
+fn fargo_with_json_survives_failover() {
+    run_failover_scenario(client("json", unchanged_key));
 }
 
-fn client(format: &str, key_shown: fn(&str) -> String) -> Client {
-    Client {
+fn client(format: &str, map_metadata_key: fn(&str) -> String) -> ClientLibrary {
+    ClientLibrary {
         command: fargo(format),
         ids: ["orders [1]'s {2}|^\"<>`\\+=@ żółw ☃", "127.0.0.1:orders:8080"],
-        reads: &[Read::All, Read::Application, Read::Instance, Read::Vip, Read::SecureVip],
+        reads: &[
+            ReadOperation::All,
+            ReadOperation::Application,
+            ReadOperation::Instance,
+            ReadOperation::Vip,
+            ReadOperation::SecureVip,
+        ],
         statuses: &["OUT_OF_SERVICE", "DOWN", "STARTING"],
-        keeps_by_deltas: false,
-        overrides: false,
-        key_shown,
-        overlooks: &[],
+        uses_deltas: false,
+        supports_overrides: false,
+        map_metadata_key,
+        unlisted_ids: &[],
     }
 }

@@ -10,56 +10,63 @@ use std::time::{Duration, Instant};
 
 use rs_registry_testkit::{Cluster, Document, until};
 
-use super::application::Application;
-use super::client::built;
+use super::application::ClientProcess;
+use super::client::artifact_path;
 use super::{odd_instances, registry_view};
 
 const PROVIDER: &str = "ORDERS";
-const FIRST: &str = "127.0.0.1:8080";
-const SECOND: &str = "127.0.0.1:8081";
+const FIRST_PROVIDER_ID: &str = "127.0.0.1:8080";
+const SECOND_PROVIDER_ID: &str = "127.0.0.1:8081";
 
 const CONSUMER: &str = "SHOP";
 const CONSUMER_ID: &str = "127.0.0.1:8090";
 
 /// Longer than the lease duration, so an instance that stops renewing expires within this period.
-const WATCH: Duration = Duration::from_secs(12);
+const OBSERVATION_PERIOD: Duration = Duration::from_secs(12);
 
 #[test]
 #[ignore = "needs a client: tests/clients/run.sh"]
-fn go_kit_lives_through_failover() {
+fn go_kit_survives_failover() {
     let mut cluster = Cluster::start(3);
     odd_instances::register(cluster.nodes[0].spec.http);
-    let provider = start(&cluster, PROVIDER, FIRST);
+    let provider = start(&cluster, PROVIDER, FIRST_PROVIDER_ID);
     let mut consumer = start(&cluster, CONSUMER, CONSUMER_ID);
-    until_sees(&mut consumer, PROVIDER, &[FIRST]);
+    wait_for_instances(&mut consumer, PROVIDER, &[FIRST_PROVIDER_ID]);
     let odd = odd_instances::addresses();
-    until_sees(&mut consumer, odd_instances::APP, &odd.iter().map(String::as_str).collect::<Vec<_>>());
+    wait_for_instances(
+        &mut consumer,
+        odd_instances::APP,
+        &odd.iter().map(String::as_str).collect::<Vec<_>>(),
+    );
 
-    for place in 0..3 {
-        cluster.nodes[place].kill();
-        let survivor = cluster.nodes[(place + 1) % 3].spec.http;
+    for index in 0..3 {
+        cluster.nodes[index].kill();
+        let survivor = cluster.nodes[(index + 1) % 3].spec.http;
         // If the initial registration fails, the first renewal registers the instance.
-        let another = start(&cluster, PROVIDER, SECOND);
-        until_sees(&mut consumer, PROVIDER, &[FIRST, SECOND]);
-        assert_stay(survivor, &[(PROVIDER, FIRST), (PROVIDER, SECOND), (CONSUMER, CONSUMER_ID)]);
+        let another = start(&cluster, PROVIDER, SECOND_PROVIDER_ID);
+        wait_for_instances(&mut consumer, PROVIDER, &[FIRST_PROVIDER_ID, SECOND_PROVIDER_ID]);
+        assert_stay_registered(
+            survivor,
+            &[(PROVIDER, FIRST_PROVIDER_ID), (PROVIDER, SECOND_PROVIDER_ID), (CONSUMER, CONSUMER_ID)],
+        );
         odd_instances::renew(survivor);
         // The client tries to deregister only once. If that fails, the lease must expire.
         another.stop();
-        until_sees(&mut consumer, PROVIDER, &[FIRST]);
-        cluster.nodes[place].start();
-        cluster.nodes[place].wait_ready();
+        wait_for_instances(&mut consumer, PROVIDER, &[FIRST_PROVIDER_ID]);
+        cluster.nodes[index].start();
+        cluster.nodes[index].wait_ready();
     }
 
     let addr = cluster.nodes[0].spec.http;
-    let lost = Document::new(PROVIDER, FIRST);
+    let lost = Document::new(PROVIDER, FIRST_PROVIDER_ID);
     assert_eq!(
         lost.cancel().expect(addr).status,
         200,
         "deregistering the instance without its client's knowledge"
     );
-    until("the client re-registers", || shown(addr, PROVIDER, FIRST));
+    until("the client re-registers", || check_registered(addr, PROVIDER, FIRST_PROVIDER_ID));
     provider.stop();
-    until("the consumer sees no providers", || match see(&mut consumer, PROVIDER) {
+    until("the consumer sees no providers", || match discovered_instances(&mut consumer, PROVIDER) {
         Err(reason) if reason.contains("not found") => Ok(()),
         other => Err(format!("{other:?}")),
     });
@@ -71,37 +78,37 @@ fn go_kit_lives_through_failover() {
     cluster.assert_states_equal();
 }
 
-fn start(cluster: &Cluster, app: &str, id: &str) -> Application {
+fn start(cluster: &Cluster, app: &str, id: &str) -> ClientProcess {
     let (_, port) = id.split_once(':').unwrap_or_else(|| panic!("no port in {id}"));
     let urls: Vec<String> = cluster.addrs().iter().map(|addr| format!("http://{addr}/eureka")).collect();
-    let mut command = Command::new(built("go/gokit"));
+    let mut command = Command::new(artifact_path("go/gokit"));
     command.args([app, port, &urls.join(",")]);
-    Application::start(&mut command, cluster.scratch(&format!("{app}-{port}.log")))
+    ClientProcess::start(&mut command, cluster.scratch(&format!("{app}-{port}.log")))
 }
 
-fn see(consumer: &mut Application, app: &str) -> Result<Vec<String>, String> {
-    let mut seen: Vec<String> = consumer.ask("see", &[app])?;
+fn discovered_instances(consumer: &mut ClientProcess, app: &str) -> Result<Vec<String>, String> {
+    let mut seen: Vec<String> = consumer.query("see", &[app])?;
     seen.sort();
     seen.dedup();
     Ok(seen)
 }
 
-fn until_sees(consumer: &mut Application, app: &str, wanted: &[&str]) {
-    until(&format!("the consumer sees {wanted:?}"), || match see(consumer, app)? {
-        seen if seen == wanted => Ok(()),
+fn wait_for_instances(consumer: &mut ClientProcess, app: &str, expected: &[&str]) {
+    until(&format!("the consumer sees {expected:?}"), || match discovered_instances(consumer, app)? {
+        seen if seen == expected => Ok(()),
         seen => Err(format!("{seen:?}")),
     });
 }
 
-fn assert_stay(addr: SocketAddr, instances: &[(&str, &str)]) {
+fn assert_stay_registered(addr: SocketAddr, instances: &[(&str, &str)]) {
     let start = Instant::now();
-    while start.elapsed() < WATCH {
+    while start.elapsed() < OBSERVATION_PERIOD {
         for (app, id) in instances {
-            shown(addr, app, id).unwrap_or_else(|error| panic!("{error}"));
+            check_registered(addr, app, id).unwrap_or_else(|error| panic!("{error}"));
         }
     }
 }
 
-fn shown(addr: SocketAddr, app: &str, id: &str) -> Result<(), String> {
+fn check_registered(addr: SocketAddr, app: &str, id: &str) -> Result<(), String> {
     registry_view::instance(addr, &format!("/apps/{app}/{id}")).map(|_| ())
 }

@@ -11,8 +11,8 @@ use std::time::{Duration, Instant};
 use rs_registry_testkit::{Cluster, Document, until};
 use serde_json::json;
 
-use super::application::Application;
-use super::program::{DEFAULT_OF_BOOT_3, DEFAULT_OF_BOOT_4, Transport, java, javascript};
+use super::application::ClientProcess;
+use super::program::{BOOT_3_DEFAULT_TRANSPORT, BOOT_4_DEFAULT_TRANSPORT, Transport, java, javascript};
 use super::registry_view;
 use super::spring::REST_CLIENT;
 
@@ -21,24 +21,24 @@ const MANUAL: &str = include_str!("../../docs/clients.md");
 const RENEWAL_SECS: u32 = 5;
 const LEASE_SECS: u32 = 15;
 /// Long enough that a client blocked on the frozen node loses its lease.
-const FREEZE: Duration = Duration::from_secs(LEASE_SECS as u64 + 1);
-const LOOK_INTERVAL: Duration = Duration::from_millis(50);
+const FREEZE_DURATION: Duration = Duration::from_secs(LEASE_SECS as u64 + 1);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Spring transports that support timeouts, with the prefix of their timeout properties.
-const SPRING: [(&str, Transport, &str); 3] = [
-    ("boot-3", DEFAULT_OF_BOOT_3, "eureka.client.rest-template-timeout"),
+const SPRING_TRANSPORTS: [(&str, Transport, &str); 3] = [
+    ("boot-3", BOOT_3_DEFAULT_TRANSPORT, "eureka.client.rest-template-timeout"),
     ("boot-3", REST_CLIENT, "eureka.client.restclient.timeout"),
-    ("boot-4", DEFAULT_OF_BOOT_4, "eureka.client.timeout"),
+    ("boot-4", BOOT_4_DEFAULT_TRANSPORT, "eureka.client.timeout"),
 ];
 
 #[test]
 #[ignore = "needs a client: tests/clients/run.sh"]
 fn clients_keep_their_leases_while_a_node_hangs() {
     let mut cluster = Cluster::start(3);
-    let mut applications: Vec<(String, Application)> = Vec::new();
+    let mut applications: Vec<(String, ClientProcess)> = Vec::new();
     let connect_timeout_ms = recommended_ms("eureka.client.timeout.connect-timeout=");
     let socket_timeout_ms = recommended_ms("eureka.client.timeout.socket-timeout=");
-    for (line, transport, prefix) in SPRING {
+    for (line, transport, prefix) in SPRING_TRANSPORTS {
         let settings = [
             format!("-D{prefix}.connect-timeout={connect_timeout_ms}"),
             format!("-D{prefix}.socket-timeout={socket_timeout_ms}"),
@@ -55,35 +55,35 @@ fn clients_keep_their_leases_while_a_node_hangs() {
     applications.push(("JS".to_owned(), start(&cluster, "JS", node_js)));
 
     // Each client picks its own node, so freeze every node in turn.
-    for place in 0..3 {
-        cluster.nodes[place].pause();
-        let others = [(place + 1) % 3, (place + 2) % 3].map(|other| cluster.nodes[other].spec.http);
-        let late = format!("late-{place}");
+    for index in 0..3 {
+        cluster.nodes[index].pause();
+        let others = [(index + 1) % 3, (index + 2) % 3].map(|other| cluster.nodes[other].spec.http);
+        let late = format!("late-{index}");
         // eureka-js-client merges instances with the same host name and port.
-        let newcomer =
+        let new_instance =
             Document::new("LATE", &late).set("hostName", json!(late)).set("vipAddress", json!("late-vip"));
-        until("a new instance is registered", || match newcomer.register().send(others[0]) {
-            Ok(answer) if answer.status == 204 => Ok(()),
+        until("a new instance is registered", || match new_instance.register().send(others[0]) {
+            Ok(response) if response.status == 204 => Ok(()),
             other => Err(format!("{other:?}")),
         });
 
-        let frozen = Instant::now();
-        while frozen.elapsed() < FREEZE {
+        let frozen_at = Instant::now();
+        while frozen_at.elapsed() < FREEZE_DURATION {
             for (app, _) in &applications {
                 for addr in others {
                     registry_view::instance(addr, &format!("/apps/{app}/{}", id(app)))
-                        .unwrap_or_else(|error| panic!("while node {} hangs: {error}", place + 1));
+                        .unwrap_or_else(|error| panic!("while node {} hangs: {error}", index + 1));
                 }
             }
-            thread::sleep(LOOK_INTERVAL);
+            thread::sleep(POLL_INTERVAL);
         }
         for (app, application) in &mut applications {
             let seen: Vec<String> =
-                application.ask("see", &["LATE"]).unwrap_or_else(|error| panic!("{app}: {error}"));
-            assert!(seen.contains(&newcomer.id), "{app} sees {seen:?} while node {} hangs", place + 1);
+                application.query("see", &["LATE"]).unwrap_or_else(|error| panic!("{app}: {error}"));
+            assert!(seen.contains(&new_instance.id), "{app} sees {seen:?} while node {} hangs", index + 1);
         }
-        cluster.nodes[place].resume();
-        cluster.nodes[place].wait_ready();
+        cluster.nodes[index].resume();
+        cluster.nodes[index].wait_ready();
     }
 }
 
@@ -93,11 +93,11 @@ fn recommended_ms(prefix: &str) -> &'static str {
     rest.split_whitespace().next().expect("a value should follow the prefix")
 }
 
-fn start(cluster: &Cluster, app: &str, mut command: Command) -> Application {
+fn start(cluster: &Cluster, app: &str, mut command: Command) -> ClientProcess {
     let urls: Vec<String> = cluster.addrs().iter().map(|addr| format!("http://{addr}/eureka/")).collect();
     command.env("RENEWAL_SECS", RENEWAL_SECS.to_string()).env("LEASE_SECS", LEASE_SECS.to_string());
     command.args([app, &id(app), &format!("{}-vip", app.to_lowercase()), &urls.join(","), "{}"]);
-    Application::start(&mut command, cluster.scratch(&format!("{app}.log")))
+    ClientProcess::start(&mut command, cluster.scratch(&format!("{app}.log")))
 }
 
 fn id(app: &str) -> String {

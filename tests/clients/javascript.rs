@@ -2,31 +2,31 @@
 //! status. It does not escape IDs in paths: `%`, `#`, `?` and `/` act as URL syntax, `\` is treated as `/`,
 //! and non-ASCII characters are lost. It does not verify the hash code after applying deltas.
 
-use super::client::{Client, as_registered};
+use super::client::{ClientLibrary, unchanged_key};
 use super::program::javascript;
-use super::scenario::live_through_failover;
+use super::scenario::run_failover_scenario;
 
 #[test]
 #[ignore = "needs a client: tests/clients/run.sh"]
-fn eureka_js_client_lives_through_failover() {
-    live_through_failover(client("full"));
+fn eureka_js_client_survives_failover() {
+    run_failover_scenario(client("full"));
 }
 
 #[test]
 #[ignore = "needs a client: tests/clients/run.sh"]
-fn eureka_js_client_with_deltas_lives_through_failover() {
-    live_through_failover(client("delta"));
+fn eureka_js_client_with_deltas_survives_failover() {
+    run_failover_scenario(client("delta"));
 }
 
-fn client(mode: &str) -> Client {
-    Client {
+fn client(mode: &str) -> ClientLibrary {
+    ClientLibrary {
         command: javascript(mode),
         ids: ["orders [1]'s {2}|^\"<>`+=@", "127.0.0.1:orders:8080"],
         reads: &[],
         statuses: &[],
-        keeps_by_deltas: false,
-        overrides: false,
-        key_shown: as_registered,
-        overlooks: &[],
+        uses_deltas: false,
+        supports_overrides: false,
+        map_metadata_key: unchanged_key,
+        unlisted_ids: &[],
     }
 }

@@ -9,18 +9,18 @@ use std::time::Duration;
 
 use rs_registry_testkit::{Cluster, Document, Request, free_addr, until, until_within};
 
-use super::application::Application;
-use super::client::built;
-use super::deployment::service::Service;
-use super::load::{Caller, Load};
-use super::program::{DEFAULT_OF_BOOT_4, fargo, java, javascript, python};
+use super::application::ClientProcess;
+use super::client::artifact_path;
+use super::deployment::service::ServiceInstance;
+use super::load::{Caller, CallerLoad};
+use super::program::{BOOT_4_DEFAULT_TRANSPORT, fargo, java, javascript, python};
 
 const APP: &str = "stock";
 const LANE: &str = "lane-pr-512/";
 /// Longer than any drain in these tests.
-const DRAIN_LIMIT: Duration = Duration::from_secs(180);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(180);
 
-fn start(cluster: &Cluster, id: &str, host: Ipv4Addr, options: &str, mut command: Command) -> Application {
+fn start(cluster: &Cluster, id: &str, host: Ipv4Addr, options: &str, mut command: Command) -> ClientProcess {
     let urls = cluster.addrs();
     let urls: Vec<String> = urls.iter().map(|addr| format!("http://{addr}/eureka/{options}")).collect();
     command
@@ -31,18 +31,18 @@ fn start(cluster: &Cluster, id: &str, host: Ipv4Addr, options: &str, mut command
         // Spring would otherwise pick an arbitrary port.
         .env("SERVER_PORT", free_addr().port().to_string())
         .args([id, id, id, &urls.join(","), "{}"]);
-    Application::start(&mut command, cluster.scratch(&format!("{id}.log")))
+    ClientProcess::start(&mut command, cluster.scratch(&format!("{id}.log")))
 }
 
 /// Starts callers with `options` in their service URLs, each on its own IP address.
 fn callers(cluster: &Cluster, options: &str, first_host: u8) -> Vec<Caller> {
     let spring = ["-Dspring.profiles.active=caller", "-Dspring.cloud.loadbalancer.cache.enabled=false"];
-    let by_spring: &'static [&'static str] = &["RestTemplate", APP, "1"];
-    let by_others: &'static [&'static str] = &[APP, "1"];
-    let programs = [
-        ("Spring Boot 4.1", java("boot-4", DEFAULT_OF_BOOT_4, &spring), by_spring),
-        ("py_eureka_client", python(), by_others),
-        ("eureka-js-client", javascript("full"), by_others),
+    let spring_args: &'static [&'static str] = &["RestTemplate", APP, "1"];
+    let other_args: &'static [&'static str] = &[APP, "1"];
+    let clients = [
+        ("Spring Boot 4.1", java("boot-4", BOOT_4_DEFAULT_TRANSPORT, &spring), spring_args),
+        ("py_eureka_client", python(), other_args),
+        ("eureka-js-client", javascript("full"), other_args),
     ];
     let caller = |(host, (name, command, call)): (u8, (&'static str, Command, _))| Caller {
         name,
@@ -55,91 +55,98 @@ fn callers(cluster: &Cluster, options: &str, first_host: u8) -> Vec<Caller> {
         ),
         call,
     };
-    (first_host..).zip(programs).map(caller).collect()
+    (first_host..).zip(clients).map(caller).collect()
 }
 
 #[test]
 #[ignore = "needs a client: tests/clients/run.sh"]
-fn a_lane_calls_its_own_instance_and_nobody_else_does() {
+fn lane_instance_receives_calls_only_from_its_lane() {
     let cluster = Cluster::start(3);
-    let everybodys = Service::start(&cluster, "everybodys", Ipv4Addr::new(127, 0, 2, 1), &["--no-drain"]);
-    let baseline = Load::start(callers(&cluster, "", 1));
-    let lane = Load::start(callers(&cluster, LANE, 11));
+    let baseline_instance =
+        ServiceInstance::start(&cluster, "everybodys", Ipv4Addr::new(127, 0, 2, 1), &["--no-drain"]);
+    let baseline = CallerLoad::start(callers(&cluster, "", 1));
+    let lane = CallerLoad::start(callers(&cluster, LANE, 11));
     // The Go client makes no service calls, so check the instances it discovers instead.
     let mut go = start(&cluster, "shop-21", Ipv4Addr::new(127, 0, 0, 21), LANE, fargo("json"));
     let mut until_go_sees = |id: &str| {
-        until_within(DRAIN_LIMIT, &format!("fargo sees {id}"), || {
-            let seen: Vec<String> = go.ask("see", &["STOCK"])?;
+        until_within(DRAIN_TIMEOUT, &format!("fargo sees {id}"), || {
+            let seen: Vec<String> = go.query("see", &["STOCK"])?;
             if seen == [id] { Ok(()) } else { Err(format!("{seen:?}")) }
         });
     };
-    let ids = |service: &Service| vec![service.id.clone()];
-    lane.until_all_use(&ids(&everybodys));
+    let ids = |service: &ServiceInstance| vec![service.id.clone()];
+    lane.wait_until_all_call(&ids(&baseline_instance));
 
-    let laptop = Service::start_in(LANE, &cluster, "laptop", Ipv4Addr::new(127, 0, 2, 2), &["--no-drain"]);
-    lane.until_all_use(&ids(&laptop));
+    let laptop = ServiceInstance::start_with_options(
+        LANE,
+        &cluster,
+        "laptop",
+        Ipv4Addr::new(127, 0, 2, 2),
+        &["--no-drain"],
+    );
+    lane.wait_until_all_call(&ids(&laptop));
     until_go_sees("laptop");
-    lane.until_all_use_only(&ids(&laptop));
+    lane.wait_until_all_call_only(&ids(&laptop));
 
     let path = format!("/eureka/{LANE}apps/STOCK/laptop/status?value=OUT_OF_SERVICE&wait=readers&settle=2s");
-    let drained = Request::put(&path).read_timeout(DRAIN_LIMIT).expect(cluster.addrs()[1]);
+    let drained = Request::put(&path).read_timeout(DRAIN_TIMEOUT).expect(cluster.addrs()[1]);
     assert_eq!(drained.status, 200, "{}", drained.text());
     laptop.stop();
-    lane.until_all_use_only(&ids(&everybodys));
+    lane.wait_until_all_call_only(&ids(&baseline_instance));
     until_go_sees("everybodys");
     lane.assert_no_failure();
     baseline.assert_no_failure();
-    baseline.assert_only(&ids(&everybodys));
+    baseline.assert_called_only(&ids(&baseline_instance));
 }
 
 /// Returns how many full registry fetches the client has made.
-fn full_fetches(application: &mut Application) -> u64 {
-    let fetches: BTreeMap<String, u64> = application.ask("fetches", &[]).expect("fetch counts");
+fn full_fetches(application: &mut ClientProcess) -> u64 {
+    let fetches: BTreeMap<String, u64> = application.query("fetches", &[]).expect("fetch counts");
     fetches["full"]
 }
 
 #[test]
 #[ignore = "needs a client: tests/clients/run.sh"]
-fn java_clients_learn_of_lanes_from_the_delta_alone() {
+fn java_clients_track_lane_changes_without_full_fetches() {
     let cluster = Cluster::start(1);
     let addr = cluster.addrs()[0];
     let send = |request: Request| assert!(matches!(request.expect(addr).status, 200 | 204));
     let document = |id: &str, ip: &str| {
         Document::new("STOCK", id).set("vipAddress", "stock".into()).set("ipAddr", ip.into()).lease_secs(3600)
     };
-    let (own, laptop) = (document("own", "10.2.2.2"), document("laptop", "10.2.2.3"));
-    send(own.register());
+    let (baseline, laptop) = (document("own", "10.2.2.2"), document("laptop", "10.2.2.3"));
+    send(baseline.register());
     let options = ["", LANE, "else-pr-512/"];
     let mut clients = [31, 32, 33].map(|host| {
         let options = options[usize::from(host - 31)];
-        let command = java("boot-4", DEFAULT_OF_BOOT_4, &[]);
+        let command = java("boot-4", BOOT_4_DEFAULT_TRANSPORT, &[]);
         start(&cluster, &format!("shop-{host}"), Ipv4Addr::new(127, 0, 0, host), options, command)
     });
-    let mut until_seen = |what: &str, wanted: [&[&str]; 3]| {
-        for (client, wanted) in clients.iter_mut().zip(wanted) {
-            until(what, || match client.ask::<Vec<String>>("see", &["STOCK"])? {
-                seen if seen == wanted => Ok(()),
-                seen => Err(format!("got {seen:?}, expected {wanted:?}")),
+    let mut until_seen = |description: &str, expected: [&[&str]; 3]| {
+        for (client, expected) in clients.iter_mut().zip(expected) {
+            until(description, || match client.query::<Vec<String>>("see", &["STOCK"])? {
+                seen if seen == expected => Ok(()),
+                seen => Err(format!("got {seen:?}, expected {expected:?}")),
             });
         }
         clients.each_mut().map(full_fetches)
     };
-    let (own_id, laptop_id): (&[&str], &[&str]) = (&["own"], &["laptop"]);
-    let before = until_seen("clients see the baseline instance", [own_id; 3]);
+    let (baseline_id, laptop_id): (&[&str], &[&str]) = (&["own"], &["laptop"]);
+    let before = until_seen("clients see the baseline instance", [baseline_id; 3]);
     let path = format!("/eureka/{LANE}apps/STOCK");
     let status = |status: &str| Request::put(&format!("{path}/laptop/status?value={status}"));
     for _ in 0..3 {
         send(Request::post(&path).json(laptop.json()));
-        until_seen("the lane has an instance", [own_id, laptop_id, own_id]);
+        until_seen("the lane has an instance", [baseline_id, laptop_id, baseline_id]);
         send(status("DOWN"));
-        until_seen("the lane's instance is down", [own_id; 3]);
+        until_seen("the lane's instance is down", [baseline_id; 3]);
         send(status("UP"));
-        send(own.cancel());
+        send(baseline.cancel());
         until_seen("only the lane has an instance", [&[], laptop_id, laptop_id]);
-        send(own.register());
-        until_seen("the lane and the baseline have an instance", [own_id, laptop_id, own_id]);
+        send(baseline.register());
+        until_seen("the lane and the baseline have an instance", [baseline_id, laptop_id, baseline_id]);
         send(Request::delete(&format!("{path}/laptop")));
-        let after = until_seen("the lane is empty", [own_id; 3]);
+        let after = until_seen("the lane is empty", [baseline_id; 3]);
         assert_eq!(before, after, "a client fell back to a full fetch");
     }
 }
@@ -157,7 +164,7 @@ impl Gateway {
         let url = format!("http://{}/eureka/with-lanes/", cluster.addrs()[0]);
         let process = Command::new("java")
             .args(["-Xmx128m", "-XX:TieredStopAtLevel=1", "-jar"])
-            .arg(built("gateway/gateway.jar"))
+            .arg(artifact_path("gateway/gateway.jar"))
             .arg(format!("--server.port={}", addr.port()))
             .arg(format!("--eureka.client.service-url.defaultZone={url}"))
             .args(["--eureka.client.registry-fetch-interval-seconds=1"])
@@ -169,18 +176,18 @@ impl Gateway {
     }
 
     /// Returns the ID of the instance that serves a request for `lane`.
-    fn answer(&self, lane: &str) -> Result<String, String> {
-        let answer = Request::get("/stock/who").header("X-Lane", lane).send(self.addr);
-        match answer {
-            Ok(answer) if answer.status == 200 => Ok(answer.text()),
+    fn reply(&self, lane: &str) -> Result<String, String> {
+        let reply = Request::get("/stock/who").header("X-Lane", lane).send(self.addr);
+        match reply {
+            Ok(reply) if reply.status == 200 => Ok(reply.text()),
             other => Err(format!("{other:?}")),
         }
     }
 
-    fn until_answered_by(&self, lane: &str, id: &str) {
-        until_within(DRAIN_LIMIT, &format!("{id} serves {lane:?}"), || match self.answer(lane)? {
-            answer if answer == id => Ok(()),
-            answer => Err(answer),
+    fn wait_until_served_by(&self, lane: &str, id: &str) {
+        until_within(DRAIN_TIMEOUT, &format!("{id} serves {lane:?}"), || match self.reply(lane)? {
+            reply if reply == id => Ok(()),
+            reply => Err(reply),
         });
     }
 }
@@ -195,16 +202,23 @@ impl Drop for Gateway {
 
 #[test]
 #[ignore = "needs a client: tests/clients/run.sh"]
-fn a_gateway_sends_requests_with_a_header_into_the_lane() {
+fn gateway_routes_requests_to_a_lane_by_header() {
     let cluster = Cluster::start(1);
-    let _everybodys = Service::start(&cluster, "everybodys", Ipv4Addr::new(127, 0, 2, 1), &["--no-drain"]);
+    let _baseline_instance =
+        ServiceInstance::start(&cluster, "everybodys", Ipv4Addr::new(127, 0, 2, 1), &["--no-drain"]);
     let gateway = Gateway::start(&cluster);
-    gateway.until_answered_by("pr-512", "everybodys");
-    let laptop = Service::start_in(LANE, &cluster, "laptop", Ipv4Addr::new(127, 0, 2, 2), &["--no-drain"]);
-    gateway.until_answered_by("pr-512", "laptop");
+    gateway.wait_until_served_by("pr-512", "everybodys");
+    let laptop = ServiceInstance::start_with_options(
+        LANE,
+        &cluster,
+        "laptop",
+        Ipv4Addr::new(127, 0, 2, 2),
+        &["--no-drain"],
+    );
+    gateway.wait_until_served_by("pr-512", "laptop");
     for lane in ["", "pr-5"] {
-        assert_eq!(gateway.answer(lane).as_deref(), Ok("everybodys"), "{lane:?}");
+        assert_eq!(gateway.reply(lane).as_deref(), Ok("everybodys"), "{lane:?}");
     }
     laptop.stop();
-    gateway.until_answered_by("pr-512", "everybodys");
+    gateway.wait_until_served_by("pr-512", "everybodys");
 }

@@ -14,26 +14,30 @@ mod registered;
 
 use std::process::Command;
 
-use super::client::{Client, Read, as_registered, built};
-use super::scenario::live_through_failover;
+use super::client::{ClientLibrary, ReadOperation, artifact_path, unchanged_key};
+use super::scenario::run_failover_scenario;
 
 /// A version of the client.
-struct Library {
+struct NetflixClientVersion {
     /// The module in `netflix/pom.xml` that builds this version.
     module: &'static str,
     /// An ID containing every special character that this version can send in a path.
     id: &'static str,
 }
 
-const JERSEY_1: Library =
-    Library { module: "jersey1", id: "o#1.[3.?]! 50% żółw|☃😀\\^`<\"q\">&y=z,a+b:@$'()*~{}" };
-const JERSEY_2: Library =
-    Library { module: "jersey2", id: "o#1.[3.?]! 50% żółw|☃😀\\^`<\"q\">&y=z,a+b:@$'()*~" };
-const JERSEY_3: Library = Library { module: "jersey3", id: JERSEY_2.id };
+const JERSEY_1: NetflixClientVersion = NetflixClientVersion {
+    module: "jersey1",
+    id: "o#1.[3.?]! 50% żółw|☃😀\\^`<\"q\">&y=z,a+b:@$'()*~{}",
+};
+const JERSEY_2: NetflixClientVersion = NetflixClientVersion {
+    module: "jersey2",
+    id: "o#1.[3.?]! 50% żółw|☃😀\\^`<\"q\">&y=z,a+b:@$'()*~",
+};
+const JERSEY_3: NetflixClientVersion = NetflixClientVersion { module: "jersey3", id: JERSEY_2.id };
 
-impl Library {
-    fn program(&self, main_class: &str) -> Command {
-        let module = built(&format!("netflix/{}", self.module));
+impl NetflixClientVersion {
+    fn java_command(&self, main_class: &str) -> Command {
+        let module = artifact_path(&format!("netflix/{}", self.module));
         let mut command = Command::new("java");
         command
             .args(["-Xmx128m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp"])
@@ -44,75 +48,82 @@ impl Library {
         command
     }
 
-    fn lives_through_failover(&self) {
-        live_through_failover(Client {
-            command: self.program("client.Application"),
+    fn run_failover_scenario(&self) {
+        run_failover_scenario(ClientLibrary {
+            command: self.java_command("client.Application"),
             ids: [self.id, "127.0.0.1:orders:8080"],
-            reads: &[Read::All, Read::Delta, Read::Application, Read::Instance, Read::Vip, Read::SecureVip],
+            reads: &[
+                ReadOperation::All,
+                ReadOperation::Delta,
+                ReadOperation::Application,
+                ReadOperation::Instance,
+                ReadOperation::Vip,
+                ReadOperation::SecureVip,
+            ],
             statuses: &["OUT_OF_SERVICE", "DOWN", "STARTING", "UNKNOWN"],
-            keeps_by_deltas: true,
-            overrides: true,
-            key_shown: as_registered,
-            overlooks: &[],
+            uses_deltas: true,
+            supports_overrides: true,
+            map_metadata_key: unchanged_key,
+            unlisted_ids: &[],
         });
     }
 }
 
 /// Returns the command for an application that uses the Jersey 1 client.
 pub fn application() -> Command {
-    JERSEY_1.program("client.Application")
+    JERSEY_1.java_command("client.Application")
 }
 
 #[test]
 #[ignore = "needs a client: tests/clients/run.sh"]
-fn netflix_eureka_client_1_lives_through_failover() {
-    JERSEY_1.lives_through_failover();
+fn netflix_eureka_client_1_survives_failover() {
+    JERSEY_1.run_failover_scenario();
 }
 
 #[test]
 #[ignore = "needs a client: tests/clients/run.sh"]
-fn netflix_eureka_client_1_with_jersey_2_lives_through_failover() {
-    JERSEY_2.lives_through_failover();
+fn netflix_eureka_client_1_with_jersey_2_survives_failover() {
+    JERSEY_2.run_failover_scenario();
 }
 
 #[test]
 #[ignore = "needs a client: tests/clients/run.sh"]
-fn netflix_eureka_client_2_lives_through_failover() {
-    JERSEY_3.lives_through_failover();
+fn netflix_eureka_client_2_survives_failover() {
+    JERSEY_3.run_failover_scenario();
 }
 
 #[test]
 #[ignore = "needs a client: tests/clients/run.sh"]
-fn netflix_eureka_client_1_makes_every_call_in_every_form() {
-    every_call::in_every_form(&JERSEY_1);
+fn netflix_eureka_client_1_calls_succeed_in_every_format() {
+    every_call::run_in_every_format(&JERSEY_1);
 }
 
 #[test]
 #[ignore = "needs a client: tests/clients/run.sh"]
-fn netflix_eureka_client_1_with_jersey_2_makes_every_call_in_every_form() {
-    every_call::in_every_form(&JERSEY_2);
+fn netflix_eureka_client_1_with_jersey_2_calls_succeed_in_every_format() {
+    every_call::run_in_every_format(&JERSEY_2);
 }
 
 #[test]
 #[ignore = "needs a client: tests/clients/run.sh"]
-fn netflix_eureka_client_2_makes_every_call_in_every_form() {
-    every_call::in_every_form(&JERSEY_3);
+fn netflix_eureka_client_2_calls_succeed_in_every_format() {
+    every_call::run_in_every_format(&JERSEY_3);
 }
 
 #[test]
 #[ignore = "needs a client: tests/clients/run.sh"]
-fn netflix_eureka_client_1_makes_every_call_after_every_kill() {
-    every_call::after_every_kill(&JERSEY_1);
+fn netflix_eureka_client_1_calls_succeed_after_each_node_failure() {
+    every_call::run_after_each_node_failure(&JERSEY_1);
 }
 
 #[test]
 #[ignore = "needs a client: tests/clients/run.sh"]
-fn netflix_eureka_client_1_with_jersey_2_makes_every_call_after_every_kill() {
-    every_call::after_every_kill(&JERSEY_2);
+fn netflix_eureka_client_1_with_jersey_2_calls_succeed_after_each_node_failure() {
+    every_call::run_after_each_node_failure(&JERSEY_2);
 }
 
 #[test]
 #[ignore = "needs a client: tests/clients/run.sh"]
-fn netflix_eureka_client_2_makes_every_call_after_every_kill() {
-    every_call::after_every_kill(&JERSEY_3);
+fn netflix_eureka_client_2_calls_succeed_after_each_node_failure() {
+    every_call::run_after_each_node_failure(&JERSEY_3);
 }

@@ -55,11 +55,11 @@ pub fn renew(addr: SocketAddr) {
 fn all() -> Vec<Document> {
     let others = OTHER_STATUSES
         .map(|status| odd(&format!("odd-{}", status.to_lowercase())).set("status", json!(status)));
-    let on_hosts_of_their_own = |(number, document): (usize, Document)| {
+    let with_unique_host = |(number, document): (usize, Document)| {
         let ip = format!("10.2.4.{number}");
         document.set("hostName", json!(format!("odd-{number}.local"))).set("ipAddr", json!(ip))
     };
-    up().into_iter().chain(others).enumerate().map(on_hosts_of_their_own).collect()
+    up().into_iter().chain(others).enumerate().map(with_unique_host).collect()
 }
 
 fn up() -> Vec<Document> {

@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use super::client::{built, source};
+use super::client::{artifact_path, source_path};
 
 /// A Spring HTTP client that the Eureka client can use as its transport.
 #[derive(Clone, Copy)]
@@ -13,26 +13,29 @@ pub struct Transport {
 }
 
 /// The default transport of each Spring Boot release line.
-pub const DEFAULT_OF_BOOT_3: Transport = Transport { name: "RestTemplate", settings: &[] };
-pub const DEFAULT_OF_BOOT_4: Transport = Transport { name: "RestClient", settings: &[] };
+pub const BOOT_3_DEFAULT_TRANSPORT: Transport = Transport { name: "RestTemplate", settings: &[] };
+pub const BOOT_4_DEFAULT_TRANSPORT: Transport = Transport { name: "RestClient", settings: &[] };
 
 /// py_eureka_client.
 pub fn python() -> Command {
-    let mut command = Command::new(built("python/bin/python"));
-    command.arg(source("python/client.py"));
+    let mut command = Command::new(artifact_path("python/bin/python"));
+    command.arg(source_path("python/client.py"));
     command
 }
 
 /// eureka-js-client, in `full` or `delta` mode.
 pub fn javascript(mode: &str) -> Command {
     let mut command = Command::new("node");
-    command.env("NODE_PATH", built("javascript/node_modules")).arg(source("javascript/client.js")).arg(mode);
+    command
+        .env("NODE_PATH", artifact_path("javascript/node_modules"))
+        .arg(source_path("javascript/client.js"))
+        .arg(mode);
     command
 }
 
 /// fargo, using `xml` or `json`.
 pub fn fargo(format: &str) -> Command {
-    let mut command = Command::new(built("go/fargo"));
+    let mut command = Command::new(artifact_path("go/fargo"));
     command.arg(format);
     command
 }
@@ -44,7 +47,7 @@ pub fn java(line: &str, transport: Transport, settings: &[&str]) -> Command {
     command.env("LC_ALL", "C.UTF-8");
     // Keep JVM warnings off stdout, which carries the replies.
     command.args(["-Xmx128m", "-XX:TieredStopAtLevel=1", "-Xlog:disable", "-Xlog:all=warning:stderr"]);
-    let application = built(&format!("spring/{line}/application"));
+    let application = artifact_path(&format!("spring/{line}/application"));
     command.arg(format!("-XX:SharedArchiveFile={}", application.join("classes.jsa").display()));
     command.arg(format!("-Dtest.transport={}", transport.name)).args(transport.settings).args(settings);
     command.arg("-jar").arg(application.join("client.jar"));

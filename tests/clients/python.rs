@@ -1,20 +1,27 @@
 //! Tests py_eureka_client (Python), which reads XML and does not decode metadata keys.
 
-use super::client::{Client, Read, as_in_xml};
+use super::client::{ClientLibrary, ReadOperation, xml_escaped_key};
 use super::program::python;
-use super::scenario::live_through_failover;
+use super::scenario::run_failover_scenario;
 
 #[test]
 #[ignore = "needs a client: tests/clients/run.sh"]
-fn py_eureka_client_lives_through_failover() {
-    live_through_failover(Client {
+fn py_eureka_client_survives_failover() {
+    run_failover_scenario(ClientLibrary {
         command: python(),
         ids: ["127.0.0.1:orders:8080", "orders#2"],
-        reads: &[Read::All, Read::Delta, Read::Application, Read::Instance, Read::Vip, Read::SecureVip],
+        reads: &[
+            ReadOperation::All,
+            ReadOperation::Delta,
+            ReadOperation::Application,
+            ReadOperation::Instance,
+            ReadOperation::Vip,
+            ReadOperation::SecureVip,
+        ],
         statuses: &["OUT_OF_SERVICE"],
-        keeps_by_deltas: true,
-        overrides: true,
-        key_shown: as_in_xml,
-        overlooks: &[],
+        uses_deltas: true,
+        supports_overrides: true,
+        map_metadata_key: xml_escaped_key,
+        unlisted_ids: &[],
     });
 }

@@ -9,12 +9,12 @@ use rs_registry_testkit::{Cluster, Document, Node, until};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
-use super::application::Application;
-use super::client::{Client, Read};
+use super::application::ClientProcess;
+use super::client::{ClientLibrary, ReadOperation};
 use super::{odd_instances, registry_view};
 
 /// Longer than the lease duration, so an instance that stops renewing expires within this period.
-const WATCH: Duration = Duration::from_secs(6);
+const OBSERVATION_PERIOD: Duration = Duration::from_secs(6);
 
 const PROVIDER: &str = "ORDERS";
 const CONSUMER: &str = "SHOP";
@@ -23,43 +23,43 @@ const CONSUMER_ID: &str = "shop-1";
 /// Two applications discover each other while every node is killed and restarted in turn, so each client
 /// loses its connected node at some point. After each kill, all client calls must recover and no lease may
 /// expire. Finally, both applications deregister.
-pub fn live_through_failover(client: Client) {
-    let mut run = Run { cluster: Cluster::start(3), client };
+pub fn run_failover_scenario(client: ClientLibrary) {
+    let mut run = FailoverScenario { cluster: Cluster::start(3), client };
     odd_instances::register(run.addr(0));
     let [first, second] = run.client.ids;
     let mut provider = run.start(PROVIDER, first, 0);
     let mut consumer = run.start(CONSUMER, CONSUMER_ID, 1);
-    run.until_seen(&mut consumer, &[first]);
+    run.wait_for_providers(&mut consumer, &[first]);
     run.assert_metadata(&mut consumer, first);
     run.check_calls(&mut provider, &mut consumer, 0);
 
-    for place in 0..3 {
-        run.cluster.nodes[place].kill();
-        let survivor = (place + 1) % 3;
+    for index in 0..3 {
+        run.cluster.nodes[index].kill();
+        let survivor = (index + 1) % 3;
         run.check_calls(&mut provider, &mut consumer, survivor);
-        run.assert_stay(&[(PROVIDER, first), (CONSUMER, CONSUMER_ID)]);
+        run.assert_stay_registered(&[(PROVIDER, first), (CONSUMER, CONSUMER_ID)]);
         odd_instances::renew(run.addr(survivor));
-        if place == 1 {
+        if index == 1 {
             let another = run.start(PROVIDER, second, 0);
-            run.until_seen(&mut consumer, &[first, second]);
+            run.wait_for_providers(&mut consumer, &[first, second]);
             another.stop();
-            run.until_gone(PROVIDER, second);
-            run.until_seen(&mut consumer, &[first]);
+            run.wait_until_deregistered(PROVIDER, second);
+            run.wait_for_providers(&mut consumer, &[first]);
         }
-        run.cluster.nodes[place].start();
-        run.cluster.nodes[place].wait_ready();
+        run.cluster.nodes[index].start();
+        run.cluster.nodes[index].wait_ready();
     }
 
-    run.assert_comes_back(&mut consumer, first);
-    run.assert_override_ends(&mut provider, &mut consumer);
+    run.assert_reregisters(&mut consumer, first);
+    run.assert_override_can_be_removed(&mut provider, &mut consumer);
     run.assert_late_registration_is_corrected(&mut consumer);
     run.assert_hash_after_deltas(&mut provider, &mut consumer);
     provider.stop();
-    run.until_gone(PROVIDER, first);
-    run.until_seen(&mut consumer, &[]);
-    run.until_vip_is_empty(&mut consumer);
+    run.wait_until_deregistered(PROVIDER, first);
+    run.wait_for_providers(&mut consumer, &[]);
+    run.wait_for_empty_vip(&mut consumer);
     consumer.stop();
-    run.until_gone(CONSUMER, CONSUMER_ID);
+    run.wait_until_deregistered(CONSUMER, CONSUMER_ID);
     run.cluster.assert_states_equal();
 }
 
@@ -76,23 +76,23 @@ fn vip(app: &str) -> String {
 
 /// A client's full and delta fetch counts.
 #[derive(Debug, Deserialize)]
-struct Fetches {
+struct FetchCounts {
     full: u64,
     delta: u64,
 }
 
-struct Run {
+struct FailoverScenario {
     cluster: Cluster,
-    client: Client,
+    client: ClientLibrary,
 }
 
-impl Run {
-    fn addr(&self, place: usize) -> SocketAddr {
-        self.cluster.nodes[place].spec.http
+impl FailoverScenario {
+    fn addr(&self, index: usize) -> SocketAddr {
+        self.cluster.nodes[index].spec.http
     }
 
     /// Starts an application whose service URL list begins with `first_node`.
-    fn start(&self, app: &str, id: &str, first_node: usize) -> Application {
+    fn start(&self, app: &str, id: &str, first_node: usize) -> ClientProcess {
         let template = &self.client.command;
         let mut command = Command::new(template.get_program());
         command.args(template.get_args());
@@ -104,7 +104,7 @@ impl Run {
         }
         command.args([app, id, &vip(app), &self.urls(first_node)]);
         command.arg(Value::Object(metadata()).to_string());
-        Application::start(&mut command, self.log_file(app, id))
+        ClientProcess::start(&mut command, self.log_file(app, id))
     }
 
     fn log_file(&self, app: &str, id: &str) -> PathBuf {
@@ -119,59 +119,59 @@ impl Run {
     }
 
     /// Makes every call of the library and compares the results with the node's.
-    fn check_calls(&self, provider: &mut Application, consumer: &mut Application, place: usize) {
-        let addr = self.addr(place);
+    fn check_calls(&self, provider: &mut ClientProcess, consumer: &mut ClientProcess, index: usize) {
+        let addr = self.addr(index);
         let id = self.client.ids[0];
         for read in self.client.reads {
-            self.until_read(*read, consumer, addr);
+            self.wait_for_matching_read(*read, consumer, addr);
         }
-        self.until_seen(consumer, &[id]);
+        self.wait_for_providers(consumer, &[id]);
         // Rotate the order each time: only the last status may take effect.
         let statuses = self.client.statuses;
-        for status in statuses.iter().cycle().skip(place).take(statuses.len()) {
+        for status in statuses.iter().cycle().skip(index).take(statuses.len()) {
             self.change_status(provider, status, addr);
-            self.until_seen(consumer, &[]);
+            self.wait_for_providers(consumer, &[]);
         }
         if !self.client.statuses.is_empty() {
             self.change_status(provider, "UP", addr);
-            self.until_seen(consumer, &[id]);
+            self.wait_for_providers(consumer, &[id]);
         }
-        self.until_sees_odd_instances(consumer);
+        self.wait_for_odd_instances(consumer);
     }
 
-    fn until_read(&self, read: Read, consumer: &mut Application, addr: SocketAddr) {
+    fn wait_for_matching_read(&self, read: ReadOperation, consumer: &mut ClientProcess, addr: SocketAddr) {
         let id = self.client.ids[0];
         let provider = Document::new(PROVIDER, id);
         let instance_path = provider.path().replace("/eureka", "");
         let vip = vip(PROVIDER);
         let secure_vip = format!("{vip}-secure");
         let (names, path) = match read {
-            Read::All => (vec!["all"], "/apps".to_owned()),
-            Read::Delta => (vec!["delta"], "/apps/delta".to_owned()),
-            Read::Application => (vec!["app", PROVIDER], format!("/apps/{PROVIDER}")),
-            Read::Instance => (vec!["instance", PROVIDER, id], instance_path),
-            Read::Vip => (vec!["vip", &vip], format!("/vips/{vip}")),
-            Read::SecureVip => (vec!["svip", &secure_vip], format!("/svips/{secure_vip}")),
+            ReadOperation::All => (vec!["all"], "/apps".to_owned()),
+            ReadOperation::Delta => (vec!["delta"], "/apps/delta".to_owned()),
+            ReadOperation::Application => (vec!["app", PROVIDER], format!("/apps/{PROVIDER}")),
+            ReadOperation::Instance => (vec!["instance", PROVIDER, id], instance_path),
+            ReadOperation::Vip => (vec!["vip", &vip], format!("/vips/{vip}")),
+            ReadOperation::SecureVip => (vec!["svip", &secure_vip], format!("/svips/{secure_vip}")),
         };
         until(&format!("the client's read matches the node: {read:?}"), || {
-            let shown = registry_view::ids(addr, &path)?;
-            let mut read: Vec<String> = consumer.ask("read", &names)?;
+            let listed = registry_view::ids(addr, &path)?;
+            let mut read: Vec<String> = consumer.query("read", &names)?;
             read.sort();
-            if read == shown && !read.is_empty() {
+            if read == listed && !read.is_empty() {
                 Ok(())
             } else {
-                Err(format!("got {read:?}, expected {shown:?}"))
+                Err(format!("got {read:?}, expected {listed:?}"))
             }
         });
     }
 
-    fn change_status(&self, provider: &mut Application, status: &str, addr: SocketAddr) {
+    fn change_status(&self, provider: &mut ClientProcess, status: &str, addr: SocketAddr) {
         until(&format!("the client sets status {status}"), || provider.execute("status", &[status]));
-        self.until_has("status", &json!(status), addr);
+        self.wait_for_field("status", &json!(status), addr);
     }
 
     /// Waits until the node reports `value` for field `name` of the provider instance.
-    fn until_has(&self, name: &str, value: &Value, addr: SocketAddr) {
+    fn wait_for_field(&self, name: &str, value: &Value, addr: SocketAddr) {
         until(&format!("the instance's {name} is {value}"), || {
             let instance = self.provider_at(addr)?;
             if instance[name] == *value { Ok(()) } else { Err(instance[name].to_string()) }
@@ -183,43 +183,43 @@ impl Run {
         registry_view::instance(addr, &document.path().replace("/eureka", ""))
     }
 
-    fn until_seen(&self, consumer: &mut Application, wanted: &[&str]) {
-        let mut wanted = wanted.to_vec();
-        wanted.sort_unstable();
+    fn wait_for_providers(&self, consumer: &mut ClientProcess, expected: &[&str]) {
+        let mut expected = expected.to_vec();
+        expected.sort_unstable();
         until("the consumer sees the registered providers", || {
-            let mut seen: Vec<String> = consumer.ask("see", &[PROVIDER])?;
+            let mut seen: Vec<String> = consumer.query("see", &[PROVIDER])?;
             seen.sort();
-            if seen == wanted { Ok(()) } else { Err(format!("got {seen:?}, expected {wanted:?}")) }
+            if seen == expected { Ok(()) } else { Err(format!("got {seen:?}, expected {expected:?}")) }
         });
     }
 
-    fn until_sees_odd_instances(&self, consumer: &mut Application) {
-        let mut wanted = odd_instances::up_ids();
-        wanted.retain(|id| !self.client.overlooks.contains(&id.as_str()));
+    fn wait_for_odd_instances(&self, consumer: &mut ClientProcess) {
+        let mut expected = odd_instances::up_ids();
+        expected.retain(|id| !self.client.unlisted_ids.contains(&id.as_str()));
         until("the consumer sees the edge-case instances", || {
-            let mut seen: Vec<String> = consumer.ask("see", &[odd_instances::APP])?;
+            let mut seen: Vec<String> = consumer.query("see", &[odd_instances::APP])?;
             seen.sort();
-            if seen == wanted { Ok(()) } else { Err(format!("got {seen:?}, expected {wanted:?}")) }
+            if seen == expected { Ok(()) } else { Err(format!("got {seen:?}, expected {expected:?}")) }
         });
     }
 
     /// Checks that one client's metadata reaches the other unchanged.
-    fn assert_metadata(&self, consumer: &mut Application, id: &str) {
+    fn assert_metadata(&self, consumer: &mut ClientProcess, id: &str) {
         let document = Document::new(PROVIDER, id);
         let instance = registry_view::instance(self.addr(2), &document.path().replace("/eureka", ""));
-        let kept = instance.unwrap_or_else(|error| panic!("{error}"))["metadata"].take();
+        let stored = instance.unwrap_or_else(|error| panic!("{error}"))["metadata"].take();
         for (key, value) in metadata() {
-            assert_eq!(kept[&key], value, "{key} in {kept}");
+            assert_eq!(stored[&key], value, "{key} in {stored}");
         }
-        let shown: Map<String, Value> =
-            consumer.ask("metadata", &[PROVIDER, id]).unwrap_or_else(|error| panic!("{error}"));
+        let listed: Map<String, Value> =
+            consumer.query("metadata", &[PROVIDER, id]).unwrap_or_else(|error| panic!("{error}"));
         for (key, value) in metadata() {
-            assert_eq!(shown[&(self.client.key_shown)(&key)], value, "{key} in {shown:?}");
+            assert_eq!(listed[&(self.client.map_metadata_key)(&key)], value, "{key} in {listed:?}");
         }
     }
 
     /// Checks that a client re-registers after a third party deregisters its instance.
-    fn assert_comes_back(&self, consumer: &mut Application, id: &str) {
+    fn assert_reregisters(&self, consumer: &mut ClientProcess, id: &str) {
         let document = Document::new(PROVIDER, id);
         // Read from the node that handled the write: another node might briefly serve the old lease.
         let addr = self.addr(0);
@@ -228,69 +228,71 @@ impl Run {
             200 => Ok(()),
             other => Err(other.to_string()),
         });
-        self.until_seen(consumer, &[id]);
+        self.wait_for_providers(consumer, &[id]);
     }
 
     /// Checks that an instance is discoverable again after its client removes its own override.
-    fn assert_override_ends(&self, provider: &mut Application, consumer: &mut Application) {
-        if !self.client.overrides {
+    fn assert_override_can_be_removed(&self, provider: &mut ClientProcess, consumer: &mut ClientProcess) {
+        if !self.client.supports_overrides {
             return;
         }
-        let execute = |provider: &mut Application, command, names: &[&str]| {
+        let execute = |provider: &mut ClientProcess, command, names: &[&str]| {
             provider.execute(command, names).unwrap_or_else(|error| panic!("{error}"));
         };
         execute(provider, "override", &["OUT_OF_SERVICE"]);
-        self.until_seen(consumer, &[]);
+        self.wait_for_providers(consumer, &[]);
         execute(provider, "remove-override", &[]);
-        self.until_seen(consumer, &[self.client.ids[0]]);
+        self.wait_for_providers(consumer, &[self.client.ids[0]]);
     }
 
     /// Checks that a client re-registers if a stale registration arrives after its current one.
-    fn assert_late_registration_is_corrected(&self, consumer: &mut Application) {
-        if !self.client.overrides {
+    fn assert_late_registration_is_corrected(&self, consumer: &mut ClientProcess) {
+        if !self.client.supports_overrides {
             return;
         }
         let addr = self.addr(0);
-        let right = self.provider_at(addr).unwrap_or_else(|error| panic!("{error}"));
-        let registered_ms = right["lastDirtyTimestamp"].as_str().and_then(|text| text.parse::<i64>().ok());
+        let current = self.provider_at(addr).unwrap_or_else(|error| panic!("{error}"));
+        let registered_ms = current["lastDirtyTimestamp"].as_str().and_then(|text| text.parse::<i64>().ok());
         let earlier = json!((registered_ms.expect("a numeric lastDirtyTimestamp") - 40).to_string());
         let mut late = Document::new(PROVIDER, self.client.ids[0]);
-        for (name, value) in right.as_object().expect("an instance object") {
+        for (name, value) in current.as_object().expect("an instance object") {
             late = late.set(name, value.clone());
         }
         let late = late.set("lastDirtyTimestamp", earlier).set("status", json!("STARTING"));
         let late = late.set("port", json!({"$": 1, "@enabled": "true"}));
         assert_eq!(late.register().expect(addr).status, 204);
-        self.until_has("port", &right["port"], addr);
-        self.until_has("status", &json!("UP"), addr);
-        self.until_seen(consumer, &[self.client.ids[0]]);
+        self.wait_for_field("port", &current["port"], addr);
+        self.wait_for_field("status", &json!("UP"), addr);
+        self.wait_for_providers(consumer, &[self.client.ids[0]]);
     }
 
     /// Checks that a VIP with no instances yields an empty result rather than an error.
-    fn until_vip_is_empty(&self, consumer: &mut Application) {
-        if !self.client.reads.contains(&Read::Vip) {
+    fn wait_for_empty_vip(&self, consumer: &mut ClientProcess) {
+        if !self.client.reads.contains(&ReadOperation::Vip) {
             return;
         }
         until("the client reads an empty VIP", || {
-            let read: Vec<String> = consumer.ask("read", &["vip", &vip(PROVIDER)])?;
+            let read: Vec<String> = consumer.query("read", &["vip", &vip(PROVIDER)])?;
             if read.is_empty() { Ok(()) } else { Err(format!("{read:?}")) }
         });
     }
 
     /// Checks that the client tracks changes through deltas alone and ends up with the server's hash code.
-    fn assert_hash_after_deltas(&self, provider: &mut Application, consumer: &mut Application) {
-        if !self.client.keeps_by_deltas {
+    fn assert_hash_after_deltas(&self, provider: &mut ClientProcess, consumer: &mut ClientProcess) {
+        if !self.client.uses_deltas {
             return;
         }
-        let mut equal_hashes = |what: &str, since: &Fetches| {
-            until(&format!("{what}, and the client's hash matches the server's"), || {
-                let own: String = consumer.ask("hash", &[])?;
-                let fetches: Fetches = consumer.ask("fetches", &[])?;
+        let mut equal_hashes = |description: &str, since: &FetchCounts| {
+            until(&format!("{description}, and the client's hash matches the server's"), || {
+                let client_hash: String = consumer.query("hash", &[])?;
+                let fetches: FetchCounts = consumer.query("fetches", &[])?;
                 let expected = registry_view::hash(self.addr(0))?;
-                if own == expected && fetches.delta >= since.delta + 3 {
+                if client_hash == expected && fetches.delta >= since.delta + 3 {
                     Ok(fetches)
                 } else {
-                    Err(format!("got {own}, expected {expected}; fetches: {fetches:?}, before: {since:?}"))
+                    Err(format!(
+                        "got {client_hash}, expected {expected}; fetches: {fetches:?}, before: {since:?}"
+                    ))
                 }
             })
         };
@@ -300,7 +302,7 @@ impl Run {
         });
         // The Python client does a full fetch whenever a new application appears.
         assert_eq!(only.register().expect(self.addr(0)).status, 204);
-        let before = equal_hashes("all nodes have restarted", &Fetches { full: 0, delta: 0 });
+        let before = equal_hashes("all nodes have restarted", &FetchCounts { full: 0, delta: 0 });
         for status in self.client.statuses {
             self.change_status(provider, status, self.addr(0));
         }
@@ -319,7 +321,7 @@ impl Run {
         }
     }
 
-    fn until_gone(&mut self, app: &str, id: &str) {
+    fn wait_until_deregistered(&mut self, app: &str, id: &str) {
         let document = Document::new(app, id);
         let running =
             self.cluster.nodes.iter_mut().filter_map(|node| node.is_running().then_some(node.spec.http));
@@ -332,19 +334,19 @@ impl Run {
     }
 
     /// Asserts that every running node lists these instances throughout the observation period.
-    fn assert_stay(&mut self, instances: &[(&str, &str)]) {
+    fn assert_stay_registered(&mut self, instances: &[(&str, &str)]) {
         let start = Instant::now();
-        while start.elapsed() < WATCH {
+        while start.elapsed() < OBSERVATION_PERIOD {
             for node in self.cluster.nodes.iter_mut() {
                 if node.is_running() {
-                    instances.iter().for_each(|(app, id)| assert_shown(node, app, id));
+                    instances.iter().for_each(|(app, id)| assert_registered(node, app, id));
                 }
             }
         }
     }
 }
 
-fn assert_shown(node: &Node, app: &str, id: &str) {
+fn assert_registered(node: &Node, app: &str, id: &str) {
     let status = status(&Document::new(app, id), node.spec.http);
     assert_eq!(status, 200, "{id} at node {}", node.spec.id);
 }

@@ -5,9 +5,9 @@
 
 mod calls;
 
-use super::client::{Client, Read, as_registered};
-use super::program::{DEFAULT_OF_BOOT_3, DEFAULT_OF_BOOT_4, Transport, java};
-use super::scenario::live_through_failover;
+use super::client::{ClientLibrary, ReadOperation, unchanged_key};
+use super::program::{BOOT_3_DEFAULT_TRANSPORT, BOOT_4_DEFAULT_TRANSPORT, Transport, java};
+use super::scenario::run_failover_scenario;
 
 pub const REST_CLIENT: Transport =
     Transport { name: "RestClient", settings: &["-Deureka.client.restclient.enabled=true"] };
@@ -20,45 +20,52 @@ const WEB_CLIENT: Transport = Transport {
 
 #[test]
 #[ignore = "needs a client: tests/clients/run.sh"]
-fn spring_boot_3_lives_through_failover() {
-    live_through_failover(client("boot-3", DEFAULT_OF_BOOT_3));
+fn spring_boot_3_survives_failover() {
+    run_failover_scenario(client("boot-3", BOOT_3_DEFAULT_TRANSPORT));
 }
 
 #[test]
 #[ignore = "needs a client: tests/clients/run.sh"]
-fn spring_boot_3_with_rest_client_lives_through_failover() {
-    live_through_failover(client("boot-3", REST_CLIENT));
+fn spring_boot_3_with_rest_client_survives_failover() {
+    run_failover_scenario(client("boot-3", REST_CLIENT));
 }
 
 #[test]
 #[ignore = "needs a client: tests/clients/run.sh"]
-fn spring_boot_3_with_web_client_lives_through_failover() {
-    live_through_failover(client("boot-3", WEB_CLIENT));
+fn spring_boot_3_with_web_client_survives_failover() {
+    run_failover_scenario(client("boot-3", WEB_CLIENT));
 }
 
 #[test]
 #[ignore = "needs a client: tests/clients/run.sh"]
-fn spring_boot_4_lives_through_failover() {
-    live_through_failover(client("boot-4", DEFAULT_OF_BOOT_4));
+fn spring_boot_4_survives_failover() {
+    run_failover_scenario(client("boot-4", BOOT_4_DEFAULT_TRANSPORT));
 }
 
 #[test]
 #[ignore = "needs a client: tests/clients/run.sh"]
-fn spring_boot_4_with_web_client_lives_through_failover() {
-    live_through_failover(client("boot-4", WEB_CLIENT));
+fn spring_boot_4_with_web_client_survives_failover() {
+    run_failover_scenario(client("boot-4", WEB_CLIENT));
 }
 
-fn client(line: &str, transport: Transport) -> Client {
-    Client {
+fn client(line: &str, transport: Transport) -> ClientLibrary {
+    ClientLibrary {
         command: java(line, transport, &[]),
         // RestClient does not escape the path when reading an instance, so the first ID must be URL-safe.
         ids: ["127.0.0.1:orders:8080", "test#1.[3.?]!"],
-        reads: &[Read::All, Read::Delta, Read::Application, Read::Instance, Read::Vip, Read::SecureVip],
+        reads: &[
+            ReadOperation::All,
+            ReadOperation::Delta,
+            ReadOperation::Application,
+            ReadOperation::Instance,
+            ReadOperation::Vip,
+            ReadOperation::SecureVip,
+        ],
         statuses: &["OUT_OF_SERVICE", "STARTING"],
-        keeps_by_deltas: true,
-        overrides: true,
-        key_shown: as_registered,
+        uses_deltas: true,
+        supports_overrides: true,
+        map_metadata_key: unchanged_key,
         // Spring looks up instances only by VIP address, and this one has none.
-        overlooks: &["odd-no-lease-info"],
+        unlisted_ids: &["odd-no-lease-info"],
     }
 }

@@ -8,12 +8,12 @@ use rs_registry_testkit::{Cluster, Document, applications, until};
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::application::Application;
-use super::client::{built, source};
+use super::application::ClientProcess;
+use super::client::{artifact_path, source_path};
 
-struct Killed(Child);
+struct KillOnDrop(Child);
 
-impl Drop for Killed {
+impl Drop for KillOnDrop {
     fn drop(&mut self) {
         // Fails only if the process has already exited.
         let _ = self.0.kill();
@@ -23,7 +23,7 @@ impl Drop for Killed {
 
 #[test]
 #[ignore = "needs a client: tests/clients/run.sh"]
-fn curl_follows_changes_by_the_command_of_the_manual() {
+fn documented_curl_command_streams_changes() {
     let cluster = Cluster::start(1);
     let addr = cluster.addrs()[0];
     let orders = Document::new("ORDERS", "orders-1").lease_secs(3600);
@@ -34,7 +34,7 @@ fn curl_follows_changes_by_the_command_of_the_manual() {
     let command = command.replace("node1:8761", &addr.to_string());
     let command = format!("exec {command} --silent --noproxy '*'");
     let child = Command::new("sh").args(["-c", &command]).stdout(Stdio::piped()).spawn();
-    let mut curl = Killed(child.expect("failed to start curl"));
+    let mut curl = KillOnDrop(child.expect("failed to start curl"));
     let lines = BufReader::new(curl.0.stdout.take().expect("a piped stdout")).lines();
     let mut lines = lines.map(|line| line.expect("UTF-8"));
     let mut next = |name: &str| {
@@ -50,35 +50,40 @@ fn curl_follows_changes_by_the_command_of_the_manual() {
 }
 
 #[derive(Debug, Deserialize)]
-struct Seen {
+struct SubscriberState {
     statuses: BTreeMap<String, String>,
 }
 
 #[test]
 #[ignore = "needs a client: tests/clients/run.sh"]
-fn httpx_sse_misses_nothing_while_its_nodes_are_killed() {
+fn httpx_sse_misses_no_changes_across_node_failures() {
     let mut cluster = Cluster::start(3);
     let addrs = cluster.addrs();
-    let mut command = Command::new(built("python/bin/python"));
-    command.arg(source("python/watch.py"));
+    let mut command = Command::new(artifact_path("python/bin/python"));
+    command.arg(source_path("python/watch.py"));
     command.args(addrs.iter().map(|addr| format!("http://{addr}/api/watch")));
-    let register = |id: &str, at: usize| {
+    let register = |id: &str, index: usize| {
         let document = Document::new("ORDERS", id).lease_secs(3600);
-        until("an instance is registered", || match document.register().send(addrs[at]) {
-            Ok(answer) if answer.status == 204 => Ok(()),
+        until("an instance is registered", || match document.register().send(addrs[index]) {
+            Ok(response) if response.status == 204 => Ok(()),
             other => Err(format!("{other:?}")),
         });
     };
     register("a", 0);
-    let mut client = Application::start(&mut command, cluster.scratch("watch.log"));
-    let until_current = |client: &mut Application, at: usize| {
+    let mut client = ClientProcess::start(&mut command, cluster.scratch("watch.log"));
+    let until_current = |client: &mut ClientProcess, index: usize| {
         until("the client's state matches the node's", || {
-            let shown = applications(addrs[at]).into_iter().flat_map(|(app, instances)| {
-                let status = |it: &Value| it["status"].as_str().expect("a status").to_owned();
-                instances.into_iter().map(move |(id, it)| (format!("{app}/{id}"), status(&it)))
+            let expected = applications(addrs[index]).into_iter().flat_map(|(app, instances)| {
+                let status = |instance: &Value| instance["status"].as_str().expect("a status").to_owned();
+                instances.into_iter().map(move |(id, instance)| (format!("{app}/{id}"), status(&instance)))
             });
-            let (shown, seen) = (shown.collect::<BTreeMap<_, _>>(), client.ask::<Seen>("see", &[])?);
-            if seen.statuses == shown { Ok(()) } else { Err(format!("got {seen:?}, expected {shown:?}")) }
+            let (expected, seen) =
+                (expected.collect::<BTreeMap<_, _>>(), client.query::<SubscriberState>("see", &[])?);
+            if seen.statuses == expected {
+                Ok(())
+            } else {
+                Err(format!("got {seen:?}, expected {expected:?}"))
+            }
         })
     };
     until_current(&mut client, 0);

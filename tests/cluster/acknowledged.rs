@@ -18,7 +18,7 @@ const LEASE_SECS: u32 = 3_600;
 
 #[test]
 #[ignore = "takes long: .ci/run"]
-fn no_acknowledged_registration_is_lost_while_leaders_are_killed() {
+fn acknowledged_registrations_survive_leader_kills() {
     let mut cluster = Cluster::start(3);
     let addrs = cluster.addrs();
     let stop = AtomicBool::new(false);
@@ -45,7 +45,7 @@ fn no_acknowledged_registration_is_lost_while_leaders_are_killed() {
         writes.collect::<BTreeSet<(String, String)>>()
     });
     println!("{} registrations were acknowledged over {LEADER_KILLS} killed leaders", acknowledged.len());
-    assert_all_hold(&mut cluster, &acknowledged);
+    assert_no_lost_registrations(&mut cluster, &acknowledged);
 
     for node in &mut cluster.nodes {
         node.kill();
@@ -56,7 +56,7 @@ fn no_acknowledged_registration_is_lost_while_leaders_are_killed() {
     for node in &mut cluster.nodes {
         node.wait_ready();
     }
-    assert_all_hold(&mut cluster, &acknowledged);
+    assert_no_lost_registrations(&mut cluster, &acknowledged);
 }
 
 /// Registers instances round-robin across the nodes until `stop` is set. Returns the acknowledged ones.
@@ -89,7 +89,7 @@ fn wait_for_writes(node: &Node) {
     });
 }
 
-fn assert_all_hold(cluster: &mut Cluster, acknowledged: &BTreeSet<(String, String)>) {
+fn assert_no_lost_registrations(cluster: &mut Cluster, acknowledged: &BTreeSet<(String, String)>) {
     cluster.assert_states_equal();
     let registries: Vec<Applications> = cluster.addrs().into_iter().map(applications).collect();
     for (registry, node) in registries.iter().zip(1..) {

@@ -4,7 +4,7 @@ use rs_registry_testkit::{Cluster, Request, until};
 use serde_json::{Value, json};
 
 #[test]
-fn every_link_of_the_actuator_leads_somewhere() {
+fn all_actuator_links_resolve() {
     let cluster = Cluster::start(1);
     let addr = cluster.addrs()[0];
     let index = Request::get("/actuator").expect(addr).value();
@@ -21,12 +21,12 @@ fn every_link_of_the_actuator_leads_somewhere() {
 }
 
 #[test]
-fn a_node_without_a_quorum_is_alive_and_not_ready() {
+fn node_without_quorum_is_live_but_not_ready() {
     let mut cluster = Cluster::start(3);
     let addr = cluster.addrs()[0];
     let health = |path: &str| {
-        let answer = Request::get(path).expect(addr);
-        (answer.status, answer.value())
+        let response = Request::get(path).expect(addr);
+        (response.status, response.value())
     };
     for path in ["/actuator/health", "/actuator/health/readiness", "/actuator/health/liveness"] {
         assert_eq!(health(path), (200, json!({"status": "UP"})), "{path}");
@@ -35,7 +35,9 @@ fn a_node_without_a_quorum_is_alive_and_not_ready() {
     cluster.nodes[2].kill();
     for path in ["/actuator/health", "/actuator/health/readiness"] {
         let reason = until("the node is out of service", || match health(path) {
-            (503, answer) if answer["status"] == "OUT_OF_SERVICE" => Ok(answer["details"]["reason"].clone()),
+            (503, response) if response["status"] == "OUT_OF_SERVICE" => {
+                Ok(response["details"]["reason"].clone())
+            }
             other => Err(format!("{other:?}")),
         });
         assert!(matches!(&reason, Value::String(reason) if reason.contains("no leader known")), "{reason}");

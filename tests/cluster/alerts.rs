@@ -6,11 +6,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::{fs, thread};
 
-use rs_registry_testkit::users::{PASSWORD, bearer, hashed, know};
-use rs_registry_testkit::{Cluster, Directory, Document, Request, run, run_err, run_ok, until};
+use rs_registry_testkit::users::{PASSWORD, bearer, enable_auth, hash_secret};
+use rs_registry_testkit::{Cluster, Document, Request, TestDir, run, run_err, run_ok, until};
 use serde_json::{Value, json};
 
-use super::webhooks::{Receiver, receive};
+use super::webhooks::{WebhookReceiver, read_request};
 
 fn register(addr: SocketAddr, app: &str, id: u8, status: &str) {
     let document =
@@ -32,7 +32,7 @@ fn until_alert(addr: SocketAddr, key: &str, is_expected: impl Fn(&Value) -> bool
 }
 
 fn cluster_with_config(size: u64, config: &str) -> Cluster {
-    let mut cluster = Cluster::founded_in(Directory::temporary(), size, |_| {});
+    let mut cluster = Cluster::configure_in(TestDir::temporary(), size, |_| {});
     let path = cluster.scratch("config.toml");
     fs::write(&path, config).unwrap();
     for node in &mut cluster.nodes {
@@ -84,11 +84,11 @@ fn acknowledgments_and_silences_are_replicated_and_survive_a_restart() {
 #[test]
 fn a_team_can_acknowledge_and_silence_only_its_own_alerts() {
     let dir = tempfile::tempdir().unwrap();
-    let (file, hash) = (dir.path().join("auth.toml"), hashed(PASSWORD));
+    let (file, hash) = (dir.path().join("auth.toml"), hash_secret(PASSWORD));
     let token =
         |name: &str| format!("[[token]]\nname = \"{name}\"\ntoken_hash = \"{hash}\"\nrole = \"write\"\n");
     fs::write(&file, format!("{}{}applications = [\"ORDERS\"]\n", token("ops"), token("team"))).unwrap();
-    let cluster = Cluster::start_prepared(1, |specs| know(&mut specs[0], &file));
+    let cluster = Cluster::start_prepared(1, |specs| enable_auth(&mut specs[0], &file));
     let addr = cluster.addrs()[0];
     let (ops, team) = (bearer(&format!("ops.{PASSWORD}")), bearer(&format!("team.{PASSWORD}")));
     for app in ["ORDERS", "CART"] {
@@ -140,8 +140,8 @@ fn a_timed_override_ends_automatically() {
 #[test]
 #[ignore = "takes long: .ci/full"]
 fn webhooks_hear_an_alert_start_escalate_and_resolve_across_a_leader_change() {
-    let (alerts, troubles) = (Receiver::start(0), Receiver::start(0));
-    let webhook = |to: &Receiver, events: &str| {
+    let (alerts, troubles) = (WebhookReceiver::start(0), WebhookReceiver::start(0));
+    let webhook = |to: &WebhookReceiver, events: &str| {
         format!("[[webhook]]\nurl = \"http://{}\"\nevents = \"{events}\"\n", to.addr)
     };
     let mut cluster = cluster_with_config(3, &(webhook(&alerts, "alerts") + &webhook(&troubles, "troubles")));
@@ -183,7 +183,7 @@ fn a_webhook_that_is_not_found_is_not_retried_and_has_its_own_status() {
     let count = not_found.clone();
     thread::spawn(move || {
         for mut stream in listener.incoming().flatten() {
-            let is_deleted = receive(&stream).0.starts_with("post /deleted");
+            let is_deleted = read_request(&stream).0.starts_with("post /deleted");
             count.fetch_add(usize::from(is_deleted), Ordering::Relaxed);
             let status = if is_deleted { "404 Not Found" } else { "200 OK" };
             drop(write!(stream, "HTTP/1.1 {status}\r\nContent-Length: 0\r\nConnection: close\r\n\r\n"));

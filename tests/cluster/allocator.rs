@@ -10,15 +10,15 @@ use rs_registry_testkit::{Cluster, SERVER};
 const ARENA_BYTES: u64 = 64 << 20;
 
 /// Returns jemalloc's statistics dump, which is empty if the binary uses glibc's allocator.
-fn jemallocs_settings() -> String {
+fn jemalloc_stats() -> String {
     let mut version = Command::new(SERVER.as_str());
     version.arg("--version").env("_RJEM_MALLOC_CONF", "stats_print:true");
     String::from_utf8_lossy(&version.output().expect("run binary").stderr).into_owned()
 }
 
 #[test]
-fn all_threads_of_a_node_share_one_arena() {
-    let stats = jemallocs_settings();
+fn all_threads_share_one_arena() {
+    let stats = jemalloc_stats();
     if !stats.is_empty() {
         for setting in
             ["narenas: 1", "dirty_decay_ms: 50", "muzzy_decay_ms: 0", "tcache_max: 1024", "thp: \"never\""]
@@ -33,25 +33,25 @@ fn all_threads_of_a_node_share_one_arena() {
             let variables = environment.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
             specs[0].environment = variables.collect();
         });
-        further_arenas(cluster.nodes[0].pid())
+        extra_arena_count(cluster.nodes[0].pid())
     };
     assert_eq!(arenas_with(&[]), 0);
     assert_ne!(arenas_with(&[("GLIBC_TUNABLES", "glibc.malloc.arena_max=8")]), 0, "tunable was ignored");
 }
 
 /// Counts the [`ARENA_BYTES`]-sized regions that start with a mapping in use.
-fn further_arenas(pid: u32) -> usize {
+fn extra_arena_count(pid: u32) -> usize {
     let maps = fs::read_to_string(format!("/proc/{pid}/maps")).expect("read memory maps");
-    let areas: Vec<(u64, u64)> = maps.lines().filter_map(area).collect();
+    let mappings: Vec<(u64, u64)> = maps.lines().filter_map(parse_address_range).collect();
     let is_arena = |pair: &&[(u64, u64)]| {
         let (used, reserved) = (pair[0], pair[1]);
         used.1 == reserved.0 && used.0 % ARENA_BYTES == 0 && reserved.1 - used.0 == ARENA_BYTES
     };
-    areas.windows(2).filter(is_arena).count()
+    mappings.windows(2).filter(is_arena).count()
 }
 
 /// Parses the start and end address from a line of `/proc/<pid>/maps`.
-fn area(line: &str) -> Option<(u64, u64)> {
-    let (begin, end) = line.split_once(' ')?.0.split_once('-')?;
-    Some((u64::from_str_radix(begin, 16).ok()?, u64::from_str_radix(end, 16).ok()?))
+fn parse_address_range(line: &str) -> Option<(u64, u64)> {
+    let (start, end) = line.split_once(' ')?.0.split_once('-')?;
+    Some((u64::from_str_radix(start, 16).ok()?, u64::from_str_radix(end, 16).ok()?))
 }

@@ -6,11 +6,11 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::{fs, thread};
 
 use rs_registry_testkit::{
-    Cluster, Directory, Document, Node, NodeSpec, Program, Request, applications, free_addr, run_err, run_ok,
-    until,
+    Cluster, Document, Node, NodeBinary, NodeSpec, Request, TestDir, applications, free_addr, run_err,
+    run_ok, until,
 };
 
-fn text(path: &Path) -> &str {
+fn path_str(path: &Path) -> &str {
     path.to_str().expect("UTF-8")
 }
 
@@ -28,14 +28,14 @@ fn register(addr: SocketAddr, app: &str, id: &str) {
 }
 
 /// A cluster restored from a backup file.
-struct Restored {
+struct RestoredCluster {
     nodes: Vec<Node>,
-    _dir: Directory,
+    _dir: TestDir,
 }
 
-impl Restored {
-    fn from(file: &Path, ids: &[u64]) -> Self {
-        let dir = Directory::temporary();
+impl RestoredCluster {
+    fn restore(file: &Path, ids: &[u64]) -> Self {
+        let dir = TestDir::temporary();
         let addrs: Vec<_> = ids.iter().map(|id| (*id, free_addr(), free_addr())).collect();
         let initial: Vec<String> = addrs.iter().map(|(id, _, peer)| format!("{id}={peer}")).collect();
         let initial_cluster = initial.join(",");
@@ -49,12 +49,12 @@ impl Restored {
             extra_flags: vec!["--cluster-name".to_owned(), "restored".to_owned()],
             environment: Vec::new(),
             wrapper: Vec::new(),
-            program: Program::Built,
+            binary: NodeBinary::Current,
             credentials: Default::default(),
         };
         let specs: Vec<NodeSpec> = addrs.into_iter().map(spec).collect();
         for spec in &specs {
-            let output = run_ok(&arguments(file, spec, "restored"));
+            let output = run_ok(&restore_args(file, spec, "restored"));
             assert!(output.contains(&format!("{} voters", ids.len())), "{output}");
         }
         let mut nodes: Vec<Node> = specs.into_iter().map(Node::spawn).collect();
@@ -64,24 +64,24 @@ impl Restored {
 
     fn leader(&self) -> usize {
         until("the restored cluster has a leader", || {
-            let leads = |node: &Node| node.view().is_ok_and(|view| view.leads());
-            self.nodes.iter().position(leads).ok_or_else(|| "none".to_owned())
+            let is_leader = |node: &Node| node.view().is_ok_and(|view| view.is_leader());
+            self.nodes.iter().position(is_leader).ok_or_else(|| "none".to_owned())
         })
     }
 }
 
-fn arguments(file: &Path, spec: &NodeSpec, cluster: &str) -> Vec<String> {
+fn restore_args(file: &Path, spec: &NodeSpec, cluster: &str) -> Vec<String> {
     let id = spec.id.to_string();
-    let (dir, initial) = (text(&spec.data_dir), spec.initial_cluster.as_str());
-    let named = [
-        ("--in", text(file)),
+    let (dir, initial) = (path_str(&spec.data_dir), spec.initial_cluster.as_str());
+    let flags = [
+        ("--in", path_str(file)),
         ("--data-dir", dir),
         ("--node-id", id.as_str()),
         ("--initial-cluster", initial),
     ];
-    let named = named.into_iter().chain([("--cluster-name", cluster)]);
-    let named = named.flat_map(|(name, value)| [name.to_owned(), value.to_owned()]);
-    std::iter::once("restore".to_owned()).chain(named).collect()
+    let flags = flags.into_iter().chain([("--cluster-name", cluster)]);
+    let flags = flags.flat_map(|(name, value)| [name.to_owned(), value.to_owned()]);
+    std::iter::once("restore".to_owned()).chain(flags).collect()
 }
 
 fn overrides(addr: SocketAddr) -> serde_json::Value {
@@ -90,7 +90,7 @@ fn overrides(addr: SocketAddr) -> serde_json::Value {
 
 /// A backup contains every write acknowledged before it started, and does not block writes.
 #[test]
-fn acknowledged_writes_are_in_the_backup_and_in_every_cluster_restored_from_it() {
+fn acknowledged_writes_survive_backup_and_restore() {
     let mut cluster = Cluster::start_with(3, &["--snapshot-entries", "100"]);
     let addrs = cluster.addrs();
     for number in 0..30 {
@@ -121,7 +121,7 @@ fn acknowledged_writes_are_in_the_backup_and_in_every_cluster_restored_from_it()
             (written.load(Ordering::Acquire) > 5).then_some(()).ok_or("few".into())
         });
         let acknowledged = written.load(Ordering::Acquire);
-        let output = run_ok(&["backup", "--out", text(&file), "--urls", &url]);
+        let output = run_ok(&["backup", "--out", path_str(&file), "--urls", &url]);
         let after = written.load(Ordering::Acquire);
         until("writes continue after the backup", || {
             (written.load(Ordering::Acquire) > after + 5).then_some(()).ok_or("few".into())
@@ -131,41 +131,41 @@ fn acknowledged_writes_are_in_the_backup_and_in_every_cluster_restored_from_it()
         (acknowledged, output, after)
     });
     assert!(output.contains("cluster \"rs-registry\"") && output.contains("sha256"), "{output}");
-    assert_eq!(run_ok(&["backup", "verify", text(&file)]), output);
-    assert!(run_err(&["backup", "--out", text(&file), "--urls", &url]).contains("--force"));
+    assert_eq!(run_ok(&["backup", "verify", path_str(&file)]), output);
+    assert!(run_err(&["backup", "--out", path_str(&file), "--urls", &url]).contains("--force"));
     let before = applications(addrs[0])["BEFORE"].clone();
-    let set = overrides(addrs[0]);
-    let old_index = cluster.settled()[0].last_log_index.expect("last log index");
+    let expected_overrides = overrides(addrs[0]);
+    let old_index = cluster.wait_converged()[0].last_log_index.expect("last log index");
     for node in &mut cluster.nodes {
         node.kill();
     }
 
     for ids in [&[11, 12, 13][..], &[5]] {
-        let mut restored = Restored::from(&file, ids);
+        let mut restored = RestoredCluster::restore(&file, ids);
         for node in &restored.nodes {
-            let shown = applications(node.spec.http);
-            assert_eq!(shown["BEFORE"], before);
-            let meanwhile = &shown["MEANWHILE"];
-            assert!((0..acknowledged).all(|number| meanwhile.contains_key(&format!("i-{number}"))));
-            assert!(meanwhile.len() <= after + 1, "{} of {after}", meanwhile.len());
-            assert_eq!(overrides(node.spec.http), set);
+            let restored_apps = applications(node.spec.http);
+            assert_eq!(restored_apps["BEFORE"], before);
+            let concurrent = &restored_apps["MEANWHILE"];
+            assert!((0..acknowledged).all(|number| concurrent.contains_key(&format!("i-{number}"))));
+            assert!(concurrent.len() <= after + 1, "{} of {after}", concurrent.len());
+            assert_eq!(overrides(node.spec.http), expected_overrides);
             // The index restarts far above the old cluster's, so ETags of the two clusters never collide.
-            let index: u64 = applied(node.spec.http);
+            let index: u64 = applied_index(node.spec.http);
             assert!(index > old_index + 1_000_000_000, "{index} after {old_index}");
         }
-        assert_it_goes_on(&mut restored);
+        assert_cluster_operational(&mut restored);
     }
-    assert_refusals(&cluster, &file);
+    assert_invalid_restores_rejected(&cluster, &file);
 }
 
-fn applied(addr: SocketAddr) -> u64 {
+fn applied_index(addr: SocketAddr) -> u64 {
     let response = Request::get("/eureka/apps").accept_json().expect(addr);
     response.header("x-registry-index").and_then(|index| index.parse().ok()).expect("index header")
 }
 
 /// Checks that the restored cluster accepts writes and renewals, and that writes survive a leader failure and
 /// restart.
-fn assert_it_goes_on(restored: &mut Restored) {
+fn assert_cluster_operational(restored: &mut RestoredCluster) {
     let size = restored.nodes.len();
     let leader = restored.leader();
     let addr = restored.nodes[leader].spec.http;
@@ -181,7 +181,7 @@ fn assert_it_goes_on(restored: &mut Restored) {
         until("a write succeeds after failover", || {
             match document("AFTER", "second").register().send(other) {
                 Ok(response) if response.status == 204 => Ok(()),
-                answer => Err(format!("{answer:?}")),
+                result => Err(format!("{result:?}")),
             }
         });
     }
@@ -204,44 +204,44 @@ fn assert_it_goes_on(restored: &mut Restored) {
 }
 
 /// Checks that a rejected restore reports the reason and leaves no usable data directory behind.
-fn assert_refusals(cluster: &Cluster, file: &Path) {
+fn assert_invalid_restores_rejected(cluster: &Cluster, file: &Path) {
     let mut spec = cluster.nodes[0].spec.clone();
     let fresh = cluster.scratch("refused");
     spec.data_dir.clone_from(&fresh);
-    let whole = fs::read(file).expect("read backup");
-    let damaged = cluster.scratch("damaged");
-    for length in [0, 9, 60, whole.len() / 2, whole.len() - 1] {
-        fs::write(&damaged, &whole[..length]).expect("write truncated backup");
-        run_err(&arguments(&damaged, &spec, "restored"));
+    let intact = fs::read(file).expect("read backup");
+    let corrupt = cluster.scratch("damaged");
+    for length in [0, 9, 60, intact.len() / 2, intact.len() - 1] {
+        fs::write(&corrupt, &intact[..length]).expect("write truncated backup");
+        run_err(&restore_args(&corrupt, &spec, "restored"));
     }
-    let mut flipped = whole.clone();
-    flipped[whole.len() / 3] ^= 1;
-    fs::write(&damaged, flipped).expect("write corrupt backup");
-    assert!(run_err(&arguments(&damaged, &spec, "restored")).contains("is corrupt"));
-    assert!(run_err(&arguments(file, &spec, "rs-registry")).contains("--same-name"));
-    assert!(run_err(&arguments(file, &spec, "a name")).contains("--cluster-name"));
+    let mut flipped = intact.clone();
+    flipped[intact.len() / 3] ^= 1;
+    fs::write(&corrupt, flipped).expect("write corrupt backup");
+    assert!(run_err(&restore_args(&corrupt, &spec, "restored")).contains("is corrupt"));
+    assert!(run_err(&restore_args(file, &spec, "rs-registry")).contains("--same-name"));
+    assert!(run_err(&restore_args(file, &spec, "a name")).contains("--cluster-name"));
     spec.id = 9;
-    assert!(run_err(&arguments(file, &spec, "restored")).contains("does not include node 9"));
+    assert!(run_err(&restore_args(file, &spec, "restored")).contains("does not include node 9"));
     spec.id = 1;
     assert!(!fresh.exists());
     spec.data_dir.clone_from(&cluster.nodes[0].spec.data_dir);
-    assert!(run_err(&arguments(file, &spec, "restored")).contains("already belongs to node 1"));
+    assert!(run_err(&restore_args(file, &spec, "restored")).contains("already belongs to node 1"));
 }
 
 #[test]
-fn a_node_without_a_quorum_makes_a_backup_only_with_consistency_local() {
+fn backup_without_quorum_requires_local_consistency() {
     let mut cluster = Cluster::start(3);
     let addr = cluster.addrs()[0];
     register(addr, "DEMO", "i-1");
-    cluster.settled();
+    cluster.wait_converged();
     cluster.nodes[1].kill();
     cluster.nodes[2].kill();
     let (file, url) = (cluster.scratch("backup"), format!("http://{addr}"));
-    let take = ["backup", "--out", text(&file), "--urls", &url];
-    assert!(run_err(&take).contains("--consistency local"));
+    let backup_args = ["backup", "--out", path_str(&file), "--urls", &url];
+    assert!(run_err(&backup_args).contains("--consistency local"));
     assert!(!file.exists());
-    let local: Vec<&str> = take.into_iter().chain(["--consistency", "local"]).collect();
+    let local: Vec<&str> = backup_args.into_iter().chain(["--consistency", "local"]).collect();
     assert!(run_ok(&local).contains(" 1 instances"));
-    let restored = Restored::from(&file, &[1]);
+    let restored = RestoredCluster::restore(&file, &[1]);
     assert_eq!(applications(restored.nodes[0].spec.http)["DEMO"].len(), 1);
 }

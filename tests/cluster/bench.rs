@@ -13,7 +13,7 @@ const INSTANCES: usize = 50;
 
 #[test]
 #[ignore = "takes long: .ci/full"]
-fn each_workload_finds_what_it_asks_for_and_leaves_nothing() {
+fn every_workload_succeeds_and_cleans_up() {
     let cluster = Cluster::start(3);
     let addrs = cluster.addrs();
     let workloads = [
@@ -31,9 +31,9 @@ fn each_workload_finds_what_it_asks_for_and_leaves_nothing() {
         let output = bench(&addrs, workload, &options).output().expect("run bench");
         let report = report(workload, &output);
         assert_eq!(report["workload"], workload);
-        for figures in report["results"].as_array().expect("results") {
-            assert!(figures["count"].as_u64() > Some(0), "{report}");
-            assert!(figures["p50_ms"].as_f64() <= figures["max_ms"].as_f64(), "{report}");
+        for result in report["results"].as_array().expect("results") {
+            assert!(result["count"].as_u64() > Some(0), "{report}");
+            assert!(result["p50_ms"].as_f64() <= result["max_ms"].as_f64(), "{report}");
         }
         assert_eq!((&report["errors"], &report["cleanup"]["left"]), (&0.into(), &0.into()), "{report}");
         let cancelled = report["cleanup"]["cancelled"].as_u64().expect("cleanup count");
@@ -44,12 +44,12 @@ fn each_workload_finds_what_it_asks_for_and_leaves_nothing() {
         if matches!(workload, "fetch" | "delta") {
             assert!(report["results"][0]["bytes_per_second"].as_f64() > Some(0.0), "{report}");
         }
-        until_empty(&addrs);
+        wait_until_empty(&addrs);
     }
 }
 
 #[test]
-fn instances_stay_with_keep_and_a_later_run_cancels_them() {
+fn keep_flag_retains_instances_until_next_run() {
     let cluster = Cluster::start(1);
     let addrs = cluster.addrs();
     let report = report("renew", &bench(&addrs, "renew", &["--keep"]).output().expect("run bench"));
@@ -57,11 +57,11 @@ fn instances_stay_with_keep_and_a_later_run_cancels_them() {
     assert_eq!(instances(addrs[0]), INSTANCES);
     let output = bench(&addrs, "fetch", &[]).output().expect("run bench");
     assert!(output.status.success(), "{output:?}");
-    until_empty(&addrs);
+    wait_until_empty(&addrs);
 }
 
 #[test]
-fn an_interrupted_run_leaves_nothing() {
+fn interrupted_run_cleans_up() {
     let cluster = Cluster::start(3);
     let addrs = cluster.addrs();
     let mut running =
@@ -74,7 +74,7 @@ fn an_interrupted_run_leaves_nothing() {
     kill_process(pid, Signal::INT).expect("send SIGINT");
     let status = running.wait().expect("wait for bench");
     assert_eq!(status.code(), Some(1));
-    until_empty(&addrs);
+    wait_until_empty(&addrs);
 }
 
 #[test]
@@ -82,7 +82,7 @@ fn errors_are_counted_and_fail_the_run() {
     let mut cluster = Cluster::start(1);
     let addrs = cluster.addrs();
     let run = |options: &[&str]| bench(&addrs, "renew", options).output().expect("run bench");
-    let killing = |cluster: &mut Cluster, options: &[&str]| {
+    let run_with_node_restart = |cluster: &mut Cluster, options: &[&str]| {
         thread::scope(|scope| {
             let output = scope.spawn(|| run(options));
             until("all instances are registered", || match instances(addrs[0]) {
@@ -95,14 +95,17 @@ fn errors_are_counted_and_fail_the_run() {
             output.join().expect("bench thread panicked")
         })
     };
-    let output = killing(&mut cluster, &["--duration-secs", "4", "--warm-up-secs", "0"]);
+    let output = run_with_node_restart(&mut cluster, &["--duration-secs", "4", "--warm-up-secs", "0"]);
     assert_eq!(output.status.code(), Some(1), "{output:?}");
     let report: Value = serde_json::from_slice(&output.stdout).expect("JSON");
     assert!(report["errors"].as_u64() > Some(0), "{report}");
     assert!(report["results"][0]["count"].as_u64() > Some(0), "{report}");
     assert_eq!(report["cleanup"]["left"], 0, "{report}");
 
-    let output = killing(&mut cluster, &["--duration-secs", "4", "--warm-up-secs", "0", "--allow-errors"]);
+    let output = run_with_node_restart(
+        &mut cluster,
+        &["--duration-secs", "4", "--warm-up-secs", "0", "--allow-errors"],
+    );
     assert_eq!(output.status.code(), Some(0), "{output:?}");
 }
 
@@ -136,11 +139,11 @@ fn instances(addr: SocketAddr) -> usize {
 }
 
 /// Waits until all nodes are empty. Followers apply the last deregistrations slightly after the leader.
-fn until_empty(addrs: &[SocketAddr]) {
+fn wait_until_empty(addrs: &[SocketAddr]) {
     for addr in addrs {
         until("nothing is left", || {
-            let left: Applications = applications(*addr);
-            if left.is_empty() { Ok(()) } else { Err(format!("{:?}", left.keys())) }
+            let remaining: Applications = applications(*addr);
+            if remaining.is_empty() { Ok(()) } else { Err(format!("{:?}", remaining.keys())) }
         });
     }
 }

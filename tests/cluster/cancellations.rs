@@ -3,7 +3,7 @@
 use rs_registry_testkit::{Cluster, Document, Request, until};
 
 #[test]
-fn a_cancellation_is_repeated_at_the_next_leader_if_the_first_one_hangs() {
+fn deregistration_is_retried_on_new_leader_if_old_one_hangs() {
     let mut cluster = Cluster::start(3);
     let (leader, follower) = (cluster.leader(), cluster.follower());
     let addr = cluster.addrs()[follower];

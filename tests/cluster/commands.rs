@@ -5,7 +5,7 @@ use std::process::Output;
 use rs_registry_testkit::{Cluster, Document, Node, Request, free_addr, run, run_err, run_ok, until};
 
 #[test]
-fn instances_are_shown_taken_out_of_service_and_cancelled() {
+fn get_put_status_and_delete_manage_instances() {
     let cluster = Cluster::start(1);
     let addr = cluster.nodes[0].spec.http;
     assert_eq!(Document::new("ORDERS", "host:orders 1").register().expect(addr).status, 204);
@@ -33,14 +33,14 @@ fn instances_are_shown_taken_out_of_service_and_cancelled() {
 
 /// Simulates host maintenance during which the application restarts and all nodes lose power.
 #[test]
-fn an_operators_override_outlives_restarts_of_the_instance_and_of_all_nodes() {
+fn operator_override_survives_instance_and_cluster_restarts() {
     let mut cluster = Cluster::start(3);
     let document = Document::new("ORDERS", "orders-1");
     let urls = urls(&cluster);
     let register = |cluster: &Cluster| {
         assert_eq!(document.register().expect(cluster.addrs()[1]).status, 204);
-        let shown = Request::get(&format!("{}?consistency=linearizable", document.path()));
-        shown.accept_json().expect(cluster.addrs()[2]).value()["instance"]["status"].clone()
+        let read = Request::get(&format!("{}?consistency=linearizable", document.path()));
+        read.accept_json().expect(cluster.addrs()[2]).value()["instance"]["status"].clone()
     };
     assert_eq!(register(&cluster), "UP");
     run_ok(&[
@@ -54,8 +54,11 @@ fn an_operators_override_outlives_restarts_of_the_instance_and_of_all_nodes() {
         &urls,
     ]);
     assert_eq!(document.cancel().expect(cluster.addrs()[0]).status, 200);
-    let waiting = run_ok(&["get", "overrides", "--urls", &urls]);
-    assert!(waiting.contains("ticket 4711") && waiting.contains("(instance not registered)"), "{waiting}");
+    let override_table = run_ok(&["get", "overrides", "--urls", &urls]);
+    assert!(
+        override_table.contains("ticket 4711") && override_table.contains("(instance not registered)"),
+        "{override_table}"
+    );
 
     cluster.nodes.iter_mut().for_each(Node::kill);
     cluster.nodes.iter_mut().for_each(Node::start);
@@ -67,7 +70,7 @@ fn an_operators_override_outlives_restarts_of_the_instance_and_of_all_nodes() {
 }
 
 #[test]
-fn health_is_an_exit_code() {
+fn health_reports_readiness_via_exit_code() {
     let mut cluster = Cluster::start(2);
     let url = format!("http://{}", cluster.nodes[0].spec.http);
     // Under load, either state may be transient.
@@ -86,22 +89,24 @@ fn health_is_an_exit_code() {
 }
 
 #[test]
-fn settings_are_shown_with_their_sources() {
+fn config_check_shows_settings_with_sources() {
     let peer = free_addr();
     let (http, cluster) = (format!("--http-addr={}", free_addr()), format!("--initial-cluster=1={peer}"));
     let peer = format!("--peer-addr={peer}");
-    let needed = ["--node-id=1", "--data-dir=data", &http, &peer, &cluster];
-    let check: Vec<&str> = ["config", "check"].into_iter().chain(needed).collect();
-    let shown = run_ok(&check);
-    let line = |key: &str| shown.lines().find(|line| line.starts_with(key)).expect("setting").to_owned();
-    assert!(line("node_id").ends_with("flag --node-id"), "{shown}");
-    assert!(line("lease_tick_ms").contains("250"), "{shown}");
-    assert!(shown.ends_with("a node can start with these settings\n"), "{shown}");
-    let elsewhere = ["--settings-only", "--auth-file=/no/such/auth.toml"];
-    let elsewhere: Vec<&str> = check.iter().copied().chain(elsewhere).collect();
-    assert!(run_ok(&elsewhere).ends_with("files, directories and ports were not checked\n"));
+    let required = ["--node-id=1", "--data-dir=data", &http, &peer, &cluster];
+    let check: Vec<&str> = ["config", "check"].into_iter().chain(required).collect();
+    let effective_config = run_ok(&check);
+    let line =
+        |key: &str| effective_config.lines().find(|line| line.starts_with(key)).expect("setting").to_owned();
+    assert!(line("node_id").ends_with("flag --node-id"), "{effective_config}");
+    assert!(line("lease_tick_ms").contains("250"), "{effective_config}");
+    assert!(effective_config.ends_with("a node can start with these settings\n"), "{effective_config}");
+    let settings_only = ["--settings-only", "--auth-file=/no/such/auth.toml"];
+    let settings_only: Vec<&str> = check.iter().copied().chain(settings_only).collect();
+    assert!(run_ok(&settings_only).ends_with("files, directories and ports were not checked\n"));
     assert!(
-        run_err(&[&check[..], &elsewhere[elsewhere.len() - 1..]].concat()).contains("/no/such/auth.toml")
+        run_err(&[&check[..], &settings_only[settings_only.len() - 1..]].concat())
+            .contains("/no/such/auth.toml")
     );
     let bad: Vec<&str> = check.iter().copied().chain(["--lease-tick-ms=251"]).collect();
     let output = run_err(&bad);
@@ -141,8 +146,8 @@ fn wait_healthy_fails_for_a_member_that_just_died_or_lost_its_disk() {
     std::fs::remove_dir_all(&data_dir).expect("remove data directory");
     std::fs::create_dir(&data_dir).expect("create data directory");
     cluster.nodes[follower].start();
-    let waited = run(&["cluster", "wait-healthy", "--timeout-secs", "15", "--urls", &one_url]);
-    if waited.status.success() {
+    let output = run(&["cluster", "wait-healthy", "--timeout-secs", "15", "--urls", &one_url]);
+    if output.status.success() {
         let status = Request::get("/api/cluster").expect(cluster.nodes[follower].spec.http).value();
         assert_eq!(
             (&status["instances"], &status["not_ready"]),
@@ -153,45 +158,45 @@ fn wait_healthy_fails_for_a_member_that_just_died_or_lost_its_disk() {
 }
 
 #[test]
-fn commands_report_a_missing_quorum_and_the_way_out() {
+fn commands_report_quorum_loss_and_remedy() {
     let mut cluster = Cluster::start(3);
-    let (kept, lost) = (cluster.follower(), [0, 1, 2]);
-    let lost: Vec<usize> = lost.into_iter().filter(|place| *place != kept).collect();
-    lost.iter().for_each(|place| cluster.nodes[*place].kill());
-    let url = format!("http://{}", cluster.nodes[kept].spec.http);
-    let missing: Vec<String> = lost.iter().map(|place| cluster.nodes[*place].spec.id.to_string()).collect();
-    let bring_back = format!("Bring back nodes {}", missing.join(", "));
-    until("the node has no leader", || match cluster.nodes[kept].view()?.leader_id {
+    let (survivor, lost) = (cluster.follower(), [0, 1, 2]);
+    let lost: Vec<usize> = lost.into_iter().filter(|index| *index != survivor).collect();
+    lost.iter().for_each(|index| cluster.nodes[*index].kill());
+    let url = format!("http://{}", cluster.nodes[survivor].spec.http);
+    let missing: Vec<String> = lost.iter().map(|index| cluster.nodes[*index].spec.id.to_string()).collect();
+    let remedy = format!("Bring back nodes {}", missing.join(", "));
+    until("the node has no leader", || match cluster.nodes[survivor].view()?.leader_id {
         None => Ok(()),
         leader => Err(format!("{leader:?}")),
     });
     let out = cluster.scratch("backup").to_string_lossy().into_owned();
-    for verb in [
+    for args in [
         &["cluster", "promote", "3"][..],
         &["cluster", "remove", "3"],
         &["put-status", "ORDERS", "i-1", "down"],
         &["backup", "--out", &out],
     ] {
-        let verb = [verb, &["--urls", &url]].concat();
-        let complaint = run_err(&verb);
-        assert!(complaint.contains("no quorum: node") && complaint.contains(&bring_back), "{complaint}");
-        assert!(!complaint.contains("503"), "{complaint}");
+        let args = [args, &["--urls", &url]].concat();
+        let error = run_err(&args);
+        assert!(error.contains("no quorum: node") && error.contains(&remedy), "{error}");
+        assert!(!error.contains("503"), "{error}");
     }
 
     let status = run_ok(&["cluster", "status", "--urls", &urls(&cluster)]);
     let lost_url = cluster.nodes[lost[0]].spec.http.to_string();
-    for part in ["Why there is no leader:", &bring_back, "Status of each node:", &lost_url] {
+    for part in ["Why there is no leader:", &remedy, "Status of each node:", &lost_url] {
         assert!(status.contains(part), "{part:?} in {status}");
     }
     // By default `status` succeeds regardless of health; scripts opt in with `--exit-code`.
-    let verdict = run(&["cluster", "status", "--exit-code", "--json", "--urls", &url]);
-    assert_eq!(verdict.status.code(), Some(3), "{verdict:?}");
-    let status = Request::get("/api/cluster").expect(cluster.nodes[kept].spec.http).value();
+    let output = run(&["cluster", "status", "--exit-code", "--json", "--urls", &url]);
+    assert_eq!(output.status.code(), Some(3), "{output:?}");
+    let status = Request::get("/api/cluster").expect(cluster.nodes[survivor].spec.http).value();
     assert_eq!(status["obstacles"][0]["code"], "no_quorum", "{status}");
-    let readiness = Request::get("/readyz").expect(cluster.nodes[kept].spec.http);
+    let readiness = Request::get("/readyz").expect(cluster.nodes[survivor].spec.http);
     assert_eq!(readiness.status, 503);
-    assert!(readiness.text().contains(&bring_back), "{}", readiness.text());
-    until("the reason is logged", || match cluster.nodes[kept].log().matches(&bring_back).count() {
+    assert!(readiness.text().contains(&remedy), "{}", readiness.text());
+    until("the reason is logged", || match cluster.nodes[survivor].log().matches(&remedy).count() {
         0 => Err("not yet".to_owned()),
         times => {
             assert_eq!(times, 1, "reason was logged more than once");

@@ -5,11 +5,11 @@ use std::fs;
 use rs_registry_testkit::{Cluster, Document, applications, until};
 
 #[test]
-fn a_damaged_state_and_a_damaged_snapshot_are_put_aside() {
+fn corrupt_state_and_snapshot_are_quarantined() {
     let mut cluster =
         Cluster::start_with(3, &["--snapshot-entries", "100", "--snapshot-keep-entries", "10000"]);
-    let place = cluster.follower();
-    let addr = cluster.addrs()[place];
+    let follower = cluster.follower();
+    let addr = cluster.addrs()[follower];
     for number in 0..250 {
         let document = Document::new("DAMAGED", &format!("i-{}", number % 50));
         until("the instance is registered", || match document.register().expect(addr).status {
@@ -17,20 +17,20 @@ fn a_damaged_state_and_a_damaged_snapshot_are_put_aside() {
             status => Err(format!("status {status}")),
         });
     }
-    cluster.settled();
-    assert!(cluster.nodes[place].terminate().success());
-    let dir = cluster.nodes[place].spec.data_dir.clone();
+    cluster.wait_converged();
+    assert!(cluster.nodes[follower].terminate().success());
+    let dir = cluster.nodes[follower].spec.data_dir.clone();
     for file in ["state/conf", "snapshot/current"] {
         let mut bytes = fs::read(dir.join(file)).expect("read file written at shutdown");
         bytes.iter_mut().for_each(|byte| *byte ^= 0xff);
         fs::write(dir.join(file), bytes).expect("write corrupt file");
     }
-    cluster.nodes[place].start();
-    cluster.nodes[place].wait_ready();
-    for aside in ["state.damaged", "snapshot/damaged"] {
-        assert!(dir.join(aside).exists(), "{aside} is missing");
+    cluster.nodes[follower].start();
+    cluster.nodes[follower].wait_ready();
+    for quarantined in ["state.damaged", "snapshot/damaged"] {
+        assert!(dir.join(quarantined).exists(), "{quarantined} is missing");
     }
-    let log = cluster.nodes[place].log();
+    let log = cluster.nodes[follower].log();
     for warning in ["stored state is unreadable; moving it aside", "snapshot is corrupt; moving it aside"] {
         assert!(log.contains(warning), "missing log line: {warning}");
     }

@@ -4,7 +4,7 @@ use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
-use rs_registry_testkit::{Cluster, Document, Request, uninterrupted, until};
+use rs_registry_testkit::{Cluster, Document, Request, retry_on_eintr, until};
 use serde_json::{Value, json};
 
 use super::drain::drain;
@@ -12,49 +12,49 @@ use super::drain::drain;
 /// An open event stream.
 struct EventStream {
     stream: TcpStream,
-    heard: Vec<u8>,
+    received: Vec<u8>,
 }
 
 impl EventStream {
-    fn begin(addr: SocketAddr) -> Self {
+    fn connect(addr: SocketAddr) -> Self {
         let mut stream = TcpStream::connect(addr).expect("failed to connect");
         stream.set_read_timeout(Some(Duration::from_secs(15))).expect("failed to set read timeout");
         let request = Request::get("/api/dashboard/events").bytes(addr);
         stream.write_all(&request).expect("failed to send request");
-        Self { stream, heard: Vec::new() }
+        Self { stream, received: Vec::new() }
     }
 
     /// Reads until `count` events with this name have arrived, and returns the data of the last one.
-    fn hear(&mut self, name: &str, times: usize) -> Value {
+    fn wait_for_event(&mut self, name: &str, count: usize) -> Value {
         loop {
-            let text = String::from_utf8_lossy(&self.heard).into_owned();
-            let of_name = format!("event: {name}\ndata: ");
-            let events = text.split(&of_name).skip(1).filter_map(|rest| rest.split_once("\n\n"));
-            if let Some((data, _)) = events.take(times).nth(times - 1) {
+            let text = String::from_utf8_lossy(&self.received).into_owned();
+            let event_prefix = format!("event: {name}\ndata: ");
+            let events = text.split(&event_prefix).skip(1).filter_map(|rest| rest.split_once("\n\n"));
+            if let Some((data, _)) = events.take(count).nth(count - 1) {
                 return serde_json::from_str(data).unwrap_or_else(|error| panic!("{error}: {data}"));
             }
-            assert!(self.more(), "the stream ended: {text}");
+            assert!(self.read_more(), "the stream ended: {text}");
         }
     }
 
     /// Reads more bytes. Returns `false` at EOF.
-    fn more(&mut self) -> bool {
-        let mut piece = [0; 16 * 1024];
-        let length = uninterrupted(|| self.stream.read(&mut piece)).expect("failed to read event stream");
-        self.heard.extend_from_slice(&piece[..length]);
+    fn read_more(&mut self) -> bool {
+        let mut buffer = [0; 16 * 1024];
+        let length = retry_on_eintr(|| self.stream.read(&mut buffer)).expect("failed to read event stream");
+        self.received.extend_from_slice(&buffer[..length]);
         length > 0
     }
 
     fn status(&mut self) -> String {
-        while !self.heard.windows(4).any(|end| end == b"\r\n\r\n") {
-            assert!(self.more(), "stream ended before the response headers");
+        while !self.received.windows(4).any(|end| end == b"\r\n\r\n") {
+            assert!(self.read_more(), "stream ended before the response headers");
         }
-        String::from_utf8_lossy(&self.heard[9..12]).into_owned()
+        String::from_utf8_lossy(&self.received[9..12]).into_owned()
     }
 }
 
 #[test]
-fn the_page_and_its_files_are_served_and_load_nothing_from_other_hosts() {
+fn assets_are_served_with_security_and_cache_headers() {
     let cluster = Cluster::start(1);
     let addr = cluster.addrs()[0];
     let page = Request::get("/").expect(addr).text();
@@ -62,9 +62,9 @@ fn the_page_and_its_files_are_served_and_load_nothing_from_other_hosts() {
     let files: Vec<String> = [""].into_iter().chain(quoted).map(|file| format!("/{file}")).collect();
     assert!(files.len() >= 4, "{files:?}");
     for file in &files {
-        let answer = Request::get(file).header("Accept", "*/*").expect(addr);
-        assert_eq!(answer.status, 200, "{file}");
-        let policy = answer.header("content-security-policy").unwrap_or_default();
+        let response = Request::get(file).header("Accept", "*/*").expect(addr);
+        assert_eq!(response.status, 200, "{file}");
+        let policy = response.header("content-security-policy").unwrap_or_default();
         assert!(policy.starts_with("default-src 'none'; script-src 'self' 'sha256-"), "{policy}");
         assert!(policy.contains("; style-src 'self';"), "{policy}");
         assert!(policy.contains("frame-ancestors 'none'") && !policy.contains("unsafe"), "{policy}");
@@ -73,16 +73,17 @@ fn the_page_and_its_files_are_served_and_load_nothing_from_other_hosts() {
             ("referrer-policy", "no-referrer"),
             ("cache-control", "no-cache"),
         ] {
-            assert_eq!(answer.header(name), Some(value), "{file}");
+            assert_eq!(response.header(name), Some(value), "{file}");
         }
-        let tag = answer.header("etag").unwrap_or_default();
-        let again = Request::get(file).header("If-None-Match", tag).expect(addr);
-        assert_eq!((again.status, again.body.len()), (304, 0), "{file}");
-        assert!(again.header("content-security-policy").is_some(), "{file}");
-        let packed = Request::get(file).header("Accept-Encoding", "gzip").expect(addr);
-        assert_eq!(packed.header("content-encoding"), Some("gzip"), "{file}");
+        let tag = response.header("etag").unwrap_or_default();
+        let revalidated = Request::get(file).header("If-None-Match", tag).expect(addr);
+        assert_eq!((revalidated.status, revalidated.body.len()), (304, 0), "{file}");
+        assert!(revalidated.header("content-security-policy").is_some(), "{file}");
+        let compressed = Request::get(file).header("Accept-Encoding", "gzip").expect(addr);
+        assert_eq!(compressed.header("content-encoding"), Some("gzip"), "{file}");
         assert!(
-            packed.body.len() < answer.body.len() && packed.decoded().expect("gzip") == answer.body,
+            compressed.body.len() < response.body.len()
+                && compressed.decoded().expect("gzip") == response.body,
             "{file}"
         );
     }
@@ -107,36 +108,39 @@ fn instances_are_listed_with_their_history() {
     let row = &listed["instances"][0];
     assert_eq!((&row["id"], &row["overridden"]), (&json!("a/b"), &json!("OUT_OF_SERVICE")));
     for bad in ["limit=201", "limit=0", "sort=x", "nothing=1"] {
-        let answer = Request::get(&format!("/api/instances?{bad}")).expect(addr);
-        assert_eq!(answer.status, 400, "{bad}");
-        assert!(answer.value()["error"].is_string(), "{bad}");
+        let response = Request::get(&format!("/api/instances?{bad}")).expect(addr);
+        assert_eq!(response.status, 400, "{bad}");
+        assert!(response.value()["error"].is_string(), "{bad}");
     }
 
     let fetch = |path: &str| Request::get(path).expect(addr);
-    let one = fetch("/api/instances/orders/a%2Fb").value();
-    assert_eq!(one["document"]["instance"]["instanceId"], "a/b");
-    assert_eq!((&one["status"], &one["metadata"]), (&json!("OUT_OF_SERVICE"), &json!([["zone", "z1"]])));
-    let events = one["history"]["events"].as_array().expect("events");
+    let detail = fetch("/api/instances/orders/a%2Fb").value();
+    assert_eq!(detail["document"]["instance"]["instanceId"], "a/b");
+    assert_eq!(
+        (&detail["status"], &detail["metadata"]),
+        (&json!("OUT_OF_SERVICE"), &json!([["zone", "z1"]]))
+    );
+    let events = detail["history"]["events"].as_array().expect("events");
     assert_eq!(events.len(), 1, "renewals and the first registration should not be listed: {events:?}");
     assert_eq!(events[0]["status"], json!(["UP", "OUT_OF_SERVICE"]));
     assert_eq!(events[0]["overridden"], json!([null, "OUT_OF_SERVICE"]));
 
     assert_eq!(document.cancel().expect(addr).status, 200);
-    let gone = fetch("/api/instances/ORDERS/a%2Fb");
-    assert_eq!(gone.status, 404);
-    assert_eq!(gone.value()["history"]["events"][0]["what"], "cancelled");
+    let not_found = fetch("/api/instances/ORDERS/a%2Fb");
+    assert_eq!(not_found.status, 404);
+    assert_eq!(not_found.value()["history"]["events"][0]["what"], "cancelled");
 
     let short = Document::new("SHORT", "s").lease_secs(1);
     assert_eq!(short.register().expect(addr).status, 204);
-    let gone = until("the lease expires", || match fetch("/api/instances/SHORT/s") {
-        answer if answer.status == 404 => Ok(answer.value()),
-        answer => Err(answer.text()),
+    let not_found = until("the lease expires", || match fetch("/api/instances/SHORT/s") {
+        response if response.status == 404 => Ok(response.value()),
+        response => Err(response.text()),
     });
-    assert_eq!(gone["history"]["events"][0]["what"], "expired");
+    assert_eq!(not_found["history"]["events"][0]["what"], "expired");
 }
 
 #[test]
-fn the_overview_says_what_is_wrong_and_the_changes_what_became_different() {
+fn overview_reports_alerts_and_change_list_reports_events() {
     let cluster = Cluster::start(3);
     let addr = cluster.addrs()[1];
     let fetch = |path: &str| Request::get(path).expect(addr);
@@ -148,12 +152,16 @@ fn the_overview_says_what_is_wrong_and_the_changes_what_became_different() {
     // Shortly after startup, there may also be an alert about another node.
     let mut alerts = overview["health"]["alerts"].as_array().into_iter().flatten();
     assert!(alerts.any(|alert| alert["summary"] == "ORDERS has no healthy instances"), "{overview}");
-    let mut troubles = overview["troubles"].as_array().into_iter().flatten();
-    let trouble = troubles.find(|trouble| trouble["subject"] == "ORDERS");
-    assert_eq!(trouble.map(|trouble| &trouble["kind"]), Some(&json!("nobody_up")), "{overview}");
+    let mut legacy_alerts = overview["troubles"].as_array().into_iter().flatten();
+    let legacy_alert = legacy_alerts.find(|legacy_alert| legacy_alert["subject"] == "ORDERS");
+    assert_eq!(
+        legacy_alert.map(|legacy_alert| &legacy_alert["kind"]),
+        Some(&json!("nobody_up")),
+        "{overview}"
+    );
     assert_eq!((&overview["counts"]["down"], &overview["applications"][0]["total"]), (&json!(2), &json!(2)));
-    let one = fetch("/api/applications/orders").value();
-    assert_eq!(one["cells"], json!([{"version": null, "zone": null, "up": 0, "total": 2}]));
+    let detail = fetch("/api/applications/orders").value();
+    assert_eq!(detail["cells"], json!([{"version": null, "zone": null, "up": 0, "total": 2}]));
     assert_eq!(fetch("/api/applications/OTHER").status, 404);
 
     let document = Document::new("ORDERS", "o-1");
@@ -195,7 +203,7 @@ fn lanes_are_listed_unless_the_query_excludes_them() {
 }
 
 #[test]
-fn a_fresh_overview_has_every_change() {
+fn fresh_overview_reflects_every_change() {
     let cluster = Cluster::start(1);
     let addr = cluster.addrs()[0];
     for number in 1..=5 {
@@ -206,7 +214,7 @@ fn a_fresh_overview_has_every_change() {
 }
 
 #[test]
-fn a_fresh_overview_is_counted_anew_also_without_a_change() {
+fn fresh_overview_is_recomputed_without_a_change() {
     // Instances can become overdue without any registry change.
     let cluster = Cluster::start(1);
     let addr = cluster.addrs()[0];
@@ -221,7 +229,7 @@ fn a_fresh_overview_is_counted_anew_also_without_a_change() {
 }
 
 #[test]
-fn no_node_takes_a_finished_drain_for_a_forgotten_override() {
+fn completed_drain_raises_no_override_alert_on_any_node() {
     let cluster = Cluster::start(3);
     let document = Document::new("ORDERS", "o-1");
     assert_eq!(document.register().expect(cluster.addrs()[0]).status, 204);
@@ -231,8 +239,12 @@ fn no_node_takes_a_finished_drain_for_a_forgotten_override() {
         until("the override is counted, and raises no alert", || {
             let overview = Request::get("/api/applications").expect(addr).value();
             let mut alerts = overview["health"]["alerts"].as_array().into_iter().flatten();
-            let is_told = alerts.any(|alert| alert["kind"] == "override");
-            if overview["counts"]["overridden"] == 1 && !is_told { Ok(()) } else { Err(overview.to_string()) }
+            let has_alert = alerts.any(|alert| alert["kind"] == "override");
+            if overview["counts"]["overridden"] == 1 && !has_alert {
+                Ok(())
+            } else {
+                Err(overview.to_string())
+            }
         });
     }
 }
@@ -242,11 +254,11 @@ fn events_are_sent_until_the_node_stops() {
     // The timeout elapses before the second event: an open event stream must not count as idle.
     let mut cluster = Cluster::start_with(1, &["--request-header-timeout-ms", "1500"]);
     let addr = cluster.addrs()[0];
-    let mut watching = EventStream::begin(addr);
-    let hello = watching.hear("hello", 1);
+    let mut viewer = EventStream::connect(addr);
+    let hello = viewer.wait_for_event("hello", 1);
     assert_eq!((&hello["viewer"]["may_write"], &hello["state"]["instances"]), (&json!(true), &json!(0)));
     assert_eq!(Document::new("ORDERS", "i").register().expect(addr).status, 204);
-    let tick = watching.hear("tick", 3);
+    let tick = viewer.wait_for_event("tick", 3);
     assert_eq!((&tick["state"]["instances"], &tick["state"]["cluster"]["leader_id"]), (&json!(1), &json!(1)));
     assert!(tick["rates"]["renewals"].is_number());
     assert_eq!(
@@ -258,31 +270,35 @@ fn events_are_sent_until_the_node_stops() {
 
     let status = cluster.nodes[0].terminate();
     assert_eq!(status.code(), Some(0), "{status}");
-    while watching.more() {}
+    while viewer.read_more() {}
     let log = cluster.nodes[0].log();
     assert!(!log.contains("timed out draining"), "shutdown should not wait for viewers");
 }
 
 #[test]
-fn the_number_of_viewers_is_limited_and_one_that_leaves_makes_room() {
+fn viewer_limit_is_enforced_and_disconnect_frees_a_slot() {
     let cluster = Cluster::start_with(1, &["--max-requests-in-flight", "8"]);
     let addr = cluster.addrs()[0];
-    let mut watching: Vec<EventStream> = Vec::new();
+    let mut viewers: Vec<EventStream> = Vec::new();
     for _ in 0..100 {
-        let mut one = EventStream::begin(addr);
-        assert_eq!(one.status(), "200", "open streams should not count toward the in-flight request limit");
-        watching.push(one);
+        let mut viewer = EventStream::connect(addr);
+        assert_eq!(
+            viewer.status(),
+            "200",
+            "open streams should not count toward the in-flight request limit"
+        );
+        viewers.push(viewer);
     }
-    assert_eq!(EventStream::begin(addr).status(), "503");
-    watching.pop();
-    until("a viewer slot is free", || match EventStream::begin(addr).status().as_str() {
+    assert_eq!(EventStream::connect(addr).status(), "503");
+    viewers.pop();
+    until("a viewer slot is free", || match EventStream::connect(addr).status().as_str() {
         "200" => Ok(()),
         status => Err(status.to_owned()),
     });
 }
 
 #[test]
-fn writes_that_a_browser_sends_for_another_site_are_refused() {
+fn cross_site_writes_are_rejected() {
     let cluster = Cluster::start(1);
     let addr = cluster.addrs()[0];
     let document = Document::new("SITES", "i");

@@ -9,17 +9,17 @@ use rs_registry_testkit::{Cluster, Document, SERVER};
 const PAGE: &str = include_str!("../../docs/drain.md");
 
 /// Returns the fenced code blocks in the page.
-fn code() -> impl Iterator<Item = &'static str> {
+fn code_blocks() -> impl Iterator<Item = &'static str> {
     PAGE.split("```").skip(1).step_by(2)
 }
 
 /// Runs a script with `rs-registry` on the `PATH` and returns its stdout.
 fn shell(cluster: &Cluster, script: &str) -> String {
     let path = std::env::var("PATH").expect("PATH is set");
-    let program = Path::new(&*SERVER).parent().expect("binary directory");
+    let bin_dir = Path::new(&*SERVER).parent().expect("binary directory");
     let output = Command::new("sh")
         .args(["-c", script])
-        .env("PATH", format!("{}:{path}", program.display()))
+        .env("PATH", format!("{}:{path}", bin_dir.display()))
         .env("RS_REGISTRY_URLS", url(cluster))
         .env("POD_NAME", "orders-1")
         .output()
@@ -33,22 +33,22 @@ fn url(cluster: &Cluster) -> String {
 }
 
 /// Replaces the example URL in `command` with the test cluster's.
-fn here(cluster: &Cluster, command: &str) -> String {
-    let begin = command.find("http://").expect("command contains a URL");
+fn with_cluster_url(cluster: &Cluster, command: &str) -> String {
+    let start = command.find("http://").expect("command contains a URL");
     let end = command.find(":8761").expect("URL has the default port") + ":8761".len();
-    [&command[..begin], &url(cluster), &command[end..]].concat()
+    [&command[..start], &url(cluster), &command[end..]].concat()
 }
 
 #[test]
-fn each_request_of_the_page_drains_an_instance() {
+fn documented_requests_drain_an_instance() {
     let cluster = Cluster::start(1);
     let addr = cluster.nodes[0].spec.http;
     let instance = Document::new("ORDERS", "orders-1");
     let mut count = 0;
-    for block in code() {
+    for block in code_blocks() {
         // The request is the last command in its block.
-        let Some(begin) = block.rfind("curl ").or_else(|| block.rfind("curl, ")) else { continue };
-        let words = block[begin..].split_whitespace().filter(|word| *word != "\\");
+        let Some(start) = block.rfind("curl ").or_else(|| block.rfind("curl, ")) else { continue };
+        let words = block[start..].split_whitespace().filter(|word| *word != "\\");
         let mut command = words.collect::<Vec<_>>().join(" ");
         if let Some(list) = command.strip_suffix(']') {
             command = list.replace(", ", " ");
@@ -56,8 +56,8 @@ fn each_request_of_the_page_drains_an_instance() {
         assert!(command.contains("40s"), "{command}");
 
         assert_eq!(instance.register().expect(addr).status, 204);
-        let answer = shell(&cluster, &here(&cluster, &command.replace("40s", "0s")));
-        assert!(answer.contains("drained"), "{command}: {answer}");
+        let response = shell(&cluster, &with_cluster_url(&cluster, &command.replace("40s", "0s")));
+        assert!(response.contains("drained"), "{command}: {response}");
         let status = &instance.read().expect(addr).value()["instance"]["status"];
         assert_eq!(status, "OUT_OF_SERVICE", "{command}");
         count += 1;
@@ -66,10 +66,10 @@ fn each_request_of_the_page_drains_an_instance() {
 }
 
 #[test]
-fn the_startup_probe_of_the_page_passes_once_the_instance_is_registered() {
+fn documented_startup_probe_passes_after_registration() {
     let cluster = Cluster::start(1);
     let (_, probe) = PAGE.split_once("command: [sh, -c, '").expect("documented probe");
-    let probe = here(&cluster, probe.split('\'').next().expect("probe command"));
+    let probe = with_cluster_url(&cluster, probe.split('\'').next().expect("probe command"));
     assert_eq!(shell(&cluster, &format!("{probe} || echo failed")), "failed\n");
     let instance = Document::new("ORDERS", "orders-1");
     assert_eq!(instance.register().expect(cluster.nodes[0].spec.http).status, 204);
@@ -77,13 +77,13 @@ fn the_startup_probe_of_the_page_passes_once_the_instance_is_registered() {
 }
 
 #[test]
-fn the_script_stops_the_old_instance_once_it_is_out_of_service() {
+fn documented_script_stops_old_instance_after_drain() {
     let cluster = Cluster::start(1);
     for id in ["old-host-orders", "new-host-orders"] {
         let registered = Document::new("ORDERS", id).register().expect(cluster.nodes[0].spec.http);
         assert_eq!(registered.status, 204);
     }
-    let script = code().find(|block| block.contains("ssh old-host")).expect("documented script");
+    let script = code_blocks().find(|block| block.contains("ssh old-host")).expect("documented script");
     let script =
         script.trim_start_matches("sh\n").replace("rs-registry drain ", "rs-registry drain --settle 0s ");
     assert!(script.contains("--settle"));
@@ -91,6 +91,6 @@ fn the_script_stops_the_old_instance_once_it_is_out_of_service() {
     let log = cluster.scratch("ssh.log");
     let status = "$(rs-registry get ORDERS old-host-orders | grep -o 'UP\\|OUT_OF_SERVICE')";
     shell(&cluster, &format!("ssh() {{ echo \"$*: {status}\" >>{}; }}\n{script}", log.display()));
-    let wanted = "new-host systemctl start orders: UP\nold-host systemctl stop orders: OUT_OF_SERVICE\n";
-    assert_eq!(fs::read_to_string(log).expect("read ssh log"), wanted);
+    let expected = "new-host systemctl start orders: UP\nold-host systemctl stop orders: OUT_OF_SERVICE\n";
+    assert_eq!(fs::read_to_string(log).expect("read ssh log"), expected);
 }

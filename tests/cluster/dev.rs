@@ -10,19 +10,19 @@ use rs_registry_testkit::{SERVER, free_addr, run_ok};
 use rustix::process::{Pid, Signal, kill_process};
 
 const NODES: u16 = 3;
-const START_LIMIT: Duration = Duration::from_secs(60);
+const START_TIMEOUT: Duration = Duration::from_secs(60);
 /// The drains in `docs/drain.md` take one second. Allow another second of overhead under load.
-const PROMISED: Duration = Duration::from_secs(2);
-const BROWSER: &str = "Mozilla/5.0 (X11; Linux x86_64; rv:128.0) Gecko/20100101 Firefox/128.0";
+const MAX_DRAIN_TIME: Duration = Duration::from_secs(2);
+const BROWSER_USER_AGENT: &str = "Mozilla/5.0 (X11; Linux x86_64; rv:128.0) Gecko/20100101 Firefox/128.0";
 
-struct Dev {
+struct DevCluster {
     process: Child,
     first_port: u16,
     /// The example commands printed at startup.
     commands: Vec<String>,
 }
 
-impl Dev {
+impl DevCluster {
     fn start() -> Self {
         let first_port = free_ports(2 * NODES);
         let ports = [first_port, first_port + NODES].map(|port| port.to_string());
@@ -35,16 +35,17 @@ impl Dev {
         let (send, lines) = mpsc::channel();
         // Drain stdout until EOF so the nodes never block on a full pipe.
         thread::spawn(move || output.lines().map_while(Result::ok).for_each(|line| drop(send.send(line))));
-        let until = Instant::now() + START_LIMIT;
-        let next = || lines.recv_timeout(until.saturating_duration_since(Instant::now()));
-        let shown = std::iter::from_fn(|| next().ok()).take_while(|line| !line.contains("# kill the leader"));
-        let commands: Vec<String> = shown.filter(|line| line.starts_with("curl ")).collect();
+        let deadline = Instant::now() + START_TIMEOUT;
+        let next = || lines.recv_timeout(deadline.saturating_duration_since(Instant::now()));
+        let banner =
+            std::iter::from_fn(|| next().ok()).take_while(|line| !line.contains("# kill the leader"));
+        let commands: Vec<String> = banner.filter(|line| line.starts_with("curl ")).collect();
         assert_eq!(commands.len(), 2, "example commands: {commands:?}");
         Self { process, first_port, commands }
     }
 }
 
-impl Drop for Dev {
+impl Drop for DevCluster {
     fn drop(&mut self) {
         let _ = kill_process(Pid::from_child(&self.process), Signal::INT);
         let _ = self.process.wait();
@@ -53,15 +54,15 @@ impl Drop for Dev {
 
 /// Returns the first of `count` consecutive free ports.
 fn free_ports(count: u16) -> u16 {
-    let mut row: Vec<u16> = Vec::new();
-    while row.len() < count.into() {
+    let mut consecutive: Vec<u16> = Vec::new();
+    while consecutive.len() < count.into() {
         let port = free_addr().port();
-        if row.last().is_some_and(|last| last + 1 != port) {
-            row.clear();
+        if consecutive.last().is_some_and(|last| last + 1 != port) {
+            consecutive.clear();
         }
-        row.push(port);
+        consecutive.push(port);
     }
-    row[0]
+    consecutive[0]
 }
 
 fn shell(command: &str) -> String {
@@ -71,19 +72,19 @@ fn shell(command: &str) -> String {
 }
 
 #[test]
-fn the_steps_of_the_manual_drain_within_the_second_that_they_say() {
-    let dev = Dev::start();
+fn documented_steps_drain_in_about_one_second() {
+    let dev = DevCluster::start();
     let url = format!("http://127.0.0.1:{}", dev.first_port);
     let [register, read] = [&dev.commands[0], &dev.commands[1]];
-    let by_browser = read.replace("curl ", &format!("curl -A '{BROWSER}' "));
-    for reads in [vec![read], vec![&by_browser], vec![read, &by_browser, read]] {
+    let browser_read = read.replace("curl ", &format!("curl -A '{BROWSER_USER_AGENT}' "));
+    for reads in [vec![read], vec![&browser_read], vec![read, &browser_read, read]] {
         assert!(shell(register).contains(" 204 "), "{register}");
         for read in reads {
             assert!(shell(read).contains("\"UP\""), "{read}");
         }
-        let begin = Instant::now();
+        let start = Instant::now();
         run_ok(&["drain", "DEMO", "demo-1", "--settle", "1s", "--force", "--urls", &url]);
-        let took = begin.elapsed();
-        assert!(took >= Duration::from_secs(1) && took < PROMISED, "{took:?}");
+        let elapsed = start.elapsed();
+        assert!(elapsed >= Duration::from_secs(1) && elapsed < MAX_DRAIN_TIME, "{elapsed:?}");
     }
 }

@@ -4,8 +4,8 @@
 use std::fs;
 
 use rs_registry::storage::{SnapshotDir, StateStore};
-use rs_registry_core::cluster::StorageFormats;
-use rs_registry_core::registry::{AppName, InstanceId, Key, Origin, Registry, Status};
+use rs_registry_core::cluster::StorageFormatRange;
+use rs_registry_core::registry::{AppName, InstanceId, InstanceKey, Origin, Registry, Status};
 use rs_registry_testkit::{Cluster, Document, Node, Request, applications, until};
 
 use super::repair::{
@@ -17,52 +17,47 @@ const WRITES: usize = 256;
 
 #[test]
 #[ignore = "takes long: .ci/run"]
-fn a_node_that_deviates_stops_and_is_rebuilt_from_its_log() {
-    a_node_that_deviates_stops_and_is_rebuilt(&[]);
+fn diverged_node_stops_and_is_rebuilt_from_log() {
+    assert_diverged_node_is_rebuilt(&[]);
 }
 
 #[test]
 #[ignore = "takes long: .ci/run"]
-fn a_node_that_deviates_stops_and_is_rebuilt_from_the_snapshot_of_another() {
-    a_node_that_deviates_stops_and_is_rebuilt(&[
-        "--snapshot-entries",
-        "200",
-        "--snapshot-keep-entries",
-        "20",
-    ]);
+fn diverged_node_stops_and_is_rebuilt_from_peer_snapshot() {
+    assert_diverged_node_is_rebuilt(&["--snapshot-entries", "200", "--snapshot-keep-entries", "20"]);
 }
 
-fn a_node_that_deviates_stops_and_is_rebuilt(flags: &[&str]) {
+fn assert_diverged_node_is_rebuilt(flags: &[&str]) {
     let mut cluster = Cluster::start_with(3, flags);
-    let deviant = cluster.follower();
+    let diverged = cluster.follower();
     write(&mut cluster, WRITES);
     cluster.assert_states_equal();
     until("all nodes have compared their states", || {
-        let seen: Vec<_> = cluster.addrs().into_iter().map(compared).collect();
+        let seen: Vec<_> = cluster.addrs().into_iter().map(comparison_status).collect();
         let same = seen.iter().all(|(index, differing)| *index >= 256 && *differing == 0);
         same.then_some(()).ok_or_else(|| format!("{seen:?}"))
     });
-    cluster.nodes[deviant].terminate();
-    make_deviate(&cluster.nodes[deviant].spec.data_dir);
-    cluster.nodes[deviant].start();
+    cluster.nodes[diverged].terminate();
+    inject_divergence(&cluster.nodes[diverged].spec.data_dir);
+    cluster.nodes[diverged].start();
 
     // No write is needed: idle nodes compare hashes at their applied index.
     let status = until("the diverged node exits", || {
-        cluster.nodes[deviant].exited().ok_or_else(|| "still running".to_owned())
+        cluster.nodes[diverged].exited().ok_or_else(|| "still running".to_owned())
     });
     assert_eq!(status.code(), Some(1));
-    let log = cluster.nodes[deviant].log();
+    let log = cluster.nodes[diverged].log();
     let last = log.lines().last().unwrap_or_default();
     assert!(last.contains("state diverged from the other replicas: at log index"), "{last}");
-    cluster.nodes[deviant].kill();
+    cluster.nodes[diverged].kill();
     write(&mut cluster, 1);
 
-    cluster.nodes[deviant].start();
-    cluster.nodes[deviant].wait_ready();
+    cluster.nodes[diverged].start();
+    cluster.nodes[diverged].wait_ready();
     cluster.assert_states_equal();
-    let before = compared(cluster.addrs()[deviant]).0;
+    let before = comparison_status(cluster.addrs()[diverged]).0;
     write(&mut cluster, WRITES);
-    until("the next comparison matches", || match compared(cluster.addrs()[deviant]) {
+    until("the next comparison matches", || match comparison_status(cluster.addrs()[diverged]) {
         (index, differing) if index > before && differing == 0 => Ok(()),
         other => Err(format!("{other:?}")),
     });
@@ -77,10 +72,10 @@ const ABSENT: usize = 2;
 fn disputed_cluster() -> Cluster {
     let mut cluster = Cluster::start_with(3, SHORT_LOG);
     write(&mut cluster, 20);
-    cluster.settled();
+    cluster.wait_converged();
     cluster.nodes[ABSENT].terminate();
     cluster.nodes[CORRUPT].terminate();
-    make_deviate(&cluster.nodes[CORRUPT].spec.data_dir);
+    inject_divergence(&cluster.nodes[CORRUPT].spec.data_dir);
     cluster.nodes[CORRUPT].start();
     make_leader(&mut cluster, CORRUPT);
     write_past_purge(&cluster.nodes[CORRUPT]);
@@ -106,7 +101,7 @@ fn wait_for_dispute_with_both(cluster: &Cluster) {
 
 #[test]
 #[ignore = "takes long: .ci/run"]
-fn a_copy_of_a_corrupt_state_does_not_outvote_the_healthy_node() {
+fn copied_corrupt_state_does_not_outvote_healthy_node() {
     let mut cluster = disputed_cluster();
     cluster.nodes[ABSENT].restart();
     wait_for_dispute_with_both(&cluster);
@@ -135,7 +130,7 @@ fn a_copy_of_a_corrupt_state_does_not_outvote_the_healthy_node() {
 
 #[test]
 #[ignore = "takes long: .ci/run"]
-fn a_disputed_state_is_not_overwritten_by_a_snapshot_even_after_a_restart() {
+fn snapshot_does_not_overwrite_disputed_state_after_restart() {
     let mut cluster = disputed_cluster();
     wait_for_dispute_with_both(&cluster);
     cluster.nodes[HEALTHY].terminate();
@@ -167,20 +162,24 @@ fn write(cluster: &mut Cluster, writes: usize) {
 }
 
 /// Returns the last log index that the node compared, and the number of peers whose state differs.
-fn compared(addr: std::net::SocketAddr) -> (u64, usize) {
+fn comparison_status(addr: std::net::SocketAddr) -> (u64, usize) {
     let view = Request::get("/api/cluster").expect(addr).value();
     let index = view["state_compared_index"].as_u64().unwrap_or_else(|| panic!("no index: {view}"));
     (index, view["state_differs_at"].as_object().map_or(0, |differing| differing.len()))
 }
 
 /// Replaces the stored state of a stopped node with a valid one that does not match the log.
-fn make_deviate(data_dir: &std::path::Path) {
+fn inject_divergence(data_dir: &std::path::Path) {
     let store = until("the state store opens", || {
-        StateStore::open(&data_dir.join("state"), StorageFormats::THIS).map_err(|error| error.to_string())
+        StateStore::open(&data_dir.join("state"), StorageFormatRange::SUPPORTED)
+            .map_err(|error| error.to_string())
     });
     let (mut header, snapshot) = store.load().expect("load state").expect("state exists");
     let mut registry = Registry::from_snapshot(snapshot).expect("valid snapshot");
-    let key = Key::new(AppName::parse("DEVIATION").expect("app name"), InstanceId::parse("i-7").expect("ID"));
+    let key = InstanceKey::new(
+        AppName::parse("DEVIATION").expect("app name"),
+        InstanceId::parse("i-7").expect("ID"),
+    );
     registry.set_status(&key, Status::OutOfService, None, false, Origin::Client, &mut Vec::new());
     header.sequence = registry.sequence();
     header.state_hash = registry.state_hash().value();
@@ -188,6 +187,7 @@ fn make_deviate(data_dir: &std::path::Path) {
     store.replace(&header, &registry.snapshot()).expect("replace state");
     store.sync().expect("sync state");
     // The node loads the newer of the stored state and the snapshot, so modify both.
-    let snapshots = SnapshotDir::open(&data_dir.join("snapshot"), StorageFormats::THIS).expect("snapshots");
+    let snapshots =
+        SnapshotDir::open(&data_dir.join("snapshot"), StorageFormatRange::SUPPORTED).expect("snapshots");
     snapshots.write(&header, &registry.snapshot()).expect("write snapshot");
 }

@@ -3,18 +3,18 @@
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
-use rs_registry_testkit::{Cluster, Connection, Document, Node, Request, Samples, until};
+use rs_registry_testkit::{Cluster, Connection, Document, MetricSamples, Node, Request, until};
 use rustix::process::{Pid, Resource, Rlimit, getrlimit, prlimit, setrlimit};
 
 /// File descriptor limit: enough for the log, but lower than the number of clients.
-const FILES: u64 = 256;
+const MAX_OPEN_FILES: u64 = 256;
 const IDLE_CLIENTS: usize = 280;
-const LIMIT: Duration = Duration::from_secs(10);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// Metadata size per instance, large enough to fill the log's 1 MiB segments quickly.
-const LARGE: usize = 60_000;
+const METADATA_BYTES: usize = 60_000;
 
 /// Builds a wrapper that sets the open file limit: `-n` sets soft and hard limits, `-Sn` only the soft limit.
-fn limited(option: &str, files: u64) -> Vec<String> {
+fn ulimit_wrapper(option: &str, files: u64) -> Vec<String> {
     let script = format!("ulimit {option} {files} && exec \"$0\" \"$@\"");
     ["sh".to_owned(), "-c".to_owned(), script].into()
 }
@@ -30,9 +30,9 @@ fn fill_log(addrs: &[SocketAddr], app: &str) {
     for number in 0..40 {
         let addr = addrs[number % addrs.len()];
         let document = Document::new(app, &format!("i-{number}"));
-        let document = document.set("metadata", serde_json::json!({"long": "x".repeat(LARGE)}));
+        let document = document.set("metadata", serde_json::json!({"long": "x".repeat(METADATA_BYTES)}));
         until("an instance is registered", || match document.register().send(addr) {
-            Ok(answer) if answer.status == 204 => Ok(()),
+            Ok(response) if response.status == 204 => Ok(()),
             other => Err(format!("{other:?}")),
         });
     }
@@ -45,65 +45,66 @@ fn log_files(node: &Node) -> usize {
 
 #[test]
 #[ignore = "takes long: .ci/full"]
-fn idle_clients_do_not_end_the_cluster() {
+fn idle_clients_do_not_exhaust_file_descriptors() {
     let mut cluster = Cluster::start_prepared(3, |specs| {
-        specs.iter_mut().for_each(|spec| spec.wrapper = limited("-n", FILES));
+        specs.iter_mut().for_each(|spec| spec.wrapper = ulimit_wrapper("-n", MAX_OPEN_FILES));
     });
     let addrs = cluster.addrs();
-    let held: Vec<_> = addrs.iter().map(|addr| idle_clients(*addr)).collect();
+    let connections: Vec<_> = addrs.iter().map(|addr| idle_clients(*addr)).collect();
     fill_log(&addrs, "CROWDED");
     for node in &cluster.nodes {
         assert!(log_files(node) > 1, "log did not create a new segment");
         assert!(node.log().contains("raise the hard limit"), "missing connection limit warning");
     }
-    drop(held);
+    drop(connections);
     cluster.assert_states_equal();
 }
 
 #[test]
-fn a_node_raises_its_soft_limit_of_open_files() {
-    let cluster = Cluster::start_prepared(1, |specs| specs[0].wrapper = limited("-Sn", FILES));
-    let samples = Samples::scrape(cluster.addrs()[0]);
-    assert!(samples.value("process_max_fds") > FILES as f64, "soft limit was not raised");
+fn node_raises_soft_file_limit() {
+    let cluster =
+        Cluster::start_prepared(1, |specs| specs[0].wrapper = ulimit_wrapper("-Sn", MAX_OPEN_FILES));
+    let samples = MetricSamples::scrape(cluster.addrs()[0]);
+    assert!(samples.value("process_max_fds") > MAX_OPEN_FILES as f64, "soft limit was not raised");
 }
 
 #[test]
-fn a_node_that_can_open_no_file_keeps_running_and_reports_it() {
+fn node_survives_and_reports_file_descriptor_exhaustion() {
     let mut cluster = Cluster::start(3);
-    let place = cluster.follower();
-    let addr = cluster.addrs()[place];
+    let follower = cluster.follower();
+    let addr = cluster.addrs()[follower];
     let others: Vec<_> = cluster.addrs().into_iter().filter(|other| *other != addr).collect();
-    let files = log_files(&cluster.nodes[place]);
+    let files = log_files(&cluster.nodes[follower]);
     // Connect first, because the node cannot accept connections once it is at the limit.
-    let mut asking = Connection::open(addr, LIMIT).expect("connect");
+    let mut probe = Connection::open(addr, REQUEST_TIMEOUT).expect("connect");
     let mut readiness = || {
-        asking.send(&Request::get("/readyz").bytes(addr)).expect("send request");
-        asking.receive("GET").expect("response")
+        probe.send(&Request::get("/readyz").bytes(addr)).expect("send request");
+        probe.receive("GET").expect("response")
     };
     assert_eq!(readiness().text(), "ready\n");
 
-    let before = limit_files(&cluster.nodes[place], Some(1));
+    let before = set_file_limit(&cluster.nodes[follower], Some(1));
     until("the node reports file descriptor exhaustion", || match readiness() {
-        answer if answer.status == 200 && answer.text().contains("no file can be opened") => Ok(()),
-        answer => Err(answer.text()),
+        response if response.status == 200 && response.text().contains("no file can be opened") => Ok(()),
+        response => Err(response.text()),
     });
     fill_log(&others, "WITHOUT");
-    assert_eq!(log_files(&cluster.nodes[place]), files);
+    assert_eq!(log_files(&cluster.nodes[follower]), files);
 
-    limit_files(&cluster.nodes[place], before);
+    set_file_limit(&cluster.nodes[follower], before);
     until("the node can open files again", || match readiness().text() {
         text if text == "ready\n" => Ok(()),
         text => Err(text),
     });
     fill_log(&[addr], "AGAIN");
-    assert!(log_files(&cluster.nodes[place]) > files, "log did not create a new segment");
+    assert!(log_files(&cluster.nodes[follower]) > files, "log did not create a new segment");
     cluster.assert_states_equal();
-    cluster.nodes[place].restart();
+    cluster.nodes[follower].restart();
     cluster.assert_states_equal();
 }
 
 /// Sets the soft open file limit of a running node and returns the previous value.
-fn limit_files(node: &Node, current: Option<u64>) -> Option<u64> {
+fn set_file_limit(node: &Node, current: Option<u64>) -> Option<u64> {
     let pid = Pid::from_raw(node.pid().cast_signed()).expect("valid pid");
     let maximum = getrlimit(Resource::Nofile).maximum;
     prlimit(Some(pid), Resource::Nofile, Rlimit { current, maximum }).expect("set file limit").current

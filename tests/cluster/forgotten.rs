@@ -14,11 +14,11 @@ fn register(node: &Node, id: &str) {
     });
 }
 
-fn has(node: &Node, id: &str) -> bool {
+fn has_instance(node: &Node, id: &str) -> bool {
     applications(node.spec.http).get("DEMO").is_some_and(|instances| instances.contains_key(id))
 }
 
-fn wait_until_it_says(node: &Node, text: &str) {
+fn wait_for_not_ready_reason(node: &Node, text: &str) {
     until(&format!("/readyz reports {text:?}"), || {
         let ready = Request::get("/readyz").send(node.spec.http).map_err(|error| error.to_string())?;
         let reason = ready.text();
@@ -26,23 +26,23 @@ fn wait_until_it_says(node: &Node, text: &str) {
     });
 }
 
-fn wait_until_it_serves(node: &Node) {
+fn wait_until_live(node: &Node) {
     until("the node is live", || {
         Request::get("/livez").send(node.spec.http).map(drop).map_err(|error| error.to_string())
     });
 }
 
-fn empty(node: &Node) {
+fn wipe_data_dir(node: &Node) {
     fs::remove_dir_all(&node.spec.data_dir).expect("removed");
     fs::create_dir(&node.spec.data_dir).expect("created");
 }
 
-fn copy(from: &Path, to: &Path) {
+fn copy_dir(from: &Path, to: &Path) {
     fs::create_dir_all(to).expect("create directory");
     for entry in fs::read_dir(from).expect("read directory") {
         let entry = entry.expect("directory entry");
         if entry.file_type().expect("file type").is_dir() {
-            copy(&entry.path(), &to.join(entry.file_name()))
+            copy_dir(&entry.path(), &to.join(entry.file_name()))
         } else {
             fs::copy(entry.path(), to.join(entry.file_name())).expect("copy file");
         }
@@ -50,69 +50,69 @@ fn copy(from: &Path, to: &Path) {
 }
 
 /// The indexes of the leader and the two followers.
-fn places(cluster: &mut Cluster) -> [usize; 3] {
+fn leader_and_followers(cluster: &mut Cluster) -> [usize; 3] {
     let leader = cluster.leader();
     [leader, (leader + 1) % 3, (leader + 2) % 3]
 }
 
 #[test]
-fn a_member_with_an_empty_disk_recovers_by_itself_if_the_others_have_a_quorum() {
+fn wiped_member_recovers_automatically_if_peers_have_quorum() {
     let mut cluster = Cluster::start(3);
     register(&cluster.nodes[0], "first");
-    let [_, lost, _] = places(&mut cluster);
+    let [_, lost, _] = leader_and_followers(&mut cluster);
     cluster.nodes[lost].kill();
-    empty(&cluster.nodes[lost]);
+    wipe_data_dir(&cluster.nodes[lost]);
     cluster.nodes[lost].start();
     cluster.nodes[lost].wait_ready();
-    assert!(has(&cluster.nodes[lost], "first"));
+    assert!(has_instance(&cluster.nodes[lost], "first"));
     cluster.assert_states_equal();
 }
 
 /// Of the two running nodes, one never had the write and the other lost it with its disk.
 #[test]
-fn a_member_with_an_empty_disk_does_not_elect_a_node_that_lacks_its_confirmed_writes() {
+fn wiped_member_does_not_elect_node_missing_acknowledged_writes() {
     let mut cluster = Cluster::start(3);
-    let [leader, behind, lost] = places(&mut cluster);
-    cluster.nodes[behind].kill();
+    let [leader, lagging, lost] = leader_and_followers(&mut cluster);
+    cluster.nodes[lagging].kill();
     register(&cluster.nodes[leader], "acknowledged");
     cluster.nodes[lost].kill();
-    empty(&cluster.nodes[lost]);
+    wipe_data_dir(&cluster.nodes[lost]);
     cluster.nodes[leader].kill();
-    cluster.nodes[behind].start();
+    cluster.nodes[lagging].start();
     cluster.nodes[lost].start();
-    wait_until_it_serves(&cluster.nodes[behind]);
-    wait_until_it_says(&cluster.nodes[lost], "this node's data directory is empty");
+    wait_until_live(&cluster.nodes[lagging]);
+    wait_for_not_ready_reason(&cluster.nodes[lost], "this node's data directory is empty");
     assert_eq!(Request::get("/eureka/apps").expect(cluster.nodes[lost].spec.http).status, 503);
-    assert_eq!(Document::new("DEMO", "no").register().expect(cluster.nodes[behind].spec.http).status, 503);
+    assert_eq!(Document::new("DEMO", "no").register().expect(cluster.nodes[lagging].spec.http).status, 503);
     cluster.nodes[leader].start();
     cluster.nodes.iter_mut().for_each(Node::wait_ready);
-    assert!(cluster.nodes.iter().all(|node| has(node, "acknowledged")));
+    assert!(cluster.nodes.iter().all(|node| has_instance(node, "acknowledged")));
     cluster.assert_states_equal();
 }
 
 #[test]
-fn a_member_with_an_older_disk_does_not_elect_a_node_that_lacks_its_confirmed_writes() {
+fn stale_member_does_not_elect_node_missing_acknowledged_writes() {
     let mut cluster = Cluster::start(3);
     register(&cluster.nodes[0], "first");
-    let [leader, behind, lost] = places(&mut cluster);
+    let [leader, lagging, lost] = leader_and_followers(&mut cluster);
     assert!(cluster.nodes[lost].terminate().success());
-    let (data_dir, older) = (cluster.nodes[lost].spec.data_dir.clone(), cluster.scratch("older"));
-    copy(&data_dir, &older);
+    let (data_dir, stale_copy) = (cluster.nodes[lost].spec.data_dir.clone(), cluster.scratch("older"));
+    copy_dir(&data_dir, &stale_copy);
     cluster.nodes[lost].start();
     cluster.nodes[lost].wait_ready();
-    cluster.nodes[behind].kill();
+    cluster.nodes[lagging].kill();
     register(&cluster.nodes[leader], "acknowledged");
     cluster.nodes[lost].kill();
     fs::remove_dir_all(&data_dir).expect("removed");
-    fs::rename(&older, &data_dir).expect("restore stale data directory");
+    fs::rename(&stale_copy, &data_dir).expect("restore stale data directory");
     cluster.nodes[lost].start();
-    wait_until_it_says(&cluster.nodes[lost], "this node's data directory is missing acknowledged");
+    wait_for_not_ready_reason(&cluster.nodes[lost], "this node's data directory is missing acknowledged");
     cluster.nodes[leader].kill();
-    cluster.nodes[behind].start();
-    wait_until_it_serves(&cluster.nodes[behind]);
-    assert_eq!(Document::new("DEMO", "no").register().expect(cluster.nodes[behind].spec.http).status, 503);
+    cluster.nodes[lagging].start();
+    wait_until_live(&cluster.nodes[lagging]);
+    assert_eq!(Document::new("DEMO", "no").register().expect(cluster.nodes[lagging].spec.http).status, 503);
     cluster.nodes[leader].start();
     cluster.nodes.iter_mut().for_each(Node::wait_ready);
-    assert!(cluster.nodes.iter().all(|node| has(node, "acknowledged")));
+    assert!(cluster.nodes.iter().all(|node| has_instance(node, "acknowledged")));
     cluster.assert_states_equal();
 }

@@ -8,7 +8,7 @@ use std::thread;
 use rs_registry_testkit::free_addr;
 
 #[test]
-fn an_address_is_free_while_other_threads_start_processes() {
+fn address_is_bindable_while_other_threads_spawn_processes() {
     let done = AtomicBool::new(false);
     thread::scope(|scope| {
         // Between fork and exec, a child process holds copies of all its parent's sockets.

@@ -5,18 +5,18 @@ use std::net::SocketAddr;
 use std::thread::{self, sleep};
 use std::time::{Duration, Instant};
 
-use rs_registry_testkit::{Cluster, Connection, Document, Request, Samples, until};
+use rs_registry_testkit::{Cluster, Connection, Document, MetricSamples, Request, until};
 use serde_json::json;
 
 const APP: &str = "FROZEN";
 /// How long a client waits for a response.
-const PATIENCE: Duration = Duration::from_millis(400);
+const CLIENT_TIMEOUT: Duration = Duration::from_millis(400);
 
 /// An instance that is `UP` on port 8080 when its node freezes.
-struct Instance {
+struct AbandonedWriteCase {
     id: &'static str,
     /// The request that the client or its shutdown hook sends to the frozen node.
-    given_up: Request,
+    abandoned: Request,
     /// The status that the client then registers with the next node.
     status: &'static str,
     port: u64,
@@ -27,30 +27,30 @@ fn document(id: &str, status: &str, port: u64) -> Document {
     Document::new(APP, id).set("status", json!(status)).set("port", port)
 }
 
-fn instances() -> Vec<Instance> {
+fn instances() -> Vec<AbandonedWriteCase> {
     let up = |id| document(id, "UP", 8080);
-    let taken_out = Request::put(&format!("{}/status?value=OUT_OF_SERVICE", up("next-pod").path()));
+    let take_out_of_service = Request::put(&format!("{}/status?value=OUT_OF_SERVICE", up("next-pod").path()));
     let starting = document("starts", "STARTING", 8080).register();
     vec![
-        Instance { id: "starts", given_up: starting, status: "UP", port: 8080 },
-        Instance { id: "fails", given_up: up("fails").register(), status: "DOWN", port: 8080 },
-        Instance { id: "moves", given_up: up("moves").register(), status: "UP", port: 8082 },
-        Instance { id: "next-pod", given_up: taken_out, status: "UP", port: 8080 },
-        Instance { id: "restarts", given_up: up("restarts").cancel(), status: "UP", port: 8080 },
+        AbandonedWriteCase { id: "starts", abandoned: starting, status: "UP", port: 8080 },
+        AbandonedWriteCase { id: "fails", abandoned: up("fails").register(), status: "DOWN", port: 8080 },
+        AbandonedWriteCase { id: "moves", abandoned: up("moves").register(), status: "UP", port: 8082 },
+        AbandonedWriteCase { id: "next-pod", abandoned: take_out_of_service, status: "UP", port: 8080 },
+        AbandonedWriteCase { id: "restarts", abandoned: up("restarts").cancel(), status: "UP", port: 8080 },
     ]
 }
 
 /// Sends a request and closes the connection after the read times out.
-fn give_up(request: &Request, addr: SocketAddr) {
-    let mut connection = Connection::open(addr, PATIENCE).expect("kernel accepts the connection");
+fn send_and_abandon(request: &Request, addr: SocketAddr) {
+    let mut connection = Connection::open(addr, CLIENT_TIMEOUT).expect("kernel accepts the connection");
     connection.send(&request.bytes(addr)).expect("kernel buffers the request");
     connection.receive(request.method()).expect_err("frozen node must not respond");
 }
 
 /// Waits until the node has no pending proposals and no connections other than the metrics scrape.
-fn until_idle(addr: SocketAddr) {
+fn wait_until_idle(addr: SocketAddr) {
     until("the node is idle", || {
-        let samples = Samples::scrape(addr);
+        let samples = MetricSamples::scrape(addr);
         let count = |name: &str| samples.value(name) as u64;
         match (count("rs_registry_http_connections"), count("rs_registry_proposals_pending")) {
             (1, 0) => Ok(()),
@@ -59,69 +59,74 @@ fn until_idle(addr: SocketAddr) {
     });
 }
 
-fn assert_last_word_counts(cluster: &mut Cluster, place: usize, frozen: Duration) {
+fn assert_latest_write_wins(cluster: &mut Cluster, index: usize, freeze_duration: Duration) {
     let (addrs, instances) = (cluster.addrs(), instances());
-    let (behind, next) = (addrs[place], addrs[(place + 1) % addrs.len()]);
-    for Instance { id, .. } in &instances {
+    let (frozen_addr, next) = (addrs[index], addrs[(index + 1) % addrs.len()]);
+    for AbandonedWriteCase { id, .. } in &instances {
         assert_eq!(document(id, "UP", 8080).register().expect(next).status, 204);
     }
-    let begin = Instant::now();
-    cluster.nodes[place].pause();
+    let start = Instant::now();
+    cluster.nodes[index].pause();
     thread::scope(|scope| {
-        for Instance { id, given_up, status, port } in &instances {
+        for AbandonedWriteCase { id, abandoned, status, port } in &instances {
             scope.spawn(move || {
-                give_up(given_up, behind);
+                send_and_abandon(abandoned, frozen_addr);
                 // If the frozen node was the leader, this has to wait for an election.
                 until("the next node accepts the write", || {
                     match document(id, status, *port).register().send(next) {
-                        Ok(answer) if answer.status == 204 => Ok(()),
+                        Ok(response) if response.status == 204 => Ok(()),
                         other => Err(format!("{other:?}")),
                     }
                 });
             });
         }
     });
-    sleep(frozen.saturating_sub(begin.elapsed()));
-    cluster.nodes[place].resume();
-    until_idle(behind);
-    cluster.settled();
-    let log = cluster.nodes[place].log();
-    for Instance { id, .. } in &instances {
-        let names = |line: &&str| line.contains("\"client_gone\"") && line.contains(&format!("\"{id}\""));
-        assert!(log.lines().any(|line| names(&line)), "no client_gone audit line for {id}");
+    sleep(freeze_duration.saturating_sub(start.elapsed()));
+    cluster.nodes[index].resume();
+    wait_until_idle(frozen_addr);
+    cluster.wait_converged();
+    let log = cluster.nodes[index].log();
+    for AbandonedWriteCase { id, .. } in &instances {
+        let is_audit_line =
+            |line: &&str| line.contains("\"client_gone\"") && line.contains(&format!("\"{id}\""));
+        assert!(log.lines().any(|line| is_audit_line(&line)), "no client_gone audit line for {id}");
     }
     for addr in addrs {
-        for Instance { id, status, port, .. } in &instances {
-            let found = document(id, status, *port).read().accept_json().expect(addr).value();
-            let found = &found["instance"];
-            let wanted = (&json!(status), &json!(port));
-            assert_eq!((&found["status"], &found["port"]["$"]), wanted, "{id} at {addr} after {frozen:?}");
+        for AbandonedWriteCase { id, status, port, .. } in &instances {
+            let actual = document(id, status, *port).read().accept_json().expect(addr).value();
+            let actual = &actual["instance"];
+            let expected = (&json!(status), &json!(port));
+            assert_eq!(
+                (&actual["status"], &actual["port"]["$"]),
+                expected,
+                "{id} at {addr} after {freeze_duration:?}"
+            );
         }
     }
 }
 
 #[test]
-fn a_frozen_follower_does_not_carry_out_what_was_given_up() {
+fn frozen_follower_drops_abandoned_requests() {
     let mut cluster = Cluster::start(3);
-    let place = cluster.follower();
-    assert_last_word_counts(&mut cluster, place, Duration::from_secs(1));
+    let index = cluster.follower();
+    assert_latest_write_wins(&mut cluster, index, Duration::from_secs(1));
 }
 
 #[test]
-fn a_frozen_leader_does_not_carry_out_what_was_given_up() {
+fn frozen_leader_drops_abandoned_requests() {
     let mut cluster = Cluster::start(3);
-    let place = cluster.leader();
-    assert_last_word_counts(&mut cluster, place, Duration::from_secs(1));
+    let index = cluster.leader();
+    assert_latest_write_wins(&mut cluster, index, Duration::from_secs(1));
 }
 
 #[test]
 #[ignore = "takes long: .ci/full"]
-fn nodes_may_be_frozen_for_longer_too() {
+fn abandoned_requests_are_dropped_after_long_freezes() {
     let mut cluster = Cluster::start(3);
     for seconds in [3, 10, 30] {
-        let place = cluster.follower();
-        assert_last_word_counts(&mut cluster, place, Duration::from_secs(seconds));
-        let place = cluster.leader();
-        assert_last_word_counts(&mut cluster, place, Duration::from_secs(seconds));
+        let index = cluster.follower();
+        assert_latest_write_wins(&mut cluster, index, Duration::from_secs(seconds));
+        let index = cluster.leader();
+        assert_latest_write_wins(&mut cluster, index, Duration::from_secs(seconds));
     }
 }

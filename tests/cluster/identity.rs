@@ -13,7 +13,7 @@ fn register(node: &Node, id: &str) {
     });
 }
 
-fn ids(node: &Node) -> Vec<String> {
+fn instance_ids(node: &Node) -> Vec<String> {
     applications(node.spec.http).remove("DEMO").unwrap_or_default().into_keys().collect()
 }
 
@@ -25,8 +25,8 @@ fn wait_for_log(node: &Node, text: &str) {
 
 /// If they did, nodes 2 and 3 could elect a leader and take over from node 1.
 #[test]
-fn more_nodes_in_initial_cluster_do_not_found_a_second_cluster() {
-    let mut cluster = Cluster::founded_in(rs_registry_testkit::Directory::temporary(), 3, |_| {});
+fn extra_initial_cluster_nodes_do_not_bootstrap_second_cluster() {
+    let mut cluster = Cluster::configure_in(rs_registry_testkit::TestDir::temporary(), 3, |_| {});
     let all = cluster.nodes[0].spec.initial_cluster.clone();
     cluster.nodes[0].spec.initial_cluster = format!("1={}", cluster.nodes[0].spec.peer);
     cluster.nodes[0].start();
@@ -41,18 +41,18 @@ fn more_nodes_in_initial_cluster_do_not_found_a_second_cluster() {
         until("the new node explains how to join", || {
             let ready = Request::get("/readyz").expect(node.spec.http);
             let text = ready.text();
-            let asks_to_be_added = ready.status == 503 && text.contains("cluster add-learner");
-            asks_to_be_added.then_some(()).ok_or(text)
+            let has_join_hint = ready.status == 503 && text.contains("cluster add-learner");
+            has_join_hint.then_some(()).ok_or(text)
         });
         // An empty list would tell clients that no services exist.
         assert_eq!(Request::get("/eureka/apps").expect(node.spec.http).status, 503);
     }
     register(&cluster.nodes[0], "later");
-    assert_eq!(ids(&cluster.nodes[0]), ["later", "of-one"]);
+    assert_eq!(instance_ids(&cluster.nodes[0]), ["later", "of-one"]);
 }
 
 #[test]
-fn nodes_of_two_clusters_with_swapped_addresses_refuse_each_other() {
+fn clusters_with_swapped_addresses_reject_each_other() {
     let (mut blue, mut green) = (Cluster::start(3), Cluster::start(3));
     register(&blue.nodes[0], "blue");
     register(&green.nodes[0], "green");
@@ -63,25 +63,25 @@ fn nodes_of_two_clusters_with_swapped_addresses_refuse_each_other() {
             node.start();
         }
     };
-    let [of_blue, of_green] = [&blue, &green].map(|cluster| cluster.nodes[2].spec.peer);
-    listen(&mut blue.nodes[2], &mut green.nodes[2], [of_green, of_blue]);
+    let [blue_addr, green_addr] = [&blue, &green].map(|cluster| cluster.nodes[2].spec.peer);
+    listen(&mut blue.nodes[2], &mut green.nodes[2], [green_addr, blue_addr]);
     wait_for_log(&blue.nodes[2], "rejected peer request addressed to another node");
     wait_for_log(&green.nodes[2], "rejected peer request addressed to another node");
     register(&blue.nodes[0], "blue-2");
     register(&green.nodes[0], "green-2");
-    assert_eq!(ids(&blue.nodes[2]), ["blue"]);
-    assert_eq!(ids(&green.nodes[2]), ["green"]);
-    listen(&mut blue.nodes[2], &mut green.nodes[2], [of_blue, of_green]);
+    assert_eq!(instance_ids(&blue.nodes[2]), ["blue"]);
+    assert_eq!(instance_ids(&green.nodes[2]), ["green"]);
+    listen(&mut blue.nodes[2], &mut green.nodes[2], [blue_addr, green_addr]);
     for (cluster, name) in [(&mut blue, "blue"), (&mut green, "green")] {
         cluster.nodes[2].wait_ready();
         cluster.assert_states_equal();
-        assert_eq!(ids(&cluster.nodes[2]), [name.to_owned(), format!("{name}-2")]);
+        assert_eq!(instance_ids(&cluster.nodes[2]), [name.to_owned(), format!("{name}-2")]);
     }
 }
 
 /// The restored node has the longest log and the highest term.
 #[test]
-fn a_node_restored_from_a_backup_does_not_reset_a_running_cluster() {
+fn restored_node_does_not_reset_running_cluster() {
     let mut cluster = Cluster::start(3);
     register(&cluster.nodes[0], "in-backup");
     let backup = cluster.scratch("backup");
@@ -92,12 +92,12 @@ fn a_node_restored_from_a_backup_does_not_reset_a_running_cluster() {
     let spec = cluster.nodes[2].spec.clone();
     fs::remove_dir_all(&spec.data_dir).expect("removed");
     let data_dir = spec.data_dir.to_str().expect("UTF-8");
-    let words = ["restore", "--in", backup, "--same-name", "--node-id", "3", "--data-dir", data_dir];
-    run_ok(&[&words[..], &["--initial-cluster", &spec.initial_cluster]].concat());
+    let args = ["restore", "--in", backup, "--same-name", "--node-id", "3", "--data-dir", data_dir];
+    run_ok(&[&args[..], &["--initial-cluster", &spec.initial_cluster]].concat());
     cluster.nodes[2].start();
     wait_for_log(&cluster.nodes[2], "rejected peer request addressed to another node");
     for number in 0..20 {
         register(&cluster.nodes[number % 2], &format!("n-{number}"));
     }
-    assert_eq!(ids(&cluster.nodes[0]).len(), 22);
+    assert_eq!(instance_ids(&cluster.nodes[0]).len(), 22);
 }

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 const LANE: &str = "/eureka/lane-pr-512";
 
 /// Lists the instances visible through this base URL, in the form `ORDERS/o-1`.
-fn seen(addr: SocketAddr, base: &str) -> Vec<String> {
+fn visible_instances(addr: SocketAddr, base: &str) -> Vec<String> {
     let page = Request::get(&format!("{base}/apps")).accept_json().expect(addr).value();
     let applications = page["applications"]["application"].as_array().expect("applications");
     let instances = applications.iter().flat_map(|application| {
@@ -25,14 +25,14 @@ fn through_lane(path: &str) -> String {
 }
 
 #[test]
-fn all_that_a_client_does_is_done_in_its_lane() {
+fn all_client_operations_are_scoped_to_lane() {
     let mut cluster = Cluster::start(3);
     let (leader, follower) = (cluster.leader(), cluster.follower());
-    let [one, other] = [leader, follower].map(|place| cluster.addrs()[place]);
-    let own =
+    let [one, other] = [leader, follower].map(|index| cluster.addrs()[index]);
+    let shared =
         Document::new("ORDERS", "o-1").set("vipAddress", json!("orders")).set("ipAddr", json!("10.2.2.3"));
     let pay = Document::new("PAY", "p-1");
-    for document in [&own, &pay] {
+    for document in [&shared, &pay] {
         assert_eq!(document.register().expect(one).status, 204);
     }
     // Register as XML and as JSON, reusing the ID of an instance outside the lane.
@@ -45,24 +45,24 @@ fn all_that_a_client_does_is_done_in_its_lane() {
     let with_metadata = Request::put(&format!("{path}/metadata?owner=anna&lane=other"));
     assert_eq!(with_metadata.expect(other).status, 200);
 
-    assert_eq!(seen(other, "/eureka"), ["ORDERS/o-1", "PAY/p-1"]);
-    assert_eq!(seen(other, LANE), ["ORDERS/o-1", "PAY/p-1"]);
+    assert_eq!(visible_instances(other, "/eureka"), ["ORDERS/o-1", "PAY/p-1"]);
+    assert_eq!(visible_instances(other, LANE), ["ORDERS/o-1", "PAY/p-1"]);
     let all = ["ORDERS/o-1", "ORDERS-LANE-PR-512/o-1", "PAY/p-1"];
-    assert_eq!(seen(other, "/eureka/with-lanes"), all);
-    assert_eq!(seen(other, "/eureka/with-lanes/only-orders"), all[..2]);
+    assert_eq!(visible_instances(other, "/eureka/with-lanes"), all);
+    assert_eq!(visible_instances(other, "/eureka/with-lanes/only-orders"), all[..2]);
     let read = |path: &str| Request::get(path).accept_json().expect(other).value()["instance"].clone();
-    assert_eq!(read(&own.path())["metadata"]["owner"], Value::Null);
-    let shown = read(&path);
-    assert_eq!((&shown["app"], &shown["vipAddress"]), (&json!("ORDERS"), &json!("orders")));
-    assert_eq!(shown["metadata"], json!({"lane": "pr-512", "lane-of": "orders", "owner": "anna"}));
+    assert_eq!(read(&shared.path())["metadata"]["owner"], Value::Null);
+    let lane_instance = read(&path);
+    assert_eq!((&lane_instance["app"], &lane_instance["vipAddress"]), (&json!("ORDERS"), &json!("orders")));
+    assert_eq!(lane_instance["metadata"], json!({"lane": "pr-512", "lane-of": "orders", "owner": "anna"}));
     assert_eq!(read("/eureka/apps/orders-lane-pr-512/o-1")["vipAddress"], "orders-lane-pr-512");
     let xml = Request::get(&format!("{LANE}/apps/delta")).accept_xml().expect(other);
     assert!(xml.text().contains("<owner>anna</owner>") && xml.text().contains("<name>ORDERS</name>"));
-    let tag = |base: &str| {
-        let answer = Request::get(&format!("{base}/apps")).accept_json().expect(other);
-        answer.header("etag").expect("ETag header").to_owned()
+    let etag = |base: &str| {
+        let response = Request::get(&format!("{base}/apps")).accept_json().expect(other);
+        response.header("etag").expect("ETag header").to_owned()
     };
-    assert!(tag(LANE).ends_with("-Json-lane-pr-512\"") && tag("/eureka").ends_with("-Json\""));
+    assert!(etag(LANE).ends_with("-Json-lane-pr-512\"") && etag("/eureka").ends_with("-Json\""));
 
     let urls = format!("http://{one}");
     let listed = run_ok(&["get", "lanes", "--urls", &urls]);
@@ -73,7 +73,7 @@ fn all_that_a_client_does_is_done_in_its_lane() {
     // Draining the lane's instance does not affect the shared instance with the same ID.
     let drain = format!("{path}/status?value=OUT_OF_SERVICE&wait=readers&settle=0s&timeout=0s");
     assert!(matches!(Request::put(&drain).expect(other).status, 200 | 504));
-    assert_eq!(read(&own.path())["status"], "UP");
+    assert_eq!(read(&shared.path())["status"], "UP");
     assert_eq!(read("/eureka/apps/ORDERS-LANE-PR-512/o-1")["status"], "OUT_OF_SERVICE");
     assert_eq!(Request::delete(&path).expect(other).status, 200);
     assert_eq!(Request::put(&path).expect(other).status, 404, "client should have to re-register");
@@ -81,7 +81,7 @@ fn all_that_a_client_does_is_done_in_its_lane() {
 }
 
 #[test]
-fn changes_that_another_server_replicates_to_a_lane_stay_there() {
+fn replicated_changes_are_scoped_to_lane() {
     let cluster = Cluster::start(1);
     let addr = cluster.addrs()[0];
     let document: Value = serde_json::from_str(&Document::new("ORDERS", "far").json()).expect("JSON");
@@ -91,24 +91,24 @@ fn changes_that_another_server_replicates_to_a_lane_stay_there() {
             "instanceInfo": if action == "Register" { document["instance"].clone() } else { Value::Null },
         })
     };
-    let answers = |items: &[Value]| {
+    let replicate = |items: &[Value]| {
         let batch = Request::post("/eureka/lane-eu/peerreplication/batch/");
         batch.json(json!({"replicationList": items}).to_string()).expect(addr).value()["responseList"].clone()
     };
-    answers(&[item("Register", 0)]);
-    assert_eq!(seen(addr, "/eureka"), [""; 0]);
-    assert_eq!(seen(addr, "/eureka/else-eu"), ["ORDERS/far"]);
+    replicate(&[item("Register", 0)]);
+    assert_eq!(visible_instances(addr, "/eureka"), [""; 0]);
+    assert_eq!(visible_instances(addr, "/eureka/else-eu"), ["ORDERS/far"]);
     // The sender compares this with its own document.
-    let conflict = answers(&[item("Heartbeat", 1)]);
+    let conflict = replicate(&[item("Heartbeat", 1)]);
     assert_eq!(conflict[0]["statusCode"], 409, "{conflict}");
-    let known = &conflict[0]["responseEntity"];
-    assert_eq!((&known["app"], &known["metadata"]["lane"]), (&json!("ORDERS"), &Value::Null), "{conflict}");
-    answers(&[item("Cancel", 0)]);
-    assert_eq!(seen(addr, "/eureka/with-lanes"), [""; 0]);
+    let stored = &conflict[0]["responseEntity"];
+    assert_eq!((&stored["app"], &stored["metadata"]["lane"]), (&json!("ORDERS"), &Value::Null), "{conflict}");
+    replicate(&[item("Cancel", 0)]);
+    assert_eq!(visible_instances(addr, "/eureka/with-lanes"), [""; 0]);
 }
 
 #[test]
-fn a_wrong_option_is_refused_with_the_rule() {
+fn invalid_lane_option_is_rejected_with_reason() {
     let cluster = Cluster::start(1);
     let addr = cluster.addrs()[0];
     for (base, reason) in [
@@ -117,7 +117,7 @@ fn a_wrong_option_is_refused_with_the_rule() {
         ("/eureka/else-a/else-b/else-c/else-d", "the limit is 3"),
         ("/eureka/with-lanes/lane-a", "conflicting options in URL"),
     ] {
-        let answer = Request::get(&format!("{base}/apps")).expect(addr);
-        assert!(answer.status == 400 && answer.text().contains(reason), "{base}: {}", answer.text());
+        let response = Request::get(&format!("{base}/apps")).expect(addr);
+        assert!(response.status == 400 && response.text().contains(reason), "{base}: {}", response.text());
     }
 }

@@ -15,7 +15,7 @@ const INSTANCES: usize = 250;
 const INSTANCE_BYTES: usize = 60_000;
 
 #[test]
-fn a_client_that_reads_slowly_does_not_have_the_list_yet_and_others_get_a_newer_one() {
+fn slow_client_counts_as_behind_while_others_get_newer_state() {
     let cluster = Cluster::start(1);
     let addr = cluster.addrs()[0];
     let long = json!({"long": "x".repeat(INSTANCE_BYTES)});
@@ -30,24 +30,25 @@ fn a_client_that_reads_slowly_does_not_have_the_list_yet_and_others_get_a_newer_
 
     let one = large(0).read().expect(addr);
     let index = one.header("x-registry-index").expect("index header").to_owned();
-    let behind =
+    let lagging_readers =
         || Request::get(&format!("/api/readers?behind={index}")).expect(addr).value()["total"].clone();
-    assert_eq!(behind(), json!(1), "slow client should count as behind");
+    assert_eq!(lagging_readers(), json!(1), "slow client should count as behind");
 
     register(addr, "ORDERS", "new", "UP");
     assert_eq!(large(0).cancel().expect(addr).status, 200);
-    let answer = poll(addr, "");
-    let events = answer["events"].as_array().expect("events");
+    let response = poll(addr, "");
+    let events = response["events"].as_array().expect("events");
     let name = |event: &Value| format!("{}/{}", event["instance"]["app"], event["instance"]["id"]);
     let names: BTreeSet<String> = events.iter().map(name).collect();
     assert_eq!((names.len(), events.len()), (INSTANCES, INSTANCES), "each instance should appear once");
     assert!(names.contains(r#""ORDERS"/"new""#) && !names.contains(r#""LARGE"/"0""#));
-    let next = poll(addr, &format!("wait=100ms&position={}", answer["position"].as_str().expect("position")));
+    let next =
+        poll(addr, &format!("wait=100ms&position={}", response["position"].as_str().expect("position")));
     assert_eq!((&next["reset"], &next["events"]), (&json!(false), &json!([])), "expected no new events");
 
     slow.read_to_end(&mut Vec::new()).expect("read rest of response");
     // The timeout is shorter than the time after which an inactive reader is forgotten.
-    until_within(Duration::from_secs(3), "the slow client has caught up", || match behind() {
+    until_within(Duration::from_secs(3), "the slow client has caught up", || match lagging_readers() {
         total if total == json!(0) => Ok(()),
         total => Err(format!("{total} are behind")),
     });

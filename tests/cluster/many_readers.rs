@@ -8,40 +8,40 @@ use rs_registry_testkit::{Cluster, Connection, Document, ManyReaders, Request, r
 
 const READERS: usize = 10_000;
 /// The nodes are unoptimized builds here, so limit each to a few hundred responses per second.
-const PAUSE: Duration = Duration::from_secs(20);
+const POLL_INTERVAL: Duration = Duration::from_secs(20);
 const DELTA: &str = "/eureka/hold-19s/apps/delta";
 const WRITERS: usize = 4;
 const CHANGES_PER_SEC: u32 = 100;
-const CHANGING: Duration = Duration::from_secs(30);
+const WRITE_DURATION: Duration = Duration::from_secs(30);
 /// Upper bound on the 90th percentile of write latency.
-const QUICK: Duration = Duration::from_secs(1);
+const MAX_P90_LATENCY: Duration = Duration::from_secs(1);
 /// Upper bound on a node's memory growth per reader.
-const MOST_KIB: u64 = 64;
+const MAX_KIB_PER_READER: u64 = 64;
 
 /// Toggles the status of these instances round-robin and returns the latency of each write.
-fn change(addr: SocketAddr, documents: &[Document]) -> Vec<Duration> {
+fn toggle_statuses(addr: SocketAddr, documents: &[Document]) -> Vec<Duration> {
     let mut connection = Connection::open(addr, Duration::from_secs(15)).expect("connect");
-    let (begin, pause) = (Instant::now(), Duration::from_secs(WRITERS as u64) / CHANGES_PER_SEC);
-    let mut took = Vec::new();
+    let (start, interval) = (Instant::now(), Duration::from_secs(WRITERS as u64) / CHANGES_PER_SEC);
+    let mut latencies = Vec::new();
     for (document, due) in documents.iter().cycle().zip(0..) {
-        let due = begin + pause * due;
-        if due > begin + CHANGING {
+        let due = start + interval * due;
+        if due > start + WRITE_DURATION {
             break;
         }
         thread::sleep(due.saturating_duration_since(Instant::now()));
-        let status = if (took.len() / documents.len()).is_multiple_of(2) { "DOWN" } else { "UP" };
+        let status = if (latencies.len() / documents.len()).is_multiple_of(2) { "DOWN" } else { "UP" };
         let sent = Instant::now();
-        let change = Request::put(&format!("{}/status?value={status}", document.path()));
-        connection.send(&change.bytes(addr)).expect("send request");
+        let request = Request::put(&format!("{}/status?value={status}", document.path()));
+        connection.send(&request.bytes(addr)).expect("send request");
         assert_eq!(connection.receive("PUT").expect("response").status, 200);
-        took.push(sent.elapsed());
+        latencies.push(sent.elapsed());
     }
-    took
+    latencies
 }
 
 #[test]
 #[ignore = "takes long: .ci/full"]
-fn ten_thousand_held_readers_get_all_of_many_changes() {
+fn ten_thousand_long_polls_receive_every_change() {
     let mut cluster = Cluster::start(3);
     let addrs = cluster.addrs();
     let documents: Vec<Document> = (0..100)
@@ -50,33 +50,36 @@ fn ten_thousand_held_readers_get_all_of_many_changes() {
     for document in &documents {
         assert_eq!(document.register().expect(addrs[0]).status, 204);
     }
-    cluster.settled();
+    cluster.wait_converged();
     let memory = |cluster: &Cluster| -> Vec<u64> {
         cluster.nodes.iter().map(|node| resident_kib(node.pid())).collect()
     };
     let before = memory(&cluster);
-    let readers = ManyReaders::start(&addrs, READERS, DELTA, PAUSE);
-    until("all readers have started", || readers.all_have(1));
+    let readers = ManyReaders::start(&addrs, READERS, DELTA, POLL_INTERVAL);
+    until("all readers have started", || readers.all_reached(1));
 
     let writers: Vec<_> = documents
         .chunks(documents.len() / WRITERS)
         .zip(addrs.iter().cycle())
         .map(|(documents, addr)| (documents.to_vec(), *addr))
-        .map(|(documents, addr)| thread::spawn(move || change(addr, &documents)))
+        .map(|(documents, addr)| thread::spawn(move || toggle_statuses(addr, &documents)))
         .collect();
-    let mut took: Vec<Duration> =
+    let mut latencies: Vec<Duration> =
         writers.into_iter().flat_map(|writer| writer.join().expect("writer panicked")).collect();
-    took.sort_unstable();
-    let slow = took[took.len() * 9 / 10];
-    assert!(slow < QUICK, "p90 latency of {} writes is {slow:?}", took.len());
+    latencies.sort_unstable();
+    let p90 = latencies[latencies.len() * 9 / 10];
+    assert!(p90 < MAX_P90_LATENCY, "p90 latency of {} writes is {p90:?}", latencies.len());
 
-    cluster.settled();
+    cluster.wait_converged();
     let tag = Request::get("/eureka/apps").accept_json().expect(addrs[0]);
     let tag = tag.header("etag").and_then(|tag| tag.strip_prefix("W/\"")?.split_once('-')?.0.parse().ok());
     let newest = tag.expect("ETag contains the log index");
-    until("every reader has the last change", || readers.all_have(newest));
+    until("every reader has the last change", || readers.all_reached(newest));
     for (before, after) in before.into_iter().zip(memory(&cluster)) {
-        let each = after.saturating_sub(before) / (READERS / addrs.len()) as u64;
-        assert!(each < MOST_KIB, "{each} KiB per reader: {before} KiB before, {after} KiB after");
+        let per_reader = after.saturating_sub(before) / (READERS / addrs.len()) as u64;
+        assert!(
+            per_reader < MAX_KIB_PER_READER,
+            "{per_reader} KiB per reader: {before} KiB before, {after} KiB after"
+        );
     }
 }

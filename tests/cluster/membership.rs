@@ -12,14 +12,14 @@ use rs_registry_testkit::{
 use serde_json::{Value, json};
 
 /// Starts a node that waits to be added.
-fn newcomer(cluster: &Cluster, id: u64) -> Node {
-    let mut node = newcomer_with(cluster, id, "--join");
+fn start_joining_node(cluster: &Cluster, id: u64) -> Node {
+    let mut node = joining_node(cluster, id, "--join");
     node.start();
     node
 }
 
 /// Creates a non-member node without starting it.
-fn newcomer_with(cluster: &Cluster, id: u64, flag: &str) -> Node {
+fn joining_node(cluster: &Cluster, id: u64, flag: &str) -> Node {
     let peer = free_addr();
     let others = cluster.nodes.iter().map(|node| format!("{}={}", node.spec.id, node.spec.peer));
     let all: Vec<String> = others.chain([format!("{id}={peer}")]).collect();
@@ -36,9 +36,9 @@ fn newcomer_with(cluster: &Cluster, id: u64, flag: &str) -> Node {
 }
 
 /// Runs `rs-registry cluster`. Returns stdout on success and stderr on failure.
-fn cluster_command(asked: &Node, arguments: &[&str]) -> Result<String, String> {
+fn cluster_command(contact: &Node, arguments: &[&str]) -> Result<String, String> {
     let output = Command::new(env!("CARGO_BIN_EXE_rs-registry"))
-        .args(["cluster", "--urls", &format!("http://{}", asked.spec.http)])
+        .args(["cluster", "--urls", &format!("http://{}", contact.spec.http)])
         .args(arguments)
         .output()
         .expect("run command");
@@ -51,9 +51,9 @@ fn register(node: &Node, id: &str) {
     assert_eq!(response.status, 204, "{id}");
 }
 
-fn members(node: &Node, which: &str) -> Vec<u64> {
+fn members(node: &Node, role: &str) -> Vec<u64> {
     let status = Request::get("/api/cluster").expect(node.spec.http).value();
-    serde_json::from_value(status[which].clone()).expect("ids")
+    serde_json::from_value(status[role].clone()).expect("ids")
 }
 
 fn leader_id(node: &Node) -> Option<u64> {
@@ -61,13 +61,13 @@ fn leader_id(node: &Node) -> Option<u64> {
 }
 
 #[test]
-fn a_new_node_joins_becomes_a_voter_and_replaces_an_old_one() {
+fn new_node_joins_is_promoted_and_replaces_old_member() {
     let mut cluster = Cluster::start_with(3, &["--snapshot-entries", "100", "--snapshot-keep-entries", "10"]);
     for number in 0..150 {
         register(&cluster.nodes[number % 3], &format!("i-{number}"));
     }
     let follower = cluster.follower();
-    let new = newcomer(&cluster, 4);
+    let new = start_joining_node(&cluster, 4);
     until("the new node listens", || new.log().contains("serving").then_some(()).ok_or(new.log()));
     let member = format!("4={}", new.spec.peer);
     let added = cluster_command(&cluster.nodes[follower], &["add-learner", &member]).expect("added");
@@ -87,8 +87,8 @@ fn a_new_node_joins_becomes_a_voter_and_replaces_an_old_one() {
     assert_eq!(members(&cluster.nodes[0], "voters"), [1, 2, 3, 4]);
 
     let leader = leader_id(&cluster.nodes[follower]).expect("leader");
-    let refused = cluster_command(&new, &["remove", &leader.to_string()]).expect_err("node is the leader");
-    assert!(refused.contains("transfer-leader"), "{refused}");
+    let rejected = cluster_command(&new, &["remove", &leader.to_string()]).expect_err("node is the leader");
+    assert!(rejected.contains("transfer-leader"), "{rejected}");
     // Under load the transferee may lose its first election.
     until("node 4 is the leader", || {
         cluster_command(&new, &["transfer-leader", "4"])?;
@@ -115,19 +115,19 @@ fn a_new_node_joins_becomes_a_voter_and_replaces_an_old_one() {
 }
 
 #[test]
-fn the_highest_id_can_be_used_again_after_its_node_was_removed() {
+fn highest_id_can_be_reused_after_removal() {
     let mut cluster = Cluster::start(3);
-    let mut node = newcomer(&cluster, 4);
+    let mut node = start_joining_node(&cluster, 4);
     let member = format!("4={}", node.spec.peer);
-    let asked = &cluster.nodes[0];
+    let contact = &cluster.nodes[0];
     for id in ["first", "second"] {
-        register(asked, id);
-        until("the node is added", || cluster_command(asked, &["add-learner", &member]));
-        cluster_command(asked, &["wait-healthy"]).expect("healthy");
-        until("the node is promoted", || cluster_command(asked, &["promote", "4"]));
+        register(contact, id);
+        until("the node is added", || cluster_command(contact, &["add-learner", &member]));
+        cluster_command(contact, &["wait-healthy"]).expect("healthy");
+        until("the node is promoted", || cluster_command(contact, &["promote", "4"]));
         assert_eq!(applications(node.spec.http)["DEMO"].len(), if id == "first" { 1 } else { 2 });
         if id == "first" {
-            until("the node is removed", || cluster_command(asked, &["remove", "4"]));
+            until("the node is removed", || cluster_command(contact, &["remove", "4"]));
             node.kill();
             std::fs::remove_dir_all(&node.spec.data_dir).expect("wipe data directory");
             node.start();
@@ -139,18 +139,18 @@ fn the_highest_id_can_be_used_again_after_its_node_was_removed() {
 }
 
 #[test]
-fn nodes_join_by_themselves_and_a_founder_that_lost_its_disk_recovers() {
+fn nodes_auto_join_and_wiped_initial_member_recovers() {
     let mut cluster = Cluster::start(3);
     register(&cluster.nodes[0], "first");
     // The leader admits nodes in ID order, so node 5 waits for node 4.
-    let [mut fourth, mut fifth] = [4, 5].map(|id| newcomer_with(&cluster, id, "--auto-join"));
+    let [mut fourth, mut fifth] = [4, 5].map(|id| joining_node(&cluster, id, "--auto-join"));
     fifth.spec.initial_cluster += &format!(",4={}", fourth.spec.peer);
     fifth.start();
     until("node 5 reports that it is waiting", || {
-        let answer = Request::get("/readyz").send(fifth.spec.http).map_err(|error| error.to_string())?;
-        let message = answer.text();
-        let waits = message.contains("start node 4") && !message.contains("add-learner");
-        waits.then_some(()).ok_or(message)
+        let response = Request::get("/readyz").send(fifth.spec.http).map_err(|error| error.to_string())?;
+        let message = response.text();
+        let is_waiting = message.contains("start node 4") && !message.contains("add-learner");
+        is_waiting.then_some(()).ok_or(message)
     });
     fourth.start();
     fourth.wait_ready();
@@ -165,42 +165,43 @@ fn nodes_join_by_themselves_and_a_founder_that_lost_its_disk_recovers() {
         until("the node is a voter", || cluster_command(&cluster.nodes[0], &["promote", &id.to_string()]));
     }
     // Its configuration lists only the three initial members, and two of them are not a majority of five.
-    let founder = &mut cluster.nodes[0];
-    founder.kill();
-    std::fs::remove_dir_all(&founder.spec.data_dir).expect("wipe data directory");
-    founder.start();
-    founder.wait_ready();
+    let initial_member = &mut cluster.nodes[0];
+    initial_member.kill();
+    std::fs::remove_dir_all(&initial_member.spec.data_dir).expect("wipe data directory");
+    initial_member.start();
+    initial_member.wait_ready();
     cluster.assert_states_equal();
 
     // A removed member does not rejoin after a restart.
     until("node 5 is removed", || {
-        let asked = &cluster.nodes[0];
+        let contact = &cluster.nodes[0];
         // Node 5 may have become the leader when the previous leader lost its disk.
-        cluster_command(asked, &["transfer-leader", "2"])?;
-        cluster_command(asked, &["remove", "5"])
+        cluster_command(contact, &["transfer-leader", "2"])?;
+        cluster_command(contact, &["remove", "5"])
     });
     let mut removed = cluster.nodes.pop().expect("node 5");
     removed.terminate();
     removed.start();
     until("the node reports that it was removed", || {
-        let answer = Request::get("/readyz").send(removed.spec.http).map_err(|error| error.to_string())?;
-        let message = answer.text();
+        let response = Request::get("/readyz").send(removed.spec.http).map_err(|error| error.to_string())?;
+        let message = response.text();
         message.contains("was removed").then_some(()).ok_or(message)
     });
     assert_eq!(members(&cluster.nodes[0], "voters"), [1, 2, 3, 4]);
 }
 
 #[test]
-fn changes_that_would_lose_the_quorum_are_refused() {
+fn changes_that_would_lose_quorum_are_rejected() {
     let mut cluster = Cluster::start(3);
     let leader = cluster.leader();
-    let followers: Vec<usize> = (0..3).filter(|place| *place != leader).collect();
+    let followers: Vec<usize> = (0..3).filter(|index| *index != leader).collect();
     let ids: Vec<String> = cluster.nodes.iter().map(|node| node.spec.id.to_string()).collect();
-    let nobody = cluster_command(&cluster.nodes[leader], &["add-learner", &format!("4={}", free_addr())]);
-    let nobody = nobody.expect_err("nothing is listening");
-    assert!(nobody.contains("start it with --join first"), "{nobody}");
-    let late = cluster_command(&cluster.nodes[leader], &["add-learner", &format!("1={}", free_addr())]);
-    assert!(late.expect_err("ID 1 is taken").contains("is already a member"));
+    let unreachable =
+        cluster_command(&cluster.nodes[leader], &["add-learner", &format!("4={}", free_addr())]);
+    let unreachable = unreachable.expect_err("nothing is listening");
+    assert!(unreachable.contains("start it with --join first"), "{unreachable}");
+    let duplicate = cluster_command(&cluster.nodes[leader], &["add-learner", &format!("1={}", free_addr())]);
+    assert!(duplicate.expect_err("ID 1 is taken").contains("is already a member"));
 
     cluster.nodes[followers[0]].kill();
     let missing = format!("node {} has not responded", ids[followers[0]]);
@@ -210,9 +211,9 @@ fn changes_that_would_lose_the_quorum_are_refused() {
             other => Err(format!("{other:?}")),
         }
     });
-    let refused = cluster_command(&cluster.nodes[followers[1]], &["remove", &ids[followers[1]]]);
-    let refused = refused.expect_err("removal would lose the quorum");
-    assert!(refused.contains("1 of 2 voters responding, but a quorum is 2"), "{refused}");
+    let rejected = cluster_command(&cluster.nodes[followers[1]], &["remove", &ids[followers[1]]]);
+    let rejected = rejected.expect_err("removal would lose the quorum");
+    assert!(rejected.contains("1 of 2 voters responding, but a quorum is 2"), "{rejected}");
     assert_eq!(members(&cluster.nodes[leader], "voters").len(), 3, "membership should be unchanged");
 
     // The dead node can be removed, because both remaining voters are reachable.
@@ -231,30 +232,30 @@ fn changes_that_would_lose_the_quorum_are_refused() {
 
 /// The client disconnects while the new configuration has no quorum yet.
 #[test]
-fn a_change_of_members_continues_when_its_client_disconnects() {
+fn membership_change_continues_after_client_disconnects() {
     let mut cluster = Cluster::start(3);
     let leader = cluster.leader();
-    let new = newcomer(&cluster, 4);
-    let asked = &cluster.nodes[leader];
+    let new = start_joining_node(&cluster, 4);
+    let contact = &cluster.nodes[leader];
     until("the new node is added", || {
-        cluster_command(asked, &["add-learner", &format!("4={}", new.spec.peer)]).map(drop)
+        cluster_command(contact, &["add-learner", &format!("4={}", new.spec.peer)]).map(drop)
     });
-    cluster_command(asked, &["wait-healthy"]).expect("healthy");
+    cluster_command(contact, &["wait-healthy"]).expect("healthy");
 
     let request = "POST /api/cluster/members/4/promote HTTP/1.1\r\nHost: node\r\nContent-Type: application/json\r\n\
                    Content-Length: 2\r\n\r\n{}";
     // Under load a node may appear to be down, in which case the change is rejected.
     until("the client disconnects during the change", || {
-        cluster_command(asked, &["wait-healthy"])?;
-        let leads = |node: &Node| node.view().is_ok_and(|view| view.leads());
-        let leader = cluster.nodes.iter().position(leads).ok_or("no leader")?;
-        let asked = &cluster.nodes[leader];
+        cluster_command(contact, &["wait-healthy"])?;
+        let is_leader = |node: &Node| node.view().is_ok_and(|view| view.is_leader());
+        let leader = cluster.nodes.iter().position(is_leader).ok_or("no leader")?;
+        let contact = &cluster.nodes[leader];
         let paused = [&cluster.nodes[(leader + 1) % 3], &new];
         paused.iter().for_each(|node| node.pause());
-        let mut client = TcpStream::connect(asked.spec.http).expect("connect");
+        let mut client = TcpStream::connect(contact.spec.http).expect("connect");
         client.write_all(request.as_bytes()).expect("sent");
         sleep(Duration::from_millis(100));
-        let status = Request::get("/api/cluster").expect(asked.spec.http).value();
+        let status = Request::get("/api/cluster").expect(contact.spec.http).value();
         drop(client);
         sleep(Duration::from_millis(50));
         paused.iter().for_each(|node| node.resume());
@@ -262,14 +263,14 @@ fn a_change_of_members_continues_when_its_client_disconnects() {
         if status["membership_change"] == change { Ok(()) } else { Err(status.to_string()) }
     });
     until("the promotion completes", || {
-        let status = Request::get("/api/cluster").expect(asked.spec.http).value();
-        let is_over = status["voters"] == json!([1, 2, 3, 4]) && status.get("membership_change").is_none();
-        if is_over { Ok(()) } else { Err(status.to_string()) }
+        let status = Request::get("/api/cluster").expect(contact.spec.http).value();
+        let is_done = status["voters"] == json!([1, 2, 3, 4]) && status.get("membership_change").is_none();
+        if is_done { Ok(()) } else { Err(status.to_string()) }
     });
 }
 
 #[test]
-fn a_transfer_to_a_frozen_node_fails_and_names_the_winner() {
+fn transfer_to_frozen_node_fails_and_reports_new_leader() {
     let mut cluster = Cluster::start(3);
     // The request goes to the leader first, and then through a follower.
     for offset in [0, 1] {
@@ -293,7 +294,7 @@ fn a_transfer_to_a_frozen_node_fails_and_names_the_winner() {
 }
 
 #[test]
-fn a_response_from_another_server_is_not_reported_as_success() {
+fn response_from_unrelated_server_is_not_reported_as_success() {
     let listener = TcpListener::bind("127.0.0.1:0").expect("bind");
     let url = format!("http://{}", listener.local_addr().expect("local address"));
     let server = thread::spawn(move || {
@@ -306,24 +307,25 @@ fn a_response_from_another_server_is_not_reported_as_success() {
     server.join().expect("server panicked");
 }
 
-fn known_at(asked: &Node, id: u64) -> String {
-    let status = Request::get("/api/cluster").expect(asked.spec.http).value();
+fn peer_addr_of(contact: &Node, id: u64) -> String {
+    let status = Request::get("/api/cluster").expect(contact.spec.http).value();
     status["nodes"][id.to_string()]["peer_addr"].as_str().expect("peer address").to_owned()
 }
 
 #[test]
-fn a_member_gets_another_address_while_the_others_run() {
+fn member_address_can_change_without_downtime() {
     let mut cluster = Cluster::start(3);
     let follower = cluster.follower();
-    let (asked, id) = ((follower + 1) % 3, cluster.nodes[follower].spec.id);
+    let (contact, id) = ((follower + 1) % 3, cluster.nodes[follower].spec.id);
     let port = cluster.nodes[follower].spec.peer.port();
     let by_name = format!("localhost:{port}");
-    let set = |addr: &str| cluster_command(&cluster.nodes[asked], &["set-address", &format!("{id}={addr}")]);
+    let set =
+        |addr: &str| cluster_command(&cluster.nodes[contact], &["set-address", &format!("{id}={addr}")]);
     assert!(set(&free_addr().to_string()).expect_err("nothing is listening").contains("--peer-addr first"));
-    let taken = set(&cluster.nodes[asked].spec.peer.to_string()).expect_err("address is taken");
+    let taken = set(&cluster.nodes[contact].spec.peer.to_string()).expect_err("address is taken");
     assert!(taken.contains("is already used by node"), "{taken}");
     assert!(set(&by_name).expect("set").contains("is now localhost"));
-    assert_eq!(known_at(&cluster.nodes[asked], id), by_name);
+    assert_eq!(peer_addr_of(&cluster.nodes[contact], id), by_name);
 
     // A node that starts with a new address reports it to the leader; no command is needed.
     let moved = &mut cluster.nodes[follower];
@@ -334,13 +336,13 @@ fn a_member_gets_another_address_while_the_others_run() {
     moved.start();
     moved.wait_ready();
     let new = moved.spec.peer.to_string();
-    assert_eq!(known_at(&cluster.nodes[asked], id), new);
+    assert_eq!(peer_addr_of(&cluster.nodes[contact], id), new);
     register(&cluster.nodes[follower], "at-the-new-address");
     cluster.assert_states_equal();
 }
 
 #[test]
-fn the_members_api_accepts_only_json_which_html_forms_cannot_send() {
+fn members_api_requires_json_to_prevent_csrf() {
     let cluster = Cluster::start(1);
     let addr = cluster.nodes[0].spec.http;
     let post = |path: &str, content_type: Option<&str>, body: &str| {
@@ -362,9 +364,9 @@ fn the_members_api_accepts_only_json_which_html_forms_cannot_send() {
         r#"{"node_id":"x","peer_addr":"h:1"}"#,
         r#"{"node_id":2,"peer_addr":"h"}"#,
     ] {
-        let answer = post(members, Some("application/json"), body);
-        assert_eq!(answer.status, 400, "{body}");
-        let message: Value = answer.value();
+        let response = post(members, Some("application/json"), body);
+        assert_eq!(response.status, 400, "{body}");
+        let message: Value = response.value();
         assert!(message["error"].is_string(), "{message}");
     }
     assert_eq!(Request::delete("/api/cluster/members/x").expect(addr).status, 400);

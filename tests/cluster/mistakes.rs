@@ -6,12 +6,12 @@ use std::process::{Command, Stdio};
 use rs_registry_testkit::{Cluster, Document, Request, run, run_err, run_ok, until};
 
 #[test]
-fn a_client_with_a_wrong_url_is_logged_once_with_the_right_one() {
+fn wrong_client_url_is_logged_once_with_correction() {
     let cluster = Cluster::start(1);
     let (node, addr) = (&cluster.nodes[0], cluster.nodes[0].spec.http);
-    let right = format!("http://{addr}/eureka/");
+    let correct_url = format!("http://{addr}/eureka/");
     assert_eq!(Document::new("DEMO", "demo-1").register().expect(addr).status, 204);
-    assert!(!node.log().contains(&right), "{}", node.log());
+    assert!(!node.log().contains(&correct_url), "{}", node.log());
     for (path, status) in
         [("/apps/DEMO", 404), ("/eureka/eureka/apps/DEMO", 404), ("/eureka/apps/apps/DEMO", 405)]
     {
@@ -20,26 +20,26 @@ fn a_client_with_a_wrong_url_is_logged_once_with_the_right_one() {
     }
     until("the correct URL is logged", || {
         let log = node.log();
-        if log.contains(&right) { Ok(()) } else { Err(log) }
+        if log.contains(&correct_url) { Ok(()) } else { Err(log) }
     });
-    assert_eq!(node.log().matches(&right).count(), 1, "expected one line per client address");
+    assert_eq!(node.log().matches(&correct_url).count(), 1, "expected one line per client address");
 }
 
 #[test]
-fn the_instance_that_was_meant_is_named() {
+fn misspelled_names_get_suggestions() {
     let cluster = Cluster::start(1);
     let addr = cluster.nodes[0].spec.http;
     let urls = format!("http://{addr}");
     assert_eq!(Document::new("DEMO", "demo-1").register().expect(addr).status, 204);
-    for verb in [&["drain", "DEMO", "demo1"][..], &["get", "DEMO", "demo1"], &["delete", "DEMO", "demo1"]] {
-        let complaint = run_err(&[verb, &["--urls", &urls]].concat());
-        let wanted = "there is no instance demo1 of DEMO; did you mean demo-1?";
-        assert!(complaint.contains(wanted), "{verb:?}: {complaint}");
+    for args in [&["drain", "DEMO", "demo1"][..], &["get", "DEMO", "demo1"], &["delete", "DEMO", "demo1"]] {
+        let error = run_err(&[args, &["--urls", &urls]].concat());
+        let expected = "there is no instance demo1 of DEMO; did you mean demo-1?";
+        assert!(error.contains(expected), "{args:?}: {error}");
     }
-    for verb in [&["drain", "DEMOO", "demo-1"][..], &["get", "DEMOO"], &["delete", "DEMOO", "demo-1"]] {
-        let complaint = run_err(&[verb, &["--urls", &urls]].concat());
-        let wanted = "there is no application DEMOO; did you mean DEMO?";
-        assert!(complaint.contains(wanted), "{verb:?}: {complaint}");
+    for args in [&["drain", "DEMOO", "demo-1"][..], &["get", "DEMOO"], &["delete", "DEMOO", "demo-1"]] {
+        let error = run_err(&[args, &["--urls", &urls]].concat());
+        let expected = "there is no application DEMOO; did you mean DEMO?";
+        assert!(error.contains(expected), "{args:?}: {error}");
     }
     // Removal is idempotent, so it is safe to retry after a lost response.
     let removed = run_ok(&["cluster", "remove", "9", "--urls", &urls]);
@@ -47,16 +47,16 @@ fn the_instance_that_was_meant_is_named() {
 }
 
 #[test]
-fn words_of_other_tools_lead_to_the_right_command() {
+fn subcommands_from_other_tools_suggest_the_equivalent() {
     let output = run(&["status"]);
-    let errors = String::from_utf8_lossy(&output.stderr);
+    let stderr = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.code(), Some(2));
-    assert!(errors.contains("'rs-registry cluster status'"), "{errors}");
+    assert!(stderr.contains("'rs-registry cluster status'"), "{stderr}");
 }
 
 /// Simulates `rs-registry … | head -1`.
 #[test]
-fn a_reader_that_has_seen_enough_is_no_error() {
+fn broken_pipe_is_not_an_error() {
     let settings =
         ["--node-id=1", "--data-dir=data", "--http-addr=127.0.0.1:8761", "--peer-addr=127.0.0.1:9761"];
     for (cluster, code) in
@@ -67,14 +67,14 @@ fn a_reader_that_has_seen_enough_is_no_error() {
         let mut command = Command::new(env!("CARGO_BIN_EXE_rs-registry"));
         command.args(["config", "check", "--settings-only"]).args(settings).arg(cluster);
         let output = command.stdout(Stdio::from(writer)).output().expect("run command");
-        let errors = String::from_utf8_lossy(&output.stderr);
-        assert_eq!(output.status.code(), Some(code), "{errors}");
-        assert!(!errors.contains("pipe") && errors.is_empty() == (code == 0), "{errors}");
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(output.status.code(), Some(code), "{stderr}");
+        assert!(!stderr.contains("pipe") && stderr.is_empty() == (code == 0), "{stderr}");
     }
 }
 
 #[test]
-fn a_slash_in_an_id_is_not_blamed_on_the_url() {
+fn slash_in_id_is_not_reported_as_wrong_url() {
     let cluster = Cluster::start(1);
     let (node, addr) = (&cluster.nodes[0], cluster.nodes[0].spec.http);
     assert_eq!(Document::new("DEMO", "host/demo").register().expect(addr).status, 204);

@@ -7,13 +7,13 @@ use std::time::Duration;
 use rs_registry_testkit::{Cluster, Document};
 
 /// Longer than the leader's append timeout.
-const PAUSE: Duration = Duration::from_millis(2500);
-const PAUSES: usize = 4;
+const FREEZE_DURATION: Duration = Duration::from_millis(2500);
+const FREEZE_COUNT: usize = 4;
 const WRITERS: usize = 6;
 
 #[test]
 #[ignore = "takes long: .ci/run"]
-fn a_follower_that_was_frozen_while_the_log_was_purged_catches_up() {
+fn follower_frozen_during_log_purge_catches_up() {
     let mut cluster = Cluster::start_with(3, &["--snapshot-entries", "100", "--snapshot-keep-entries", "0"]);
     let leader = cluster.leader();
     let addr = cluster.addrs()[leader];
@@ -31,11 +31,11 @@ fn a_follower_that_was_frozen_while_the_log_was_purged_catches_up() {
                 }
             });
         }
-        for _ in 0..PAUSES {
+        for _ in 0..FREEZE_COUNT {
             cluster.nodes[follower].pause();
-            thread::sleep(PAUSE);
+            thread::sleep(FREEZE_DURATION);
             cluster.nodes[follower].resume();
-            thread::sleep(PAUSE / 5);
+            thread::sleep(FREEZE_DURATION / 5);
         }
         done.store(true, Ordering::Relaxed);
     });

@@ -7,7 +7,7 @@ const ROUNDS: usize = 300;
 
 #[test]
 #[ignore = "takes long: .ci/run"]
-fn a_follower_shows_what_it_acknowledged() {
+fn follower_reads_its_own_writes() {
     let mut cluster = Cluster::start(3);
     let follower = cluster.follower();
     let addr = cluster.addrs()[follower];
@@ -29,7 +29,7 @@ fn a_follower_shows_what_it_acknowledged() {
 }
 
 #[test]
-fn a_linearizable_read_shows_what_another_node_acknowledged() {
+fn linearizable_read_sees_writes_from_other_nodes() {
     let mut cluster = Cluster::start(3);
     let leader = cluster.leader();
     let addrs = cluster.addrs();
@@ -55,8 +55,8 @@ fn every_read_can_be_linearizable() {
         let document =
             Document::new("EVERY", &id).set("vipAddress", json!(id)).set("secureVipAddress", json!(id));
         assert_eq!(document.register().expect(addrs[leader]).status, 204, "round {round}");
-        let overriding = Request::put(&format!("{}/status?value=OUT_OF_SERVICE", document.path()));
-        assert_eq!(overriding.expect(addrs[leader]).status, 200, "round {round}");
+        let set_override = Request::put(&format!("{}/status?value=OUT_OF_SERVICE", document.path()));
+        assert_eq!(set_override.expect(addrs[leader]).status, 200, "round {round}");
         let reads = [
             "/eureka/apps".to_owned(),
             "/eureka/apps/delta".to_owned(),

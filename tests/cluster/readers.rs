@@ -10,22 +10,22 @@ use serde_json::{Value, json};
 fn fetch(addr: SocketAddr, cookie: &str) -> String {
     let request = Request::get("/eureka/apps").accept_json().header("User-Agent", "test");
     let request = if cookie.is_empty() { request } else { request.header("Cookie", cookie) };
-    let answer = request.expect(addr);
-    assert_eq!(answer.status, 200);
-    let set = answer.header("Set-Cookie").and_then(|set| set.split(';').next());
-    set.unwrap_or(cookie).to_owned()
+    let response = request.expect(addr);
+    assert_eq!(response.status, 200);
+    let set_cookie = response.header("Set-Cookie").and_then(|set_cookie| set_cookie.split(';').next());
+    set_cookie.unwrap_or(cookie).to_owned()
 }
 
 fn readers(addr: SocketAddr, query: &str) -> Vec<Value> {
-    let answer = Request::get(&format!("/api/readers{query}")).expect(addr);
-    assert_eq!(answer.status, 200, "{}", answer.text());
-    answer.value()["readers"].as_array().expect("readers").clone()
+    let response = Request::get(&format!("/api/readers{query}")).expect(addr);
+    assert_eq!(response.status, 200, "{}", response.text());
+    response.value()["readers"].as_array().expect("readers").clone()
 }
 
 #[test]
-fn every_node_knows_who_was_not_sent_a_change_yet() {
+fn every_node_lists_lagging_readers() {
     let mut cluster = Cluster::start(3);
-    cluster.settled();
+    cluster.wait_converged();
     let addrs = cluster.addrs();
     let document = Document::new("BILLING", "b-1").set("ipAddr", json!("127.0.0.1"));
     assert_eq!(document.register().expect(addrs[0]).status, 204);
@@ -34,9 +34,9 @@ fn every_node_knows_who_was_not_sent_a_change_yet() {
     assert!(cookie.starts_with("rs-registry="), "{cookie}");
 
     let down = Request::put(&format!("{}/status?value=OUT_OF_SERVICE", document.path()));
-    let answer = down.expect(addrs[1]);
-    assert_eq!(answer.status, 200);
-    let views = cluster.settled();
+    let response = down.expect(addrs[1]);
+    assert_eq!(response.status, 200);
+    let views = cluster.wait_converged();
     let index = views[0].applied_index.expect("applied index");
     for addr in &addrs {
         let behind = readers(*addr, &format!("?behind={index}"));
@@ -55,14 +55,14 @@ fn every_node_knows_who_was_not_sent_a_change_yet() {
         assert_eq!(all.len(), 1, "{all:?}");
         assert_eq!(all[0]["reads_everything"], true);
     }
-    let shown = run_ok(&["get", "readers", "--urls", &format!("http://{}", addrs[2])]);
-    assert!(shown.contains("BILLING (127.0.0.1)  everything"), "{shown}");
+    let output = run_ok(&["get", "readers", "--urls", &format!("http://{}", addrs[2])]);
+    assert!(output.contains("BILLING (127.0.0.1)  everything"), "{output}");
 }
 
 #[test]
-fn a_node_that_does_not_answer_is_named() {
+fn unresponsive_node_is_reported() {
     let mut cluster = Cluster::start(3);
-    cluster.settled();
+    cluster.wait_converged();
     let addrs = cluster.addrs();
     // Nodes exchange their readers' maximum poll interval every five seconds.
     let mut cookie = String::new();
@@ -71,32 +71,35 @@ fn a_node_that_does_not_answer_is_named() {
         std::thread::sleep(Duration::from_secs(1));
     }
     cluster.nodes[2].kill();
-    let answer = Request::get("/api/readers").expect(addrs[0]).value();
-    let unanswered = &answer["unanswered"][0];
+    let response = Request::get("/api/readers").expect(addrs[0]).value();
+    let unresponsive = &response["unanswered"][0];
     assert_eq!(
-        (&unanswered["node_id"], &unanswered["older_program"]),
+        (&unresponsive["node_id"], &unresponsive["older_program"]),
         (&json!(3), &json!(false)),
-        "{answer}"
+        "{response}"
     );
-    assert!(unanswered["longest_interval_ms"].as_u64() >= Some(1000), "{answer}");
+    assert!(unresponsive["longest_interval_ms"].as_u64() >= Some(1000), "{response}");
 }
 
 #[test]
-fn clients_that_read_one_application_are_found_by_its_name() {
+fn readers_can_be_filtered_by_application() {
     let cluster = Cluster::start(1);
     let addr = cluster.addrs()[0];
     assert_eq!(Document::new("ORDERS", "o-1").register().expect(addr).status, 204);
-    let found = until("the reader's interval is known", || {
+    let matching = until("the reader's interval is known", || {
         let read = Request::get("/eureka/apps/orders").header("User-Agent", "gateway");
         assert_eq!(read.expect(addr).status, 200);
         std::thread::sleep(Duration::from_secs(1));
         match readers(addr, "?name=Orders") {
-            found if found.is_empty() => Err(String::new()),
-            found => Ok(found),
+            matching if matching.is_empty() => Err(String::new()),
+            matching => Ok(matching),
         }
     });
-    assert_eq!(found.len(), 1, "{found:?}");
-    assert_eq!((&found[0]["agent"], &found[0]["applications"]), (&json!("gateway"), &json!(["ORDERS"])));
+    assert_eq!(matching.len(), 1, "{matching:?}");
+    assert_eq!(
+        (&matching[0]["agent"], &matching[0]["applications"]),
+        (&json!("gateway"), &json!(["ORDERS"]))
+    );
     assert!(readers(addr, "?name=OTHER").is_empty());
     assert_eq!(Request::get("/api/readers?app=ORDERS").expect(addr).status, 400);
 }

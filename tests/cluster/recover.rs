@@ -15,35 +15,38 @@ fn recover<'a>(node: &'a Node, members: &'a str) -> [&'a str; 5] {
 }
 
 #[test]
-fn the_last_node_continues_alone_and_new_nodes_join_it() {
+fn last_node_recovers_as_single_member_and_new_nodes_join() {
     let mut cluster = Cluster::start(3);
     for number in 0..30 {
         register(&cluster.nodes[number % 3], &format!("i-{number}"));
     }
-    cluster.settled();
-    let alone = format!("1={}", cluster.nodes[0].spec.peer);
-    let running = run_err(&recover(&cluster.nodes[0], &alone));
+    cluster.wait_converged();
+    let single_member = format!("1={}", cluster.nodes[0].spec.peer);
+    let running = run_err(&recover(&cluster.nodes[0], &single_member));
     assert!(running.contains("in use by process"), "{running}");
     let id = |node: &Node| Request::get("/api/cluster").expect(node.spec.http).value()["cluster_id"].clone();
-    let former = id(&cluster.nodes[0]);
+    let previous_id = id(&cluster.nodes[0]);
     cluster.nodes.truncate(1);
-    let left = &mut cluster.nodes[0];
-    left.terminate();
+    let survivor = &mut cluster.nodes[0];
+    survivor.terminate();
 
-    let asked = run_err(&recover(left, &alone));
-    assert!(asked.contains("nothing was changed; run it again with --yes"), "{asked}");
-    let mut with_yes = recover(left, &alone).to_vec();
+    let unconfirmed = run_err(&recover(survivor, &single_member));
+    assert!(unconfirmed.contains("nothing was changed; run it again with --yes"), "{unconfirmed}");
+    let mut with_yes = recover(survivor, &single_member).to_vec();
     with_yes.push("--yes");
     let output = run_ok(&with_yes);
     assert!(output.contains("becomes the only member") && output.contains("before-recovery-"), "{output}");
 
-    left.spec.initial_cluster = alone;
-    left.start();
-    left.wait_ready();
-    assert_eq!(applications(left.spec.http)["DEMO"].len(), 30);
-    register(left, "alone");
+    survivor.spec.initial_cluster = single_member;
+    survivor.start();
+    survivor.wait_ready();
+    assert_eq!(applications(survivor.spec.http)["DEMO"].len(), 30);
+    register(survivor, "alone");
     // The cluster gets a new ID, so lost nodes that return cannot rejoin it.
-    assert!(former.is_string() && id(left).is_string() && id(left) != former, "{former}");
+    assert!(
+        previous_id.is_string() && id(survivor).is_string() && id(survivor) != previous_id,
+        "{previous_id}"
+    );
 
     let peer = free_addr();
     let new = Node::spawn(NodeSpec {
@@ -66,7 +69,7 @@ fn the_last_node_continues_alone_and_new_nodes_join_it() {
 }
 
 #[test]
-fn voters_that_all_have_new_addresses_find_each_other() {
+fn cluster_recovers_after_all_addresses_change() {
     let mut cluster = Cluster::start(3);
     for number in 0..30 {
         register(&cluster.nodes[number % 3], &format!("i-{number}"));
@@ -91,12 +94,12 @@ fn voters_that_all_have_new_addresses_find_each_other() {
     // The log has the new addresses, and the file that `recover` wrote is deleted.
     for node in &cluster.nodes {
         until("the log has the new addresses", || {
-            let known = Request::get("/api/cluster").expect(node.spec.http).value();
+            let status = Request::get("/api/cluster").expect(node.spec.http).value();
             let has_all = cluster.nodes.iter().all(|member| {
-                known["nodes"][member.spec.id.to_string()]["peer_addr"] == member.spec.peer.to_string()
+                status["nodes"][member.spec.id.to_string()]["peer_addr"] == member.spec.peer.to_string()
             });
             let is_done = has_all && !node.spec.data_dir.join("ADDRESSES").exists();
-            is_done.then_some(()).ok_or(known.to_string())
+            is_done.then_some(()).ok_or(status.to_string())
         });
     }
     let leader = cluster.leader();

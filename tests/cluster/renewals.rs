@@ -17,7 +17,7 @@ const CLIENT_TIMEOUT: Duration = Duration::from_millis(700);
 const LEADER_KILLS: usize = 2;
 
 #[test]
-fn a_renewed_lease_survives_leader_deaths_and_an_abandoned_one_expires_everywhere() {
+fn renewed_lease_survives_failover_and_abandoned_lease_expires() {
     let mut cluster = Cluster::start(3);
     let addrs = cluster.addrs();
     let abandoned = Document::new("ABANDONED", "i-1").lease_secs(LEASE_SECS);
@@ -36,23 +36,23 @@ fn a_renewed_lease_survives_leader_deaths_and_an_abandoned_one_expires_everywher
             let leader = cluster.leader();
             assert_eq!(abandoned.register().expect(addrs[leader]).status, 204);
             cluster.nodes[leader].kill();
-            assert_ends_everywhere(&mut cluster, &abandoned);
-            assert_renewed_are_there(&mut cluster);
+            assert_expires_on_all_nodes(&mut cluster, &abandoned);
+            assert_renewed_instances_present(&mut cluster);
             cluster.nodes[leader].start();
             cluster.nodes[leader].wait_ready();
         }
         drop(stop_clients);
         for client in clients {
-            let refused = client.join().expect("client panicked");
-            assert_eq!(refused, 0, "renewal of an active lease returned 404");
+            let not_found = client.join().expect("client panicked");
+            assert_eq!(not_found, 0, "renewal of an active lease returned 404");
         }
     });
 }
 
 /// Renews once per second and fails over on errors, like a real client. Returns the number of 404 responses.
 fn renew_until(stop: &AtomicBool, document: &Document, first: usize, addrs: &[SocketAddr]) -> usize {
-    let mut at = first;
-    let mut refused = 0;
+    let mut node_index = first;
+    let mut not_found = 0;
     let mut due = Instant::now() + RENEWAL_INTERVAL;
     while !stop.load(Ordering::Relaxed) {
         // This sleep is the client's renewal interval, not a wait for a condition.
@@ -60,19 +60,19 @@ fn renew_until(stop: &AtomicBool, document: &Document, first: usize, addrs: &[So
         if Instant::now() < due {
             continue;
         }
-        match document.renew().read_timeout(CLIENT_TIMEOUT).send(addrs[at % addrs.len()]) {
+        match document.renew().read_timeout(CLIENT_TIMEOUT).send(addrs[node_index % addrs.len()]) {
             Ok(response) if response.status == 200 => due += RENEWAL_INTERVAL,
             Ok(response) if response.status == 404 => {
-                refused += 1;
+                not_found += 1;
                 due += RENEWAL_INTERVAL;
             }
-            _ => at += 1,
+            _ => node_index += 1,
         }
     }
-    refused
+    not_found
 }
 
-fn assert_ends_everywhere(cluster: &mut Cluster, document: &Document) {
+fn assert_expires_on_all_nodes(cluster: &mut Cluster, document: &Document) {
     until("the abandoned lease expires on every node", || {
         for node in &mut cluster.nodes {
             if node.is_running() && document.read().send(node.spec.http).map_or(0, |read| read.status) != 404
@@ -84,7 +84,7 @@ fn assert_ends_everywhere(cluster: &mut Cluster, document: &Document) {
     });
 }
 
-fn assert_renewed_are_there(cluster: &mut Cluster) {
+fn assert_renewed_instances_present(cluster: &mut Cluster) {
     for node in &mut cluster.nodes {
         if node.is_running() {
             let renewed = applications(node.spec.http).remove("RENEWED").unwrap_or_default();

@@ -175,7 +175,7 @@ fn a_node_whose_committed_entries_were_replaced_withdraws_and_keeps_them() {
     let (holder, lossy, behind) = (0, 1, 2);
     make_leader(&mut cluster, holder);
     register(&cluster.nodes[holder], "ORDERS", "first");
-    cluster.settled();
+    cluster.wait_converged();
     cluster.nodes[lossy].terminate();
     let (data_dir, older) = (cluster.nodes[lossy].spec.data_dir.clone(), cluster.scratch("older"));
     copy_dir(&data_dir, &older);

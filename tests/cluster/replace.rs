@@ -20,13 +20,13 @@ fn replacement(cluster: &Cluster, id: u64, replaces: u64) -> NodeSpec {
     }
 }
 
-fn register(cluster: &Cluster, place: usize, id: &str) {
-    let response = Document::new("DEMO", id).register().expect(cluster.nodes[place].spec.http);
+fn register(cluster: &Cluster, index: usize, id: &str) {
+    let response = Document::new("DEMO", id).register().expect(cluster.nodes[index].spec.http);
     assert_eq!(response.status, 204, "{id}");
 }
 
 #[test]
-fn a_lost_node_is_replaced_and_the_new_one_counts_for_the_quorum() {
+fn replacement_node_counts_toward_quorum() {
     let mut cluster = Cluster::start_with(3, &["--snapshot-entries", "100", "--snapshot-keep-entries", "10"]);
     for number in 0..150 {
         register(&cluster, number % 3, &format!("i-{number}"));
@@ -39,8 +39,8 @@ fn a_lost_node_is_replaced_and_the_new_one_counts_for_the_quorum() {
     until("the new node has replaced the lost one as a voter", || {
         let text = rs_registry_testkit::Request::get("/api/cluster").expect(new.spec.http).value();
         let voters: Vec<u64> = serde_json::from_value(text["voters"].clone()).expect("ids");
-        let is_so = voters.contains(&4) && !voters.contains(&lost_id) && voters.len() == 3;
-        is_so.then_some(()).ok_or(format!("{text}"))
+        let is_expected = voters.contains(&4) && !voters.contains(&lost_id) && voters.len() == 3;
+        is_expected.then_some(()).ok_or(format!("{text}"))
     });
 
     // With one of the two original nodes down, the quorum depends on the new node.
@@ -53,8 +53,8 @@ fn a_lost_node_is_replaced_and_the_new_one_counts_for_the_quorum() {
     cluster.nodes[0].start();
     cluster.nodes[0].wait_ready();
     cluster.assert_states_equal();
-    let shown = applications(cluster.nodes[2].spec.http);
-    assert_eq!(shown["DEMO"].len(), 152);
+    let apps = applications(cluster.nodes[2].spec.http);
+    assert_eq!(apps["DEMO"].len(), 152);
 
     // On later starts the flag is optional and has no effect.
     for flags in [Vec::new(), vec!["--replaces".to_owned(), lost_id.to_string()]] {
@@ -67,7 +67,7 @@ fn a_lost_node_is_replaced_and_the_new_one_counts_for_the_quorum() {
 }
 
 #[test]
-fn a_node_that_answers_is_not_replaced() {
+fn reachable_node_is_not_replaced() {
     let mut cluster = Cluster::start(3);
     let new = Node::spawn(replacement(&cluster, 4, 3));
     until("the new node logs why it was rejected", || {
@@ -77,8 +77,8 @@ fn a_node_that_answers_is_not_replaced() {
     until("/readyz reports the same reason", || {
         let text = rs_registry_testkit::Request::get("/readyz").expect(new.spec.http).text();
         // The message must not ask the operator to add the node.
-        let is_so = text.contains("node 3 is still responding") && !text.contains("add-learner");
-        is_so.then_some(()).ok_or(text)
+        let is_expected = text.contains("node 3 is still responding") && !text.contains("add-learner");
+        is_expected.then_some(()).ok_or(text)
     });
-    assert_eq!(cluster.settled()[0].nodes.len(), 3);
+    assert_eq!(cluster.wait_converged()[0].nodes.len(), 3);
 }

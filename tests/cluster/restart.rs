@@ -3,10 +3,10 @@
 use rs_registry_testkit::{Cluster, Document, Request, applications, until};
 
 #[test]
-fn a_single_node_keeps_its_registry_over_kill_and_stop() {
+fn single_node_registry_survives_kill_and_shutdown() {
     let mut cluster = Cluster::start(1);
     let addr = cluster.addrs()[0];
-    change_everything(&cluster);
+    write_every_command_type(&cluster);
     let before = applications(addr);
     cluster.nodes[0].restart();
     assert_eq!(applications(addr), before, "after kill -9");
@@ -17,15 +17,15 @@ fn a_single_node_keeps_its_registry_over_kill_and_stop() {
 }
 
 #[test]
-fn a_cluster_keeps_its_registry_over_the_restart_of_each_node_and_of_all() {
+fn registry_survives_rolling_and_full_restart() {
     let mut cluster = Cluster::start(3);
-    change_everything(&cluster);
+    write_every_command_type(&cluster);
     cluster.assert_states_equal();
     let before = applications(cluster.addrs()[0]);
-    for place in 0..cluster.nodes.len() {
-        cluster.nodes[place].restart();
+    for index in 0..cluster.nodes.len() {
+        cluster.nodes[index].restart();
         cluster.assert_states_equal();
-        assert_eq!(applications(cluster.addrs()[place]), before, "after restarting node {}", place + 1);
+        assert_eq!(applications(cluster.addrs()[index]), before, "after restarting node {}", index + 1);
     }
     cluster.nodes.iter_mut().for_each(|node| node.kill());
     cluster.nodes.iter_mut().for_each(|node| node.start());
@@ -37,10 +37,10 @@ fn a_cluster_keeps_its_registry_over_the_restart_of_each_node_and_of_all() {
 }
 
 /// Minimum election timeout for tests that expect an election before it elapses.
-const SHORTEST_MS: &str = "10000";
+const MIN_ELECTION_TIMEOUT_MS: &str = "10000";
 
 fn start_with_long_timeouts() -> Cluster {
-    let flags = ["--election-timeout-min-ms", SHORTEST_MS, "--election-timeout-max-ms", "100000"];
+    let flags = ["--election-timeout-min-ms", MIN_ELECTION_TIMEOUT_MS, "--election-timeout-max-ms", "100000"];
     Cluster::start_with(3, &flags)
 }
 
@@ -50,11 +50,11 @@ fn assert_elected_early(cluster: &mut Cluster) {
     let log = cluster.nodes[leader].log();
     let (_, silence) = log.rsplit_once("no contact with a leader for ").expect("election log line");
     let silence_ms: u64 = silence.split(' ').next().and_then(|ms| ms.parse().ok()).expect("milliseconds");
-    assert!(silence_ms < SHORTEST_MS.parse().expect("milliseconds"), "{silence_ms}");
+    assert!(silence_ms < MIN_ELECTION_TIMEOUT_MS.parse().expect("milliseconds"), "{silence_ms}");
 }
 
 #[test]
-fn nodes_that_start_together_elect_a_leader_without_an_election_timeout() {
+fn nodes_started_together_elect_leader_before_election_timeout() {
     let mut cluster = start_with_long_timeouts();
     cluster.nodes.iter_mut().for_each(|node| node.kill());
     cluster.nodes.iter_mut().for_each(|node| node.start());
@@ -63,13 +63,13 @@ fn nodes_that_start_together_elect_a_leader_without_an_election_timeout() {
 }
 
 #[test]
-fn a_leader_whose_process_ends_is_replaced_without_an_election_timeout() {
+fn killed_leader_is_replaced_before_election_timeout() {
     let mut cluster = start_with_long_timeouts();
     let leader = cluster.leader();
     cluster.nodes[leader].kill();
-    let left = cluster.addrs()[(leader + 1) % 3];
+    let survivor = cluster.addrs()[(leader + 1) % 3];
     let document = Document::new("AFTER", "a-1");
-    until("the remaining nodes accept writes", || match document.register().expect(left).status {
+    until("the remaining nodes accept writes", || match document.register().expect(survivor).status {
         204 => Ok(()),
         status => Err(status.to_string()),
     });
@@ -78,7 +78,7 @@ fn a_leader_whose_process_ends_is_replaced_without_an_election_timeout() {
 }
 
 /// Writes every kind of command to the log: register, renew, override and deregister.
-fn change_everything(cluster: &Cluster) {
+fn write_every_command_type(cluster: &Cluster) {
     for (number, addr) in cluster.addrs().iter().cycle().take(12).enumerate() {
         let document = Document::new(&format!("RESTART-{}", number % 3), &format!("i-{number}"));
         let changes = [
@@ -97,17 +97,17 @@ fn change_everything(cluster: &Cluster) {
 }
 
 #[test]
-fn the_leader_logs_which_node_is_unreachable_and_when_it_is_back() {
+fn leader_logs_peer_disconnect_and_reconnect() {
     let mut cluster = Cluster::start(3);
     let (leader, follower) = (cluster.leader(), cluster.follower());
-    let until_logged = |cluster: &Cluster, text: &str| {
+    let wait_for_log = |cluster: &Cluster, text: &str| {
         until(text, || {
             let log = cluster.nodes[leader].log();
             log.contains(text).then_some(()).ok_or(log)
         });
     };
     cluster.nodes[follower].kill();
-    until_logged(&cluster, "peer is unreachable");
+    wait_for_log(&cluster, "peer is unreachable");
     cluster.nodes[follower].start();
-    until_logged(&cluster, "peer is reachable again");
+    wait_for_log(&cluster, "peer is reachable again");
 }

@@ -17,14 +17,14 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
 /// Environment variable holding the path of the file through which a test controls the service.
-const CONTROL: &str = "TEST_SERVICE_CONTROL";
+const CONTROL_FILE_ENV: &str = "TEST_SERVICE_CONTROL";
 
 /// The service that these tests wrap. It responds to every request with the status in its control file, or
 /// exits if the file contains `exit CODE`.
 #[test]
 #[ignore = "the other tests run it as their command"]
 fn as_a_service() {
-    let (Some(control), Ok(port)) = (env::var_os(CONTROL), env::var("PORT")) else { return };
+    let (Some(control), Ok(port)) = (env::var_os(CONTROL_FILE_ENV), env::var("PORT")) else { return };
     let parent = parent_id();
     thread::spawn(move || {
         // Exit with the parent, so a failing test does not leak this process.
@@ -35,19 +35,19 @@ fn as_a_service() {
     });
     let listener = TcpListener::bind(format!("127.0.0.1:{port}")).expect("bind service port");
     for stream in listener.incoming() {
-        let word = fs::read_to_string(&control).expect("read control file");
-        if let Some(code) = word.strip_prefix("exit ") {
+        let directive = fs::read_to_string(&control).expect("read control file");
+        if let Some(code) = directive.strip_prefix("exit ") {
             process::exit(code.parse().expect("valid exit code"));
         }
         let mut stream = stream.expect("accept");
         // The health checker may already have disconnected.
         let _ = stream.read(&mut [0; 1024]);
-        let _ = stream.write_all(format!("HTTP/1.1 {word}\r\ncontent-length: 0\r\n\r\n").as_bytes());
+        let _ = stream.write_all(format!("HTTP/1.1 {directive}\r\ncontent-length: 0\r\n\r\n").as_bytes());
     }
 }
 
 /// A running `rs-registry run` process.
-pub struct Run {
+pub struct RunProcess {
     id: String,
     port: u16,
     child: Child,
@@ -55,7 +55,7 @@ pub struct Run {
     log: PathBuf,
 }
 
-impl Run {
+impl RunProcess {
     pub fn start(cluster: &Cluster, id: &str, flags: &[&str]) -> Self {
         Self::start_at(cluster, id, free_addr().port(), flags)
     }
@@ -67,11 +67,11 @@ impl Run {
     }
 
     fn start_command(cluster: &Cluster, id: &str, port: u16, flags: &[&str], command: &[&str]) -> Self {
-        Self::start_by("", cluster, id, port, flags, command)
+        Self::start_with_url_path("", cluster, id, port, flags, command)
     }
 
     /// `path` is appended to each node's URL.
-    fn start_by(
+    fn start_with_url_path(
         path: &str,
         cluster: &Cluster,
         id: &str,
@@ -93,15 +93,15 @@ impl Run {
             .args(flags)
             .arg("--")
             .args(command)
-            .env(CONTROL, &control)
+            .env(CONTROL_FILE_ENV, &control)
             .stdin(Stdio::null())
             .stdout(Stdio::null())
             .stderr(File::create(&log).expect("create log file"));
         Self { id: id.to_owned(), port, child: run.spawn().expect("spawn run"), control, log }
     }
 
-    fn control(&self, word: &str) {
-        fs::write(&self.control, word).expect("write control file");
+    fn control(&self, directive: &str) {
+        fs::write(&self.control, directive).expect("write control file");
     }
 
     fn signal(&self, signal: Signal) {
@@ -112,22 +112,22 @@ impl Run {
         fs::read_to_string(&self.log).unwrap_or_default()
     }
 
-    pub fn wait_for_line(&self, words: &str) {
-        until(&format!("run logs: {words}"), || match self.log() {
-            log if log.contains(words) => Ok(()),
+    pub fn wait_for_line(&self, text: &str) {
+        until(&format!("run logs: {text}"), || match self.log() {
+            log if log.contains(text) => Ok(()),
             log => Err(log),
         });
     }
 
     fn exit_code(&mut self) -> Option<i32> {
         until("run exits", || {
-            let ended = self.child.try_wait().expect("wait for run");
-            ended.map(|status| status.code()).ok_or_else(|| self.log())
+            let exit_status = self.child.try_wait().expect("wait for run");
+            exit_status.map(|status| status.code()).ok_or_else(|| self.log())
         })
     }
 }
 
-impl Drop for Run {
+impl Drop for RunProcess {
     fn drop(&mut self) {
         if thread::panicking() {
             eprintln!("--- run {}\n{}", self.id, self.log());
@@ -145,11 +145,11 @@ fn service() -> Vec<String> {
 }
 
 fn instance(cluster: &Cluster, id: &str) -> Option<Value> {
-    let answer = Document::new("ORDERS", id).read().expect(cluster.nodes[0].spec.http);
-    (answer.status == 200).then(|| answer.value()["instance"].clone())
+    let response = Document::new("ORDERS", id).read().expect(cluster.nodes[0].spec.http);
+    (response.status == 200).then(|| response.value()["instance"].clone())
 }
 
-fn wait_for_status(cluster: &Cluster, run: &Run, status: &str) {
+fn wait_for_status(cluster: &Cluster, run: &RunProcess, status: &str) {
     until(&format!("{} is {status}", run.id), || match instance(cluster, &run.id) {
         Some(instance) if instance["status"] == status => Ok(()),
         other => Err(format!("{other:?}\n{}", run.log())),
@@ -157,65 +157,66 @@ fn wait_for_status(cluster: &Cluster, run: &Run, status: &str) {
 }
 
 #[test]
-fn a_command_is_registered_and_leaves_in_order() {
+fn service_is_registered_and_drained_before_shutdown() {
     let cluster = Cluster::start(1);
     let flags = ["--zone", "eu-1a", "--settle", "500ms", "--drain-timeout", "1s"];
-    let mut run = Run::start(&cluster, "i-1", &flags);
+    let mut run = RunProcess::start(&cluster, "i-1", &flags);
     wait_for_status(&cluster, &run, "UP");
     let registered = instance(&cluster, "i-1").expect("instance is registered");
     assert_eq!((&registered["ipAddr"], &registered["vipAddress"]), (&"127.0.0.1".into(), &"orders".into()));
     assert_eq!(registered["metadata"]["zone"], "eu-1a");
 
     run.signal(Signal::TERM);
-    let begin = Instant::now();
+    let start = Instant::now();
     wait_for_status(&cluster, &run, "OUT_OF_SERVICE");
     // 143: the service does not handle SIGTERM.
     assert_eq!(run.exit_code(), Some(143));
-    assert!(begin.elapsed() > Duration::from_millis(500), "{}", run.log());
+    assert!(start.elapsed() > Duration::from_millis(500), "{}", run.log());
     assert_eq!(instance(&cluster, "i-1"), None);
 }
 
 #[test]
-fn a_command_is_in_the_lane_of_its_urls() {
+fn service_registers_in_lane_from_urls() {
     let cluster = Cluster::start(1);
     let addr = cluster.nodes[0].spec.http;
-    let everybodys = Document::new("ORDERS", "i-1");
-    assert_eq!(everybodys.register().expect(addr).status, 204);
+    let shared = Document::new("ORDERS", "i-1");
+    assert_eq!(shared.register().expect(addr).status, 204);
     let command = service();
     let command: Vec<&str> = command.iter().map(String::as_str).collect();
     let port = free_addr().port();
-    let mut run = Run::start_by("/eureka/lane-a/", &cluster, "i-1", port, &["--no-drain"], &command);
+    let mut run =
+        RunProcess::start_with_url_path("/eureka/lane-a/", &cluster, "i-1", port, &["--no-drain"], &command);
     let in_lane = Document::new("ORDERS-LANE-A", "i-1");
     until("the instance is registered in the lane", || match in_lane.read().expect(addr) {
-        answer if answer.status == 200 => Ok(()),
+        response if response.status == 200 => Ok(()),
         _ => Err(run.log()),
     });
     run.signal(Signal::TERM);
     assert_eq!(run.exit_code(), Some(143));
-    assert_eq!([in_lane, everybodys].map(|document| document.read().expect(addr).status), [404, 200]);
+    assert_eq!([in_lane, shared].map(|document| document.read().expect(addr).status), [404, 200]);
 }
 
 /// Calls the `ORDERS` instances continuously and refreshes its registry cache every second.
-struct Caller {
+struct ServiceCaller {
     stop: Arc<AtomicBool>,
     /// Yields the number of successful and failed calls.
-    calling: JoinHandle<(usize, usize)>,
+    handle: JoinHandle<(usize, usize)>,
 }
 
-impl Caller {
+impl ServiceCaller {
     fn start(registry: SocketAddr) -> Self {
         let stop = Arc::new(AtomicBool::new(false));
         let stopped = stop.clone();
-        let calling = thread::spawn(move || {
-            let (mut good, mut failed) = (0, 0);
+        let handle = thread::spawn(move || {
+            let (mut succeeded, mut failed) = (0, 0);
             while !stopped.load(Ordering::Relaxed) {
-                let known = addresses(registry);
+                let cached = addresses(registry);
                 let read = Instant::now();
                 while read.elapsed() < Duration::from_secs(1) {
-                    for address in &known {
-                        let answer = Request::get("/").send(*address);
-                        let count = if answer.is_ok_and(|answer| answer.status == 200) {
-                            &mut good
+                    for address in &cached {
+                        let response = Request::get("/").send(*address);
+                        let count = if response.is_ok_and(|response| response.status == 200) {
+                            &mut succeeded
                         } else {
                             &mut failed
                         };
@@ -224,14 +225,14 @@ impl Caller {
                     thread::sleep(Duration::from_millis(5));
                 }
             }
-            (good, failed)
+            (succeeded, failed)
         });
-        Self { stop, calling }
+        Self { stop, handle }
     }
 
     fn stop(self) -> (usize, usize) {
         self.stop.store(true, Ordering::Relaxed);
-        self.calling.join().expect("caller panicked")
+        self.handle.join().expect("caller panicked")
     }
 }
 
@@ -248,28 +249,28 @@ fn addresses(registry: SocketAddr) -> Vec<SocketAddr> {
 }
 
 #[test]
-fn a_command_is_replaced_without_a_failed_call() {
+fn service_is_replaced_without_failed_calls() {
     let cluster = Cluster::start(1);
     // The settle time is shorter than the caller's poll interval.
     let flags = ["--settle", "300ms", "--drain-timeout", "60s"];
-    let mut old = Run::start(&cluster, "i-1", &flags);
+    let mut old = RunProcess::start(&cluster, "i-1", &flags);
     wait_for_status(&cluster, &old, "UP");
-    let caller = Caller::start(cluster.nodes[0].spec.http);
+    let caller = ServiceCaller::start(cluster.nodes[0].spec.http);
     thread::sleep(Duration::from_millis(2500));
-    let new = Run::start(&cluster, "i-2", &flags);
+    let new = RunProcess::start(&cluster, "i-2", &flags);
     wait_for_status(&cluster, &new, "UP");
     old.signal(Signal::TERM);
     assert_eq!(old.exit_code(), Some(143));
     thread::sleep(Duration::from_millis(1500));
-    let (good, failed) = caller.stop();
-    assert!(good > 100 && failed == 0, "{failed} calls failed, {good} succeeded:\n{}", old.log());
+    let (succeeded, failed) = caller.stop();
+    assert!(succeeded > 100 && failed == 0, "{failed} calls failed, {succeeded} succeeded:\n{}", old.log());
 }
 
 #[test]
-fn a_command_runs_without_a_registry_and_its_crash_is_cancelled() {
+fn service_starts_without_registry_and_is_deregistered_on_crash() {
     let mut cluster = Cluster::start(1);
     cluster.nodes[0].kill();
-    let mut run = Run::start(&cluster, "i-1", &["--check", "/health", "--check-interval", "100ms"]);
+    let mut run = RunProcess::start(&cluster, "i-1", &["--check", "/health", "--check-interval", "100ms"]);
     run.wait_for_line("retrying");
     cluster.start_nodes();
     wait_for_status(&cluster, &run, "UP");
@@ -291,13 +292,13 @@ fn registration(cluster: &Cluster, id: &str) -> Value {
 }
 
 #[test]
-fn a_command_that_is_started_twice_is_not_cancelled() {
+fn duplicate_start_does_not_deregister_original() {
     let cluster = Cluster::start(1);
-    let first = Run::start(&cluster, "i-1", &[]);
+    let first = RunProcess::start(&cluster, "i-1", &[]);
     wait_for_status(&cluster, &first, "UP");
     let registered = registration(&cluster, "i-1");
     for check in [&[][..], &["--check", "/health"]] {
-        let mut second = Run::start_at(&cluster, "i-1", first.port, check);
+        let mut second = RunProcess::start_at(&cluster, "i-1", first.port, check);
         // The second service panics because the port is in use.
         assert_eq!(second.exit_code(), Some(101));
         let log = second.log();
@@ -308,11 +309,11 @@ fn a_command_that_is_started_twice_is_not_cancelled() {
 }
 
 #[test]
-fn a_port_that_was_taken_before_is_not_registered() {
+fn port_already_in_use_is_not_registered() {
     let cluster = Cluster::start(1);
     let holder = TcpListener::bind("127.0.0.1:0").expect("bind");
     let port = holder.local_addr().expect("local address").port();
-    let mut run = Run::start_at(&cluster, "i-1", port, &[]);
+    let mut run = RunProcess::start_at(&cluster, "i-1", port, &[]);
     assert_eq!(run.exit_code(), Some(101));
     let log = run.log();
     assert!(log.contains(&format!("port {port} is taken by process {} ", process::id())), "{log}");
@@ -320,47 +321,48 @@ fn a_port_that_was_taken_before_is_not_registered() {
 }
 
 #[test]
-fn a_check_that_another_process_answers_registers_nothing() {
+fn health_check_served_by_other_process_does_not_register() {
     let cluster = Cluster::start(1);
     // The port is free when the slow service starts, but the fast one binds it first.
     let port = free_addr().port();
     let check = format!("http://127.0.0.1:{port}/health");
-    let slow = Run::start_command(&cluster, "i-slow", port, &[], &["sleep", "300"]);
-    let elsewhere = free_addr().port();
-    let misled = Run::start_command(&cluster, "i-misled", elsewhere, &["--check", &check], &["sleep", "300"]);
-    for run in [&slow, &misled] {
+    let slow = RunProcess::start_command(&cluster, "i-slow", port, &[], &["sleep", "300"]);
+    let other_port = free_addr().port();
+    let wrong_check =
+        RunProcess::start_command(&cluster, "i-misled", other_port, &["--check", &check], &["sleep", "300"]);
+    for run in [&slow, &wrong_check] {
         run.wait_for_line("started sleep");
     }
-    let fast = Run::start_at(&cluster, "i-fast", port, &[]);
+    let fast = RunProcess::start_at(&cluster, "i-fast", port, &[]);
     wait_for_status(&cluster, &fast, "UP");
-    for run in [&slow, &misled] {
+    for run in [&slow, &wrong_check] {
         run.wait_for_line(&format!("port {port} is taken by process "));
         assert_eq!(instance(&cluster, &run.id), None, "{}", run.log());
     }
 }
 
 #[test]
-fn of_two_commands_with_one_id_the_later_one_keeps_its_lease() {
+fn latest_service_with_duplicate_id_keeps_the_lease() {
     let cluster = Cluster::start(1);
     let flags =
         ["--check", "/health", "--check-interval", "100ms", "--settle", "0s", "--drain-timeout", "0s"];
-    let [mut told, mut untold] = [(); 2].map(|()| {
-        let run = Run::start(&cluster, "i-1", &flags);
+    let [mut notified, mut unaware] = [(); 2].map(|()| {
+        let run = RunProcess::start(&cluster, "i-1", &flags);
         until("the instance is registered", || match instance(&cluster, "i-1") {
             Some(instance) if instance["port"]["$"] == run.port => Ok(()),
             other => Err(format!("{other:?}\n{}", run.log())),
         });
         run
     });
-    let last = Run::start(&cluster, "i-1", &flags);
+    let last = RunProcess::start(&cluster, "i-1", &flags);
     last.wait_for_line("registered as UP");
     let registered = registration(&cluster, "i-1");
     assert_eq!(registered["port"]["$"], last.port);
 
-    told.control("503 Busy");
-    told.wait_for_line(&format!("127.0.0.1:{} has registered with the same id", last.port));
+    notified.control("503 Busy");
+    notified.wait_for_line(&format!("127.0.0.1:{} has registered with the same id", last.port));
     // The other process has not renewed since, so it only detects the conflict when it drains.
-    for run in [&mut told, &mut untold] {
+    for run in [&mut notified, &mut unaware] {
         run.signal(Signal::TERM);
         assert_eq!(run.exit_code(), Some(143), "{}", run.log());
         assert_eq!(registration(&cluster, "i-1"), registered);
@@ -368,9 +370,9 @@ fn of_two_commands_with_one_id_the_later_one_keeps_its_lease() {
 }
 
 #[test]
-fn a_command_that_is_started_again_after_a_crash_takes_over_its_lease() {
+fn restarted_service_takes_over_lease_after_crash() {
     let cluster = Cluster::start(1);
-    let mut run = Run::start(&cluster, "i-1", &[]);
+    let mut run = RunProcess::start(&cluster, "i-1", &[]);
     wait_for_status(&cluster, &run, "UP");
     let path = format!("{}/status?value=OUT_OF_SERVICE", Document::new("ORDERS", "i-1").path());
     for port in [run.port, free_addr().port()] {
@@ -380,7 +382,7 @@ fn a_command_that_is_started_again_after_a_crash_takes_over_its_lease() {
         until("the orphaned service has exited", || {
             TcpListener::bind(("127.0.0.1", run.port)).map(drop).map_err(|error| error.to_string())
         });
-        run = Run::start_at(&cluster, "i-1", port, &[]);
+        run = RunProcess::start_at(&cluster, "i-1", port, &[]);
         until("the instance is registered again", || match instance(&cluster, "i-1") {
             Some(instance) if instance["status"] == "UP" && instance["port"]["$"] == port => Ok(()),
             other => Err(format!("{other:?}\n{}", run.log())),
@@ -389,17 +391,17 @@ fn a_command_that_is_started_again_after_a_crash_takes_over_its_lease() {
 }
 
 #[test]
-fn a_command_that_cannot_be_started_has_the_exit_code_of_shells() {
+fn spawn_failure_uses_shell_exit_codes() {
     for (command, code) in [("/no/such/program", 127), ("/", 126)] {
-        let words = ["run", "--app", "orders", "--port", "0", "--urls", "http://127.0.0.1:1", "--", command];
-        let output = rs_registry_testkit::run(&words);
+        let args = ["run", "--app", "orders", "--port", "0", "--urls", "http://127.0.0.1:1", "--", command];
+        let output = rs_registry_testkit::run(&args);
         assert_eq!(output.status.code(), Some(code), "{}", String::from_utf8_lossy(&output.stderr));
     }
 }
 
 #[test]
 #[ignore = "needs permission to create user and PID namespaces: .ci/run"]
-fn as_process_1_it_collects_orphans() {
+fn reaps_orphans_as_pid_1() {
     // The subshell orphans its sleep, which PID 1 inherits.
     let script = "(sleep 0.2 &); sleep 1; grep -l '^State:.Z' /proc/[0-9]*/status | wc -l";
     let output = Command::new("unshare")
@@ -427,9 +429,9 @@ fn as_process_1_it_collects_orphans() {
 }
 
 #[test]
-fn the_command_keeps_running_while_clients_of_peers_may_call_it() {
+fn service_keeps_running_while_eureka_peer_clients_may_call_it() {
     let (cluster, _peer) = super::drain_peers::with_peer("/eureka");
-    let mut run = Run::start(&cluster, "o-1", &["--settle", "0s", "--drain-timeout", "3s"]);
+    let mut run = RunProcess::start(&cluster, "o-1", &["--settle", "0s", "--drain-timeout", "3s"]);
     run.wait_for_line("registered as UP");
     let start = Instant::now();
     run.signal(Signal::TERM);

@@ -8,12 +8,12 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use rs_registry_testkit::{Cluster, Directory, Document, Request, until};
+use rs_registry_testkit::{Cluster, Document, Request, TestDir, until};
 use serde_json::Value;
 
 /// Configures a cluster without starting its nodes.
-fn founded(size: u64) -> Cluster {
-    Cluster::founded_in(Directory::temporary(), size, |_| {})
+fn configure_cluster(size: u64) -> Cluster {
+    Cluster::configure_in(TestDir::temporary(), size, |_| {})
 }
 
 /// Configures `from` to replicate into the lane `lane` of `to`.
@@ -29,8 +29,8 @@ fn replicate(from: &mut Cluster, to: &Cluster, lane: &str) {
 
 /// Returns the IDs of the `ORDERS` instances that a client with this base URL sees as `UP`.
 fn orders(addr: SocketAddr, base: &str) -> Vec<String> {
-    let answer = Request::get(&format!("{base}/apps")).accept_json().expect(addr).value();
-    let applications = answer["applications"]["application"].as_array().expect("applications").clone();
+    let body = Request::get(&format!("{base}/apps")).accept_json().expect(addr).value();
+    let applications = body["applications"]["application"].as_array().expect("applications").clone();
     let orders = applications.into_iter().find(|application| application["name"] == "ORDERS");
     let instances = orders.map(|orders| orders["instance"].clone()).unwrap_or_default();
     let up = |instance: &Value| {
@@ -39,80 +39,80 @@ fn orders(addr: SocketAddr, base: &str) -> Vec<String> {
     instances.as_array().into_iter().flatten().filter_map(up).collect()
 }
 
-fn until_orders(addr: SocketAddr, base: &str, wanted: &[&str]) {
-    until(&format!("ORDERS is {wanted:?} at {base}"), || match orders(addr, base) {
-        found if found == wanted => Ok(()),
-        found => Err(format!("{found:?}")),
+fn wait_for_orders(addr: SocketAddr, base: &str, expected: &[&str]) {
+    until(&format!("ORDERS is {expected:?} at {base}"), || match orders(addr, base) {
+        actual if actual == expected => Ok(()),
+        actual => Err(format!("{actual:?}")),
     });
 }
 
 /// A caller that asserts that at least one instance is always available.
-struct Caller {
-    is_over: Arc<AtomicBool>,
+struct FailoverCaller {
+    stop_flag: Arc<AtomicBool>,
     calls: Arc<AtomicUsize>,
-    calling: JoinHandle<()>,
+    handle: JoinHandle<()>,
 }
 
-impl Caller {
+impl FailoverCaller {
     fn start(addr: SocketAddr) -> Self {
-        let (is_over, calls) = (Arc::<AtomicBool>::default(), Arc::<AtomicUsize>::default());
-        let (ends, counts) = (is_over.clone(), calls.clone());
-        let calling = thread::spawn(move || {
-            while !ends.load(Ordering::Relaxed) {
+        let (stop_flag, calls) = (Arc::<AtomicBool>::default(), Arc::<AtomicUsize>::default());
+        let (stopped, call_count) = (stop_flag.clone(), calls.clone());
+        let handle = thread::spawn(move || {
+            while !stopped.load(Ordering::Relaxed) {
                 assert!(!orders(addr, "/eureka/else-us").is_empty(), "no instance available");
-                counts.fetch_add(1, Ordering::Relaxed);
+                call_count.fetch_add(1, Ordering::Relaxed);
                 thread::sleep(Duration::from_millis(20));
             }
         });
-        Self { is_over, calls, calling }
+        Self { stop_flag, calls, handle }
     }
 
     fn stop(self) {
-        self.is_over.store(true, Ordering::Relaxed);
-        self.calling.join().expect("caller panicked");
+        self.stop_flag.store(true, Ordering::Relaxed);
+        self.handle.join().expect("caller panicked");
         assert!(self.calls.load(Ordering::Relaxed) > 10);
     }
 }
 
 #[test]
-fn callers_change_sides_and_come_back_while_nodes_and_a_whole_site_are_lost() {
-    let (mut eu, mut us) = (founded(1), founded(3));
+fn callers_fail_over_and_back_despite_node_and_site_loss() {
+    let (mut eu, mut us) = (configure_cluster(1), configure_cluster(3));
     replicate(&mut eu, &us, "eu");
     replicate(&mut us, &eu, "us");
     eu.start_nodes();
     us.start_nodes();
-    let (here, there) = (eu.addrs()[0], us.addrs());
+    let (eu_addr, us_addrs) = (eu.addrs()[0], us.addrs());
     let document = |id: &str, ip: &str| Document::new("ORDERS", id).set("ipAddr", ip.into());
-    let (home, away) = (document("home", "10.1.0.1"), document("away", "10.2.0.1"));
-    assert_eq!(home.register().expect(here).status, 204);
-    assert_eq!(away.register().expect(there[0]).status, 204);
-    until_orders(here, "/eureka/lane-us", &["away"]);
-    until_orders(there[0], "/eureka/lane-eu", &["home"]);
-    assert_eq!(orders(here, "/eureka/else-us"), ["home"]);
-    let caller = Caller::start(here);
+    let (local, remote) = (document("home", "10.1.0.1"), document("away", "10.2.0.1"));
+    assert_eq!(local.register().expect(eu_addr).status, 204);
+    assert_eq!(remote.register().expect(us_addrs[0]).status, 204);
+    wait_for_orders(eu_addr, "/eureka/lane-us", &["away"]);
+    wait_for_orders(us_addrs[0], "/eureka/lane-eu", &["home"]);
+    assert_eq!(orders(eu_addr, "/eureka/else-us"), ["home"]);
+    let caller = FailoverCaller::start(eu_addr);
 
-    assert_eq!(home.cancel().expect(here).status, 200);
-    until_orders(here, "/eureka/else-us", &["away"]);
-    until_orders(there[1], "/eureka/else-eu", &["away"]);
-    assert_eq!(home.register().expect(here).status, 204);
-    until_orders(here, "/eureka/else-us", &["home"]);
+    assert_eq!(local.cancel().expect(eu_addr).status, 200);
+    wait_for_orders(eu_addr, "/eureka/else-us", &["away"]);
+    wait_for_orders(us_addrs[1], "/eureka/else-eu", &["away"]);
+    assert_eq!(local.register().expect(eu_addr).status, 204);
+    wait_for_orders(eu_addr, "/eureka/else-us", &["home"]);
 
     // The first URL is now unreachable, so replication fails over to the next one.
     us.nodes[0].kill();
     let second = document("second", "10.1.0.2");
-    assert_eq!(second.register().expect(here).status, 204);
-    until_orders(there[1], "/eureka/lane-eu", &["home", "second"]);
+    assert_eq!(second.register().expect(eu_addr).status, 204);
+    wait_for_orders(us_addrs[1], "/eureka/lane-eu", &["home", "second"]);
 
     us.nodes.iter_mut().skip(1).for_each(|node| node.kill());
-    assert_eq!(second.cancel().expect(here).status, 200);
-    assert_eq!(orders(here, "/eureka/else-us"), ["home"]);
-    assert_eq!(orders(here, "/eureka/lane-us"), ["away"], "site loss should look like a partition");
+    assert_eq!(second.cancel().expect(eu_addr).status, 200);
+    assert_eq!(orders(eu_addr, "/eureka/else-us"), ["home"]);
+    assert_eq!(orders(eu_addr, "/eureka/lane-us"), ["away"], "site loss should look like a partition");
     us.start_nodes();
-    until_orders(there[2], "/eureka/lane-eu", &["home"]);
+    wait_for_orders(us_addrs[2], "/eureka/lane-eu", &["home"]);
     caller.stop();
 
     // Neither site replicates the other's instances back.
-    for addr in [here, there[0]] {
+    for addr in [eu_addr, us_addrs[0]] {
         let all = Request::get("/eureka/with-lanes/apps").accept_json().expect(addr).text();
         assert!(!all.contains("-LANE-EU-LANE-") && !all.contains("-LANE-US-LANE-"), "{all}");
     }

@@ -12,10 +12,10 @@ const WRITES: usize = 500;
 const INSTANCES_PER_CLIENT: usize = 10;
 
 #[test]
-fn a_follower_that_lacks_purged_entries_catches_up_by_a_snapshot_while_the_others_serve() {
+fn lagging_follower_catches_up_from_snapshot_without_downtime() {
     let mut cluster = Cluster::start_with(3, &["--snapshot-entries", "100", "--snapshot-keep-entries", "20"]);
     let follower = cluster.follower();
-    let before = cluster.settled()[follower].last_log_index.expect("last log index");
+    let before = cluster.wait_converged()[follower].last_log_index.expect("last log index");
     cluster.nodes[follower].kill();
     let leader = cluster.leader();
     let addr = cluster.addrs()[leader];
@@ -24,10 +24,10 @@ fn a_follower_that_lacks_purged_entries_catches_up_by_a_snapshot_while_the_other
         assert_eq!(document.register().expect(addr).status, 204, "write {number}");
     }
     // Once both have purged, no log contains the entries that the follower needs.
-    let others: Vec<usize> = (0..3).filter(|place| *place != follower).collect();
+    let others: Vec<usize> = (0..3).filter(|index| *index != follower).collect();
     until("both peers have purged the missed entries", || {
-        for place in &others {
-            let view = cluster.nodes[*place].view()?;
+        for index in &others {
+            let view = cluster.nodes[*index].view()?;
             if view.purged_index <= Some(before + 1) {
                 return Err(format!("{view:?} has entry {}", before + 1));
             }
@@ -39,12 +39,12 @@ fn a_follower_that_lacks_purged_entries_catches_up_by_a_snapshot_while_the_other
     let caught_up = AtomicBool::new(false);
     let served: Vec<usize> = thread::scope(|scope| {
         let clients: Vec<_> =
-            others.iter().map(|place| client(scope, addrs[*place], *place, &caught_up)).collect();
+            others.iter().map(|index| spawn_client(scope, addrs[*index], *index, &caught_up)).collect();
         let node = &mut cluster.nodes[follower];
         node.start();
         node.wait_ready();
         caught_up.store(true, Ordering::Relaxed);
-        clients.into_iter().map(|client| client.join().expect("client panicked")).collect()
+        clients.into_iter().map(|handle| handle.join().expect("client panicked")).collect()
     });
     assert!(served.iter().all(|rounds| *rounds > 0), "a client made no progress: {served:?}");
 
@@ -54,11 +54,11 @@ fn a_follower_that_lacks_purged_entries_catches_up_by_a_snapshot_while_the_other
     assert!(caught_up.purged_index > Some(before), "log was not purged: {caught_up:?}");
     let registries: Vec<_> = cluster.addrs().into_iter().map(applications).collect();
     assert_eq!(registries[follower]["SNAPSHOT"].len(), 100);
-    for place in others {
+    for index in others {
         assert!(
-            registries[follower].contains_key(&app_of(place)),
+            registries[follower].contains_key(&app_of(index)),
             "missing concurrent writes to node {}",
-            place + 1
+            index + 1
         );
     }
     assert!(registries.iter().all(|registry| *registry == registries[0]), "registries differ");
@@ -71,26 +71,26 @@ fn a_follower_that_lacks_purged_entries_catches_up_by_a_snapshot_while_the_other
 
 /// Spawns a thread that registers, reads and renews at one node until `done` is set. It yields the number of
 /// rounds, and panics on an unexpected response.
-fn client<'scope>(
+fn spawn_client<'scope>(
     scope: &'scope Scope<'scope, '_>,
     addr: SocketAddr,
-    place: usize,
+    index: usize,
     done: &'scope AtomicBool,
 ) -> ScopedJoinHandle<'scope, usize> {
     scope.spawn(move || {
         let mut rounds = 0;
         while !done.load(Ordering::Relaxed) {
             let id = format!("i-{}", rounds % INSTANCES_PER_CLIENT);
-            let document = Document::new(&app_of(place), &id);
-            assert_eq!(document.register().expect(addr).status, 204, "{id} at node {}", place + 1);
-            assert_eq!(document.read().expect(addr).status, 200, "{id} at node {}", place + 1);
-            assert_eq!(document.renew().expect(addr).status, 200, "{id} at node {}", place + 1);
+            let document = Document::new(&app_of(index), &id);
+            assert_eq!(document.register().expect(addr).status, 204, "{id} at node {}", index + 1);
+            assert_eq!(document.read().expect(addr).status, 200, "{id} at node {}", index + 1);
+            assert_eq!(document.renew().expect(addr).status, 200, "{id} at node {}", index + 1);
             rounds += 1;
         }
         rounds
     })
 }
 
-fn app_of(place: usize) -> String {
-    format!("MEANWHILE-{place}")
+fn app_of(index: usize) -> String {
+    format!("MEANWHILE-{index}")
 }

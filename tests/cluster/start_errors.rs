@@ -7,62 +7,62 @@ use std::process::Output;
 use rs_registry_testkit::{Cluster, NodeSpec, free_addr};
 
 #[test]
-fn the_http_port_is_in_use() {
-    let (cluster, mut spec) = fresh();
+fn fails_if_http_port_is_in_use() {
+    let (cluster, mut spec) = setup();
     let taken = TcpListener::bind(free_addr()).expect("bind");
     spec.http = taken.local_addr().expect("local address");
-    assert_refuses(&spec, &spec.http.to_string());
+    assert_startup_fails(&spec, &spec.http.to_string());
     drop(cluster);
 }
 
 #[test]
-fn the_peer_port_is_in_use() {
-    let (cluster, mut spec) = fresh();
+fn fails_if_peer_port_is_in_use() {
+    let (cluster, mut spec) = setup();
     let taken = TcpListener::bind(free_addr()).expect("bind");
     spec.peer = taken.local_addr().expect("local address");
     spec.initial_cluster = format!("{}={}", spec.id, spec.peer);
-    assert_refuses(&spec, &spec.peer.to_string());
+    assert_startup_fails(&spec, &spec.peer.to_string());
     drop(cluster);
 }
 
 #[test]
-fn the_data_directory_is_a_file() {
-    let (cluster, mut spec) = fresh();
+fn fails_if_data_dir_is_a_file() {
+    let (cluster, mut spec) = setup();
     spec.data_dir = cluster.scratch("a-file");
     fs::write(&spec.data_dir, "not a directory").expect("write file");
-    assert_refuses(&spec, "a-file");
+    assert_startup_fails(&spec, "a-file");
 }
 
 #[test]
-fn the_data_directory_is_that_of_another_node() {
-    let (mut cluster, mut spec) = fresh();
+fn fails_if_data_dir_belongs_to_another_node() {
+    let (mut cluster, mut spec) = setup();
     spec.data_dir = cluster.nodes[0].spec.data_dir.clone();
     cluster.nodes[0].kill();
     spec.id = 7;
     spec.initial_cluster = format!("7={}", spec.peer);
-    assert_refuses(&spec, &spec.data_dir.display().to_string());
+    assert_startup_fails(&spec, &spec.data_dir.display().to_string());
     cluster.nodes[0].start();
     cluster.nodes[0].wait_ready();
 }
 
 #[test]
-fn the_data_directory_is_in_use() {
-    let (cluster, mut spec) = fresh();
+fn fails_if_data_dir_is_in_use() {
+    let (cluster, mut spec) = setup();
     spec.data_dir = cluster.nodes[0].spec.data_dir.clone();
-    assert_refuses(&spec, &spec.data_dir.display().to_string());
+    assert_startup_fails(&spec, &spec.data_dir.display().to_string());
     assert_eq!(rs_registry_testkit::Request::get("/readyz").expect(cluster.addrs()[0]).status, 200);
 }
 
 #[test]
-fn the_cluster_lacks_the_node() {
-    let (cluster, mut spec) = fresh();
+fn fails_if_node_is_not_in_initial_cluster() {
+    let (cluster, mut spec) = setup();
     spec.initial_cluster = format!("8={}", spec.peer);
-    assert_refuses(&spec, &spec.initial_cluster);
+    assert_startup_fails(&spec, &spec.initial_cluster);
     drop(cluster);
 }
 
 /// Starts a node and returns it with the spec of a second, non-conflicting node.
-fn fresh() -> (Cluster, NodeSpec) {
+fn setup() -> (Cluster, NodeSpec) {
     let cluster = Cluster::start(1);
     let peer = free_addr();
     let spec = NodeSpec {
@@ -77,13 +77,13 @@ fn fresh() -> (Cluster, NodeSpec) {
     (cluster, spec)
 }
 
-fn assert_refuses(spec: &NodeSpec, named: &str) {
+fn assert_startup_fails(spec: &NodeSpec, expected: &str) {
     let output = run(spec);
-    let errors = String::from_utf8_lossy(&output.stderr);
-    assert_eq!(output.status.code(), Some(1), "{}: {errors}", output.status);
-    let reported: Vec<&str> = errors.lines().filter(|line| !line.trim().is_empty()).collect();
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert_eq!(output.status.code(), Some(1), "{}: {stderr}", output.status);
+    let reported: Vec<&str> = stderr.lines().filter(|line| !line.trim().is_empty()).collect();
     assert_eq!(reported.len(), 1, "expected one line on stderr: {reported:#?}");
-    assert!(reported[0].contains(named), "{named} not found in {}", reported[0]);
+    assert!(reported[0].contains(expected), "{expected} not found in {}", reported[0]);
 }
 
 /// Runs a server that is expected to exit, and kills it if it does not.
@@ -91,15 +91,15 @@ fn run(spec: &NodeSpec) -> Output {
     let child =
         spec.command().stdout(std::process::Stdio::null()).stderr(std::process::Stdio::piped()).spawn();
     let mut child = child.expect("spawn server");
-    let ended = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
+    let exited = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
         rs_registry_testkit::until("the server exits", || {
             child.try_wait().expect("poll child").ok_or_else(|| "still running".to_owned())
         })
     }));
-    if ended.is_err() {
+    if exited.is_err() {
         child.kill().expect("kill server");
     }
     let output = child.wait_with_output().expect("read server output");
-    assert!(ended.is_ok(), "server did not exit: {}", String::from_utf8_lossy(&output.stderr));
+    assert!(exited.is_ok(), "server did not exit: {}", String::from_utf8_lossy(&output.stderr));
     output
 }

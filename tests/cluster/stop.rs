@@ -3,7 +3,7 @@
 use rs_registry_testkit::{Cluster, Document, until};
 
 #[test]
-fn a_leader_transfers_leadership_before_it_exits_with_0() {
+fn leader_transfers_leadership_before_clean_exit() {
     let mut cluster = Cluster::start(3);
     let leader = cluster.leader();
     let document = Document::new("STOP", "i-1");
@@ -24,14 +24,14 @@ fn a_leader_transfers_leadership_before_it_exits_with_0() {
 }
 
 #[test]
-fn a_single_node_exits_with_0() {
+fn single_node_exits_cleanly() {
     let mut cluster = Cluster::start(1);
     let status = cluster.nodes[0].terminate();
     assert_eq!(status.code(), Some(0), "{status}");
 }
 
 #[test]
-fn a_node_that_was_frozen_works_again() {
+fn frozen_leader_catches_up_after_resume() {
     let mut cluster = Cluster::start(3);
     let leader = cluster.leader();
     cluster.nodes[leader].pause();

@@ -3,20 +3,20 @@
 use std::os::unix::net::UnixDatagram;
 use std::time::Duration;
 
-use rs_registry_testkit::{Cluster, uninterrupted};
+use rs_registry_testkit::{Cluster, retry_on_eintr};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const READ_TIMEOUT: Duration = Duration::from_secs(60);
 
-struct Manager(UnixDatagram);
+struct FakeSystemd(UnixDatagram);
 
-impl Manager {
+impl FakeSystemd {
     /// Reads notifications until a line starts with `prefix`.
-    fn expect(&self, wanted: &str) {
+    fn wait_for(&self, prefix: &str) {
         let mut received = Vec::new();
-        while !received.iter().any(|line: &String| line.starts_with(wanted)) {
+        while !received.iter().any(|line: &String| line.starts_with(prefix)) {
             let mut message = [0; 1024];
-            let length = uninterrupted(|| self.0.recv(&mut message))
-                .unwrap_or_else(|error| panic!("{wanted}: {error}, after {received:?}"));
+            let length = retry_on_eintr(|| self.0.recv(&mut message))
+                .unwrap_or_else(|error| panic!("{prefix}: {error}, after {received:?}"));
             received.extend(String::from_utf8_lossy(&message[..length]).lines().map(str::to_owned));
         }
     }
@@ -26,23 +26,24 @@ impl Manager {
 fn systemd_is_notified_of_readiness_status_watchdog_and_stop() {
     let mut cluster = Cluster::start(2);
     let path = cluster.scratch("notify");
-    let manager = Manager(UnixDatagram::bind(&path).expect("bind notify socket"));
-    manager.0.set_read_timeout(Some(PATIENCE)).expect("set read timeout");
+    let systemd = FakeSystemd(UnixDatagram::bind(&path).expect("bind notify socket"));
+    systemd.0.set_read_timeout(Some(READ_TIMEOUT)).expect("set read timeout");
     for node in &mut cluster.nodes {
         node.kill();
     }
-    let supervised = [("NOTIFY_SOCKET", path.display().to_string()), ("WATCHDOG_USEC", "400000".to_owned())];
+    let systemd_env = [("NOTIFY_SOCKET", path.display().to_string()), ("WATCHDOG_USEC", "400000".to_owned())];
     cluster.nodes[0].spec.environment =
-        supervised.map(|(name, value)| (name.to_owned(), value)).into_iter().collect();
+        systemd_env.map(|(name, value)| (name.to_owned(), value)).into_iter().collect();
 
     // READY must not depend on a quorum, because systemd may wait for it before starting the next node.
     cluster.nodes[0].start();
-    manager.expect("READY=1");
-    manager.expect("WATCHDOG=1");
+    systemd.wait_for("READY=1");
+    systemd.wait_for("WATCHDOG=1");
     cluster.nodes[1].start();
     cluster.nodes[0].wait_ready();
-    let standing = if cluster.leader() == 0 { "STATUS=leader in term" } else { "STATUS=follower of node 2" };
-    manager.expect(standing);
+    let role_status =
+        if cluster.leader() == 0 { "STATUS=leader in term" } else { "STATUS=follower of node 2" };
+    systemd.wait_for(role_status);
     assert_eq!(cluster.nodes[0].terminate().code(), Some(0));
-    manager.expect("STOPPING=1");
+    systemd.wait_for("STOPPING=1");
 }

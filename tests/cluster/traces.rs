@@ -15,36 +15,36 @@ use opentelemetry_proto::tonic::common::v1::any_value::Value;
 use opentelemetry_proto::tonic::trace::v1::Span;
 use opentelemetry_proto::tonic::trace::v1::span::SpanKind;
 use opentelemetry_proto::tonic::trace::v1::status::StatusCode;
-use rs_registry_testkit::{Cluster, Document, Request, Samples, free_addr, until};
+use rs_registry_testkit::{Cluster, Document, MetricSamples, Request, free_addr, until};
 use tokio::runtime::Runtime;
 use tonic::transport::Server;
 use tonic::{Request as Call, Response as Answer, Status};
 
-const TRACE: &str = "4bf92f3577b34da6a3ce929d0e0e4736";
-const CALLER: &str = "00f067aa0ba902b7";
+const TRACE_ID: &str = "4bf92f3577b34da6a3ce929d0e0e4736";
+const PARENT_SPAN_ID: &str = "00f067aa0ba902b7";
 /// A one-in-N sampling rate so low that only explicitly sampled requests are traced.
-const SELDOM: &str = "1000000000";
+const SAMPLE_ONE_IN: &str = "1000000000";
 
 /// An OTLP collector that stores every span with the node that exported it.
 #[derive(Clone, Default)]
-struct Collector(Arc<Mutex<Vec<(String, Span)>>>);
+struct FakeCollector(Arc<Mutex<Vec<(String, Span)>>>);
 
 #[tonic::async_trait]
-impl TraceService for Collector {
+impl TraceService for FakeCollector {
     async fn export(&self, call: Call<Sent>) -> Result<Answer<Received>, Status> {
         let mut spans = self.0.lock().expect("spans");
-        for sent in call.into_inner().resource_spans {
-            let attributes = sent.resource.unwrap_or_default().attributes;
+        for resource_spans in call.into_inner().resource_spans {
+            let attributes = resource_spans.resource.unwrap_or_default().attributes;
             let node = attributes.into_iter().find(|attribute| attribute.key == "service.instance.id");
             let node = format!("{:?}", node.and_then(|node| node.value).and_then(|value| value.value));
-            let of_node = sent.scope_spans.into_iter().flat_map(|scope| scope.spans);
-            spans.extend(of_node.map(|span| (node.clone(), span)));
+            let node_spans = resource_spans.scope_spans.into_iter().flat_map(|scope| scope.spans);
+            spans.extend(node_spans.map(|span| (node.clone(), span)));
         }
         Ok(Answer::new(Received::default()))
     }
 }
 
-impl Collector {
+impl FakeCollector {
     /// Starts the collector. It listens until the runtime is dropped.
     fn start() -> (Self, SocketAddr, Runtime) {
         let runtime = Runtime::new().expect("build runtime");
@@ -54,18 +54,18 @@ impl Collector {
         (collector, addr, runtime)
     }
 
-    fn named(&self, name: &str) -> Vec<(String, Span)> {
+    fn spans_named(&self, name: &str) -> Vec<(String, Span)> {
         self.0.lock().expect("spans").iter().filter(|(_, span)| span.name == name).cloned().collect()
     }
 
     /// Waits for a span with this name and asserts that there is exactly one.
-    fn until_named(&self, name: &str) -> (String, Span) {
-        let mut found = until(&format!("a {name} span is exported"), || match self.named(name) {
+    fn wait_for_span(&self, name: &str) -> (String, Span) {
+        let mut matching = until(&format!("a {name} span is exported"), || match self.spans_named(name) {
             none if none.is_empty() => Err(format!("{:#?}", self.0.lock().expect("spans"))),
-            found => Ok(found),
+            matching => Ok(matching),
         });
-        assert_eq!(found.len(), 1, "{found:#?}");
-        found.remove(0)
+        assert_eq!(matching.len(), 1, "{matching:#?}");
+        matching.remove(0)
     }
 }
 
@@ -82,16 +82,16 @@ fn hex(bytes: &[u8]) -> String {
 }
 
 fn traced(request: Request, sampled: bool) -> Request {
-    request.header("traceparent", &format!("00-{TRACE}-{CALLER}-0{}", u8::from(sampled)))
+    request.header("traceparent", &format!("00-{TRACE_ID}-{PARENT_SPAN_ID}-0{}", u8::from(sampled)))
 }
 
 fn cluster(endpoint: &str, size: u64) -> Cluster {
-    Cluster::start_with(size, &["--otlp-endpoint", endpoint, "--otlp-sample-one-in", SELDOM])
+    Cluster::start_with(size, &["--otlp-endpoint", endpoint, "--otlp-sample-one-in", SAMPLE_ONE_IN])
 }
 
 #[test]
-fn a_write_at_a_follower_is_one_trace_to_the_leaders_disk() {
-    let (collector, addr, _runtime) = Collector::start();
+fn follower_write_is_traced_to_leader_log() {
+    let (collector, addr, _runtime) = FakeCollector::start();
     let mut cluster = cluster(&format!("http://{addr}"), 3);
     let addrs = cluster.addrs();
     let follower = cluster.follower();
@@ -101,16 +101,16 @@ fn a_write_at_a_follower_is_one_trace_to_the_leaders_disk() {
     assert_eq!(Document::new("TRACED", "i-3").register().expect(addrs[follower]).status, 204);
     assert_eq!(traced(document.register(), true).expect(addrs[follower]).status, 204);
 
-    let (asked, register) = collector.until_named("register");
-    let (forwarder, forward) = collector.until_named("forward batch");
-    let (leader, propose) = collector.until_named("propose batch");
-    let (writer, append) = collector.until_named("append to log");
-    let (applier, apply) = collector.until_named("apply");
-    assert_eq!((&forwarder, &writer, &applier), (&asked, &leader, &leader));
-    assert_ne!(asked, leader);
-    assert_eq!(hex(&register.parent_span_id), CALLER);
+    let (receiver, register) = collector.wait_for_span("register");
+    let (forwarder, forward) = collector.wait_for_span("forward batch");
+    let (leader, propose) = collector.wait_for_span("propose batch");
+    let (writer, append) = collector.wait_for_span("append to log");
+    let (applier, apply) = collector.wait_for_span("apply");
+    assert_eq!((&forwarder, &writer, &applier), (&receiver, &leader, &leader));
+    assert_ne!(receiver, leader);
+    assert_eq!(hex(&register.parent_span_id), PARENT_SPAN_ID);
     assert_eq!(register.kind, SpanKind::Server as i32);
-    let shown: Vec<(&str, String)> =
+    let attributes: Vec<(&str, String)> =
         register.attributes.iter().map(|attribute| (attribute.key.as_str(), text(attribute))).collect();
     let expected = [
         ("http.request.method", "POST"),
@@ -118,23 +118,23 @@ fn a_write_at_a_follower_is_one_trace_to_the_leaders_disk() {
         ("rs_registry.application", "TRACED"),
         ("http.response.status_code", "204"),
     ];
-    assert_eq!(shown, expected.map(|(key, value)| (key, value.to_owned())));
+    assert_eq!(attributes, expected.map(|(key, value)| (key, value.to_owned())));
     let children = [(&register, &forward), (&forward, &propose), (&propose, &append), (&propose, &apply)];
     for (parent, child) in children {
-        assert_eq!(hex(&child.trace_id), TRACE);
+        assert_eq!(hex(&child.trace_id), TRACE_ID);
         assert_eq!(child.parent_span_id, parent.span_id, "{} in {}", child.name, parent.name);
     }
 }
 
 #[test]
-fn the_span_of_a_failed_write_has_an_error() {
-    let (collector, addr, _runtime) = Collector::start();
+fn failed_write_span_has_error_status() {
+    let (collector, addr, _runtime) = FakeCollector::start();
     let mut cluster = cluster(&format!("http://{addr}"), 3);
     let addrs = cluster.addrs();
     cluster.nodes[1].kill();
     cluster.nodes[2].kill();
     assert_eq!(traced(Document::new("TRACED", "i-1").register(), true).expect(addrs[0]).status, 503);
-    let (_, register) = collector.until_named("register");
+    let (_, register) = collector.wait_for_span("register");
     let status = register.status.expect("span status");
     assert_eq!(status.code, StatusCode::Error as i32);
 }
@@ -148,14 +148,14 @@ fn renew_until_dropped(addr: SocketAddr, spans: f64) {
         for _ in 0..100 {
             assert_eq!(renewal.expect(addr).status, 200);
         }
-        let dropped = Samples::scrape(addr).value("rs_registry_trace_spans_total{outcome=\"dropped\"}");
+        let dropped = MetricSamples::scrape(addr).value("rs_registry_trace_spans_total{outcome=\"dropped\"}");
         if dropped > spans { Ok(()) } else { Err(format!("{dropped}")) }
     });
-    assert_eq!(Samples::scrape(addr).value("rs_registry_trace_spans_total{outcome=\"sent\"}"), 0.0);
+    assert_eq!(MetricSamples::scrape(addr).value("rs_registry_trace_spans_total{outcome=\"sent\"}"), 0.0);
 }
 
 #[test]
-fn a_collector_that_refuses_spans_delays_no_request_and_is_logged_once() {
+fn unreachable_collector_does_not_block_requests_and_is_logged_once() {
     let mut cluster = cluster(&format!("http://{}", free_addr()), 1);
     // More than one export batch, so the export fails twice.
     renew_until_dropped(cluster.addrs()[0], 512.0);
@@ -165,9 +165,9 @@ fn a_collector_that_refuses_spans_delays_no_request_and_is_logged_once() {
 }
 
 #[test]
-fn a_collector_that_hangs_delays_no_request() {
-    let silent = TcpListener::bind("127.0.0.1:0").expect("bind");
-    let mut cluster = cluster(&format!("http://{}", silent.local_addr().expect("local address")), 1);
+fn hanging_collector_does_not_block_requests() {
+    let unresponsive = TcpListener::bind("127.0.0.1:0").expect("bind");
+    let mut cluster = cluster(&format!("http://{}", unresponsive.local_addr().expect("local address")), 1);
     renew_until_dropped(cluster.addrs()[0], 0.0);
     assert!(cluster.nodes[0].terminate().success());
 }

@@ -5,23 +5,23 @@ use std::fs;
 use std::path::Path;
 use std::process::ExitCode;
 
-use rs_registry_core::cluster::StorageFormats;
+use rs_registry_core::cluster::StorageFormatRange;
 use rs_registry_testkit::{
-    Cluster, Document, Node, NodeSpec, Program, Request, applications, free_addr, until,
+    Cluster, Document, Node, NodeBinary, NodeSpec, Request, applications, free_addr, until,
 };
 
-/// Entry point for [`Program::Next`] nodes.
+/// Entry point for [`NodeBinary::Next`] nodes.
 #[test]
 #[ignore = "runs as a node's program, started by other tests"]
 fn as_the_next_program() {
-    let words = std::env::var("NEXT_PROGRAM_WORDS").expect("command line variable is set");
-    let words: Vec<std::ffi::OsString> = serde_json::from_str::<Vec<String>>(&words)
+    let args = std::env::var("NEXT_PROGRAM_WORDS").expect("command line variable is set");
+    let args: Vec<std::ffi::OsString> = serde_json::from_str::<Vec<String>>(&args)
         .expect("words")
         .into_iter()
         .map(std::ffi::OsString::from)
         .collect();
-    let ended = rs_registry::cli::run_with(words, StorageFormats::THIS.and_the_next());
-    std::process::exit(i32::from(ended != ExitCode::SUCCESS));
+    let exit_code = rs_registry::cli::run_with(args, StorageFormatRange::SUPPORTED.with_next_format());
+    std::process::exit(i32::from(exit_code != ExitCode::SUCCESS));
 }
 
 fn format(node: &Node) -> u64 {
@@ -39,20 +39,20 @@ fn register(node: &Node, id: &str) {
 }
 
 /// Stops a node with SIGTERM and restarts it with a different binary.
-fn replace_program(cluster: &mut Cluster, place: usize, program: Program) {
-    let node = &mut cluster.nodes[place];
+fn restart_with_binary(cluster: &mut Cluster, index: usize, binary: NodeBinary) {
+    let node = &mut cluster.nodes[index];
     assert!(node.terminate().success(), "{}", node.log());
-    node.spec.program = program;
+    node.spec.binary = binary;
     node.start();
     node.wait_ready();
 }
 
-fn copy(from: &Path, to: &Path) {
+fn copy_dir(from: &Path, to: &Path) {
     fs::create_dir_all(to).expect("create directory");
     for entry in fs::read_dir(from).expect("read directory") {
         let entry = entry.expect("directory entry");
         if entry.file_type().expect("file type").is_dir() {
-            copy(&entry.path(), &to.join(entry.file_name()))
+            copy_dir(&entry.path(), &to.join(entry.file_name()))
         } else {
             fs::copy(entry.path(), to.join(entry.file_name())).expect("copy file");
         }
@@ -60,33 +60,33 @@ fn copy(from: &Path, to: &Path) {
 }
 
 #[test]
-fn programs_are_replaced_one_by_one_and_the_format_is_raised_when_all_know_it() {
-    let this = u64::from(StorageFormats::THIS.newest().number());
+fn rolling_upgrade_raises_format_once_all_nodes_support_it() {
+    let current = u64::from(StorageFormatRange::SUPPORTED.newest().number());
     let mut cluster = Cluster::start(3);
     register(&cluster.nodes[0], "of-old");
     let last = cluster.follower();
-    let others: Vec<usize> = (0..3).filter(|place| *place != last).collect();
-    for place in others {
-        replace_program(&mut cluster, place, Program::Next);
-        register(&cluster.nodes[place], &format!("at-{place}"));
-        register(&cluster.nodes[last], &format!("while-{place}-is-new"));
+    let others: Vec<usize> = (0..3).filter(|index| *index != last).collect();
+    for index in others {
+        restart_with_binary(&mut cluster, index, NodeBinary::Next);
+        register(&cluster.nodes[index], &format!("at-{index}"));
+        register(&cluster.nodes[last], &format!("while-{index}-is-new"));
     }
     // Rollback is still possible while the leader runs the new version.
-    replace_program(&mut cluster, last, Program::Built);
+    restart_with_binary(&mut cluster, last, NodeBinary::Current);
     assert!(cluster.leader() != last, "restarted node should not be the leader");
     register(&cluster.nodes[last], "mixed");
     cluster.assert_states_equal();
-    assert!(cluster.nodes.iter().all(|node| format(node) == this));
+    assert!(cluster.nodes.iter().all(|node| format(node) == current));
 
     assert!(cluster.nodes[last].terminate().success());
-    let (data_dir, kept) = (cluster.nodes[last].spec.data_dir.clone(), cluster.scratch("kept"));
-    copy(&data_dir, &kept);
-    cluster.nodes[last].spec.program = Program::Next;
+    let (data_dir, saved_copy) = (cluster.nodes[last].spec.data_dir.clone(), cluster.scratch("kept"));
+    copy_dir(&data_dir, &saved_copy);
+    cluster.nodes[last].spec.binary = NodeBinary::Next;
     cluster.nodes[last].start();
     cluster.nodes[last].wait_ready();
     until("all nodes use the next format", || {
         let formats: Vec<u64> = cluster.nodes.iter().map(format).collect();
-        (formats == [this + 1; 3]).then_some(()).ok_or(format!("{formats:?}"))
+        (formats == [current + 1; 3]).then_some(()).ok_or(format!("{formats:?}"))
     });
     for number in 0..9 {
         register(&cluster.nodes[number % 3], &format!("new-{number}"));
@@ -96,18 +96,18 @@ fn programs_are_replaced_one_by_one_and_the_format_is_raised_when_all_know_it() 
 
     // Rollback is no longer possible: the old version rejects the data directory.
     assert!(cluster.nodes[last].terminate().success());
-    let refused = start_old(&mut cluster.nodes[last]);
-    assert!(refused.contains(&format!("its data uses storage format {}", this + 1)), "{refused}");
-    assert!(refused.contains("upgrade to the version that the cluster runs"), "{refused}");
+    let rejection = start_old_version(&mut cluster.nodes[last]);
+    assert!(rejection.contains(&format!("its data uses storage format {}", current + 1)), "{rejection}");
+    assert!(rejection.contains("upgrade to the version that the cluster runs"), "{rejection}");
 
     // Given an older copy of its data directory, it rejects the entries that its peers send.
     fs::remove_dir_all(&data_dir).expect("removed");
-    fs::rename(&kept, &data_dir).expect("restore data directory");
+    fs::rename(&saved_copy, &data_dir).expect("restore data directory");
     // Restart the peers: the leader remembers this node's log position and would reject a shorter log.
-    let others = (0..3).filter(|place| *place != last);
-    others.clone().for_each(|place| cluster.nodes[place].kill());
-    others.clone().for_each(|place| cluster.nodes[place].start());
-    others.for_each(|place| cluster.nodes[place].wait_ready());
+    let others = (0..3).filter(|index| *index != last);
+    others.clone().for_each(|index| cluster.nodes[index].kill());
+    others.clone().for_each(|index| cluster.nodes[index].start());
+    others.for_each(|index| cluster.nodes[index].wait_ready());
     cluster.nodes[last].start();
     until("the node reports that it needs an upgrade", || {
         let ready = Request::get("/readyz").send(cluster.nodes[last].spec.http);
@@ -118,18 +118,18 @@ fn programs_are_replaced_one_by_one_and_the_format_is_raised_when_all_know_it() 
             .ok_or(text)
     });
     cluster.nodes[last].kill();
-    cluster.nodes[last].spec.program = Program::Next;
+    cluster.nodes[last].spec.binary = NodeBinary::Next;
     cluster.nodes[last].start();
     cluster.nodes[last].wait_ready();
     cluster.assert_states_equal();
 
     // A node running the old version cannot join either.
-    assert_old_newcomer_is_refused(&cluster);
+    assert_old_version_cannot_join(&cluster);
 }
 
 /// Starts a node with the old version, which must fail, and returns its error output.
-fn start_old(node: &mut Node) -> String {
-    node.spec.program = Program::Built;
+fn start_old_version(node: &mut Node) -> String {
+    node.spec.binary = NodeBinary::Current;
     let before = node.log().len();
     node.start();
     until("the old version exits", || node.exited().ok_or_else(|| "still running".to_owned()).map(drop));
@@ -138,7 +138,7 @@ fn start_old(node: &mut Node) -> String {
     message
 }
 
-fn assert_old_newcomer_is_refused(cluster: &Cluster) {
+fn assert_old_version_cannot_join(cluster: &Cluster) {
     let peer = free_addr();
     let spec = &cluster.nodes[0].spec;
     let new = Node::spawn(NodeSpec {
@@ -149,15 +149,16 @@ fn assert_old_newcomer_is_refused(cluster: &Cluster) {
         log_file: cluster.scratch("newcomer.log"),
         initial_cluster: format!("{},4={peer}", spec.initial_cluster),
         extra_flags: vec!["--join".to_owned()],
-        program: Program::Built,
+        binary: NodeBinary::Current,
         ..spec.clone()
     });
     until("the new node listens", || new.log().contains("serving").then_some(()).ok_or(new.log()));
     let member = serde_json::json!({"node_id": 4, "peer_addr": peer.to_string()});
     until("the old version is rejected", || {
-        let answer = Request::post("/api/cluster/members").json(member.to_string()).expect(spec.http);
-        let text = answer.text();
-        let refused = answer.status == 409 && text.contains("upgrade to the version that the cluster runs");
-        refused.then_some(()).ok_or(format!("{} {text}", answer.status))
+        let response = Request::post("/api/cluster/members").json(member.to_string()).expect(spec.http);
+        let text = response.text();
+        let is_rejected =
+            response.status == 409 && text.contains("upgrade to the version that the cluster runs");
+        is_rejected.then_some(()).ok_or(format!("{} {text}", response.status))
     });
 }

@@ -10,30 +10,30 @@ use rs_registry_testkit::{Cluster, Document, Request, applications, until};
 use serde_json::{Value, json};
 
 /// Instance statuses, keyed by application and instance ID.
-type Known = BTreeMap<(String, String), String>;
+type InstanceStatuses = BTreeMap<(String, String), String>;
 
 /// An `EventSource`-style client that tracks the last event ID and the state built from the events.
-struct Watcher {
+struct SseWatcher {
     query: &'static str,
     stream: Option<TcpStream>,
-    heard: Vec<u8>,
+    buffer: Vec<u8>,
     last_id: Option<String>,
     first_id: Option<String>,
-    known: Known,
+    statuses: InstanceStatuses,
     resets: usize,
     bookmarks: usize,
     retry: Option<u64>,
 }
 
-impl Watcher {
+impl SseWatcher {
     fn new(query: &'static str) -> Self {
         Self {
             query,
             stream: None,
-            heard: Vec::new(),
+            buffer: Vec::new(),
             last_id: None,
             first_id: None,
-            known: Known::new(),
+            statuses: InstanceStatuses::new(),
             resets: 0,
             bookmarks: 0,
             retry: None,
@@ -51,7 +51,7 @@ impl Watcher {
             request = request.header("Last-Event-ID", id);
         }
         stream.write_all(&request.bytes(addr)).map_err(|error| error.to_string())?;
-        self.heard.clear();
+        self.buffer.clear();
         self.stream = Some(stream);
         Ok(())
     }
@@ -59,22 +59,22 @@ impl Watcher {
     /// Processes any available data. Returns `false` at the end of the stream.
     fn read(&mut self) -> bool {
         let Some(stream) = &mut self.stream else { return false };
-        let mut piece = [0; 64 * 1024];
-        match stream.read(&mut piece) {
+        let mut chunk = [0; 64 * 1024];
+        match stream.read(&mut chunk) {
             Ok(0) => self.stream = None,
-            Ok(length) => self.heard.extend_from_slice(&piece[..length]),
+            Ok(length) => self.buffer.extend_from_slice(&chunk[..length]),
             Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => {}
             Err(_) => self.stream = None,
         }
         // Each event is its own chunk, so chunk sizes only appear on lines between events.
-        while let Some(end) = self.heard.windows(2).position(|end| end == b"\n\n") {
-            let event = self.heard.drain(..end + 2).collect::<Vec<u8>>();
-            self.take(&String::from_utf8(event).expect("UTF-8"));
+        while let Some(end) = self.buffer.windows(2).position(|end| end == b"\n\n") {
+            let event = self.buffer.drain(..end + 2).collect::<Vec<u8>>();
+            self.handle_event(&String::from_utf8(event).expect("UTF-8"));
         }
         self.stream.is_some()
     }
 
-    fn take(&mut self, event: &str) {
+    fn handle_event(&mut self, event: &str) {
         let field = |name: &str| event.lines().find_map(|line| line.strip_prefix(name)).map(str::to_owned);
         self.retry = field("retry: ").map(|ms| ms.parse().expect("milliseconds")).or(self.retry);
         if let Some(id) = field("id: ") {
@@ -86,10 +86,10 @@ impl Watcher {
         match name.as_str() {
             "snapshot" => data["instances"].as_array().expect("instances").iter().for_each(|it| self.put(it)),
             "put" => self.put(&data),
-            "delete" => assert!(self.known.remove(&names(&data)).is_some(), "{data} was never put"),
+            "delete" => assert!(self.statuses.remove(&instance_key(&data)).is_some(), "{data} was never put"),
             "reset" => {
                 self.resets += 1;
-                self.known.clear();
+                self.statuses.clear();
             }
             "bookmark" => self.bookmarks += 1,
             "end" => assert_eq!(data["position"].as_str(), self.last_id.as_deref()),
@@ -98,17 +98,21 @@ impl Watcher {
     }
 
     fn put(&mut self, instance: &Value) {
-        self.known.insert(names(instance), instance["status"].as_str().expect("status").to_owned());
+        self.statuses.insert(instance_key(instance), instance["status"].as_str().expect("status").to_owned());
     }
 
     /// Reads until the watcher's state matches the node's, reconnecting as needed.
-    fn until_current(&mut self, addr: SocketAddr, what: &str) {
-        until(what, || {
+    fn wait_until_synced(&mut self, addr: SocketAddr, description: &str) {
+        until(description, || {
             if !self.read() {
                 self.connect(addr)?;
             }
-            let shown = shown_up(addr);
-            if self.known == shown { Ok(()) } else { Err(format!("{:?} instead of {shown:?}", self.known)) }
+            let expected = up_instances(addr);
+            if self.statuses == expected {
+                Ok(())
+            } else {
+                Err(format!("{:?} instead of {expected:?}", self.statuses))
+            }
         });
     }
 }
@@ -118,12 +122,12 @@ fn index(position: &str) -> Option<u64> {
     position.split(['-', '.']).next().and_then(|index| index.parse().ok())
 }
 
-fn names(instance: &Value) -> (String, String) {
+fn instance_key(instance: &Value) -> (String, String) {
     let text = |name: &str| instance[name].as_str().expect(name).to_owned();
     (text("app"), text("id"))
 }
 
-fn shown_up(addr: SocketAddr) -> Known {
+fn up_instances(addr: SocketAddr) -> InstanceStatuses {
     let instances = |(app, instances): (String, BTreeMap<String, Value>)| {
         let status = |instance: &Value| instance["status"].as_str().expect("status").to_owned();
         instances.into_iter().map(move |(id, instance)| ((app.clone(), id), status(&instance)))
@@ -134,73 +138,73 @@ fn shown_up(addr: SocketAddr) -> Known {
 pub fn register(addr: SocketAddr, app: &str, id: &str, status: &str) {
     let document = Document::new(app, id).lease_secs(3600).set("status", status.into());
     until("an instance is registered", || match document.register().send(addr) {
-        Ok(answer) if answer.status == 204 => Ok(()),
+        Ok(response) if response.status == 204 => Ok(()),
         other => Err(format!("{other:?}")),
     });
 }
 
 #[test]
-fn a_watcher_that_comes_and_goes_misses_nothing() {
+fn reconnecting_watcher_misses_no_events() {
     let mut cluster = Cluster::start(3);
     let addrs = cluster.addrs();
     register(addrs[0], "ORDERS", "a", "UP");
     register(addrs[0], "ORDERS", "b", "DOWN");
-    let mut watcher = Watcher::new("status=up");
-    watcher.until_current(addrs[0], "the initial state arrives");
+    let mut watcher = SseWatcher::new("status=up");
+    watcher.wait_until_synced(addrs[0], "the initial state arrives");
 
     register(addrs[1], "ORDERS", "b", "UP");
     register(addrs[1], "ORDERS", "a", "DOWN");
-    watcher.until_current(addrs[0], "instances enter and leave the filter");
+    watcher.wait_until_synced(addrs[0], "instances enter and leave the filter");
 
     watcher.stream = None;
     register(addrs[2], "ORDERS", "a", "UP");
     Document::new("ORDERS", "b").cancel().expect(addrs[2]);
-    watcher.until_current(addrs[1], "the watch resumes on another node");
+    watcher.wait_until_synced(addrs[1], "the watch resumes on another node");
 
     cluster.nodes[1].pause();
     for number in 0..50 {
         register(addrs[0], "BILLING", &format!("i-{number}"), "UP");
     }
     cluster.nodes[1].resume();
-    watcher.until_current(addrs[1], "the watcher catches up after a pause");
+    watcher.wait_until_synced(addrs[1], "the watcher catches up after a pause");
 
     cluster.nodes[1].kill();
     register(addrs[0], "BILLING", "i-7", "DOWN");
-    watcher.until_current(addrs[2], "the watcher catches up after failover");
+    watcher.wait_until_synced(addrs[2], "the watcher catches up after failover");
     assert_eq!(watcher.resets, 0, "watch should resume without a reset");
 
     cluster.nodes.iter_mut().for_each(|node| node.kill());
     cluster.start_nodes();
     register(addrs[0], "BILLING", "i-8", "DOWN");
-    watcher.until_current(addrs[0], "the watcher catches up after a full restart");
+    watcher.wait_until_synced(addrs[0], "the watcher catches up after a full restart");
     register(addrs[0], "ORDERS", "c", "UP");
-    watcher.until_current(addrs[0], "new events arrive");
+    watcher.wait_until_synced(addrs[0], "new events arrive");
 }
 
 #[test]
-fn a_client_that_lost_the_connection_during_a_snapshot_gets_the_whole_state() {
+fn disconnect_during_snapshot_resends_full_state() {
     let cluster = Cluster::start(1);
     let addr = cluster.addrs()[0];
     ["a", "b", "c"].iter().for_each(|id| register(addr, "ORDERS", id, "UP"));
-    let mut watcher = Watcher::new("");
-    watcher.until_current(addr, "the initial state arrives");
+    let mut watcher = SseWatcher::new("");
+    watcher.wait_until_synced(addr, "the initial state arrives");
     let id_during_the_snapshot = watcher.first_id.take().expect("event ID before the snapshot");
-    let left = watcher.known.pop_first().expect("at least one instance");
-    watcher.known = Known::from([left]);
+    let first_instance = watcher.statuses.pop_first().expect("at least one instance");
+    watcher.statuses = InstanceStatuses::from([first_instance]);
     (watcher.stream, watcher.last_id) = (None, Some(id_during_the_snapshot));
     Document::new("ORDERS", "a").cancel().expect(addr);
-    watcher.until_current(addr, "the partial snapshot is replaced");
+    watcher.wait_until_synced(addr, "the partial snapshot is replaced");
 }
 
 #[test]
-fn a_position_that_the_cluster_never_had_gets_a_reset() {
+fn unknown_position_triggers_reset() {
     let cluster = Cluster::start(1);
     let addr = cluster.addrs()[0];
     register(addr, "ORDERS", "a", "UP");
-    let mut watcher = Watcher::new("app=orders");
-    watcher.known.insert(("ORDERS".to_owned(), "of the former cluster".to_owned()), "UP".to_owned());
+    let mut watcher = SseWatcher::new("app=orders");
+    watcher.statuses.insert(("ORDERS".to_owned(), "of the former cluster".to_owned()), "UP".to_owned());
     watcher.last_id = Some("999999999-1".to_owned());
-    watcher.until_current(addr, "the watch is reset");
+    watcher.wait_until_synced(addr, "the watch is reset");
     assert_eq!(watcher.resets, 1);
     let readers = Request::get("/api/readers").expect(addr).value();
     let index = readers["readers"][0]["index"].as_u64().expect("index");
@@ -208,51 +212,55 @@ fn a_position_that_the_cluster_never_had_gets_a_reset() {
 }
 
 #[test]
-fn a_position_of_another_cluster_gets_a_reset() {
+fn position_from_another_cluster_triggers_reset() {
     let cluster = Cluster::start(1);
     let addr = cluster.addrs()[0];
     register(addr, "ORDERS", "a", "UP");
-    let marked = until("positions include the cluster ID", || {
+    let with_cluster_id = until("positions include the cluster ID", || {
         let position = poll(addr, "")["position"].as_str().expect("position").to_owned();
         if position.contains('.') { Ok(position) } else { Err(position) }
     });
-    let plain = marked.split('.').next().expect("position without cluster ID");
-    for (position, is_reset) in [(&*marked, false), (plain, false), (&format!("{plain}.1234567"), true)] {
-        let answer = poll(addr, &format!("wait=100ms&position={position}"));
-        assert_eq!(answer["reset"], json!(is_reset), "{position}");
+    let plain = with_cluster_id.split('.').next().expect("position without cluster ID");
+    for (position, is_reset) in
+        [(&*with_cluster_id, false), (plain, false), (&format!("{plain}.1234567"), true)]
+    {
+        let response = poll(addr, &format!("wait=100ms&position={position}"));
+        assert_eq!(response["reset"], json!(is_reset), "{position}");
     }
 }
 
 #[test]
-fn watchers_do_not_stay_at_a_node_that_learns_of_no_changes() {
+fn isolated_node_disconnects_watchers() {
     let mut cluster = Cluster::start(3);
     let (leader, addrs) = (cluster.leader(), cluster.addrs());
-    let (left, addr) = ((leader + 1) % 3, addrs[(leader + 1) % 3]);
+    let (survivor, addr) = ((leader + 1) % 3, addrs[(leader + 1) % 3]);
     register(addr, "ORDERS", "a", "UP");
-    let mut watcher = Watcher::new("");
-    watcher.until_current(addr, "the initial state arrives");
-    (0..3).filter(|place| *place != left).for_each(|place| cluster.nodes[place].kill());
+    let mut watcher = SseWatcher::new("");
+    watcher.wait_until_synced(addr, "the initial state arrives");
+    (0..3)
+        .filter(|node_index| *node_index != survivor)
+        .for_each(|node_index| cluster.nodes[node_index].kill());
 
     until("the stream closes", || if watcher.read() { Err("still open".to_owned()) } else { Ok(()) });
     // This node may have the newest state available, so it serves that to new watchers.
-    let mut new = Watcher::new("");
-    new.until_current(addr, "a new watcher gets the state without a quorum");
+    let mut new = SseWatcher::new("");
+    new.wait_until_synced(addr, "a new watcher gets the state without a quorum");
     // It must not roll back a watcher that has seen a newer state on another node.
-    let known = watcher.last_id.as_deref().and_then(index).expect("index");
-    watcher.last_id = Some(format!("{}-1", known + 1000));
+    let last_index = watcher.last_id.as_deref().and_then(index).expect("index");
+    watcher.last_id = Some(format!("{}-1", last_index + 1000));
     watcher.connect(addr).expect("connect");
     while watcher.read() {}
-    assert_eq!((watcher.resets, watcher.known.len()), (0, 1));
-    let query = format!("/api/watch?position={}", known + 1000);
+    assert_eq!((watcher.resets, watcher.statuses.len()), (0, 1));
+    let query = format!("/api/watch?position={}", last_index + 1000);
     assert_eq!(Request::get(&query).expect(addr).status, 503);
 }
 
 #[test]
-fn streams_end_when_the_node_stops_and_say_when_to_come_back() {
+fn shutdown_closes_streams_with_retry_hint() {
     let mut cluster = Cluster::start(1);
     let addr = cluster.addrs()[0];
-    let mut watcher = Watcher::new("");
-    watcher.until_current(addr, "the watch is established");
+    let mut watcher = SseWatcher::new("");
+    watcher.wait_until_synced(addr, "the watch is established");
     until("the snapshot is complete", || {
         watcher.read();
         watcher.last_id.clone().ok_or_else(|| "nothing".to_owned())
@@ -266,13 +274,13 @@ fn streams_end_when_the_node_stops_and_say_when_to_come_back() {
 }
 
 pub fn poll(addr: SocketAddr, query: &str) -> Value {
-    let answer = Request::get(&format!("/api/watch?{query}")).expect(addr);
-    assert_eq!(answer.status, 200, "{query}: {}", answer.text());
-    answer.value()
+    let response = Request::get(&format!("/api/watch?{query}")).expect(addr);
+    assert_eq!(response.status, 200, "{query}: {}", response.text());
+    response.value()
 }
 
 #[test]
-fn a_long_poll_returns_with_changes_of_its_own_application() {
+fn long_poll_wakes_only_for_its_application() {
     let cluster = Cluster::start(1);
     let addr = cluster.addrs()[0];
     register(addr, "ORDERS", "a", "UP");
@@ -289,13 +297,13 @@ fn a_long_poll_returns_with_changes_of_its_own_application() {
     assert!(!waiting.is_finished(), "long poll was woken by another application");
     let changed = Instant::now();
     Document::new("ORDERS", "a").cancel().expect(addr);
-    let (answer, at) = waiting.join().expect("response");
-    assert!(at - changed < Duration::from_secs(5));
-    assert_eq!(answer["events"], json!([{"event": "delete", "app": "ORDERS", "id": "a"}]));
-    assert_eq!(answer["reset"], json!(false));
+    let (response, returned_at) = waiting.join().expect("response");
+    assert!(returned_at - changed < Duration::from_secs(5));
+    assert_eq!(response["events"], json!([{"event": "delete", "app": "ORDERS", "id": "a"}]));
+    assert_eq!(response["reset"], json!(false));
 
     // The position advances even without matching events, so it stays within the retained history.
-    let next = answer["position"].as_str().expect("position");
+    let next = response["position"].as_str().expect("position");
     register(addr, "BILLING", "c", "UP");
     let quiet = poll(addr, &format!("app=ORDERS&wait=100ms&position={next}"));
     assert_eq!(quiet["events"], json!([]));
@@ -307,13 +315,13 @@ fn a_long_poll_returns_with_changes_of_its_own_application() {
 }
 
 #[test]
-fn a_watcher_is_a_reader_that_drains_wait_for() {
+fn watcher_counts_as_reader_for_drains() {
     let cluster = Cluster::start(1);
     let addr = cluster.addrs()[0];
     register(addr, "ORDERS", "a", "UP");
     register(addr, "ORDERS", "b", "UP");
-    let mut watcher = Watcher::new("app=orders");
-    watcher.until_current(addr, "the watch is established");
+    let mut watcher = SseWatcher::new("app=orders");
+    watcher.wait_until_synced(addr, "the watch is established");
     let readers = || Request::get("/api/readers").expect(addr).value();
     until("the watcher is listed with its position", || {
         watcher.read();

@@ -10,34 +10,34 @@ use rs_registry_testkit::{Cluster, Document, until};
 use serde_json::{Value, json};
 
 /// A webhook endpoint that fails its first requests with a large 503 page and accepts the rest.
-pub struct Receiver {
+pub struct WebhookReceiver {
     pub addr: SocketAddr,
     pub requests: Arc<Mutex<Vec<(String, Value)>>>,
 }
 
-impl Receiver {
-    pub fn start(refused: usize) -> Self {
+impl WebhookReceiver {
+    pub fn start(initial_failures: usize) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").expect("bind");
         let (addr, requests) = (listener.local_addr().expect("local address"), Arc::default());
         let received: Arc<Mutex<Vec<(String, Value)>>> = Arc::clone(&requests);
         thread::spawn(move || {
             for (number, stream) in listener.incoming().enumerate() {
-                let (head, body) = receive(stream.as_ref().expect("accept"));
-                let (status, page) = if number < refused {
+                let (head, body) = read_request(stream.as_ref().expect("accept"));
+                let (status, page) = if number < initial_failures {
                     ("503 Service Unavailable", "sorry ".repeat(20_000))
                 } else {
                     ("204 No Content", String::new())
                 };
-                if number >= refused {
+                if number >= initial_failures {
                     received.lock().expect("lock poisoned").push((head, body));
                 }
                 let head = format!(
                     "HTTP/1.1 {status}\r\nContent-Length: {}\r\nConnection: close\r\n\r\n",
                     page.len()
                 );
-                let answer = head + &page;
+                let response = head + &page;
                 // The node may have been killed in the meantime.
-                drop(stream.expect("accept").write_all(answer.as_bytes()));
+                drop(stream.expect("accept").write_all(response.as_bytes()));
             }
         });
         Self { addr, requests }
@@ -53,13 +53,13 @@ impl Receiver {
     }
 }
 
-pub fn receive(mut stream: &TcpStream) -> (String, Value) {
-    let mut heard = Vec::new();
+pub fn read_request(mut stream: &TcpStream) -> (String, Value) {
+    let mut received = Vec::new();
     loop {
-        let mut piece = [0; 16 * 1024];
-        let length = stream.read(&mut piece).unwrap_or_default();
-        heard.extend_from_slice(&piece[..length]);
-        let text = String::from_utf8_lossy(&heard).into_owned();
+        let mut buffer = [0; 16 * 1024];
+        let length = stream.read(&mut buffer).unwrap_or_default();
+        received.extend_from_slice(&buffer[..length]);
+        let text = String::from_utf8_lossy(&received).into_owned();
         if let Some((head, body)) = text.split_once("\r\n\r\n")
             && let Ok(body) = serde_json::from_str(body)
         {
@@ -72,8 +72,8 @@ pub fn receive(mut stream: &TcpStream) -> (String, Value) {
 }
 
 #[test]
-fn a_webhook_gets_every_event_in_order_also_from_the_next_leader() {
-    let receiver = Receiver::start(1);
+fn events_are_delivered_in_order_across_failover() {
+    let receiver = WebhookReceiver::start(1);
     let dir = tempfile::tempdir().expect("create temp dir");
     let (secret, config) = (dir.path().join("secret"), dir.path().join("webhooks.toml"));
     fs::write(&secret, "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw\n").expect("write secret");
@@ -104,7 +104,7 @@ fn a_webhook_gets_every_event_in_order_also_from_the_next_leader() {
     }
     cluster.nodes[leader].kill();
     until("the instance is deregistered", || match one.cancel().send(addr) {
-        Ok(answer) if matches!(answer.status, 200 | 404) => Ok(()),
+        Ok(response) if matches!(response.status, 200 | 404) => Ok(()),
         other => Err(format!("{other:?}")),
     });
     assert_eq!(two.cancel().expect(addr).status, 200);
@@ -121,8 +121,8 @@ fn a_webhook_gets_every_event_in_order_also_from_the_next_leader() {
 
 /// Chat services reject unknown fields, so the payload contains only the text.
 #[test]
-fn a_chat_gets_the_text_alone_of_the_applications_that_it_wants() {
-    let chat = Receiver::start(0);
+fn text_format_delivers_only_selected_applications() {
+    let chat = WebhookReceiver::start(0);
     let dir = tempfile::tempdir().expect("create temp dir");
     let config = dir.path().join("webhooks.toml");
     let table = format!(

@@ -25,11 +25,11 @@ use tower::service_fn;
 
 use super::drain::drain;
 
-const ENDPOINTS: &str = "type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment";
-const LIMIT: Duration = Duration::from_secs(60);
+const ENDPOINTS_TYPE_URL: &str = "type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment";
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// An ADS client that subscribes to the endpoints of one resource and only acknowledges on request.
-pub struct Client {
+pub struct XdsClient {
     runtime: Runtime,
     name: &'static str,
     channel: Channel,
@@ -39,13 +39,13 @@ pub struct Client {
 
 /// TLS and authorization settings for connecting to a node.
 #[derive(Debug, Clone, Default)]
-pub struct Access {
+pub struct XdsConnectOptions {
     pub tls: Option<Arc<ClientConfig>>,
     pub authorization: Option<String>,
 }
 
-impl Client {
-    pub fn open(addr: SocketAddr, name: &'static str, access: &Access) -> Result<Self, Status> {
+impl XdsClient {
+    pub fn open(addr: SocketAddr, name: &'static str, options: &XdsConnectOptions) -> Result<Self, Status> {
         let runtime = Runtime::new().expect("build runtime");
         let (requests, received) = mpsc::unbounded_channel();
         let node = Node { id: "billing-1".to_owned(), user_agent_name: "gRPC".to_owned(), ..Node::default() };
@@ -55,12 +55,12 @@ impl Client {
             received.recv().await.map(|request| (request, received))
         });
         let mut request = Request::new(received);
-        if let Some(authorization) = &access.authorization {
+        if let Some(authorization) = &options.authorization {
             let value = authorization.parse().expect("ASCII");
             request.metadata_mut().insert("authorization", value);
         }
         let opened = runtime.block_on(async {
-            let channel = connect(addr, access.tls.clone()).await;
+            let channel = connect(addr, options.tls.clone()).await;
             let mut client = AggregatedDiscoveryServiceClient::new(channel.clone());
             client.stream_aggregated_resources(request).await.map(|responses| (channel, responses))
         });
@@ -69,7 +69,7 @@ impl Client {
     }
 
     /// Opens a second stream, reconnecting if the node closed the connection. Returns the error code, if any.
-    fn refusal_of_another(&self) -> Option<Code> {
+    fn second_stream_error(&self) -> Option<Code> {
         let mut client = AggregatedDiscoveryServiceClient::new(self.channel.clone());
         let opened = client.stream_aggregated_resources(stream::pending());
         self.runtime.block_on(opened).err().map(|status| status.code())
@@ -77,10 +77,10 @@ impl Client {
 
     /// Returns the endpoint ports and the nonce of the next response.
     pub fn next(&mut self) -> Result<(Vec<u32>, String), Status> {
-        let next = async { timeout(LIMIT, self.responses.message()).await };
+        let next = async { timeout(RESPONSE_TIMEOUT, self.responses.message()).await };
         let response = self.runtime.block_on(next).expect("response timed out")?.expect("stream ended");
-        let found = response.resources.iter().map(|found| ClusterLoadAssignment::decode(&*found.value));
-        let ports = found.flat_map(|assignment| {
+        let decoded = response.resources.iter().map(|decoded| ClusterLoadAssignment::decode(&*decoded.value));
+        let ports = decoded.flat_map(|assignment| {
             let localities = assignment.expect("endpoints").endpoints;
             let endpoints = localities.into_iter().flat_map(|locality| locality.lb_endpoints);
             endpoints.filter_map(|endpoint| Some(endpoint.endpoint?.address?.socket_address?.port_value))
@@ -88,7 +88,7 @@ impl Client {
         Ok((ports.collect(), response.nonce))
     }
 
-    pub fn confirm(&self, nonce: &str) {
+    pub fn ack(&self, nonce: &str) {
         self.requests.send(request(self.name, nonce)).expect("the stream is open");
     }
 }
@@ -96,7 +96,7 @@ impl Client {
 fn request(name: &str, nonce: &str) -> DiscoveryRequest {
     DiscoveryRequest {
         resource_names: vec![name.to_owned()],
-        type_url: ENDPOINTS.to_owned(),
+        type_url: ENDPOINTS_TYPE_URL.to_owned(),
         response_nonce: nonce.to_owned(),
         ..DiscoveryRequest::default()
     }
@@ -123,77 +123,78 @@ fn instance(app: &str, id: &str, port: u16) -> Document {
 }
 
 #[test]
-fn a_drain_waits_until_a_grpc_program_has_confirmed_it() {
+fn drain_waits_for_xds_ack() {
     let cluster = Cluster::start(3);
     let addrs = cluster.addrs();
     let (old, new) = (instance("ORDERS", "o-1", 8001), instance("ORDERS", "o-2", 8002));
     for document in [&old, &new, &instance("BILLING", "b-1", 8003)] {
         assert_eq!(document.register().expect(addrs[0]).status, 204);
     }
-    let mut caller = Client::open(addrs[1], "orders", &Access::default()).expect("open stream");
+    let mut caller = XdsClient::open(addrs[1], "orders", &XdsConnectOptions::default()).expect("open stream");
     let mut nonce = String::new();
     // The client may subscribe before this node has both instances.
-    while let Ok((ports, number)) = caller.next() {
-        caller.confirm(&number);
-        nonce = number;
+    while let Ok((ports, new_nonce)) = caller.next() {
+        caller.ack(&new_nonce);
+        nonce = new_nonce;
         if ports == [8001, 8002] {
             break;
         }
     }
     // A client of another service does not block the drain, even though it never acknowledges.
-    let mut other = Client::open(addrs[2], "billing", &Access::default()).expect("open stream");
+    let mut other = XdsClient::open(addrs[2], "billing", &XdsConnectOptions::default()).expect("open stream");
     other.next().expect("endpoints");
 
-    let late = drain(&old, "&settle=0s&timeout=2s").expect(addrs[0]);
-    assert_eq!(late.status, 504, "{}", late.text());
-    let behind = &late.value()["behind"];
+    let timed_out = drain(&old, "&settle=0s&timeout=2s").expect(addrs[0]);
+    assert_eq!(timed_out.status, 504, "{}", timed_out.text());
+    let behind = &timed_out.value()["behind"];
     assert_eq!(behind.as_array().map(Vec::len), Some(1), "{behind}");
     assert_eq!(behind[0]["name"], "127.0.0.1 (gRPC billing-1)", "{behind}");
 
-    let (_, number) = caller.next().expect("endpoint update");
-    assert_ne!(number, nonce);
-    caller.confirm(&number);
+    let (_, new_nonce) = caller.next().expect("endpoint update");
+    assert_ne!(new_nonce, nonce);
+    caller.ack(&new_nonce);
     let drained = drain(&old, "&settle=0s&timeout=20s").expect(addrs[0]);
     assert_eq!(drained.status, 200, "{}", drained.text());
 }
 
 /// Python, C++, Ruby and PHP clients open one stream per service, all on a single connection.
 #[test]
-fn a_program_may_call_many_services() {
+fn client_can_open_many_streams_on_one_connection() {
     const STREAMS: usize = 40;
     let cluster = Cluster::start(1);
-    let first = Client::open(cluster.addrs()[0], "orders", &Access::default()).expect("open stream");
-    let answers = (0..STREAMS).map(|n| {
+    let first =
+        XdsClient::open(cluster.addrs()[0], "orders", &XdsConnectOptions::default()).expect("open stream");
+    let results = (0..STREAMS).map(|n| {
         let mut client = AggregatedDiscoveryServiceClient::new(first.channel.clone());
         async move {
             let requests = stream::iter([request(&format!("service-{n}"), "")]).chain(stream::pending());
             let mut responses = client.stream_aggregated_resources(requests).await?.into_inner();
-            let answer = responses.message().await?;
-            Ok::<_, Status>((responses, answer.is_some()))
+            let reply = responses.message().await?;
+            Ok::<_, Status>((responses, reply.is_some()))
         }
     });
-    let answers = first.runtime.block_on(async { timeout(LIMIT, join_all(answers)).await });
-    let answers = answers.expect("responses timed out");
-    assert!(answers.into_iter().all(|answer| answer.is_ok_and(|(_, has_come)| has_come)));
+    let results = first.runtime.block_on(async { timeout(RESPONSE_TIMEOUT, join_all(results)).await });
+    let results = results.expect("responses timed out");
+    assert!(results.into_iter().all(|reply| reply.is_ok_and(|(_, received)| received)));
 }
 
 #[test]
-fn a_node_without_places_sends_grpc_programs_to_others() {
+fn node_at_stream_limit_forces_clients_to_fail_over() {
     let cluster = Cluster::start_with(1, &["--max-xds-streams=1"]);
     let addr = cluster.addrs()[0];
-    let open = || Client::open(addr, "orders", &Access::default());
+    let open = || XdsClient::open(addr, "orders", &XdsConnectOptions::default());
     let mut first = open().expect("open stream");
     assert!(first.next().expect("response").0.is_empty());
-    assert_eq!(first.refusal_of_another(), Some(Code::ResourceExhausted));
+    assert_eq!(first.second_stream_error(), Some(Code::ResourceExhausted));
     // The client would retry this node forever if it could reuse the connection or open a new one.
-    until("the connection is closed", || match first.refusal_of_another() {
+    until("the connection is closed", || match first.second_stream_error() {
         Some(code) if code != Code::ResourceExhausted => Ok(()),
         other => Err(format!("{other:?}")),
     });
     assert_ne!(open().err().map(|status| status.code()), Some(Code::ResourceExhausted));
 
     assert_eq!(instance("ORDERS", "o-1", 8001).register().expect(addr).status, 204);
-    first.confirm("1");
+    first.ack("1");
     assert_eq!(first.next().expect("existing stream stays open").0, [8001]);
     drop(first);
     until("a stream slot is free", || open().map(drop).map_err(|status| status.to_string()));

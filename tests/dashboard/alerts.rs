@@ -4,14 +4,14 @@ use std::fs;
 
 use rs_registry_testkit::Cluster;
 
-use super::{browse, given, people};
+use super::{people, run_browser_script, script_params};
 
 /// Runs one scenario of `browser/headline.js` on an empty registry.
 fn check_headline(scenario: &str) {
     let cluster = Cluster::start(1);
-    let mut given = given(&cluster);
-    given["scenario"] = scenario.into();
-    browse("headline.js", &given);
+    let mut params = script_params(&cluster);
+    params["scenario"] = scenario.into();
+    run_browser_script("headline.js", &params);
 }
 
 #[test]
@@ -66,27 +66,27 @@ fn a_lane_is_hidden_by_default_and_raises_no_alert() {
 #[ignore = "needs Chromium: tests/dashboard/run.sh"]
 fn alerts_can_be_dismissed_acknowledged_and_silenced() {
     let cluster = Cluster::start(1);
-    browse("alert_actions.js", &given(&cluster));
+    run_browser_script("alert_actions.js", &script_params(&cluster));
 }
 
 #[test]
 #[ignore = "needs Chromium: tests/dashboard/run.sh"]
 fn truncated_lists_show_how_many_more_there_are() {
     let cluster = Cluster::start(1);
-    browse("limits.js", &given(&cluster));
+    run_browser_script("limits.js", &script_params(&cluster));
 }
 
 #[test]
 #[ignore = "needs Chromium: tests/dashboard/run.sh"]
 fn a_limited_user_can_act_only_on_their_own_applications() {
     let dir = tempfile::tempdir().expect("failed to create temp dir");
-    let (file, hash) = (dir.path().join("auth.toml"), users::hashed(users::PASSWORD));
+    let (file, hash) = (dir.path().join("auth.toml"), users::hash_secret(users::PASSWORD));
     let user =
         |name, role| format!("[[user]]\nname = \"{name}\"\npassword_hash = \"{hash}\"\nrole = \"{role}\"\n");
     let users = format!("{}{}applications = [\"SHOP-*\"]\n", user("admin", "admin"), user("team", "write"));
     fs::write(&file, users).expect("failed to write auth file");
-    let cluster = Cluster::start_prepared(1, |specs| users::know(&mut specs[0], &file));
-    let mut given = given(&cluster);
-    given["password"] = users::PASSWORD.into();
-    browse("permissions.js", &given);
+    let cluster = Cluster::start_prepared(1, |specs| users::enable_auth(&mut specs[0], &file));
+    let mut params = script_params(&cluster);
+    params["password"] = users::PASSWORD.into();
+    run_browser_script("permissions.js", &params);
 }

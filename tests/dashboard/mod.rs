@@ -18,28 +18,37 @@ use serde_json::{Value, json};
 
 /// The directory where `run.sh` installs the browser automation modules. The scripts are copied there because
 /// Node resolves modules relative to the script.
-static THERE: LazyLock<PathBuf> = LazyLock::new(|| {
-    let here = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let there = here.join("target/dashboard");
-    let scripts = there.join("browser");
+static BROWSER_DIR: LazyLock<PathBuf> = LazyLock::new(|| {
+    let manifest_dir = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let browser_dir = manifest_dir.join("target/dashboard");
+    let scripts = browser_dir.join("browser");
     fs::create_dir_all(&scripts).expect("failed to create script directory");
-    for entry in fs::read_dir(here.join("tests/dashboard/browser")).expect("failed to list scripts") {
+    for entry in fs::read_dir(manifest_dir.join("tests/dashboard/browser")).expect("failed to list scripts") {
         let entry = entry.expect("failed to read directory entry");
         fs::copy(entry.path(), scripts.join(entry.file_name())).expect("failed to copy script");
     }
-    there
+    browser_dir
 });
 
 /// Long election timeouts, so that Chromium's CPU-heavy startup does not trigger a leader change.
-const STEADY: [&str; 4] = ["--election-timeout-min-ms", "3000", "--election-timeout-max-ms", "5000"];
+const STABLE_LEADER_FLAGS: [&str; 4] =
+    ["--election-timeout-min-ms", "3000", "--election-timeout-max-ms", "5000"];
 
 /// Runs a script from `browser/` with JSON parameters.
-fn browse(script: &str, given: &Value) {
+fn run_browser_script(script: &str, script_params: &Value) {
     let mut command = Command::new("node");
-    command.arg(THERE.join("browser").join(script)).env("GIVEN", given.to_string()).env("PICTURES", &*THERE);
+    command
+        .arg(BROWSER_DIR.join("browser").join(script))
+        .env("GIVEN", script_params.to_string())
+        .env("PICTURES", &*BROWSER_DIR);
     let output = command.output().expect("failed to run node; install it with tests/dashboard/run.sh");
-    let printed = [output.stdout, output.stderr].concat();
-    assert!(output.status.success(), "{script}: {}\n{}", output.status, String::from_utf8_lossy(&printed));
+    let combined_output = [output.stdout, output.stderr].concat();
+    assert!(
+        output.status.success(),
+        "{script}: {}\n{}",
+        output.status,
+        String::from_utf8_lossy(&combined_output)
+    );
 }
 
 fn url(addr: SocketAddr) -> String {
@@ -77,7 +86,7 @@ fn register_services(addr: SocketAddr) {
     }
 }
 
-fn given(cluster: &Cluster) -> Value {
+fn script_params(cluster: &Cluster) -> Value {
     let nodes: Vec<Value> = cluster
         .nodes
         .iter()
@@ -88,23 +97,23 @@ fn given(cluster: &Cluster) -> Value {
 
 #[test]
 #[ignore = "needs Chromium: tests/dashboard/run.sh"]
-fn people_find_what_they_look_for() {
-    let cluster = Cluster::start_with(3, &STEADY);
+fn users_can_search_and_navigate() {
+    let cluster = Cluster::start_with(3, &STABLE_LEADER_FLAGS);
     let addr = cluster.addrs()[0];
     register_services(addr);
-    browse("find.js", &given(&cluster));
+    run_browser_script("find.js", &script_params(&cluster));
 }
 
 #[test]
 #[ignore = "needs Chromium: tests/dashboard/run.sh"]
 fn an_empty_registry_shows_how_to_register_an_instance() {
     let cluster = Cluster::start(2);
-    browse("empty.js", &given(&cluster));
+    run_browser_script("empty.js", &script_params(&cluster));
 }
 
 #[test]
 #[ignore = "needs Chromium: tests/dashboard/run.sh"]
-fn markup_in_registrations_stays_text() {
+fn markup_in_registrations_is_escaped() {
     let cluster = Cluster::start(1);
     let addr = cluster.addrs()[0];
     let script = "<script>window.ran=1</script><img src=http://127.0.0.1:1/x onerror=window.ran=2>";
@@ -130,36 +139,39 @@ fn markup_in_registrations_stays_text() {
         let document = Document::new(app, "i-1").set("metadata", json!({"zone": name, "version": name}));
         assert_eq!(document.register().expect(addr).status, 204, "{name}");
     }
-    browse("hostile.js", &given(&cluster));
+    run_browser_script("hostile.js", &script_params(&cluster));
 }
 
 #[test]
 #[ignore = "needs Chromium: tests/dashboard/run.sh"]
-fn instances_are_taken_out_drained_and_put_back_by_the_keyboard() {
+fn overrides_and_drains_work_from_the_keyboard() {
     let cluster = Cluster::start(1);
     register_services(cluster.addrs()[0]);
-    browse("override.js", &given(&cluster));
+    run_browser_script("override.js", &script_params(&cluster));
     let log = cluster.nodes[0].log();
     let lines = log.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
     let audited: Vec<Value> = lines.filter(|line| line["target"] == "rs_registry::audit").collect();
     for what in ["set_status", "remove_status"] {
-        let of: Vec<_> = audited.iter().filter(|line| line["what"] == what).collect();
-        assert!(of.len() == 6 && of.iter().all(|line| line["outcome"] == "done"), "{what}: {of:?}");
+        let entries: Vec<_> = audited.iter().filter(|line| line["what"] == what).collect();
+        assert!(
+            entries.len() == 6 && entries.iter().all(|line| line["outcome"] == "done"),
+            "{what}: {entries:?}"
+        );
     }
     assert!(audited.iter().any(|line| line["reason"] == "ticket 4711"), "{audited:?}");
 }
 
 #[test]
 #[ignore = "needs Chromium: tests/dashboard/run.sh"]
-fn a_question_knows_the_last_instance_that_is_up_right_after_a_change() {
+fn confirmation_detects_last_up_instance_right_after_a_change() {
     let cluster = Cluster::start(1);
     register_services(cluster.addrs()[0]);
-    browse("remaining.js", &given(&cluster));
+    run_browser_script("remaining.js", &script_params(&cluster));
 }
 
 #[test]
 #[ignore = "needs Chromium: tests/dashboard/run.sh"]
-fn undo_and_cancel_concern_only_what_the_action_changes() {
+fn undo_and_cancel_affect_only_changed_instances() {
     let cluster = Cluster::start(1);
     let addr = cluster.addrs()[0];
     register_services(addr);
@@ -167,20 +179,20 @@ fn undo_and_cancel_concern_only_what_the_action_changes() {
         let document = Document::new("MANY", &format!("many-{number}")).lease_secs(600);
         assert_eq!(document.register().expect(addr).status, 204);
     }
-    browse("undo.js", &given(&cluster));
+    run_browser_script("undo.js", &script_params(&cluster));
 }
 
 #[test]
 #[ignore = "needs Chromium: tests/dashboard/run.sh"]
-fn older_changes_follow_without_a_gap() {
+fn older_changes_load_without_gaps() {
     let cluster = Cluster::start(1);
     register_services(cluster.addrs()[0]);
-    browse("changes.js", &given(&cluster));
+    run_browser_script("changes.js", &script_params(&cluster));
 }
 
 #[test]
 #[ignore = "needs Chromium: tests/dashboard/run.sh"]
-fn instances_that_self_preservation_keeps_are_silent() {
+fn instances_held_by_self_preservation_are_shown_as_overdue() {
     let cluster = Cluster::start(1);
     let addr = cluster.addrs()[0];
     for number in 1..=8 {
@@ -189,13 +201,13 @@ fn instances_that_self_preservation_keeps_are_silent() {
         let document = Document::new("QUIET", &format!("quiet-{number}")).lease_secs(lease_secs);
         assert_eq!(document.register().expect(addr).status, 204);
     }
-    browse("self_preservation.js", &given(&cluster));
+    run_browser_script("self_preservation.js", &script_params(&cluster));
 }
 
 #[test]
 #[ignore = "needs Chromium: tests/dashboard/run.sh"]
 fn a_killed_leader_and_a_lost_quorum_are_shown() {
-    let mut cluster = Cluster::start_with(3, &STEADY);
+    let mut cluster = Cluster::start_with(3, &STABLE_LEADER_FLAGS);
     register_services(cluster.addrs()[0]);
     let killed = watch_from_a_follower(&mut cluster, "failover.js");
     cluster.nodes[killed].restart();
@@ -205,27 +217,27 @@ fn a_killed_leader_and_a_lost_quorum_are_shown() {
 /// Runs a script against a follower's dashboard. Returns the index of the node that was leader beforehand.
 fn watch_from_a_follower(cluster: &mut Cluster, script: &str) -> usize {
     let (leader, follower) = (cluster.leader(), cluster.follower());
-    let mut given = given(cluster);
-    given["leader"] = leader.into();
-    given["follower"] = follower.into();
-    browse(script, &given);
+    let mut script_params = script_params(cluster);
+    script_params["leader"] = leader.into();
+    script_params["follower"] = follower.into();
+    run_browser_script(script, &script_params);
     leader
 }
 
 #[test]
 #[ignore = "needs Chromium: tests/dashboard/run.sh"]
-fn links_and_back_work_as_on_the_web() {
+fn deep_links_and_back_button_work() {
     let cluster = Cluster::start(1);
     register_services(cluster.addrs()[0]);
-    browse("address.js", &given(&cluster));
+    run_browser_script("address.js", &script_params(&cluster));
 }
 
 #[test]
 #[ignore = "needs Chromium: tests/dashboard/run.sh"]
-fn the_page_says_what_its_node_tells() {
+fn page_reflects_reported_node_state() {
     let cluster = Cluster::start(1);
     register_services(cluster.addrs()[0]);
-    browse("told.js", &given(&cluster));
+    run_browser_script("told.js", &script_params(&cluster));
 }
 
 #[test]
@@ -233,20 +245,20 @@ fn the_page_says_what_its_node_tells() {
 fn rows_always_match_the_current_search() {
     let cluster = Cluster::start(1);
     register_services(cluster.addrs()[0]);
-    browse("unanswered.js", &given(&cluster));
+    run_browser_script("unanswered.js", &script_params(&cluster));
 }
 
 #[test]
 #[ignore = "needs Chromium: tests/dashboard/run.sh"]
-fn updates_do_not_move_the_rows_that_somebody_reads() {
+fn live_updates_do_not_shift_visible_rows() {
     let cluster = Cluster::start(1);
     register_services(cluster.addrs()[0]);
-    browse("steady.js", &given(&cluster));
+    run_browser_script("steady.js", &script_params(&cluster));
 }
 
 #[test]
 #[ignore = "needs Chromium: tests/dashboard/run.sh"]
-fn twenty_thousand_instances_need_no_pager_and_no_work() {
+fn list_scales_to_twenty_thousand_instances_without_paging() {
     const INSTANCES: usize = 20_000;
     let cluster = Cluster::start_with(1, &["--max-requests-in-flight", "4096"]);
     let addr = cluster.addrs()[0];
@@ -264,27 +276,27 @@ fn twenty_thousand_instances_need_no_pager_and_no_work() {
             });
         }
     });
-    let mut given = given(&cluster);
-    given["instances"] = INSTANCES.into();
-    browse("many.js", &given);
+    let mut script_params = script_params(&cluster);
+    script_params["instances"] = INSTANCES.into();
+    run_browser_script("many.js", &script_params);
 }
 
 #[test]
 #[ignore = "needs Chromium: tests/dashboard/run.sh"]
-fn a_page_follows_changes_by_the_lines_of_the_manual() {
+fn documented_watch_example_works_in_a_browser() {
     let mut cluster = Cluster::start(1);
     let addr = cluster.addrs()[0];
     register_services(addr);
-    let mut given = given(&cluster);
+    let mut script_params = script_params(&cluster);
     let manual = include_str!("../../docs/watch.md");
     let lines = manual.split("```js\n").nth(1).and_then(|rest| rest.split("```").next());
-    given["lines"] = lines.expect("no JS example").replace("node1:8761", &addr.to_string()).into();
+    script_params["lines"] = lines.expect("no JS example").replace("node1:8761", &addr.to_string()).into();
     thread::scope(|scope| {
-        let browsing = scope.spawn(|| browse("watch.js", &given));
+        let browser_thread = scope.spawn(|| run_browser_script("watch.js", &script_params));
         // The page registers an instance to signal that the node can be restarted.
         let is_ready =
-            || Request::get("/eureka/apps/RESTART").send(addr).is_ok_and(|answer| answer.status == 200);
-        while !browsing.is_finished() && !is_ready() {
+            || Request::get("/eureka/apps/RESTART").send(addr).is_ok_and(|response| response.status == 200);
+        while !browser_thread.is_finished() && !is_ready() {
             thread::sleep(Duration::from_millis(100));
         }
         cluster.nodes[0].restart();
@@ -293,50 +305,51 @@ fn a_page_follows_changes_by_the_lines_of_the_manual() {
 
 #[test]
 #[ignore = "needs Chromium: tests/dashboard/run.sh"]
-fn it_works_below_the_path_of_a_proxy() {
+fn works_behind_a_proxy_path_prefix() {
     let cluster = Cluster::start(1);
     register_services(cluster.addrs()[0]);
-    browse("proxy.js", &given(&cluster));
+    run_browser_script("proxy.js", &script_params(&cluster));
 }
 
 #[test]
 #[ignore = "needs Chromium: tests/dashboard/run.sh"]
 fn eureka_servers_are_shown_with_their_state() {
-    let (server, refuser) = (Cluster::start(1), free_addr());
-    let urls = [server.addrs()[0], refuser].map(|addr| format!("{}eureka", url(addr)));
-    let mut cluster = Cluster::start_with(3, &[&["--eureka-peer", &urls.join(",")], &STEADY[..]].concat());
+    let (server, unreachable_addr) = (Cluster::start(1), free_addr());
+    let urls = [server.addrs()[0], unreachable_addr].map(|addr| format!("{}eureka", url(addr)));
+    let mut cluster =
+        Cluster::start_with(3, &[&["--eureka-peer", &urls.join(",")], &STABLE_LEADER_FLAGS[..]].concat());
     let (leader, follower) = (cluster.leader(), cluster.follower());
     // The last error of the unreachable server names the last instance.
     for id in ["kept-1", "<img src=http://127.0.0.1:1/x onerror=window.ran=1>"] {
         assert_eq!(Document::new("KEPT", id).register().expect(cluster.addrs()[follower]).status, 204);
     }
-    let mut given = given(&cluster);
-    given["leader"] = leader.into();
-    given["follower"] = follower.into();
-    given["server"] = json!({"url": urls[0], "page": url(server.addrs()[0])});
-    given["refuser"] = json!({"url": urls[1], "port": refuser.port()});
-    browse("eureka_servers.js", &given);
+    let mut script_params = script_params(&cluster);
+    script_params["leader"] = leader.into();
+    script_params["follower"] = follower.into();
+    script_params["server"] = json!({"url": urls[0], "page": url(server.addrs()[0])});
+    script_params["refuser"] = json!({"url": urls[1], "port": unreachable_addr.port()});
+    run_browser_script("eureka_servers.js", &script_params);
 }
 
 #[test]
 #[ignore = "needs Chromium: tests/dashboard/run.sh"]
-fn changes_have_the_names_of_users_and_readers_cannot_write() {
+fn changes_show_user_names_and_read_role_cannot_write() {
     let dir = tempfile::tempdir().expect("a directory");
     let links = "Metrics=https://metrics.internal/?app={app},Logs=https://logs.internal/?q={app}+{id}";
     let cluster = users::node(&dir.path().join("auth.toml"), &["--dashboard-links", links]);
     let (addr, writer) = (cluster.addrs()[0], users::basic("writer", users::PASSWORD));
     let document = Document::new("ROLES", "i-1");
     assert_eq!(document.register().with(&writer).expect(addr).status, 204);
-    let mut given = given(&cluster);
-    given["password"] = users::PASSWORD.into();
-    browse("roles.js", &given);
+    let mut script_params = script_params(&cluster);
+    script_params["password"] = users::PASSWORD.into();
+    run_browser_script("roles.js", &script_params);
 }
 
 #[test]
 #[ignore = "needs Chromium: tests/dashboard/run.sh"]
-fn a_page_of_another_site_can_write_nothing() {
+fn cross_site_page_cannot_write() {
     let cluster = Cluster::start(1);
     let addr = cluster.addrs()[0];
-    browse("foreign.js", &given(&cluster));
+    run_browser_script("foreign.js", &script_params(&cluster));
     assert_eq!(Request::get("/eureka/apps/FOREIGN").expect(addr).status, 404);
 }

@@ -12,10 +12,10 @@ use std::time::Duration;
 use rs_registry_testkit::{Cluster, Document, Request, until};
 use serde_json::{Value, json};
 
-use super::{STEADY, browse, register_services, subnet, url};
+use super::{STABLE_LEADER_FLAGS, register_services, run_browser_script, subnet, url};
 
 /// Builds a scenario in which one line of the overview must contain all of `words`.
-fn situation(name: &str, addr: SocketAddr, words: &[&str]) -> Value {
+fn scenario(name: &str, addr: SocketAddr, words: &[&str]) -> Value {
     json!({"situation": name, "url": url(addr), "words": words})
 }
 
@@ -35,42 +35,42 @@ fn register(addr: SocketAddr, document: &Document) {
 fn wait_for_alert(addr: SocketAddr, kind: &str) {
     until(kind, || {
         let health = Request::get("/api/alerts").expect(addr).value();
-        let found = health["alerts"].as_array().into_iter().flatten().any(|alert| alert["kind"] == kind);
-        found.then_some(()).ok_or_else(|| health["alerts"].to_string())
+        let is_firing = health["alerts"].as_array().into_iter().flatten().any(|alert| alert["kind"] == kind);
+        is_firing.then_some(()).ok_or_else(|| health["alerts"].to_string())
     });
 }
 
 /// Starts a single node, registers the standard services, and calls `inject_fault`.
-fn planted(flags: &[&str], plant: impl FnOnce(SocketAddr)) -> Cluster {
+fn start_with_fault(flags: &[&str], inject_fault: impl FnOnce(SocketAddr)) -> Cluster {
     let cluster = Cluster::start_with(1, flags);
     register_services(cluster.addrs()[0]);
-    plant(cluster.addrs()[0]);
+    inject_fault(cluster.addrs()[0]);
     cluster
 }
 
 #[test]
 #[ignore = "needs Chromium: tests/dashboard/run.sh"]
-fn the_first_screen_names_what_is_wrong_with_applications() {
-    let nobody = planted(&[], |addr| {
+fn overview_reports_application_faults() {
+    let all_down = start_with_fault(&[], |addr| {
         for number in [1, 2] {
             register(addr, &instance("CURRENCY", number).set("status", "DOWN".into()));
         }
     });
-    let half = planted(&[], |addr| {
+    let half_expired = start_with_fault(&[], |addr| {
         register(addr, &instance("PRICING", 1));
         register(addr, &instance("PRICING", 2).lease_secs(1));
         wait_for_alert(addr, "instances_expired");
     });
-    let misspelt = planted(&[], |addr| {
+    let misspelled_vip = start_with_fault(&[], |addr| {
         for (number, vip) in [(1, "mailer"), (2, "mialer"), (3, "mailer")] {
             register(addr, &instance("MAILER", number).set("vipAddress", vip.into()));
         }
     });
-    let no_port = planted(&[], |addr| {
+    let no_port = start_with_fault(&[], |addr| {
         register(addr, &instance("MAILER", 1));
         register(addr, &instance("MAILER", 2).set("port", json!({"$": 8080, "@enabled": "false"})));
     });
-    let bad_version = planted(&[], |addr| {
+    let bad_version = start_with_fault(&[], |addr| {
         for (number, version, status) in [(1, "1.0", "UP"), (2, "2.0", "DOWN"), (3, "2.0", "DOWN")] {
             let document = instance("GEO", number).set("metadata", json!({"version": version}));
             register(addr, &document.set("status", status.into()));
@@ -78,43 +78,44 @@ fn the_first_screen_names_what_is_wrong_with_applications() {
     });
     let (forgotten, age) = forgotten_override();
     let addr = |cluster: &Cluster| cluster.addrs()[0];
-    let mut situations = [
-        situation("none up", addr(&nobody), &["CURRENCY has no healthy instances", "2 DOWN"]),
-        situation(
+    let mut scenarios = [
+        scenario("none up", addr(&all_down), &["CURRENCY has no healthy instances", "2 DOWN"]),
+        scenario(
             "half expired",
-            addr(&half),
+            addr(&half_expired),
             &["PRICING lost 1 instance", "Expired: pricing-2", "1 still UP"],
         ),
-        situation("VIP misspelt", addr(&misspelt), &["MAILER", "1 of 3", "mialer"]),
-        situation("port off", addr(&no_port), &["MAILER", "cannot call 1 of 2", "the port is disabled"]),
-        situation("bad version", addr(&bad_version), &["GEO has 1 of 3 instances UP", "run version 2.0"]),
-        situation(
+        scenario("VIP misspelt", addr(&misspelled_vip), &["MAILER", "1 of 3", "mialer"]),
+        scenario("port off", addr(&no_port), &["MAILER", "cannot call 1 of 2", "the port is disabled"]),
+        scenario("bad version", addr(&bad_version), &["GEO has 1 of 3 instances UP", "run version 2.0"]),
+        scenario(
             "forgotten override",
             addr(&forgotten),
             &["BILLING has 1 status override", "billing-1", age],
         ),
     ];
-    situations[1]["asks"] =
+    scenarios[1]["asks"] =
         json!(["Clear expired instances", "PRICING. The cluster forgets its 1 expired instance"]);
     // Not the drained instance, which returns to service with its next registration.
-    situations[5]["asks"] = json!(["Return to service", "billing-1.shop.internal:8080 of BILLING."]);
-    browse("situations.js", &json!({"situations": situations}));
+    scenarios[5]["asks"] = json!(["Return to service", "billing-1.shop.internal:8080 of BILLING."]);
+    run_browser_script("situations.js", &json!({"situations": scenarios}));
 }
 
 /// The overview text for a long-lived override.
-const FORGOTTEN: &str = "This may have been forgotten";
+const FORGOTTEN_OVERRIDE_TEXT: &str = "This may have been forgotten";
 
 /// Starts a node with an override and a completed drain. Both are backdated by two hours if libfaketime is
 /// installed. Also returns the text expected on the overview.
 fn forgotten_override() -> (Cluster, &'static str) {
     let library = ["x86_64", "aarch64"]
-        .map(|machine| PathBuf::from(format!("/usr/lib/{machine}-linux-gnu/faketime/libfaketime.so.1")))
+        .map(|arch| PathBuf::from(format!("/usr/lib/{arch}-linux-gnu/faketime/libfaketime.so.1")))
         .into_iter()
         .find(|library| library.exists());
     let mut cluster = Cluster::start_prepared(1, |specs| {
         if let Some(library) = &library {
-            let moved = [("LD_PRELOAD", library.display().to_string()), ("FAKETIME", "-2h".to_owned())];
-            specs[0].environment.extend(moved.map(|(name, value)| (name.to_owned(), value)));
+            let faketime_env =
+                [("LD_PRELOAD", library.display().to_string()), ("FAKETIME", "-2h".to_owned())];
+            specs[0].environment.extend(faketime_env.map(|(name, value)| (name.to_owned(), value)));
         }
     });
     let addr = cluster.addrs()[0];
@@ -131,26 +132,26 @@ fn forgotten_override() -> (Cluster, &'static str) {
     cluster.nodes[0].spec.environment.clear();
     cluster.nodes[0].start();
     cluster.nodes[0].wait_ready();
-    (cluster, FORGOTTEN)
+    (cluster, FORGOTTEN_OVERRIDE_TEXT)
 }
 
 #[test]
 #[ignore = "needs Chromium: tests/dashboard/run.sh"]
-fn the_first_screen_names_a_silent_zone() {
+fn overview_reports_a_zone_outage() {
     const APPS: [&str; 4] = ["CART", "ORDERS", "SEARCH", "STOCK"];
     let cluster = Cluster::start(1);
     let addr = cluster.addrs()[0];
     let in_zone = |zone: &str, number: usize| {
         APPS.map(|app| instance(app, number).lease_secs(9).set("metadata", json!({"zone": zone})))
     };
-    let well = [in_zone("eu-west-1b", 2), in_zone("eu-west-1c", 3)].concat();
-    in_zone("eu-west-1a", 1).iter().chain(&well).for_each(|document| register(addr, document));
-    let is_over = AtomicBool::new(false);
+    let healthy = [in_zone("eu-west-1b", 2), in_zone("eu-west-1c", 3)].concat();
+    in_zone("eu-west-1a", 1).iter().chain(&healthy).for_each(|document| register(addr, document));
+    let should_stop = AtomicBool::new(false);
     thread::scope(|scope| {
         scope.spawn(|| {
-            while !is_over.load(Ordering::Relaxed) {
+            while !should_stop.load(Ordering::Relaxed) {
                 // Re-register if the lease expired because the machine is overloaded.
-                for document in &well {
+                for document in &healthy {
                     if document.renew().expect(addr).status == 404 {
                         register(addr, document);
                     }
@@ -159,17 +160,20 @@ fn the_first_screen_names_a_silent_zone() {
             }
         });
         // Stops the heartbeat thread even if the test panics.
-        let _over = Over(&is_over);
+        let _stop_guard = StopOnDrop(&should_stop);
         wait_for_alert(addr, "zone_outage");
         // The leases may be either overdue or expired by the time the page loads.
         let words = ["Zone eu-west-1a is down", "0 UP; 4 ", "Check the zone"];
-        browse("situations.js", &json!({"situations": [situation("a zone silent", addr, &words)]}));
+        run_browser_script(
+            "situations.js",
+            &json!({"situations": [scenario("a zone silent", addr, &words)]}),
+        );
     });
 }
 
-struct Over<'a>(&'a AtomicBool);
+struct StopOnDrop<'a>(&'a AtomicBool);
 
-impl Drop for Over<'_> {
+impl Drop for StopOnDrop<'_> {
     fn drop(&mut self) {
         self.0.store(true, Ordering::Relaxed);
     }
@@ -177,18 +181,18 @@ impl Drop for Over<'_> {
 
 #[test]
 #[ignore = "needs Chromium: tests/dashboard/run.sh"]
-fn the_first_screen_names_what_is_wrong_with_nodes() {
+fn overview_reports_node_faults() {
     let disk = SmallDisk::mount();
     let mut cluster = Cluster::start_prepared(3, |specs| {
-        specs.iter_mut().for_each(|spec| spec.extra_flags = STEADY.map(str::to_owned).to_vec());
+        specs.iter_mut().for_each(|spec| spec.extra_flags = STABLE_LEADER_FLAGS.map(str::to_owned).to_vec());
         if let Some(disk) = &disk {
             specs[2].data_dir = disk.0.path().join("data");
         }
     });
     let addr = cluster.addrs()[0];
     register_services(addr);
-    let look = |name: &str, words: &[&str]| {
-        browse("situations.js", &json!({"situations": [situation(name, addr, words)]}));
+    let assert_overview = |name: &str, words: &[&str]| {
+        run_browser_script("situations.js", &json!({"situations": [scenario(name, addr, words)]}));
     };
     match &disk {
         Some(disk) => {
@@ -204,20 +208,20 @@ fn the_first_screen_names_what_is_wrong_with_nodes() {
                 });
             }
             wait_for_alert(addr, "node_not_ready");
-            look("a full disk", &["Node 3", "No space left on device"]);
-            let mut own =
-                situation("its own page", cluster.addrs()[2], &["Node 3 is not ready", "may be stale"]);
-            own["notice"] = "Showing data ".into();
-            browse("situations.js", &json!({"situations": [own]}));
+            assert_overview("a full disk", &["Node 3", "No space left on device"]);
+            let mut failed_node_page =
+                scenario("its own page", cluster.addrs()[2], &["Node 3 is not ready", "may be stale"]);
+            failed_node_page["notice"] = "Showing data ".into();
+            run_browser_script("situations.js", &json!({"situations": [failed_node_page]}));
         }
         None => println!("skipping the full-disk scenario: cannot mount tmpfs"),
     }
     cluster.nodes[2].kill();
     wait_for_alert(addr, "node_unreachable");
-    look("a dead follower", &["Node 3 is unreachable", "Fault tolerance: 0", "Next step: "]);
+    assert_overview("a dead follower", &["Node 3 is unreachable", "Fault tolerance: 0", "Next step: "]);
     cluster.nodes[1].kill();
     wait_for_alert(addr, "quorum_lost");
-    look("no quorum", &["Quorum lost: registry is read-only", "2 nodes unreachable: 2, 3"]);
+    assert_overview("no quorum", &["Quorum lost: registry is read-only", "2 nodes unreachable: 2, 3"]);
 }
 
 /// A tmpfs mount that is unmounted on drop.

@@ -6,8 +6,8 @@ use proptest::sample::select;
 
 use super::document::{Document, documents};
 use super::member::{dirty_numbers, metadata_keys, vip_names};
-use super::target::{Spelling, spellings};
-use super::text::{status_words, statuses};
+use super::target::{LetterCase, letter_cases};
+use super::text::{status_values, statuses};
 
 #[derive(Debug, Clone)]
 pub enum Action {
@@ -17,19 +17,19 @@ pub enum Action {
         replicated: bool,
     },
     Renew {
-        changed: Changed,
+        state_params: StateParams,
         overridden: Option<&'static str>,
         replicated: bool,
         with_body: bool,
     },
     SetStatus {
         value: Option<&'static str>,
-        changed: Changed,
+        state_params: StateParams,
         replicated: bool,
     },
     RemoveStatus {
         value: Option<&'static str>,
-        changed: Changed,
+        state_params: StateParams,
         replicated: bool,
     },
     PutMetadata {
@@ -39,29 +39,29 @@ pub enum Action {
         replicated: bool,
     },
     Batch {
-        items: Vec<Item>,
+        items: Vec<BatchItem>,
     },
     /// A malformed batch.
-    BrokenBatch {
+    MalformedBatch {
         body: &'static str,
     },
     Read {
-        place: Place,
+        endpoint: ReadEndpoint,
     },
 }
 
 /// The `lastDirtyTimestamp` and `status` query parameters. Servers ignore `status`.
 #[derive(Debug, Clone)]
-pub struct Changed {
-    pub dirty: Option<Dirty>,
+pub struct StateParams {
+    pub dirty: Option<DirtyTimestamp>,
     pub status: Option<&'static str>,
 }
 
 #[derive(Debug, Clone)]
-pub enum Dirty {
+pub enum DirtyTimestamp {
     Number(i64),
     /// A non-numeric value.
-    Word(&'static str),
+    NonNumeric(&'static str),
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -71,19 +71,19 @@ pub enum BodyForm {
     JsonWithCharset,
     /// Without the `{"instance":…}` envelope.
     JsonUnwrapped,
-    JsonPacked,
+    JsonGzipped,
     JsonAsText,
-    JsonOfNoType,
+    JsonWithoutContentType,
     Null,
-    CutOff,
+    Truncated,
 }
 
 /// One item of a replication batch.
 #[derive(Debug, Clone)]
-pub struct Item {
+pub struct BatchItem {
     /// Index of the item's target in the sequence.
-    pub about: usize,
-    pub spelling: Spelling,
+    pub target_index: usize,
+    pub spelling: LetterCase,
     pub action: &'static str,
     pub dirty: Option<i64>,
     pub dirty_as_text: bool,
@@ -93,7 +93,7 @@ pub struct Item {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Place {
+pub enum ReadEndpoint {
     Applications,
     Delta,
     Application,
@@ -103,24 +103,24 @@ pub enum Place {
     SecureVip(&'static str),
 }
 
-impl Place {
+impl ReadEndpoint {
     /// Whether the response is a single instance.
     pub fn is_instance(self) -> bool {
-        matches!(self, Place::Instance | Place::InstanceById)
+        matches!(self, ReadEndpoint::Instance | ReadEndpoint::InstanceById)
     }
 }
 
 pub fn actions() -> impl Strategy<Value = Action> {
     prop_oneof![
-        30 => places().prop_map(|place| Action::Read { place }),
+        30 => read_endpoints().prop_map(|endpoint| Action::Read { endpoint }),
         15 => renewals(),
-        8 => status_changes().prop_map(|(value, changed, replicated)| Action::SetStatus { value, changed, replicated }),
-        5 => status_changes().prop_map(|(value, changed, replicated)| Action::RemoveStatus { value, changed, replicated }),
+        8 => status_changes().prop_map(|(value, state_params, replicated)| Action::SetStatus { value, state_params, replicated }),
+        5 => status_changes().prop_map(|(value, state_params, replicated)| Action::RemoveStatus { value, state_params, replicated }),
         4 => metadata_pairs().prop_map(|pairs| Action::PutMetadata { pairs }),
         5 => any::<bool>().prop_map(|replicated| Action::Cancel { replicated }),
         25 => registrations(),
         10 => prop_oneof![vec(items(), 1..2), vec(items(), 2..7)].prop_map(|items| Action::Batch { items }),
-        1 => broken_batches().prop_map(|body| Action::BrokenBatch { body }),
+        1 => malformed_batches().prop_map(|body| Action::MalformedBatch { body }),
     ]
 }
 
@@ -128,9 +128,9 @@ fn registrations() -> impl Strategy<Value = Action> {
     // Keep stale registrations rare: they make the servers diverge, which ends the sequence early.
     let latest = proptest::bool::weighted(0.85);
     (documents(), body_forms(), replicated(), latest).prop_map(|(document, body, replicated, latest)| {
-        let document = if latest && !replicated { document.latest() } else { document };
+        let document = if latest && !replicated { document.with_latest_timestamp() } else { document };
         let document = match body {
-            BodyForm::JsonUnwrapped | BodyForm::JsonPacked => document.sound().strict(),
+            BodyForm::JsonUnwrapped | BodyForm::JsonGzipped => document.without_defects().strict(),
             _ => document,
         };
         Action::Register { document, body, replicated }
@@ -141,32 +141,32 @@ fn replicated() -> impl Strategy<Value = bool> {
     proptest::bool::weighted(0.3)
 }
 
-fn places() -> impl Strategy<Value = Place> {
+fn read_endpoints() -> impl Strategy<Value = ReadEndpoint> {
     prop_oneof![
-        3 => Just(Place::Instance),
-        3 => Just(Place::Applications),
-        3 => Just(Place::Delta),
-        2 => Just(Place::Application),
-        2 => Just(Place::InstanceById),
-        2 => vip_names().prop_map(Place::Vip),
-        1 => vip_names().prop_map(Place::SecureVip),
+        3 => Just(ReadEndpoint::Instance),
+        3 => Just(ReadEndpoint::Applications),
+        3 => Just(ReadEndpoint::Delta),
+        2 => Just(ReadEndpoint::Application),
+        2 => Just(ReadEndpoint::InstanceById),
+        2 => vip_names().prop_map(ReadEndpoint::Vip),
+        1 => vip_names().prop_map(ReadEndpoint::SecureVip),
     ]
 }
 
-fn changed() -> impl Strategy<Value = Changed> {
+fn state_params() -> impl Strategy<Value = StateParams> {
     let dirty = prop_oneof![
-        16 => dirty_numbers().prop_map(Dirty::Number),
-        1 => select(vec!["abc", "", "1.5", "99999999999999999999"]).prop_map(Dirty::Word),
+        16 => dirty_numbers().prop_map(DirtyTimestamp::Number),
+        1 => select(vec!["abc", "", "1.5", "99999999999999999999"]).prop_map(DirtyTimestamp::NonNumeric),
     ];
-    let status = proptest::option::weighted(0.3, status_words());
-    (proptest::option::weighted(0.7, dirty), status).prop_map(|(dirty, status)| Changed { dirty, status })
+    let status = proptest::option::weighted(0.3, status_values());
+    (proptest::option::weighted(0.7, dirty), status).prop_map(|(dirty, status)| StateParams { dirty, status })
 }
 
 fn renewals() -> impl Strategy<Value = Action> {
     let overridden = proptest::option::weighted(0.6, overrides());
-    (changed(), overridden, any::<bool>(), any::<bool>()).prop_map(
-        |(changed, overridden, replicated, with_body)| Action::Renew {
-            changed,
+    (state_params(), overridden, any::<bool>(), any::<bool>()).prop_map(
+        |(state_params, overridden, replicated, with_body)| Action::Renew {
+            state_params,
             overridden,
             replicated,
             with_body,
@@ -178,9 +178,9 @@ fn overrides() -> impl Strategy<Value = &'static str> {
     prop_oneof![2 => statuses(), 1 => select(vec!["up", "FOO", ""])]
 }
 
-fn status_changes() -> impl Strategy<Value = (Option<&'static str>, Changed, bool)> {
+fn status_changes() -> impl Strategy<Value = (Option<&'static str>, StateParams, bool)> {
     let value = prop_oneof![20 => statuses(), 1 => select(vec!["up", "FOO", ""])];
-    (proptest::option::weighted(0.9, value), changed(), replicated())
+    (proptest::option::weighted(0.9, value), state_params(), replicated())
 }
 
 fn metadata_pairs() -> impl Strategy<Value = Vec<(String, Option<String>)>> {
@@ -197,16 +197,16 @@ fn body_forms() -> impl Strategy<Value = BodyForm> {
         // The remaining forms are mostly invalid.
         2 => Just(BodyForm::JsonUnwrapped),
         4 => select(vec![
-            BodyForm::JsonPacked,
+            BodyForm::JsonGzipped,
             BodyForm::JsonAsText,
-            BodyForm::JsonOfNoType,
+            BodyForm::JsonWithoutContentType,
             BodyForm::Null,
-            BodyForm::CutOff,
+            BodyForm::Truncated,
         ]),
     ]
 }
 
-fn items() -> impl Strategy<Value = Item> {
+fn items() -> impl Strategy<Value = BatchItem> {
     let action = prop_oneof![
         5 => Just("Heartbeat"),
         5 => Just("Register"),
@@ -215,26 +215,28 @@ fn items() -> impl Strategy<Value = Item> {
         2 => Just("DeleteStatusOverride"),
     ];
     (
-        (0..4usize, spellings(), action),
+        (0..4usize, letter_cases(), action),
         (proptest::option::weighted(0.85, dirty_numbers()), proptest::bool::weighted(0.1)),
-        (proptest::option::weighted(0.8, status_words()), proptest::option::weighted(0.7, overrides())),
+        (proptest::option::weighted(0.8, status_values()), proptest::option::weighted(0.7, overrides())),
         documents(),
     )
         .prop_map(
-            |((about, spelling, action), (dirty, dirty_as_text), (status, overridden), document)| Item {
-                about,
-                spelling,
-                action,
-                dirty,
-                dirty_as_text,
-                status,
-                overridden,
-                document: (action == "Register").then(|| document.strict()),
+            |((target_index, spelling, action), (dirty, dirty_as_text), (status, overridden), document)| {
+                BatchItem {
+                    target_index,
+                    spelling,
+                    action,
+                    dirty,
+                    dirty_as_text,
+                    status,
+                    overridden,
+                    document: (action == "Register").then(|| document.strict()),
+                }
             },
         )
 }
 
-fn broken_batches() -> impl Strategy<Value = &'static str> {
+fn malformed_batches() -> impl Strategy<Value = &'static str> {
     select(vec![
         "null",
         "[]",

@@ -12,16 +12,16 @@ const AMAZON_CLASS: &str = "com.netflix.appinfo.AmazonInfo";
 
 #[derive(Debug, Clone)]
 pub struct DataCenter {
-    form: Form,
+    form: DataCenterForm,
     /// Amazon instance metadata.
     pairs: Vec<(&'static str, Scalar)>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Form {
+enum DataCenterForm {
     MyOwn,
     /// The form that fargo sends.
-    MyOwnOfItsClass,
+    MyOwnWithOwnClass,
     Netflix,
     Amazon,
     /// The Amazon class with a different name. The class takes precedence.
@@ -30,49 +30,54 @@ enum Form {
     MetadataBeforeName,
     Nameless,
     Classless,
-    OfUnknownClass,
-    OfUnknownName,
+    UnknownClass,
+    UnknownName,
     WithMetadata,
     Null,
 }
 
 impl DataCenter {
-    pub fn sound() -> Self {
-        Self { form: Form::MyOwn, pairs: Vec::new() }
+    pub fn valid() -> Self {
+        Self { form: DataCenterForm::MyOwn, pairs: Vec::new() }
     }
 
     /// Whether a Eureka server rejects this in JSON, at least when other fields follow.
-    pub fn needs_lenience(&self) -> bool {
-        matches!(self.form, Form::MetadataBeforeName | Form::Classless)
+    pub fn needs_lenient_parser(&self) -> bool {
+        matches!(self.form, DataCenterForm::MetadataBeforeName | DataCenterForm::Classless)
     }
 
     /// Whether a Eureka server that parses this as JSON drops the next field.
-    pub fn derails(&self, target: Target) -> bool {
-        self.form(target) == Form::AmazonWithoutMetadata
+    pub fn drops_next_field(&self, target: Target) -> bool {
+        self.form(target) == DataCenterForm::AmazonWithoutMetadata
     }
 
     /// Whether this is valid in JSON.
-    pub fn is_readable(&self) -> bool {
+    pub fn is_valid_json(&self) -> bool {
         !matches!(
             self.form,
-            Form::AmazonWithoutMetadata | Form::OfUnknownClass | Form::OfUnknownName | Form::WithMetadata
+            DataCenterForm::AmazonWithoutMetadata
+                | DataCenterForm::UnknownClass
+                | DataCenterForm::UnknownName
+                | DataCenterForm::WithMetadata
         )
     }
 
     pub fn json(&self, target: Target) -> String {
         let (class, name, with_metadata) = match self.form(target) {
-            Form::MyOwn => (Some(DEFAULT_CLASS), Some("MyOwn"), false),
-            Form::MyOwnOfItsClass => (Some(MY_CLASS), Some("MyOwn"), false),
-            Form::Netflix => (Some(DEFAULT_CLASS), Some("Netflix"), false),
-            Form::Amazon | Form::MetadataBeforeName => (Some(AMAZON_CLASS), Some("Amazon"), true),
-            Form::AmazonMisnamed => (Some(AMAZON_CLASS), Some("Other"), true),
-            Form::AmazonWithoutMetadata => (Some(AMAZON_CLASS), Some("Amazon"), false),
-            Form::Nameless => (Some(DEFAULT_CLASS), None, false),
-            Form::Classless => (None, Some("MyOwn"), false),
-            Form::OfUnknownClass => (Some("com.example.Cloud"), Some("MyOwn"), false),
-            Form::OfUnknownName => (Some(DEFAULT_CLASS), Some("myown"), false),
-            Form::WithMetadata => (Some(DEFAULT_CLASS), Some("MyOwn"), true),
-            Form::Null => return "null".to_owned(),
+            DataCenterForm::MyOwn => (Some(DEFAULT_CLASS), Some("MyOwn"), false),
+            DataCenterForm::MyOwnWithOwnClass => (Some(MY_CLASS), Some("MyOwn"), false),
+            DataCenterForm::Netflix => (Some(DEFAULT_CLASS), Some("Netflix"), false),
+            DataCenterForm::Amazon | DataCenterForm::MetadataBeforeName => {
+                (Some(AMAZON_CLASS), Some("Amazon"), true)
+            }
+            DataCenterForm::AmazonMisnamed => (Some(AMAZON_CLASS), Some("Other"), true),
+            DataCenterForm::AmazonWithoutMetadata => (Some(AMAZON_CLASS), Some("Amazon"), false),
+            DataCenterForm::Nameless => (Some(DEFAULT_CLASS), None, false),
+            DataCenterForm::Classless => (None, Some("MyOwn"), false),
+            DataCenterForm::UnknownClass => (Some("com.example.Cloud"), Some("MyOwn"), false),
+            DataCenterForm::UnknownName => (Some(DEFAULT_CLASS), Some("myown"), false),
+            DataCenterForm::WithMetadata => (Some(DEFAULT_CLASS), Some("MyOwn"), true),
+            DataCenterForm::Null => return "null".to_owned(),
         };
         let mut members = Vec::new();
         members.extend(class.map(|class| format!("\"@class\":{}", quoted(class))));
@@ -83,7 +88,7 @@ impl DataCenter {
                 pairs.map(|(key, value)| format!("{}:{}", quoted(key), value.json())).collect();
             members.push(format!("\"metadata\":{{{}}}", pairs.join(",")));
         }
-        if self.form(target) == Form::MetadataBeforeName {
+        if self.form(target) == DataCenterForm::MetadataBeforeName {
             members.reverse();
         }
         format!("{{{}}}", members.join(","))
@@ -91,18 +96,20 @@ impl DataCenter {
 
     pub fn xml(&self, target: Target) -> String {
         let (class, name, with_metadata) = match self.form(target) {
-            Form::MyOwn => (DEFAULT_CLASS, Some("MyOwn"), false),
-            Form::MyOwnOfItsClass => (MY_CLASS, Some("MyOwn"), false),
-            Form::Netflix => (DEFAULT_CLASS, Some("Netflix"), false),
-            Form::Amazon | Form::MetadataBeforeName => (AMAZON_CLASS, Some("Amazon"), true),
-            Form::AmazonMisnamed => (DEFAULT_CLASS, Some("AMAZON"), true),
-            Form::AmazonWithoutMetadata => (AMAZON_CLASS, Some("Amazon"), false),
-            Form::Nameless => (DEFAULT_CLASS, None, false),
-            Form::Classless => ("", Some("MyOwn"), false),
-            Form::OfUnknownClass => ("com.example.Cloud", Some("MyOwn"), false),
-            Form::OfUnknownName => (DEFAULT_CLASS, Some("myown"), false),
-            Form::WithMetadata => (DEFAULT_CLASS, Some("MyOwn"), true),
-            Form::Null => return String::new(),
+            DataCenterForm::MyOwn => (DEFAULT_CLASS, Some("MyOwn"), false),
+            DataCenterForm::MyOwnWithOwnClass => (MY_CLASS, Some("MyOwn"), false),
+            DataCenterForm::Netflix => (DEFAULT_CLASS, Some("Netflix"), false),
+            DataCenterForm::Amazon | DataCenterForm::MetadataBeforeName => {
+                (AMAZON_CLASS, Some("Amazon"), true)
+            }
+            DataCenterForm::AmazonMisnamed => (DEFAULT_CLASS, Some("AMAZON"), true),
+            DataCenterForm::AmazonWithoutMetadata => (AMAZON_CLASS, Some("Amazon"), false),
+            DataCenterForm::Nameless => (DEFAULT_CLASS, None, false),
+            DataCenterForm::Classless => ("", Some("MyOwn"), false),
+            DataCenterForm::UnknownClass => ("com.example.Cloud", Some("MyOwn"), false),
+            DataCenterForm::UnknownName => (DEFAULT_CLASS, Some("myown"), false),
+            DataCenterForm::WithMetadata => (DEFAULT_CLASS, Some("MyOwn"), true),
+            DataCenterForm::Null => return String::new(),
         };
         let class = if class.is_empty() { String::new() } else { format!(" class=\"{class}\"") };
         let mut children = Vec::new();
@@ -113,15 +120,15 @@ impl DataCenter {
             let pairs: String = pairs.map(|(name, value)| format!("<{name}>{value}</{name}>")).collect();
             children.push(format!("<metadata>{pairs}</metadata>"));
         }
-        if self.form(target) == Form::MetadataBeforeName {
+        if self.form(target) == DataCenterForm::MetadataBeforeName {
             children.reverse();
         }
         format!("<dataCenterInfo{class}>{}</dataCenterInfo>", children.concat())
     }
 
     /// Returns the effective form: `Amazon` if the target stores its ID in the Amazon metadata.
-    fn form(&self, target: Target) -> Form {
-        if target.amazon_id().is_some() { Form::Amazon } else { self.form }
+    fn form(&self, target: Target) -> DataCenterForm {
+        if target.amazon_id().is_some() { DataCenterForm::Amazon } else { self.form }
     }
 
     fn pairs(&self, target: Target) -> Vec<(&'static str, Scalar)> {
@@ -136,17 +143,17 @@ impl DataCenter {
 
 pub fn data_centers() -> impl Strategy<Value = DataCenter> {
     let form = prop_oneof![
-        16 => Just(Form::MyOwn),
-        2 => select(vec![Form::MyOwnOfItsClass, Form::Netflix]),
-        4 => select(vec![Form::Amazon, Form::Amazon, Form::AmazonMisnamed, Form::MetadataBeforeName]),
-        1 => Just(Form::AmazonWithoutMetadata),
+        16 => Just(DataCenterForm::MyOwn),
+        2 => select(vec![DataCenterForm::MyOwnWithOwnClass, DataCenterForm::Netflix]),
+        4 => select(vec![DataCenterForm::Amazon, DataCenterForm::Amazon, DataCenterForm::AmazonMisnamed, DataCenterForm::MetadataBeforeName]),
+        1 => Just(DataCenterForm::AmazonWithoutMetadata),
         5 => select(vec![
-            Form::Nameless,
-            Form::Classless,
-            Form::OfUnknownClass,
-            Form::OfUnknownName,
-            Form::WithMetadata,
-            Form::Null,
+            DataCenterForm::Nameless,
+            DataCenterForm::Classless,
+            DataCenterForm::UnknownClass,
+            DataCenterForm::UnknownName,
+            DataCenterForm::WithMetadata,
+            DataCenterForm::Null,
         ]),
     ];
     let keys =
@@ -154,7 +161,11 @@ pub fn data_centers() -> impl Strategy<Value = DataCenter> {
     let pair = (keys, texts());
     (form, proptest::collection::btree_map(pair.0, pair.1, 0..4)).prop_map(|(form, pairs)| {
         // Skip empty metadata, which rs-registry accepts and Eureka rejects.
-        let form = if form == Form::WithMetadata && pairs.is_empty() { Form::MyOwn } else { form };
+        let form = if form == DataCenterForm::WithMetadata && pairs.is_empty() {
+            DataCenterForm::MyOwn
+        } else {
+            form
+        };
         DataCenter { form, pairs: pairs.into_iter().collect() }
     })
 }

@@ -3,49 +3,50 @@
 use proptest::prelude::*;
 
 use super::data_center::{DataCenter, data_centers};
-use super::member::{Member, members};
-use super::target::{Spelling, Target, spellings};
+use super::member::{DocumentField, members};
+use super::target::{LetterCase, Target, letter_cases};
 use super::text::quoted;
 
 /// An instance to register. Its identifying fields come from the target.
 #[derive(Debug, Clone)]
 pub struct Document {
-    spoilt: Option<Spoilt>,
-    app: Spelling,
+    defect: Option<Defect>,
+    app: LetterCase,
     data_center: DataCenter,
-    members: Vec<Member>,
+    members: Vec<DocumentField>,
     /// Number of optional fields that precede the identifying fields.
-    before: usize,
+    leading_fields: usize,
 }
 
 /// A defect in one of the required fields.
 #[derive(Debug, Clone)]
-enum Spoilt {
-    Without(&'static str),
+enum Defect {
+    Missing(&'static str),
     Empty(&'static str),
     Null(&'static str),
     OtherApp,
 }
 
 /// A document's fields as pairs of name and JSON or XML text.
-type Rendered = Vec<(String, String)>;
+type RenderedFields = Vec<(String, String)>;
 
 impl Document {
     /// Renders the instance as a JSON object, without the `{"instance":…}` envelope.
     pub fn json(&self, target: Target) -> String {
-        let names = self.names(target).into_iter().map(|(name, value)| {
+        let identity_fields = self.identity_fields(target).into_iter().map(|(name, value)| {
             let value = value.map_or_else(|| "null".to_owned(), |value| quoted(&value));
             (name.to_owned(), value)
         });
-        let mut rendered: Rendered = names.collect();
+        let mut rendered: RenderedFields = identity_fields.collect();
         rendered.push(("dataCenterInfo".to_owned(), self.data_center.json(target)));
-        let more = self.kept(target).map(|member| (member.name().to_owned(), member.json(target)));
-        let mut more: Rendered = more.collect();
+        let optional =
+            self.optional_fields(target).map(|member| (member.name().to_owned(), member.json(target)));
+        let mut optional: RenderedFields = optional.collect();
         if target.id_in_metadata().is_some() {
-            more.push(("metadata".to_owned(), Member::Metadata(None).json(target)));
+            optional.push(("metadata".to_owned(), DocumentField::Metadata(None).json(target)));
         }
         let members: Vec<String> = self
-            .ordered(rendered, more)
+            .ordered(rendered, optional)
             .into_iter()
             .map(|(name, value)| format!("{}:{value}", quoted(&name)))
             .collect();
@@ -54,8 +55,8 @@ impl Document {
 
     /// Renders the instance as an XML root element.
     pub fn xml(&self, target: Target) -> String {
-        let mut rendered = Rendered::new();
-        for (name, value) in self.names(target) {
+        let mut rendered = RenderedFields::new();
+        for (name, value) in self.identity_fields(target) {
             if let Some(value) = value {
                 rendered.push((
                     name.to_owned(),
@@ -64,120 +65,121 @@ impl Document {
             }
         }
         rendered.push(("dataCenterInfo".to_owned(), self.data_center.xml(target)));
-        let more = self.kept(target).map(|member| (member.name().to_owned(), member.xml()));
+        let optional = self.optional_fields(target).map(|member| (member.name().to_owned(), member.xml()));
         let elements: String =
-            self.ordered(rendered, more.collect()).into_iter().map(|(_, element)| element).collect();
+            self.ordered(rendered, optional.collect()).into_iter().map(|(_, element)| element).collect();
         format!("<instance>{elements}</instance>")
     }
 
     /// Whether only a lenient parser accepts this document.
-    pub fn needs_lenience(&self) -> bool {
-        self.data_center.needs_lenience() || self.members.iter().any(Member::needs_lenience)
+    pub fn needs_lenient_parser(&self) -> bool {
+        self.data_center.needs_lenient_parser()
+            || self.members.iter().any(DocumentField::needs_lenient_parser)
     }
 
-    pub fn names_a_port(&self) -> bool {
-        self.members.iter().any(Member::names_a_port)
+    pub fn has_port(&self) -> bool {
+        self.members.iter().any(DocumentField::is_non_null_port)
     }
 
     /// Whether the document registers under its target's ID.
-    pub fn names_its_target(&self, target: Target, in_xml: bool) -> bool {
-        let spoilt = match self.spoilt {
-            Some(Spoilt::Without(name) | Spoilt::Empty(name) | Spoilt::Null(name)) => name == "instanceId",
+    pub fn registers_as_target(&self, target: Target, in_xml: bool) -> bool {
+        let defect = match self.defect {
+            Some(Defect::Missing(name) | Defect::Empty(name) | Defect::Null(name)) => name == "instanceId",
             _ => false,
         };
-        let unheard = in_xml && target.id_in_metadata().is_some();
-        !spoilt && !unheard
+        let id_is_ignored = in_xml && target.id_in_metadata().is_some();
+        !defect && !id_is_ignored
     }
 
     /// Whether the JSON parses as an instance, even an invalid one.
-    pub fn is_readable(&self) -> bool {
-        self.data_center.is_readable()
-            && !matches!(self.spoilt, Some(Spoilt::Without("app") | Spoilt::Null("app")))
+    pub fn is_parsable(&self) -> bool {
+        self.data_center.is_valid_json()
+            && !matches!(self.defect, Some(Defect::Missing("app") | Defect::Null("app")))
     }
 
     /// Whether a Eureka server that parses this as JSON drops one of its fields.
-    pub fn derails(&self, target: Target) -> bool {
-        self.data_center.derails(target)
+    pub fn drops_next_field(&self, target: Target) -> bool {
+        self.data_center.drops_next_field(target)
     }
 
     /// Returns `lastDirtyTimestamp`, or `None` if absent, which servers treat as the current time.
     pub fn dirty_ms(&self) -> Option<i64> {
-        self.members.iter().find_map(Member::dirty_ms)
+        self.members.iter().find_map(DocumentField::dirty_ms)
     }
 
     /// Returns the status as written, defaulting to `UP`.
     pub fn status(&self) -> String {
-        self.members.iter().find_map(|member| member.word("status")).unwrap_or_else(|| "UP".to_owned())
+        self.members.iter().find_map(|member| member.scalar_text("status")).unwrap_or_else(|| "UP".to_owned())
     }
 
     /// Returns the overridden status as written, defaulting to `UNKNOWN`.
     pub fn overridden_status(&self, target: Target) -> String {
-        let word = self.kept(target).find_map(|member| member.word("overriddenStatus"));
+        let word = self.optional_fields(target).find_map(|member| member.scalar_text("overriddenStatus"));
         word.unwrap_or_else(|| "UNKNOWN".to_owned())
     }
 
     /// Sets `lastDirtyTimestamp` to the latest generated value.
-    pub fn latest(mut self) -> Self {
-        self.members.iter_mut().for_each(Member::date_latest);
+    pub fn with_latest_timestamp(mut self) -> Self {
+        self.members.iter_mut().for_each(DocumentField::set_latest_timestamp);
         self
     }
 
     /// Removes all defects except those that a lenient parser accepts.
-    pub fn sound(mut self) -> Self {
-        self.spoilt = None;
-        if !self.data_center.needs_lenience() {
-            self.data_center = DataCenter::sound();
+    pub fn without_defects(mut self) -> Self {
+        self.defect = None;
+        if !self.data_center.needs_lenient_parser() {
+            self.data_center = DataCenter::valid();
         }
         self
     }
 
     /// Removes the fields that only a lenient parser accepts.
     pub fn strict(mut self) -> Self {
-        self.members.retain(|member| !member.needs_lenience());
-        if self.data_center.needs_lenience() {
-            self.data_center = DataCenter::sound();
+        self.members.retain(|member| !member.needs_lenient_parser());
+        if self.data_center.needs_lenient_parser() {
+            self.data_center = DataCenter::valid();
         }
         self
     }
 
-    fn names(&self, target: Target) -> Vec<(&'static str, Option<String>)> {
-        let app = match self.spoilt {
-            Some(Spoilt::OtherApp) => "OTHER".to_owned(),
+    fn identity_fields(&self, target: Target) -> Vec<(&'static str, Option<String>)> {
+        let app = match self.defect {
+            Some(Defect::OtherApp) => "OTHER".to_owned(),
             _ => self.app.of(target.app()),
         };
-        let mut names = vec![
+        let mut identity_fields = vec![
             ("hostName", Some(target.host_name())),
             ("app", Some(app)),
             ("ipAddr", Some("10.2.2.2".to_owned())),
         ];
-        names.extend(target.instance_id().map(|id| ("instanceId", Some(id))));
-        match self.spoilt {
-            Some(Spoilt::Without(spoilt)) => names.retain(|(name, _)| *name != spoilt),
-            Some(Spoilt::Empty(spoilt)) => {
-                names
+        identity_fields.extend(target.instance_id().map(|id| ("instanceId", Some(id))));
+        match self.defect {
+            Some(Defect::Missing(defect)) => identity_fields.retain(|(name, _)| *name != defect),
+            Some(Defect::Empty(defect)) => {
+                identity_fields
                     .iter_mut()
-                    .filter(|(name, _)| *name == spoilt)
+                    .filter(|(name, _)| *name == defect)
                     .for_each(|(_, v)| *v = Some(String::new()));
             }
-            Some(Spoilt::Null(spoilt)) => {
-                names.iter_mut().filter(|(name, _)| *name == spoilt).for_each(|(_, v)| *v = None);
+            Some(Defect::Null(defect)) => {
+                identity_fields.iter_mut().filter(|(name, _)| *name == defect).for_each(|(_, v)| *v = None);
             }
-            Some(Spoilt::OtherApp) | None => {}
+            Some(Defect::OtherApp) | None => {}
         }
-        names
+        identity_fields
     }
 
     /// Returns the optional fields, omitting overrides if the target must not have one.
-    fn kept(&self, target: Target) -> impl Iterator<Item = &Member> {
-        self.members.iter().filter(move |member| target.may_be_overridden() || !member.overrides())
+    fn optional_fields(&self, target: Target) -> impl Iterator<Item = &DocumentField> {
+        self.members.iter().filter(move |member| target.may_be_overridden() || !member.is_override())
     }
 
     /// Places the optional fields around the required ones and drops duplicate names.
-    fn ordered(&self, names: Rendered, mut more: Rendered) -> Rendered {
-        let after = more.split_off(self.before.min(more.len()));
-        let mut ordered = Rendered::new();
-        for (name, value) in more.into_iter().chain(names).chain(after) {
-            if !ordered.iter().any(|(known, _)| *known == name) {
+    fn ordered(&self, identity_fields: RenderedFields, mut optional: RenderedFields) -> RenderedFields {
+        let after = optional.split_off(self.leading_fields.min(optional.len()));
+        let mut ordered = RenderedFields::new();
+        for (name, value) in optional.into_iter().chain(identity_fields).chain(after) {
+            if !ordered.iter().any(|(existing, _)| *existing == name) {
                 ordered.push((name, value));
             }
         }
@@ -186,19 +188,19 @@ impl Document {
 }
 
 pub fn documents() -> impl Strategy<Value = Document> {
-    let needed = || proptest::sample::select(vec!["hostName", "app", "ipAddr", "instanceId"]);
-    let spoilt = prop_oneof![
-        needed().prop_map(Spoilt::Without),
-        needed().prop_map(Spoilt::Empty),
-        needed().prop_map(Spoilt::Null),
-        Just(Spoilt::OtherApp),
+    let required = || proptest::sample::select(vec!["hostName", "app", "ipAddr", "instanceId"]);
+    let defect = prop_oneof![
+        required().prop_map(Defect::Missing),
+        required().prop_map(Defect::Empty),
+        required().prop_map(Defect::Null),
+        Just(Defect::OtherApp),
     ];
-    let spoilt = proptest::option::weighted(0.06, spoilt);
-    (spoilt, spellings(), data_centers(), members(), 0..8usize).prop_map(
-        |(spoilt, app, data_center, members, before)| {
-            let document = Document { spoilt, app, data_center, members, before };
+    let defect = proptest::option::weighted(0.06, defect);
+    (defect, letter_cases(), data_centers(), members(), 0..8usize).prop_map(
+        |(defect, app, data_center, members, leading_fields)| {
+            let document = Document { defect, app, data_center, members, leading_fields };
             // Remove other defects, which the servers would report instead.
-            if document.needs_lenience() { document.sound() } else { document }
+            if document.needs_lenient_parser() { document.without_defects() } else { document }
         },
     )
 }

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use rs_registry_testkit::{Cluster, Document};
 use serde_json::json;
 
-use super::reference::Reference;
+use super::reference::ReferenceServer;
 
 /// Renewal interval, lease duration and the effective lease on rs-registry, in seconds. These are the columns of the
 /// table in `docs/leases.md`; those with a 30 s interval are scaled down.
@@ -39,7 +39,7 @@ fn leases_survive_as_on_eureka_and_never_last_longer() {
     let cluster = Cluster::start_with(1, &["--self-preservation=false", "--lease-tick-ms=100"]);
     // The default of 60 s would only add a random delay to Eureka's lifetimes.
     let eviction = ["--eureka.server.eviction-interval-timer-in-ms=100"];
-    let reference = Reference::start_with(cluster.scratch("reference.log"), &eviction);
+    let reference = ReferenceServer::start_with(cluster.scratch("reference.log"), &eviction);
     let servers = [cluster.addrs()[0], reference.addr];
     servers.into_iter().for_each(warm_up);
 

@@ -5,24 +5,24 @@ use std::time::Duration;
 
 use rs_registry_testkit::{Connection, Request, Response};
 
-const LIMIT: Duration = Duration::from_secs(20);
+const IO_TIMEOUT: Duration = Duration::from_secs(20);
 
-pub struct Line {
+pub struct KeepAliveClient {
     addr: SocketAddr,
     connection: Option<Connection>,
 }
 
-impl Line {
+impl KeepAliveClient {
     pub fn new(addr: SocketAddr) -> Self {
         Self { addr, connection: None }
     }
 
     /// Drops the connection so that the next request reconnects. The server may have closed it while idle.
-    pub fn hang_up(&mut self) {
+    pub fn disconnect(&mut self) {
         self.connection = None;
     }
 
-    pub fn ask(&mut self, request: &Request) -> Response {
+    pub fn round_trip(&mut self, request: &Request) -> Response {
         self.send(request);
         self.receive(request)
     }
@@ -31,7 +31,8 @@ impl Line {
     /// because a server may reject a request before reading its body.
     pub fn send(&mut self, request: &Request) {
         let addr = self.addr;
-        let open = || Connection::open(addr, LIMIT).unwrap_or_else(|error| panic!("connect {addr}: {error}"));
+        let open =
+            || Connection::open(addr, IO_TIMEOUT).unwrap_or_else(|error| panic!("connect {addr}: {error}"));
         let _ = self.connection.get_or_insert_with(open).send(&request.bytes(addr));
     }
 
@@ -42,7 +43,7 @@ impl Line {
             .receive(request.method())
             .unwrap_or_else(|error| panic!("no response from {} to {request:?}: {error}", self.addr));
         if response.header("connection").is_some_and(|value| value.eq_ignore_ascii_case("close")) {
-            self.hang_up();
+            self.disconnect();
         }
         response
     }

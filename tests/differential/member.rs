@@ -6,14 +6,14 @@ use proptest::prelude::*;
 use proptest::sample::select;
 
 use super::target::Target;
-use super::text::{Scalar, element_name, quoted, status_words, text, texts};
+use super::text::{Scalar, element_name, quoted, status_values, text, texts};
 
 /// Base value for generated `lastDirtyTimestamp` fields, in epoch milliseconds.
 pub const DIRTY_MS: i64 = 1_700_000_000_000;
-const LATEST: i64 = 5;
+const MAX_DIRTY_OFFSET_MS: i64 = 5;
 
 #[derive(Debug, Clone)]
-pub enum Member {
+pub enum DocumentField {
     Scalar(&'static str, Scalar),
     Port(&'static str, Port),
     /// `None` renders as null.
@@ -34,56 +34,56 @@ pub struct Port {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum PortForm {
-    Usual,
-    SwitchFirst,
+    Standard,
+    EnabledFirst,
     Null,
     /// A bare number instead of an object.
     Bare,
     /// The keys `port` and `enabled` instead of `$` and `@enabled`.
-    OtherNames,
+    AlternateKeys,
 }
 
-impl Member {
+impl DocumentField {
     pub fn name(&self) -> &'static str {
         match self {
-            Member::Scalar(name, _) | Member::Port(name, _) => name,
-            Member::Lease(_) => "leaseInfo",
-            Member::Metadata(_) => "metadata",
-            Member::Unknown(_) => "newMember",
+            DocumentField::Scalar(name, _) | DocumentField::Port(name, _) => name,
+            DocumentField::Lease(_) => "leaseInfo",
+            DocumentField::Metadata(_) => "metadata",
+            DocumentField::Unknown(_) => "newMember",
         }
     }
 
-    pub fn names_a_port(&self) -> bool {
-        matches!(self, Member::Port(_, port) if port.json() != "null")
+    pub fn is_non_null_port(&self) -> bool {
+        matches!(self, DocumentField::Port(_, port) if port.json() != "null")
     }
 
     /// Returns the value if this is `lastDirtyTimestamp`. Both servers treat non-numeric text as 0.
     pub fn dirty_ms(&self) -> Option<i64> {
-        let Member::Scalar("lastDirtyTimestamp", value) = self else { return None };
+        let DocumentField::Scalar("lastDirtyTimestamp", value) = self else { return None };
         value.xml().map(|text| text.parse().unwrap_or(0))
     }
 
     /// Returns the text of this field if it is the scalar called `name`, ignoring case.
-    pub fn word(&self, name: &str) -> Option<String> {
-        let Member::Scalar(own, value) = self else { return None };
-        own.eq_ignore_ascii_case(name).then(|| value.xml().unwrap_or_default())
+    pub fn scalar_text(&self, name: &str) -> Option<String> {
+        let DocumentField::Scalar(field_name, value) = self else { return None };
+        field_name.eq_ignore_ascii_case(name).then(|| value.xml().unwrap_or_default())
     }
 
-    pub fn date_latest(&mut self) {
-        if let Member::Scalar("lastDirtyTimestamp", value) = self {
-            *value = text(&(DIRTY_MS + LATEST).to_string());
+    pub fn set_latest_timestamp(&mut self) {
+        if let DocumentField::Scalar("lastDirtyTimestamp", value) = self {
+            *value = text(&(DIRTY_MS + MAX_DIRTY_OFFSET_MS).to_string());
         }
     }
 
-    pub fn overrides(&self) -> bool {
+    pub fn is_override(&self) -> bool {
         self.name().eq_ignore_ascii_case("overriddenStatus")
     }
 
     /// Whether a Eureka server rejects this field in JSON.
-    pub fn needs_lenience(&self) -> bool {
+    pub fn needs_lenient_parser(&self) -> bool {
         match self {
-            Member::Port(_, port) => matches!(port.form, PortForm::Bare | PortForm::OtherNames),
-            Member::Unknown(_) => true,
+            DocumentField::Port(_, port) => matches!(port.form, PortForm::Bare | PortForm::AlternateKeys),
+            DocumentField::Unknown(_) => true,
             _ => false,
         }
     }
@@ -91,12 +91,12 @@ impl Member {
     /// Renders the value as JSON.
     pub fn json(&self, target: Target) -> String {
         match self {
-            Member::Scalar(_, value) => value.json(),
-            Member::Port(_, port) => port.json(),
-            Member::Lease(Some(times)) => object(times.iter().map(|(name, value)| (*name, value))),
-            Member::Metadata(pairs) => metadata_json(pairs.as_ref(), target),
-            Member::Lease(None) => "null".to_owned(),
-            Member::Unknown(value) => (*value).to_owned(),
+            DocumentField::Scalar(_, value) => value.json(),
+            DocumentField::Port(_, port) => port.json(),
+            DocumentField::Lease(Some(times)) => object(times.iter().map(|(name, value)| (*name, value))),
+            DocumentField::Metadata(pairs) => metadata_json(pairs.as_ref(), target),
+            DocumentField::Lease(None) => "null".to_owned(),
+            DocumentField::Unknown(value) => (*value).to_owned(),
         }
     }
 
@@ -104,37 +104,37 @@ impl Member {
     pub fn xml(&self) -> String {
         let name = self.name();
         match self {
-            Member::Scalar(_, value) => element(name, "", value.xml()),
-            Member::Port(_, port) => port.xml(name),
-            Member::Lease(Some(times)) => {
+            DocumentField::Scalar(_, value) => element(name, "", value.xml()),
+            DocumentField::Port(_, port) => port.xml(name),
+            DocumentField::Lease(Some(times)) => {
                 let times: String =
                     times.iter().map(|(name, value)| element(name, "", value.xml())).collect();
                 element(name, "", Some(times))
             }
-            Member::Metadata(Some(pairs)) => {
+            DocumentField::Metadata(Some(pairs)) => {
                 let named = pairs.iter().filter(|(key, _)| !key.is_empty());
                 let pairs = named.map(|(key, value)| element(&element_name(key), "", value.xml()));
                 element(name, "", Some(pairs.collect()))
             }
-            Member::Lease(None) | Member::Metadata(None) => String::new(),
-            Member::Unknown(_) => element(name, "", Some("<a><b>1</b></a>".to_owned())),
+            DocumentField::Lease(None) | DocumentField::Metadata(None) => String::new(),
+            DocumentField::Unknown(_) => element(name, "", Some("<a><b>1</b></a>".to_owned())),
         }
     }
 }
 
 impl Port {
     fn json(&self) -> String {
-        let (number_name, switch_name) = match self.form {
+        let (number_name, enabled_name) = match self.form {
             PortForm::Null => return "null".to_owned(),
             PortForm::Bare => return self.number.as_ref().map_or_else(|| "80".to_owned(), Scalar::json),
-            PortForm::OtherNames => ("port", "enabled"),
-            PortForm::Usual | PortForm::SwitchFirst => ("$", "@enabled"),
+            PortForm::AlternateKeys => ("port", "enabled"),
+            PortForm::Standard | PortForm::EnabledFirst => ("$", "@enabled"),
         };
         let number = self.number.as_ref().map(|number| (number_name, number));
-        let switch = self.enabled.as_ref().map(|switch| (switch_name, switch));
+        let enabled = self.enabled.as_ref().map(|enabled| (enabled_name, enabled));
         match self.form {
-            PortForm::SwitchFirst => object(switch.into_iter().chain(number)),
-            _ => object(number.into_iter().chain(switch)),
+            PortForm::EnabledFirst => object(enabled.into_iter().chain(number)),
+            _ => object(number.into_iter().chain(enabled)),
         }
     }
 
@@ -167,8 +167,8 @@ fn element(name: &str, attributes: &str, content: Option<String>) -> String {
 }
 
 /// Generates fields with distinct names, so that none is dropped as a duplicate.
-pub fn members() -> impl Strategy<Value = Vec<Member>> {
-    let dirty = dirty_times().prop_map(|time| Member::Scalar("lastDirtyTimestamp", time));
+pub fn members() -> impl Strategy<Value = Vec<DocumentField>> {
+    let dirty = dirty_times().prop_map(|time| DocumentField::Scalar("lastDirtyTimestamp", time));
     let members = (proptest::option::weighted(0.8, dirty), proptest::collection::vec(member(), 0..8));
     members.prop_map(|(dirty, members)| {
         let mut named = BTreeSet::new();
@@ -176,57 +176,58 @@ pub fn members() -> impl Strategy<Value = Vec<Member>> {
     })
 }
 
-fn member() -> impl Strategy<Value = Member> {
-    let status = prop_oneof![15 => status_words().prop_map(text), 1 => Just(Scalar::Bare("null"))];
+fn member() -> impl Strategy<Value = DocumentField> {
+    let status = prop_oneof![15 => status_values().prop_map(text), 1 => Just(Scalar::Literal("null"))];
     let status = (select(vec!["status"; 1]), status);
-    let overridden = prop_oneof![12 => status_words().prop_map(text), 1 => Just(Scalar::Bare("null"))];
+    let overridden = prop_oneof![12 => status_values().prop_map(text), 1 => Just(Scalar::Literal("null"))];
     let overridden = (select(vec!["overriddenStatus", "overriddenstatus"]), overridden);
-    let scalar = |name_and_value: (&'static str, Scalar)| Member::Scalar(name_and_value.0, name_and_value.1);
+    let scalar =
+        |name_and_value: (&'static str, Scalar)| DocumentField::Scalar(name_and_value.0, name_and_value.1);
     prop_oneof![
         60 => status.prop_map(scalar),
         20 => overridden.prop_map(scalar),
-        40 => metadata().prop_map(Member::Metadata),
-        30 => (select(vec!["port", "securePort"]), ports()).prop_map(|(name, port)| Member::Port(name, port)),
-        20 => leases().prop_map(Member::Lease),
+        40 => metadata().prop_map(DocumentField::Metadata),
+        30 => (select(vec!["port", "securePort"]), ports()).prop_map(|(name, port)| DocumentField::Port(name, port)),
+        20 => leases().prop_map(DocumentField::Lease),
         40 => addresses().prop_map(scalar),
-        30 => others().prop_map(scalar),
-        1 => select(vec!["{\"a\":1}", "[1]", "{\"a\":{\"b\":[{}]}}"]).prop_map(Member::Unknown),
+        30 => misc_fields().prop_map(scalar),
+        1 => select(vec!["{\"a\":1}", "[1]", "{\"a\":{\"b\":[{}]}}"]).prop_map(DocumentField::Unknown),
     ]
 }
 
 /// Draws from a small set of timestamps so that older, equal and newer values all occur. Most are newer than
 /// those in documents.
 pub fn dirty_numbers() -> impl Strategy<Value = i64> {
-    prop_oneof![16 => (0..=LATEST).prop_map(|more| DIRTY_MS + more), 1 => select(vec![0, -1])]
+    prop_oneof![16 => (0..=MAX_DIRTY_OFFSET_MS).prop_map(|offset| DIRTY_MS + offset), 1 => select(vec![0, -1])]
 }
 
 fn dirty_times() -> impl Strategy<Value = Scalar> {
-    let number = prop_oneof![16 => (0..4i64).prop_map(|more| DIRTY_MS + more), 1 => Just(0)];
+    let number = prop_oneof![16 => (0..4i64).prop_map(|offset| DIRTY_MS + offset), 1 => Just(0)];
     prop_oneof![
         16 => number.prop_map(|number| text(&number.to_string())),
-        4 => select(vec!["1700000000000", "1700000000001", "1700000000002"]).prop_map(Scalar::Bare),
+        4 => select(vec!["1700000000000", "1700000000001", "1700000000002"]).prop_map(Scalar::Literal),
         1 => Just(text("soon")),
-        1 => Just(Scalar::Bare("null")),
+        1 => Just(Scalar::Literal("null")),
     ]
 }
 
 fn ports() -> impl Strategy<Value = Port> {
     let number = prop_oneof![
-        4 => select(vec!["8080", "0", "-1", "443"]).prop_map(Scalar::Bare),
+        4 => select(vec!["8080", "0", "-1", "443"]).prop_map(Scalar::Literal),
         2 => select(vec!["8080", "0", "7001"]).prop_map(text),
         1 => select(vec!["x", ""]).prop_map(text),
-        1 => Just(Scalar::Bare("null")),
+        1 => Just(Scalar::Literal("null")),
     ];
     let enabled = prop_oneof![
         4 => select(vec!["true", "false"]).prop_map(text),
-        3 => select(vec!["true", "false", "1", "0", "null"]).prop_map(Scalar::Bare),
+        3 => select(vec!["true", "false", "1", "0", "null"]).prop_map(Scalar::Literal),
         1 => select(vec!["TRUE", "yes", "", "1"]).prop_map(text),
     ];
     let form = prop_oneof![
-        20 => Just(PortForm::Usual),
-        6 => Just(PortForm::SwitchFirst),
+        20 => Just(PortForm::Standard),
+        6 => Just(PortForm::EnabledFirst),
         2 => Just(PortForm::Null),
-        1 => select(vec![PortForm::Bare, PortForm::OtherNames]),
+        1 => select(vec![PortForm::Bare, PortForm::AlternateKeys]),
     ];
     (proptest::option::weighted(0.9, number), proptest::option::weighted(0.8, enabled), form)
         .prop_map(|(number, enabled, form)| Port { number, enabled, form })
@@ -245,11 +246,11 @@ fn leases() -> impl Strategy<Value = Option<BTreeMap<&'static str, Scalar>>> {
         "evictionDurationInSecs",
     ]);
     let value = prop_oneof![
-        5 => select(vec!["90", "60", "0", "-5", "2147483", "1700000000"]).prop_map(Scalar::Bare),
+        5 => select(vec!["90", "60", "0", "-5", "2147483", "1700000000"]).prop_map(Scalar::Literal),
         2 => select(vec!["90", "300"]).prop_map(text),
     ];
     let bounded = |name: &&'static str, value: Scalar| match (*name, value) {
-        ("durationInSecs", Scalar::Bare("1700000000")) => Scalar::Bare("100"),
+        ("durationInSecs", Scalar::Literal("1700000000")) => Scalar::Literal("100"),
         (_, value) => value,
     };
     let times = proptest::collection::btree_map(name, value, 0..5).prop_map(move |times| {
@@ -259,7 +260,7 @@ fn leases() -> impl Strategy<Value = Option<BTreeMap<&'static str, Scalar>>> {
 }
 
 fn metadata() -> impl Strategy<Value = Option<BTreeMap<String, Scalar>>> {
-    let value = prop_oneof![8 => texts(), 1 => Just(Scalar::Bare("null"))];
+    let value = prop_oneof![8 => texts(), 1 => Just(Scalar::Literal("null"))];
     let pairs = proptest::collection::btree_map(metadata_keys(), value, 0..5);
     proptest::option::weighted(0.95, pairs)
 }
@@ -289,7 +290,7 @@ pub fn vip_names() -> impl Strategy<Value = &'static str> {
     prop_oneof![4 => select(vec!["v1", "v2"]), 1 => select(vec!["V1", " v2", "ż ó", "v1,v2", "none"])]
 }
 
-fn others() -> impl Strategy<Value = (&'static str, Scalar)> {
+fn misc_fields() -> impl Strategy<Value = (&'static str, Scalar)> {
     let name = select(vec![
         "appGroupName",
         "homePageUrl",
@@ -300,15 +301,15 @@ fn others() -> impl Strategy<Value = (&'static str, Scalar)> {
         "sid",
         "newField",
     ]);
-    let country = select(vec!["1", "44", "0", "-1"]).prop_map(Scalar::Bare);
+    let country = select(vec!["1", "44", "0", "-1"]).prop_map(Scalar::Literal);
     let country = prop_oneof![4 => country, 1 => select(vec!["7", "x", ""]).prop_map(text)];
-    let boolean = prop_oneof![select(vec!["true", "false"]).prop_map(Scalar::Bare), Just(text("true"))];
+    let boolean = prop_oneof![select(vec!["true", "false"]).prop_map(Scalar::Literal), Just(text("true"))];
     let action = select(vec!["ADDED", "DELETED", "MODIFIED", "FOO"]).prop_map(text);
     prop_oneof![
-        10 => (name, prop_oneof![12 => texts(), 1 => Just(Scalar::Bare("null"))]),
+        10 => (name, prop_oneof![12 => texts(), 1 => Just(Scalar::Literal("null"))]),
         3 => country.prop_map(|value| ("countryId", value)),
         1 => boolean.prop_map(|value| ("isCoordinatingDiscoveryServer", value)),
         1 => action.prop_map(|value| ("actionType", value)),
-        1 => Just(("lastUpdatedTimestamp", Scalar::Bare("5"))),
+        1 => Just(("lastUpdatedTimestamp", Scalar::Literal("5"))),
     ]
 }

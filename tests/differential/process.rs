@@ -8,23 +8,23 @@ use std::thread;
 const LOG_TAIL_LINES: usize = 40;
 
 /// A child process that is killed on drop. Its log is printed if the test failed.
-pub struct Process {
+pub struct EurekaProcess {
     child: Child,
     log_file: PathBuf,
 }
 
-impl Process {
+impl EurekaProcess {
     pub fn start(command: &mut Command, log_file: PathBuf) -> Self {
         let log = File::create(&log_file).unwrap_or_else(|error| panic!("{}: {error}", log_file.display()));
-        let errors =
+        let stderr_log =
             log.try_clone().unwrap_or_else(|error| panic!("failed to duplicate the log handle: {error}"));
-        let spawned = command.stdin(Stdio::null()).stdout(log).stderr(errors).spawn();
+        let spawned = command.stdin(Stdio::null()).stdout(log).stderr(stderr_log).spawn();
         let child = spawned.unwrap_or_else(|error| panic!("{command:?}: {error}"));
         Self { child, log_file }
     }
 }
 
-impl Drop for Process {
+impl Drop for EurekaProcess {
     fn drop(&mut self) {
         // Fails only if the process has already exited.
         let _ = self.child.kill();

@@ -7,19 +7,19 @@ use std::time::Duration;
 
 use rs_registry_testkit::{Request, Response, free_addr, until_within};
 
-use super::line::Line;
-use super::process::Process;
+use super::line::KeepAliveClient;
+use super::process::EurekaProcess;
 
 /// Generous, because the machine may be busy.
-const START_LIMIT: Duration = Duration::from_secs(300);
+const STARTUP_TIMEOUT: Duration = Duration::from_secs(300);
 
-pub struct Reference {
+pub struct ReferenceServer {
     pub addr: SocketAddr,
-    line: Line,
-    _process: Process,
+    client: KeepAliveClient,
+    _process: EurekaProcess,
 }
 
-impl Reference {
+impl ReferenceServer {
     /// Starts the server in `tests/differential/server` and waits until it is ready. Panics if
     /// `EUREKA_TEST_SERVER_JAR` is unset.
     pub fn start(log_file: PathBuf) -> Self {
@@ -41,27 +41,27 @@ impl Reference {
             &format!("--server.port={}", addr.port()),
         ]);
         command.args(properties);
-        let process = Process::start(&mut command, log_file);
-        until_within(START_LIMIT, "the Eureka server is ready", || {
+        let process = EurekaProcess::start(&mut command, log_file);
+        until_within(STARTUP_TIMEOUT, "the Eureka server is ready", || {
             match Request::get("/eureka/apps").send(addr) {
                 Ok(response) if response.status == 200 => Ok(()),
                 other => Err(format!("{other:?}")),
             }
         });
-        Self { addr, line: Line::new(addr), _process: process }
+        Self { addr, client: KeepAliveClient::new(addr), _process: process }
     }
 
     /// Resets the server to an empty registry.
-    pub fn forget(&mut self) {
-        let response = self.ask(&Request::post("/forget"));
+    pub fn reset(&mut self) {
+        let response = self.round_trip(&Request::post("/forget"));
         assert_eq!(response.status, 200, "failed to reset the Eureka server");
     }
 
-    pub fn ask(&mut self, request: &Request) -> Response {
-        self.line.ask(request)
+    pub fn round_trip(&mut self, request: &Request) -> Response {
+        self.client.round_trip(request)
     }
 
-    pub fn line(&mut self) -> &mut Line {
-        &mut self.line
+    pub fn client(&mut self) -> &mut KeepAliveClient {
+        &mut self.client
     }
 }

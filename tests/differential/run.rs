@@ -8,8 +8,8 @@ use std::time::Instant;
 use proptest::strategy::{Strategy, ValueTree};
 use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};
 
-use super::differences::{RULES, Rule};
-use super::play::{Failure, Players, Tally};
+use super::differences::{DifferenceRule, RULES};
+use super::play::{Mismatch, RunStats, ServerPair};
 use super::sequence::{Sequence, sequences};
 
 /// Enough sequences for every known difference to occur many times.
@@ -20,31 +20,31 @@ const MAX_SHRINKS: usize = 2_000;
 
 #[test]
 #[ignore = "needs a Eureka server: tests/differential/run.sh"]
-fn random_sequences_are_answered_alike() {
-    let sequences = setting("EUREKA_TEST_SEQUENCES").unwrap_or(DEFAULT_SEQUENCES);
-    let first_seed = setting("EUREKA_TEST_SEED").unwrap_or_else(rand::random);
-    let mut players = Players::start();
-    let mut tally = Tally::default();
+fn random_sequences_get_equivalent_responses() {
+    let sequences = env_u64("EUREKA_TEST_SEQUENCES").unwrap_or(DEFAULT_SEQUENCES);
+    let first_seed = env_u64("EUREKA_TEST_SEED").unwrap_or_else(rand::random);
+    let mut servers = ServerPair::start();
+    let mut stats = RunStats::default();
     let start = Instant::now();
     for seed in (0..sequences).map(|number| first_seed.wrapping_add(number)) {
         let mut tree = tree(seed);
-        if let Err(failure) = players.play(&tree.current(), &mut tally) {
-            let failure = shrink(&mut players, &mut tree, failure);
+        if let Err(failure) = servers.replay(&tree.current(), &mut stats) {
+            let failure = shrink(&mut servers, &mut tree, failure);
             panic!("the servers differ: EUREKA_TEST_SEED={seed} EUREKA_TEST_SEQUENCES=1, {failure}");
         }
     }
-    players.assert_states_equal();
+    servers.assert_states_equal();
     // The test harness would capture `println!` output on success.
-    let took = start.elapsed().as_secs();
-    writeln!(io::stdout(), "differential: seed {first_seed}, {took} s, {}", summary(&tally))
+    let elapsed_secs = start.elapsed().as_secs();
+    writeln!(io::stdout(), "differential: seed {first_seed}, {elapsed_secs} s, {}", summary(&stats))
         .expect("failed to write to stdout");
     if sequences >= DEFAULT_SEQUENCES {
-        let stale: Vec<&str> = unused(&tally);
+        let stale: Vec<&str> = unused(&stats);
         assert!(stale.is_empty(), "stale difference rules that never applied: {stale:#?}");
     }
 }
 
-fn setting(name: &str) -> Option<u64> {
+fn env_u64(name: &str) -> Option<u64> {
     let text = env::var(name).ok()?;
     Some(text.parse().unwrap_or_else(|error| panic!("{name}={text}: {error}")))
 }
@@ -59,17 +59,17 @@ fn tree(seed: u64) -> impl ValueTree<Value = Sequence> {
 
 /// Shrinks the sequence and returns the failure of the smallest one that still fails.
 fn shrink(
-    players: &mut Players,
+    servers: &mut ServerPair,
     tree: &mut impl ValueTree<Value = Sequence>,
-    mut failure: Failure,
-) -> Failure {
-    let mut uncounted = Tally::default();
+    mut failure: Mismatch,
+) -> Mismatch {
+    let mut discarded_stats = RunStats::default();
     let mut fails = true;
     for _ in 0..MAX_SHRINKS {
         if !(if fails { tree.simplify() } else { tree.complicate() }) {
             break;
         }
-        match players.play(&tree.current(), &mut uncounted) {
+        match servers.replay(&tree.current(), &mut discarded_stats) {
             Ok(()) => fails = false,
             Err(smaller) => (failure, fails) = (smaller, true),
         }
@@ -77,20 +77,20 @@ fn shrink(
     failure
 }
 
-fn summary(tally: &Tally) -> String {
-    let Tally { sequences, steps, equal, uses } = tally;
+fn summary(stats: &RunStats) -> String {
+    let RunStats { sequences, steps, equal, rule_hits: uses } = stats;
     let mut text = format!(
         "{sequences} sequences, {steps} steps compared, {equal} equal, {} with listed differences:",
         steps - equal
     );
-    for (Rule { reason, .. }, uses) in RULES.iter().zip(uses) {
+    for (DifferenceRule { reason, .. }, uses) in RULES.iter().zip(uses) {
         write!(text, "\n{uses:>8} {reason}").expect("writing to a String cannot fail");
     }
     text
 }
 
-fn unused(tally: &Tally) -> Vec<&'static str> {
-    let unused = RULES.iter().zip(&tally.uses).filter(|(_, uses)| **uses == 0);
+fn unused(stats: &RunStats) -> Vec<&'static str> {
+    let unused = RULES.iter().zip(&stats.rule_hits).filter(|(_, uses)| **uses == 0);
     unused.map(|(rule, _)| rule.reason).collect()
 }
 
@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn a_seed_makes_the_same_sequence_again() {
+    fn sequence_generation_is_deterministic() {
         for seed in 0..SEEDS {
             assert_eq!(requests(seed), requests(seed), "{seed}");
         }
@@ -118,8 +118,8 @@ mod tests {
     fn excluded_requests_are_not_generated() {
         for step in (0..SEEDS).flat_map(|seed| tree(seed).current().steps()) {
             let request = step.request();
-            let writes_there = matches!(request.method(), "PUT" | "DELETE");
-            assert!(!writes_there || step.target.fits_a_path(), "{request:?}");
+            let writes_by_path = matches!(request.method(), "PUT" | "DELETE");
+            assert!(!writes_by_path || step.target.is_path_safe(), "{request:?}");
             let sets_status = matches!(step.action, Action::SetStatus { .. } | Action::RemoveStatus { .. });
             assert!(!sets_status || step.target.may_be_overridden(), "{request:?}");
             let text = String::from_utf8_lossy(&request.bytes(([0, 0, 0, 0], 0).into())).to_lowercase();

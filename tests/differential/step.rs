@@ -6,8 +6,8 @@ use flate2::Compression;
 use flate2::write::GzEncoder;
 use rs_registry_testkit::Request;
 
-use super::action::{Action, BodyForm, Changed, Dirty, Item, Place};
-use super::target::{Spelling, Target};
+use super::action::{Action, BatchItem, BodyForm, DirtyTimestamp, ReadEndpoint, StateParams};
+use super::target::{LetterCase, Target};
 use super::text::{encode, quoted};
 
 /// One request in a sequence.
@@ -15,41 +15,41 @@ use super::text::{encode, quoted};
 pub struct Step {
     pub target: Target,
     pub action: Action,
-    pub manner: Manner,
+    pub options: RequestOptions,
     /// The targets of a batch's items.
     pub targets: Vec<Target>,
 }
 
 /// Headers and other options that apply to any request.
 #[derive(Debug, Clone)]
-pub struct Manner {
+pub struct RequestOptions {
     pub accept: Option<&'static str>,
     pub eureka_accept: Option<&'static str>,
     pub gzip: bool,
     pub regions: Option<&'static str>,
     pub v2: bool,
-    pub slash: bool,
-    pub spelling: Spelling,
+    pub trailing_slash: bool,
+    pub spelling: LetterCase,
 }
 
-pub const JSON: Manner = Manner {
+pub const JSON: RequestOptions = RequestOptions {
     accept: Some("application/json"),
     eureka_accept: None,
     gzip: false,
     regions: None,
     v2: false,
-    slash: false,
-    spelling: Spelling::AsIs,
+    trailing_slash: false,
+    spelling: LetterCase::AsIs,
 };
-pub const XML: Manner = Manner { accept: Some("application/xml"), ..JSON };
+pub const XML: RequestOptions = RequestOptions { accept: Some("application/xml"), ..JSON };
 
 impl Step {
     pub fn request(&self) -> Request {
-        let (method, place, query) = self.method_place_query();
-        let prefix = if self.manner.v2 { "/eureka/v2" } else { "/eureka" };
-        let slash = if self.manner.slash { "/" } else { "" };
+        let (method, endpoint, query) = self.method_endpoint_query();
+        let prefix = if self.options.v2 { "/eureka/v2" } else { "/eureka" };
+        let trailing_slash = if self.options.trailing_slash { "/" } else { "" };
         let query = if query.is_empty() { query } else { format!("?{query}") };
-        let mut request = Request::new(method, &format!("{prefix}/{place}{slash}{query}"));
+        let mut request = Request::new(method, &format!("{prefix}/{endpoint}{trailing_slash}{query}"));
         for (name, value) in self.headers() {
             request = request.header(name, value);
         }
@@ -59,47 +59,47 @@ impl Step {
         }
     }
 
-    fn method_place_query(&self) -> (&'static str, String, String) {
-        let app = self.manner.spelling.segment(self.target.app());
-        let instance = self.target.segments(self.manner.spelling);
+    fn method_endpoint_query(&self) -> (&'static str, String, String) {
+        let app = self.options.spelling.segment(self.target.app());
+        let instance = self.target.segments(self.options.spelling);
         match &self.action {
             Action::Register { .. } => ("POST", format!("apps/{app}"), String::new()),
-            Action::Renew { changed, overridden, .. } => {
+            Action::Renew { state_params: changed, overridden, .. } => {
                 ("PUT", format!("apps/{instance}"), changed.query("overriddenstatus", *overridden))
             }
-            Action::SetStatus { value, changed, .. } => {
+            Action::SetStatus { value, state_params: changed, .. } => {
                 ("PUT", format!("apps/{instance}/status"), changed.query("value", *value))
             }
-            Action::RemoveStatus { value, changed, .. } => {
+            Action::RemoveStatus { value, state_params: changed, .. } => {
                 ("DELETE", format!("apps/{instance}/status"), changed.query("value", *value))
             }
             Action::PutMetadata { pairs } => ("PUT", format!("apps/{instance}/metadata"), pairs_query(pairs)),
             Action::Cancel { .. } => ("DELETE", format!("apps/{instance}"), String::new()),
-            Action::Batch { .. } | Action::BrokenBatch { .. } => {
+            Action::Batch { .. } | Action::MalformedBatch { .. } => {
                 ("POST", "peerreplication/batch".to_owned(), String::new())
             }
-            Action::Read { place } => {
+            Action::Read { endpoint } => {
                 let regions =
-                    self.manner.regions.map_or_else(String::new, |regions| format!("regions={regions}"));
-                let place = match place {
-                    Place::Applications => "apps".to_owned(),
-                    Place::Delta => "apps/delta".to_owned(),
-                    Place::Application => format!("apps/{app}"),
-                    Place::Instance => format!("apps/{instance}"),
-                    Place::InstanceById => format!("instances/{}", encode(&self.target.id())),
-                    Place::Vip(name) => format!("vips/{}", encode(name)),
-                    Place::SecureVip(name) => format!("svips/{}", encode(name)),
+                    self.options.regions.map_or_else(String::new, |regions| format!("regions={regions}"));
+                let endpoint = match endpoint {
+                    ReadEndpoint::Applications => "apps".to_owned(),
+                    ReadEndpoint::Delta => "apps/delta".to_owned(),
+                    ReadEndpoint::Application => format!("apps/{app}"),
+                    ReadEndpoint::Instance => format!("apps/{instance}"),
+                    ReadEndpoint::InstanceById => format!("instances/{}", encode(&self.target.id())),
+                    ReadEndpoint::Vip(name) => format!("vips/{}", encode(name)),
+                    ReadEndpoint::SecureVip(name) => format!("svips/{}", encode(name)),
                 };
-                ("GET", place, regions)
+                ("GET", endpoint, regions)
             }
         }
     }
 
     fn headers(&self) -> Vec<(&'static str, &'static str)> {
         let mut headers = Vec::new();
-        headers.extend(self.manner.accept.map(|accept| ("Accept", accept)));
-        headers.extend(self.manner.eureka_accept.map(|accept| ("X-Eureka-Accept", accept)));
-        headers.extend(self.manner.gzip.then_some(("Accept-Encoding", "gzip")));
+        headers.extend(self.options.accept.map(|accept| ("Accept", accept)));
+        headers.extend(self.options.eureka_accept.map(|accept| ("X-Eureka-Accept", accept)));
+        headers.extend(self.options.gzip.then_some(("Accept-Encoding", "gzip")));
         let replicated = match &self.action {
             Action::Register { replicated, .. }
             | Action::Renew { replicated, .. }
@@ -110,7 +110,7 @@ impl Step {
         };
         headers.extend(replicated.then_some(("x-netflix-discovery-replication", "true")));
         headers.extend(self.content_type().map(|value| ("Content-Type", value)));
-        if matches!(self.action, Action::Register { body: BodyForm::JsonPacked, .. }) {
+        if matches!(self.action, Action::Register { body: BodyForm::JsonGzipped, .. }) {
             headers.push(("Content-Encoding", "gzip"));
         }
         headers
@@ -119,7 +119,7 @@ impl Step {
     fn content_type(&self) -> Option<&'static str> {
         match &self.action {
             Action::Register { body, .. } => body.content_type(),
-            Action::Batch { .. } | Action::BrokenBatch { .. } => Some("application/json"),
+            Action::Batch { .. } | Action::MalformedBatch { .. } => Some("application/json"),
             Action::Renew { with_body: true, .. } => Some("application/json"),
             _ => None,
         }
@@ -136,7 +136,7 @@ impl Step {
                 let items: Vec<String> = items.collect();
                 Some(format!("{{\"replicationList\":[{}]}}", items.join(",")).into_bytes())
             }
-            Action::BrokenBatch { body } => Some(body.as_bytes().to_vec()),
+            Action::MalformedBatch { body } => Some(body.as_bytes().to_vec()),
             _ => None,
         }
     }
@@ -148,7 +148,7 @@ impl BodyForm {
             BodyForm::Xml => Some("application/xml"),
             BodyForm::JsonWithCharset => Some("application/json;charset=UTF-8"),
             BodyForm::JsonAsText => Some("text/plain"),
-            BodyForm::JsonOfNoType => None,
+            BodyForm::JsonWithoutContentType => None,
             _ => Some("application/json"),
         }
     }
@@ -158,25 +158,26 @@ impl BodyForm {
         match self {
             BodyForm::Xml => xml().into_bytes(),
             BodyForm::JsonUnwrapped => json.into_bytes(),
-            BodyForm::JsonPacked => {
-                let mut packed = GzEncoder::new(Vec::new(), Compression::fast());
-                packed.write_all(&wrapped()).expect("writing to a Vec cannot fail");
-                packed.finish().expect("writing to a Vec cannot fail")
+            BodyForm::JsonGzipped => {
+                let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
+                encoder.write_all(&wrapped()).expect("writing to a Vec cannot fail");
+                encoder.finish().expect("writing to a Vec cannot fail")
             }
             BodyForm::Null => b"null".to_vec(),
-            BodyForm::CutOff => json.into_bytes()[..10].to_vec(),
-            BodyForm::Json | BodyForm::JsonWithCharset | BodyForm::JsonAsText | BodyForm::JsonOfNoType => {
-                wrapped()
-            }
+            BodyForm::Truncated => json.into_bytes()[..10].to_vec(),
+            BodyForm::Json
+            | BodyForm::JsonWithCharset
+            | BodyForm::JsonAsText
+            | BodyForm::JsonWithoutContentType => wrapped(),
         }
     }
 }
 
-impl Changed {
+impl StateParams {
     fn query(&self, name: &str, value: Option<&str>) -> String {
         let dirty = self.dirty.as_ref().map(|dirty| match dirty {
-            Dirty::Number(number) => number.to_string(),
-            Dirty::Word(word) => (*word).to_owned(),
+            DirtyTimestamp::Number(number) => number.to_string(),
+            DirtyTimestamp::NonNumeric(word) => (*word).to_owned(),
         });
         let pairs = [
             ("status", self.status.map(str::to_owned)),
@@ -188,7 +189,7 @@ impl Changed {
     }
 }
 
-impl Item {
+impl BatchItem {
     fn json(&self, target: Target) -> String {
         let dirty = self
             .dirty

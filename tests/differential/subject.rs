@@ -5,33 +5,33 @@ use std::collections::HashSet;
 use rs_registry_testkit::{Cluster, Request, Response};
 use serde_json::{Value, json};
 
-use super::line::Line;
+use super::line::KeepAliveClient;
 use super::text::encode;
 
-pub struct Subject {
+pub struct ClusterUnderTest {
     cluster: Cluster,
-    lines: Vec<Line>,
+    clients: Vec<KeepAliveClient>,
     node: usize,
-    left_over: HashSet<Entry>,
+    stale_delta_entries: HashSet<DeltaEntryKey>,
 }
 
 /// Identifies a delta entry by application, ID, host name and update time.
 #[derive(Debug, PartialEq, Eq, Hash)]
-struct Entry([String; 4]);
+struct DeltaEntryKey([String; 4]);
 
 /// Long timeouts, so that a busy machine does not trigger an election and a 503, which Eureka never returns.
-const PATIENT: [&str; 4] = [
+const LONG_TIMEOUT_FLAGS: [&str; 4] = [
     "--election-timeout-min-ms=5000",
     "--election-timeout-max-ms=8000",
     "--write-timeout-ms=15000",
     "--heartbeat-interval-ms=200",
 ];
 
-impl Subject {
+impl ClusterUnderTest {
     pub fn start() -> Self {
-        let cluster = Cluster::start_with(3, &PATIENT);
-        let lines = cluster.addrs().into_iter().map(Line::new).collect();
-        Self { cluster, lines, node: 0, left_over: HashSet::new() }
+        let cluster = Cluster::start_with(3, &LONG_TIMEOUT_FLAGS);
+        let clients = cluster.addrs().into_iter().map(KeepAliveClient::new).collect();
+        Self { cluster, clients, node: 0, stale_delta_entries: HashSet::new() }
     }
 
     pub fn cluster(&mut self) -> &mut Cluster {
@@ -39,36 +39,37 @@ impl Subject {
     }
 
     /// Selects a node (modulo the cluster size) and deregisters all instances.
-    pub fn begin(&mut self, node: usize) {
-        self.node = node % self.lines.len();
-        self.line().hang_up();
+    pub fn reset(&mut self, node: usize) {
+        self.node = node % self.clients.len();
+        self.client().disconnect();
         let list = self.read("/eureka/apps?consistency=linearizable");
         for instance in instances(&list) {
             let (app, id) = (encode(&text(instance, "/app")), encode(&id_of(instance)));
-            let response = self.line().ask(&Request::delete(&format!("/eureka/apps/{app}/{id}")));
+            let response = self.client().round_trip(&Request::delete(&format!("/eureka/apps/{app}/{id}")));
             assert_eq!(response.status, 200, "{instance}: {response:?}");
         }
         let delta = self.read("/eureka/apps/delta");
-        self.left_over = instances(&delta).map(Entry::of).collect();
+        self.stale_delta_entries = instances(&delta).map(DeltaEntryKey::of).collect();
     }
 
     /// Returns the connection to the current sequence's node.
-    pub fn line(&mut self) -> &mut Line {
-        &mut self.lines[self.node]
+    pub fn client(&mut self) -> &mut KeepAliveClient {
+        &mut self.clients[self.node]
     }
 
     /// Removes entries left by earlier sequences from a delta.
-    pub fn without_left_overs(&self, mut delta: Value, in_xml: bool) -> Value {
+    pub fn strip_stale_delta_entries(&self, mut delta: Value, in_xml: bool) -> Value {
         let listed = delta.pointer_mut("/applications/application").and_then(Value::as_array_mut);
         if let Some(applications) = listed {
             for application in applications.iter_mut() {
                 if let Some(instances) = application["instance"].as_array_mut() {
-                    instances.retain(|instance| !self.left_over.contains(&Entry::of(instance)));
+                    instances
+                        .retain(|instance| !self.stale_delta_entries.contains(&DeltaEntryKey::of(instance)));
                 }
             }
             applications.retain(|application| application["instance"] != json!([]));
             // XML omits an empty list; JSON includes it.
-            if applications.is_empty() && !self.left_over.is_empty() && in_xml {
+            if applications.is_empty() && !self.stale_delta_entries.is_empty() && in_xml {
                 delta["applications"].as_object_mut().map(|members| members.remove("application"));
             }
         }
@@ -76,22 +77,22 @@ impl Subject {
     }
 
     fn read(&mut self, path: &str) -> Value {
-        let response: Response = self.line().ask(&Request::get(path).accept_json());
+        let response: Response = self.client().round_trip(&Request::get(path).accept_json());
         assert_eq!(response.status, 200, "{path}: {response:?}");
         response.value()
     }
 }
 
-impl Entry {
+impl DeltaEntryKey {
     fn of(instance: &Value) -> Self {
         // Normalize the characters that XML output replaces.
         let text = |instance, path| text(instance, path).replace(['\u{1}', '\u{ffff}'], "\u{fffd}");
-        let at = instance["lastUpdatedTimestamp"].as_i64().map(|millis| millis.to_string());
+        let updated_at = instance["lastUpdatedTimestamp"].as_i64().map(|millis| millis.to_string());
         Self([
             text(instance, "/app"),
             text(instance, "/instanceId"),
             text(instance, "/hostName"),
-            at.unwrap_or_else(|| text(instance, "/lastUpdatedTimestamp")),
+            updated_at.unwrap_or_else(|| text(instance, "/lastUpdatedTimestamp")),
         ])
     }
 }

@@ -8,14 +8,14 @@ use proptest::sample::select;
 pub enum Scalar {
     Text(String),
     /// An unquoted JSON literal: a number, boolean or null. XML uses the same text.
-    Bare(&'static str),
+    Literal(&'static str),
 }
 
 impl Scalar {
     pub fn json(&self) -> String {
         match self {
             Scalar::Text(text) => quoted(text),
-            Scalar::Bare(word) => (*word).to_owned(),
+            Scalar::Literal(literal) => (*literal).to_owned(),
         }
     }
 
@@ -23,8 +23,8 @@ impl Scalar {
     pub fn xml(&self) -> Option<String> {
         match self {
             Scalar::Text(text) => Some(escaped(text)),
-            Scalar::Bare("null") => None,
-            Scalar::Bare(word) => Some((*word).to_owned()),
+            Scalar::Literal("null") => None,
+            Scalar::Literal(literal) => Some((*literal).to_owned()),
         }
     }
 }
@@ -78,7 +78,7 @@ pub fn statuses() -> impl Strategy<Value = &'static str> {
 }
 
 /// Generates [`statuses`] and, occasionally, invalid values.
-pub fn status_words() -> impl Strategy<Value = &'static str> {
+pub fn status_values() -> impl Strategy<Value = &'static str> {
     prop_oneof![12 => statuses(), 1 => select(vec!["FOO", ""])]
 }
 
@@ -89,6 +89,6 @@ pub fn texts() -> impl Strategy<Value = Scalar> {
     prop_oneof![
         6 => select(vec!["x", "http://host.local:8080/?a=1&b=2", "Group-ß"]).prop_map(text),
         3 => select(odd).prop_map(text),
-        1 => select(vec!["null", "5", "1.50", "1e3", "true", "false"]).prop_map(Scalar::Bare),
+        1 => select(vec!["null", "5", "1.50", "1e3", "true", "false"]).prop_map(Scalar::Literal),
     ]
 }

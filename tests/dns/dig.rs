@@ -3,34 +3,34 @@
 use std::net::SocketAddr;
 use std::process::Command;
 
-use rs_registry_testkit::{Document, Samples, until};
+use rs_registry_testkit::{Document, MetricSamples, until};
 use serde_json::json;
 
 use super::{node, register};
 
 /// Runs `dig` with space-separated arguments and returns its output.
-pub fn dig(server: SocketAddr, words: &str) -> String {
+pub fn dig(server: SocketAddr, query: &str) -> String {
     let server = [format!("@{}", server.ip()), format!("-p{}", server.port())];
     let output =
-        Command::new("dig").args(server).args(["+time=2", "+tries=3"]).args(words.split(' ')).output();
+        Command::new("dig").args(server).args(["+time=2", "+tries=3"]).args(query.split(' ')).output();
     let output = output.unwrap_or_else(|error| panic!("dig: {error}; use tests/dns/run.sh"));
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
-    for complaint in ["malformed", "mismatch", "extra bytes", "FORMERR"] {
-        assert!(!text.contains(complaint), "dig {words}: {text}");
+    for warning in ["malformed", "mismatch", "extra bytes", "FORMERR"] {
+        assert!(!text.contains(warning), "dig {query}: {text}");
     }
     text
 }
 
 /// Returns the sorted output lines of `dig +short`.
-pub fn short(server: SocketAddr, words: &str) -> Vec<String> {
-    let mut lines: Vec<String> = dig(server, &format!("+short {words}")).lines().map(str::to_owned).collect();
+pub fn short(server: SocketAddr, query: &str) -> Vec<String> {
+    let mut lines: Vec<String> = dig(server, &format!("+short {query}")).lines().map(str::to_owned).collect();
     lines.sort();
     lines
 }
 
 #[test]
 #[ignore = "needs programs that tests/dns/run.sh installs"]
-fn dig_reads_each_kind_of_answer() {
+fn dig_parses_every_response_type() {
     let (cluster, dns) = node(&["--dns-zone-networks", "b=192.0.2.0/24"]);
     let http = cluster.addrs()[0];
     let instance = |id: &str, ip: &str, zone: &str| {
@@ -50,20 +50,20 @@ fn dig_reads_each_kind_of_answer() {
     });
 
     for transport in ["+notcp", "+tcp", "+noedns", "+nocookie"] {
-        let asked = |words: &str| short(dns, &format!("{transport} {words}"));
-        assert_eq!(asked("Orders.eureka.internal A"), ["10.0.0.1", "10.0.0.2"]);
-        assert_eq!(asked("orders.eureka.internal AAAA"), ["fd00::6"]);
-        assert_eq!(asked("orders.zone-b.eureka.internal A"), ["10.0.0.2"]);
-        assert_eq!(asked("legacy.eureka.internal A"), ["old.example.org."]);
-        assert_eq!(asked("_many._tcp.eureka.internal SRV").len(), 60);
+        let resolve = |query: &str| short(dns, &format!("{transport} {query}"));
+        assert_eq!(resolve("Orders.eureka.internal A"), ["10.0.0.1", "10.0.0.2"]);
+        assert_eq!(resolve("orders.eureka.internal AAAA"), ["fd00::6"]);
+        assert_eq!(resolve("orders.zone-b.eureka.internal A"), ["10.0.0.2"]);
+        assert_eq!(resolve("legacy.eureka.internal A"), ["old.example.org."]);
+        assert_eq!(resolve("_many._tcp.eureka.internal SRV").len(), 60);
     }
-    let near = short(dns, "_orders._tcp.eureka.internal SRV +subnet=192.0.2.0/24");
-    let priorities: Vec<&str> = near.iter().map(|line| &line[..2]).collect();
-    assert_eq!(priorities, ["0 ", "0 ", "1 "], "{near:?}");
-    let target = near[2].split(' ').next_back().expect("a target");
+    let by_proximity = short(dns, "_orders._tcp.eureka.internal SRV +subnet=192.0.2.0/24");
+    let priorities: Vec<&str> = by_proximity.iter().map(|line| &line[..2]).collect();
+    assert_eq!(priorities, ["0 ", "0 ", "1 "], "{by_proximity:?}");
+    let target = by_proximity[2].split(' ').next_back().expect("a target");
     assert_eq!(short(dns, target), ["10.0.0.1"]);
 
-    for (words, status) in [
+    for (query, status) in [
         ("orders.eureka.internal TXT", "NOERROR"),
         ("nobody.eureka.internal A", "NXDOMAIN"),
         ("www.example.org A", "REFUSED"),
@@ -71,12 +71,12 @@ fn dig_reads_each_kind_of_answer() {
         ("+edns=1 +noednsnegotiation orders.eureka.internal A", "BADVERS"),
         ("+opcode=notify orders.eureka.internal A", "NOTIMP"),
     ] {
-        let text = dig(dns, words);
+        let text = dig(dns, query);
         assert!(text.contains(status), "{status}: {text}");
     }
     until("the queries are counted in the metrics", || {
-        let counted = Samples::scrape(http);
-        let refused = counted.value("rs_registry_dns_questions_total{type=\"A\",result=\"refused\"}");
+        let samples = MetricSamples::scrape(http);
+        let refused = samples.value("rs_registry_dns_questions_total{type=\"A\",result=\"refused\"}");
         if refused >= 1.0 { Ok(()) } else { Err(refused.to_string()) }
     });
 }

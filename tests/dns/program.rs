@@ -5,18 +5,18 @@ use std::fs::File;
 use std::process::{Child, Command, Stdio};
 use std::{fs, thread};
 
-use rs_registry_testkit::Directory;
+use rs_registry_testkit::TestDir;
 
-pub struct Program {
+pub struct ExternalProcess {
     name: &'static str,
     child: Child,
-    dir: Directory,
+    dir: TestDir,
 }
 
-impl Program {
+impl ExternalProcess {
     /// Starts the process in a temporary directory, with `config` written to a file named `config`.
     pub fn start(name: &'static str, arguments: &[&str], config: &str) -> Self {
-        let dir = Directory::temporary();
+        let dir = TestDir::temporary();
         let log = File::create(dir.path().join("log")).expect("failed to create the log file");
         fs::write(dir.path().join("config"), config).expect("failed to write the config file");
         let mut command = Command::new(name);
@@ -27,7 +27,7 @@ impl Program {
     }
 }
 
-impl Drop for Program {
+impl Drop for ExternalProcess {
     fn drop(&mut self) {
         // Fails only if the process has already exited.
         let _ = self.child.kill();

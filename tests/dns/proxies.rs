@@ -6,51 +6,56 @@ use std::time::{Duration, Instant};
 
 use rs_registry_testkit::{Document, Request, free_addr, until};
 
-use super::program::Program;
-use super::server::Server;
+use super::program::ExternalProcess;
+use super::server::StubBackend;
 use super::{node, register};
 
 /// How long an instance may still receive requests after it deregisters.
-const LAST_CALL: Duration = Duration::from_millis(1500);
+const MAX_REMOVAL_DELAY: Duration = Duration::from_millis(1500);
 
 /// More than the 10 records that fit in a 512-byte response.
 const INSTANCES: usize = 14;
 
 /// `start(listen, dns)` must start a proxy on `listen` that discovers `ORDERS` through the DNS server `dns`.
-fn follows_the_registry(start: impl FnOnce(SocketAddr, SocketAddr) -> Program) {
+fn assert_proxy_tracks_registry(start: impl FnOnce(SocketAddr, SocketAddr) -> ExternalProcess) {
     let (cluster, dns) = node(&[]);
-    let servers: Vec<Server> = (0..INSTANCES).map(|_| Server::start()).collect();
+    let servers: Vec<StubBackend> = (0..INSTANCES).map(|_| StubBackend::start()).collect();
     let instances: Vec<Document> = servers
         .iter()
         .enumerate()
         .map(|(number, server)| register(&cluster, "ORDERS", &format!("orders-{number}"), server.addr))
         .collect();
     let proxy = free_addr();
-    let _program = start(proxy, dns);
+    let _process = start(proxy, dns);
     let call = || Request::get("/").send(proxy).map_err(|error| error.to_string());
     until("every instance is called", || {
-        let answer = call()?;
+        let response = call()?;
         let uncalled = servers.iter().filter(|server| server.last_call().is_none()).count();
-        if uncalled == 0 { Ok(()) } else { Err(format!("{uncalled} not called; status {}", answer.status)) }
+        if uncalled == 0 { Ok(()) } else { Err(format!("{uncalled} not called; status {}", response.status)) }
     });
 
     assert_eq!(instances[0].cancel().expect(cluster.addrs()[0]).status, 200);
-    let left = Instant::now();
-    while left.elapsed() < LAST_CALL * 2 {
-        assert_eq!(call().map(|answer| answer.status), Ok(200), "the deregistered instance is still serving");
+    let deregistered_at = Instant::now();
+    while deregistered_at.elapsed() < MAX_REMOVAL_DELAY * 2 {
+        assert_eq!(
+            call().map(|response| response.status),
+            Ok(200),
+            "the deregistered instance is still serving"
+        );
         thread::sleep(Duration::from_millis(2));
     }
-    let last_call = servers[0].last_call().expect("a call").saturating_duration_since(left);
+    let last_call = servers[0].last_call().expect("a call").saturating_duration_since(deregistered_at);
     println!("last call {last_call:?} after deregistration");
-    assert!(last_call < LAST_CALL, "{last_call:?}");
-    let others = servers[1..].iter().filter_map(Server::last_call).filter(|call| *call > left);
+    assert!(last_call < MAX_REMOVAL_DELAY, "{last_call:?}");
+    let others =
+        servers[1..].iter().filter_map(StubBackend::last_call).filter(|call| *call > deregistered_at);
     assert_eq!(others.count(), INSTANCES - 1, "all remaining instances should receive requests");
 }
 
 #[test]
 #[ignore = "needs programs that tests/dns/run.sh installs"]
-fn haproxy_by_the_section_of_the_manual() {
-    follows_the_registry(|proxy, dns| {
+fn documented_haproxy_config_tracks_the_registry() {
+    assert_proxy_tracks_registry(|proxy, dns| {
         let manual = include_str!("../../docs/dns.md");
         let section = manual.split("```haproxy\n").nth(1).and_then(|rest| rest.split("```").next());
         let section = section.expect("a config in the manual").replace("127.0.0.1:8600", &dns.to_string());
@@ -58,14 +63,14 @@ fn haproxy_by_the_section_of_the_manual() {
             "defaults\n  mode http\n  timeout connect 1s\n  timeout client 5s\n  timeout server 5s\n\n{section}\n\
              frontend http\n  bind {proxy}\n  default_backend orders\n"
         );
-        Program::start("haproxy", &["-db", "-f", "config"], &config)
+        ExternalProcess::start("haproxy", &["-db", "-f", "config"], &config)
     });
 }
 
 #[test]
 #[ignore = "needs programs that tests/dns/run.sh installs"]
-fn caddy_by_the_section_of_the_manual() {
-    follows_the_registry(|proxy, dns| {
+fn documented_caddy_config_tracks_the_registry() {
+    assert_proxy_tracks_registry(|proxy, dns| {
         let manual = include_str!("../../docs/dns.md");
         let section = manual.split("```caddyfile\n").nth(1).and_then(|rest| rest.split("```").next());
         let section = section.expect("a config in the manual").replace("127.0.0.1:8600", &dns.to_string());
@@ -73,6 +78,6 @@ fn caddy_by_the_section_of_the_manual() {
         let config = format!(
             "{{\n  admin off\n  auto_https off\n  persist_config off\n  default_bind 127.0.0.1\n}}\n{section}"
         );
-        Program::start("caddy", &["run", "--adapter", "caddyfile", "--config", "config"], &config)
+        ExternalProcess::start("caddy", &["run", "--adapter", "caddyfile", "--config", "config"], &config)
     });
 }

@@ -5,17 +5,17 @@ use std::net::SocketAddr;
 use rs_registry_testkit::{free_addr, until};
 
 use super::dig::short;
-use super::program::Program;
+use super::program::ExternalProcess;
 use super::{node, register};
 
 /// `start(listen, dns)` must start a resolver on `listen` that forwards to `dns`.
-fn forwards(start: impl FnOnce(SocketAddr, SocketAddr) -> Program) {
+fn assert_resolver_forwards(start: impl FnOnce(SocketAddr, SocketAddr) -> ExternalProcess) {
     let (cluster, dns) = node(&[]);
     for number in 1..=40 {
         register(&cluster, "ORDERS", &number.to_string(), ([10, 0, 0, number], 8000).into());
     }
     let resolver = free_addr();
-    let _program = start(resolver, dns);
+    let _process = start(resolver, dns);
     until("the resolver returns all addresses", || match short(resolver, "orders.eureka.internal A").len() {
         40 => Ok(()),
         other => Err(format!("{other} addresses")),
@@ -36,37 +36,37 @@ fn forwards(start: impl FnOnce(SocketAddr, SocketAddr) -> Program) {
 
 #[test]
 #[ignore = "needs programs that tests/dns/run.sh installs"]
-fn unbound() {
-    forwards(|resolver, dns| {
+fn documented_unbound_config_forwards_queries() {
+    assert_resolver_forwards(|resolver, dns| {
         let manual = include_str!("../../docs/dns.md");
         let section = manual.split("```unbound\n").nth(1).and_then(|rest| rest.split("```").next());
-        let section = section.expect("a config in the manual").replace("127.0.0.1@8600", &at(dns));
+        let section = section.expect("a config in the manual").replace("127.0.0.1@8600", &unbound_addr(dns));
         // Forward all other queries to the node too, which refuses them, so that none leaves this machine.
         let config = format!(
             "{section}\nserver:\n  interface: {}\n  do-daemonize: no\n  username: \"\"\n  chroot: \"\"\n  directory: \".\"\n  \
              pidfile: \"\"\n  use-syslog: no\nremote-control:\n  control-enable: no\nforward-zone:\n  name: \".\"\n  \
              forward-addr: {}\n",
-            at(resolver),
-            at(dns)
+            unbound_addr(resolver),
+            unbound_addr(dns)
         );
-        Program::start("unbound", &["-d", "-c", "config"], &config)
+        ExternalProcess::start("unbound", &["-d", "-c", "config"], &config)
     });
 }
 
 #[test]
 #[ignore = "needs programs that tests/dns/run.sh installs"]
-fn dnsmasq() {
-    forwards(|resolver, dns| {
+fn documented_dnsmasq_config_forwards_queries() {
+    assert_resolver_forwards(|resolver, dns| {
         let manual = include_str!("../../docs/dns.md");
         let section = manual.split("```dnsmasq\n").nth(1).and_then(|rest| rest.split("```").next());
-        let hash = |addr: SocketAddr| format!("{}#{}", addr.ip(), addr.port());
-        let section = section.expect("a config in the manual").replace("127.0.0.1#8600", &hash(dns));
+        let dnsmasq_addr = |addr: SocketAddr| format!("{}#{}", addr.ip(), addr.port());
+        let section = section.expect("a config in the manual").replace("127.0.0.1#8600", &dnsmasq_addr(dns));
         let config = format!(
             "{section}\nport={}\nlisten-address={}\nbind-interfaces\nno-resolv\nno-hosts\nuser=root\npid-file=\n",
             resolver.port(),
             resolver.ip()
         );
-        Program::start(
+        ExternalProcess::start(
             "dnsmasq",
             &["--keep-in-foreground", "--log-facility=-", "--conf-file=config"],
             &config,
@@ -74,6 +74,6 @@ fn dnsmasq() {
     });
 }
 
-fn at(addr: SocketAddr) -> String {
+fn unbound_addr(addr: SocketAddr) -> String {
     format!("{}@{}", addr.ip(), addr.port())
 }

@@ -7,12 +7,12 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 /// A server on an ephemeral port. Its thread runs until the process exits.
-pub struct Server {
+pub struct StubBackend {
     pub addr: SocketAddr,
     last_call: Arc<Mutex<Option<Instant>>>,
 }
 
-impl Server {
+impl StubBackend {
     pub fn start() -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").expect("failed to bind");
         let addr = listener.local_addr().expect("failed to get the local address");
@@ -21,7 +21,7 @@ impl Server {
         thread::spawn(move || {
             for stream in listener.incoming().flatten() {
                 // Clients may disconnect at any time.
-                if answer(stream).is_ok() {
+                if respond(stream).is_ok() {
                     *called.lock().expect("lock poisoned") = Some(Instant::now());
                 }
             }
@@ -34,7 +34,7 @@ impl Server {
     }
 }
 
-fn answer(mut stream: TcpStream) -> std::io::Result<()> {
+fn respond(mut stream: TcpStream) -> std::io::Result<()> {
     stream.set_read_timeout(Some(Duration::from_secs(1)))?;
     let mut head = Vec::new();
     while !head.ends_with(b"\r\n\r\n") {

@@ -5,14 +5,14 @@ use std::collections::BTreeSet;
 const TABLE: &str = include_str!("../../docs/metrics.md");
 
 /// Returns the sample names of all documented metrics.
-pub fn documented() -> BTreeSet<String> {
+pub fn documented_metrics() -> BTreeSet<String> {
     let rows = TABLE.lines().filter_map(|line| line.strip_prefix("| `"));
     let samples = |row: &str| {
         let mut cells = row.split(" | ").map(|cell| cell.trim_matches(['`', '|', ' ']));
         let name = cells.next().expect("metric name").to_owned();
         match cells.next() {
             Some("gauge" | "counter" | "info") => vec![name],
-            Some("histogram") => ["bucket", "count", "sum"].map(|ending| format!("{name}_{ending}")).to_vec(),
+            Some("histogram") => ["bucket", "count", "sum"].map(|suffix| format!("{name}_{suffix}")).to_vec(),
             other => panic!("{name} has unknown type {other:?}"),
         }
     };

@@ -41,7 +41,7 @@ fn paths(prose: &str) -> impl Iterator<Item = &str> {
 }
 
 #[test]
-fn links_and_paths_lead_somewhere() {
+fn links_and_paths_resolve() {
     let root = Path::new(ROOT).canonicalize().expect("repository root");
     let docs = fs::read_dir(root.join("docs")).expect("read docs").map(|entry| entry.expect("entry").path());
     let pages = docs.filter(|path| path.extension().is_some_and(|extension| extension == "md"));
@@ -53,14 +53,14 @@ fn links_and_paths_lead_somewhere() {
 
     let mut broken = Vec::new();
     for (page, text) in &pages {
-        let leads = |link: &str| {
+        let resolves = |link: &str| {
             let (file, anchor) = link.split_once('#').unwrap_or((link, ""));
             let target =
                 if file.is_empty() { Ok(page.clone()) } else { page.with_file_name(file).canonicalize() };
             let has_anchor = |target| anchors.get(&target).is_some_and(|anchors| anchors.contains(anchor));
             target.is_ok_and(|target| anchor.is_empty() || has_anchor(target))
         };
-        let links = links(text).filter(|link| !link.contains("://") && !leads(link));
+        let links = links(text).filter(|link| !link.contains("://") && !resolves(link));
         let paths = paths(text).filter(|path| !root.join(path).exists());
         let name = page.strip_prefix(&root).unwrap_or(page).display();
         broken.extend(links.chain(paths).map(|target| format!("{name}: {target}")));

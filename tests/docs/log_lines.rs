@@ -9,17 +9,17 @@ const PAGE: &str = include_str!("../../docs/troubleshooting.md");
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
 const SOURCES: [&str; 4] = ["src", "crates/core/src", "crates/support/src", "crates/tools/src"];
 /// Stands in for the variable parts of a log message.
-const GAP: char = '…';
+const WILDCARD: char = '…';
 
 /// The string literals in the source, with each format placeholder replaced by [`WILDCARD`].
 #[derive(Default)]
-struct Texts {
+struct SourceLiterals {
     /// Messages of `warn!` and `error!`, each with its file.
     logged: Vec<(String, String)>,
     all: Vec<String>,
 }
 
-impl Texts {
+impl SourceLiterals {
     fn read(&mut self, path: &Path) {
         if path.file_stem().is_some_and(|name| name == "tests") {
             return;
@@ -48,11 +48,11 @@ impl Texts {
                     if attribute.starts_with("doc") {
                         rest = item;
                     } else if attribute.replace(' ', "") == "cfg(test)" {
-                        rest = behind_item(item);
+                        rest = skip_item(item);
                     }
                 }
-                (TokenTree::Ident(name), [TokenTree::Punct(mark), TokenTree::Group(arguments), ..])
-                    if mark.as_char() == '!' && (name == "warn" || name == "error") =>
+                (TokenTree::Ident(name), [TokenTree::Punct(punct), TokenTree::Group(arguments), ..])
+                    if punct.as_char() == '!' && (name == "warn" || name == "error") =>
                 {
                     let text = message(arguments.stream());
                     let text = text.unwrap_or_else(|| panic!("{name}! has no message in {}", path.display()));
@@ -73,10 +73,10 @@ impl Texts {
 }
 
 /// Skips one item, which ends with a brace group or a semicolon, and returns the remaining tokens.
-fn behind_item(tokens: &[TokenTree]) -> &[TokenTree] {
+fn skip_item(tokens: &[TokenTree]) -> &[TokenTree] {
     let is_end = |token: &TokenTree| match token {
         TokenTree::Group(group) => group.delimiter() == Delimiter::Brace,
-        TokenTree::Punct(mark) => mark.as_char() == ';',
+        TokenTree::Punct(punct) => punct.as_char() == ';',
         _ => false,
     };
     tokens.iter().position(is_end).map_or(&[], |end| &tokens[end + 1..])
@@ -86,7 +86,7 @@ fn behind_item(tokens: &[TokenTree]) -> &[TokenTree] {
 fn message(arguments: TokenStream) -> Option<String> {
     let arguments: Vec<TokenTree> = arguments.into_iter().collect();
     let mut arguments =
-        arguments.split(|token| matches!(token, TokenTree::Punct(mark) if mark.as_char() == ','));
+        arguments.split(|token| matches!(token, TokenTree::Punct(punct) if punct.as_char() == ','));
     arguments.find_map(|argument| argument.first().and_then(text))
 }
 
@@ -106,7 +106,7 @@ fn text(token: &TokenTree) -> Option<String> {
             },
             '{' => {
                 while inner.next()? != '}' {}
-                text.push(GAP);
+                text.push(WILDCARD);
             }
             plain => text.push(plain),
         }
@@ -115,28 +115,28 @@ fn text(token: &TokenTree) -> Option<String> {
 }
 
 /// Whether a table row describes this message. A row may quote only a prefix.
-fn is_for(row: &str, text: &str) -> bool {
-    let beginning = row.trim_end_matches([GAP, ' ']);
-    text.strip_prefix(beginning).is_some_and(|rest| !rest.starts_with(char::is_alphanumeric))
+fn row_matches(row: &str, text: &str) -> bool {
+    let prefix = row.trim_end_matches([WILDCARD, ' ']);
+    text.strip_prefix(prefix).is_some_and(|rest| !rest.starts_with(char::is_alphanumeric))
 }
 
 #[test]
-fn every_warning_and_error_is_explained() {
+fn every_warning_and_error_is_documented() {
     let (_, section) = PAGE.split_once("\n## Log lines\n").expect("log lines section");
     let section = section.split_once("\n## ").map_or(section, |(section, _)| section);
     let cells = section.lines().filter_map(|line| line.strip_prefix("| ")?.split_once(" |"));
     let rows: Vec<&str> = cells.flat_map(|(cell, _)| cell.split('`').skip(1).step_by(2)).collect();
 
-    let mut texts = Texts::default();
-    SOURCES.iter().for_each(|source| texts.read(&Path::new(ROOT).join(source)));
-    assert!(texts.logged.len() > 40, "only {} lines were found", texts.logged.len());
+    let mut literals = SourceLiterals::default();
+    SOURCES.iter().for_each(|source| literals.read(&Path::new(ROOT).join(source)));
+    assert!(literals.logged.len() > 40, "only {} lines were found", literals.logged.len());
 
     // A message such as "{reason}" is built elsewhere, so its text cannot be checked here.
-    let named = texts.logged.iter().filter(|(text, _)| text.chars().any(char::is_alphabetic));
-    let lacking = named.filter(|(text, _)| !rows.iter().any(|row| is_for(row, text)));
-    let lacking = lacking.map(|(text, file)| format!("add `{text}`, from {file}"));
-    let outdated = rows.iter().filter(|row| !texts.all.iter().any(|text| is_for(row, text)));
-    let outdated = outdated.map(|row| format!("remove `{row}`"));
-    let changes: Vec<String> = lacking.chain(outdated).collect();
+    let checkable = literals.logged.iter().filter(|(text, _)| text.chars().any(char::is_alphabetic));
+    let missing = checkable.filter(|(text, _)| !rows.iter().any(|row| row_matches(row, text)));
+    let missing = missing.map(|(text, file)| format!("add `{text}`, from {file}"));
+    let stale = rows.iter().filter(|row| !literals.all.iter().any(|text| row_matches(row, text)));
+    let stale = stale.map(|row| format!("remove `{row}`"));
+    let changes: Vec<String> = missing.chain(stale).collect();
     assert!(changes.is_empty(), "update the tables in docs/troubleshooting.md:\n{}", changes.join("\n"));
 }

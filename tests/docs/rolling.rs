@@ -14,7 +14,7 @@ const README: &str = include_str!("../../README.md");
 const MAX_BYTES: usize = 40_000;
 
 #[test]
-fn the_plot_is_made_of_its_data() {
+fn plot_matches_its_data() {
     let timelines = timeline::from_csv(DATA);
     assert_eq!(timeline::to_csv(&timelines), DATA);
     let plotted = plot::svg(&timelines);
@@ -30,7 +30,7 @@ fn the_plot_is_made_of_its_data() {
 }
 
 #[test]
-fn the_readme_says_what_the_plot_shows() {
+fn readme_alt_text_matches_plot() {
     let summary = plot::summary(&timeline::from_csv(DATA));
     let image = format!("![{summary}](docs/rolling.svg)");
     assert!(README.contains(&image), "README is missing {image}");

@@ -14,18 +14,18 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 /// Longer than a node may take for a write.
-const LIMIT: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A reusable request that can be sent to any node.
 #[derive(Debug, Clone)]
-pub struct Call {
+pub struct RequestTemplate {
     method: Method,
     path: String,
     body: Bytes,
     compressed: bool,
 }
 
-impl Call {
+impl RequestTemplate {
     pub fn get(path: &str) -> Self {
         Self { method: Method::GET, path: path.to_owned(), body: Bytes::new(), compressed: false }
     }
@@ -57,7 +57,7 @@ impl Call {
 }
 
 #[derive(Debug)]
-pub struct Answer {
+pub struct BenchResponse {
     pub status: u16,
     pub headers: HeaderMap,
     pub body: Bytes,
@@ -66,12 +66,12 @@ pub struct Answer {
 /// A client that connects lazily and reconnects after an error.
 pub struct Client {
     addr: SocketAddr,
-    open: Option<SendRequest<Full<Bytes>>>,
+    sender: Option<SendRequest<Full<Bytes>>>,
 }
 
 impl Client {
     pub fn new(addr: SocketAddr) -> Self {
-        Self { addr, open: None }
+        Self { addr, sender: None }
     }
 
     pub fn addr(&self) -> SocketAddr {
@@ -79,32 +79,38 @@ impl Client {
     }
 
     /// Sends a request. Closes the connection if no complete response arrives within [`REQUEST_TIMEOUT`].
-    pub async fn send(&mut self, call: &Call) -> Result<Answer, String> {
+    pub async fn send(&mut self, call: &RequestTemplate) -> Result<BenchResponse, String> {
         self.send_if_changed(call, None).await
     }
 
     /// Like [`Client::send`], but conditional on the `ETag` of an earlier response.
-    pub async fn send_if_changed(&mut self, call: &Call, known: Option<&str>) -> Result<Answer, String> {
-        let mut sender = match self.open.take() {
+    pub async fn send_if_changed(
+        &mut self,
+        call: &RequestTemplate,
+        etag: Option<&str>,
+    ) -> Result<BenchResponse, String> {
+        let mut sender = match self.sender.take() {
             Some(sender) => sender,
-            None => timeout(LIMIT, connect(self.addr)).await.map_err(|late| late.to_string())??,
+            None => timeout(REQUEST_TIMEOUT, connect(self.addr))
+                .await
+                .map_err(|elapsed| elapsed.to_string())??,
         };
-        let request = self.request(call, known)?;
+        let request = self.request(call, etag)?;
         let exchange = async {
             let response = sender.send_request(request).await.map_err(|error| error.to_string())?;
             let (head, body) = response.into_parts();
             let body = body.collect().await.map_err(|error| error.to_string())?.to_bytes();
-            Ok::<_, String>(Answer { status: head.status.as_u16(), headers: head.headers, body })
+            Ok::<_, String>(BenchResponse { status: head.status.as_u16(), headers: head.headers, body })
         };
-        let answer = timeout(LIMIT, exchange).await.map_err(|late| late.to_string())??;
+        let response = timeout(REQUEST_TIMEOUT, exchange).await.map_err(|elapsed| elapsed.to_string())??;
         // A node that is shutting down closes the connection after its last response; reconnect next time.
         if sender.ready().await.is_ok() {
-            self.open = Some(sender);
+            self.sender = Some(sender);
         }
-        Ok(answer)
+        Ok(response)
     }
 
-    fn request(&self, call: &Call, known: Option<&str>) -> Result<Request<Full<Bytes>>, String> {
+    fn request(&self, call: &RequestTemplate, etag: Option<&str>) -> Result<Request<Full<Bytes>>, String> {
         let mut request = Request::builder()
             .method(call.method.clone())
             .uri(&call.path)
@@ -114,8 +120,8 @@ impl Client {
         if call.compressed {
             request = request.header("Accept-Encoding", "gzip");
         }
-        if let Some(known) = known {
-            request = request.header("If-None-Match", known);
+        if let Some(etag) = etag {
+            request = request.header("If-None-Match", etag);
         }
         request.body(Full::new(call.body.clone())).map_err(|error| error.to_string())
     }

@@ -4,63 +4,64 @@
 use std::time::{Duration, Instant};
 use std::{fs, thread};
 
-use super::client::Call;
-use super::figure::{Figure, cluster, disk_mib, runtime, setting};
+use super::client::RequestTemplate;
+use super::figure::{BenchReport, cluster, disk_mib, runtime, setting};
 use super::fleet;
-use super::load::{Job, Load};
+use super::load::{ClientJob, WriteLoad};
 
 /// A lease that outlasts the measurement.
 const LEASE_SECS: u32 = 24 * 3600;
 const CONNECTIONS: usize = 64;
 /// Short enough to catch the peak: log files are deleted as soon as a snapshot covers them.
-const LOOK: Duration = Duration::from_millis(500);
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(500);
 
 #[test]
 #[ignore = "a measurement, of minutes"]
 fn disk() {
-    let wanted: u64 = setting("FIGURES_RENEWALS", 1_000_000);
+    let target_renewals: u64 = setting("FIGURES_RENEWALS", 1_000_000);
     let instances: usize = setting("FIGURES_INSTANCES", 10_000);
-    let mut figure = Figure::begin("disk");
+    let mut report = BenchReport::new("disk");
     let runtime = runtime();
     let mut cluster = cluster();
     let addrs = cluster.addrs();
     let documents = fleet::spring_documents("DISK", instances, LEASE_SECS);
     fleet::register(&runtime, &addrs, &documents);
-    let registered: usize = documents.iter().map(|document| document.json().len()).sum();
+    let document_bytes: usize = documents.iter().map(|document| document.json().len()).sum();
 
-    let renewals: Vec<Call> = documents.iter().map(Call::renew).collect();
-    let shares = renewals.chunks(renewals.len().div_ceil(CONNECTIONS)).enumerate();
-    let jobs = shares.map(|(place, calls)| Job {
-        nodes: vec![addrs[place % addrs.len()]],
+    let renewals: Vec<RequestTemplate> = documents.iter().map(RequestTemplate::renew).collect();
+    let chunks = renewals.chunks(renewals.len().div_ceil(CONNECTIONS)).enumerate();
+    let jobs = chunks.map(|(index, calls)| ClientJob {
+        nodes: vec![addrs[index % addrs.len()]],
         calls: calls.to_vec(),
         interval: Duration::ZERO,
         delay: Duration::ZERO,
     });
-    let load = Load::start(&runtime, jobs);
-    let began = Instant::now();
-    let mut most = vec![0; cluster.nodes.len()];
+    let load = WriteLoad::start(&runtime, jobs);
+    let start = Instant::now();
+    let mut peak_mib = vec![0; cluster.nodes.len()];
     let (mut renewed, mut failed) = (0, Vec::new());
-    while renewed < wanted && failed.is_empty() {
-        thread::sleep(LOOK);
-        for (most, node) in most.iter_mut().zip(&cluster.nodes) {
-            *most = disk_mib(&node.spec.data_dir).max(*most);
+    while renewed < target_renewals && failed.is_empty() {
+        thread::sleep(SAMPLE_INTERVAL);
+        for (peak_mib, node) in peak_mib.iter_mut().zip(&cluster.nodes) {
+            *peak_mib = disk_mib(&node.spec.data_dir).max(*peak_mib);
         }
-        let counts = load.tally.take();
+        let counts = load.stats.take();
         renewed += counts.latency.count();
-        failed.extend(counts.failed);
+        failed.extend(counts.failures);
     }
     drop(load);
-    figure.row("renewals; they took", format!("{renewed}; {:.0?}", began.elapsed()));
-    figure.row("MiB of documents as they were registered", registered >> 20);
-    for (node, most) in cluster.nodes.iter().zip(most) {
+    report.row("renewals; they took", format!("{renewed}; {:.0?}", start.elapsed()));
+    report.row("MiB of documents as they were registered", document_bytes >> 20);
+    for (node, peak_mib) in cluster.nodes.iter().zip(peak_mib) {
         let snapshot = fs::metadata(node.spec.data_dir.join("snapshot/current"));
-        let snapshot = snapshot.map_or_else(|_| "none".to_owned(), |found| (found.len() >> 20).to_string());
-        figure.row(
+        let snapshot =
+            snapshot.map_or_else(|_| "none".to_owned(), |metadata| (metadata.len() >> 20).to_string());
+        report.row(
             format!("node {}: MiB on disk at most; of its snapshot", node.spec.id),
-            format!("{most}; {snapshot}"),
+            format!("{peak_mib}; {snapshot}"),
         );
     }
-    figure.end();
+    report.print();
     assert!(failed.is_empty(), "renewals failed: {failed:?}");
     cluster.assert_states_equal();
 }

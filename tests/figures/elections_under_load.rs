@@ -10,127 +10,136 @@ use serde_json::Value;
 use tokio::runtime::Runtime;
 use tokio::task::JoinHandle;
 
-use super::client::{Call, Client};
-use super::figure::{Figure, cluster, runtime, setting};
+use super::client::{Client, RequestTemplate};
+use super::figure::{BenchReport, cluster, runtime, setting};
 use super::fleet;
-use super::latency::Latency;
-use super::load::{Job, Load};
+use super::latency::LatencyHistogram;
+use super::load::{ClientJob, WriteLoad};
 
 const INSTANCES: usize = 10_000;
 const LEASE_SECS: u32 = 90;
-const RENEWING: usize = 64;
-const REGISTERING: usize = 12;
+const RENEWAL_CONNECTIONS: usize = 64;
+const REGISTRATION_CONNECTIONS: usize = 12;
 const REGISTER_INTERVAL: Duration = Duration::from_millis(120);
 /// Well below the election timeout.
-const LOOK: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 #[test]
 #[ignore = "a measurement, of minutes"]
 fn elections_under_load() {
     let minutes: f64 = setting("FIGURES_MINUTES", 10.0);
-    let mut figure = Figure::begin("elections_under_load");
+    let mut report = BenchReport::new("elections_under_load");
     let runtime = runtime();
     let mut cluster = cluster();
     let addrs = cluster.addrs();
     let documents = fleet::documents("LOAD", INSTANCES, LEASE_SECS);
     fleet::register(&runtime, &addrs, &documents);
     let leader = cluster.leader();
-    let before = cluster.settled();
+    let before = cluster.wait_converged();
 
-    let watchers: Vec<_> = addrs.iter().map(|addr| Watcher::start(&runtime, *addr)).collect();
-    let at = |place: usize| addrs[place % addrs.len()];
-    let share = INSTANCES.div_ceil(RENEWING);
-    let renewing = documents.chunks(share).enumerate().map(|(place, share)| Job {
-        nodes: vec![at(place)],
-        calls: share.iter().map(Call::renew).collect(),
+    let monitors: Vec<_> = addrs.iter().map(|addr| NodeMonitor::start(&runtime, *addr)).collect();
+    let addr_for = |index: usize| addrs[index % addrs.len()];
+    let share = INSTANCES.div_ceil(RENEWAL_CONNECTIONS);
+    let renewal_jobs = documents.chunks(share).enumerate().map(|(index, share)| ClientJob {
+        nodes: vec![addr_for(index)],
+        calls: share.iter().map(RequestTemplate::renew).collect(),
         interval: Duration::ZERO,
         delay: Duration::ZERO,
     });
-    let registering = (0..REGISTERING).map(|place| Job {
-        nodes: vec![at(place)],
-        calls: documents.iter().skip(place).step_by(REGISTERING).map(Call::register).collect(),
+    let registration_jobs = (0..REGISTRATION_CONNECTIONS).map(|index| ClientJob {
+        nodes: vec![addr_for(index)],
+        calls: documents
+            .iter()
+            .skip(index)
+            .step_by(REGISTRATION_CONNECTIONS)
+            .map(RequestTemplate::register)
+            .collect(),
         interval: REGISTER_INTERVAL,
         delay: Duration::ZERO,
     });
-    let renewals = Load::start(&runtime, renewing);
-    let registers = Load::start(&runtime, registering);
+    let renewals = WriteLoad::start(&runtime, renewal_jobs);
+    let registrations = WriteLoad::start(&runtime, registration_jobs);
     thread::sleep(Duration::from_secs_f64(minutes * 60.0));
-    let (renewed, registered) = (renewals.tally.take(), registers.tally.take());
-    drop((renewals, registers));
-    let seen: Vec<Seen> = watchers.into_iter().map(|watcher| watcher.end(&runtime)).collect();
+    let (renewed, registered) = (renewals.stats.take(), registrations.stats.take());
+    drop((renewals, registrations));
+    let observations: Vec<NodeObservations> =
+        monitors.into_iter().map(|monitor| monitor.finish(&runtime)).collect();
 
-    let standings: BTreeSet<&(u64, Option<u64>)> = seen.iter().flat_map(|seen| &seen.standings).collect();
-    let followers = seen.iter().enumerate().filter(|(place, _)| *place != leader);
-    let silence = followers.map(|(_, seen)| seen.last_contact.max()).max().unwrap_or_default();
-    figure.row(
-        format!("renewals, {RENEWING} connections, {INSTANCES} instances, {minutes} min"),
+    let terms: BTreeSet<&(u64, Option<u64>)> =
+        observations.iter().flat_map(|observations| &observations.terms).collect();
+    let followers = observations.iter().enumerate().filter(|(index, _)| *index != leader);
+    let max_last_contact =
+        followers.map(|(_, observations)| observations.last_contact.max()).max().unwrap_or_default();
+    report.row(
+        format!("renewals, {RENEWAL_CONNECTIONS} connections, {INSTANCES} instances, {minutes} min"),
         format!("{:.0}/s", renewed.per_second()),
     );
-    figure.row("a renewal", &renewed.latency);
-    figure.row("a register meanwhile", &registered.latency);
-    figure.row("longest time without an acknowledged renewal", format!("{:?}", renewed.longest_gap));
-    figure.row("longest X-Registry-Last-Contact at a follower", format!("{silence:?}"));
-    for (node, seen) in seen.iter().enumerate() {
-        figure.row(format!("X-Registry-Last-Contact at node {}", node + 1), &seen.last_contact);
+    report.row("a renewal", &renewed.latency);
+    report.row("a register meanwhile", &registered.latency);
+    report.row("longest time without an acknowledged renewal", format!("{:?}", renewed.max_gap));
+    report.row("longest X-Registry-Last-Contact at a follower", format!("{max_last_contact:?}"));
+    for (node, observations) in observations.iter().enumerate() {
+        report.row(format!("X-Registry-Last-Contact at node {}", node + 1), &observations.last_contact);
     }
-    figure.row("terms and leaders seen, one of each unless there was an election", format!("{standings:?}"));
+    report.row("terms and leaders seen, one of each unless there was an election", format!("{terms:?}"));
     let warnings = cluster.nodes.iter().map(|node| node.log().matches("WARN").count());
-    figure.row("warnings in the log of each node", format!("{:?}", warnings.collect::<Vec<_>>()));
-    figure.row("writes that failed", renewed.failed.len() + registered.failed.len());
-    figure.end();
-    let lost = renewed.failed.iter().find(|reason| reason.contains("404"));
+    report.row("warnings in the log of each node", format!("{:?}", warnings.collect::<Vec<_>>()));
+    report.row("writes that failed", renewed.failures.len() + registered.failures.len());
+    report.print();
+    let lost = renewed.failures.iter().find(|reason| reason.contains("404"));
     assert_eq!(lost, None, "a live lease was lost");
-    let after = cluster.settled();
+    let after = cluster.wait_converged();
     println!("terms {} before, {} after", before[leader].term, after[leader].term);
     cluster.assert_states_equal();
 }
 
 /// What was observed on one node.
 #[derive(Default)]
-struct Seen {
+struct NodeObservations {
     /// Every observed `(term, leader)` pair.
-    standings: BTreeSet<(u64, Option<u64>)>,
-    last_contact: Latency,
+    terms: BTreeSet<(u64, Option<u64>)>,
+    last_contact: LatencyHistogram,
 }
 
-struct Watcher {
+struct NodeMonitor {
     stop: tokio::sync::oneshot::Sender<()>,
-    watching: JoinHandle<Seen>,
+    task: JoinHandle<NodeObservations>,
 }
 
-impl Watcher {
+impl NodeMonitor {
     fn start(runtime: &Runtime, addr: SocketAddr) -> Self {
         let (stop, mut stopped) = tokio::sync::oneshot::channel();
-        let watching = runtime.spawn(async move {
+        let task = runtime.spawn(async move {
             let mut client = Client::new(addr);
-            let mut seen = Seen::default();
+            let mut observations = NodeObservations::default();
             while stopped.try_recv() == Err(tokio::sync::oneshot::error::TryRecvError::Empty) {
-                seen.look(&mut client).await;
-                tokio::time::sleep(LOOK).await;
+                observations.poll(&mut client).await;
+                tokio::time::sleep(POLL_INTERVAL).await;
             }
-            seen
+            observations
         });
-        Self { stop, watching }
+        Self { stop, task }
     }
 
-    fn end(self, runtime: &Runtime) -> Seen {
+    fn finish(self, runtime: &Runtime) -> NodeObservations {
         drop(self.stop);
-        runtime.block_on(self.watching).unwrap_or_else(|error| panic!("node monitor failed: {error}"))
+        runtime.block_on(self.task).unwrap_or_else(|error| panic!("node monitor failed: {error}"))
     }
 }
 
-impl Seen {
-    async fn look(&mut self, client: &mut Client) {
-        let read = client.send(&Call::get("/eureka/apps/LOAD-0/i-0")).await;
+impl NodeObservations {
+    async fn poll(&mut self, client: &mut Client) {
+        let read = client.send(&RequestTemplate::get("/eureka/apps/LOAD-0/i-0")).await;
         let read = read.unwrap_or_else(|error| panic!("read failed under load: {error}"));
         assert_eq!(read.status, 200, "a live lease was lost");
-        let silence_ms =
+        let last_contact_ms =
             read.headers.get("x-registry-last-contact").and_then(|ms| ms.to_str().ok()?.parse().ok());
-        self.last_contact.record(Duration::from_millis(silence_ms.expect("X-Registry-Last-Contact in ms")));
-        let cluster = client.send(&Call::get("/api/cluster")).await;
+        self.last_contact
+            .record(Duration::from_millis(last_contact_ms.expect("X-Registry-Last-Contact in ms")));
+        let cluster = client.send(&RequestTemplate::get("/api/cluster")).await;
         let cluster = cluster.unwrap_or_else(|error| panic!("/api/cluster under load: {error}"));
         let cluster: Value = serde_json::from_slice(&cluster.body).expect("/api/cluster as JSON");
         let term = cluster["term"].as_u64().expect("a term");
-        self.standings.insert((term, cluster["leader_id"].as_u64()));
+        self.terms.insert((term, cluster["leader_id"].as_u64()));
     }
 }

@@ -9,31 +9,31 @@ use std::{env, fs};
 use rs_registry_testkit::Cluster;
 use tokio::runtime::Runtime;
 
-pub struct Figure {
+pub struct BenchReport {
     name: &'static str,
     load_before: String,
     rows: Vec<String>,
 }
 
-impl Figure {
-    pub fn begin(name: &'static str) -> Self {
-        Self { name, load_before: machine_load(), rows: Vec::new() }
+impl BenchReport {
+    pub fn new(name: &'static str) -> Self {
+        Self { name, load_before: load_average(), rows: Vec::new() }
     }
 
     /// Adds a row to the report.
-    pub fn row(&mut self, what: impl Display, value: impl Display) {
-        self.rows.push(format!("  {what:<64} {value}"));
+    pub fn row(&mut self, label: impl Display, value: impl Display) {
+        self.rows.push(format!("  {label:<64} {value}"));
     }
 
     /// Prints the report in a single write, so that other output cannot interleave with it.
-    pub fn end(self) {
+    pub fn print(self) {
         let flags = env::var("FIGURES_FLAGS").unwrap_or_default();
         let flags = if flags.is_empty() { "defaults" } else { &flags };
         println!(
             "\n{}: {flags}; load {} before, {} after\n{}\n",
             self.name,
             self.load_before,
-            machine_load(),
+            load_average(),
             self.rows.join("\n")
         );
     }
@@ -74,18 +74,18 @@ pub fn memory_mib(pid: u32) -> u64 {
 pub fn disk_mib(directory: &Path) -> u64 {
     fn bytes(directory: &Path) -> u64 {
         let entries = fs::read_dir(directory).into_iter().flatten().flatten();
-        let of_entry = |entry: fs::DirEntry| match entry.metadata() {
-            Ok(found) if found.is_dir() => bytes(&entry.path()),
-            Ok(found) => found.blocks() * 512,
+        let entry_bytes = |entry: fs::DirEntry| match entry.metadata() {
+            Ok(metadata) if metadata.is_dir() => bytes(&entry.path()),
+            Ok(metadata) => metadata.blocks() * 512,
             Err(_) => 0,
         };
-        entries.map(of_entry).sum()
+        entries.map(entry_bytes).sum()
     }
     bytes(directory) >> 20
 }
 
 /// The one-minute load average. It is reported because other processes skew the results.
-fn machine_load() -> String {
+fn load_average() -> String {
     let load = fs::read_to_string("/proc/loadavg").unwrap_or_else(|_| "unknown".to_owned());
     load.split_whitespace().next().unwrap_or("unknown").to_owned()
 }

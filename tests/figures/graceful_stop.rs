@@ -8,75 +8,82 @@ use std::time::Duration;
 use rs_registry_testkit::Document;
 use tokio::runtime::Runtime;
 
-use super::client::Call;
-use super::figure::{Figure, cluster, runtime, setting};
+use super::client::RequestTemplate;
+use super::figure::{BenchReport, cluster, runtime, setting};
 use super::fleet;
-use super::latency::Latency;
-use super::load::{Job, Load};
+use super::latency::LatencyHistogram;
+use super::load::{ClientJob, WriteLoad};
 
 const CLIENTS_PER_NODE: usize = 2;
 const INSTANCES_PER_CLIENT: usize = 10;
 /// Interval between a client's writes, which bounds the resolution of the result.
-const INTERVAL: Duration = Duration::from_millis(5);
+const WRITE_INTERVAL: Duration = Duration::from_millis(5);
 /// Delay before and after each shutdown.
-const SETTLE: Duration = Duration::from_millis(500);
+const SETTLE_DELAY: Duration = Duration::from_millis(500);
 
 #[test]
 #[ignore = "a measurement, of minutes"]
 fn graceful_stop() {
     let stops: usize = setting("FIGURES_STOPS", 30);
-    let mut figure = Figure::begin("graceful_stop");
+    let mut report = BenchReport::new("graceful_stop");
     let runtime = runtime();
     let mut cluster = cluster();
     let addrs = cluster.addrs();
     let documents = fleet::documents("STOP", addrs.len() * CLIENTS_PER_NODE * INSTANCES_PER_CLIENT, 90);
     fleet::register(&runtime, &addrs, &documents);
 
-    let (mut gaps, mut gaps_before) = (Latency::default(), Latency::default());
+    let (mut gaps, mut baseline_gaps) = (LatencyHistogram::default(), LatencyHistogram::default());
     let (mut failed, mut retried, mut writes) = (Vec::new(), 0, 0);
     for _ in 0..stops {
         let leader = cluster.leader();
-        let at_survivors = clients(&runtime, &addrs, &documents, |node| node != leader);
-        let at_leader = clients(&runtime, &addrs, &documents, |node| node == leader);
-        thread::sleep(SETTLE);
-        gaps_before.record(at_survivors.tally.take().longest_gap);
+        let survivor_load = start_clients(&runtime, &addrs, &documents, |node| node != leader);
+        let leader_load = start_clients(&runtime, &addrs, &documents, |node| node == leader);
+        thread::sleep(SETTLE_DELAY);
+        baseline_gaps.record(survivor_load.stats.take().max_gap);
         let status = cluster.nodes[leader].terminate();
         assert_eq!(status.code(), Some(0), "{status}");
-        thread::sleep(SETTLE);
-        let (survivors, stopped) = (at_survivors.tally.take(), at_leader.tally.take());
-        gaps.record(survivors.longest_gap);
+        thread::sleep(SETTLE_DELAY);
+        let (survivors, stopped) = (survivor_load.stats.take(), leader_load.stats.take());
+        gaps.record(survivors.max_gap);
         for counts in [survivors, stopped] {
             writes += counts.latency.count();
-            retried += counts.retried;
-            failed.extend(counts.failed);
+            retried += counts.retries;
+            failed.extend(counts.failures);
         }
-        drop((at_survivors, at_leader));
+        drop((survivor_load, leader_load));
         cluster.nodes[leader].start();
         cluster.nodes[leader].wait_ready();
-        thread::sleep(SETTLE);
+        thread::sleep(SETTLE_DELAY);
     }
-    figure.row("SIGTERM of the leader: longest time without an acknowledged write", gaps);
-    figure.row("the same in the half second before", gaps_before);
-    figure.row("writes acknowledged; tried again at the next node", format!("{writes}; {retried}"));
-    figure.row("writes that no node acknowledged", failed.len());
-    figure.end();
+    report.row("SIGTERM of the leader: longest time without an acknowledged write", gaps);
+    report.row("the same in the half second before", baseline_gaps);
+    report.row("writes acknowledged; tried again at the next node", format!("{writes}; {retried}"));
+    report.row("writes that no node acknowledged", failed.len());
+    report.print();
     assert!(failed.is_empty(), "{failed:?}");
 }
 
 /// Starts clients on the nodes that match `node_filter`. They mix renewals with registrations, and fail over
 /// when a write fails.
-fn clients(
+fn start_clients(
     runtime: &Runtime,
     addrs: &[SocketAddr],
     documents: &[Document],
-    at: impl Fn(usize) -> bool,
-) -> Load {
-    let shares = documents.chunks(INSTANCES_PER_CLIENT).enumerate();
-    let jobs = shares.filter(|(place, _)| at(place % addrs.len())).map(|(place, share)| {
+    node_filter: impl Fn(usize) -> bool,
+) -> WriteLoad {
+    let chunks = documents.chunks(INSTANCES_PER_CLIENT).enumerate();
+    let jobs = chunks.filter(|(index, _)| node_filter(index % addrs.len())).map(|(index, chunk)| {
         let mut nodes = addrs.to_vec();
-        nodes.rotate_left(place % addrs.len());
-        let calls = share.iter().flat_map(|document| [Call::renew(document), Call::register(document)]);
-        Job { nodes, calls: calls.collect(), interval: INTERVAL, delay: INTERVAL.mul_f64(place as f64 / 8.0) }
+        nodes.rotate_left(index % addrs.len());
+        let calls = chunk
+            .iter()
+            .flat_map(|document| [RequestTemplate::renew(document), RequestTemplate::register(document)]);
+        ClientJob {
+            nodes,
+            calls: calls.collect(),
+            interval: WRITE_INTERVAL,
+            delay: WRITE_INTERVAL.mul_f64(index as f64 / 8.0),
+        }
     });
-    Load::start(runtime, jobs)
+    WriteLoad::start(runtime, jobs)
 }

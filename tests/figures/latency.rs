@@ -7,15 +7,15 @@ use hdrhistogram::Histogram;
 
 /// A histogram in microseconds, with three significant digits.
 #[derive(Debug, Clone)]
-pub struct Latency(Histogram<u64>);
+pub struct LatencyHistogram(Histogram<u64>);
 
-impl Default for Latency {
+impl Default for LatencyHistogram {
     fn default() -> Self {
         Self(Histogram::new(3).unwrap_or_else(|error| panic!("cannot create a histogram: {error}")))
     }
 }
 
-impl Latency {
+impl LatencyHistogram {
     pub fn record(&mut self, duration: Duration) {
         let micros = u64::try_from(duration.as_micros()).unwrap_or(u64::MAX);
         self.0.record(micros).unwrap_or_else(|error| panic!("cannot record a duration: {error}"));
@@ -30,7 +30,7 @@ impl Latency {
     }
 }
 
-impl fmt::Display for Latency {
+impl fmt::Display for LatencyHistogram {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let ms = |quantile| Duration::from_micros(self.0.value_at_quantile(quantile)).as_secs_f64() * 1e3;
         write!(

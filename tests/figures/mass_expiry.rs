@@ -11,129 +11,140 @@ use serde_json::{Value, json};
 use tokio::runtime::Runtime;
 use tokio::task::JoinSet;
 
-use super::client::{Call, Client};
-use super::figure::{Figure, cluster, runtime, setting};
+use super::client::{Client, RequestTemplate};
+use super::figure::{BenchReport, cluster, runtime, setting};
 use super::fleet;
-use super::load::{self, Load};
+use super::load::{self, WriteLoad};
 
 /// Enough connections to sustain the rate when a renewal takes tens of milliseconds.
-const RENEWING: usize = 128;
+const RENEWAL_CONNECTIONS: usize = 128;
 /// Long enough to register every instance and then run the baseline before the leases expire.
-const SILENT_SECS: u32 = 90;
-const LIVE_SECS: u32 = 600;
+const EXPIRING_LEASE_SECS: u32 = 90;
+const LIVE_LEASE_SECS: u32 = 600;
 /// Duration of the baseline measurement that precedes the expiry.
-const BEFORE: Duration = Duration::from_secs(60);
+const BASELINE_DURATION: Duration = Duration::from_secs(60);
 /// How long before the first expiry to start polling.
-const AHEAD: Duration = Duration::from_secs(2);
-const BATCH: usize = 5000;
-const POLL: Duration = Duration::from_millis(5);
+const POLL_LEAD_TIME: Duration = Duration::from_secs(2);
+const BATCH_SIZE: usize = 5000;
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// Timeout for all leases to expire. Generous, because slow timings must not fail a benchmark.
-const PATIENCE: Duration = Duration::from_secs(300);
+const EXPIRY_TIMEOUT: Duration = Duration::from_secs(300);
 
 #[test]
 #[ignore = "a measurement, of minutes"]
 fn mass_expiry() {
     let leases: usize = setting("FIGURES_LEASES", 100_000);
     let rate: f64 = setting("FIGURES_RENEWALS", 2000.0);
-    let mut figure = Figure::begin("mass_expiry");
+    let mut report = BenchReport::new("mass_expiry");
     let runtime = runtime();
     let mut cluster = cluster();
     let addrs = cluster.addrs();
-    let live = fleet::documents("LIVE", leases / 2, LIVE_SECS);
-    let silent = fleet::documents("SILENT", leases / 2, SILENT_SECS);
-    let registering = Instant::now();
+    let live = fleet::documents("LIVE", leases / 2, LIVE_LEASE_SECS);
+    let expiring = fleet::documents("SILENT", leases / 2, EXPIRING_LEASE_SECS);
+    let registration_start = Instant::now();
     fleet::register(&runtime, &addrs, &live);
-    fleet::register(&runtime, &addrs, &silent);
-    figure.row(format!("{leases} leases registered in"), format!("{:?}", registering.elapsed()));
+    fleet::register(&runtime, &addrs, &expiring);
+    report.row(format!("{leases} leases registered in"), format!("{:?}", registration_start.elapsed()));
 
-    let (first_sent, last_acknowledged) = renew_at_once(&runtime, addrs[0], &silent);
+    let (first_sent, last_acknowledged) = renew_in_batches(&runtime, addrs[0], &expiring);
     let spread = last_acknowledged.duration_since(first_sent);
-    figure.row("the last renewals of the half that ends took", format!("{spread:?}"));
-    let renewals: Vec<Call> = live.iter().map(Call::renew).collect();
-    let load = Load::start(&runtime, load::spread(&addrs, &renewals, RENEWING, rate));
-    let duration = Duration::from_secs(u64::from(SILENT_SECS));
+    report.row("the last renewals of the half that ends took", format!("{spread:?}"));
+    let renewals: Vec<RequestTemplate> = live.iter().map(RequestTemplate::renew).collect();
+    let load = WriteLoad::start(&runtime, load::spread(&addrs, &renewals, RENEWAL_CONNECTIONS, rate));
+    let duration = Duration::from_secs(u64::from(EXPIRING_LEASE_SECS));
     let (earliest, latest) = (first_sent + duration, last_acknowledged + duration);
-    sleep_until(earliest - BEFORE);
-    drop(load.tally.take());
-    sleep_until(earliest - AHEAD);
-    let before = load.tally.take();
-    let ends = watch_all(&runtime, &addrs, leases, live.len());
-    let during = load.tally.take();
+    sleep_until(earliest - BASELINE_DURATION);
+    drop(load.stats.take());
+    sleep_until(earliest - POLL_LEAD_TIME);
+    let baseline = load.stats.take();
+    let expiry_windows = watch_all(&runtime, &addrs, leases, live.len());
+    let during = load.stats.take();
     drop(load);
 
-    for (node, (first, last)) in ends.iter().enumerate() {
+    for (node, (first, last)) in expiry_windows.iter().enumerate() {
         assert!(*first >= earliest, "a lease expired early on node {}", node + 1);
-        let took = last.duration_since(*first);
-        let late = last.saturating_duration_since(latest);
-        figure.row(
+        let elapsed = last.duration_since(*first);
+        let lag = last.saturating_duration_since(latest);
+        report.row(
             format!("node {}: first to last end; lateness of the last", node + 1),
-            format!("{took:?}; {late:?}"),
+            format!("{elapsed:?}; {lag:?}"),
         );
     }
-    figure.row(format!("a renewal in the minute before, {:.0}/s", before.per_second()), &before.latency);
-    figure.row(format!("a renewal meanwhile, {:.0}/s", during.per_second()), &during.latency);
-    figure.row("longest time without an acknowledged renewal meanwhile", format!("{:?}", during.longest_gap));
-    figure.end();
-    let failed: Vec<String> = before.failed.into_iter().chain(during.failed).collect();
+    report.row(format!("a renewal in the minute before, {:.0}/s", baseline.per_second()), &baseline.latency);
+    report.row(format!("a renewal meanwhile, {:.0}/s", during.per_second()), &during.latency);
+    report.row("longest time without an acknowledged renewal meanwhile", format!("{:?}", during.max_gap));
+    report.print();
+    let failed: Vec<String> = baseline.failures.into_iter().chain(during.failures).collect();
     assert!(failed.is_empty(), "renewals of live leases failed: {failed:?}");
     cluster.assert_states_equal();
 }
 
 /// Renews all instances in a few batches so that they expire together. Returns when the first batch was sent
 /// and when the last one was acknowledged.
-fn renew_at_once(runtime: &Runtime, addr: SocketAddr, documents: &[Document]) -> (Instant, Instant) {
+fn renew_in_batches(runtime: &Runtime, addr: SocketAddr, documents: &[Document]) -> (Instant, Instant) {
     let item =
         |document: &Document| json!({"appName": document.app, "id": document.id, "action": "Heartbeat"});
-    let body = |share: &[Document]| json!({"replicationList": share.iter().map(item).collect::<Vec<_>>()});
-    let calls: Vec<Call> = documents
-        .chunks(BATCH)
-        .map(|share| Call::post("/eureka/peerreplication/batch/", body(share).to_string()))
+    let body = |chunk: &[Document]| json!({"replicationList": chunk.iter().map(item).collect::<Vec<_>>()});
+    let calls: Vec<RequestTemplate> = documents
+        .chunks(BATCH_SIZE)
+        .map(|chunk| RequestTemplate::post("/eureka/peerreplication/batch/", body(chunk).to_string()))
         .collect();
     let sent = Instant::now();
     runtime.block_on(async {
         let mut client = Client::new(addr);
         for call in &calls {
-            let answer =
+            let response =
                 client.send(call).await.unwrap_or_else(|error| panic!("batch renewal failed: {error}"));
-            assert_eq!(answer.status, 200, "batch renewal");
-            let answers: Value = serde_json::from_slice(&answer.body).expect("JSON");
-            let answers = answers["responseList"].as_array().expect("a list of responses");
-            assert!(answers.iter().all(|answer| answer["statusCode"] == 200), "a batched renewal failed");
+            assert_eq!(response.status, 200, "batch renewal");
+            let responses: Value = serde_json::from_slice(&response.body).expect("JSON");
+            let responses = responses["responseList"].as_array().expect("a list of responses");
+            assert!(
+                responses.iter().all(|response| response["statusCode"] == 200),
+                "a batched renewal failed"
+            );
         }
     });
     (sent, Instant::now())
 }
 
-fn watch_all(runtime: &Runtime, addrs: &[SocketAddr], all: usize, stay: usize) -> Vec<(Instant, Instant)> {
+fn watch_all(
+    runtime: &Runtime,
+    addrs: &[SocketAddr],
+    total: usize,
+    live_count: usize,
+) -> Vec<(Instant, Instant)> {
     let mut nodes = JoinSet::new();
-    for (place, addr) in addrs.iter().enumerate() {
-        let watching = watch(Client::new(*addr), all as u64, stay as u64);
-        nodes.spawn_on(async move { (place, watching.await) }, runtime.handle());
+    for (index, addr) in addrs.iter().enumerate() {
+        let task = watch(Client::new(*addr), total as u64, live_count as u64);
+        nodes.spawn_on(async move { (index, task.await) }, runtime.handle());
     }
-    let mut ends = runtime.block_on(nodes.join_all());
-    ends.sort_by_key(|(place, _)| *place);
-    ends.into_iter().map(|(_, ends)| ends).collect()
+    let mut expiry_windows = runtime.block_on(nodes.join_all());
+    expiry_windows.sort_by_key(|(index, _)| *index);
+    expiry_windows.into_iter().map(|(_, expiry_windows)| expiry_windows).collect()
 }
 
 /// Polls a node. Returns when the first instance expired and when only the renewed ones remained.
-async fn watch(mut client: Client, all: u64, stay: u64) -> (Instant, Instant) {
+async fn watch(mut client: Client, total: u64, live_count: u64) -> (Instant, Instant) {
     let start = Instant::now();
     let mut first = None;
     loop {
-        let answer = client.send(&Call::get("/api/cluster")).await;
-        let answer = answer.unwrap_or_else(|error| panic!("/api/cluster: {error}"));
+        let response = client.send(&RequestTemplate::get("/api/cluster")).await;
+        let response = response.unwrap_or_else(|error| panic!("/api/cluster: {error}"));
         let arrived = Instant::now();
-        let cluster: Value = serde_json::from_slice(&answer.body).expect("/api/cluster as JSON");
+        let cluster: Value = serde_json::from_slice(&response.body).expect("/api/cluster as JSON");
         let instances = cluster["instances"].as_u64().expect("an instance count");
-        assert!(instances >= stay, "a live lease expired: {instances} of {stay} remain");
-        if instances < all {
+        assert!(instances >= live_count, "a live lease expired: {instances} of {live_count} remain");
+        if instances < total {
             first.get_or_insert(arrived);
         }
-        if instances == stay {
+        if instances == live_count {
             return (first.unwrap_or(arrived), arrived);
         }
-        assert!(start.elapsed() < PATIENCE, "timed out with {instances} instances, expected {stay}");
-        tokio::time::sleep(POLL).await;
+        assert!(
+            start.elapsed() < EXPIRY_TIMEOUT,
+            "timed out with {instances} instances, expected {live_count}"
+        );
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 

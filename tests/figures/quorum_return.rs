@@ -6,58 +6,59 @@ use std::time::{Duration, Instant};
 
 use tokio::task::JoinSet;
 
-use super::client::{Call, Client};
-use super::figure::{Figure, cluster, runtime, setting};
+use super::client::{Client, RequestTemplate};
+use super::figure::{BenchReport, cluster, runtime, setting};
 use super::fleet;
-use super::latency::Latency;
-use super::probe::{acknowledged, first_register};
+use super::latency::LatencyHistogram;
+use super::probe::{retry_until_success, wait_for_first_write};
 
 const LEASES: usize = 200;
 const LEASE_SECS: u32 = 90;
 /// Time without a quorum; longer than an election.
-const OUTAGE: Duration = Duration::from_secs(2);
+const OUTAGE_DURATION: Duration = Duration::from_secs(2);
 
 #[test]
 #[ignore = "a measurement, of minutes"]
 fn quorum_return() {
-    let returns: usize = setting("FIGURES_RETURNS", 10);
-    let mut figure = Figure::begin("quorum_return");
+    let repetitions: usize = setting("FIGURES_RETURNS", 10);
+    let mut report = BenchReport::new("quorum_return");
     let runtime = runtime();
     let mut cluster = cluster();
     let addrs = cluster.addrs();
     let documents = fleet::documents("WATCHED", LEASES, LEASE_SECS);
     fleet::register(&runtime, &addrs, &documents);
 
-    let (mut writes, mut renewals) = (Latency::default(), Latency::default());
-    for number in 0..returns {
+    let (mut writes, mut renewals) = (LatencyHistogram::default(), LatencyHistogram::default());
+    for number in 0..repetitions {
         let leader = cluster.leader();
         // Rotate the surviving node, so that both leaders and followers are covered.
-        let stays = (leader + number) % addrs.len();
-        let killed: Vec<usize> = (0..addrs.len()).filter(|place| *place != stays).collect();
-        for place in &killed {
-            cluster.nodes[*place].kill();
+        let survivor = (leader + number) % addrs.len();
+        let killed: Vec<usize> = (0..addrs.len()).filter(|index| *index != survivor).collect();
+        for index in &killed {
+            cluster.nodes[*index].kill();
         }
-        thread::sleep(OUTAGE);
-        for place in &killed {
-            cluster.nodes[*place].start();
+        thread::sleep(OUTAGE_DURATION);
+        for index in &killed {
+            cluster.nodes[*index].start();
         }
         let started = Instant::now();
-        let mut renewing = JoinSet::new();
-        for (place, document) in documents.iter().enumerate() {
-            let client = Client::new(addrs[place % addrs.len()]);
-            renewing.spawn_on(acknowledged(client, Call::renew(document)), runtime.handle());
+        let mut renewal_tasks = JoinSet::new();
+        for (index, document) in documents.iter().enumerate() {
+            let client = Client::new(addrs[index % addrs.len()]);
+            renewal_tasks
+                .spawn_on(retry_until_success(client, RequestTemplate::renew(document)), runtime.handle());
         }
-        let write = first_register(&runtime, &addrs, &format!("i-{number}"));
+        let write = wait_for_first_write(&runtime, &addrs, &format!("i-{number}"));
         writes.record(write.duration_since(started));
-        let renewed = runtime.block_on(renewing.join_all());
+        let renewed = runtime.block_on(renewal_tasks.join_all());
         let last = renewed.into_iter().max().unwrap_or(started);
         renewals.record(last.duration_since(started));
-        for place in killed {
-            cluster.nodes[place].wait_ready();
+        for index in killed {
+            cluster.nodes[index].wait_ready();
         }
         cluster.assert_states_equal();
     }
-    figure.row("two nodes start again -> first acknowledged register", writes);
-    figure.row(format!("the same -> {LEASES} leases renewed"), renewals);
-    figure.end();
+    report.row("two nodes start again -> first acknowledged register", writes);
+    report.row(format!("the same -> {LEASES} leases renewed"), renewals);
+    report.print();
 }

@@ -3,34 +3,34 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use super::latency::Latency;
+use super::latency::LatencyHistogram;
 
 /// A cloneable handle to counters shared by all clients.
 #[derive(Clone)]
-pub struct Tally(Arc<Mutex<Counts>>);
+pub struct WriteStats(Arc<Mutex<WriteCounts>>);
 
 #[derive(Debug, Clone)]
-pub struct Counts {
+pub struct WriteCounts {
     /// Latency of acknowledged writes, including retries.
-    pub latency: Latency,
+    pub latency: LatencyHistogram,
     /// The number of attempts retried on the next node.
-    pub retried: u64,
+    pub retries: u64,
     /// The errors of writes that no node acknowledged.
-    pub failed: Vec<String>,
+    pub failures: Vec<String>,
     /// The longest time without an acknowledged write.
-    pub longest_gap: Duration,
+    pub max_gap: Duration,
     since: Instant,
     last: Instant,
 }
 
-impl Counts {
-    fn begin() -> Self {
+impl WriteCounts {
+    fn new() -> Self {
         let now = Instant::now();
         Self {
-            latency: Latency::default(),
-            retried: 0,
-            failed: Vec::new(),
-            longest_gap: Duration::ZERO,
+            latency: LatencyHistogram::default(),
+            retries: 0,
+            failures: Vec::new(),
+            max_gap: Duration::ZERO,
             since: now,
             last: now,
         }
@@ -41,38 +41,38 @@ impl Counts {
     }
 }
 
-impl Default for Tally {
+impl Default for WriteStats {
     fn default() -> Self {
-        Self(Arc::new(Mutex::new(Counts::begin())))
+        Self(Arc::new(Mutex::new(WriteCounts::new())))
     }
 }
 
-impl Tally {
-    pub fn acknowledged(&self, sent: Instant) {
+impl WriteStats {
+    pub fn record_success(&self, sent: Instant) {
         let mut counts = self.counts();
         let now = Instant::now();
         counts.latency.record(now.duration_since(sent));
-        counts.longest_gap = counts.longest_gap.max(now.saturating_duration_since(counts.last));
+        counts.max_gap = counts.max_gap.max(now.saturating_duration_since(counts.last));
         counts.last = now;
     }
 
-    pub fn retried(&self) {
-        self.counts().retried += 1;
+    pub fn record_retry(&self) {
+        self.counts().retries += 1;
     }
 
-    pub fn failed(&self, reason: String) {
-        self.counts().failed.push(reason);
+    pub fn record_failure(&self, reason: String) {
+        self.counts().failures.push(reason);
     }
 
     /// Returns the counts so far and resets them.
-    pub fn take(&self) -> Counts {
+    pub fn take(&self) -> WriteCounts {
         let mut counts = self.counts();
         let now = Instant::now();
-        counts.longest_gap = counts.longest_gap.max(now.saturating_duration_since(counts.last));
-        std::mem::replace(&mut counts, Counts::begin())
+        counts.max_gap = counts.max_gap.max(now.saturating_duration_since(counts.last));
+        std::mem::replace(&mut counts, WriteCounts::new())
     }
 
-    fn counts(&self) -> MutexGuard<'_, Counts> {
+    fn counts(&self) -> MutexGuard<'_, WriteCounts> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -14,7 +14,7 @@ use super::properties;
 
 /// A fuzz target. Its name is both its corpus directory and its target in `fuzz/`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Kind {
+pub enum FuzzTarget {
     RegisterJson,
     RegisterXml,
     Batch,
@@ -23,37 +23,43 @@ pub enum Kind {
     Gzip,
 }
 
-impl Kind {
-    pub const ALL: [Kind; 6] =
-        [Kind::RegisterJson, Kind::RegisterXml, Kind::Batch, Kind::PathQuery, Kind::Header, Kind::Gzip];
+impl FuzzTarget {
+    pub const ALL: [FuzzTarget; 6] = [
+        FuzzTarget::RegisterJson,
+        FuzzTarget::RegisterXml,
+        FuzzTarget::Batch,
+        FuzzTarget::PathQuery,
+        FuzzTarget::Header,
+        FuzzTarget::Gzip,
+    ];
 
     pub fn name(self) -> &'static str {
         match self {
-            Kind::RegisterJson => "register_json",
-            Kind::RegisterXml => "register_xml",
-            Kind::Batch => "batch",
-            Kind::PathQuery => "path_query",
-            Kind::Header => "header",
-            Kind::Gzip => "gzip",
+            FuzzTarget::RegisterJson => "register_json",
+            FuzzTarget::RegisterXml => "register_xml",
+            FuzzTarget::Batch => "batch",
+            FuzzTarget::PathQuery => "path_query",
+            FuzzTarget::Header => "header",
+            FuzzTarget::Gzip => "gzip",
         }
     }
 
     pub fn check(self, input: &[u8]) {
         match self {
-            Kind::RegisterJson => properties::register(RequestFormat::Json, input),
-            Kind::RegisterXml => properties::register(RequestFormat::Xml, input),
-            Kind::Batch => properties::batch(input),
-            Kind::PathQuery => properties::path_and_query(input),
-            Kind::Header => properties::header(input),
-            Kind::Gzip => properties::gzip(input),
+            FuzzTarget::RegisterJson => properties::register(RequestFormat::Json, input),
+            FuzzTarget::RegisterXml => properties::register(RequestFormat::Xml, input),
+            FuzzTarget::Batch => properties::batch(input),
+            FuzzTarget::PathQuery => properties::path_and_query(input),
+            FuzzTarget::Header => properties::header(input),
+            FuzzTarget::Gzip => properties::gzip(input),
         }
     }
 }
 
 /// Returns all inputs for a target, keyed by name.
-pub fn inputs(kind: Kind) -> BTreeMap<String, Vec<u8>> {
-    let mut inputs = recorded(kind);
-    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fuzz/corpus").join(kind.name());
+pub fn inputs(target: FuzzTarget) -> BTreeMap<String, Vec<u8>> {
+    let mut inputs = recorded_inputs(target);
+    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fuzz/corpus").join(target.name());
     let entries = fs::read_dir(&dir).unwrap_or_else(|error| panic!("{}: {error}", dir.display()));
     for entry in entries {
         let path = entry.expect("a directory entry").path();
@@ -69,37 +75,40 @@ pub fn gzip(bytes: &[u8]) -> Vec<u8> {
     encoder.write_all(bytes).and_then(|()| encoder.finish()).expect("compress in memory")
 }
 
-fn recorded(kind: Kind) -> BTreeMap<String, Vec<u8>> {
+fn recorded_inputs(target: FuzzTarget) -> BTreeMap<String, Vec<u8>> {
     let mut inputs = BTreeMap::new();
     for step in GROUPS.into_iter().flat_map(golden::load) {
-        let (head, body) = request(&step);
-        let replicates = step.path.contains("peerreplication");
-        let json = body.first() == Some(&b'{');
-        let found = match kind {
+        let (head, body) = split_request(&step);
+        let is_replication = step.path.contains("peerreplication");
+        let is_json = body.first() == Some(&b'{');
+        let input = match target {
             // Instances in recorded responses are also valid registrations.
-            Kind::RegisterJson if is_answer(&step, b"{\"instance\"") => Some(step.body.clone()),
-            Kind::RegisterXml if is_answer(&step, b"<instance>") => Some(step.body.clone()),
-            Kind::RegisterJson => (json && !replicates).then_some(body),
-            Kind::RegisterXml => (body.first() == Some(&b'<')).then_some(body),
-            Kind::Batch => (replicates && !body.is_empty()).then_some(body),
-            Kind::PathQuery => Some(step.path.clone().into_bytes()),
-            Kind::Header => head.lines().find_map(|line| Some(line.strip_prefix("Accept: ")?.into())),
-            Kind::Gzip => (body.starts_with(b"\x1f\x8b")).then_some(body),
+            FuzzTarget::RegisterJson if response_starts_with(&step, b"{\"instance\"") => {
+                Some(step.body.clone())
+            }
+            FuzzTarget::RegisterXml if response_starts_with(&step, b"<instance>") => Some(step.body.clone()),
+            FuzzTarget::RegisterJson => (is_json && !is_replication).then_some(body),
+            FuzzTarget::RegisterXml => (body.first() == Some(&b'<')).then_some(body),
+            FuzzTarget::Batch => (is_replication && !body.is_empty()).then_some(body),
+            FuzzTarget::PathQuery => Some(step.path.clone().into_bytes()),
+            FuzzTarget::Header => head.lines().find_map(|line| Some(line.strip_prefix("Accept: ")?.into())),
+            FuzzTarget::Gzip => (body.starts_with(b"\x1f\x8b")).then_some(body),
         };
-        let new = found.filter(|found| !inputs.values().any(|known| known == found));
-        new.map(|found| inputs.insert(step.number.clone(), found));
+        let new = input.filter(|input| !inputs.values().any(|existing| existing == input));
+        new.map(|input| inputs.insert(step.number.clone(), input));
     }
     inputs
 }
 
 /// Splits a recorded request into head and body.
-fn request(step: &golden::Step) -> (String, Vec<u8>) {
-    const END: &[u8] = b"\r\n\r\n";
+fn split_request(step: &golden::RecordedStep) -> (String, Vec<u8>) {
+    const HEADER_END: &[u8] = b"\r\n\r\n";
     let bytes = step.request_bytes();
-    let end = bytes.windows(END.len()).position(|window| window == END).expect("end of headers");
-    (String::from_utf8_lossy(&bytes[..end]).into_owned(), bytes[end + END.len()..].to_vec())
+    let end =
+        bytes.windows(HEADER_END.len()).position(|window| window == HEADER_END).expect("end of headers");
+    (String::from_utf8_lossy(&bytes[..end]).into_owned(), bytes[end + HEADER_END.len()..].to_vec())
 }
 
-fn is_answer(step: &golden::Step, start: &[u8]) -> bool {
-    step.status == 200 && step.body.starts_with(start)
+fn response_starts_with(step: &golden::RecordedStep, prefix: &[u8]) -> bool {
+    step.status == 200 && step.body.starts_with(prefix)
 }

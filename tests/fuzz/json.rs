@@ -4,11 +4,11 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::select;
 
-const TEXTS: &str = "instanceId hostName ipAddr sid app appGroupName homePageUrl statusPageUrl healthCheckUrl \
+const STRING_FIELDS: &str = "instanceId hostName ipAddr sid app appGroupName homePageUrl statusPageUrl healthCheckUrl \
      secureHealthCheckUrl vipAddress secureVipAddress asgName identifyingAttribute";
-const OTHERS: &str = "status overriddenStatus overriddenstatus port securePort countryId leaseInfo metadata \
+const OTHER_FIELDS: &str = "status overriddenStatus overriddenstatus port securePort countryId leaseInfo metadata \
      dataCenterInfo lastDirtyTimestamp lastUpdatedTimestamp actionType";
-const NAMES: &str = "$ @enabled enabled port @class name metadata instance-id instanceId a:b xmlns _ durationInSecs \
+const KEYS: &str = "$ @enabled enabled port @class name metadata instance-id instanceId a:b xmlns _ durationInSecs \
      renewalIntervalInSecs \\u0061 \\u0000";
 const SCALARS: &str = r#"null true false 0 -0 1 8080 -1 1.5 1e3 1E-3 1e999 99999999999999999999 -99999999999999999999
     0.1e0 "" "UP" "up" "OUT_OF_SERVICE" "true" "8080" "1e3" "inf" "na" "unknown" "MyOwn" "Amazon"
@@ -42,9 +42,9 @@ pub fn applications() -> impl Strategy<Value = String> {
             r#"{{"applications":{{"apps__hashcode":{hash},"application":[{{"name":{name},"instance":{instances}}}]}}}}"#
         )
     });
-    let answer = value()
+    let response = value()
         .prop_map(|value| format!(r#"{{"applications":{{"application":{value}}},"responseList":{value}}}"#));
-    prop_oneof![4 => application, 1 => answer]
+    prop_oneof![4 => application, 1 => response]
 }
 
 /// Picks one of the whitespace-separated words in `text`.
@@ -54,14 +54,14 @@ pub fn words(text: &'static str) -> impl Strategy<Value = &'static str> + Clone 
 
 /// An instance with all required members, plus random ones that may make it invalid.
 fn instance() -> impl Strategy<Value = String> {
-    let needed = [
+    let required = [
         r#""app":"fuzz""#.to_owned(),
         r#""hostName":"h""#.to_owned(),
         r#""ipAddr":"10.0.0.1""#.to_owned(),
         format!(r#""dataCenterInfo":{{"@class":"{DEFAULT_CLASS}","name":"MyOwn"}}"#),
     ];
     vec(member(), 0..8)
-        .prop_map(move |members| needed.iter().cloned().chain(members).collect())
+        .prop_map(move |members| required.iter().cloned().chain(members).collect())
         .prop_shuffle()
         .prop_map(|members: Vec<String>| format!("{{{}}}", members.join(",")))
 }
@@ -69,9 +69,9 @@ fn instance() -> impl Strategy<Value = String> {
 fn member() -> impl Strategy<Value = String> {
     let pair = |(name, value): (&str, String)| format!("\"{name}\":{value}");
     prop_oneof![
-        6 => (words(TEXTS), text()).prop_map(pair),
-        2 => (words(TEXTS), value()).prop_map(pair),
-        4 => (words(OTHERS), value()).prop_map(pair),
+        6 => (words(STRING_FIELDS), text()).prop_map(pair),
+        2 => (words(STRING_FIELDS), value()).prop_map(pair),
+        4 => (words(OTHER_FIELDS), value()).prop_map(pair),
         4 => object(text()).prop_map(|pairs| format!("\"metadata\":{pairs}")),
         2 => object(value()).prop_map(|pairs| format!("\"metadata\":{pairs}")),
         1 => object(text()).prop_map(|pairs| {
@@ -84,7 +84,7 @@ fn member() -> impl Strategy<Value = String> {
 
 fn object(value: impl Strategy<Value = String>) -> impl Strategy<Value = String> {
     let quoted = |name: &str| format!("\"{name}\"");
-    let name = prop_oneof![words(NAMES).prop_map(quoted), Just(r#""""#.to_owned()), text()];
+    let name = prop_oneof![words(KEYS).prop_map(quoted), Just(r#""""#.to_owned()), text()];
     let pair = (name, value).prop_map(|(name, value)| format!("{name}: {value}"));
     vec(pair, 0..5).prop_map(|pairs| format!("{{{}}}", pairs.join(" ,")))
 }

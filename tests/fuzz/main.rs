@@ -14,34 +14,35 @@ mod properties;
 mod xml;
 
 use axum::http::Method;
-use corpus::Kind;
+use corpus::FuzzTarget;
 use mutation::mutated;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::select;
-use rs_registry::http::{EurekaAction, LeadsTo, Parameters, Target};
+use rs_registry::http::{Destination, EurekaAction, QueryParameters, RouteMatch};
 
 #[test]
-fn the_properties_hold_for_the_whole_corpus() {
-    for kind in Kind::ALL {
+fn properties_hold_for_the_whole_corpus() {
+    for kind in FuzzTarget::ALL {
         let inputs = corpus::inputs(kind);
         assert!(inputs.len() > 5, "{} inputs of {kind:?}", inputs.len());
         for (name, input) in inputs {
             // Catch the panic to report which input caused it.
-            let held = std::panic::catch_unwind(|| kind.check(&input));
-            assert!(held.is_ok(), "{kind:?} {name}");
+            let result = std::panic::catch_unwind(|| kind.check(&input));
+            assert!(result.is_ok(), "{kind:?} {name}");
         }
     }
 }
 
 /// Guards against vacuous properties: they check nothing if every registration is rejected.
 #[test]
-fn the_corpus_has_registrations_that_are_accepted() {
+fn corpus_contains_valid_registrations() {
     use rs_registry_core::eureka::{RequestFormat, decode_document};
-    for (kind, format, at_least) in
-        [(Kind::RegisterJson, RequestFormat::Json, 100), (Kind::RegisterXml, RequestFormat::Xml, 30)]
-    {
+    for (kind, format, min_accepted) in [
+        (FuzzTarget::RegisterJson, RequestFormat::Json, 100),
+        (FuzzTarget::RegisterXml, RequestFormat::Xml, 30),
+    ] {
         let accepted = corpus::inputs(kind).into_iter().filter(|(_, input)| {
             let document = decode_document(format, input).ok();
             document.is_some_and(|document| {
@@ -50,7 +51,7 @@ fn the_corpus_has_registrations_that_are_accepted() {
             })
         });
         let accepted = accepted.count();
-        assert!(accepted >= at_least, "only {accepted} {kind:?} inputs were accepted");
+        assert!(accepted >= min_accepted, "only {accepted} {kind:?} inputs were accepted");
     }
 }
 
@@ -59,7 +60,7 @@ fn the_corpus_has_registrations_that_are_accepted() {
 #[ignore = "writes files, for fuzz/run.sh"]
 fn write_seeds() {
     let dir = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("target/fuzz/seeds");
-    for kind in Kind::ALL {
+    for kind in FuzzTarget::ALL {
         let dir = dir.join(kind.name());
         std::fs::create_dir_all(&dir).unwrap_or_else(|error| panic!("{}: {error}", dir.display()));
         for (name, input) in corpus::inputs(kind) {
@@ -81,78 +82,78 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(2000))]
 
     #[test]
-    fn mutated_json_registrations_keep_the_properties(input in mutated(Kind::RegisterJson)) {
-        Kind::RegisterJson.check(&input);
+    fn properties_hold_for_mutated_json_registrations(input in mutated(FuzzTarget::RegisterJson)) {
+        FuzzTarget::RegisterJson.check(&input);
     }
 
     #[test]
-    fn mutated_xml_registrations_keep_the_properties(input in mutated(Kind::RegisterXml)) {
-        Kind::RegisterXml.check(&input);
+    fn properties_hold_for_mutated_xml_registrations(input in mutated(FuzzTarget::RegisterXml)) {
+        FuzzTarget::RegisterXml.check(&input);
     }
 
     #[test]
-    fn mutated_batches_keep_the_properties(input in mutated(Kind::Batch)) {
-        Kind::Batch.check(&input);
+    fn properties_hold_for_mutated_batches(input in mutated(FuzzTarget::Batch)) {
+        FuzzTarget::Batch.check(&input);
     }
 
     #[test]
-    fn mutated_paths_and_queries_keep_the_properties(input in mutated(Kind::PathQuery)) {
-        Kind::PathQuery.check(&input);
+    fn properties_hold_for_mutated_paths_and_queries(input in mutated(FuzzTarget::PathQuery)) {
+        FuzzTarget::PathQuery.check(&input);
     }
 
     #[test]
-    fn mutated_headers_keep_the_properties(input in mutated(Kind::Header)) {
-        Kind::Header.check(&input);
+    fn properties_hold_for_mutated_headers(input in mutated(FuzzTarget::Header)) {
+        FuzzTarget::Header.check(&input);
     }
 
     #[test]
-    fn mutated_gzip_bodies_keep_the_properties(input in mutated(Kind::Gzip)) {
-        Kind::Gzip.check(&input);
+    fn properties_hold_for_mutated_gzip_bodies(input in mutated(FuzzTarget::Gzip)) {
+        FuzzTarget::Gzip.check(&input);
     }
 
     #[test]
-    fn any_json_instances_keep_the_properties(text in json::registration()) {
+    fn properties_hold_for_arbitrary_json_instances(text in json::registration()) {
         properties::register(rs_registry_core::eureka::RequestFormat::Json, text.as_bytes());
     }
 
     #[test]
-    fn any_batches_keep_the_properties(text in json::batch()) {
+    fn properties_hold_for_arbitrary_batches(text in json::batch()) {
         properties::batch(text.as_bytes());
     }
 
     #[test]
-    fn any_answers_of_other_servers_keep_the_properties(text in json::applications()) {
-        properties::answer(text.as_bytes());
+    fn properties_hold_for_arbitrary_remote_responses(text in json::applications()) {
+        properties::remote_response(text.as_bytes());
     }
 
     #[test]
-    fn any_xml_instances_keep_the_properties(text in xml::registration()) {
+    fn properties_hold_for_arbitrary_xml_instances(text in xml::registration()) {
         properties::register(rs_registry_core::eureka::RequestFormat::Xml, text.as_bytes());
     }
 
     #[test]
-    fn names_are_unchanged_after_a_path(app in name(), id in name()) {
+    fn names_round_trip_through_a_path(app in name(), id in name()) {
         let encode = |name: &str| utf8_percent_encode(name, NON_ALPHANUMERIC).to_string();
         let path = format!("/eureka/apps/{}/{};a=b/", encode(&app), encode(&id));
-        let target = Target::new(&Method::GET, &path);
-        prop_assert_eq!(target.leads_to, LeadsTo::Eureka(EurekaAction::Instance), "{}", path);
+        let target = RouteMatch::new(&Method::GET, &path);
+        prop_assert_eq!(target.destination, Destination::Eureka(EurekaAction::Instance), "{}", path);
         prop_assert_eq!(target.names(&path), Ok([app.into(), id.into()]), "{}", path);
     }
 
     #[test]
-    fn pairs_are_unchanged_after_a_query(pairs in vec((name(), name()), 0..4)) {
+    fn pairs_round_trip_through_a_query(pairs in vec((name(), name()), 0..4)) {
         let query = form_urlencoded::Serializer::new(String::new()).extend_pairs(&pairs).finish();
-        let parameters = Parameters::new(Some(&query));
+        let parameters = QueryParameters::new(Some(&query));
         prop_assert_eq!(parameters.pairs().collect::<Vec<_>>(), pairs, "{}", query);
     }
 
     #[test]
-    fn bytes_are_unchanged_after_gzip(bytes in vec(any::<u8>(), 0..2000), members in 1_usize..4) {
-        let packed: Vec<u8> = bytes.chunks(bytes.len() / members + 1).flat_map(corpus::gzip).collect();
-        let unpacked = rs_registry_support::input::gunzip(&packed, bytes.len());
+    fn bytes_round_trip_through_gzip(bytes in vec(any::<u8>(), 0..2000), members in 1_usize..4) {
+        let compressed: Vec<u8> = bytes.chunks(bytes.len() / members + 1).flat_map(corpus::gzip).collect();
+        let decompressed = rs_registry_support::input::gunzip(&compressed, bytes.len());
         if !bytes.is_empty() {
-            prop_assert_eq!(unpacked.unwrap().unwrap(), bytes.clone());
-            prop_assert_eq!(rs_registry_support::input::gunzip(&packed, bytes.len() - 1).unwrap(), None);
+            prop_assert_eq!(decompressed.unwrap().unwrap(), bytes.clone());
+            prop_assert_eq!(rs_registry_support::input::gunzip(&compressed, bytes.len() - 1).unwrap(), None);
         }
     }
 }

@@ -4,10 +4,10 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::{Index, select};
 
-use super::corpus::{Kind, inputs};
+use super::corpus::{FuzzTarget, inputs};
 
 /// Tokens that are special in at least one of the input formats.
-const PIECES: [&[u8]; 58] = [
+const TOKENS: [&[u8]; 58] = [
     b"\0",
     b"\"",
     b"\\",
@@ -69,66 +69,66 @@ const PIECES: [&[u8]; 58] = [
 ];
 
 #[derive(Debug, Clone)]
-enum Edit {
+enum Mutation {
     Replace(Index, u8),
     Flip(Index, u8),
     Remove(Index, usize),
     Repeat(Index, usize, usize),
     Insert(Index, &'static [u8]),
-    Cut(Index),
+    Truncate(Index),
     /// Replaces the tail with the tail of another input.
     Splice(Index, Index, Index),
 }
 
-pub fn mutated(kind: Kind) -> impl Strategy<Value = Vec<u8>> {
+pub fn mutated(kind: FuzzTarget) -> impl Strategy<Value = Vec<u8>> {
     let corpus: Vec<Vec<u8>> = inputs(kind).into_values().filter(|input| !input.is_empty()).collect();
-    (any::<Index>(), vec(edit(), 0..6)).prop_map(move |(first, edits)| {
+    (any::<Index>(), vec(mutation(), 0..6)).prop_map(move |(first, mutations)| {
         let mut input = first.get(&corpus).clone();
-        edits.iter().for_each(|edit| apply(edit, &mut input, &corpus));
+        mutations.iter().for_each(|mutation| apply(mutation, &mut input, &corpus));
         input
     })
 }
 
-fn edit() -> impl Strategy<Value = Edit> {
-    let place = any::<Index>;
+fn mutation() -> impl Strategy<Value = Mutation> {
+    let position = any::<Index>;
     prop_oneof![
-        2 => (place(), any::<u8>()).prop_map(|(at, byte)| Edit::Replace(at, byte)),
-        1 => (place(), 0_u8..8).prop_map(|(at, bit)| Edit::Flip(at, bit)),
-        2 => (place(), 1_usize..40).prop_map(|(at, length)| Edit::Remove(at, length)),
-        2 => (place(), 1_usize..80, 1_usize..20).prop_map(|(at, length, times)| Edit::Repeat(at, length, times)),
-        4 => (place(), select(PIECES.to_vec())).prop_map(|(at, piece)| Edit::Insert(at, piece)),
-        1 => place().prop_map(Edit::Cut),
-        1 => (place(), place(), place()).prop_map(|(at, other, from)| Edit::Splice(at, other, from)),
+        2 => (position(), any::<u8>()).prop_map(|(at, byte)| Mutation::Replace(at, byte)),
+        1 => (position(), 0_u8..8).prop_map(|(at, bit)| Mutation::Flip(at, bit)),
+        2 => (position(), 1_usize..40).prop_map(|(at, length)| Mutation::Remove(at, length)),
+        2 => (position(), 1_usize..80, 1_usize..20).prop_map(|(at, length, times)| Mutation::Repeat(at, length, times)),
+        4 => (position(), select(TOKENS.to_vec())).prop_map(|(at, piece)| Mutation::Insert(at, piece)),
+        1 => position().prop_map(Mutation::Truncate),
+        1 => (position(), position(), position()).prop_map(|(at, other, from)| Mutation::Splice(at, other, from)),
     ]
 }
 
-fn apply(edit: &Edit, input: &mut Vec<u8>, corpus: &[Vec<u8>]) {
-    let place = |at: &Index, input: &[u8]| at.index(input.len() + 1);
+fn apply(mutation: &Mutation, input: &mut Vec<u8>, corpus: &[Vec<u8>]) {
+    let position = |at: &Index, input: &[u8]| at.index(input.len() + 1);
     let range = |at: &Index, length: usize, input: &[u8]| {
         let from = at.index(input.len() + 1);
         from..(from + length).min(input.len())
     };
-    match edit {
-        Edit::Replace(at, byte) => {
-            input.iter_mut().skip(at.index(1000)).take(1).for_each(|found| *found = *byte)
+    match mutation {
+        Mutation::Replace(at, byte) => {
+            input.iter_mut().skip(at.index(1000)).take(1).for_each(|target| *target = *byte)
         }
-        Edit::Flip(at, bit) => {
+        Mutation::Flip(at, bit) => {
             input.iter_mut().skip(at.index(1000)).take(1).for_each(|byte| *byte ^= 1 << bit)
         }
-        Edit::Remove(at, length) => drop(input.drain(range(at, *length, input))),
-        Edit::Repeat(at, length, times) => {
+        Mutation::Remove(at, length) => drop(input.drain(range(at, *length, input))),
+        Mutation::Repeat(at, length, times) => {
             let range = range(at, *length, input);
             let piece = input[range.clone()].repeat(*times);
             input.splice(range.end..range.end, piece);
         }
-        Edit::Insert(at, piece) => {
-            let at = place(at, input);
+        Mutation::Insert(at, piece) => {
+            let at = position(at, input);
             input.splice(at..at, piece.iter().copied());
         }
-        Edit::Cut(at) => input.truncate(place(at, input)),
-        Edit::Splice(at, other, from) => {
+        Mutation::Truncate(at) => input.truncate(position(at, input)),
+        Mutation::Splice(at, other, from) => {
             let other = other.get(corpus);
-            input.truncate(place(at, input));
+            input.truncate(position(at, input));
             input.extend_from_slice(&other[from.index(other.len())..]);
         }
     }

@@ -3,9 +3,9 @@
 
 use axum::http::Method;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use rs_registry::http::{EurekaAction, LeadsTo, Parameters, Target};
+use rs_registry::http::{Destination, EurekaAction, QueryParameters, RouteMatch};
 use rs_registry_core::eureka::{
-    Accepted, RequestFormat, WireFormat, accepts_gzip, application_document, decode_applications,
+    RequestFormat, ValidatedInstance, WireFormat, accepts_gzip, application_document, decode_applications,
     decode_batch, decode_batch_response, decode_document, instance_document, instance_fragment,
     request_format, response_format,
 };
@@ -18,7 +18,7 @@ pub fn register(format: RequestFormat, body: &[u8]) {
     let Ok(document) = decode_document(format, body) else { return };
     let app = document.app.clone();
     if let Ok(accepted) = document.into_registration(&app) {
-        reads_back(accepted);
+        assert_round_trips(accepted);
     }
 }
 
@@ -26,20 +26,20 @@ pub fn register(format: RequestFormat, body: &[u8]) {
 pub fn batch(body: &[u8]) {
     for item in decode_batch(body).unwrap_or_default() {
         let accepted = item.instance.and_then(|document| document.into_registration(&item.app).ok());
-        accepted.into_iter().for_each(reads_back);
+        accepted.into_iter().for_each(assert_round_trips);
     }
 }
 
 /// Checks a remote server's response to `GET apps` or to a batch.
-pub fn answer(body: &[u8]) {
+pub fn remote_response(body: &[u8]) {
     let _ = decode_batch_response(body);
     let _ = decode_applications(body, |instance| match instance {
         Ok(listed) => {
             let app = listed.document.app.clone();
-            listed.document.into_registration(&app).into_iter().for_each(reads_back);
+            listed.document.into_registration(&app).into_iter().for_each(assert_round_trips);
         }
-        Err(unreadable) => {
-            let message = unreadable.to_string();
+        Err(error) => {
+            let message = error.to_string();
             assert!(message.len() < 2_000 && !message.contains('\n'), "{message}");
         }
     });
@@ -47,38 +47,39 @@ pub fn answer(body: &[u8]) {
 
 /// Asserts that an accepted instance round-trips through JSON and XML, and that independent parsers accept
 /// both encodings. JSON uppercases the group name, and XML replaces characters that it cannot represent.
-pub fn reads_back(accepted: Accepted) {
-    let shown = registration(accepted.instance, accepted.last_dirty_ms);
-    let json = written(WireFormat::Json, &shown);
+pub fn assert_round_trips(accepted: ValidatedInstance) {
+    let original = registration(accepted.instance, accepted.last_dirty_ms);
+    let json = encode(WireFormat::Json, &original);
     let tree: Value = serde_json::from_str(&json).unwrap_or_else(|error| panic!("{error}: {json}"));
-    let instance = shown.instance.decode();
+    let instance = original.instance.decode();
     let app = instance.app.as_str();
-    let mut again = read(RequestFormat::Json, &json, app).unwrap_or_else(|error| panic!("{error}: {json}"));
-    if instance.instance_id.is_none() && again.instance.metadata.get("instanceId").is_some() {
+    let mut round_tripped =
+        decode(RequestFormat::Json, &json, app).unwrap_or_else(|error| panic!("{error}: {json}"));
+    if instance.instance_id.is_none() && round_tripped.instance.metadata.get("instanceId").is_some() {
         // Only JSON falls back to the metadata for a missing ID (a rule for early Spring clients).
-        again.instance.instance_id = None;
+        round_tripped.instance.instance_id = None;
     }
     // JSON decoding uppercases the group name; XML decoding does not.
     let mut expected = instance.clone();
     expected.app_group_name = expected.app_group_name.map(|name| name.to_uppercase().into());
-    assert_eq!(again.instance, expected, "round trip through {json}");
-    assert_eq!(again.last_dirty_ms, Some(shown.last_dirty_ms), "round trip through {json}");
+    assert_eq!(round_tripped.instance, expected, "round trip through {json}");
+    assert_eq!(round_tripped.last_dirty_ms, Some(original.last_dirty_ms), "round trip through {json}");
 
-    let xml = written(WireFormat::Xml, &shown);
+    let xml = encode(WireFormat::Xml, &original);
     roxmltree::Document::parse(&xml).unwrap_or_else(|error| panic!("{error}: {xml}"));
-    let carried = xml.contains('\u{fffd}');
-    match read(RequestFormat::Xml, &xml, &carry(app)) {
+    let has_replacements = xml.contains('\u{fffd}');
+    match decode(RequestFormat::Xml, &xml, &sanitize_for_xml(app)) {
         Ok(accepted) => {
-            let again = registration(accepted.instance, accepted.last_dirty_ms);
-            assert_eq!(written(WireFormat::Xml, &again), xml);
+            let round_tripped = registration(accepted.instance, accepted.last_dirty_ms);
+            assert_eq!(encode(WireFormat::Xml, &round_tripped), xml);
             let other: Value =
-                serde_json::from_str(&written(WireFormat::Json, &again)).expect("checked above");
-            assert_eq!(other, carried_by_xml(tree), "round trip through {xml}");
+                serde_json::from_str(&encode(WireFormat::Json, &round_tripped)).expect("checked above");
+            assert_eq!(other, sanitize_tree_for_xml(tree), "round trip through {xml}");
         }
         // Replacement characters are longer than the originals, so a name may exceed its length limit.
-        Err(error) => assert!(carried, "{error}: {xml}"),
+        Err(error) => assert!(has_replacements, "{error}: {xml}"),
     }
-    compact_forms_are_well_formed(&shown);
+    assert_compact_formats_are_well_formed(&original);
 }
 
 /// Checks a request's path and query.
@@ -86,12 +87,12 @@ pub fn path_and_query(bytes: &[u8]) {
     let text = String::from_utf8_lossy(bytes);
     let (path, query) = text.split_once('?').map_or((&*text, None), |(path, query)| (path, Some(query)));
     for method in [Method::GET, Method::POST, Method::PUT, Method::DELETE, Method::OPTIONS, Method::PATCH] {
-        leads_to_itself(&method, path);
+        assert_canonical_path_matches(&method, path);
     }
-    let parameters = Parameters::new(query);
+    let parameters = QueryParameters::new(query);
     let pairs: Vec<(String, String)> = parameters.pairs().collect();
-    let again = form_urlencoded::Serializer::new(String::new()).extend_pairs(&pairs).finish();
-    assert_eq!(Parameters::new(Some(&again)).pairs().collect::<Vec<_>>(), pairs, "{query:?}");
+    let round_tripped = form_urlencoded::Serializer::new(String::new()).extend_pairs(&pairs).finish();
+    assert_eq!(QueryParameters::new(Some(&round_tripped)).pairs().collect::<Vec<_>>(), pairs, "{query:?}");
     for name in ["value", "lastDirtyTimestamp", ""] {
         let first = pairs.iter().find(|(key, _)| key == name).map(|(_, value)| value.clone());
         assert_eq!(parameters.first(name), first, "{name} of {query:?}");
@@ -114,10 +115,10 @@ pub fn header(bytes: &[u8]) {
 
 /// Checks a body with `Content-Encoding: gzip`.
 pub fn gzip(bytes: &[u8]) {
-    const MOST: usize = 4096;
-    if let Ok(Some(unpacked)) = gunzip(bytes, MOST) {
-        assert!(unpacked.len() <= MOST, "{} bytes", unpacked.len());
-        assert_eq!(gunzip(bytes, unpacked.len()).expect("decompressed above"), Some(unpacked));
+    const MAX_BYTES: usize = 4096;
+    if let Ok(Some(decompressed)) = gunzip(bytes, MAX_BYTES) {
+        assert!(decompressed.len() <= MAX_BYTES, "{} bytes", decompressed.len());
+        assert_eq!(gunzip(bytes, decompressed.len()).expect("decompressed above"), Some(decompressed));
     }
 }
 
@@ -147,16 +148,16 @@ fn registration(instance: Instance, last_dirty_ms: Option<i64>) -> Registration 
     }
 }
 
-fn written(format: WireFormat, registration: &Registration) -> String {
+fn encode(format: WireFormat, registration: &Registration) -> String {
     String::from_utf8(instance_document(format, registration)).expect("encoded output is UTF-8")
 }
 
-fn read(format: RequestFormat, text: &str, app: &str) -> Result<Accepted, String> {
+fn decode(format: RequestFormat, text: &str, app: &str) -> Result<ValidatedInstance, String> {
     let document = decode_document(format, text.as_bytes()).map_err(|error| error.to_string())?;
-    document.into_registration(app).map_err(|refusal| refusal.to_string())
+    document.into_registration(app).map_err(|error| error.to_string())
 }
 
-fn compact_forms_are_well_formed(registration: &Registration) {
+fn assert_compact_formats_are_well_formed(registration: &Registration) {
     let mut json = Vec::new();
     instance_fragment(WireFormat::CompactJson, registration, &mut json);
     serde_json::from_slice::<Value>(&json).unwrap_or_else(|error| panic!("{error} in compact JSON"));
@@ -170,31 +171,31 @@ fn compact_forms_are_well_formed(registration: &Registration) {
 }
 
 /// Returns `text` as it is after an XML round trip.
-fn carry(text: &str) -> String {
-    let carry = |character| match character {
+fn sanitize_for_xml(text: &str) -> String {
+    let sanitize_for_xml = |character| match character {
         '\t' | '\n' | '\r' => character,
         '\0'..='\u{1f}' | '\u{fffe}' | '\u{ffff}' => '\u{fffd}',
         _ => character,
     };
-    text.chars().map(carry).collect()
+    text.chars().map(sanitize_for_xml).collect()
 }
 
 /// Applies [`sanitize_for_xml`] to every string value in a JSON tree, leaving keys unchanged.
-fn carried_by_xml(tree: Value) -> Value {
+fn sanitize_tree_for_xml(tree: Value) -> Value {
     match tree {
-        Value::String(text) => Value::String(carry(&text)),
-        Value::Array(list) => list.into_iter().map(carried_by_xml).collect(),
+        Value::String(text) => Value::String(sanitize_for_xml(&text)),
+        Value::Array(list) => list.into_iter().map(sanitize_tree_for_xml).collect(),
         Value::Object(members) => {
-            members.into_iter().map(|(name, member)| (name, carried_by_xml(member))).collect()
+            members.into_iter().map(|(name, member)| (name, sanitize_tree_for_xml(member))).collect()
         }
         other => other,
     }
 }
 
 /// Asserts that the canonical path built from a path's names routes to the same target.
-fn leads_to_itself(method: &Method, path: &str) {
-    let target = Target::new(method, path);
-    let LeadsTo::Eureka(action) = target.leads_to else { return };
+fn assert_canonical_path_matches(method: &Method, path: &str) {
+    let target = RouteMatch::new(method, path);
+    let Destination::Eureka(action) = target.destination else { return };
     let (kind, count) = match action {
         EurekaAction::Application | EurekaAction::Register => ("apps", 1),
         EurekaAction::Instance | EurekaAction::Renew | EurekaAction::Cancel => ("apps", 2),
@@ -209,7 +210,11 @@ fn leads_to_itself(method: &Method, path: &str) {
         return;
     }
     let encoded = names[..count].iter().map(|name| utf8_percent_encode(name, NON_ALPHANUMERIC).to_string());
-    let plain = format!("/eureka/{kind}/{}", encoded.collect::<Vec<_>>().join("/"));
-    let again = Target::new(method, &plain);
-    assert_eq!((again.leads_to, again.names(&plain)), (target.leads_to, Ok(names)), "{plain}");
+    let canonical = format!("/eureka/{kind}/{}", encoded.collect::<Vec<_>>().join("/"));
+    let round_tripped = RouteMatch::new(method, &canonical);
+    assert_eq!(
+        (round_tripped.destination, round_tripped.names(&canonical)),
+        (target.destination, Ok(names)),
+        "{canonical}"
+    );
 }

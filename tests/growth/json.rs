@@ -2,41 +2,54 @@
 
 use rs_registry_core::eureka::{RequestFormat, decode_batch, decode_document};
 
-use super::{MOST_BODY_BYTES, Shape, filled};
+use super::{InputShape, MAX_BODY_BYTES, fill_to};
 
 /// An unclosed instance with all required members, to which more can be appended.
-const OPEN: &str = r#"{"instance":{"app":"a","hostName":"h","ipAddr":"i","dataCenterInfo":{"@class":"com.netflix.appinfo.InstanceInfo$DefaultDataCenterInfo","name":"MyOwn"}"#;
-const CLOSE: &str = "}}";
+const INSTANCE_PREFIX: &str = r#"{"instance":{"app":"a","hostName":"h","ipAddr":"i","dataCenterInfo":{"@class":"com.netflix.appinfo.InstanceInfo$DefaultDataCenterInfo","name":"MyOwn"}"#;
+const INSTANCE_SUFFIX: &str = "}}";
 
-pub fn shapes() -> Vec<Shape> {
-    [documents(), broken(), batches()].into_iter().flatten().collect()
+pub fn shapes() -> Vec<InputShape> {
+    [documents(), malformed(), batches()].into_iter().flatten().collect()
 }
 
-fn document(name: &'static str, input: fn(usize) -> Vec<u8>) -> Shape {
-    let read = |input: &[u8]| {
+fn document(name: &'static str, input: fn(usize) -> Vec<u8>) -> InputShape {
+    let parse = |input: &[u8]| {
         let Ok(document) = decode_document(RequestFormat::Json, input) else { return false };
         document.into_registration("a").is_ok()
     };
-    Shape { name, most: MOST_BODY_BYTES, input, read, taken: true }
+    InputShape { name, max_bytes: MAX_BODY_BYTES, input, parse, accepted: true }
 }
 
-fn documents() -> Vec<Shape> {
+fn documents() -> Vec<InputShape> {
     vec![
-        document("JSON: unknown members", |n| filled(n, OPEN, |i| format!(",\"k{i}\":1"), CLOSE)),
-        document("JSON: unknown empty objects", |n| filled(n, OPEN, |_| ",\"k\":{}".to_owned(), CLOSE)),
-        document("JSON: a text repeated", |n| filled(n, OPEN, |_| ",\"vipAddress\":\"v\"".to_owned(), CLOSE)),
-        document("JSON: ports repeated", |n| filled(n, OPEN, |_| ",\"port\":{\"$\":1}".to_owned(), CLOSE)),
+        document("JSON: unknown members", |n| {
+            fill_to(n, INSTANCE_PREFIX, |i| format!(",\"k{i}\":1"), INSTANCE_SUFFIX)
+        }),
+        document("JSON: unknown empty objects", |n| {
+            fill_to(n, INSTANCE_PREFIX, |_| ",\"k\":{}".to_owned(), INSTANCE_SUFFIX)
+        }),
+        document("JSON: a text repeated", |n| {
+            fill_to(n, INSTANCE_PREFIX, |_| ",\"vipAddress\":\"v\"".to_owned(), INSTANCE_SUFFIX)
+        }),
+        document("JSON: ports repeated", |n| {
+            fill_to(n, INSTANCE_PREFIX, |_| ",\"port\":{\"$\":1}".to_owned(), INSTANCE_SUFFIX)
+        }),
         document("JSON: leases repeated", |n| {
-            filled(n, OPEN, |_| ",\"leaseInfo\":{\"durationInSecs\":1}".to_owned(), CLOSE)
+            fill_to(
+                n,
+                INSTANCE_PREFIX,
+                |_| ",\"leaseInfo\":{\"durationInSecs\":1}".to_owned(),
+                INSTANCE_SUFFIX,
+            )
         }),
         document("JSON: data centers repeated", |n| {
             let class = "com.netflix.appinfo.AmazonInfo";
             let one =
                 |i| format!(",\"dataCenterInfo\":{{\"@class\":\"{class}\",\"metadata\":{{\"k{i}\":\"\"}}}}");
-            filled(n, OPEN, one, CLOSE)
+            fill_to(n, INSTANCE_PREFIX, one, INSTANCE_SUFFIX)
         }),
         document("JSON: metadata repeated", |n| {
-            filled(n, OPEN, |_| ",\"metadata\":{\"k\":\"v\"}".to_owned(), CLOSE)
+            fill_to(n, INSTANCE_PREFIX, |_| ",\"metadata\":{\"k\":\"v\"}".to_owned(), INSTANCE_SUFFIX)
         }),
         document("JSON: metadata of many names", |n| metadata(n, |i| format!(",\"{i:x}\":1"))),
         document("JSON: metadata of one name", |n| metadata(n, |i| format!(",\"k\":{}", i % 10))),
@@ -46,10 +59,20 @@ fn documents() -> Vec<Shape> {
             metadata(n, |i| format!(",\"{i}{}\":1", "_ ".repeat(120)))
         }),
         document("JSON: metadata nested", |n| {
-            filled(n, &format!("{OPEN},\"metadata\":{{\"k\":["), |_| "[{\"a\":[]}],".to_owned(), "[]]}}}")
+            fill_to(
+                n,
+                &format!("{INSTANCE_PREFIX},\"metadata\":{{\"k\":["),
+                |_| "[{\"a\":[]}],".to_owned(),
+                "[]]}}}",
+            )
         }),
         document("JSON: nested and wide", |n| {
-            filled(n, OPEN, |_| format!(",\"k\":{}{}", "[".repeat(29), "]".repeat(29)), CLOSE)
+            fill_to(
+                n,
+                INSTANCE_PREFIX,
+                |_| format!(",\"k\":{}{}", "[".repeat(29), "]".repeat(29)),
+                INSTANCE_SUFFIX,
+            )
         }),
         document("JSON: a long text", |n| text(n, "x")),
         document("JSON: a text of escapes", |n| text(n, "\\u0061")),
@@ -57,17 +80,19 @@ fn documents() -> Vec<Shape> {
         document("JSON: a text of backslashes", |n| text(n, "\\\\")),
         document("JSON: a text of brackets", |n| text(n, "[{")),
         document("JSON: a text of capitals that grow", |n| {
-            filled(n, &format!("{OPEN},\"appGroupName\":\""), |_| "ΐ".to_owned(), "\"}}")
+            fill_to(n, &format!("{INSTANCE_PREFIX},\"appGroupName\":\""), |_| "ΐ".to_owned(), "\"}}")
         }),
-        document("JSON: space", |n| filled(n, OPEN, |_| " \n".to_owned(), CLOSE)),
-        document("JSON: what follows", |n| filled(n, &format!("{OPEN}{CLOSE}"), |_| "{".to_owned(), "")),
+        document("JSON: space", |n| fill_to(n, INSTANCE_PREFIX, |_| " \n".to_owned(), INSTANCE_SUFFIX)),
+        document("JSON: what follows", |n| {
+            fill_to(n, &format!("{INSTANCE_PREFIX}{INSTANCE_SUFFIX}"), |_| "{".to_owned(), "")
+        }),
         document("JSON: a long number", |n| number(n, "", "9", "")),
         document("JSON: a long fraction", |n| number(n, "0.", "0", "1")),
         document("JSON: a long exponent", |n| number(n, "1e", "9", "")),
         document("JSON: an id among the metadata", |n| {
-            filled(
+            fill_to(
                 n,
-                &format!("{OPEN},\"metadata\":{{\"instanceId\":\"x\""),
+                &format!("{INSTANCE_PREFIX},\"metadata\":{{\"instanceId\":\"x\""),
                 |i| format!(",\"{i}\":0"),
                 "}}}",
             )
@@ -75,52 +100,56 @@ fn documents() -> Vec<Shape> {
     ]
 }
 
-fn broken() -> Vec<Shape> {
-    let shape = |name, input| Shape { taken: false, ..document(name, input) };
+fn malformed() -> Vec<InputShape> {
+    let shape = |name, input| InputShape { accepted: false, ..document(name, input) };
     vec![
         shape("JSON: brackets", |n| vec![b'['; n]),
-        shape("JSON: braces", |n| filled(n, "", |_| "{\"a\":".to_owned(), "")),
-        shape("JSON: braces at last", |n| filled(n, OPEN, |_| ",\"k\":{}".to_owned(), "")),
-        shape("JSON: an open text", |n| filled(n, OPEN, |_| "x".to_owned(), "")),
-        shape("JSON: an open escape", |n| filled(n, &format!("{OPEN},\""), |_| "\\\\".to_owned(), "\\")),
+        shape("JSON: braces", |n| fill_to(n, "", |_| "{\"a\":".to_owned(), "")),
+        shape("JSON: braces at last", |n| fill_to(n, INSTANCE_PREFIX, |_| ",\"k\":{}".to_owned(), "")),
+        shape("JSON: an open text", |n| fill_to(n, INSTANCE_PREFIX, |_| "x".to_owned(), "")),
+        shape("JSON: an open escape", |n| {
+            fill_to(n, &format!("{INSTANCE_PREFIX},\""), |_| "\\\\".to_owned(), "\\")
+        }),
         shape("JSON: a bad escape at the end", |n| {
-            filled(n, &format!("{OPEN},\""), |_| "x".to_owned(), "\\x\":1}}")
+            fill_to(n, &format!("{INSTANCE_PREFIX},\""), |_| "x".to_owned(), "\\x\":1}}")
         }),
         shape("JSON: a bad value at the end", |n| {
-            filled(n, OPEN, |i| format!(",\"k{i}\":1"), ",\"port\":[]}}")
+            fill_to(n, INSTANCE_PREFIX, |i| format!(",\"k{i}\":1"), ",\"port\":[]}}")
         }),
-        shape("JSON: commas", |n| filled(n, OPEN, |_| ",".to_owned(), CLOSE)),
+        shape("JSON: commas", |n| fill_to(n, INSTANCE_PREFIX, |_| ",".to_owned(), INSTANCE_SUFFIX)),
         shape("JSON: quotes", |n| vec![b'"'; n]),
-        shape("JSON: minus signs", |n| filled(n, &format!("{OPEN},\"port\":"), |_| "-".to_owned(), CLOSE)),
-        shape("JSON: a metadata name of codes", |n| {
-            filled(n, &format!("{OPEN},\"metadata\":{{\""), |_| "_ ".to_owned(), "\":1}}}")
+        shape("JSON: minus signs", |n| {
+            fill_to(n, &format!("{INSTANCE_PREFIX},\"port\":"), |_| "-".to_owned(), INSTANCE_SUFFIX)
         }),
-        shape("JSON: a name of 1 MiB", |n| filled(n, r#"{"instance":{"app":""#, |_| "ß".to_owned(), "\"}}")),
+        shape("JSON: a metadata name of codes", |n| {
+            fill_to(n, &format!("{INSTANCE_PREFIX},\"metadata\":{{\""), |_| "_ ".to_owned(), "\":1}}}")
+        }),
+        shape("JSON: a name of 1 MiB", |n| fill_to(n, r#"{"instance":{"app":""#, |_| "ß".to_owned(), "\"}}")),
     ]
 }
 
-fn batches() -> Vec<Shape> {
-    let shape = |name, taken, input: fn(usize) -> Vec<u8>| {
-        let read = |input: &[u8]| decode_batch(input).is_ok();
-        Shape { name, most: MOST_BODY_BYTES, input, read, taken }
+fn batches() -> Vec<InputShape> {
+    let shape = |name, accepted, input: fn(usize) -> Vec<u8>| {
+        let parse = |input: &[u8]| decode_batch(input).is_ok();
+        InputShape { name, max_bytes: MAX_BODY_BYTES, input, parse, accepted }
     };
-    const INSTANCE: &str = r#"{"replicationList":[{"instanceInfo":{"app":"a""#;
+    const BATCH_PREFIX: &str = r#"{"replicationList":[{"instanceInfo":{"app":"a""#;
     vec![
         shape("batch: items", true, |n| {
-            list(
+            batch_of(
                 n,
                 r#"{"id":"a","appName":"b","action":"Heartbeat","status":"UP","overriddenStatus":"UNKNOWN","lastDirtyTimestamp":1700000000000}"#,
             )
         }),
         shape("batch: instances that fail", true, |n| {
-            list(
+            batch_of(
                 n,
                 &format!("{{\"instanceInfo\":{{\"app\":\"a\",\"port\":[],\"x\":[{}1]}}}}", "{},".repeat(40)),
             )
         }),
-        shape("batch: too many items", false, |n| list(n, "{}")),
+        shape("batch: too many items", false, |n| batch_of(n, "{}")),
         shape("batch: one instance over and over", true, |n| {
-            filled(
+            fill_to(
                 n,
                 r#"{"replicationList":[{"id":"i""#,
                 |_| r#","instanceInfo":{"app":"a"}"#.to_owned(),
@@ -128,13 +157,13 @@ fn batches() -> Vec<Shape> {
             )
         }),
         shape("batch: an instance of many members", true, |n| {
-            filled(n, INSTANCE, |i| format!(",\"k{i}\":1"), "}}]}")
+            fill_to(n, BATCH_PREFIX, |i| format!(",\"k{i}\":1"), "}}]}")
         }),
         shape("batch: lists over and over", true, |n| {
-            filled(n, r#"{"replicationList":[]"#, |_| r#","replicationList":[{}]"#.to_owned(), "}")
+            fill_to(n, r#"{"replicationList":[]"#, |_| r#","replicationList":[{}]"#.to_owned(), "}")
         }),
         shape("batch: a bad last item", true, |n| {
-            filled(
+            fill_to(
                 n,
                 r#"{"replicationList":[{}"#,
                 |_| format!(",{{\"id\":\"{}\"}}", "x".repeat(200)),
@@ -142,24 +171,29 @@ fn batches() -> Vec<Shape> {
             )
         }),
         shape("batch: a long status", true, |n| {
-            filled(n, r#"{"replicationList":[{"status":""#, |_| "UP".to_owned(), "\"}]}")
+            fill_to(n, r#"{"replicationList":[{"status":""#, |_| "UP".to_owned(), "\"}]}")
         }),
     ]
 }
 
 /// A batch with as many copies of `item` as fit in `length` bytes.
-fn list(length: usize, item: &str) -> Vec<u8> {
-    filled(length, &format!("{{\"replicationList\":[{item}"), |_| format!(",{item}"), "]}")
+fn batch_of(length: usize, item: &str) -> Vec<u8> {
+    fill_to(length, &format!("{{\"replicationList\":[{item}"), |_| format!(",{item}"), "]}")
 }
 
 fn metadata(length: usize, pair: fn(usize) -> String) -> Vec<u8> {
-    filled(length, &format!("{OPEN},\"metadata\":{{\"first\":\"\""), pair, "}}}")
+    fill_to(length, &format!("{INSTANCE_PREFIX},\"metadata\":{{\"first\":\"\""), pair, "}}}")
 }
 
 fn text(length: usize, piece: &str) -> Vec<u8> {
-    filled(length, &format!("{OPEN},\"homePageUrl\":\""), |_| piece.to_owned(), "\"}}")
+    fill_to(length, &format!("{INSTANCE_PREFIX},\"homePageUrl\":\""), |_| piece.to_owned(), "\"}}")
 }
 
 fn number(length: usize, before: &str, digit: &str, after: &str) -> Vec<u8> {
-    filled(length, &format!("{OPEN},\"countryId\":{before}"), |_| digit.to_owned(), &format!("{after}}}}}"))
+    fill_to(
+        length,
+        &format!("{INSTANCE_PREFIX},\"countryId\":{before}"),
+        |_| digit.to_owned(),
+        &format!("{after}}}}}"),
+    )
 }

@@ -18,68 +18,77 @@ use stats_alloc::{INSTRUMENTED_SYSTEM, Region, StatsAlloc};
 static ALLOCATOR: &StatsAlloc<System> = &INSTRUMENTED_SYSTEM;
 
 /// The default request body size limit.
-const MOST_BODY_BYTES: usize = 1 << 20;
+const MAX_BODY_BYTES: usize = 1 << 20;
 /// Large enough that fixed costs are negligible.
-const SHORT_BYTES: usize = 64 << 10;
+const BASE_INPUT_BYTES: usize = 64 << 10;
 /// Maximum allocation ratio when the input doubles. Slightly above 2, because buffers grow by doubling.
-const MOST_GROWTH: f64 = 2.5;
+const MAX_GROWTH_FACTOR: f64 = 2.5;
 /// Totals up to this size are exempt from the growth check.
 const NEGLIGIBLE_BYTES: usize = 256 << 10;
 /// Maximum bytes allocated per input byte, including memory that is freed again.
-const MOST_BYTES_PER_BYTE: usize = 40;
+const MAX_ALLOCATED_PER_INPUT_BYTE: usize = 40;
 
 /// A family of potentially expensive inputs that can be generated at any length.
-struct Shape {
+struct InputShape {
     name: &'static str,
     /// The default size limit for this kind of input.
-    most: usize,
+    max_bytes: usize,
     input: fn(usize) -> Vec<u8>,
     /// Parses the input as the server would, and returns whether it was accepted.
-    read: fn(&[u8]) -> bool,
-    taken: bool,
+    parse: fn(&[u8]) -> bool,
+    accepted: bool,
 }
 
 /// Must be the only test in this binary, so that nothing else allocates concurrently.
 #[test]
-fn memory_grows_with_the_length_of_input_and_no_faster() {
+fn allocations_grow_linearly_with_input_length() {
     let shapes = [json::shapes(), xml::shapes(), paths::shapes(), gzip::shapes()].into_iter().flatten();
-    let mut wrong = Vec::new();
+    let mut failures = Vec::new();
     for shape in shapes {
-        let (once, twice) = (shape.cost(SHORT_BYTES), shape.cost(2 * SHORT_BYTES));
-        if twice > NEGLIGIBLE_BYTES && twice as f64 > once as f64 * MOST_GROWTH {
-            wrong.push(format!("{}: {once} bytes, but {twice} for twice the input", shape.name));
+        let (base_cost, doubled_cost) = (shape.cost(BASE_INPUT_BYTES), shape.cost(2 * BASE_INPUT_BYTES));
+        if doubled_cost > NEGLIGIBLE_BYTES && doubled_cost as f64 > base_cost as f64 * MAX_GROWTH_FACTOR {
+            failures
+                .push(format!("{}: {base_cost} bytes, but {doubled_cost} for twice the input", shape.name));
             continue;
         }
-        let most = shape.cost(shape.most);
-        if most > shape.most * MOST_BYTES_PER_BYTE {
-            wrong.push(format!("{}: {most} bytes allocated for {} input bytes", shape.name, shape.most));
+        let cost_at_limit = shape.cost(shape.max_bytes);
+        if cost_at_limit > shape.max_bytes * MAX_ALLOCATED_PER_INPUT_BYTE {
+            failures.push(format!(
+                "{}: {cost_at_limit} bytes allocated for {} input bytes",
+                shape.name, shape.max_bytes
+            ));
         }
     }
-    assert!(wrong.is_empty(), "{wrong:#?}");
+    assert!(failures.is_empty(), "{failures:#?}");
 }
 
-impl Shape {
+impl InputShape {
     /// Returns the total bytes allocated while parsing an input of `length` bytes.
     fn cost(&self, length: usize) -> usize {
         let input = (self.input)(length);
-        let spare = length / 50 + 100;
-        assert!(input.len().abs_diff(length) < spare, "{}: {} bytes, not {length}", self.name, input.len());
+        let tolerance = length / 50 + 100;
+        assert!(
+            input.len().abs_diff(length) < tolerance,
+            "{}: {} bytes, not {length}",
+            self.name,
+            input.len()
+        );
         let region = Region::new(ALLOCATOR);
-        let taken = (self.read)(&input);
+        let accepted = (self.parse)(&input);
         let cost = region.change().bytes_allocated;
-        assert_eq!(taken, self.taken, "{} of {length} bytes", self.name);
+        assert_eq!(accepted, self.accepted, "{} of {length} bytes", self.name);
         cost
     }
 }
 
 /// Builds an input of up to `length` bytes: `prefix`, as many numbered pieces as fit, then `suffix`.
-fn filled(length: usize, before: &str, piece: impl Fn(usize) -> String, after: &str) -> Vec<u8> {
-    let mut text = before.to_owned();
+fn fill_to(length: usize, prefix: &str, piece: impl Fn(usize) -> String, suffix: &str) -> Vec<u8> {
+    let mut text = prefix.to_owned();
     let mut number = 0;
     loop {
         let next = piece(number);
-        if text.len() + next.len() + after.len() > length {
-            return (text + after).into_bytes();
+        if text.len() + next.len() + suffix.len() > length {
+            return (text + suffix).into_bytes();
         }
         text += &next;
         number += 1;

@@ -7,59 +7,60 @@ use std::time::Duration;
 use todc_utils::linearizability::WGLChecker;
 
 use super::operation::{Operation, Outcome};
-use super::search::{Instance, history};
-use super::simplify::simplified;
+use super::search::{InstanceSpec, history};
+use super::simplify::simplify_history;
 
 /// Memory limit for one search. Reaching it takes a few seconds.
-const MEMORY_BYTES: u64 = 512 << 20;
+const MAX_MEMORY_BYTES: u64 = 512 << 20;
 /// Fixed cost of a cached state, in addition to one byte per invocation and response.
-const OVERHEAD_BYTES: u64 = 160;
+const STATE_OVERHEAD_BYTES: u64 = 160;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Verdict {
+pub enum CheckResult {
     Linearizable,
     NotLinearizable,
     /// The search hit its memory limit; the history is too long to check.
-    GaveUp,
+    Inconclusive,
 }
 
 /// Checks the complete history of one instance, which must not exist initially.
-pub fn check(operations: &[Operation]) -> Verdict {
-    check_within(MEMORY_BYTES, operations)
+pub fn check(operations: &[Operation]) -> CheckResult {
+    check_with_memory_limit(MAX_MEMORY_BYTES, operations)
 }
 
 /// Like [`check`], with a custom memory limit.
-pub fn check_within(memory_bytes: u64, operations: &[Operation]) -> Verdict {
-    let simplified_operations = simplified(operations);
+pub fn check_with_memory_limit(memory_bytes: u64, operations: &[Operation]) -> CheckResult {
+    let simplified_operations = simplify_history(operations);
     let entries = 2 * (simplified_operations.len() as u64 + 1);
-    let budget = Rc::new(Cell::new(memory_bytes / (entries + OVERHEAD_BYTES)));
-    if WGLChecker::<Instance>::is_linearizable(history(&simplified_operations, &budget)) {
-        Verdict::Linearizable
+    let budget = Rc::new(Cell::new(memory_bytes / (entries + STATE_OVERHEAD_BYTES)));
+    if WGLChecker::<InstanceSpec>::is_linearizable(history(&simplified_operations, &budget)) {
+        CheckResult::Linearizable
     } else if budget.get() == 0 {
-        Verdict::GaveUp
+        CheckResult::Inconclusive
     } else {
-        Verdict::NotLinearizable
+        CheckResult::NotLinearizable
     }
 }
 
 /// Returns the index of the first operation whose response has no valid linearization, or `None` if the
 /// history is linearizable or the search is inconclusive.
-pub fn first_unexplained(operations: &[Operation]) -> Option<usize> {
-    let mut answered: Vec<usize> =
-        (0..operations.len()).filter(|place| operations[*place].answer().is_some()).collect();
-    answered.sort_by_key(|place| operations[*place].returned);
+pub fn first_violation(operations: &[Operation]) -> Option<usize> {
+    let mut completed: Vec<usize> =
+        (0..operations.len()).filter(|index| operations[*index].response().is_some()).collect();
+    completed.sort_by_key(|index| operations[*index].returned);
     // Linearizability is prefix-closed, so binary search finds the first failing prefix.
-    let explained =
-        |place: &usize| check(&until(operations, operations[*place].returned)) == Verdict::Linearizable;
-    let first = *answered.get(answered.partition_point(explained))?;
-    let verdict = check(&until(operations, operations[first].returned));
-    (verdict == Verdict::NotLinearizable).then_some(first)
+    let is_linearizable = |index: &usize| {
+        check(&history_at(operations, operations[*index].returned)) == CheckResult::Linearizable
+    };
+    let first = *completed.get(completed.partition_point(is_linearizable))?;
+    let result = check(&history_at(operations, operations[first].returned));
+    (result == CheckResult::NotLinearizable).then_some(first)
 }
 
 /// Returns the history as of `time`, with operations still in flight marked as unknown.
-fn until(operations: &[Operation], time: Duration) -> Vec<Operation> {
-    let begun = operations.iter().filter(|operation| operation.invoked <= time);
-    begun
+fn history_at(operations: &[Operation], time: Duration) -> Vec<Operation> {
+    let invoked = operations.iter().filter(|operation| operation.invoked <= time);
+    invoked
         .map(|operation| {
             if operation.returned > time && operation.outcome != Outcome::NotSent {
                 Operation { outcome: Outcome::Unknown, ..*operation }

@@ -33,7 +33,7 @@ impl Status {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize)]
-pub enum Action {
+pub enum InstanceAction {
     /// Registers with status `UP` and no override. It omits `lastDirtyTimestamp`, so it always replaces the
     /// existing registration.
     Register(Version),
@@ -46,46 +46,61 @@ pub enum Action {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize)]
-pub enum Answer {
+pub enum OperationResponse {
     /// Status 200 or 204.
     Done,
     NotFound,
-    Shown(Registered),
+    Shown(InstanceState),
 }
 
 /// A registered instance as returned by a read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize)]
-pub struct Registered {
+pub struct InstanceState {
     pub version: Version,
     pub status: Status,
     pub overridden: Option<Status>,
 }
 
 /// Applies an action. Returns the expected response and the resulting instance, if it exists.
-pub fn step(instance: Option<Registered>, action: Action) -> (Answer, Option<Registered>) {
+pub fn step(
+    instance: Option<InstanceState>,
+    action: InstanceAction,
+) -> (OperationResponse, Option<InstanceState>) {
     match (action, instance) {
-        (Action::Register(version), former) => (Answer::Done, Some(registered(version, former))),
-        (_, None) => (Answer::NotFound, None),
-        (Action::Cancel, Some(_)) => (Answer::Done, None),
-        (Action::Read, Some(shown)) => (Answer::Shown(shown), instance),
+        (InstanceAction::Register(version), previous) => {
+            (OperationResponse::Done, Some(apply_register(version, previous)))
+        }
+        (_, None) => (OperationResponse::NotFound, None),
+        (InstanceAction::Cancel, Some(_)) => (OperationResponse::Done, None),
+        (InstanceAction::Read, Some(current)) => (OperationResponse::Shown(current), instance),
         // A 404 makes the client re-register.
-        (Action::Renew, Some(Registered { status: Status::Unknown, .. })) => (Answer::NotFound, instance),
-        (Action::Renew, Some(_)) => (Answer::Done, instance),
-        (Action::SetOverride(status), Some(former)) => (Answer::Done, Some(overridden(former, status))),
-        (Action::RemoveOverride(_), Some(former)) => (Answer::Done, Some(released(former))),
+        (InstanceAction::Renew, Some(InstanceState { status: Status::Unknown, .. })) => {
+            (OperationResponse::NotFound, instance)
+        }
+        (InstanceAction::Renew, Some(_)) => (OperationResponse::Done, instance),
+        (InstanceAction::SetOverride(status), Some(previous)) => {
+            (OperationResponse::Done, Some(apply_override(previous, status)))
+        }
+        (InstanceAction::RemoveOverride(_), Some(previous)) => {
+            (OperationResponse::Done, Some(remove_override(previous)))
+        }
     }
 }
 
-fn registered(version: Version, former: Option<Registered>) -> Registered {
-    let overridden = former.and_then(|former| former.overridden);
-    Registered { version, status: overridden.unwrap_or(Status::Up), overridden }
+fn apply_register(version: Version, previous: Option<InstanceState>) -> InstanceState {
+    let overridden = previous.and_then(|previous| previous.overridden);
+    InstanceState { version, status: overridden.unwrap_or(Status::Up), overridden }
 }
 
-fn overridden(former: Registered, status: Status) -> Registered {
+fn apply_override(previous: InstanceState, status: Status) -> InstanceState {
     // Setting the current status does not create an override.
-    if former.status == status { former } else { Registered { status, overridden: Some(status), ..former } }
+    if previous.status == status {
+        previous
+    } else {
+        InstanceState { status, overridden: Some(status), ..previous }
+    }
 }
 
-fn released(former: Registered) -> Registered {
-    Registered { status: Status::Up, overridden: None, ..former }
+fn remove_override(previous: InstanceState) -> InstanceState {
+    InstanceState { status: Status::Up, overridden: None, ..previous }
 }

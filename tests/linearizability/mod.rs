@@ -15,6 +15,6 @@ mod simplify;
 #[cfg(test)]
 mod tests;
 
-pub use check::{Verdict, check, first_unexplained};
-pub use instance::{Action, Answer, Registered, Status, Version, step};
+pub use check::{CheckResult, check, first_violation};
+pub use instance::{InstanceAction, InstanceState, OperationResponse, Status, Version, step};
 pub use operation::{Operation, Outcome};

@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use serde::{Serialize, Serializer};
 
-use super::instance::{Action, Answer};
+use super::instance::{InstanceAction, OperationResponse};
 
 /// One operation in a history. Timestamps come from a monotonic clock shared by all clients.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 pub struct Operation {
-    pub action: Action,
+    pub action: InstanceAction,
     /// Taken just before the request was sent. Requests are never retried.
     #[serde(rename = "invoked_us", serialize_with = "micros")]
     pub invoked: Duration,
@@ -21,7 +21,7 @@ pub struct Operation {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 pub enum Outcome {
-    Answered(Answer),
+    Answered(OperationResponse),
     /// Indeterminate: the operation may take effect at any time after its invocation, or never.
     Unknown,
     /// The request was not sent because the client could not connect.
@@ -29,9 +29,9 @@ pub enum Outcome {
 }
 
 impl Operation {
-    pub fn answer(&self) -> Option<Answer> {
+    pub fn response(&self) -> Option<OperationResponse> {
         match self.outcome {
-            Outcome::Answered(answer) => Some(answer),
+            Outcome::Answered(response) => Some(response),
             Outcome::Unknown | Outcome::NotSent => None,
         }
     }

@@ -4,63 +4,61 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use super::instance::{Action, Answer, Version};
+use super::instance::{InstanceAction, OperationResponse, Version};
 use super::operation::{Operation, Outcome};
 
 /// Stands in for every version that no read returned.
-const UNSEEN: Version = Version(u64::MAX);
+const UNOBSERVED_VERSION: Version = Version(u64::MAX);
 
 #[derive(Debug, Clone, Copy)]
-pub struct Told {
-    pub action: Action,
+pub struct SimplifiedOperation {
+    pub action: InstanceAction,
     pub invoked: Duration,
-    pub ending: Ending,
+    pub completion: Completion,
 }
 
 #[derive(Debug, Clone, Copy)]
-pub enum Ending {
-    Answered(Answer, Duration),
+pub enum Completion {
+    Completed(OperationResponse, Duration),
     /// A read observed the operation's effect, so it took effect before this time.
-    Seen(Duration),
+    Observed(Duration),
     /// The operation may take effect at any time, or never.
-    Open,
+    Pending,
 }
 
 /// Drops operations that have no effect and constrain nothing, and sorts the rest by invocation time.
-pub fn simplified(operations: &[Operation]) -> Vec<Told> {
-    let seen = first_seen(operations);
-    let mut simplified_operations: Vec<Told> =
-        operations.iter().filter_map(|operation| simplify(operation, &seen)).collect();
-    simplified_operations.sort_by_key(|simplified_operations| simplified_operations.invoked);
-    simplified_operations
+pub fn simplify_history(operations: &[Operation]) -> Vec<SimplifiedOperation> {
+    let observed = first_observed(operations);
+    let mut simplified: Vec<SimplifiedOperation> =
+        operations.iter().filter_map(|operation| simplify(operation, &observed)).collect();
+    simplified.sort_by_key(|simplified| simplified.invoked);
+    simplified
 }
 
 /// Returns the time at which a read first returned each version.
-fn first_seen(operations: &[Operation]) -> HashMap<Version, Duration> {
-    let mut seen = HashMap::new();
+fn first_observed(operations: &[Operation]) -> HashMap<Version, Duration> {
+    let mut observed = HashMap::new();
     for operation in operations {
-        if let Some(Answer::Shown(registered)) = operation.answer() {
-            let first = seen.entry(registered.version).or_insert(operation.returned);
+        if let Some(OperationResponse::Shown(registered)) = operation.response() {
+            let first = observed.entry(registered.version).or_insert(operation.returned);
             *first = operation.returned.min(*first);
         }
     }
-    seen
+    observed
 }
 
-fn simplify(operation: &Operation, seen: &HashMap<Version, Duration>) -> Option<Told> {
+fn simplify(operation: &Operation, observed: &HashMap<Version, Duration>) -> Option<SimplifiedOperation> {
     let Operation { action, invoked, returned, outcome } = *operation;
-    let simplified_operations = |action, ending| Some(Told { action, invoked, ending });
+    let build = |action, completion| Some(SimplifiedOperation { action, invoked, completion });
     match (outcome, action) {
         (Outcome::NotSent, _) => None,
-        (Outcome::Answered(answer), action) => {
-            simplified_operations(action, Ending::Answered(answer, returned))
-        }
-        (Outcome::Unknown, Action::Read | Action::Renew) => None,
-        (Outcome::Unknown, Action::Register(version)) => match seen.get(&version) {
+        (Outcome::Answered(response), action) => build(action, Completion::Completed(response, returned)),
+        (Outcome::Unknown, InstanceAction::Read | InstanceAction::Renew) => None,
+        (Outcome::Unknown, InstanceAction::Register(version)) => match observed.get(&version) {
             // A version that was read before it was sent is a violation, which the search will detect.
-            Some(first) => simplified_operations(action, Ending::Seen(invoked.max(*first))),
-            None => simplified_operations(Action::Register(UNSEEN), Ending::Open),
+            Some(first) => build(action, Completion::Observed(invoked.max(*first))),
+            None => build(InstanceAction::Register(UNOBSERVED_VERSION), Completion::Pending),
         },
-        (Outcome::Unknown, action) => simplified_operations(action, Ending::Open),
+        (Outcome::Unknown, action) => build(action, Completion::Pending),
     }
 }

@@ -7,11 +7,11 @@ use std::alloc::System;
 use std::sync::Arc;
 
 use rs_registry::storage::{InstanceUpdate, StateStore, StateUpdate};
-use rs_registry_core::cluster::StorageFormats;
+use rs_registry_core::cluster::StorageFormatRange;
 use rs_registry_core::encoding::message::StateHeader;
 use rs_registry_core::registry::{
-    Action, AppName, DEFAULT_PORT, DEFAULT_SECURE_PORT, DataCenter, Instance, InstanceId, Key, Lease,
-    LeaseOwner, Metadata, Registration, Snapshot, Status,
+    Action, AppName, DEFAULT_PORT, DEFAULT_SECURE_PORT, DataCenter, Instance, InstanceId, InstanceKey, Lease,
+    LeaseOwner, Metadata, Registration, RegistrySnapshot, Status,
 };
 use stats_alloc::{INSTRUMENTED_SYSTEM, StatsAlloc};
 
@@ -23,27 +23,27 @@ const INSTANCES: usize = 5000;
 const WARM_UP_ROUNDS: u64 = 10;
 const ROUNDS: u64 = 20;
 /// Leaking the replaced pages would exceed this limit tenfold.
-const MOST_GROWTH_BYTES: usize = 4 << 20;
+const MAX_GROWTH_BYTES: usize = 4 << 20;
 
 #[test]
-fn storing_again_and_again_takes_no_more_memory() {
+fn repeated_state_writes_do_not_leak_memory() {
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let store = StateStore::open(dir.path(), StorageFormats::THIS).expect("a new store");
-    let mut warm = 0;
+    let store = StateStore::open(dir.path(), StorageFormatRange::SUPPORTED).expect("a new store");
+    let mut baseline = 0;
     for round in 0..WARM_UP_ROUNDS + ROUNDS {
         if round == WARM_UP_ROUNDS {
-            warm = live_bytes();
+            baseline = live_bytes();
         }
         let instances = instances(round);
-        if store.needs_whole() {
-            store.replace(&StateHeader::default(), &whole(instances))
+        if store.needs_full_image() {
+            store.replace(&StateHeader::default(), &full_snapshot(instances))
         } else {
             store.write(&update(instances))
         }
         .expect("stored");
     }
-    let grown = live_bytes().saturating_sub(warm);
-    assert!(grown < MOST_GROWTH_BYTES, "memory grew by {grown} bytes in {ROUNDS} rounds");
+    let growth = live_bytes().saturating_sub(baseline);
+    assert!(growth < MAX_GROWTH_BYTES, "memory grew by {growth} bytes in {ROUNDS} rounds");
 }
 
 fn live_bytes() -> usize {
@@ -52,21 +52,22 @@ fn live_bytes() -> usize {
 }
 
 /// Creates fresh registrations for all instances.
-fn instances(round: u64) -> Vec<(Key, Arc<Registration>)> {
+fn instances(round: u64) -> Vec<(InstanceKey, Arc<Registration>)> {
     let app = AppName::parse("memory").expect("a valid application name");
-    let instance = |at| {
-        let id = InstanceId::parse(&format!("instance-{at}")).expect("a valid instance ID");
-        (Key::new(app.clone(), id), Arc::new(registration(&app, round)))
+    let instance = |index| {
+        let id = InstanceId::parse(&format!("instance-{index}")).expect("a valid instance ID");
+        (InstanceKey::new(app.clone(), id), Arc::new(registration(&app, round)))
     };
     (0..INSTANCES).map(instance).collect()
 }
 
-fn whole(registrations: Vec<(Key, Arc<Registration>)>) -> Snapshot {
-    Snapshot { registrations, ..Snapshot::default() }
+fn full_snapshot(registrations: Vec<(InstanceKey, Arc<Registration>)>) -> RegistrySnapshot {
+    RegistrySnapshot { registrations, ..RegistrySnapshot::default() }
 }
 
-fn update(instances: Vec<(Key, Arc<Registration>)>) -> StateUpdate {
-    let documents = instances.into_iter().map(|(key, held)| InstanceUpdate::Document(key, held));
+fn update(instances: Vec<(InstanceKey, Arc<Registration>)>) -> StateUpdate {
+    let documents =
+        instances.into_iter().map(|(key, registration)| InstanceUpdate::Document(key, registration));
     StateUpdate { header: StateHeader::default(), instances: documents.collect(), ..StateUpdate::default() }
 }
 

@@ -10,20 +10,20 @@ use hyper::{Method, StatusCode};
 use percent_encoding::percent_decode_str;
 use tokio::runtime::Handle;
 
-use super::ledger::Ledger;
-use super::proxy::{self, Answer, Forwarder, Message, Unanswered};
-use super::story::Story;
+use super::ledger::LivenessLedger;
+use super::proxy::{self, ForwardError, Forwarder, ProxiedRequest, ProxiedResponse};
+use super::story::EventLog;
 
 /// Observations shared by all proxies in a run.
-pub struct Traffic {
-    story: Arc<Story>,
-    ledger: Arc<Ledger>,
+pub struct TrafficMonitor {
+    story: Arc<EventLog>,
+    ledger: Arc<LivenessLedger>,
     forwarder: Forwarder,
     renewals: AtomicU64,
 }
 
-impl Traffic {
-    pub fn new(story: &Arc<Story>, ledger: &Arc<Ledger>) -> Self {
+impl TrafficMonitor {
+    pub fn new(story: &Arc<EventLog>, ledger: &Arc<LivenessLedger>) -> Self {
         let forwarder = Forwarder::new();
         Self { story: story.clone(), ledger: ledger.clone(), forwarder, renewals: AtomicU64::new(0) }
     }
@@ -35,23 +35,23 @@ impl Traffic {
 }
 
 /// A proxy that tries its upstream servers in order, and closes the connection if none is reachable.
-pub struct Door {
+pub struct RecordingProxy {
     addr: SocketAddr,
     servers: Arc<ArcSwap<Vec<SocketAddr>>>,
 }
 
-impl Door {
-    pub fn open(runtime: &Handle, traffic: &Arc<Traffic>, servers: &[SocketAddr]) -> Self {
+impl RecordingProxy {
+    pub fn open(runtime: &Handle, traffic: &Arc<TrafficMonitor>, servers: &[SocketAddr]) -> Self {
         let servers = Arc::new(ArcSwap::from_pointee(servers.to_vec()));
-        let (behind, traffic) = (servers.clone(), traffic.clone());
+        let (upstreams, traffic) = (servers.clone(), traffic.clone());
         let addr = proxy::open(runtime, move |message| {
-            let (servers, traffic) = (behind.load_full(), traffic.clone());
-            async move { traffic.pass(message, &servers).await }
+            let (servers, traffic) = (upstreams.load_full(), traffic.clone());
+            async move { traffic.forward(message, &servers).await }
         });
         Self { addr, servers }
     }
 
-    pub fn lead_to(&self, servers: &[SocketAddr]) {
+    pub fn set_upstreams(&self, servers: &[SocketAddr]) {
         self.servers.store(Arc::new(servers.to_vec()));
     }
 
@@ -66,28 +66,28 @@ impl Door {
 }
 
 /// The lease being renewed, with the instance's incarnation at the time of the request.
-struct Lease {
+struct RenewedLease {
     app: String,
     id: String,
-    life: Option<u64>,
+    incarnation: Option<u64>,
 }
 
-impl Traffic {
-    async fn pass(&self, message: Message, servers: &[SocketAddr]) -> Option<Answer> {
-        let renewed = (message.method == Method::PUT).then(|| self.lease(&message.path)).flatten();
+impl TrafficMonitor {
+    async fn forward(&self, message: ProxiedRequest, servers: &[SocketAddr]) -> Option<ProxiedResponse> {
+        let renewed_lease = (message.method == Method::PUT).then(|| self.lease(&message.path)).flatten();
         for server in servers {
             match self.forwarder.send(&message, *server).await {
-                Err(Unanswered::NotReached) => {}
-                Err(Unanswered::Broken(reason)) => {
-                    let Message { method, path, .. } = &message;
-                    self.story.note(&format!("{server} gives no answer to {method} {path}: {reason}"));
+                Err(ForwardError::Connect) => {}
+                Err(ForwardError::Interrupted(reason)) => {
+                    let ProxiedRequest { method, path, .. } = &message;
+                    self.story.record(&format!("{server} gives no answer to {method} {path}: {reason}"));
                     return None;
                 }
-                Ok(answer) => {
-                    if let Some(lease) = renewed {
-                        self.renewed(&lease, *server, answer.status);
+                Ok(response) => {
+                    if let Some(lease) = renewed_lease {
+                        self.record_renewal(&lease, *server, response.status);
                     }
-                    return Some(answer);
+                    return Some(response);
                 }
             }
         }
@@ -95,26 +95,28 @@ impl Traffic {
     }
 
     /// Returns the lease that `path` renews, or `None` if it is not a renewal path.
-    fn lease(&self, path: &str) -> Option<Lease> {
+    fn lease(&self, path: &str) -> Option<RenewedLease> {
         let path = path.split('?').next()?.strip_prefix("/eureka/apps/")?;
         let (app, id) = path.split_once('/').filter(|(_, id)| !id.contains('/'))?;
-        let plain = |text| percent_decode_str(text).decode_utf8().ok().map(String::from);
-        let (app, id) = (plain(app)?, plain(id)?);
-        Some(Lease { life: self.ledger.life(&app, &id), app, id })
+        let decode = |text| percent_decode_str(text).decode_utf8().ok().map(String::from);
+        let (app, id) = (decode(app)?, decode(id)?);
+        Some(RenewedLease { incarnation: self.ledger.incarnation(&app, &id), app, id })
     }
 
-    fn renewed(&self, lease: &Lease, server: SocketAddr, status: StatusCode) {
+    fn record_renewal(&self, lease: &RenewedLease, server: SocketAddr, status: StatusCode) {
         self.renewals.fetch_add(1, Ordering::Relaxed);
-        let Lease { app, id, life } = lease;
+        let RenewedLease { app, id, incarnation } = lease;
         // A client that is starting or stopping may legitimately renew an unregistered instance.
-        let lived_on = life.is_some() && *life == self.ledger.life(app, id);
+        let stayed_alive = incarnation.is_some() && *incarnation == self.ledger.incarnation(app, id);
         match status {
-            StatusCode::NOT_FOUND if lived_on => {
-                self.story.violated(&format!("{server} answers 404 to a renewal of {app}/{id}, which lives"));
+            StatusCode::NOT_FOUND if stayed_alive => {
+                self.story.record_violation(&format!(
+                    "{server} answers 404 to a renewal of {app}/{id}, which lives"
+                ));
             }
             StatusCode::OK => {}
-            _ if lived_on => {
-                self.story.note(&format!("{server} answers {status} to a renewal of {app}/{id}"))
+            _ if stayed_alive => {
+                self.story.record(&format!("{server} answers {status} to a renewal of {app}/{id}"))
             }
             _ => {}
         }

@@ -14,8 +14,8 @@ use rustix::process::{Pid, Signal, kill_process};
 pub const APP: &str = "EUREKA";
 
 /// Generous, because the machine may be busy.
-const START_LIMIT: Duration = Duration::from_secs(300);
-const STOP_LIMIT: Duration = Duration::from_secs(60);
+const STARTUP_TIMEOUT: Duration = Duration::from_secs(300);
+const STOP_TIMEOUT: Duration = Duration::from_secs(60);
 const LOG_TAIL_LINES: usize = 60;
 
 /// A Eureka server process. Killed on drop; the tail of its log is printed if the test failed.
@@ -24,7 +24,7 @@ pub struct EurekaServer {
     /// URLs of the peers that it replicates to and copies the registry from at startup.
     peers: Vec<String>,
     /// Extra command-line arguments.
-    pub settings: Vec<String>,
+    pub extra_args: Vec<String>,
     log_file: PathBuf,
     child: Option<Child>,
 }
@@ -32,19 +32,19 @@ pub struct EurekaServer {
 impl EurekaServer {
     /// Creates a server without starting it.
     pub fn new(addr: SocketAddr, peers: Vec<String>, log_file: PathBuf) -> Self {
-        Self { addr, peers, settings: Vec::new(), log_file, child: None }
+        Self { addr, peers, extra_args: Vec::new(), log_file, child: None }
     }
 
     /// Starts the process and waits until it is ready.
     pub fn start(&mut self) {
         let log = File::options().create(true).append(true).open(&self.log_file);
         let log = log.unwrap_or_else(|error| panic!("{}: {error}", self.log_file.display()));
-        let errors =
+        let stderr_log =
             log.try_clone().unwrap_or_else(|error| panic!("failed to duplicate the log handle: {error}"));
-        let child = self.command().stdin(Stdio::null()).stdout(log).stderr(errors).spawn();
+        let child = self.command().stdin(Stdio::null()).stdout(log).stderr(stderr_log).spawn();
         self.child = Some(child.unwrap_or_else(|error| panic!("cannot start java: {error}")));
         let addr = self.addr;
-        until_within(START_LIMIT, &format!("the Eureka server at {addr} is ready"), || {
+        until_within(STARTUP_TIMEOUT, &format!("the Eureka server at {addr} is ready"), || {
             if let Some(Ok(Some(status))) = self.child.as_mut().map(Child::try_wait) {
                 panic!("the Eureka server at {addr} exited with {status} before it was ready");
             }
@@ -70,7 +70,7 @@ impl EurekaServer {
         let mut child = self.child.take().unwrap_or_else(|| panic!("Eureka at {} is not running", self.addr));
         kill_process(Pid::from_child(&child), Signal::TERM)
             .unwrap_or_else(|error| panic!("failed to send SIGTERM to Eureka at {}: {error}", self.addr));
-        until_within(STOP_LIMIT, &format!("the Eureka server at {} exits", self.addr), || {
+        until_within(STOP_TIMEOUT, &format!("the Eureka server at {} exits", self.addr), || {
             match child.try_wait() {
                 Ok(Some(_)) => Ok(()),
                 Ok(None) => Err("still running".to_owned()),
@@ -91,7 +91,7 @@ impl EurekaServer {
         command.arg(format!("--server.address={}", self.addr.ip()));
         command.arg(format!("--server.port={}", self.addr.port()));
         command.arg(format!("--eureka.client.service-url.defaultZone={}", self.peers.join(",")));
-        command.args(&self.settings);
+        command.args(&self.extra_args);
         command
     }
 }

@@ -8,11 +8,11 @@ use std::thread;
 
 use serde_json::json;
 
-use super::application::Application;
-use super::ledger::Ledger;
-use super::pace::{LEASE, RENEWAL};
-use super::program::{DEFAULT_OF_BOOT_3, DEFAULT_OF_BOOT_4, fargo, java, javascript, python};
-use super::story::Story;
+use super::application::ClientProcess;
+use super::ledger::LivenessLedger;
+use super::pace::{LEASE_DURATION, RENEWAL_INTERVAL};
+use super::program::{BOOT_3_DEFAULT_TRANSPORT, BOOT_4_DEFAULT_TRANSPORT, fargo, java, javascript, python};
+use super::story::EventLog;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Library {
@@ -34,7 +34,7 @@ pub struct Instance {
 
 /// The service URLs of one side of the migration (Eureka or rs-registry).
 #[derive(Debug, Clone)]
-pub struct Side {
+pub struct RegistrySide {
     pub name: &'static str,
     /// For libraries that stick to one server until it fails.
     pub urls: String,
@@ -43,22 +43,22 @@ pub struct Side {
 }
 
 /// An application name and instance ID.
-type Key = (&'static str, String);
+type InstanceKey = (&'static str, String);
 
 /// The running clients.
 pub struct Fleet {
-    story: Arc<Story>,
-    ledger: Arc<Ledger>,
+    story: Arc<EventLog>,
+    ledger: Arc<LivenessLedger>,
     logs: PathBuf,
-    running: BTreeMap<Key, Application>,
+    running: BTreeMap<InstanceKey, ClientProcess>,
     started: usize,
 }
 
 impl Library {
     fn command(self) -> Command {
         match self {
-            Library::SpringBoot3 => java("boot-3", DEFAULT_OF_BOOT_3, &[]),
-            Library::SpringBoot4 => java("boot-4", DEFAULT_OF_BOOT_4, &[]),
+            Library::SpringBoot3 => java("boot-3", BOOT_3_DEFAULT_TRANSPORT, &[]),
+            Library::SpringBoot4 => java("boot-4", BOOT_4_DEFAULT_TRANSPORT, &[]),
             Library::Python => python(),
             Library::JavaScript => javascript("full"),
             Library::FargoXml => fargo("xml"),
@@ -66,7 +66,7 @@ impl Library {
         }
     }
 
-    fn urls(self, side: &Side) -> &str {
+    fn urls(self, side: &RegistrySide) -> &str {
         match self {
             Library::FargoXml | Library::FargoJson => &side.single_url,
             _ => &side.urls,
@@ -79,14 +79,14 @@ impl Instance {
         Self { app, id: format!("127.0.0.1:{}:{number}", app.to_lowercase()), library }
     }
 
-    fn key(&self) -> Key {
+    fn key(&self) -> InstanceKey {
         (self.app, self.id.clone())
     }
 
-    fn command(&self, side: &Side) -> Command {
+    fn command(&self, side: &RegistrySide) -> Command {
         let mut command = self.library.command();
-        command.env("RENEWAL_SECS", RENEWAL.as_secs().to_string());
-        command.env("LEASE_SECS", LEASE.as_secs().to_string());
+        command.env("RENEWAL_SECS", RENEWAL_INTERVAL.as_secs().to_string());
+        command.env("LEASE_SECS", LEASE_DURATION.as_secs().to_string());
         let vip = self.app.to_lowercase();
         let metadata = json!({"zone": "a", "build_id": "77", "odd key_$": "ż <&> \"it's\"", "9lives": "cat"});
         command.args([self.app, &self.id, &vip, self.library.urls(side), &metadata.to_string()]);
@@ -96,23 +96,23 @@ impl Instance {
 
 impl Fleet {
     /// Creates an empty fleet that writes client logs to `logs`.
-    pub fn new(story: &Arc<Story>, ledger: &Arc<Ledger>, logs: PathBuf) -> Self {
+    pub fn new(story: &Arc<EventLog>, ledger: &Arc<LivenessLedger>, logs: PathBuf) -> Self {
         let (story, ledger) = (story.clone(), ledger.clone());
         Self { story, ledger, logs, running: BTreeMap::new(), started: 0 }
     }
 
     /// Starts the clients concurrently and waits until each has registered.
-    pub fn start(&mut self, instances: &[Instance], side: &Side) {
+    pub fn start(&mut self, instances: &[Instance], side: &RegistrySide) {
         let log = |number| self.logs.join(format!("client-{number}.log"));
         let numbered = instances.iter().zip(self.started..);
         let commands = numbered.map(|(instance, number)| (instance, instance.command(side), log(number)));
-        let started: Vec<(Key, Application)> = thread::scope(|scope| {
+        let started: Vec<(InstanceKey, ClientProcess)> = thread::scope(|scope| {
             let ledger = &self.ledger;
             let threads: Vec<_> = commands
                 .map(|(instance, mut command, log_file)| {
                     scope.spawn(move || {
-                        let application = Application::start(&mut command, log_file);
-                        ledger.begin(instance.app, &instance.id);
+                        let application = ClientProcess::start(&mut command, log_file);
+                        ledger.record_start(instance.app, &instance.id);
                         (instance.key(), application)
                     })
                 })
@@ -120,7 +120,7 @@ impl Fleet {
             threads.into_iter().map(|thread| thread.join().expect("client failed to start")).collect()
         });
         for ((app, id), _) in &started {
-            self.story.note(&format!("{app}/{id} has registered at {}", side.name));
+            self.story.record(&format!("{app}/{id} has registered at {}", side.name));
         }
         self.started += instances.len();
         self.running.extend(started);
@@ -130,22 +130,22 @@ impl Fleet {
     pub fn stop(&mut self, instance: &Instance) {
         let application = self.running.remove(&instance.key());
         let application = application.unwrap_or_else(|| panic!("{instance:?} is not running"));
-        self.story.note(&format!("{}/{} is stopped", instance.app, instance.id));
-        self.ledger.end(instance.app, &instance.id);
+        self.story.record(&format!("{}/{} is stopped", instance.app, instance.id));
+        self.ledger.record_stop(instance.app, &instance.id);
         application.stop();
     }
 
     /// Returns the sorted IDs of the `UP` instances of `app` that `observer` sees.
-    pub fn seen(&mut self, by: &Instance, app: &str) -> Result<Vec<String>, String> {
-        let application = self.running.get_mut(&by.key());
+    pub fn discovered_ids(&mut self, observer: &Instance, app: &str) -> Result<Vec<String>, String> {
+        let application = self.running.get_mut(&observer.key());
         let mut ids: Vec<String> =
-            application.unwrap_or_else(|| panic!("{by:?} is not running")).ask("see", &[app])?;
+            application.unwrap_or_else(|| panic!("{observer:?} is not running")).query("see", &[app])?;
         ids.sort();
         Ok(ids)
     }
 
     /// Returns the application and ID of each running client.
-    pub fn keys(&self) -> Vec<Key> {
+    pub fn keys(&self) -> Vec<InstanceKey> {
         self.running.keys().cloned().collect()
     }
 }

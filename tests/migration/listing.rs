@@ -9,8 +9,9 @@ use serde_json::Value;
 use super::eureka_server;
 
 /// Fields that each server sets independently.
-const OWN: [&str; 3] = ["lastUpdatedTimestamp", "isCoordinatingDiscoveryServer", "actionType"];
-const OWN_OF_LEASE: [&str; 4] =
+const SERVER_LOCAL_FIELDS: [&str; 3] =
+    ["lastUpdatedTimestamp", "isCoordinatingDiscoveryServer", "actionType"];
+const SERVER_LOCAL_LEASE_FIELDS: [&str; 4] =
     ["registrationTimestamp", "lastRenewalTimestamp", "evictionTimestamp", "serviceUpTimestamp"];
 
 /// All instance documents, keyed by application and ID.
@@ -29,7 +30,7 @@ pub fn listing(addr: SocketAddr) -> Result<Listing, String> {
     let mut listing = Listing::new();
     for instance in instances.filter(|instance| instance["app"] != eureka_server::APP) {
         let text = |name: &str| instance[name].as_str().unwrap_or_default().to_owned();
-        listing.insert((text("app"), text("instanceId")), common(instance.clone()));
+        listing.insert((text("app"), text("instanceId")), strip_server_local_fields(instance.clone()));
     }
     Ok(listing)
 }
@@ -42,18 +43,18 @@ pub fn statuses(listing: &Listing, app: &str, id: &str) -> Option<(String, Strin
 }
 
 /// Describes the first difference between two listings, if any.
-pub fn difference(one: &Listing, other: &Listing) -> Option<String> {
-    let keys = one.keys().chain(other.keys());
-    let mut differing = keys.filter(|key| one.get(key) != other.get(key));
+pub fn difference(left: &Listing, right: &Listing) -> Option<String> {
+    let keys = left.keys().chain(right.keys());
+    let mut differing = keys.filter(|key| left.get(key) != right.get(key));
     let (app, id) = differing.next()?;
     let key = (app.clone(), id.clone());
     let describe =
         |listing: &Listing| listing.get(&key).map_or_else(|| "nothing".to_owned(), Value::to_string);
-    Some(format!("{app}/{id} differs: {} vs. {}", describe(one), describe(other)))
+    Some(format!("{app}/{id} differs: {} vs. {}", describe(left), describe(right)))
 }
 
 /// Summarizes the status of every instance on one line.
-pub fn line(addr: SocketAddr) -> String {
+pub fn summary_line(addr: SocketAddr) -> String {
     match listing(addr) {
         Err(error) => error,
         Ok(listing) => {
@@ -65,12 +66,12 @@ pub fn line(addr: SocketAddr) -> String {
     }
 }
 
-fn common(mut instance: Value) -> Value {
+fn strip_server_local_fields(mut instance: Value) -> Value {
     if let Some(members) = instance.as_object_mut() {
-        OWN.iter().for_each(|name| drop(members.remove(*name)));
+        SERVER_LOCAL_FIELDS.iter().for_each(|name| drop(members.remove(*name)));
     }
     if let Some(lease) = instance["leaseInfo"].as_object_mut() {
-        OWN_OF_LEASE.iter().for_each(|name| drop(lease.remove(*name)));
+        SERVER_LOCAL_LEASE_FIELDS.iter().for_each(|name| drop(lease.remove(*name)));
     }
     instance
 }

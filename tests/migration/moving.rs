@@ -4,29 +4,29 @@
 //! reuses its ID. Either way, the operator waits until every server reflects each change: until then, clients
 //! on the other side cannot see it, and a late deregistration could remove the replacement with the same ID.
 
-use super::fleet::{Instance, Side};
+use super::fleet::{Instance, RegistrySide};
 use super::overriding::UP;
-use super::stage::Stage;
+use super::stage::MigrationEnv;
 
 /// Moves a service's two instances, one with each method, and returns the replacements.
-pub fn move_both(stage: &mut Stage, service: &[Instance; 2], to: &Side) -> [Instance; 2] {
+pub fn move_both(stage: &mut MigrationEnv, service: &[Instance; 2], to: &RegistrySide) -> [Instance; 2] {
     let [first, second] = service;
-    let beside = Instance { id: format!("{}-moved", first.id), ..first.clone() };
-    start(stage, &beside, to);
+    let replacement = Instance { id: format!("{}-moved", first.id), ..first.clone() };
+    start(stage, &replacement, to);
     stop(stage, first);
     stop(stage, second);
     start(stage, second, to);
-    [beside, second.clone()]
+    [replacement, second.clone()]
 }
 
-fn start(stage: &mut Stage, instance: &Instance, side: &Side) {
+fn start(stage: &mut MigrationEnv, instance: &Instance, side: &RegistrySide) {
     stage.fleet.start(std::slice::from_ref(instance), side);
-    stage.until_shown(instance.app, &instance.id, UP);
-    stage.story.assert_kept();
+    stage.wait_for_status(instance.app, &instance.id, UP);
+    stage.events.assert_no_violations();
 }
 
-fn stop(stage: &mut Stage, instance: &Instance) {
+fn stop(stage: &mut MigrationEnv, instance: &Instance) {
     stage.fleet.stop(instance);
-    stage.until_shown(instance.app, &instance.id, None);
-    stage.story.assert_kept();
+    stage.wait_for_status(instance.app, &instance.id, None);
+    stage.events.assert_no_violations();
 }

@@ -3,11 +3,11 @@
 
 use std::time::Duration;
 
-pub const RENEWAL: Duration = Duration::from_secs(2);
-pub const LEASE: Duration = Duration::from_secs(12);
+pub const RENEWAL_INTERVAL: Duration = Duration::from_secs(2);
+pub const LEASE_DURATION: Duration = Duration::from_secs(12);
 
 /// How often the prober looks up every service on every server.
-pub const LOOK_UP: Duration = Duration::from_millis(250);
+pub const PROBE_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Longer than the lease duration, so an instance that stops renewing expires within this period.
-pub const WATCH: Duration = Duration::from_secs(14);
+pub const OBSERVATION_PERIOD: Duration = Duration::from_secs(14);

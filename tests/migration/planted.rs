@@ -4,54 +4,54 @@ use std::sync::Arc;
 
 use rs_registry_testkit::{Cluster, Document, Request, until};
 
-use super::door::{Door, Traffic};
-use super::ledger::Ledger;
+use super::door::{RecordingProxy, TrafficMonitor};
+use super::ledger::LivenessLedger;
 use super::prober::Prober;
 use super::proxy;
-use super::story::Story;
+use super::story::EventLog;
 
 /// A single node and a client that the ledger records as alive.
-struct Plant {
+struct FaultFixture {
     node: Cluster,
     client: Document,
-    story: Arc<Story>,
-    ledger: Arc<Ledger>,
+    story: Arc<EventLog>,
+    ledger: Arc<LivenessLedger>,
 }
 
-impl Plant {
+impl FaultFixture {
     fn new() -> Self {
-        let plant = Self {
+        let fixture = Self {
             node: Cluster::start(1),
             client: Document::new("ORDERS", "127.0.0.1:orders:1"),
-            story: Arc::new(Story::begin()),
-            ledger: Arc::new(Ledger::default()),
+            story: Arc::new(EventLog::new()),
+            ledger: Arc::new(LivenessLedger::default()),
         };
-        plant.registers(&plant.client);
-        plant
+        fixture.register(&fixture.client);
+        fixture
     }
 
-    fn registers(&self, client: &Document) {
+    fn register(&self, client: &Document) {
         assert_eq!(client.register().expect(self.node.addrs()[0]).status, 204);
-        self.ledger.begin(&client.app, &client.id);
+        self.ledger.record_start(&client.app, &client.id);
     }
 
-    fn is_cancelled_behind_its_back(&self) {
+    fn deregister_externally(&self) {
         assert_eq!(self.client.cancel().expect(self.node.addrs()[0]).status, 200);
     }
 
-    fn until_violated(&self, what: &str) {
-        until(&format!("a violation containing \"{what}\" is reported"), || {
+    fn wait_for_violation(&self, expected: &str) {
+        until(&format!("a violation containing \"{expected}\" is reported"), || {
             let violations = self.story.violations().join("\n");
-            if violations.contains(what) { Ok(()) } else { Err(violations) }
+            if violations.contains(expected) { Ok(()) } else { Err(violations) }
         });
     }
 
     /// Starts a prober and waits until it has seen every service.
-    fn probed(&self) -> Prober {
+    fn start_prober(&self) -> Prober {
         let mut prober = Prober::new(&self.story, &self.ledger);
-        prober.watch("node 1".to_owned(), self.node.addrs()[0]).comes();
+        prober.add_target("node 1".to_owned(), self.node.addrs()[0]).mark_running();
         // Once the second lookup is counted, the results of the first have been recorded.
-        until("the prober has completed a lookup", || match prober.look_ups() {
+        until("the prober has completed a lookup", || match prober.lookups() {
             0 | 1 => Err("not yet".to_owned()),
             _ => Ok(()),
         });
@@ -60,67 +60,67 @@ impl Plant {
 }
 
 #[test]
-fn a_service_without_a_live_instance_is_found() {
-    let plant = Plant::new();
-    let _prober = plant.probed();
-    plant.story.assert_kept();
-    plant.is_cancelled_behind_its_back();
-    plant.until_violated("shows no live instance of ORDERS that is UP");
+fn detects_service_without_live_instances() {
+    let fixture = FaultFixture::new();
+    let _prober = fixture.start_prober();
+    fixture.story.assert_no_violations();
+    fixture.deregister_externally();
+    fixture.wait_for_violation("shows no live instance of ORDERS that is UP");
 }
 
 #[test]
-fn an_instance_that_is_lost_while_another_lives_is_found() {
-    let plant = Plant::new();
-    plant.registers(&Document::new("ORDERS", "127.0.0.1:orders:2"));
-    let _prober = plant.probed();
-    plant.story.assert_kept();
-    plant.is_cancelled_behind_its_back();
-    plant.until_violated("lists ORDERS/127.0.0.1:orders:1 no more");
-    assert!(!plant.story.text().contains("shows no live instance"), "{}", plant.story.text());
+fn detects_lost_instance_while_another_remains() {
+    let fixture = FaultFixture::new();
+    fixture.register(&Document::new("ORDERS", "127.0.0.1:orders:2"));
+    let _prober = fixture.start_prober();
+    fixture.story.assert_no_violations();
+    fixture.deregister_externally();
+    fixture.wait_for_violation("lists ORDERS/127.0.0.1:orders:1 no more");
+    assert!(!fixture.story.text().contains("shows no live instance"), "{}", fixture.story.text());
 }
 
 #[test]
-fn a_server_that_ends_unexpectedly_is_found() {
-    let mut plant = Plant::new();
-    let _prober = plant.probed();
-    plant.node.nodes[0].kill();
-    plant.until_violated("does not answer");
+fn detects_crashed_server() {
+    let mut fixture = FaultFixture::new();
+    let _prober = fixture.start_prober();
+    fixture.node.nodes[0].kill();
+    fixture.wait_for_violation("does not answer");
 }
 
 #[test]
-fn a_renewal_of_a_live_client_that_is_answered_404_is_found() {
-    let plant = Plant::new();
+fn detects_404_for_live_client_renewal() {
+    let fixture = FaultFixture::new();
     let runtime = proxy::runtime();
-    let traffic = Arc::new(Traffic::new(&plant.story, &plant.ledger));
-    let door = Door::open(runtime.handle(), &traffic, &plant.node.addrs());
-    assert_eq!(plant.client.renew().expect(door.addr()).status, 200);
-    plant.story.assert_kept();
-    plant.is_cancelled_behind_its_back();
-    assert_eq!(plant.client.renew().expect(door.addr()).status, 404);
-    plant.until_violated("answers 404 to a renewal of ORDERS/127.0.0.1:orders:1");
+    let traffic = Arc::new(TrafficMonitor::new(&fixture.story, &fixture.ledger));
+    let recording_proxy = RecordingProxy::open(runtime.handle(), &traffic, &fixture.node.addrs());
+    assert_eq!(fixture.client.renew().expect(recording_proxy.addr()).status, 200);
+    fixture.story.assert_no_violations();
+    fixture.deregister_externally();
+    assert_eq!(fixture.client.renew().expect(recording_proxy.addr()).status, 404);
+    fixture.wait_for_violation("answers 404 to a renewal of ORDERS/127.0.0.1:orders:1");
     assert_eq!(traffic.renewals(), 2);
 }
 
 #[test]
-fn a_404_to_a_client_that_is_being_stopped_is_no_violation() {
-    let plant = Plant::new();
+fn ignores_404_for_stopping_client() {
+    let fixture = FaultFixture::new();
     let runtime = proxy::runtime();
-    let traffic = Arc::new(Traffic::new(&plant.story, &plant.ledger));
-    let door = Door::open(runtime.handle(), &traffic, &plant.node.addrs());
-    plant.ledger.end(&plant.client.app, &plant.client.id);
-    plant.is_cancelled_behind_its_back();
-    assert_eq!(plant.client.renew().expect(door.addr()).status, 404);
-    plant.story.assert_kept();
+    let traffic = Arc::new(TrafficMonitor::new(&fixture.story, &fixture.ledger));
+    let recording_proxy = RecordingProxy::open(runtime.handle(), &traffic, &fixture.node.addrs());
+    fixture.ledger.record_stop(&fixture.client.app, &fixture.client.id);
+    fixture.deregister_externally();
+    assert_eq!(fixture.client.renew().expect(recording_proxy.addr()).status, 404);
+    fixture.story.assert_no_violations();
 }
 
 #[test]
-fn a_proxy_without_servers_answers_nobody() {
-    let plant = Plant::new();
+fn proxy_without_upstreams_closes_connections() {
+    let fixture = FaultFixture::new();
     let runtime = proxy::runtime();
-    let traffic = Arc::new(Traffic::new(&plant.story, &plant.ledger));
-    let door = Door::open(runtime.handle(), &traffic, &plant.node.addrs());
-    door.lead_to(&[]);
-    assert!(Request::get("/eureka/apps").send(door.addr()).is_err());
-    door.lead_to(&plant.node.addrs());
-    assert_eq!(Request::get("/eureka/apps").expect(door.addr()).status, 200);
+    let traffic = Arc::new(TrafficMonitor::new(&fixture.story, &fixture.ledger));
+    let recording_proxy = RecordingProxy::open(runtime.handle(), &traffic, &fixture.node.addrs());
+    recording_proxy.set_upstreams(&[]);
+    assert!(Request::get("/eureka/apps").send(recording_proxy.addr()).is_err());
+    recording_proxy.set_upstreams(&fixture.node.addrs());
+    assert_eq!(Request::get("/eureka/apps").expect(recording_proxy.addr()).status, 200);
 }

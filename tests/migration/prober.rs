@@ -12,76 +12,77 @@ use std::time::Duration;
 
 use rs_registry_testkit::{Connection, Request};
 
-use super::ledger::{Ledger, Lives};
-use super::pace::LOOK_UP;
-use super::story::Story;
+use super::ledger::{Incarnations, LivenessLedger};
+use super::pace::PROBE_INTERVAL;
+use super::story::EventLog;
 
 /// Generous, because a slow response on a busy machine is not an outage.
-const ANSWER_LIMIT: Duration = Duration::from_secs(20);
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Probes servers from background threads until dropped.
 pub struct Prober {
-    shared: Arc<Shared>,
+    shared: Arc<ProberShared>,
     threads: Vec<JoinHandle<()>>,
 }
 
-struct Shared {
-    story: Arc<Story>,
-    ledger: Arc<Ledger>,
-    look_ups: AtomicU64,
-    ended: AtomicBool,
+struct ProberShared {
+    story: Arc<EventLog>,
+    ledger: Arc<LivenessLedger>,
+    lookups: AtomicU64,
+    stopped: AtomicBool,
 }
 
 /// A server monitored by the prober.
-pub struct Watched {
+pub struct ProbeTarget {
     name: String,
     addr: SocketAddr,
-    state: Mutex<State>,
+    state: Mutex<TargetState>,
 }
 
 #[derive(Default)]
-struct State {
+struct TargetState {
     /// Whether the server is expected to respond.
-    is_there: bool,
-    shown: Shown,
+    is_running: bool,
+    history: ListingHistory,
 }
 
 /// The services and instances that a server has listed and must keep listing.
 #[derive(Default)]
-struct Shown {
+struct ListingHistory {
     apps: BTreeSet<String>,
     /// The incarnation of each listed instance, keyed by application and ID.
-    lives: BTreeMap<(String, String), u64>,
+    incarnations: BTreeMap<(String, String), u64>,
 }
 
 impl Prober {
-    pub fn new(story: &Arc<Story>, ledger: &Arc<Ledger>) -> Self {
+    pub fn new(story: &Arc<EventLog>, ledger: &Arc<LivenessLedger>) -> Self {
         let (story, ledger) = (story.clone(), ledger.clone());
-        let shared = Shared { story, ledger, look_ups: AtomicU64::new(0), ended: AtomicBool::new(false) };
+        let shared =
+            ProberShared { story, ledger, lookups: AtomicU64::new(0), stopped: AtomicBool::new(false) };
         Self { shared: Arc::new(shared), threads: Vec::new() }
     }
 
     /// Adds a server. Lookups begin once it is marked as running.
-    pub fn watch(&mut self, name: String, addr: SocketAddr) -> Arc<Watched> {
-        let watched = Arc::new(Watched { name, addr, state: Mutex::default() });
-        let (shared, of_thread) = (self.shared.clone(), watched.clone());
+    pub fn add_target(&mut self, name: String, addr: SocketAddr) -> Arc<ProbeTarget> {
+        let target = Arc::new(ProbeTarget { name, addr, state: Mutex::default() });
+        let (shared, thread_target) = (self.shared.clone(), target.clone());
         self.threads.push(thread::spawn(move || {
-            while !shared.ended.load(Ordering::Relaxed) {
-                shared.look_up_all(&of_thread);
-                thread::sleep(LOOK_UP);
+            while !shared.stopped.load(Ordering::Relaxed) {
+                shared.look_up_all(&thread_target);
+                thread::sleep(PROBE_INTERVAL);
             }
         }));
-        watched
+        target
     }
 
-    pub fn look_ups(&self) -> u64 {
-        self.shared.look_ups.load(Ordering::Relaxed)
+    pub fn lookups(&self) -> u64 {
+        self.shared.lookups.load(Ordering::Relaxed)
     }
 }
 
 impl Drop for Prober {
     fn drop(&mut self) {
-        self.shared.ended.store(true, Ordering::Relaxed);
+        self.shared.stopped.store(true, Ordering::Relaxed);
         for thread in self.threads.drain(..) {
             if thread.join().is_err() {
                 eprintln!("a prober thread panicked");
@@ -90,7 +91,7 @@ impl Drop for Prober {
     }
 }
 
-impl Watched {
+impl ProbeTarget {
     pub fn addr(&self) -> SocketAddr {
         self.addr
     }
@@ -99,57 +100,56 @@ impl Watched {
         &self.name
     }
 
-    pub fn is_there(&self) -> bool {
-        self.state().is_there
+    pub fn is_running(&self) -> bool {
+        self.state().is_running
     }
 
     /// Marks the server as running. It must still list everything it listed before.
-    pub fn comes(&self) {
-        self.state().is_there = true;
+    pub fn mark_running(&self) {
+        self.state().is_running = true;
     }
 
     /// Marks the server as running with an empty registry.
-    pub fn comes_empty(&self) {
-        *self.state() = State { is_there: true, shown: Shown::default() };
+    pub fn mark_running_empty(&self) {
+        *self.state() = TargetState { is_running: true, history: ListingHistory::default() };
     }
 
     /// Marks the server as stopped. Call this before stopping it.
-    pub fn goes(&self) {
-        self.state().is_there = false;
+    pub fn mark_stopped(&self) {
+        self.state().is_running = false;
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, TargetState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Shared {
-    fn look_up_all(&self, watched: &Watched) {
+impl ProberShared {
+    fn look_up_all(&self, target: &ProbeTarget) {
         let mut connection = None;
         for app in self.ledger.apps() {
-            if !watched.is_there() {
+            if !target.is_running() {
                 return;
             }
-            let before = self.ledger.lives(&app);
-            let listed = look_up(&mut connection, watched.addr, &app);
-            let after = self.ledger.lives(&app);
-            self.look_ups.fetch_add(1, Ordering::Relaxed);
-            let mut state = watched.state();
+            let before = self.ledger.live_instances(&app);
+            let listed = look_up(&mut connection, target.addr, &app);
+            let after = self.ledger.live_instances(&app);
+            self.lookups.fetch_add(1, Ordering::Relaxed);
+            let mut state = target.state();
             // The server may have been stopped during the lookup.
-            if !state.is_there {
+            if !state.is_running {
                 return;
             }
-            let faults = match &listed {
-                Ok(listed) => state.shown.faults(&app, listed, &before, &after),
+            let violations = match &listed {
+                Ok(listed) => state.history.violations(&app, listed, &before, &after),
                 Err(error) => vec![format!("does not answer a look-up of {app}: {error}")],
             };
-            let nothing = BTreeMap::new();
-            for fault in faults {
-                let (living, listed) =
-                    (after.keys().collect::<Vec<_>>(), listed.as_ref().unwrap_or(&nothing));
-                self.story.violated(&format!(
-                    "{} {fault}; living are {living:?}, listed are {listed:?}",
-                    watched.name
+            let empty = BTreeMap::new();
+            for violation in violations {
+                let (alive, listed) = (after.keys().collect::<Vec<_>>(), listed.as_ref().unwrap_or(&empty));
+                self.story.record_violation(&format!(
+                    "{} {violation}; living are {alive:?}, listed are {listed:?}",
+                    target.name
                 ));
             }
             if listed.is_err() {
@@ -159,33 +159,34 @@ impl Shared {
     }
 }
 
-impl Shown {
+impl ListingHistory {
     /// Returns the invariant violations in an application's listing. `before` and `after` are the instances
     /// that were alive before and after the lookup.
-    fn faults(
+    fn violations(
         &mut self,
         app: &str,
         listed: &BTreeMap<String, String>,
-        before: &Lives,
-        after: &Lives,
+        before: &Incarnations,
+        after: &Incarnations,
     ) -> Vec<String> {
-        let mut faults = Vec::new();
-        let lived = |id: &String| before.contains_key(id) || after.contains_key(id);
-        let is_up = listed.iter().any(|(id, status)| status == "UP" && lived(id));
+        let mut violations = Vec::new();
+        let was_alive = |id: &String| before.contains_key(id) || after.contains_key(id);
+        let is_up = listed.iter().any(|(id, status)| status == "UP" && was_alive(id));
         if is_up {
             self.apps.insert(app.to_owned());
         } else if self.apps.contains(app) && !before.is_empty() && !after.is_empty() {
-            faults.push(format!("shows no live instance of {app} that is UP"));
+            violations.push(format!("shows no live instance of {app} that is UP"));
         }
-        for (id, life) in before.iter().filter(|(id, life)| after.get(*id) == Some(life)) {
+        for (id, incarnation) in before.iter().filter(|(id, incarnation)| after.get(*id) == Some(incarnation))
+        {
             let key = (app.to_owned(), id.clone());
             if listed.contains_key(id) {
-                self.lives.insert(key, *life);
-            } else if self.lives.get(&key) == Some(life) {
-                faults.push(format!("lists {app}/{id} no more, which lives"));
+                self.incarnations.insert(key, *incarnation);
+            } else if self.incarnations.get(&key) == Some(incarnation) {
+                violations.push(format!("lists {app}/{id} no more, which lives"));
             }
         }
-        faults
+        violations
     }
 }
 
@@ -199,7 +200,7 @@ fn look_up(
     let as_text = |error: std::io::Error| error.to_string();
     let connection = match connection {
         Some(connection) => connection,
-        None => connection.insert(Connection::open(addr, ANSWER_LIMIT).map_err(as_text)?),
+        None => connection.insert(Connection::open(addr, LOOKUP_TIMEOUT).map_err(as_text)?),
     };
     connection.send(&request.bytes(addr)).map_err(as_text)?;
     let response = connection.receive(request.method()).map_err(as_text)?;

@@ -18,11 +18,11 @@ use tokio::runtime::{self, Handle, Runtime};
 use tokio::time::timeout;
 
 /// Longer than any client's timeout.
-const ANSWER_LIMIT: Duration = Duration::from_secs(30);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A fully buffered request.
 #[derive(Clone)]
-pub struct Message {
+pub struct ProxiedRequest {
     pub method: Method,
     /// The path and query string.
     pub path: String,
@@ -30,21 +30,21 @@ pub struct Message {
     pub body: Bytes,
 }
 
-pub struct Answer {
+pub struct ProxiedResponse {
     pub status: StatusCode,
     headers: HeaderMap,
     pub body: Bytes,
 }
 
 /// Why a server returned no response.
-pub enum Unanswered {
+pub enum ForwardError {
     /// The connection was refused, so the server never received the request.
-    NotReached,
+    Connect,
     /// The connection failed midway. The server may have executed the request.
-    Broken(String),
+    Interrupted(String),
 }
 
-impl Message {
+impl ProxiedRequest {
     /// Builds a GET request that accepts JSON.
     pub fn get(path: &str) -> Self {
         let headers = HeaderMap::from_iter([(ACCEPT, HeaderValue::from_static("application/json"))]);
@@ -61,19 +61,24 @@ impl Forwarder {
         Self(Client::builder(TokioExecutor::new()).build_http())
     }
 
-    pub async fn send(&self, message: &Message, to: SocketAddr) -> Result<Answer, Unanswered> {
-        let broken = |error: &dyn std::error::Error| Unanswered::Broken(error.to_string());
+    pub async fn send(
+        &self,
+        message: &ProxiedRequest,
+        to: SocketAddr,
+    ) -> Result<ProxiedResponse, ForwardError> {
+        let interrupted = |error: &dyn std::error::Error| ForwardError::Interrupted(error.to_string());
         let mut request = Request::new(Full::new(message.body.clone()));
         *request.method_mut() = message.method.clone();
         *request.uri_mut() =
-            format!("http://{to}{}", message.path).parse().map_err(|error| broken(&error))?;
+            format!("http://{to}{}", message.path).parse().map_err(|error| interrupted(&error))?;
         *request.headers_mut() = message.headers.clone();
-        let sent = timeout(ANSWER_LIMIT, self.0.request(request)).await.map_err(|error| broken(&error))?;
-        let response =
-            sent.map_err(|error| if error.is_connect() { Unanswered::NotReached } else { broken(&error) })?;
+        let sent =
+            timeout(RESPONSE_TIMEOUT, self.0.request(request)).await.map_err(|error| interrupted(&error))?;
+        let response = sent
+            .map_err(|error| if error.is_connect() { ForwardError::Connect } else { interrupted(&error) })?;
         let (head, body) = response.into_parts();
-        let body = body.collect().await.map_err(|error| broken(&error))?.to_bytes();
-        Ok(Answer { status: head.status, headers: of_the_message(head.headers), body })
+        let body = body.collect().await.map_err(|error| interrupted(&error))?.to_bytes();
+        Ok(ProxiedResponse { status: head.status, headers: strip_hop_by_hop(head.headers), body })
     }
 }
 
@@ -87,8 +92,8 @@ pub fn runtime() -> Runtime {
 /// closed, as if the server had crashed.
 pub fn open<H, F>(runtime: &Handle, handle: H) -> SocketAddr
 where
-    H: Fn(Message) -> F + Clone + Send + Sync + 'static,
-    F: Future<Output = Option<Answer>> + Send + 'static,
+    H: Fn(ProxiedRequest) -> F + Clone + Send + Sync + 'static,
+    F: Future<Output = Option<ProxiedResponse>> + Send + 'static,
 {
     let addr = free_addr();
     let listener = runtime
@@ -104,22 +109,22 @@ where
 
 async fn serve<H, F>(stream: TcpStream, handle: H)
 where
-    H: Fn(Message) -> F,
-    F: Future<Output = Option<Answer>>,
+    H: Fn(ProxiedRequest) -> F,
+    F: Future<Output = Option<ProxiedResponse>>,
 {
     let service = service_fn(async |request: Request<Incoming>| {
         let (head, body) = request.into_parts();
         let body = body.collect().await.map_err(|error| error.to_string())?.to_bytes();
-        let message = Message {
+        let message = ProxiedRequest {
             method: head.method,
             path: head.uri.to_string(),
-            headers: of_the_message(head.headers),
+            headers: strip_hop_by_hop(head.headers),
             body,
         };
-        let answer = handle(message).await.ok_or("no upstream response")?;
-        let mut response = Response::new(Full::new(answer.body));
-        *response.status_mut() = answer.status;
-        *response.headers_mut() = answer.headers;
+        let upstream = handle(message).await.ok_or("no upstream response")?;
+        let mut response = Response::new(Full::new(upstream.body));
+        *response.status_mut() = upstream.status;
+        *response.headers_mut() = upstream.headers;
         Ok::<_, String>(response)
     });
     // Fails if the client disconnected or the handler returned no response.
@@ -127,7 +132,7 @@ where
 }
 
 /// Removes hop-by-hop headers.
-fn of_the_message(mut headers: HeaderMap) -> HeaderMap {
+fn strip_hop_by_hop(mut headers: HeaderMap) -> HeaderMap {
     headers.remove(CONNECTION);
     headers.remove(TRANSFER_ENCODING);
     headers

@@ -3,47 +3,48 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use rs_registry_testkit::{Cluster, Directory, Document, Request, free_addr_at, until};
+use rs_registry_testkit::{Cluster, Document, Request, TestDir, free_addr_at, until};
 use serde_json::json;
 
 use super::eureka_server::EurekaServer;
 use super::listing::{difference, listing};
 use super::proxy;
-use super::repeater::Repeated;
+use super::repeater::BatchDuplicator;
 use super::report::report;
-use super::stage::HOSTS;
-use super::story::Story;
+use super::stage::EUREKA_HOSTS;
+use super::story::EventLog;
 
 /// Longer than Eureka's delay before it retries a batch.
-const QUIET: Duration = Duration::from_millis(1_500);
+const QUIET_PERIOD: Duration = Duration::from_millis(1_500);
 
 /// The renewal interval outlasts the test, because Eureka retries a batch until the next renewal is due.
 const LEASE_SECS: u32 = 3_600;
 const RENEWAL_SECS: u32 = 30;
 
-struct Run {
-    theirs: EurekaServer,
-    ours: Cluster,
-    repeated: Arc<Repeated>,
-    story: Story,
+struct IdempotencyScenario {
+    eureka: EurekaServer,
+    cluster: Cluster,
+    duplicator: Arc<BatchDuplicator>,
+    events: EventLog,
     changes: usize,
 }
 
 #[test]
 #[ignore = "needs a Eureka server and clients: tests/migration/run.sh"]
-fn batches_that_are_repeated_at_all_nodes_have_one_effect() {
+fn duplicate_replication_batches_are_idempotent() {
     let runtime = proxy::runtime();
-    let ours = Cluster::start_in(Directory::kept_on_failure("migration", "retried"), 3, |_| {});
-    let repeated = Repeated::new();
-    let peers = ours.addrs().into_iter().map(|addr| {
-        let repeater = repeated.open(runtime.handle(), addr);
+    let cluster = Cluster::start_in(TestDir::retained_on_failure("migration", "retried"), 3, |_| {});
+    let duplicator = BatchDuplicator::new();
+    let peers = cluster.addrs().into_iter().map(|addr| {
+        let repeater = duplicator.open(runtime.handle(), addr);
         format!("http://{repeater}/eureka/")
     });
-    let mut theirs = EurekaServer::new(free_addr_at(HOSTS[0]), peers.collect(), ours.scratch("eureka.log"));
+    let mut eureka =
+        EurekaServer::new(free_addr_at(EUREKA_HOSTS[0]), peers.collect(), cluster.scratch("eureka.log"));
     // Disable self-registration, which would count as an extra change.
-    theirs.settings.push("--eureka.client.register-with-eureka=false".to_owned());
-    theirs.start();
-    let mut run = Run { theirs, ours, repeated, story: Story::begin(), changes: 0 };
+    eureka.extra_args.push("--eureka.client.register-with-eureka=false".to_owned());
+    eureka.start();
+    let mut run = IdempotencyScenario { eureka, cluster, duplicator, events: EventLog::new(), changes: 0 };
 
     let lease = json!({"renewalIntervalInSecs": RENEWAL_SECS, "durationInSecs": LEASE_SECS});
     let client = Document::new("ORDERS", "127.0.0.1:orders:1").set("leaseInfo", lease.clone());
@@ -51,39 +52,58 @@ fn batches_that_are_repeated_at_all_nodes_have_one_effect() {
     // Use a different IP address so that this instance does not displace the first.
     let other = Document::new("STOCK", "127.0.0.1:stock:1").set("ipAddr", json!("10.2.2.3"));
     let other = other.set("leaseInfo", lease).set("status", json!("DOWN"));
-    let below = |path: &str| format!("{}{path}", client.path());
-    run.does(&client.register(), 204, "Register", &client, 1);
-    run.does(&other.register(), 204, "Register", &other, 1);
-    run.does(&client.renew(), 200, "Heartbeat", &client, 0);
-    run.does(&Request::put(&below("/status?value=OUT_OF_SERVICE")), 200, "StatusUpdate", &client, 1);
-    run.does(&Request::put(&below("/metadata?zone=b")), 200, "Register", &client, 1);
-    run.does(&Request::delete(&below("/status?value=UP")), 200, "DeleteStatusOverride", &client, 1);
-    run.does(&client.cancel(), 200, "Cancel", &client, 1);
-    run.ours.assert_states_equal();
-    report("retried", &run.story.text(), &format!("{} changes, each shown once", run.changes));
+    let subpath = |path: &str| format!("{}{path}", client.path());
+    run.apply_and_verify(&client.register(), 204, "Register", &client, 1);
+    run.apply_and_verify(&other.register(), 204, "Register", &other, 1);
+    run.apply_and_verify(&client.renew(), 200, "Heartbeat", &client, 0);
+    run.apply_and_verify(
+        &Request::put(&subpath("/status?value=OUT_OF_SERVICE")),
+        200,
+        "StatusUpdate",
+        &client,
+        1,
+    );
+    run.apply_and_verify(&Request::put(&subpath("/metadata?zone=b")), 200, "Register", &client, 1);
+    run.apply_and_verify(
+        &Request::delete(&subpath("/status?value=UP")),
+        200,
+        "DeleteStatusOverride",
+        &client,
+        1,
+    );
+    run.apply_and_verify(&client.cancel(), 200, "Cancel", &client, 1);
+    run.cluster.assert_states_equal();
+    report("retried", &run.events.text(), &format!("{} changes, each shown once", run.changes));
 }
 
-impl Run {
+impl IdempotencyScenario {
     /// Sends a write to Eureka and asserts that clients of the nodes observe exactly `changes` changes.
-    fn does(&mut self, request: &Request, status: u16, action: &str, client: &Document, changes: usize) {
-        self.story.note(&format!("{action} of {}", client.id));
-        self.repeated.forget();
-        let before = self.repeated.versions();
-        let response = request.expect(self.theirs.addr);
+    fn apply_and_verify(
+        &mut self,
+        request: &Request,
+        status: u16,
+        action: &str,
+        client: &Document,
+        changes: usize,
+    ) {
+        self.events.record(&format!("{action} of {}", client.id));
+        self.duplicator.clear_deliveries();
+        let before = self.duplicator.versions();
+        let response = request.expect(self.eureka.addr);
         assert_eq!(response.status, status, "{request:?} to the Eureka server");
         until(&format!("{action} of {} has reached all nodes and retries stop", client.id), || {
-            match self.repeated.reached(action, &client.id) {
-                (3, Some(last)) if last.elapsed() > QUIET => Ok(()),
+            match self.duplicator.reached(action, &client.id) {
+                (3, Some(last)) if last.elapsed() > QUIET_PERIOD => Ok(()),
                 reached => Err(format!("{reached:?}")),
             }
         });
-        let visible = self.repeated.versions() - before;
+        let visible = self.duplicator.versions() - before;
         assert_eq!(visible, changes, "visible changes after {action} of {}", client.id);
         self.changes += visible;
-        let theirs = listing(self.theirs.addr).unwrap_or_else(|error| panic!("{error}"));
-        for addr in self.ours.addrs() {
-            let ours = listing(addr).unwrap_or_else(|error| panic!("{error}"));
-            assert_eq!(difference(&theirs, &ours), None, "Eureka and {addr} differ after {action}");
+        let eureka = listing(self.eureka.addr).unwrap_or_else(|error| panic!("{error}"));
+        for addr in self.cluster.addrs() {
+            let cluster = listing(addr).unwrap_or_else(|error| panic!("{error}"));
+            assert_eq!(difference(&eureka, &cluster), None, "Eureka and {addr} differ after {action}");
         }
     }
 }

@@ -6,182 +6,185 @@ use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
-use rs_registry_testkit::{Cluster, Directory, free_addr_at, until_within};
+use rs_registry_testkit::{Cluster, TestDir, free_addr_at, until_within};
 use tokio::runtime::Runtime;
 
-use super::door::{Door, Traffic};
+use super::door::{RecordingProxy, TrafficMonitor};
 use super::eureka_server::EurekaServer;
-use super::fleet::{Fleet, Side};
-use super::ledger::Ledger;
+use super::fleet::{Fleet, RegistrySide};
+use super::ledger::LivenessLedger;
 use super::listing::{self, difference, listing, statuses};
-use super::prober::{Prober, Watched};
+use super::prober::{ProbeTarget, Prober};
 use super::proxy;
-use super::story::Story;
+use super::story::EventLog;
 
 /// Each Eureka server needs its own IP address because it ignores peers on its own host.
-pub const HOSTS: [Ipv4Addr; 2] = [Ipv4Addr::new(127, 0, 0, 2), Ipv4Addr::new(127, 0, 0, 3)];
+pub const EUREKA_HOSTS: [Ipv4Addr; 2] = [Ipv4Addr::new(127, 0, 0, 2), Ipv4Addr::new(127, 0, 0, 3)];
 
-const ASK_AGAIN: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// How long replication between the two sides may take on a busy machine.
-const SETTLE_LIMIT: Duration = Duration::from_secs(120);
+const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(120);
 
-pub struct Stage {
+pub struct MigrationEnv {
     // Drop order matters: the prober must stop before the servers it probes.
     prober: Prober,
     pub fleet: Fleet,
-    pub theirs: Vec<EurekaServer>,
-    pub ours: Cluster,
-    pub watched_ours: Vec<Arc<Watched>>,
-    watched_theirs: Vec<Arc<Watched>>,
-    doors_of_theirs: Vec<Door>,
+    pub eureka_servers: Vec<EurekaServer>,
+    pub cluster: Cluster,
+    pub node_targets: Vec<Arc<ProbeTarget>>,
+    eureka_targets: Vec<Arc<ProbeTarget>>,
+    eureka_proxies: Vec<RecordingProxy>,
     /// Routes to the first running Eureka server.
-    single_door_of_theirs: Door,
-    doors_of_ours: Vec<Door>,
-    single_door_of_ours: Door,
-    traffic: Arc<Traffic>,
-    pub story: Arc<Story>,
+    eureka_sticky_proxy: RecordingProxy,
+    node_proxies: Vec<RecordingProxy>,
+    node_sticky_proxy: RecordingProxy,
+    traffic: Arc<TrafficMonitor>,
+    pub events: Arc<EventLog>,
     _runtime: Runtime,
 }
 
-impl Stage {
+impl MigrationEnv {
     /// Configures three nodes and `eureka_servers` Eureka servers without starting them.
-    pub fn set(name: &str, eureka_servers: usize) -> Self {
+    pub fn new(name: &str, eureka_count: usize) -> Self {
         let runtime = proxy::runtime();
-        let (story, ledger) = (Arc::new(Story::begin()), Arc::new(Ledger::default()));
-        let traffic = Arc::new(Traffic::new(&story, &ledger));
-        let mut prober = Prober::new(&story, &ledger);
+        let (events, ledger) = (Arc::new(EventLog::new()), Arc::new(LivenessLedger::default()));
+        let traffic = Arc::new(TrafficMonitor::new(&events, &ledger));
+        let mut prober = Prober::new(&events, &ledger);
 
-        let their_addrs: Vec<SocketAddr> = HOSTS.into_iter().take(eureka_servers).map(free_addr_at).collect();
-        let directory = Directory::kept_on_failure("migration", name);
-        let ours = Cluster::founded_in(directory, 3, |specs| {
+        let eureka_addrs: Vec<SocketAddr> =
+            EUREKA_HOSTS.into_iter().take(eureka_count).map(free_addr_at).collect();
+        let directory = TestDir::retained_on_failure("migration", name);
+        let cluster = Cluster::configure_in(directory, 3, |specs| {
             for spec in specs {
-                spec.environment.push(("RS_REGISTRY_EUREKA_PEER".to_owned(), urls(&their_addrs).join(",")));
+                spec.environment.push(("RS_REGISTRY_EUREKA_PEER".to_owned(), urls(&eureka_addrs).join(",")));
                 // Use the production default, because real Eureka servers do not wait any longer.
                 spec.environment.push(("RS_REGISTRY_REPLICATION_TIMEOUT_MS".to_owned(), "150".to_owned()));
             }
         });
-        let our_addrs = ours.addrs();
+        let node_addrs = cluster.addrs();
         let server = |addr: &SocketAddr| {
             let others: Vec<SocketAddr> =
-                their_addrs.iter().filter(|other| *other != addr).chain(&our_addrs).copied().collect();
-            EurekaServer::new(*addr, urls(&others), ours.scratch(&format!("eureka-{}.log", addr.ip())))
+                eureka_addrs.iter().filter(|other| *other != addr).chain(&node_addrs).copied().collect();
+            EurekaServer::new(*addr, urls(&others), cluster.scratch(&format!("eureka-{}.log", addr.ip())))
         };
-        let theirs = their_addrs.iter().map(server).collect();
-        let mut watch = |name: &str, addrs: &[SocketAddr]| -> Vec<Arc<Watched>> {
+        let eureka_servers = eureka_addrs.iter().map(server).collect();
+        let mut add_targets = |name: &str, addrs: &[SocketAddr]| -> Vec<Arc<ProbeTarget>> {
             addrs
                 .iter()
                 .zip(1..)
-                .map(|(addr, number)| prober.watch(format!("{name} {number}"), *addr))
+                .map(|(addr, number)| prober.add_target(format!("{name} {number}"), *addr))
                 .collect()
         };
-        let watched_theirs = watch("Eureka server", &their_addrs);
-        let watched_ours = watch("node", &our_addrs);
-        let door = |servers: &[SocketAddr]| Door::open(runtime.handle(), &traffic, servers);
+        let eureka_targets = add_targets("Eureka server", &eureka_addrs);
+        let node_targets = add_targets("node", &node_addrs);
+        let open_proxy = |servers: &[SocketAddr]| RecordingProxy::open(runtime.handle(), &traffic, servers);
         Self {
-            fleet: Fleet::new(&story, &ledger, ours.scratch("")),
-            doors_of_theirs: their_addrs.iter().map(|_| door(&[])).collect(),
-            single_door_of_theirs: door(&[]),
-            doors_of_ours: our_addrs.iter().map(|addr| door(&[*addr])).collect(),
-            single_door_of_ours: door(&our_addrs),
+            fleet: Fleet::new(&events, &ledger, cluster.scratch("")),
+            eureka_proxies: eureka_addrs.iter().map(|_| open_proxy(&[])).collect(),
+            eureka_sticky_proxy: open_proxy(&[]),
+            node_proxies: node_addrs.iter().map(|addr| open_proxy(&[*addr])).collect(),
+            node_sticky_proxy: open_proxy(&node_addrs),
             prober,
-            theirs,
-            ours,
-            watched_theirs,
-            watched_ours,
-            story,
+            eureka_servers,
+            cluster,
+            eureka_targets,
+            node_targets,
+            events,
             traffic,
             _runtime: runtime,
         }
     }
 
     /// Returns the client URLs for the Eureka servers.
-    pub fn their_side(&self) -> Side {
-        side("the Eureka servers", &self.doors_of_theirs, &self.single_door_of_theirs)
+    pub fn eureka_side(&self) -> RegistrySide {
+        side("the Eureka servers", &self.eureka_proxies, &self.eureka_sticky_proxy)
     }
 
     /// Returns the client URLs for the rs-registry nodes.
-    pub fn our_side(&self) -> Side {
-        side("our nodes", &self.doors_of_ours, &self.single_door_of_ours)
+    pub fn cluster_side(&self) -> RegistrySide {
+        side("our nodes", &self.node_proxies, &self.node_sticky_proxy)
     }
 
     /// Starts all nodes.
-    pub fn start_ours(&mut self) {
-        self.story.note("our nodes start");
-        self.ours.start_nodes();
-        self.watched_ours.iter().for_each(|watched| watched.comes());
-        self.story.note("our nodes are ready");
+    pub fn start_cluster(&mut self) {
+        self.events.record("our nodes start");
+        self.cluster.start_nodes();
+        self.node_targets.iter().for_each(|target| target.mark_running());
+        self.events.record("our nodes are ready");
     }
 
     /// Starts a Eureka server and routes clients to it only once its registry has converged. Until then, it
     /// would return 404 to clients it does not know yet.
-    pub fn start_theirs(&mut self, place: usize) {
-        let name = self.watched_theirs[place].name().to_owned();
-        self.story.note(&format!("{name} starts"));
-        self.theirs[place].start();
-        self.watched_theirs[place].comes_empty();
-        self.until_alike();
-        self.doors_of_theirs[place].lead_to(&[self.theirs[place].addr]);
-        self.lead_single_door();
-        self.story.note(&format!("{name} shows what all others do"));
+    pub fn start_eureka(&mut self, index: usize) {
+        let name = self.eureka_targets[index].name().to_owned();
+        self.events.record(&format!("{name} starts"));
+        self.eureka_servers[index].start();
+        self.eureka_targets[index].mark_running_empty();
+        self.wait_for_convergence();
+        self.eureka_proxies[index].set_upstreams(&[self.eureka_servers[index].addr]);
+        self.update_sticky_proxy();
+        self.events.record(&format!("{name} shows what all others do"));
     }
 
     /// Stops a Eureka server with `end`. `how` describes the action in the event log.
-    pub fn end_theirs(&mut self, place: usize, end: impl FnOnce(&mut EurekaServer), how: &str) {
-        let watched = &self.watched_theirs[place];
-        self.story.note(&format!("{} {how}", watched.name()));
-        watched.goes();
-        self.doors_of_theirs[place].lead_to(&[]);
-        self.lead_single_door();
-        end(&mut self.theirs[place]);
+    pub fn stop_eureka(&mut self, index: usize, end: impl FnOnce(&mut EurekaServer), how: &str) {
+        let target = &self.eureka_targets[index];
+        self.events.record(&format!("{} {how}", target.name()));
+        target.mark_stopped();
+        self.eureka_proxies[index].set_upstreams(&[]);
+        self.update_sticky_proxy();
+        end(&mut self.eureka_servers[index]);
     }
 
-    pub fn stop_ours(&mut self, place: usize) {
-        self.story.note(&format!("{} is stopped", self.watched_ours[place].name()));
-        self.watched_ours[place].goes();
-        self.ours.nodes[place].terminate();
+    pub fn stop_node(&mut self, index: usize) {
+        self.events.record(&format!("{} is stopped", self.node_targets[index].name()));
+        self.node_targets[index].mark_stopped();
+        self.cluster.nodes[index].terminate();
     }
 
     /// Restarts a node with no Eureka peers configured.
-    pub fn restart_ours_without_peers(&mut self, place: usize) {
-        self.stop_ours(place);
-        let node = &mut self.ours.nodes[place];
+    pub fn restart_node_without_peers(&mut self, index: usize) {
+        self.stop_node(index);
+        let node = &mut self.cluster.nodes[index];
         node.spec.environment.clear();
         node.start();
         node.wait_ready();
-        self.watched_ours[place].comes();
-        self.story.note(&format!("{} is there again, without peers", self.watched_ours[place].name()));
+        self.node_targets[index].mark_running();
+        self.events.record(&format!("{} is there again, without peers", self.node_targets[index].name()));
     }
 
     /// Waits until all running servers have identical registries that include every live instance.
-    pub fn until_alike(&self) {
-        until_calm("all servers have the same registry", || {
+    pub fn wait_for_convergence(&self) {
+        poll_slowly_until("all servers have the same registry", || {
             let mut listings = Vec::new();
-            for watched in self.there() {
-                listings.push((watched.name(), listing(watched.addr())?));
+            for target in self.running_targets() {
+                listings.push((target.name(), listing(target.addr())?));
             }
-            let Some((first, one)) = listings.first() else {
+            let Some((first, first_listing)) = listings.first() else {
                 return Ok(());
             };
             for (name, other) in &listings[1..] {
-                if let Some(difference) = difference(one, other) {
+                if let Some(difference) = difference(first_listing, other) {
                     return Err(format!("{first} vs. {name}: {difference}"));
                 }
             }
-            let missing = self.fleet.keys().into_iter().find(|(app, id)| statuses(one, app, id).is_none());
+            let missing =
+                self.fleet.keys().into_iter().find(|(app, id)| statuses(first_listing, app, id).is_none());
             missing.map_or(Ok(()), |(app, id)| Err(format!("no server lists {app}/{id}")))
         });
     }
 
     /// Waits until every running server lists the instance with this status and override (`None`: unlisted).
-    pub fn until_shown(&self, app: &str, id: &str, wanted: Option<(&str, &str)>) {
-        until_calm(&format!("all servers report {app}/{id} as {wanted:?}"), || {
-            for watched in self.there() {
-                let listing = listing(watched.addr())?;
-                let shown = statuses(&listing, app, id);
-                let shown = shown.as_ref().map(|(status, overridden)| (status.as_str(), overridden.as_str()));
-                if shown != wanted {
-                    return Err(format!("{} reports {shown:?}", watched.name()));
+    pub fn wait_for_status(&self, app: &str, id: &str, expected: Option<(&str, &str)>) {
+        poll_slowly_until(&format!("all servers report {app}/{id} as {expected:?}"), || {
+            for target in self.running_targets() {
+                let listing = listing(target.addr())?;
+                let actual = statuses(&listing, app, id);
+                let actual =
+                    actual.as_ref().map(|(status, overridden)| (status.as_str(), overridden.as_str()));
+                if actual != expected {
+                    return Err(format!("{} reports {actual:?}", target.name()));
                 }
             }
             Ok(())
@@ -192,33 +195,33 @@ impl Stage {
     pub fn totals(&self) -> String {
         format!(
             "{} look-ups without a gap, {} renewals without a 404",
-            self.prober.look_ups(),
+            self.prober.lookups(),
             self.traffic.renewals()
         )
     }
 
-    fn there(&self) -> impl Iterator<Item = &Arc<Watched>> {
-        self.watched_theirs.iter().chain(&self.watched_ours).filter(|watched| watched.is_there())
+    fn running_targets(&self) -> impl Iterator<Item = &Arc<ProbeTarget>> {
+        self.eureka_targets.iter().chain(&self.node_targets).filter(|target| target.is_running())
     }
 
-    fn lead_single_door(&self) {
-        let there = self.watched_theirs.iter().filter(|watched| watched.is_there());
-        let there: Vec<SocketAddr> = there.map(|watched| watched.addr()).collect();
-        self.single_door_of_theirs.lead_to(&there);
+    fn update_sticky_proxy(&self) {
+        let running_targets = self.eureka_targets.iter().filter(|target| target.is_running());
+        let running_targets: Vec<SocketAddr> = running_targets.map(|target| target.addr()).collect();
+        self.eureka_sticky_proxy.set_upstreams(&running_targets);
     }
 }
 
 /// Prints the event log and each server's registry if the test failed.
-impl Drop for Stage {
+impl Drop for MigrationEnv {
     fn drop(&mut self) {
         if thread::panicking() {
-            eprintln!("--- what happened\n{}", self.story.text());
-            for watched in self.there() {
+            eprintln!("--- what happened\n{}", self.events.text());
+            for target in self.running_targets() {
                 eprintln!(
                     "--- {} ({}) lists: {}",
-                    watched.name(),
-                    watched.addr(),
-                    listing::line(watched.addr())
+                    target.name(),
+                    target.addr(),
+                    listing::summary_line(target.addr())
                 );
             }
         }
@@ -226,15 +229,15 @@ impl Drop for Stage {
 }
 
 /// Like [`until_within`], but polls less often to avoid slowing down the servers.
-pub fn until_calm<T>(what: &str, mut probe: impl FnMut() -> Result<T, String>) -> T {
-    until_within(SETTLE_LIMIT, what, || probe().inspect_err(|_| thread::sleep(ASK_AGAIN)))
+pub fn poll_slowly_until<T>(description: &str, mut probe: impl FnMut() -> Result<T, String>) -> T {
+    until_within(CONVERGENCE_TIMEOUT, description, || probe().inspect_err(|_| thread::sleep(POLL_INTERVAL)))
 }
 
 fn urls(addrs: &[SocketAddr]) -> Vec<String> {
     addrs.iter().map(|addr| format!("http://{addr}/eureka/")).collect()
 }
 
-fn side(name: &'static str, doors: &[Door], single: &Door) -> Side {
-    let urls: Vec<String> = doors.iter().map(Door::url).collect();
-    Side { name, urls: urls.join(","), single_url: single.url() }
+fn side(name: &'static str, proxies: &[RecordingProxy], single: &RecordingProxy) -> RegistrySide {
+    let urls: Vec<String> = proxies.iter().map(RecordingProxy::url).collect();
+    RegistrySide { name, urls: urls.join(","), single_url: single.url() }
 }

@@ -8,70 +8,76 @@ use std::time::{Duration, Instant};
 const MAX_LINES: usize = 400;
 
 /// Maximum number of violations that a failed run prints.
-const MAX_TOLD: usize = 10;
+const MAX_REPORTED_VIOLATIONS: usize = 10;
 
 /// Identical violations within this window are merged into one entry.
-const SAME_FAULT: Duration = Duration::from_secs(2);
+const DEDUP_WINDOW: Duration = Duration::from_secs(2);
 
-pub struct Story {
-    begun: Instant,
-    lines: Mutex<Vec<Line>>,
+pub struct EventLog {
+    started_at: Instant,
+    lines: Mutex<Vec<LoggedEvent>>,
 }
 
-struct Line {
+struct LoggedEvent {
     at: Duration,
-    what: String,
+    message: String,
     /// For a violation, the time of its last occurrence and the number of occurrences.
-    found: Option<(Duration, u32)>,
+    occurrences: Option<(Duration, u32)>,
 }
 
-impl fmt::Display for Line {
+impl fmt::Display for LoggedEvent {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:7.2} s  ", self.at.as_secs_f64())?;
-        match self.found {
-            None => f.write_str(&self.what),
-            Some((_, 1)) => write!(f, "VIOLATED: {}", self.what),
+        match self.occurrences {
+            None => f.write_str(&self.message),
+            Some((_, 1)) => write!(f, "VIOLATED: {}", self.message),
             Some((last, times)) => {
                 let last = last.as_secs_f64();
-                write!(f, "VIOLATED: {} ({times} times until {last:.2} s)", self.what)
+                write!(f, "VIOLATED: {} ({times} times until {last:.2} s)", self.message)
             }
         }
     }
 }
 
-impl Story {
-    pub fn begin() -> Self {
-        Self { begun: Instant::now(), lines: Mutex::default() }
+impl EventLog {
+    pub fn new() -> Self {
+        Self { started_at: Instant::now(), lines: Mutex::default() }
     }
 
     /// Logs a test action or observation.
-    pub fn note(&self, what: &str) {
-        self.add(what, None);
+    pub fn record(&self, message: &str) {
+        self.add(message, None);
     }
 
     /// Logs a violation.
-    pub fn violated(&self, what: &str) {
-        let now = self.begun.elapsed();
-        let found_again = |line: &&mut Line| line.what == what && line.found.is_some();
+    pub fn record_violation(&self, message: &str) {
+        let now = self.started_at.elapsed();
+        let is_same_violation =
+            |line: &&mut LoggedEvent| line.message == message && line.occurrences.is_some();
         let mut lines = self.lines();
         if let Some((last, times)) =
-            lines.iter_mut().rev().find(found_again).and_then(|line| line.found.as_mut())
-            && now.saturating_sub(*last) < SAME_FAULT
+            lines.iter_mut().rev().find(is_same_violation).and_then(|line| line.occurrences.as_mut())
+            && now.saturating_sub(*last) < DEDUP_WINDOW
         {
             (*last, *times) = (now, *times + 1);
             return;
         }
         drop(lines);
-        self.add(what, Some((now, 1)));
+        self.add(message, Some((now, 1)));
     }
 
     /// Returns the first `MAX_REPORTED_VIOLATIONS` violations.
     pub fn violations(&self) -> Vec<String> {
         let lines = self.lines();
-        lines.iter().filter(|line| line.found.is_some()).take(MAX_TOLD).map(Line::to_string).collect()
+        lines
+            .iter()
+            .filter(|line| line.occurrences.is_some())
+            .take(MAX_REPORTED_VIOLATIONS)
+            .map(LoggedEvent::to_string)
+            .collect()
     }
 
-    pub fn assert_kept(&self) {
+    pub fn assert_no_violations(&self) {
         let violations = self.violations();
         assert!(violations.is_empty(), "invariant violations:\n{}", violations.join("\n"));
     }
@@ -80,15 +86,15 @@ impl Story {
         self.lines().iter().map(|line| format!("{line}\n")).collect()
     }
 
-    fn add(&self, what: &str, found: Option<(Duration, u32)>) {
-        let at = self.begun.elapsed();
+    fn add(&self, message: &str, occurrences: Option<(Duration, u32)>) {
+        let at = self.started_at.elapsed();
         let mut lines = self.lines();
         if lines.len() < MAX_LINES {
-            lines.push(Line { at, what: what.to_owned(), found });
+            lines.push(LoggedEvent { at, message: message.to_owned(), occurrences });
         }
     }
 
-    fn lines(&self) -> MutexGuard<'_, Vec<Line>> {
+    fn lines(&self) -> MutexGuard<'_, Vec<LoggedEvent>> {
         self.lines.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -6,12 +6,12 @@ use super::eureka_server::EurekaServer;
 use super::fleet::{Instance, Library};
 use super::moving::move_both;
 use super::overriding::{OVERRIDDEN, UP, override_status, remove_override};
-use super::pace::WATCH;
+use super::pace::OBSERVATION_PERIOD;
 use super::report::report;
-use super::stage::{Stage, until_calm};
+use super::stage::{MigrationEnv, poll_slowly_until};
 
-struct Run {
-    stage: Stage,
+struct MigrationScenario {
+    stage: MigrationEnv,
     /// Spring clients, which observe the others through Eureka until they are migrated themselves.
     orders: [Instance; 2],
     stock: [Instance; 2],
@@ -23,57 +23,57 @@ struct Run {
 
 #[test]
 #[ignore = "needs a Eureka server and clients: tests/migration/run.sh"]
-fn clients_move_from_eureka_servers_to_our_nodes_without_a_gap() {
+fn clients_migrate_from_eureka_without_downtime() {
     let two = |app, first, second| [Instance::new(app, 1, first), Instance::new(app, 2, second)];
-    let mut run = Run {
-        stage: Stage::set("there", 2),
+    let mut run = MigrationScenario {
+        stage: MigrationEnv::new("there", 2),
         orders: two("ORDERS", Library::SpringBoot4, Library::SpringBoot3),
         stock: two("STOCK", Library::Python, Library::Python),
         shop: two("SHOP", Library::JavaScript, Library::JavaScript),
         ledger: two("LEDGER", Library::FargoXml, Library::FargoJson),
         billing: two("BILLING", Library::JavaScript, Library::Python),
     };
-    run.is_at_one_eureka_server();
-    run.our_nodes_join();
-    run.another_eureka_server_joins();
-    run.clients_see_each_other();
-    run.overrides_are_seen_and_removed_at_the_other_side();
-    run.leader_is_killed();
-    run.eureka_server_is_killed();
-    run.clients_move();
-    run.eureka_servers_leave();
-    report("there", &run.stage.story.text(), &run.stage.totals());
+    run.start_on_one_eureka_server();
+    run.add_rs_registry();
+    run.add_second_eureka_server();
+    run.check_cross_side_discovery();
+    run.check_cross_side_overrides();
+    run.kill_leader();
+    run.kill_eureka_server();
+    run.move_clients();
+    run.decommission_eureka();
+    report("there", &run.stage.events.text(), &run.stage.totals());
 }
 
-impl Run {
-    fn is_at_one_eureka_server(&mut self) {
-        self.stage.start_theirs(0);
+impl MigrationScenario {
+    fn start_on_one_eureka_server(&mut self) {
+        self.stage.start_eureka(0);
         let clients =
             [&self.orders, &self.stock, &self.shop, &self.ledger].map(|pair| pair.to_vec()).concat();
-        self.stage.fleet.start(&clients, &self.stage.their_side());
-        self.stage.until_alike();
+        self.stage.fleet.start(&clients, &self.stage.eureka_side());
+        self.stage.wait_for_convergence();
         let [overridden, _] = &self.stock;
-        override_status(overridden, self.stage.theirs[0].addr);
-        self.stage.until_shown(overridden.app, &overridden.id, OVERRIDDEN);
-        self.stage.story.assert_kept();
+        override_status(overridden, self.stage.eureka_servers[0].addr);
+        self.stage.wait_for_status(overridden.app, &overridden.id, OVERRIDDEN);
+        self.stage.events.assert_no_violations();
     }
 
-    fn our_nodes_join(&mut self) {
-        self.stage.start_ours();
-        self.stage.until_alike();
+    fn add_rs_registry(&mut self) {
+        self.stage.start_cluster();
+        self.stage.wait_for_convergence();
         let [overridden, _] = &self.stock;
-        self.stage.until_shown(overridden.app, &overridden.id, OVERRIDDEN);
-        self.stage.story.note("our nodes show what the Eureka server does");
-        self.stage.story.assert_kept();
+        self.stage.wait_for_status(overridden.app, &overridden.id, OVERRIDDEN);
+        self.stage.events.record("our nodes show what the Eureka server does");
+        self.stage.events.assert_no_violations();
     }
 
-    fn another_eureka_server_joins(&mut self) {
-        self.stage.fleet.start(&self.billing, &self.stage.our_side());
-        self.stage.start_theirs(1);
-        self.stage.story.assert_kept();
+    fn add_second_eureka_server(&mut self) {
+        self.stage.fleet.start(&self.billing, &self.stage.cluster_side());
+        self.stage.start_eureka(1);
+        self.stage.events.assert_no_violations();
     }
 
-    fn clients_see_each_other(&mut self) {
+    fn check_cross_side_discovery(&mut self) {
         let Self { ref mut stage, ref orders, ref shop, ref ledger, ref billing, .. } = *self;
         for (client, service) in [
             (&orders[0], billing),
@@ -84,84 +84,84 @@ impl Run {
             (&billing[1], orders),
             (&billing[1], ledger),
         ] {
-            until_sees(stage, client, service);
+            wait_for_discovery(stage, client, service);
         }
-        self.stage.story.note("clients of both sides see each other");
-        self.stage.story.assert_kept();
+        self.stage.events.record("clients of both sides see each other");
+        self.stage.events.assert_no_violations();
     }
 
-    fn overrides_are_seen_and_removed_at_the_other_side(&mut self) {
-        let (their_addr, our_addr) = (self.stage.theirs[1].addr, self.stage.ours.addrs()[2]);
+    fn check_cross_side_overrides(&mut self) {
+        let (eureka_addr, node_addr) = (self.stage.eureka_servers[1].addr, self.stage.cluster.addrs()[2]);
         let [overridden_before, _] = &self.stock;
-        remove_override(overridden_before, our_addr);
-        self.stage.until_shown(overridden_before.app, &overridden_before.id, UP);
+        remove_override(overridden_before, node_addr);
+        self.stage.wait_for_status(overridden_before.app, &overridden_before.id, UP);
         for (instance, set_at, removed_at) in
-            [(&self.shop[0], their_addr, our_addr), (&self.billing[0], our_addr, their_addr)]
+            [(&self.shop[0], eureka_addr, node_addr), (&self.billing[0], node_addr, eureka_addr)]
         {
             override_status(instance, set_at);
-            self.stage.until_shown(instance.app, &instance.id, OVERRIDDEN);
+            self.stage.wait_for_status(instance.app, &instance.id, OVERRIDDEN);
             remove_override(instance, removed_at);
-            self.stage.until_shown(instance.app, &instance.id, UP);
+            self.stage.wait_for_status(instance.app, &instance.id, UP);
         }
-        self.stage.until_alike();
-        self.stage.story.note("overrides were set and removed at either side");
-        self.stage.story.assert_kept();
+        self.stage.wait_for_convergence();
+        self.stage.events.record("overrides were set and removed at either side");
+        self.stage.events.assert_no_violations();
     }
 
-    fn leader_is_killed(&mut self) {
-        let leader = self.stage.ours.leader();
-        self.stage.story.note(&format!("node {}, which leads, is killed", leader + 1));
-        self.stage.watched_ours[leader].goes();
-        self.stage.ours.nodes[leader].kill();
-        sleep(WATCH);
-        self.stage.story.assert_kept();
-        self.stage.ours.nodes[leader].start();
-        self.stage.ours.nodes[leader].wait_ready();
-        self.stage.watched_ours[leader].comes();
-        self.stage.story.note(&format!("node {} is there again", leader + 1));
-        self.stage.until_alike();
-        self.stage.story.assert_kept();
+    fn kill_leader(&mut self) {
+        let leader = self.stage.cluster.leader();
+        self.stage.events.record(&format!("node {}, which leads, is killed", leader + 1));
+        self.stage.node_targets[leader].mark_stopped();
+        self.stage.cluster.nodes[leader].kill();
+        sleep(OBSERVATION_PERIOD);
+        self.stage.events.assert_no_violations();
+        self.stage.cluster.nodes[leader].start();
+        self.stage.cluster.nodes[leader].wait_ready();
+        self.stage.node_targets[leader].mark_running();
+        self.stage.events.record(&format!("node {} is there again", leader + 1));
+        self.stage.wait_for_convergence();
+        self.stage.events.assert_no_violations();
     }
 
-    fn eureka_server_is_killed(&mut self) {
-        self.stage.end_theirs(0, EurekaServer::kill, "is killed");
-        sleep(WATCH / 3);
-        self.stage.start_theirs(0);
-        self.stage.story.assert_kept();
+    fn kill_eureka_server(&mut self) {
+        self.stage.stop_eureka(0, EurekaServer::kill, "is killed");
+        sleep(OBSERVATION_PERIOD / 3);
+        self.stage.start_eureka(0);
+        self.stage.events.assert_no_violations();
     }
 
-    fn clients_move(&mut self) {
-        let ours = self.stage.our_side();
+    fn move_clients(&mut self) {
+        let cluster_side = self.stage.cluster_side();
         for service in [&mut self.stock, &mut self.orders, &mut self.shop, &mut self.ledger] {
-            *service = move_both(&mut self.stage, service, &ours);
+            *service = move_both(&mut self.stage, service, &cluster_side);
         }
-        self.stage.until_alike();
+        self.stage.wait_for_convergence();
     }
 
-    fn eureka_servers_leave(&mut self) {
-        for place in [0, 1] {
-            self.stage.end_theirs(place, EurekaServer::terminate, "is stopped");
-            sleep(WATCH / 4);
-            self.stage.story.assert_kept();
+    fn decommission_eureka(&mut self) {
+        for index in [0, 1] {
+            self.stage.stop_eureka(index, EurekaServer::terminate, "is stopped");
+            sleep(OBSERVATION_PERIOD / 4);
+            self.stage.events.assert_no_violations();
         }
-        for place in 0..self.stage.ours.nodes.len() {
-            self.stage.restart_ours_without_peers(place);
-            self.stage.story.assert_kept();
+        for index in 0..self.stage.cluster.nodes.len() {
+            self.stage.restart_node_without_peers(index);
+            self.stage.events.assert_no_violations();
         }
-        sleep(WATCH);
-        self.stage.until_alike();
-        until_sees(&mut self.stage, &self.billing[1], &self.orders);
-        until_sees(&mut self.stage, &self.orders[0], &self.billing);
-        self.stage.ours.assert_states_equal();
-        self.stage.story.assert_kept();
+        sleep(OBSERVATION_PERIOD);
+        self.stage.wait_for_convergence();
+        wait_for_discovery(&mut self.stage, &self.billing[1], &self.orders);
+        wait_for_discovery(&mut self.stage, &self.orders[0], &self.billing);
+        self.stage.cluster.assert_states_equal();
+        self.stage.events.assert_no_violations();
     }
 }
 
-fn until_sees(stage: &mut Stage, client: &Instance, service: &[Instance; 2]) {
-    let mut wanted = service.each_ref().map(|instance| instance.id.as_str());
-    wanted.sort_unstable();
-    until_calm(&format!("{client:?} sees {wanted:?}"), || {
-        let seen = stage.fleet.seen(client, service[0].app)?;
-        if seen == wanted { Ok(()) } else { Err(format!("{seen:?}")) }
+fn wait_for_discovery(stage: &mut MigrationEnv, client: &Instance, service: &[Instance; 2]) {
+    let mut expected = service.each_ref().map(|instance| instance.id.as_str());
+    expected.sort_unstable();
+    poll_slowly_until(&format!("{client:?} sees {expected:?}"), || {
+        let seen = stage.fleet.discovered_ids(client, service[0].app)?;
+        if seen == expected { Ok(()) } else { Err(format!("{seen:?}")) }
     });
 }

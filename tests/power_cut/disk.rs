@@ -6,20 +6,20 @@
 use std::collections::{BTreeMap, HashMap};
 use std::path::{Path, PathBuf};
 
-use super::trace::{At, Kind, OpenFile, Operation};
+use super::trace::{OpenFile, OperationKind, TracedOperation, WriteOffset};
 
 pub type Inode = usize;
 
 #[derive(Default)]
-pub struct Disk {
-    pub inodes: Vec<Contents>,
-    pub names: BTreeMap<PathBuf, Directory>,
+pub struct DiskModel {
+    pub inodes: Vec<FileHistory>,
+    pub directories: BTreeMap<PathBuf, DirectoryHistory>,
     /// The file tree as the process sees it.
-    seen: BTreeMap<PathBuf, Inode>,
-    open: HashMap<OpenFile, Open>,
+    visible: BTreeMap<PathBuf, Inode>,
+    open_files: HashMap<OpenFile, FileHandle>,
 }
 
-struct Open {
+struct FileHandle {
     inode: Inode,
     path: PathBuf,
     position: u64,
@@ -28,21 +28,21 @@ struct Open {
 
 /// A file's changes, in order.
 #[derive(Default)]
-pub struct Contents {
-    pub changes: Vec<Change<FileChange>>,
+pub struct FileHistory {
+    pub changes: Vec<DiskChange<FileChange>>,
     length: u64,
 }
 
 /// A directory's changes, in order.
 #[derive(Default)]
-pub struct Directory {
-    pub changes: Vec<Change<NameChange>>,
+pub struct DirectoryHistory {
+    pub changes: Vec<DiskChange<DirEntryChange>>,
 }
 
-pub struct Change<T> {
-    pub what: T,
+pub struct DiskChange<T> {
+    pub kind: T,
     /// The trace position at which the call returned, or `None` if it did not return.
-    made: Option<usize>,
+    completed_at: Option<usize>,
     /// Whether the change is guaranteed to survive a power cut.
     pub durable: bool,
 }
@@ -52,50 +52,52 @@ pub enum FileChange {
     SetLength(u64),
 }
 
-pub enum NameChange {
+pub enum DirEntryChange {
     Link(PathBuf, Inode),
     Rename { from: PathBuf, to: PathBuf, inode: Inode },
     MakeDir(PathBuf),
     Unlink(PathBuf),
 }
 
-impl Disk {
+impl DiskModel {
     /// Replays the trace up to `position`.
-    pub fn at(operations: &[Operation], place: usize) -> Self {
+    pub fn at(operations: &[TracedOperation], position: usize) -> Self {
         let mut disk = Self::default();
-        for operation in operations.iter().filter(|operation| operation.begin < place) {
-            disk.take(operation, operation.end.filter(|end| *end < place));
+        for operation in operations.iter().filter(|operation| operation.begin < position) {
+            disk.apply(operation, operation.end.filter(|end| *end < position));
         }
         disk
     }
 
-    fn take(&mut self, operation: &Operation, made: Option<usize>) {
+    fn apply(&mut self, operation: &TracedOperation, completed_at: Option<usize>) {
         match &operation.kind {
-            Kind::Open { file, path, creates, empties, appends } => {
-                self.open_file(*file, path, *creates, *empties, *appends, made);
+            OperationKind::Open { file, path, creates, truncates, appends } => {
+                self.open_file(*file, path, *creates, *truncates, *appends, completed_at);
             }
-            Kind::Write { file, at, bytes } => self.write(*file, *at, bytes, made),
-            Kind::SetLength { file, length } => {
-                if let Some(open) = self.open.get(file) {
-                    let contents = &mut self.inodes[open.inode];
+            OperationKind::Write { file, at, bytes } => self.write(*file, *at, bytes, completed_at),
+            OperationKind::SetLength { file, length } => {
+                if let Some(handle) = self.open_files.get(file) {
+                    let contents = &mut self.inodes[handle.inode];
                     contents.length = *length;
-                    contents.changes.push(change(FileChange::SetLength(*length), made));
+                    contents.changes.push(change(FileChange::SetLength(*length), completed_at));
                 }
             }
-            Kind::Seek { file, to } => {
-                if let Some(open) = self.open.get_mut(file) {
-                    open.position = *to;
+            OperationKind::Seek { file, to } => {
+                if let Some(handle) = self.open_files.get_mut(file) {
+                    handle.position = *to;
                 }
             }
             // A sync takes effect only once it has returned.
-            Kind::Sync { file } if made.is_some() => self.sync(*file, operation.begin),
-            Kind::Sync { .. } | Kind::Send { .. } => {}
-            Kind::MakeDir(path) => self.name(path, NameChange::MakeDir(path.clone()), made),
-            Kind::Remove(path) => {
-                self.seen.remove(path);
-                self.name(path, NameChange::Unlink(path.clone()), made);
+            OperationKind::Sync { file } if completed_at.is_some() => self.sync(*file, operation.begin),
+            OperationKind::Sync { .. } | OperationKind::Send { .. } => {}
+            OperationKind::MakeDir(path) => {
+                self.record_dir_change(path, DirEntryChange::MakeDir(path.clone()), completed_at)
             }
-            Kind::Rename(from, to) => self.rename(from, to, made),
+            OperationKind::Remove(path) => {
+                self.visible.remove(path);
+                self.record_dir_change(path, DirEntryChange::Unlink(path.clone()), completed_at);
+            }
+            OperationKind::Rename(from, to) => self.rename(from, to, completed_at),
         }
     }
 
@@ -104,73 +106,78 @@ impl Disk {
         file: OpenFile,
         path: &Path,
         creates: bool,
-        empties: bool,
+        truncates: bool,
         appends: bool,
-        made: Option<usize>,
+        completed_at: Option<usize>,
     ) {
-        let inode = match self.seen.get(path) {
+        let inode = match self.visible.get(path) {
             Some(inode) => *inode,
             None => {
-                self.inodes.push(Contents::default());
+                self.inodes.push(FileHistory::default());
                 let inode = self.inodes.len() - 1;
                 // Track only files that the process created. Others are directories or predate the trace.
                 if creates {
-                    self.seen.insert(path.to_owned(), inode);
-                    self.name(path, NameChange::Link(path.to_owned(), inode), made);
+                    self.visible.insert(path.to_owned(), inode);
+                    self.record_dir_change(path, DirEntryChange::Link(path.to_owned(), inode), completed_at);
                 }
                 inode
             }
         };
-        if empties && self.inodes[inode].length > 0 {
+        if truncates && self.inodes[inode].length > 0 {
             self.inodes[inode].length = 0;
-            self.inodes[inode].changes.push(change(FileChange::SetLength(0), made));
+            self.inodes[inode].changes.push(change(FileChange::SetLength(0), completed_at));
         }
-        self.open.insert(file, Open { inode, path: path.to_owned(), position: 0, appends });
+        self.open_files.insert(file, FileHandle { inode, path: path.to_owned(), position: 0, appends });
     }
 
-    fn write(&mut self, file: OpenFile, at: At, bytes: &[u8], made: Option<usize>) {
-        let Some(open) = self.open.get_mut(&file) else { return };
-        let contents = &mut self.inodes[open.inode];
-        let begin = match at {
-            At::Byte(at) => at,
-            At::Position if open.appends => contents.length,
-            At::Position => open.position,
+    fn write(&mut self, file: OpenFile, at: WriteOffset, bytes: &[u8], completed_at: Option<usize>) {
+        let Some(handle) = self.open_files.get_mut(&file) else { return };
+        let contents = &mut self.inodes[handle.inode];
+        let start = match at {
+            WriteOffset::Absolute(at) => at,
+            WriteOffset::Current if handle.appends => contents.length,
+            WriteOffset::Current => handle.position,
         };
-        let end = begin + bytes.len() as u64;
-        if matches!(at, At::Position) {
-            open.position = end;
+        let end = start + bytes.len() as u64;
+        if matches!(at, WriteOffset::Current) {
+            handle.position = end;
         }
         contents.length = contents.length.max(end);
-        contents.changes.push(change(FileChange::Write { at: begin, bytes: bytes.to_vec() }, made));
+        contents.changes.push(change(FileChange::Write { at: start, bytes: bytes.to_vec() }, completed_at));
     }
 
-    fn sync(&mut self, file: OpenFile, begin: usize) {
-        let Some(open) = self.open.get(&file) else { return };
-        make_durable(&mut self.inodes[open.inode].changes, begin);
-        if let Some(directory) = self.names.get_mut(&open.path) {
-            make_durable(&mut directory.changes, begin);
+    fn sync(&mut self, file: OpenFile, start: usize) {
+        let Some(handle) = self.open_files.get(&file) else { return };
+        make_durable(&mut self.inodes[handle.inode].changes, start);
+        if let Some(directory) = self.directories.get_mut(&handle.path) {
+            make_durable(&mut directory.changes, start);
         }
     }
 
-    fn rename(&mut self, from: &Path, to: &Path, made: Option<usize>) {
+    fn rename(&mut self, from: &Path, to: &Path, completed_at: Option<usize>) {
         assert_eq!(from.parent(), to.parent(), "cross-directory renames are not supported");
-        let inode = self.seen.remove(from).unwrap_or_else(|| panic!("rename of unknown {}", from.display()));
-        self.seen.insert(to.to_owned(), inode);
-        self.name(to, NameChange::Rename { from: from.to_owned(), to: to.to_owned(), inode }, made);
+        let inode =
+            self.visible.remove(from).unwrap_or_else(|| panic!("rename of unknown {}", from.display()));
+        self.visible.insert(to.to_owned(), inode);
+        self.record_dir_change(
+            to,
+            DirEntryChange::Rename { from: from.to_owned(), to: to.to_owned(), inode },
+            completed_at,
+        );
     }
 
-    fn name(&mut self, path: &Path, what: NameChange, made: Option<usize>) {
+    fn record_dir_change(&mut self, path: &Path, kind: DirEntryChange, completed_at: Option<usize>) {
         let parent = path.parent().expect("an absolute path").to_owned();
-        self.names.entry(parent).or_default().changes.push(change(what, made));
+        self.directories.entry(parent).or_default().changes.push(change(kind, completed_at));
     }
 }
 
-fn change<T>(what: T, made: Option<usize>) -> Change<T> {
-    Change { what, made, durable: false }
+fn change<T>(kind: T, completed_at: Option<usize>) -> DiskChange<T> {
+    DiskChange { kind, completed_at, durable: false }
 }
 
-fn make_durable<T>(changes: &mut [Change<T>], begin: usize) {
+fn make_durable<T>(changes: &mut [DiskChange<T>], start: usize) {
     for change in changes {
-        change.durable |= change.made.is_some_and(|made| made < begin);
+        change.durable |= change.completed_at.is_some_and(|completed_at| completed_at < start);
     }
 }

@@ -9,52 +9,52 @@ use std::time::Duration;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use rs_registry_testkit::{
-    Cluster, Connection, Document, Node, NodeSpec, Program, Request, applications, free_addr,
+    Cluster, Connection, Document, Node, NodeBinary, NodeSpec, Request, applications, free_addr,
 };
 use serde_json::json;
 
-use super::disk::Disk;
-use super::outage::{self, EACH_KEPT};
-use super::trace::{self, Kind, Operation};
+use super::disk::DiskModel;
+use super::outage::{self, SURVIVAL_MODES};
+use super::trace::{self, OperationKind, TracedOperation};
 
 const CLIENTS: u64 = 4;
 const WRITES: usize = 60;
 const INSTANCES: u64 = 4;
-const ANSWER_LIMIT: Duration = Duration::from_secs(15);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
 /// Make the node write snapshots and flush its state frequently.
 const FLAGS: [&str; 6] =
     ["--snapshot-entries", "100", "--snapshot-keep-entries", "10", "--state-flush-interval-ms", "50"];
 
 /// A client's instances by ID, each as (number of the registering write, status).
-type Shown = BTreeMap<String, (String, String)>;
+type InstanceStates = BTreeMap<String, (String, String)>;
 
-pub struct Recording {
-    pub operations: Vec<Operation>,
-    clients: Vec<Client>,
+pub struct NodeRecording {
+    pub operations: Vec<TracedOperation>,
+    clients: Vec<ClientHistory>,
     spec: NodeSpec,
     root: PathBuf,
 }
 
-struct Client {
+struct ClientHistory {
     app: String,
     addr: SocketAddr,
     /// The expected instances before the first write and after each write.
-    shown: Vec<Shown>,
+    states: Vec<InstanceStates>,
 }
 
-impl Recording {
-    pub fn make() -> Self {
+impl NodeRecording {
+    pub fn capture() -> Self {
         let traces = tempfile::tempdir().expect("a directory");
         let trace = traces.path().join("trace");
         let mut cluster = Cluster::start_prepared(1, |specs| {
             specs[0].data_dir = specs[0].data_dir.canonicalize().expect("a directory");
             specs[0].extra_flags = FLAGS.map(str::to_owned).to_vec();
-            specs[0].wrapper = trace::strace(&trace);
+            specs[0].wrapper = trace::strace_command(&trace);
         });
         let http = cluster.addrs()[0];
         let clients = thread::scope(|scope| {
             let clients: Vec<_> =
-                (0..CLIENTS).map(|number| scope.spawn(move || work(http, number))).collect();
+                (0..CLIENTS).map(|number| scope.spawn(move || run_client(http, number))).collect();
             clients.into_iter().map(|client| client.join().expect("client thread panicked")).collect()
         });
         let spec = cluster.nodes[0].spec.clone();
@@ -63,13 +63,13 @@ impl Recording {
     }
 
     /// Simulates a power cut at `position` and restarts the node. Fails if an acknowledged write is missing.
-    pub fn cut_at(&self, place: usize) -> Result<(), String> {
-        let mut rng = StdRng::seed_from_u64(place as u64);
-        let kept = EACH_KEPT[rng.random_range(0..EACH_KEPT.len())];
-        let dir = tempfile::tempdir_in(outage::scratch()).expect("a directory");
-        outage::leave(
-            &Disk::at(&self.operations, place),
-            kept,
+    pub fn cut_at(&self, position: usize) -> Result<(), String> {
+        let mut rng = StdRng::seed_from_u64(position as u64);
+        let survival = SURVIVAL_MODES[rng.random_range(0..SURVIVAL_MODES.len())];
+        let dir = tempfile::tempdir_in(outage::scratch_dir()).expect("a directory");
+        outage::materialize(
+            &DiskModel::at(&self.operations, position),
+            survival,
             &mut rng,
             &self.root,
             &dir.path().join("data"),
@@ -77,16 +77,17 @@ impl Recording {
         let node = self.start(dir.path());
         // A linearizable read waits until the whole log is applied.
         assert_eq!(Request::get("/eureka/apps?consistency=linearizable").expect(node.spec.http).status, 200);
-        let shown = applications(node.spec.http);
+        let registry = applications(node.spec.http);
         for client in &self.clients {
-            let acknowledged = self.acknowledged(client, place);
-            let instances = shown.get(&client.app).into_iter().flatten();
-            let found: Shown = instances.map(|(id, instance)| (id.clone(), looks(instance))).collect();
+            let acknowledged = self.acknowledged(client, position);
+            let instances = registry.get(&client.app).into_iter().flatten();
+            let recovered: InstanceStates =
+                instances.map(|(id, instance)| (id.clone(), write_and_status(instance))).collect();
             let next = (acknowledged + 1).min(WRITES);
-            if ![acknowledged, next].iter().any(|writes| client.shown[*writes] == found) {
-                let expected = &client.shown[acknowledged];
+            if ![acknowledged, next].iter().any(|writes| client.states[*writes] == recovered) {
+                let expected = &client.states[acknowledged];
                 return Err(format!(
-                    "power cut at {place} ({kept:?}): after {acknowledged} writes {} has {found:?}, not {expected:?}",
+                    "power cut at {position} ({survival:?}): after {acknowledged} writes {} has {recovered:?}, not {expected:?}",
                     client.app
                 ));
             }
@@ -103,7 +104,7 @@ impl Recording {
             log_file: dir.join("log"),
             initial_cluster: format!("1={peer}"),
             wrapper: Vec::new(),
-            program: Program::Built,
+            binary: NodeBinary::Current,
             ..self.spec.clone()
         });
         node.wait_ready();
@@ -111,54 +112,54 @@ impl Recording {
     }
 
     /// Counts the client's writes acknowledged before `position`. Every second response is to a read.
-    fn acknowledged(&self, client: &Client, place: usize) -> usize {
+    fn acknowledged(&self, client: &ClientHistory, position: usize) -> usize {
         let connection = format!("->{}]", client.addr);
-        let begun = self.operations.iter().filter(|operation| operation.begin < place);
-        let answers = begun.filter(|operation| {
-            matches!(&operation.kind, Kind::Send { to, bytes } if to.ends_with(&connection) && bytes.starts_with(b"HTTP/1.1 "))
+        let started = self.operations.iter().filter(|operation| operation.begin < position);
+        let responses = started.filter(|operation| {
+            matches!(&operation.kind, OperationKind::Send { to, bytes } if to.ends_with(&connection) && bytes.starts_with(b"HTTP/1.1 "))
         });
-        answers.count().div_ceil(2)
+        responses.count().div_ceil(2)
     }
 }
 
 /// Runs a client that reads after each write.
-fn work(http: SocketAddr, number: u64) -> Client {
+fn run_client(http: SocketAddr, number: u64) -> ClientHistory {
     let mut rng = StdRng::seed_from_u64(number);
     let app = format!("APP-{number}");
-    let mut connection = Connection::open(http, ANSWER_LIMIT).expect("a connection");
-    let mut ask = |request: Request| {
+    let mut connection = Connection::open(http, RESPONSE_TIMEOUT).expect("a connection");
+    let mut send = |request: Request| {
         connection.send(&request.bytes(http)).expect("send the request");
         connection.receive(request.method()).expect("a response")
     };
-    let mut shown = vec![Shown::new()];
+    let mut states = vec![InstanceStates::new()];
     for write in 0..WRITES {
         let id = format!("i-{}", rng.random_range(0..INSTANCES));
-        let is_there = shown[write].contains_key(&id);
+        let exists = states[write].contains_key(&id);
         let document =
             Document::new(&app, &id).lease_secs(3600).set("metadata", json!({"write": write.to_string()}));
-        let answer = ask(match rng.random_range(0..4) {
-            0 if is_there => document.cancel(),
-            1 if is_there => Request::put(&format!("{}/status?value=OUT_OF_SERVICE", document.path())),
-            2 if is_there => document.renew(),
+        let response = send(match rng.random_range(0..4) {
+            0 if exists => document.cancel(),
+            1 if exists => Request::put(&format!("{}/status?value=OUT_OF_SERVICE", document.path())),
+            2 if exists => document.renew(),
             _ => document.register(),
         });
-        assert!(matches!(answer.status, 200 | 204), "{answer:?}");
-        shown.push(instances(&ask(Request::get(&document.app_path()).accept_json())));
+        assert!(matches!(response.status, 200 | 204), "{response:?}");
+        states.push(instances(&send(Request::get(&document.app_path()).accept_json())));
     }
-    Client { app, addr: connection.local_addr().expect("the local address"), shown }
+    ClientHistory { app, addr: connection.local_addr().expect("the local address"), states }
 }
 
-fn instances(response: &rs_registry_testkit::Response) -> Shown {
+fn instances(response: &rs_registry_testkit::Response) -> InstanceStates {
     if response.status == 404 {
-        return Shown::new();
+        return InstanceStates::new();
     }
     let body = response.value();
     let instances = body["application"]["instance"].as_array().expect("a list");
     let id = |instance: &serde_json::Value| instance["instanceId"].as_str().expect("an id").to_owned();
-    instances.iter().map(|instance| (id(instance), looks(instance))).collect()
+    instances.iter().map(|instance| (id(instance), write_and_status(instance))).collect()
 }
 
-fn looks(instance: &serde_json::Value) -> (String, String) {
+fn write_and_status(instance: &serde_json::Value) -> (String, String) {
     let text = |pointer| {
         instance.pointer(pointer).and_then(serde_json::Value::as_str).unwrap_or_default().to_owned()
     };

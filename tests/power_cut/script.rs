@@ -14,10 +14,10 @@ pub type RaftEntry = EntryOf<TypeConfig>;
 pub type RaftLogId = LogIdOf<TypeConfig>;
 pub type RaftVote = VoteOf<TypeConfig>;
 
-const ENTRY_BYTES: usize = 3000;
+const MAX_ENTRY_BYTES: usize = 3000;
 
 #[derive(Debug, Clone)]
-pub enum Step {
+pub enum LogStep {
     Append(Vec<RaftEntry>),
     Vote(RaftVote),
     Commit(RaftLogId),
@@ -28,7 +28,7 @@ pub enum Step {
 }
 
 #[derive(Debug, Clone, Default, PartialEq)]
-pub struct Contents {
+pub struct LogContents {
     pub purged: Option<RaftLogId>,
     pub last: Option<RaftLogId>,
     pub committed: Option<RaftLogId>,
@@ -37,16 +37,16 @@ pub struct Contents {
 }
 
 #[derive(Clone)]
-pub struct Script {
-    pub steps: Vec<Step>,
+pub struct LogScript {
+    pub steps: Vec<LogStep>,
     /// The expected contents before the first step and after each step.
-    pub contents: Vec<Contents>,
+    pub contents: Vec<LogContents>,
 }
 
-impl Script {
+impl LogScript {
     pub fn new(seed: u64, length: usize) -> Self {
         let mut rng = StdRng::seed_from_u64(seed);
-        let mut script = Self { steps: Vec::new(), contents: vec![Contents::default()] };
+        let mut script = Self { steps: Vec::new(), contents: vec![LogContents::default()] };
         let mut term = 1;
         while script.steps.len() < length {
             let before = script.contents.last().expect("contents starts non-empty");
@@ -59,53 +59,53 @@ impl Script {
     }
 }
 
-fn step(before: &Contents, term: &mut u64, rng: &mut StdRng) -> Option<Step> {
-    let open: Vec<RaftLogId> = before.entries.iter().map(|entry| entry.log_id).collect();
-    let after_commit: Vec<RaftLogId> =
-        open.iter().filter(|id| Some(**id) > before.committed).copied().collect();
-    let upto_commit: Vec<RaftLogId> =
-        open.iter().filter(|id| Some(**id) <= before.committed).copied().collect();
-    let any =
+fn step(before: &LogContents, term: &mut u64, rng: &mut StdRng) -> Option<LogStep> {
+    let log_ids: Vec<RaftLogId> = before.entries.iter().map(|entry| entry.log_id).collect();
+    let uncommitted: Vec<RaftLogId> =
+        log_ids.iter().filter(|id| Some(**id) > before.committed).copied().collect();
+    let committed: Vec<RaftLogId> =
+        log_ids.iter().filter(|id| Some(**id) <= before.committed).copied().collect();
+    let pick =
         |ids: &[RaftLogId], rng: &mut StdRng| (!ids.is_empty()).then(|| ids[rng.random_range(0..ids.len())]);
     match rng.random_range(0..12) {
         0 => {
             *term += 1;
             let leader_id = LeaderId { term: *term, voted_for: 2 };
-            Some(Step::Vote(RaftVote { leader_id, committed: rng.random() }))
+            Some(LogStep::Vote(RaftVote { leader_id, committed: rng.random() }))
         }
-        1 | 2 => any(&after_commit, rng).map(Step::Commit),
+        1 | 2 => pick(&uncommitted, rng).map(LogStep::Commit),
         // Avoid no-op truncations: they are acknowledged immediately, even if earlier steps are unsynced.
-        3 => any(after_commit.split_last()?.1, rng).map(Step::Truncate),
-        4 => any(&upto_commit, rng).map(Step::Purge),
+        3 => pick(uncommitted.split_last()?.1, rng).map(LogStep::Truncate),
+        4 => pick(&committed, rng).map(LogStep::Purge),
         _ => {
             let next = before.last.map_or(0, |last| last.index) + 1;
             let count = rng.random_range(1..=3);
-            Some(Step::Append((next..next + count).map(|index| entry(*term, index, rng)).collect()))
+            Some(LogStep::Append((next..next + count).map(|index| entry(*term, index, rng)).collect()))
         }
     }
 }
 
 fn entry(term: u64, index: u64, rng: &mut StdRng) -> RaftEntry {
-    let bytes: Vec<u8> = (0..rng.random_range(0..ENTRY_BYTES)).map(|_| rng.random()).collect();
+    let bytes: Vec<u8> = (0..rng.random_range(0..MAX_ENTRY_BYTES)).map(|_| rng.random()).collect();
     let payload = EntryPayload::Normal(EncodedBatch::new(Bytes::from(bytes), StorageFormat::FIRST));
     RaftEntry { log_id: LogId::new_term_index(term, index), payload }
 }
 
-impl Contents {
-    fn after(&self, step: &Step) -> Self {
+impl LogContents {
+    fn after(&self, step: &LogStep) -> Self {
         let mut after = self.clone();
         match step {
-            Step::Append(entries) => {
+            LogStep::Append(entries) => {
                 after.last = entries.last().map(|entry| entry.log_id);
                 after.entries.extend(entries.iter().cloned());
             }
-            Step::Vote(vote) => after.vote = Some(*vote),
-            Step::Commit(log_id) => after.committed = Some(*log_id),
-            Step::Truncate(last) => {
+            LogStep::Vote(vote) => after.vote = Some(*vote),
+            LogStep::Commit(log_id) => after.committed = Some(*log_id),
+            LogStep::Truncate(last) => {
                 after.last = Some(*last);
                 after.entries.retain(|entry| entry.log_id.index <= last.index);
             }
-            Step::Purge(upto) => {
+            LogStep::Purge(upto) => {
                 after.purged = Some(*upto);
                 after.entries.retain(|entry| entry.log_id.index > upto.index);
             }
@@ -114,8 +114,8 @@ impl Contents {
     }
 
     /// Whether these contents can result from applying only part of `step` to `before`.
-    pub fn is_within(&self, before: &Self, step: &Step) -> bool {
-        let Step::Append(entries) = step else { return false };
-        (1..entries.len()).any(|count| *self == before.after(&Step::Append(entries[..count].to_vec())))
+    pub fn is_partial_result_of(&self, before: &Self, step: &LogStep) -> bool {
+        let LogStep::Append(entries) = step else { return false };
+        (1..entries.len()).any(|count| *self == before.after(&LogStep::Append(entries[..count].to_vec())))
     }
 }

@@ -2,24 +2,24 @@
 
 use std::collections::HashMap;
 
-pub type Thread = u32;
+pub type TraceThreadId = u32;
 
 #[derive(Debug, PartialEq, Eq)]
-pub enum Line {
-    Whole(Call, Option<i64>),
-    Begin(Call),
-    End(Option<i64>),
+pub enum TraceLine {
+    Complete(Syscall, Option<i64>),
+    Unfinished(Syscall),
+    Resumed(Option<i64>),
 }
 
 /// A system call and its arguments. Strings are hex-escaped (`strace -xx`).
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Call {
+pub struct Syscall {
     pub name: String,
     args: Vec<String>,
 }
 
 /// Parses a line. Returns `None` for signal and exit lines.
-pub fn parse(line: &str) -> Option<(Thread, Line)> {
+pub fn parse(line: &str) -> Option<(TraceThreadId, TraceLine)> {
     let (thread, rest) = line.split_once(' ')?;
     let thread = thread.parse().ok()?;
     let rest = rest.trim_start();
@@ -27,16 +27,16 @@ pub fn parse(line: &str) -> Option<(Thread, Line)> {
         return None;
     }
     if let Some(resumed) = rest.strip_prefix("<... ") {
-        return Some((thread, Line::End(returned(resumed))));
+        return Some((thread, TraceLine::Resumed(returned(resumed))));
     }
     let (name, args) = rest.split_once('(')?;
-    let call = |args: &str| Call { name: name.to_owned(), args: split(args) };
+    let call = |args: &str| Syscall { name: name.to_owned(), args: split(args) };
     if let Some(args) = args.strip_suffix(" <unfinished ...>") {
-        return Some((thread, Line::Begin(call(args))));
+        return Some((thread, TraceLine::Unfinished(call(args))));
     }
     let (args, _) = args.rsplit_once(" = ")?;
     let args = args.trim_end().strip_suffix(')')?;
-    Some((thread, Line::Whole(call(args), returned(rest))))
+    Some((thread, TraceLine::Complete(call(args), returned(rest))))
 }
 
 /// Parses a call's return value. Returns `None` if the call failed or the process exited.
@@ -49,47 +49,47 @@ fn returned(text: &str) -> Option<i64> {
 /// Splits arguments at top-level commas. Strings are hex-escaped, so they contain none.
 fn split(args: &str) -> Vec<String> {
     let mut parts = vec![String::new()];
-    let (mut depth, mut before) = (0, ' ');
-    for letter in args.chars() {
-        match letter {
+    let (mut depth, mut previous) = (0, ' ');
+    for character in args.chars() {
+        match character {
             '[' | '{' | '<' | '(' => depth += 1,
             // The `->` between a connection's endpoints is not a closing bracket.
-            '>' if before == '-' => {}
+            '>' if previous == '-' => {}
             ']' | '}' | '>' | ')' => depth -= 1,
             _ => {}
         }
-        before = letter;
-        match (letter, depth) {
+        previous = character;
+        match (character, depth) {
             (',', 0) => parts.push(String::new()),
             (' ', 0) => {}
-            _ => parts.last_mut().expect("parts starts non-empty").push(letter),
+            _ => parts.last_mut().expect("parts starts non-empty").push(character),
         }
     }
     parts
 }
 
-impl Call {
+impl Syscall {
     /// The file descriptor in argument `index`, or `None` for `AT_FDCWD`.
-    pub fn fd(&self, place: usize) -> Option<i32> {
-        self.args.get(place)?.split('<').next()?.parse().ok()
+    pub fn fd(&self, index: usize) -> Option<i32> {
+        self.args.get(index)?.split('<').next()?.parse().ok()
     }
 
     /// The path or connection that strace prints for the file descriptor in argument `index`.
-    pub fn target(&self, place: usize) -> Option<String> {
-        let (_, target) = self.args.get(place)?.split_once('<')?;
-        Some(plain(target.strip_suffix('>')?))
+    pub fn target(&self, index: usize) -> Option<String> {
+        let (_, target) = self.args.get(index)?.split_once('<')?;
+        Some(decode_string(target.strip_suffix('>')?))
     }
 
-    pub fn number(&self, place: usize) -> Option<u64> {
-        self.args.get(place)?.parse().ok()
+    pub fn number(&self, index: usize) -> Option<u64> {
+        self.args.get(index)?.parse().ok()
     }
 
-    pub fn text(&self, place: usize) -> Option<String> {
-        Some(plain(self.args.get(place)?.trim_matches('"')))
+    pub fn text(&self, index: usize) -> Option<String> {
+        Some(decode_string(self.args.get(index)?.trim_matches('"')))
     }
 
-    pub fn has_flag(&self, place: usize, flag: &str) -> bool {
-        self.args.get(place).is_some_and(|flags| flags.split('|').any(|it| it == flag))
+    pub fn has_flag(&self, index: usize, flag: &str) -> bool {
+        self.args.get(index).is_some_and(|flags| flags.split('|').any(|it| it == flag))
     }
 
     /// The bytes of all buffers that the call writes.
@@ -99,7 +99,7 @@ impl Call {
     }
 }
 
-fn plain(text: &str) -> String {
+fn decode_string(text: &str) -> String {
     if text.starts_with("\\x") { String::from_utf8_lossy(&unhex(text)).into_owned() } else { text.to_owned() }
 }
 
@@ -110,22 +110,24 @@ fn unhex(text: &str) -> Vec<u8> {
 
 /// Matches resumed calls with their unfinished lines.
 #[derive(Default)]
-pub struct Unfinished(HashMap<Thread, usize>);
+pub struct UnfinishedCalls(HashMap<TraceThreadId, usize>);
 
-impl Unfinished {
-    pub fn begin(&mut self, thread: Thread, place: usize) {
-        self.0.insert(thread, place);
+impl UnfinishedCalls {
+    pub fn begin(&mut self, thread: TraceThreadId, position: usize) {
+        self.0.insert(thread, position);
     }
 
-    pub fn end(&mut self, thread: Thread) -> Option<usize> {
+    pub fn end(&mut self, thread: TraceThreadId) -> Option<usize> {
         self.0.remove(&thread)
     }
 }
 
 #[test]
-fn lines_are_understood() {
-    let whole = r#"12  pwrite64(7<\x2f\x64\x62>, "\x61\x62", 2, 512) = 2"#;
-    let Some((12, Line::Whole(call, Some(2)))) = parse(whole) else { panic!("{:?}", parse(whole)) };
+fn parses_strace_lines() {
+    let complete = r#"12  pwrite64(7<\x2f\x64\x62>, "\x61\x62", 2, 512) = 2"#;
+    let Some((12, TraceLine::Complete(call, Some(2)))) = parse(complete) else {
+        panic!("{:?}", parse(complete))
+    };
     assert_eq!(
         (call.name.as_str(), call.fd(0), call.target(0)),
         ("pwrite64", Some(7), Some("/db".to_owned()))
@@ -133,19 +135,22 @@ fn lines_are_understood() {
     assert_eq!((call.bytes(), call.number(3)), (b"ab".to_vec(), Some(512)));
 
     let begin = r#"3     writev(9<\x2f\x61>, [{iov_base="\x61", iov_len=1}, {iov_base="\x62\x63", iov_len=2}], 2 <unfinished ...>"#;
-    let Some((3, Line::Begin(call))) = parse(begin) else { panic!("{:?}", parse(begin)) };
+    let Some((3, TraceLine::Unfinished(call))) = parse(begin) else { panic!("{:?}", parse(begin)) };
     assert_eq!((call.fd(0), call.bytes()), (Some(9), b"abc".to_vec()));
-    assert_eq!(parse("3     <... writev resumed>)            = 3"), Some((3, Line::End(Some(3)))));
+    assert_eq!(parse("3     <... writev resumed>)            = 3"), Some((3, TraceLine::Resumed(Some(3)))));
 
-    let tell = r#"5  writev(16<TCP:[127.0.0.1:1->127.0.0.1:2]>, [{iov_base="\x61", iov_len=1}], 1) = 1"#;
-    let Some((5, Line::Whole(call, Some(1)))) = parse(tell) else { panic!("{:?}", parse(tell)) };
+    let socket_write =
+        r#"5  writev(16<TCP:[127.0.0.1:1->127.0.0.1:2]>, [{iov_base="\x61", iov_len=1}], 1) = 1"#;
+    let Some((5, TraceLine::Complete(call, Some(1)))) = parse(socket_write) else {
+        panic!("{:?}", parse(socket_write))
+    };
     assert_eq!(
         (call.target(0), call.bytes()),
         (Some("TCP:[127.0.0.1:1->127.0.0.1:2]".to_owned()), b"a".to_vec())
     );
 
     let open = r#"4  openat(AT_FDCWD<\x2f>, "\x2f\x61", O_WRONLY|O_CREAT|O_CLOEXEC, 0666) = -1 ENOENT (No such file)"#;
-    let Some((4, Line::Whole(call, None))) = parse(open) else { panic!("{:?}", parse(open)) };
+    let Some((4, TraceLine::Complete(call, None))) = parse(open) else { panic!("{:?}", parse(open)) };
     assert_eq!((call.fd(0), call.text(1)), (None, Some("/a".to_owned())));
     assert!(call.has_flag(2, "O_CREAT") && !call.has_flag(2, "O_TRUNC"));
     assert_eq!(parse("4  +++ killed by SIGABRT +++"), None);

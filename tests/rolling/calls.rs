@@ -7,36 +7,40 @@ use std::time::{Duration, Instant};
 
 use serde::Deserialize;
 
-use super::application::Application;
+use super::application::ClientProcess;
 use super::recorder::Recorder;
 use super::replacement::SERVICE;
 
 /// Five calls every 100 ms, or 50 per second.
-const CALLS: u32 = 5;
-const INTERVAL: Duration = Duration::from_millis(100);
+const CALLS_PER_BATCH: u32 = 5;
+const BATCH_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The application's reply to `call`.
 #[derive(Deserialize)]
-struct Calls {
+struct CallResults {
     answers: BTreeMap<String, u32>,
     failures: Vec<String>,
 }
 
 /// Issues calls at a fixed rate until `stop` is set, catching up if it falls behind schedule.
-pub fn call_until(is_over: &AtomicBool, caller: &mut Application, recorder: &Recorder) {
+pub fn call_until(stop: &AtomicBool, caller: &mut ClientProcess, recorder: &Recorder) {
     let mut due = Instant::now();
-    while !is_over.load(Ordering::Relaxed) {
+    while !stop.load(Ordering::Relaxed) {
         thread::sleep(due.saturating_duration_since(Instant::now()));
-        let sent = Instant::now();
-        let calls: Calls = caller
-            .ask("call", &["RestTemplate", SERVICE, &CALLS.to_string()])
+        let sent_at = Instant::now();
+        let calls: CallResults = caller
+            .query("call", &["RestTemplate", SERVICE, &CALLS_PER_BATCH.to_string()])
             .unwrap_or_else(|error| panic!("{error}"));
         let failed = u32::try_from(calls.failures.len()).expect("count fits in u32");
-        assert_eq!(calls.answers.values().sum::<u32>() + failed, CALLS, "every call should have a result");
-        recorder.count(sent, |second| {
-            second.calls += CALLS;
+        assert_eq!(
+            calls.answers.values().sum::<u32>() + failed,
+            CALLS_PER_BATCH,
+            "every call should have a result"
+        );
+        recorder.record(sent_at, |second| {
+            second.calls += CALLS_PER_BATCH;
             second.failed += failed;
         });
-        due += INTERVAL;
+        due += BATCH_INTERVAL;
     }
 }

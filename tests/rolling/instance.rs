@@ -20,10 +20,10 @@ pub struct Instance {
     registry: SocketAddr,
     port: u16,
     is_stopping: Arc<AtomicBool>,
-    answering: JoinHandle<()>,
+    server_thread: JoinHandle<()>,
     /// Dropping this stops the renewals.
-    renewals: Sender<()>,
-    renewing: JoinHandle<()>,
+    stop_renewals: Sender<()>,
+    renewal_thread: JoinHandle<()>,
 }
 
 impl Instance {
@@ -38,18 +38,18 @@ impl Instance {
             .set("port", json!({"$": port, "@enabled": "true"}))
             .set("leaseInfo", json!({"renewalIntervalInSecs": RENEWAL_SECS, "durationInSecs": LEASE_SECS}));
         let is_stopping = Arc::new(AtomicBool::new(false));
-        let (answer, until) = (id.to_owned(), Arc::clone(&is_stopping));
-        let answering = thread::spawn(move || answer_calls(&listener, &answer, &until));
+        let (body, stop_flag) = (id.to_owned(), Arc::clone(&is_stopping));
+        let server_thread = thread::spawn(move || serve(&listener, &body, &stop_flag));
         write(registry, &document.register());
 
-        let (renewals, ended) = mpsc::channel();
+        let (stop_renewals, stop_rx) = mpsc::channel();
         let renewal = document.renew();
-        let renewing = thread::spawn(move || {
-            while ended.recv_timeout(Duration::from_secs(RENEWAL_SECS)) == Err(RecvTimeoutError::Timeout) {
+        let renewal_thread = thread::spawn(move || {
+            while stop_rx.recv_timeout(Duration::from_secs(RENEWAL_SECS)) == Err(RecvTimeoutError::Timeout) {
                 write(registry, &renewal);
             }
         });
-        Self { document, registry, port, is_stopping, answering, renewals, renewing }
+        Self { document, registry, port, is_stopping, server_thread, stop_renewals, renewal_thread }
     }
 
     pub fn id(&self) -> &str {
@@ -58,37 +58,37 @@ impl Instance {
 
     /// Mimics Spring's shutdown on SIGTERM: deregisters, then closes the port.
     pub fn stop(self) {
-        drop(self.renewals);
-        self.renewing.join().expect("renewal thread panicked");
+        drop(self.stop_renewals);
+        self.renewal_thread.join().expect("renewal thread panicked");
         write(self.registry, &self.document.cancel());
         self.is_stopping.store(true, Ordering::Relaxed);
         // Unblock the server thread's `accept`.
         let _ = TcpStream::connect(("127.0.0.1", self.port));
-        self.answering.join().expect("server thread panicked");
+        self.server_thread.join().expect("server thread panicked");
     }
 }
 
 /// Retries a write until it succeeds, as clients do. On a busy machine the cluster may briefly lack a leader.
 fn write(registry: SocketAddr, request: &Request) {
     until("the registry accepts the write", || match request.send(registry) {
-        Ok(answer) if matches!(answer.status, 200 | 204) => Ok(()),
+        Ok(response) if matches!(response.status, 200 | 204) => Ok(()),
         other => Err(format!("{request:?}: {other:?}")),
     });
 }
 
 /// Responds to each request with the instance ID, one request per connection.
-fn answer_calls(listener: &TcpListener, id: &str, is_stopping: &AtomicBool) {
+fn serve(listener: &TcpListener, id: &str, is_stopping: &AtomicBool) {
     while let Ok((stream, _)) = listener.accept() {
         if is_stopping.load(Ordering::Relaxed) {
             return;
         }
-        if let Err(error) = answer(&stream, id) {
+        if let Err(error) = respond(&stream, id) {
             eprintln!("{id}: failed to serve a request: {error}");
         }
     }
 }
 
-fn answer(mut stream: &TcpStream, id: &str) -> io::Result<()> {
+fn respond(mut stream: &TcpStream, id: &str) -> io::Result<()> {
     let mut head = BufReader::new(stream).lines();
     while head.next().transpose()?.is_some_and(|line| !line.is_empty()) {}
     write!(

@@ -21,7 +21,7 @@ use std::{fs, thread};
 use self::calls::call_until;
 use self::recorder::Recorder;
 use self::registry::Registry;
-use self::replacement::Stage;
+use self::replacement::DeploymentEnv;
 use self::timeline::Timeline;
 use crate::clients::{application, program};
 use crate::differential::process;
@@ -30,8 +30,8 @@ use crate::differential::process;
 #[ignore = "needs a Eureka server and a client: tests/rolling/run.sh"]
 fn no_call_fails_while_instances_are_drained_and_replaced() {
     let mut stages = thread::scope(|scope| {
-        [Registry::eureka as fn() -> Registry, Registry::ours]
-            .map(|start| scope.spawn(move || Stage::set(start())))
+        [Registry::eureka as fn() -> Registry, Registry::rs_registry]
+            .map(|start| scope.spawn(move || DeploymentEnv::start(start())))
             .map(|stage| stage.join().expect("the applications start"))
     });
     let timelines = replace_under_load(&mut stages);
@@ -52,12 +52,12 @@ fn no_call_fails_while_instances_are_drained_and_replaced() {
 }
 
 /// Replaces the instances at all registries at the same time.
-fn replace_under_load(stages: &mut [Stage; 2]) -> [Timeline; 2] {
+fn replace_under_load(stages: &mut [DeploymentEnv; 2]) -> [Timeline; 2] {
     let recorders = [Recorder::start(), Recorder::start()];
     let is_over = AtomicBool::new(false);
     thread::scope(|scope| {
         let replacements = stages.iter_mut().zip(&recorders).map(|(stage, recorder)| {
-            let Stage { registry, instances, caller } = stage;
+            let DeploymentEnv { registry, instances, caller } = stage;
             scope.spawn(|| call_until(&is_over, caller, recorder));
             scope.spawn(|| replacement::replace_all(registry, instances, recorder))
         });

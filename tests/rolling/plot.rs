@@ -2,18 +2,18 @@
 
 use std::fmt::Write;
 
-use super::timeline::{Second, Timeline};
+use super::timeline::{SecondCounts, Timeline};
 
 const WIDTH: f64 = 800.0;
 const MARGIN: f64 = 24.0;
 /// Height of the title and legend above the first panel.
-const HEAD: f64 = 84.0;
+const HEADER_HEIGHT: f64 = 84.0;
 /// Height of a panel, including the gap below it.
-const PANEL: f64 = 194.0;
+const PANEL_HEIGHT: f64 = 194.0;
 /// Extra space below the panels for the time axis labels.
-const FOOT: f64 = 4.0;
+const FOOTER_HEIGHT: f64 = 4.0;
 /// Y offsets within a panel: the drain and stop markers, and the top and bottom of the bars.
-const MARKS: f64 = 56.0;
+const MARKERS_Y: f64 = 56.0;
 const BARS_TOP: f64 = 66.0;
 const BARS_BOTTOM: f64 = 156.0;
 
@@ -45,7 +45,7 @@ text.bad{fill:#ff7b72}
 pub fn summary(timelines: &[Timeline]) -> String {
     let results: Vec<String> = timelines
         .iter()
-        .map(|timeline| format!("{} calls fail with {}", failed_of_all(timeline), timeline.registry))
+        .map(|timeline| format!("{} calls fail with {}", format_failed_of_total(timeline), timeline.registry))
         .collect();
     format!("{} are replaced one by one: {}", instances(timelines), results.join(", "))
 }
@@ -55,19 +55,19 @@ fn instances(timelines: &[Timeline]) -> String {
     format!("{} instances", stopped.unwrap_or_default())
 }
 
-fn failed_of_all(timeline: &Timeline) -> String {
+fn format_failed_of_total(timeline: &Timeline) -> String {
     let failed = match timeline.total(|second| second.failed) {
         0 => "none".to_owned(),
-        failed => grouped(failed),
+        failed => with_separators(failed),
     };
-    format!("{failed} of {}", grouped(timeline.total(|second| second.calls)))
+    format!("{failed} of {}", with_separators(timeline.total(|second| second.calls)))
 }
 
 /// Renders the chart. Panics if `timelines` is empty.
 pub fn svg(timelines: &[Timeline]) -> String {
-    let longest = timelines.iter().map(|timeline| timeline.seconds.len()).max().expect("a timeline");
-    let second_width = (WIDTH - 2.0 * MARGIN) / longest as f64;
-    let height = HEAD + PANEL * timelines.len() as f64 + FOOT;
+    let max_seconds = timelines.iter().map(|timeline| timeline.seconds.len()).max().expect("a timeline");
+    let second_width = (WIDTH - 2.0 * MARGIN) / max_seconds as f64;
+    let height = HEADER_HEIGHT + PANEL_HEIGHT * timelines.len() as f64 + FOOTER_HEIGHT;
 
     let mut lines = vec![
         format!(
@@ -83,9 +83,12 @@ pub fn svg(timelines: &[Timeline]) -> String {
             height - 1.0
         ),
     ];
-    lines.extend(head(timelines));
-    for (place, timeline) in timelines.iter().enumerate() {
-        lines.push(format!("<g transform=\"translate({MARGIN} {})\">", HEAD + PANEL * place as f64));
+    lines.extend(header(timelines));
+    for (index, timeline) in timelines.iter().enumerate() {
+        lines.push(format!(
+            "<g transform=\"translate({MARGIN} {})\">",
+            HEADER_HEIGHT + PANEL_HEIGHT * index as f64
+        ));
         lines.extend(panel(timeline, second_width));
         lines.push("</g>".to_owned());
     }
@@ -96,10 +99,10 @@ pub fn svg(timelines: &[Timeline]) -> String {
 /// Returns the chart's alt text.
 fn description(timelines: &[Timeline]) -> String {
     let sentences = timelines.iter().map(|Timeline { registry, seconds }| {
-        let is_bad = |second: &Second| second.failed > 0;
-        match (seconds.iter().position(is_bad), seconds.iter().rposition(is_bad)) {
+        let has_failures = |second: &SecondCounts| second.failed > 0;
+        match (seconds.iter().position(has_failures), seconds.iter().rposition(has_failures)) {
             (Some(first), Some(last)) => {
-                format!("With {registry}, calls fail from {} to {}.", clock(first), clock(last))
+                format!("With {registry}, calls fail from {} to {}.", format_mm_ss(first), format_mm_ss(last))
             }
             _ => format!("With {registry}, no call fails."),
         }
@@ -109,12 +112,15 @@ fn description(timelines: &[Timeline]) -> String {
 }
 
 /// Renders the title and legend.
-fn head(timelines: &[Timeline]) -> Vec<String> {
+fn header(timelines: &[Timeline]) -> Vec<String> {
     let (calls, seconds) = timelines.iter().fold((0, 0), |(calls, seconds), timeline| {
         (calls + timeline.total(|second| second.calls), seconds + timeline.seconds.len())
     });
-    let pace = f64::from(calls) / seconds as f64;
-    let title = format!("{} are replaced one by one, under {pace:.0} calls a second", instances(timelines));
+    let calls_per_second = f64::from(calls) / seconds as f64;
+    let title = format!(
+        "{} are replaced one by one, under {calls_per_second:.0} calls a second",
+        instances(timelines)
+    );
     let y = 62.0;
     vec![
         text("title", "start", MARGIN, 34.0, &title),
@@ -132,16 +138,16 @@ fn head(timelines: &[Timeline]) -> Vec<String> {
 fn panel(timeline: &Timeline, second_width: f64) -> Vec<String> {
     let width = WIDTH - 2.0 * MARGIN;
     let is_drained = timeline.total(|second| second.drained) > 0;
-    let how = if is_drained {
+    let subtitle = if is_drained {
         "Each old instance is drained before it is stopped."
     } else {
         "Each old instance is stopped when the new one is up."
     };
-    let verdict = if timeline.total(|second| second.failed) == 0 { "good" } else { "bad" };
+    let result_class = if timeline.total(|second| second.failed) == 0 { "good" } else { "bad" };
     let mut lines = vec![
         text("name", "start", 0.0, 16.0, &timeline.registry),
-        text("", "start", 0.0, 37.0, how),
-        text(verdict, "end", width, 16.0, &format!("{} calls failed", failed_of_all(timeline))),
+        text("", "start", 0.0, 37.0, subtitle),
+        text(result_class, "end", width, 16.0, &format!("{} calls failed", format_failed_of_total(timeline))),
         bars("answered", timeline, second_width, |second| second.calls),
         bars("failed", timeline, second_width, |second| second.failed),
         format!("<path class=\"axis\" d=\"M0 {BARS_BOTTOM}h{width}\"/>"),
@@ -149,9 +155,9 @@ fn panel(timeline: &Timeline, second_width: f64) -> Vec<String> {
     let stops = timeline.seconds_with(|second| second.stopped);
     for (drain, stop) in timeline.seconds_with(|second| second.drained).iter().zip(&stops) {
         let (from, to) = (*drain as f64 * second_width, *stop as f64 * second_width);
-        lines.push(format!("<path class=\"drain\" d=\"M{from:.1} {}H{to:.1}\"/>", MARKS - 5.0));
+        lines.push(format!("<path class=\"drain\" d=\"M{from:.1} {}H{to:.1}\"/>", MARKERS_Y - 5.0));
     }
-    lines.extend(stops.iter().map(|stop| triangle(*stop as f64 * second_width, MARKS)));
+    lines.extend(stops.iter().map(|stop| triangle(*stop as f64 * second_width, MARKERS_Y)));
     for minute in 0..=timeline.seconds.len() / 60 {
         let x = (minute * 60) as f64 * second_width;
         let (anchor, label) =
@@ -163,14 +169,14 @@ fn panel(timeline: &Timeline, second_width: f64) -> Vec<String> {
 }
 
 /// Renders one bar per second, scaled to `part` as a fraction of its calls. Adjacent bars form a single path.
-fn bars(class: &str, timeline: &Timeline, second_width: f64, part: impl Fn(&Second) -> u32) -> String {
+fn bars(class: &str, timeline: &Timeline, second_width: f64, part: impl Fn(&SecondCounts) -> u32) -> String {
     let mut path = format!("M0 {BARS_BOTTOM}");
     let mut last = BARS_BOTTOM;
-    for (place, second) in timeline.seconds.iter().enumerate() {
-        let share = f64::from(part(second)) / f64::from(second.calls.max(1));
-        let y = BARS_BOTTOM - share * (BARS_BOTTOM - BARS_TOP);
+    for (index, second) in timeline.seconds.iter().enumerate() {
+        let fraction = f64::from(part(second)) / f64::from(second.calls.max(1));
+        let y = BARS_BOTTOM - fraction * (BARS_BOTTOM - BARS_TOP);
         if y != last {
-            write!(path, "H{:.1}V{y:.1}", place as f64 * second_width).expect("infallible write");
+            write!(path, "H{:.1}V{y:.1}", index as f64 * second_width).expect("infallible write");
             last = y;
         }
     }
@@ -193,14 +199,14 @@ fn triangle(x: f64, y: f64) -> String {
     format!("<path class=\"stop\" d=\"M{x:.1} {y}l-6 -10h12z\"/>")
 }
 
-fn clock(second: usize) -> String {
+fn format_mm_ss(second: usize) -> String {
     format!("{}:{:02}", second / 60, second % 60)
 }
 
 /// Formats a number with thousands separators.
-fn grouped(number: u32) -> String {
+fn with_separators(number: u32) -> String {
     match number {
         0..1000 => number.to_string(),
-        _ => format!("{},{:03}", grouped(number / 1000), number % 1000),
+        _ => format!("{},{:03}", with_separators(number / 1000), number % 1000),
     }
 }

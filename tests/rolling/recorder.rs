@@ -3,30 +3,30 @@
 use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
 
-use super::timeline::Second;
+use super::timeline::SecondCounts;
 
 pub struct Recorder {
-    begin: Instant,
-    seconds: Mutex<Vec<Second>>,
+    started_at: Instant,
+    seconds: Mutex<Vec<SecondCounts>>,
 }
 
 impl Recorder {
     pub fn start() -> Self {
-        Self { begin: Instant::now(), seconds: Mutex::default() }
+        Self { started_at: Instant::now(), seconds: Mutex::default() }
     }
 
     /// Updates the bucket that contains `at`.
-    pub fn count(&self, moment: Instant, change: impl FnOnce(&mut Second)) {
-        let place = moment.duration_since(self.begin).as_secs() as usize;
+    pub fn record(&self, at: Instant, update: impl FnOnce(&mut SecondCounts)) {
+        let index = at.duration_since(self.started_at).as_secs() as usize;
         let mut seconds = self.seconds.lock().unwrap_or_else(PoisonError::into_inner);
-        if seconds.len() <= place {
-            seconds.resize(place + 1, Second::default());
+        if seconds.len() <= index {
+            seconds.resize(index + 1, SecondCounts::default());
         }
-        change(&mut seconds[place]);
+        update(&mut seconds[index]);
     }
 
     /// Returns all buckets except the last, which is incomplete.
-    pub fn into_seconds(self) -> Vec<Second> {
+    pub fn into_seconds(self) -> Vec<SecondCounts> {
         let mut seconds = self.seconds.into_inner().unwrap_or_else(PoisonError::into_inner);
         seconds.pop();
         seconds

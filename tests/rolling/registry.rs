@@ -5,17 +5,17 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use rs_registry_testkit::{Cluster, Directory, Request, free_addr, run_ok, until_within};
+use rs_registry_testkit::{Cluster, Request, TestDir, free_addr, run_ok, until_within};
 
-use super::process::Process;
+use super::process::EurekaProcess;
 
 /// Generous, because JVMs start slowly on a busy machine.
-pub const START_LIMIT: Duration = Duration::from_secs(300);
+pub const STARTUP_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// A running registry. Field order ensures that processes stop before their log directory is deleted.
 pub enum Registry {
-    Eureka { addr: SocketAddr, _server: Process, directory: Directory },
-    Ours(Cluster),
+    Eureka { addr: SocketAddr, _server: EurekaProcess, directory: TestDir },
+    RsRegistry(Cluster),
 }
 
 impl Registry {
@@ -24,7 +24,7 @@ impl Registry {
         let jar = Path::new(env!("CARGO_MANIFEST_DIR")).join("target/differential/server.jar");
         assert!(jar.exists(), "{} is missing; run tests/rolling/run.sh", jar.display());
         let addr = free_addr();
-        let directory = Directory::kept_on_failure("rolling", "eureka");
+        let directory = TestDir::retained_on_failure("rolling", "eureka");
         let mut command = Command::new("java");
         command.args(["-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-jar"]).arg(jar);
         // Ignore the jar's bundled configuration, which disables caches for other tests.
@@ -36,8 +36,8 @@ impl Registry {
             "--eureka.instance.hostname=127.0.0.1",
             &format!("--eureka.client.service-url.defaultZone=http://{addr}/eureka/"),
         ]);
-        let server = Process::start(&mut command, directory.path().join("server.log"));
-        until_within(START_LIMIT, "the Eureka server is ready", || {
+        let server = EurekaProcess::start(&mut command, directory.path().join("server.log"));
+        until_within(STARTUP_TIMEOUT, "the Eureka server is ready", || {
             match Request::get("/eureka/apps").send(addr) {
                 Ok(response) if response.status == 200 => Ok(()),
                 other => Err(format!("{other:?}")),
@@ -46,14 +46,14 @@ impl Registry {
         Self::Eureka { addr, _server: server, directory }
     }
 
-    pub fn ours() -> Self {
-        Self::Ours(Cluster::start_in(Directory::kept_on_failure("rolling", "ours"), 3, |_| ()))
+    pub fn rs_registry() -> Self {
+        Self::RsRegistry(Cluster::start_in(TestDir::retained_on_failure("rolling", "ours"), 3, |_| ()))
     }
 
     pub fn addrs(&self) -> Vec<SocketAddr> {
         match self {
             Self::Eureka { addr, .. } => vec![*addr],
-            Self::Ours(cluster) => cluster.addrs(),
+            Self::RsRegistry(cluster) => cluster.addrs(),
         }
     }
 
@@ -61,13 +61,13 @@ impl Registry {
         let file = format!("{name}.log");
         match self {
             Self::Eureka { directory, .. } => directory.path().join(file),
-            Self::Ours(cluster) => cluster.scratch(&file),
+            Self::RsRegistry(cluster) => cluster.scratch(&file),
         }
     }
 
     /// Whether this registry supports draining instances.
-    pub fn drains(&self) -> bool {
-        matches!(self, Self::Ours(_))
+    pub fn supports_drain(&self) -> bool {
+        matches!(self, Self::RsRegistry(_))
     }
 
     /// Runs `rs-registry drain` with its default settings.

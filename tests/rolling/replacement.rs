@@ -6,35 +6,35 @@ use std::time::{Duration, Instant};
 
 use rs_registry_testkit::until_within;
 
-use super::application::Application;
+use super::application::ClientProcess;
 use super::instance::Instance;
-use super::program::{DEFAULT_OF_BOOT_3, java};
+use super::program::{BOOT_3_DEFAULT_TRANSPORT, java};
 use super::recorder::Recorder;
-use super::registry::{Registry, START_LIMIT};
+use super::registry::{Registry, STARTUP_TIMEOUT};
 
 pub const SERVICE: &str = "orders";
 const INSTANCES: usize = 3;
 
 /// Time for a new instance to become `UP`, typical of a Spring Boot application.
-const INSTANCE_START: Duration = Duration::from_secs(20);
+const INSTANCE_STARTUP_TIME: Duration = Duration::from_secs(20);
 
 /// Time for a change to propagate through every cache: the Eureka server (30 s), the Spring client (30 s) and
 /// its load balancer (35 s). No call can fail after that.
-const CACHES: Duration = Duration::from_secs(95);
+const MAX_CACHE_STALENESS: Duration = Duration::from_secs(95);
 
 /// A running service and a caller that has discovered all of its instances.
-pub struct Stage {
+pub struct DeploymentEnv {
     pub registry: Registry,
     pub instances: Vec<Instance>,
-    pub caller: Application,
+    pub caller: ClientProcess,
 }
 
-impl Stage {
-    pub fn set(registry: Registry) -> Self {
+impl DeploymentEnv {
+    pub fn start(registry: Registry) -> Self {
         let instances = (1..=INSTANCES).map(|number| start_instance(&registry, number)).collect();
         let mut caller = start_caller(&registry);
-        until_within(START_LIMIT, "the caller sees all instances", || {
-            let seen: Vec<String> = caller.ask("see", &[SERVICE])?;
+        until_within(STARTUP_TIMEOUT, "the caller sees all instances", || {
+            let seen: Vec<String> = caller.query("see", &[SERVICE])?;
             if seen.len() == INSTANCES { Ok(()) } else { Err(format!("{seen:?}")) }
         });
         Self { registry, instances, caller }
@@ -43,17 +43,17 @@ impl Stage {
 
 /// Replaces the instances one at a time, starting each new one first, then waits for all caches to expire.
 pub fn replace_all(registry: &Registry, instances: &mut [Instance], recorder: &Recorder) {
-    for (place, instance) in instances.iter_mut().enumerate() {
-        sleep(INSTANCE_START);
-        let old = mem::replace(instance, start_instance(registry, INSTANCES + place + 1));
-        if registry.drains() {
-            recorder.count(Instant::now(), |second| second.drained += 1);
+    for (index, instance) in instances.iter_mut().enumerate() {
+        sleep(INSTANCE_STARTUP_TIME);
+        let old = mem::replace(instance, start_instance(registry, INSTANCES + index + 1));
+        if registry.supports_drain() {
+            recorder.record(Instant::now(), |second| second.drained += 1);
             registry.drain(SERVICE, old.id());
         }
-        recorder.count(Instant::now(), |second| second.stopped += 1);
+        recorder.record(Instant::now(), |second| second.stopped += 1);
         old.stop();
     }
-    sleep(CACHES);
+    sleep(MAX_CACHE_STALENESS);
 }
 
 fn start_instance(registry: &Registry, number: usize) -> Instance {
@@ -61,12 +61,12 @@ fn start_instance(registry: &Registry, number: usize) -> Instance {
 }
 
 /// Starts a Spring application with default Eureka client settings and waits until it has registered.
-fn start_caller(registry: &Registry) -> Application {
+fn start_caller(registry: &Registry) -> ClientProcess {
     const NAME: &str = "shop";
     let settings = ["-Dspring.profiles.active=caller", "-Deureka.client.registry-fetch-interval-seconds=30"];
     let urls: Vec<String> = registry.addrs().iter().map(|addr| format!("http://{addr}/eureka/")).collect();
-    let mut command = java("boot-3", DEFAULT_OF_BOOT_3, &settings);
+    let mut command = java("boot-3", BOOT_3_DEFAULT_TRANSPORT, &settings);
     command.env("RENEWAL_SECS", "30").env("LEASE_SECS", "90");
     command.args([NAME, "shop-1", NAME, &urls.join(","), "{}"]);
-    Application::start(&mut command, registry.log_file(NAME))
+    ClientProcess::start(&mut command, registry.log_file(NAME))
 }

@@ -4,7 +4,7 @@ use std::fmt::Write;
 
 /// Counts for one second: calls, failed calls, drains started and instances stopped.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Second {
+pub struct SecondCounts {
     pub calls: u32,
     pub failed: u32,
     pub drained: u32,
@@ -15,28 +15,28 @@ pub struct Second {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Timeline {
     pub registry: String,
-    pub seconds: Vec<Second>,
+    pub seconds: Vec<SecondCounts>,
 }
 
 const HEADER: &str = "registry,second,calls,failed,drained,stopped";
 
 impl Timeline {
-    pub fn total(&self, count: impl Fn(&Second) -> u32) -> u32 {
+    pub fn total(&self, count: impl Fn(&SecondCounts) -> u32) -> u32 {
         self.seconds.iter().map(count).sum()
     }
 
     /// Returns the indices of the seconds in which `count` is nonzero.
-    pub fn seconds_with(&self, count: impl Fn(&Second) -> u32) -> Vec<usize> {
-        let found = self.seconds.iter().enumerate().filter(|(_, second)| count(second) > 0);
-        found.map(|(place, _)| place).collect()
+    pub fn seconds_with(&self, count: impl Fn(&SecondCounts) -> u32) -> Vec<usize> {
+        let matching = self.seconds.iter().enumerate().filter(|(_, second)| count(second) > 0);
+        matching.map(|(index, _)| index).collect()
     }
 }
 
 pub fn to_csv(timelines: &[Timeline]) -> String {
     let mut csv = format!("{HEADER}\n");
     for Timeline { registry, seconds } in timelines {
-        for (place, Second { calls, failed, drained, stopped }) in seconds.iter().enumerate() {
-            writeln!(csv, "{registry},{place},{calls},{failed},{drained},{stopped}").expect("infallible");
+        for (index, SecondCounts { calls, failed, drained, stopped }) in seconds.iter().enumerate() {
+            writeln!(csv, "{registry},{index},{calls},{failed},{drained},{stopped}").expect("infallible");
         }
     }
     csv
@@ -57,7 +57,7 @@ pub fn from_csv(csv: &str) -> Vec<Timeline> {
         if timelines.last().is_none_or(|last| last.registry != registry) {
             timelines.push(Timeline { registry: registry.to_owned(), seconds: Vec::new() });
         }
-        let second = Second { calls: *calls, failed: *failed, drained: *drained, stopped: *stopped };
+        let second = SecondCounts { calls: *calls, failed: *failed, drained: *drained, stopped: *stopped };
         timelines.last_mut().expect("a timeline").seconds.push(second);
     }
     timelines

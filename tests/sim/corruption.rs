@@ -8,8 +8,8 @@ use rand::RngExt;
 use rand::rngs::StdRng;
 
 use super::events::Corruption;
-use super::host::Host;
-use super::rules::Rules;
+use super::host::SimHost;
+use super::rules::InvariantChecker;
 use super::wire::NodeId;
 
 /// Injects one corruption at a time: no cluster survives the loss of every copy.
@@ -29,7 +29,7 @@ struct CorruptSnapshot {
 }
 
 impl Corrupter {
-    pub fn inject(&mut self, corruption: Corruption, host: &Host, rng: &mut StdRng) {
+    pub fn inject(&mut self, corruption: Corruption, host: &SimHost, rng: &mut StdRng) {
         if corruption == Corruption::State {
             if !std::mem::replace(&mut self.has_corrupted_state, true) {
                 host.corrupt_state();
@@ -53,7 +53,7 @@ impl Corrupter {
     }
 
     /// Works toward the end of the fault. Returns true once every node is up again with the same kind of state.
-    pub fn resolve(&mut self, hosts: &mut [Host], rules: &Rules) -> bool {
+    pub fn resolve(&mut self, hosts: &mut [SimHost], rules: &InvariantChecker) -> bool {
         // A snapshot that no node has needed would otherwise stay corrupt, and add to the next fault.
         if let Some(CorruptSnapshot { node, intact, corrupt }) = self.snapshot.take() {
             let path = hosts.iter().find(|host| host.id == node).expect("a host").snapshot_path();
@@ -61,8 +61,8 @@ impl Corrupter {
                 overwrite(&path, &intact);
             }
         }
-        let mut hosts: Vec<&mut Host> = hosts.iter_mut().filter(|host| !host.is_retired()).collect();
-        if !hosts.iter().all(|host| host.is_well()) {
+        let mut hosts: Vec<&mut SimHost> = hosts.iter_mut().filter(|host| !host.is_retired()).collect();
+        if !hosts.iter().all(|host| host.is_healthy()) {
             return false;
         }
         hosts.retain(|host| rules.is_member(host.id));

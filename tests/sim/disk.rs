@@ -22,41 +22,41 @@ type Vote = VoteOf<TypeConfig>;
 
 /// A cloneable handle to a disk, which outlives the processes that use it.
 #[derive(Clone, Default)]
-pub struct Disk(Arc<Mutex<DiskState>>);
+pub struct SimDisk(Arc<Mutex<DiskState>>);
 
 #[derive(Default)]
 struct DiskState {
-    flaw: Option<Flaw>,
-    synced: Stored,
+    bug: Option<DiskBug>,
+    synced: DiskContents,
     /// Writes that are not synced yet, in order.
-    written: VecDeque<Write>,
+    unsynced: VecDeque<LogWrite>,
     /// What a process reads: both synced and unsynced writes.
-    seen: Stored,
+    visible: DiskContents,
     stalled: bool,
     sync_ms: u64,
-    /// The first log index whose entries were lost since [`Disk::take_lost_from`] was last called.
+    /// The first log index whose entries were lost since [`SimDisk::take_lost_from`] was last called.
     lost_from: Option<u64>,
     /// The first log index that was truncated since the last power cut.
     truncated_from: Option<u64>,
     /// Entries that were purged since the last check.
     purged: BTreeMap<u64, Entry>,
     /// The previous disk's last synced entry, if it was replaced since the last [`SimDisk::take_replaced`].
-    exchanged: Option<Option<LogId>>,
+    replaced: Option<Option<LogId>>,
 }
 
 /// An injected disk bug that the invariant checks must detect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Flaw {
+pub enum DiskBug {
     /// Acknowledges appends before they are synced.
-    AnswersBeforeSync,
+    AcksBeforeSync,
     /// Never persists votes.
-    ForgetsVotes,
+    DropsVotes,
     /// In a power cut, loses every entry written after a truncation, even synced ones.
     LosesTailAfterTruncation,
 }
 
 #[derive(Clone, Default)]
-pub struct Stored {
+pub struct DiskContents {
     entries: BTreeMap<u64, Entry>,
     purged: Option<LogId>,
     vote: Option<Vote>,
@@ -64,7 +64,7 @@ pub struct Stored {
 }
 
 #[derive(Clone)]
-enum Write {
+enum LogWrite {
     Append(Vec<Entry>),
     Truncate(u64),
     Purge(LogId),
@@ -72,19 +72,19 @@ enum Write {
     Committed(LogId),
 }
 
-impl Stored {
-    fn apply(&mut self, write: Write) {
+impl DiskContents {
+    fn apply(&mut self, write: LogWrite) {
         match write {
-            Write::Append(entries) => {
+            LogWrite::Append(entries) => {
                 self.entries.extend(entries.into_iter().map(|entry| (entry.log_id.index, entry)));
             }
-            Write::Truncate(kept_to) => drop(self.entries.split_off(&kept_to)),
-            Write::Purge(log_id) => {
+            LogWrite::Truncate(from) => drop(self.entries.split_off(&from)),
+            LogWrite::Purge(log_id) => {
                 self.entries = self.entries.split_off(&(log_id.index + 1));
                 self.purged = self.purged.max(Some(log_id));
             }
-            Write::Vote(vote) => self.vote = Some(vote),
-            Write::Committed(log_id) => self.committed = Some(log_id),
+            LogWrite::Vote(vote) => self.vote = Some(vote),
+            LogWrite::Committed(log_id) => self.committed = Some(log_id),
         }
     }
 
@@ -99,93 +99,93 @@ impl Stored {
 
 impl DiskState {
     /// Makes a write durable.
-    fn keep(&mut self, write: Write) {
-        if let Write::Truncate(from) = write {
-            self.lose(Some(from));
+    fn persist(&mut self, write: LogWrite) {
+        if let LogWrite::Truncate(from) = write {
+            self.mark_lost(Some(from));
         }
         self.synced.apply(write);
     }
 
-    fn lose(&mut self, from: Option<u64>) {
+    fn mark_lost(&mut self, from: Option<u64>) {
         self.lost_from = [self.lost_from, from].into_iter().flatten().min();
     }
 }
 
-impl Disk {
+impl SimDisk {
     fn state(&self) -> MutexGuard<'_, DiskState> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub fn with_flaw(flaw: Option<Flaw>) -> Self {
+    pub fn with_bug(bug: Option<DiskBug>) -> Self {
         let disk = Self::default();
-        disk.state().flaw = flaw;
+        disk.state().bug = bug;
         disk
     }
 
     /// Sets how long each sync takes.
-    pub fn set_speed(&self, sync_ms: u64) {
+    pub fn set_sync_latency(&self, sync_ms: u64) {
         self.state().sync_ms = sync_ms;
     }
 
     /// Starts or ends a stall, during which no sync completes.
-    pub fn stall(&self, stalled: bool) {
+    pub fn set_stalled(&self, stalled: bool) {
         self.state().stalled = stalled;
     }
 
     /// Simulates a power cut. Given the number of unsynced writes, `surviving` returns how many of the
     /// oldest ones survive.
-    pub fn cut_power(&self, remaining: impl FnOnce(usize) -> usize) {
+    pub fn cut_power(&self, surviving: impl FnOnce(usize) -> usize) {
         let mut state = self.state();
-        let kept = remaining(state.written.len());
-        let mut written = std::mem::take(&mut state.written);
-        for write in written.drain(..kept) {
-            state.keep(write);
+        let retained = surviving(state.unsynced.len());
+        let mut unsynced = std::mem::take(&mut state.unsynced);
+        for write in unsynced.drain(..retained) {
+            state.persist(write);
         }
         let truncated_from = state.truncated_from.take();
-        if let Some(from) = truncated_from.filter(|_| state.flaw == Some(Flaw::LosesTailAfterTruncation)) {
+        if let Some(from) = truncated_from.filter(|_| state.bug == Some(DiskBug::LosesTailAfterTruncation)) {
             state.synced.entries.split_off(&from);
         }
-        let DiskState { seen, synced, .. } = &*state;
-        let kept = |index: &u64| synced.log_id_at(*index) == seen.log_id_at(*index);
-        let lost = seen.entries.keys().copied().find(|index| !kept(index));
-        state.lose(lost);
-        state.seen = state.synced.clone();
+        let DiskState { visible, synced, .. } = &*state;
+        let retained = |index: &u64| synced.log_id_at(*index) == visible.log_id_at(*index);
+        let lost = visible.entries.keys().copied().find(|index| !retained(index));
+        state.mark_lost(lost);
+        state.visible = state.synced.clone();
     }
 
     /// Returns a copy of the synced contents.
-    pub fn copied(&self) -> Stored {
+    pub fn synced_contents(&self) -> DiskContents {
         self.state().synced.clone()
     }
 
     /// Replaces the disk's contents. No process may be using the disk.
-    pub fn exchange(&self, stored: Stored) {
+    pub fn replace(&self, contents: DiskContents) {
         let mut state = self.state();
         // Restoring a copy replaces the disk twice, and the first disk is the one that sent acknowledgments.
-        state.exchanged = state.exchanged.max(Some(state.synced.last()));
-        state.written.clear();
-        state.synced = stored.clone();
-        state.seen = stored;
+        state.replaced = state.replaced.max(Some(state.synced.last()));
+        state.unsynced.clear();
+        state.synced = contents.clone();
+        state.visible = contents;
     }
 
     /// If the disk was replaced since the last call, returns the previous disk's last synced entry.
-    pub fn take_exchanged(&self) -> Option<Option<LogId>> {
-        self.state().exchanged.take()
+    pub fn take_replaced(&self) -> Option<Option<LogId>> {
+        self.state().replaced.take()
     }
 
     /// The entry at `index`, including entries purged since the last [`SimDisk::clear_purged`].
     pub fn entry(&self, index: u64) -> Option<Entry> {
         let state = self.state();
-        state.seen.entries.get(&index).or_else(|| state.purged.get(&index)).cloned()
+        state.visible.entries.get(&index).or_else(|| state.purged.get(&index)).cloned()
     }
 
-    pub fn forget_purged(&self) {
+    pub fn clear_purged(&self) {
         self.state().purged.clear();
     }
 
     /// The voters of each membership in the log, oldest first, starting with the one before the first entry.
     pub fn voters(&self) -> Vec<Vec<BTreeSet<NodeId>>> {
         let state = self.state();
-        let entries = state.purged.values().chain(state.seen.entries.values());
+        let entries = state.purged.values().chain(state.visible.entries.values());
         let voters = entries.filter_map(|entry| match &entry.payload {
             EntryPayload::Membership(membership) => Some(membership.get_joint_config().clone()),
             EntryPayload::Blank | EntryPayload::Normal(_) => None,
@@ -194,7 +194,7 @@ impl Disk {
     }
 
     /// Whether an entry, or a snapshot that contains it, would survive a power cut.
-    pub fn has_durably(&self, log_id: LogId) -> bool {
+    pub fn is_durable(&self, log_id: LogId) -> bool {
         let state = self.state();
         state.synced.log_id_at(log_id.index) == Some(log_id) || state.synced.purged >= Some(log_id)
     }
@@ -206,43 +206,43 @@ impl Disk {
 
     /// Opens the log for a process.
     pub fn open(&self) -> SimLog {
-        let (syncs, asked) = mpsc::unbounded_channel();
-        tokio::spawn(sync(self.clone(), asked));
+        let (syncs, requests) = mpsc::unbounded_channel();
+        tokio::spawn(sync(self.clone(), requests));
         SimLog { disk: self.clone(), syncs }
     }
 }
 
 /// A waiter to notify once all earlier writes are synced.
-enum Synced {
+enum SyncWaiter {
     Append(IOFlushed<TypeConfig>),
     Waiter(oneshot::Sender<()>),
 }
 
 /// Runs one process's sync loop. Like group commit, one sync completes all queued requests.
-async fn sync(disk: Disk, mut asked: mpsc::UnboundedReceiver<Synced>) {
+async fn sync(disk: SimDisk, mut requests: mpsc::UnboundedReceiver<SyncWaiter>) {
     let mut waiting = Vec::new();
-    while asked.recv_many(&mut waiting, usize::MAX).await > 0 {
+    while requests.recv_many(&mut waiting, usize::MAX).await > 0 {
         let (writes, sync_ms) = {
             let state = disk.state();
-            (state.written.len(), state.sync_ms)
+            (state.unsynced.len(), state.sync_ms)
         };
         tokio::time::sleep(Duration::from_millis(sync_ms)).await;
         while disk.state().stalled {
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
         let mut state = disk.state();
-        let forgets_votes = state.flaw == Some(Flaw::ForgetsVotes);
-        let written: Vec<Write> = state.written.drain(..writes).collect();
-        for write in written {
-            if !(forgets_votes && matches!(write, Write::Vote(_))) {
-                state.keep(write);
+        let drops_votes = state.bug == Some(DiskBug::DropsVotes);
+        let unsynced: Vec<LogWrite> = state.unsynced.drain(..writes).collect();
+        for write in unsynced {
+            if !(drops_votes && matches!(write, LogWrite::Vote(_))) {
+                state.persist(write);
             }
         }
         drop(state);
         for waiter in waiting.drain(..) {
             match waiter {
-                Synced::Append(flushed) => flushed.io_completed(Ok(())),
-                Synced::Waiter(waiter) => drop(waiter.send(())),
+                SyncWaiter::Append(flushed) => flushed.io_completed(Ok(())),
+                SyncWaiter::Waiter(waiter) => drop(waiter.send(())),
             }
         }
     }
@@ -251,31 +251,31 @@ async fn sync(disk: Disk, mut asked: mpsc::UnboundedReceiver<Synced>) {
 /// One process's handle to the log.
 #[derive(Clone)]
 pub struct SimLog {
-    disk: Disk,
-    syncs: mpsc::UnboundedSender<Synced>,
+    disk: SimDisk,
+    syncs: mpsc::UnboundedSender<SyncWaiter>,
 }
 
 impl SimLog {
-    fn write(&self, write: Write) {
+    fn write(&self, write: LogWrite) {
         let mut state = self.disk.state();
-        if let Write::Truncate(from) = write {
-            state.lose(Some(from));
+        if let LogWrite::Truncate(from) = write {
+            state.mark_lost(Some(from));
             state.truncated_from = state.truncated_from.map_or(Some(from), |before| Some(before.min(from)));
         }
-        if let Write::Purge(log_id) = write {
+        if let LogWrite::Purge(log_id) = write {
             // Entries before an installed snapshot may never have been committed.
-            let is_committed = state.seen.log_id_at(log_id.index) == Some(log_id);
-            let kept = state.seen.entries.range(..=log_id.index).filter(|_| is_committed);
-            let purged: Vec<_> = kept.map(|(index, entry)| (*index, entry.clone())).collect();
+            let is_committed = state.visible.log_id_at(log_id.index) == Some(log_id);
+            let retained = state.visible.entries.range(..=log_id.index).filter(|_| is_committed);
+            let purged: Vec<_> = retained.map(|(index, entry)| (*index, entry.clone())).collect();
             state.purged.extend(purged);
         }
-        state.seen.apply(write.clone());
-        state.written.push_back(write);
+        state.visible.apply(write.clone());
+        state.unsynced.push_back(write);
     }
 
     /// Rejects gaps, as the real log does.
-    fn refuse_gaps(&self, entries: &[Entry]) -> io::Result<()> {
-        let mut last = self.disk.state().seen.last();
+    fn reject_gaps(&self, entries: &[Entry]) -> io::Result<()> {
+        let mut last = self.disk.state().visible.last();
         for entry in entries {
             if last.is_some_and(|last| entry.log_id <= last || entry.log_id.index != last.index + 1) {
                 return Err(io::Error::other(format!("{} cannot follow {last:?} in the log", entry.log_id)));
@@ -285,21 +285,21 @@ impl SimLog {
         Ok(())
     }
 
-    async fn durably(&self, write: Write) -> io::Result<()> {
+    async fn write_and_sync(&self, write: LogWrite) -> io::Result<()> {
         self.write(write);
         let (done, waiting) = oneshot::channel();
-        self.sync(Synced::Waiter(done))?;
+        self.sync(SyncWaiter::Waiter(done))?;
         waiting.await.map_err(io::Error::other)
     }
 
-    fn sync(&self, synced: Synced) -> io::Result<()> {
+    fn sync(&self, synced: SyncWaiter) -> io::Result<()> {
         self.syncs.send(synced).map_err(|_| io::Error::other("the process has ended"))
     }
 }
 
 impl NodeLog for SimLog {
     fn last_index(&self) -> u64 {
-        self.disk.state().seen.last().index().unwrap_or(0)
+        self.disk.state().visible.last().index().unwrap_or(0)
     }
 
     fn disk_bytes(&self) -> u64 {
@@ -312,11 +312,11 @@ impl RaftLogReader<TypeConfig> for SimLog {
         &mut self,
         range: RB,
     ) -> Result<Vec<Entry>, io::Error> {
-        Ok(self.disk.state().seen.entries.range(range).map(|(_, entry)| entry.clone()).collect())
+        Ok(self.disk.state().visible.entries.range(range).map(|(_, entry)| entry.clone()).collect())
     }
 
     async fn read_vote(&mut self) -> Result<Option<Vote>, io::Error> {
-        Ok(self.disk.state().seen.vote)
+        Ok(self.disk.state().visible.vote)
     }
 }
 
@@ -325,7 +325,7 @@ impl RaftLogStorage<TypeConfig> for SimLog {
 
     async fn get_log_state(&mut self) -> Result<LogState<TypeConfig>, io::Error> {
         let state = self.disk.state();
-        Ok(LogState { last_purged_log_id: state.seen.purged, last_log_id: state.seen.last() })
+        Ok(LogState { last_purged_log_id: state.visible.purged, last_log_id: state.visible.last() })
     }
 
     async fn get_log_reader(&mut self) -> Self {
@@ -333,18 +333,18 @@ impl RaftLogStorage<TypeConfig> for SimLog {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
-        self.durably(Write::Vote(*vote)).await
+        self.write_and_sync(LogWrite::Vote(*vote)).await
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), io::Error> {
         if let Some(committed) = committed {
-            self.write(Write::Committed(committed));
+            self.write(LogWrite::Committed(committed));
         }
         Ok(())
     }
 
     async fn read_committed(&mut self) -> Result<Option<LogId>, io::Error> {
-        Ok(self.disk.state().seen.committed)
+        Ok(self.disk.state().visible.committed)
     }
 
     async fn append<I>(&mut self, entries: I, callback: IOFlushed<TypeConfig>) -> Result<(), io::Error>
@@ -353,20 +353,20 @@ impl RaftLogStorage<TypeConfig> for SimLog {
         I::IntoIter: OptionalSend,
     {
         let entries: Vec<Entry> = entries.into_iter().collect();
-        self.refuse_gaps(&entries)?;
-        self.write(Write::Append(entries));
-        if self.disk.state().flaw == Some(Flaw::AnswersBeforeSync) {
+        self.reject_gaps(&entries)?;
+        self.write(LogWrite::Append(entries));
+        if self.disk.state().bug == Some(DiskBug::AcksBeforeSync) {
             callback.io_completed(Ok(()));
             return Ok(());
         }
-        self.sync(Synced::Append(callback))
+        self.sync(SyncWaiter::Append(callback))
     }
 
     async fn truncate_after(&mut self, last_log_id: Option<LogId>) -> Result<(), io::Error> {
-        self.durably(Write::Truncate(last_log_id.next_index())).await
+        self.write_and_sync(LogWrite::Truncate(last_log_id.next_index())).await
     }
 
     async fn purge(&mut self, log_id: LogId) -> Result<(), io::Error> {
-        self.durably(Write::Purge(log_id)).await
+        self.write_and_sync(LogWrite::Purge(log_id)).await
     }
 }

@@ -3,37 +3,37 @@
 
 /// A kind of fault and the nodes that it affects.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Kind {
-    Kill(Target),
-    CutPower(Target),
-    Stop(Target),
+pub enum FaultKind {
+    Kill(TargetNodes),
+    CutPower(TargetNodes),
+    Pause(TargetNodes),
     /// Pauses the process while clients send it updates. They time out and send newer ones to the next node.
-    StopWithRequests(Target),
-    Starve(Target),
-    Restart(Target),
-    Isolate(Target),
-    Mute(Target),
-    Deafen(Target),
-    StallDisk(Target),
+    PauseWithRequests(TargetNodes),
+    Starve(TargetNodes),
+    Restart(TargetNodes),
+    Isolate(TargetNodes),
+    DropOutbound(TargetNodes),
+    DropInbound(TargetNodes),
+    StallDisk(TargetNodes),
     SlowDisks,
     SlowNetwork,
-    ShiftWallClock(Target, i64),
+    ShiftWallClock(TargetNodes, i64),
     /// Restarts the process with an empty disk.
-    EmptyDisk(Target),
+    EmptyDisk(TargetNodes),
     /// Restarts the process with its disk rolled back to the start of the fault.
-    OldDisk(Target),
+    StaleDisk(TargetNodes),
     /// One follower is down while the leader and the other follower accept writes. Then the leader goes
     /// down and the other follower's disk loses those writes.
     LoseWrites(DataLoss),
     /// Swaps the addresses of two members.
-    SwapMembers(Target),
+    SwapMembers(TargetNodes),
     /// Swaps the addresses of two nodes that have the same ID in different clusters.
     SwapClusters,
     /// Pauses the process until the leader has dropped its append stream and purged the log.
-    PauseAcrossPurge(Target),
+    PauseAcrossPurge(TargetNodes),
     /// Throughout the run, an operator requests membership changes and disconnects before they complete.
     AbandonedMemberChange,
-    Corrupt(Target, Corruption),
+    Corrupt(TargetNodes, Corruption),
     /// Corrupts the leader while a follower is down and falls far enough behind to need its snapshot.
     CorruptBeforeCatchUp(Corruption),
     /// Corrupts a follower's snapshot, then loses its persisted state in a power cut.
@@ -51,7 +51,7 @@ pub enum Corruption {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Target {
+pub enum TargetNodes {
     Leader,
     Follower,
     BothFollowers,
@@ -61,107 +61,117 @@ pub enum Target {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum DataLoss {
     Everything,
-    TheLatest,
+    RecentWrites,
 }
 
-pub struct Event {
+pub struct FaultGroup {
     pub name: &'static str,
     /// Whether the group is enabled when `FAULTS` is unset.
-    pub drawn: bool,
-    pub kinds: &'static [Kind],
+    pub enabled_by_default: bool,
+    pub kinds: &'static [FaultKind],
 }
 
 const HOUR_MS: i64 = 3_600_000;
 
-pub const EVENTS: &[Event] = &[
-    Event { name: "usual", drawn: true, kinds: USUAL },
-    Event {
+pub const FAULT_GROUPS: &[FaultGroup] = &[
+    FaultGroup { name: "usual", enabled_by_default: true, kinds: COMMON_FAULTS },
+    FaultGroup {
         name: "empty_disk",
-        drawn: true,
+        enabled_by_default: true,
         kinds: &[
-            Kind::EmptyDisk(Target::Leader),
-            Kind::EmptyDisk(Target::Follower),
-            Kind::LoseWrites(DataLoss::Everything),
+            FaultKind::EmptyDisk(TargetNodes::Leader),
+            FaultKind::EmptyDisk(TargetNodes::Follower),
+            FaultKind::LoseWrites(DataLoss::Everything),
         ],
     },
-    Event {
+    FaultGroup {
         name: "old_disk",
-        drawn: true,
+        enabled_by_default: true,
         kinds: &[
-            Kind::OldDisk(Target::Leader),
-            Kind::OldDisk(Target::Follower),
-            Kind::LoseWrites(DataLoss::TheLatest),
+            FaultKind::StaleDisk(TargetNodes::Leader),
+            FaultKind::StaleDisk(TargetNodes::Follower),
+            FaultKind::LoseWrites(DataLoss::RecentWrites),
         ],
     },
-    Event {
+    FaultGroup {
         name: "swapped_members",
-        drawn: true,
-        kinds: &[Kind::SwapMembers(Target::All), Kind::SwapMembers(Target::BothFollowers)],
+        enabled_by_default: true,
+        kinds: &[
+            FaultKind::SwapMembers(TargetNodes::All),
+            FaultKind::SwapMembers(TargetNodes::BothFollowers),
+        ],
     },
-    Event { name: "swapped_clusters", drawn: true, kinds: &[Kind::SwapClusters] },
-    Event {
+    FaultGroup { name: "swapped_clusters", enabled_by_default: true, kinds: &[FaultKind::SwapClusters] },
+    FaultGroup {
         name: "pause_across_purge",
-        drawn: true,
-        kinds: &[Kind::PauseAcrossPurge(Target::Follower), Kind::PauseAcrossPurge(Target::BothFollowers)],
+        enabled_by_default: true,
+        kinds: &[
+            FaultKind::PauseAcrossPurge(TargetNodes::Follower),
+            FaultKind::PauseAcrossPurge(TargetNodes::BothFollowers),
+        ],
     },
-    Event { name: "given_up_requests", drawn: true, kinds: GIVEN_UP_REQUESTS },
-    Event { name: "half_a_change", drawn: true, kinds: &[Kind::AbandonedMemberChange] },
-    Event { name: "corruption", drawn: true, kinds: CORRUPTION },
+    FaultGroup { name: "given_up_requests", enabled_by_default: true, kinds: ABANDONED_REQUESTS },
+    FaultGroup {
+        name: "half_a_change",
+        enabled_by_default: true,
+        kinds: &[FaultKind::AbandonedMemberChange],
+    },
+    FaultGroup { name: "corruption", enabled_by_default: true, kinds: CORRUPTION },
 ];
 
-pub const CORRUPTION: &[Kind] = &[
-    Kind::Corrupt(Target::Leader, Corruption::State),
-    Kind::Corrupt(Target::Follower, Corruption::State),
-    Kind::CorruptBeforeCatchUp(Corruption::State),
-    Kind::CorruptBeforeCatchUp(Corruption::SnapshotBit),
-    Kind::CorruptBeforeCatchUp(Corruption::SnapshotRecord),
-    Kind::CorruptBeforePowerCut(Corruption::SnapshotBit),
-    Kind::CorruptBeforePowerCut(Corruption::SnapshotRecord),
+pub const CORRUPTION: &[FaultKind] = &[
+    FaultKind::Corrupt(TargetNodes::Leader, Corruption::State),
+    FaultKind::Corrupt(TargetNodes::Follower, Corruption::State),
+    FaultKind::CorruptBeforeCatchUp(Corruption::State),
+    FaultKind::CorruptBeforeCatchUp(Corruption::SnapshotBit),
+    FaultKind::CorruptBeforeCatchUp(Corruption::SnapshotRecord),
+    FaultKind::CorruptBeforePowerCut(Corruption::SnapshotBit),
+    FaultKind::CorruptBeforePowerCut(Corruption::SnapshotRecord),
 ];
 
-const GIVEN_UP_REQUESTS: &[Kind] =
-    &[Kind::StopWithRequests(Target::Leader), Kind::StopWithRequests(Target::Follower)];
+const ABANDONED_REQUESTS: &[FaultKind] =
+    &[FaultKind::PauseWithRequests(TargetNodes::Leader), FaultKind::PauseWithRequests(TargetNodes::Follower)];
 
-const USUAL: &[Kind] = &[
-    Kind::Kill(Target::Leader),
-    Kind::Kill(Target::Follower),
-    Kind::Kill(Target::All),
-    Kind::CutPower(Target::Leader),
-    Kind::CutPower(Target::BothFollowers),
-    Kind::CutPower(Target::All),
-    Kind::Stop(Target::Leader),
-    Kind::Stop(Target::Follower),
-    Kind::Stop(Target::BothFollowers),
-    Kind::Stop(Target::All),
-    Kind::Starve(Target::Leader),
-    Kind::Starve(Target::All),
-    Kind::Restart(Target::Leader),
-    Kind::Restart(Target::Follower),
-    Kind::Isolate(Target::Leader),
-    Kind::Isolate(Target::Follower),
-    Kind::Isolate(Target::All),
-    Kind::Mute(Target::Leader),
-    Kind::Deafen(Target::Leader),
-    Kind::StallDisk(Target::Leader),
-    Kind::StallDisk(Target::BothFollowers),
-    Kind::StallDisk(Target::All),
-    Kind::SlowDisks,
-    Kind::SlowNetwork,
-    Kind::ShiftWallClock(Target::Leader, HOUR_MS),
-    Kind::ShiftWallClock(Target::Leader, -HOUR_MS),
-    Kind::ShiftWallClock(Target::Follower, -HOUR_MS),
+const COMMON_FAULTS: &[FaultKind] = &[
+    FaultKind::Kill(TargetNodes::Leader),
+    FaultKind::Kill(TargetNodes::Follower),
+    FaultKind::Kill(TargetNodes::All),
+    FaultKind::CutPower(TargetNodes::Leader),
+    FaultKind::CutPower(TargetNodes::BothFollowers),
+    FaultKind::CutPower(TargetNodes::All),
+    FaultKind::Pause(TargetNodes::Leader),
+    FaultKind::Pause(TargetNodes::Follower),
+    FaultKind::Pause(TargetNodes::BothFollowers),
+    FaultKind::Pause(TargetNodes::All),
+    FaultKind::Starve(TargetNodes::Leader),
+    FaultKind::Starve(TargetNodes::All),
+    FaultKind::Restart(TargetNodes::Leader),
+    FaultKind::Restart(TargetNodes::Follower),
+    FaultKind::Isolate(TargetNodes::Leader),
+    FaultKind::Isolate(TargetNodes::Follower),
+    FaultKind::Isolate(TargetNodes::All),
+    FaultKind::DropOutbound(TargetNodes::Leader),
+    FaultKind::DropInbound(TargetNodes::Leader),
+    FaultKind::StallDisk(TargetNodes::Leader),
+    FaultKind::StallDisk(TargetNodes::BothFollowers),
+    FaultKind::StallDisk(TargetNodes::All),
+    FaultKind::SlowDisks,
+    FaultKind::SlowNetwork,
+    FaultKind::ShiftWallClock(TargetNodes::Leader, HOUR_MS),
+    FaultKind::ShiftWallClock(TargetNodes::Leader, -HOUR_MS),
+    FaultKind::ShiftWallClock(TargetNodes::Follower, -HOUR_MS),
 ];
 
 /// The faults for runs with an injected bug. Excludes disk loss, because a diverged node is outvoted only if
 /// the others retain their data.
-pub fn usual() -> Vec<Kind> {
-    [USUAL, GIVEN_UP_REQUESTS].concat()
+pub fn for_injected_bugs() -> Vec<FaultKind> {
+    [COMMON_FAULTS, ABANDONED_REQUESTS].concat()
 }
 
 /// The faults selected by `FAULTS`. Panics on an unknown group name.
-pub fn wanted() -> Vec<Kind> {
+pub fn selected() -> Vec<FaultKind> {
     let names = std::env::var("FAULTS").ok();
-    let known = EVENTS.iter().map(|event| event.name).chain(["all"]);
+    let known = FAULT_GROUPS.iter().map(|group| group.name).chain(["all"]);
     if let Some(unknown) = names
         .iter()
         .flat_map(|names| names.split(','))
@@ -169,9 +179,9 @@ pub fn wanted() -> Vec<Kind> {
     {
         panic!("unknown group {unknown:?} in FAULTS; expected {}", known.collect::<Vec<_>>().join(", "));
     }
-    let is_wanted = |event: &&Event| match &names {
-        None => event.drawn,
-        Some(names) => names.split(',').any(|name| name == event.name || name == "all"),
+    let is_selected = |group: &&FaultGroup| match &names {
+        None => group.enabled_by_default,
+        Some(names) => names.split(',').any(|name| name == group.name || name == "all"),
     };
-    EVENTS.iter().filter(is_wanted).flat_map(|event| event.kinds).copied().collect()
+    FAULT_GROUPS.iter().filter(is_selected).flat_map(|group| group.kinds).copied().collect()
 }

@@ -9,46 +9,46 @@ use rand::{RngExt, SeedableRng};
 use rs_registry::raft::Role;
 
 use super::corruption::Corrupter;
-use super::events::{Corruption, DataLoss, Kind, Target};
-use super::host::{Host, Pace};
-use super::rules::Rules;
-use super::wire::{NEIGHBOURS, NodeId, Wire};
+use super::events::{Corruption, DataLoss, FaultKind, TargetNodes};
+use super::host::{CpuAllocation, SimHost};
+use super::rules::InvariantChecker;
+use super::wire::{NEIGHBOR_ID_OFFSET, NodeId, SimNetwork};
 
 /// Fault-free periods at the start and end of a run.
-const QUIET_BEGIN_MS: u64 = 5000;
+const QUIET_START_MS: u64 = 5000;
 const QUIET_END_MS: u64 = 30_000;
 /// Maximum fault duration; longer than any lease.
-pub const LONGEST_MS: u64 = 15_000;
+pub const MAX_FAULT_MS: u64 = 15_000;
 /// Time for a node with a stale disk to learn from the leader that it lacks acknowledged writes.
-const HEARD_MS: u64 = 1000;
+const STALE_DISK_DETECTION_MS: u64 = 1000;
 /// The time a follower gets to reject a corrupt snapshot and install the rebuilt one.
 const CATCH_UP_MS: u64 = 3000;
 
 /// One fault and the nodes that it affects.
-struct Fault {
-    kind: Kind,
+struct ScheduledFault {
+    kind: FaultKind,
     begin_ms: u64,
     end_ms: u64,
-    on: Vec<NodeId>,
-    state: State,
+    nodes: Vec<NodeId>,
+    state: FaultState,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum State {
-    Ahead,
-    On,
-    Over,
+enum FaultState {
+    Pending,
+    Active,
+    Finished,
 }
 
 /// The fault schedule of a run. Faults may overlap.
-pub struct Faults {
-    faults: Vec<Fault>,
+pub struct FaultInjector {
+    faults: Vec<ScheduledFault>,
     rng: StdRng,
-    wire: Wire,
-    rules: Rules,
+    network: SimNetwork,
+    checker: InvariantChecker,
     /// The paused node that clients should send their updates to, or 0 for none.
-    lure: Arc<AtomicU64>,
-    calm_since_ms: Option<u64>,
+    paused_node: Arc<AtomicU64>,
+    fault_free_since_ms: Option<u64>,
     /// The node that most recently lost its disk, and the cluster's last applied index at that time.
     lost_disk: Option<(NodeId, u64)>,
     /// The nodes that can detect a stale disk, and the time until which they are exempt from new faults.
@@ -56,24 +56,24 @@ pub struct Faults {
     pub corrupter: Corrupter,
 }
 
-impl Faults {
+impl FaultInjector {
     /// Schedules faults drawn from `kinds`.
     pub fn new(
         seed: u64,
         run_ms: u64,
-        wire: Wire,
-        rules: Rules,
-        lure: Arc<AtomicU64>,
-        kinds: &[Kind],
+        network: SimNetwork,
+        checker: InvariantChecker,
+        paused_node: Arc<AtomicU64>,
+        kinds: &[FaultKind],
     ) -> Self {
         let mut rng = StdRng::seed_from_u64(seed);
         let mut faults = Vec::new();
-        let mut begin_ms = QUIET_BEGIN_MS;
+        let mut begin_ms = QUIET_START_MS;
         while begin_ms + QUIET_END_MS < run_ms {
-            let kind = *kinds.choose(&mut rng).unwrap_or(&Kind::SlowDisks);
+            let kind = *kinds.choose(&mut rng).unwrap_or(&FaultKind::SlowDisks);
             let latest_ms = run_ms - QUIET_END_MS;
-            let end_ms = (begin_ms + rng.random_range(300..LONGEST_MS)).min(latest_ms);
-            faults.extend(split(kind, begin_ms, end_ms));
+            let end_ms = (begin_ms + rng.random_range(300..MAX_FAULT_MS)).min(latest_ms);
+            faults.extend(expand(kind, begin_ms, end_ms));
             let overlaps = rng.random_bool(0.3);
             begin_ms = if overlaps {
                 rng.random_range(begin_ms..=end_ms) + 100
@@ -84,10 +84,10 @@ impl Faults {
         Self {
             faults,
             rng,
-            wire,
-            rules,
-            lure,
-            calm_since_ms: Some(0),
+            network,
+            checker,
+            paused_node,
+            fault_free_since_ms: Some(0),
             lost_disk: None,
             witnesses: (Vec::new(), 0),
             corrupter: Corrupter::default(),
@@ -95,173 +95,186 @@ impl Faults {
     }
 
     /// Whether any scheduled fault matches `predicate`.
-    pub fn has(&self, such: impl Fn(Kind) -> bool) -> bool {
-        self.faults.iter().any(|fault| such(fault.kind))
+    pub fn includes(&self, predicate: impl Fn(FaultKind) -> bool) -> bool {
+        self.faults.iter().any(|fault| predicate(fault.kind))
     }
 
     /// When the last fault ended, or `None` while a fault is active.
-    pub fn calm_since_ms(&self) -> Option<u64> {
-        self.calm_since_ms
+    pub fn fault_free_since_ms(&self) -> Option<u64> {
+        self.fault_free_since_ms
     }
 
-    pub fn step(&mut self, now_ms: u64, hosts: &mut [Host]) {
-        for place in 0..self.faults.len() {
-            let Fault { kind, begin_ms, end_ms, state, ref on } = self.faults[place];
-            let is_corruption = matches!(kind, Kind::Corrupt(..)) && !on.is_empty();
+    pub fn step(&mut self, now_ms: u64, hosts: &mut [SimHost]) {
+        for index in 0..self.faults.len() {
+            let ScheduledFault { kind, begin_ms, end_ms, state, ref nodes } = self.faults[index];
+            let is_corruption = matches!(kind, FaultKind::Corrupt(..)) && !nodes.is_empty();
             match state {
-                State::Ahead if begin_ms <= now_ms => self.begin(now_ms, place, hosts),
-                State::On if end_ms <= now_ms => {
+                FaultState::Pending if begin_ms <= now_ms => self.inject(now_ms, index, hosts),
+                FaultState::Active if end_ms <= now_ms => {
                     // A corruption lasts until it is repaired.
-                    if is_corruption && !self.corrupter.resolve(hosts, &self.rules) {
+                    if is_corruption && !self.corrupter.resolve(hosts, &self.checker) {
                         continue;
                     }
-                    self.end(now_ms, place, hosts);
+                    self.heal(now_ms, index, hosts);
                 }
                 _ => continue,
             }
-            let wrong = self.faults.iter().any(|fault| fault.state == State::On);
-            self.calm_since_ms = (!wrong).then_some(now_ms);
+            let any_active = self.faults.iter().any(|fault| fault.state == FaultState::Active);
+            self.fault_free_since_ms = (!any_active).then_some(now_ms);
         }
     }
 
-    fn begin(&mut self, now_ms: u64, place: usize, hosts: &mut [Host]) {
-        let kind = self.faults[place].kind;
-        let mut on = targets(kind, hosts);
+    fn inject(&mut self, now_ms: u64, index: usize, hosts: &mut [SimHost]) {
+        let kind = self.faults[index].kind;
+        let mut nodes = targets(kind, hosts);
         let (witnesses, until_ms) = &self.witnesses;
-        on.retain(|id| now_ms >= *until_ms || !witnesses.contains(id));
-        if matches!(kind, Kind::Corrupt(..)) && !self.may_lose_disk(hosts) {
-            on.clear();
+        nodes.retain(|id| now_ms >= *until_ms || !witnesses.contains(id));
+        if matches!(kind, FaultKind::Corrupt(..)) && !self.may_lose_disk(hosts) {
+            nodes.clear();
         }
-        self.rules.trace(format!("{kind:?} at {on:?} begins"));
-        if let (Kind::SwapMembers(_) | Kind::SwapClusters, [one, other]) = (kind, on.as_slice()) {
-            self.wire.swap(*one, *other);
+        self.checker.trace(format!("{kind:?} at {nodes:?} begins"));
+        if let (FaultKind::SwapMembers(_) | FaultKind::SwapClusters, [one, other]) = (kind, nodes.as_slice())
+        {
+            self.network.swap(*one, *other);
         }
-        for host in hosts.iter_mut().filter(|host| on.contains(&host.id)) {
-            self.begin_at(kind, host);
+        for host in hosts.iter_mut().filter(|host| nodes.contains(&host.id)) {
+            self.inject_on_host(kind, host);
         }
-        let fault = &mut self.faults[place];
-        (fault.on, fault.state) = (on, State::On);
+        let fault = &mut self.faults[index];
+        (fault.nodes, fault.state) = (nodes, FaultState::Active);
     }
 
-    fn begin_at(&mut self, kind: Kind, host: &mut Host) {
+    fn inject_on_host(&mut self, kind: FaultKind, host: &mut SimHost) {
         match kind {
-            Kind::Kill(_) | Kind::EmptyDisk(_) => host.kill(),
-            Kind::CutPower(_) => {
+            FaultKind::Kill(_) | FaultKind::EmptyDisk(_) => host.kill(),
+            FaultKind::CutPower(_) => {
                 let rng = &mut self.rng;
                 host.cut_power(|writes| rng.random_range(0..=writes));
             }
-            Kind::Stop(_) | Kind::PauseAcrossPurge(_) => host.set_pace(Pace::Stopped),
-            Kind::StopWithRequests(_) => {
-                host.set_pace(Pace::Stopped);
-                self.lure.store(host.id, Ordering::Relaxed);
+            FaultKind::Pause(_) | FaultKind::PauseAcrossPurge(_) => host.set_cpu(CpuAllocation::Paused),
+            FaultKind::PauseWithRequests(_) => {
+                host.set_cpu(CpuAllocation::Paused);
+                self.paused_node.store(host.id, Ordering::Relaxed);
             }
-            Kind::Starve(_) => host.set_pace(Pace::Starved(self.rng.random_range(5..100))),
-            Kind::Restart(_) => host.terminate(),
-            Kind::Isolate(_) | Kind::Mute(_) | Kind::Deafen(_) => self.set_links(kind, host.id, true),
-            Kind::StallDisk(_) => host.disk.stall(true),
-            Kind::SlowDisks => host.disk.set_speed(self.rng.random_range(20..400)),
-            Kind::SlowNetwork => self.wire.slow_down(self.rng.random_range(5..40)),
-            Kind::ShiftWallClock(_, by_ms) => host.shift_wall_clock(by_ms),
-            Kind::OldDisk(_) => host.copy_disk(),
-            Kind::Corrupt(_, corruption) => self.corrupter.inject(corruption, host, &mut self.rng),
-            Kind::SwapMembers(_)
-            | Kind::SwapClusters
-            | Kind::AbandonedMemberChange
-            | Kind::LoseWrites(_)
-            | Kind::CorruptBeforeCatchUp(_)
-            | Kind::CorruptBeforePowerCut(_) => {}
+            FaultKind::Starve(_) => host.set_cpu(CpuAllocation::Starved(self.rng.random_range(5..100))),
+            FaultKind::Restart(_) => host.terminate(),
+            FaultKind::Isolate(_) | FaultKind::DropOutbound(_) | FaultKind::DropInbound(_) => {
+                self.set_links(kind, host.id, true)
+            }
+            FaultKind::StallDisk(_) => host.disk.set_stalled(true),
+            FaultKind::SlowDisks => host.disk.set_sync_latency(self.rng.random_range(20..400)),
+            FaultKind::SlowNetwork => self.network.slow_down(self.rng.random_range(5..40)),
+            FaultKind::ShiftWallClock(_, by_ms) => host.shift_wall_clock(by_ms),
+            FaultKind::StaleDisk(_) => host.back_up_disk(),
+            FaultKind::Corrupt(_, corruption) => self.corrupter.inject(corruption, host, &mut self.rng),
+            FaultKind::SwapMembers(_)
+            | FaultKind::SwapClusters
+            | FaultKind::AbandonedMemberChange
+            | FaultKind::LoseWrites(_)
+            | FaultKind::CorruptBeforeCatchUp(_)
+            | FaultKind::CorruptBeforePowerCut(_) => {}
         }
     }
 
-    fn end(&mut self, now_ms: u64, place: usize, hosts: &mut [Host]) {
-        let Fault { kind, ref on, .. } = self.faults[place];
-        self.rules.trace(format!("{kind:?} at {on:?} is over"));
-        if let (Kind::SwapMembers(_) | Kind::SwapClusters, [one, other]) = (kind, on.as_slice()) {
-            self.wire.swap_back(*one, *other);
+    fn heal(&mut self, now_ms: u64, index: usize, hosts: &mut [SimHost]) {
+        let ScheduledFault { kind, ref nodes, .. } = self.faults[index];
+        self.checker.trace(format!("{kind:?} at {nodes:?} is over"));
+        if let (FaultKind::SwapMembers(_) | FaultKind::SwapClusters, [one, other]) = (kind, nodes.as_slice())
+        {
+            self.network.swap_back(*one, *other);
         }
         let mut may_lose_disk = self.may_lose_disk(hosts);
-        let applied = hosts.iter().map(Host::last_applied).max().unwrap_or(0);
+        let applied = hosts.iter().map(SimHost::last_applied).max().unwrap_or(0);
         // A stale disk is undetectable while the nodes that hold the missing writes are down.
-        if let Kind::OldDisk(_) = kind {
-            let knows =
-                |host: &&Host| host.is_well() && host.last_applied() == applied && !on.contains(&host.id);
-            let witnesses: Vec<NodeId> = hosts.iter().filter(knows).map(|host| host.id).collect();
+        if let FaultKind::StaleDisk(_) = kind {
+            let is_witness = |host: &&SimHost| {
+                host.is_healthy() && host.last_applied() == applied && !nodes.contains(&host.id)
+            };
+            let witnesses: Vec<NodeId> = hosts.iter().filter(is_witness).map(|host| host.id).collect();
             may_lose_disk &= !witnesses.is_empty();
-            self.witnesses = (witnesses, now_ms + HEARD_MS);
+            self.witnesses = (witnesses, now_ms + STALE_DISK_DETECTION_MS);
         }
-        for host in hosts.iter_mut().filter(|host| on.contains(&host.id)) {
-            let forgets = matches!(kind, Kind::EmptyDisk(_) | Kind::OldDisk(_));
-            if forgets && may_lose_disk {
+        for host in hosts.iter_mut().filter(|host| nodes.contains(&host.id)) {
+            let loses_data = matches!(kind, FaultKind::EmptyDisk(_) | FaultKind::StaleDisk(_));
+            if loses_data && may_lose_disk {
                 self.lost_disk = Some((host.id, applied));
             }
-            self.end_at(kind, host, may_lose_disk);
+            self.heal_on_host(kind, host, may_lose_disk);
         }
-        self.faults[place].state = State::Over;
+        self.faults[index].state = FaultState::Finished;
     }
 
     /// Whether the last node to lose data, through disk loss or corruption, has recovered. A cluster cannot
     /// survive two concurrent losses.
-    fn may_lose_disk(&self, hosts: &[Host]) -> bool {
-        let has = |id, index| hosts.iter().any(|host| host.id == id && host.last_applied() >= index);
-        let corrupts = |fault: &Fault| {
-            matches!(fault.kind, Kind::Corrupt(..)) && fault.state == State::On && !fault.on.is_empty()
+    fn may_lose_disk(&self, hosts: &[SimHost]) -> bool {
+        let has_caught_up =
+            |id, index| hosts.iter().any(|host| host.id == id && host.last_applied() >= index);
+        let is_active_corruption = |fault: &ScheduledFault| {
+            matches!(fault.kind, FaultKind::Corrupt(..))
+                && fault.state == FaultState::Active
+                && !fault.nodes.is_empty()
         };
-        self.lost_disk.is_none_or(|(id, index)| has(id, index)) && !self.faults.iter().any(corrupts)
+        self.lost_disk.is_none_or(|(id, index)| has_caught_up(id, index))
+            && !self.faults.iter().any(is_active_corruption)
     }
 
-    fn end_at(&self, kind: Kind, host: &mut Host, may_lose_disk: bool) {
+    fn heal_on_host(&self, kind: FaultKind, host: &mut SimHost, may_lose_disk: bool) {
         match kind {
-            Kind::Kill(_) => host.start(),
-            Kind::EmptyDisk(_) => {
+            FaultKind::Kill(_) => host.start(),
+            FaultKind::EmptyDisk(_) => {
                 if may_lose_disk {
-                    host.empty_disk();
+                    host.wipe_disk();
                 }
                 host.start();
             }
-            Kind::OldDisk(_) if may_lose_disk => {
+            FaultKind::StaleDisk(_) if may_lose_disk => {
                 host.kill();
                 host.restore_disk();
                 host.start();
             }
-            Kind::CutPower(_) => host.restore_power(),
-            Kind::Stop(_) | Kind::Starve(_) | Kind::PauseAcrossPurge(_) => host.set_pace(Pace::Free),
-            Kind::StopWithRequests(_) => {
-                host.set_pace(Pace::Free);
-                self.lure.store(0, Ordering::Relaxed);
+            FaultKind::CutPower(_) => host.restore_power(),
+            FaultKind::Pause(_) | FaultKind::Starve(_) | FaultKind::PauseAcrossPurge(_) => {
+                host.set_cpu(CpuAllocation::Unlimited)
             }
-            Kind::Restart(_) => {
-                if host.runs() {
+            FaultKind::PauseWithRequests(_) => {
+                host.set_cpu(CpuAllocation::Unlimited);
+                self.paused_node.store(0, Ordering::Relaxed);
+            }
+            FaultKind::Restart(_) => {
+                if host.is_running() {
                     host.kill();
                 }
                 host.start();
             }
-            Kind::Isolate(_) | Kind::Mute(_) | Kind::Deafen(_) => self.set_links(kind, host.id, false),
-            Kind::StallDisk(_) => host.disk.stall(false),
-            Kind::SlowDisks => host.disk.set_speed(0),
-            Kind::SlowNetwork => self.wire.slow_down(0),
-            Kind::ShiftWallClock(_, by_ms) => host.shift_wall_clock(-by_ms),
-            Kind::OldDisk(_)
-            | Kind::SwapMembers(_)
-            | Kind::SwapClusters
-            | Kind::AbandonedMemberChange
-            | Kind::LoseWrites(_)
-            | Kind::Corrupt(..)
-            | Kind::CorruptBeforeCatchUp(_)
-            | Kind::CorruptBeforePowerCut(_) => {}
+            FaultKind::Isolate(_) | FaultKind::DropOutbound(_) | FaultKind::DropInbound(_) => {
+                self.set_links(kind, host.id, false)
+            }
+            FaultKind::StallDisk(_) => host.disk.set_stalled(false),
+            FaultKind::SlowDisks => host.disk.set_sync_latency(0),
+            FaultKind::SlowNetwork => self.network.slow_down(0),
+            FaultKind::ShiftWallClock(_, by_ms) => host.shift_wall_clock(-by_ms),
+            FaultKind::StaleDisk(_)
+            | FaultKind::SwapMembers(_)
+            | FaultKind::SwapClusters
+            | FaultKind::AbandonedMemberChange
+            | FaultKind::LoseWrites(_)
+            | FaultKind::Corrupt(..)
+            | FaultKind::CorruptBeforeCatchUp(_)
+            | FaultKind::CorruptBeforePowerCut(_) => {}
         }
     }
 
     /// Cuts or heals the links between a node and its peers.
-    fn set_links(&self, kind: Kind, node: NodeId, cut: bool) {
+    fn set_links(&self, kind: FaultKind, node: NodeId, cut: bool) {
         for other in (1..=4).filter(|other| *other != node) {
-            let out = !matches!(kind, Kind::Deafen(_));
-            let back = !matches!(kind, Kind::Mute(_));
-            let links = [(out, node, other), (back, other, node)];
+            let outbound = !matches!(kind, FaultKind::DropInbound(_));
+            let inbound = !matches!(kind, FaultKind::DropOutbound(_));
+            let links = [(outbound, node, other), (inbound, other, node)];
             for (_, from, to) in links.into_iter().filter(|(affected, ..)| *affected) {
                 if cut {
-                    self.wire.cut(from, to);
+                    self.network.cut(from, to);
                 } else {
-                    self.wire.heal(from, to);
+                    self.network.heal(from, to);
                 }
             }
         }
@@ -269,90 +282,102 @@ impl Faults {
 }
 
 /// Expands a compound fault into its individual faults.
-fn split(kind: Kind, begin_ms: u64, end_ms: u64) -> Vec<Fault> {
-    let fault =
-        |kind, begin_ms, end_ms| Fault { kind, begin_ms, end_ms, on: Vec::new(), state: State::Ahead };
-    let what = match kind {
-        Kind::LoseWrites(what) => what,
-        Kind::CorruptBeforeCatchUp(corruption) => {
+fn expand(kind: FaultKind, begin_ms: u64, end_ms: u64) -> Vec<ScheduledFault> {
+    let fault = |kind, begin_ms, end_ms| ScheduledFault {
+        kind,
+        begin_ms,
+        end_ms,
+        nodes: Vec::new(),
+        state: FaultState::Pending,
+    };
+    let loss = match kind {
+        FaultKind::LoseWrites(loss) => loss,
+        FaultKind::CorruptBeforeCatchUp(corruption) => {
             // Corrupt the state early so that it reaches a snapshot. Corrupt a snapshot late, or a new one
             // would replace it.
             let corrupt_ms = if corruption == Corruption::State { begin_ms + 1 } else { end_ms - 1 };
             return vec![
-                fault(Kind::Kill(Target::Follower), begin_ms, end_ms),
-                fault(Kind::Corrupt(Target::Leader, corruption), corrupt_ms, end_ms + CATCH_UP_MS),
+                fault(FaultKind::Kill(TargetNodes::Follower), begin_ms, end_ms),
+                fault(FaultKind::Corrupt(TargetNodes::Leader, corruption), corrupt_ms, end_ms + CATCH_UP_MS),
             ];
         }
-        Kind::CorruptBeforePowerCut(corruption) => {
+        FaultKind::CorruptBeforePowerCut(corruption) => {
             return vec![
-                fault(Kind::Corrupt(Target::Follower, corruption), begin_ms, end_ms + 1),
-                fault(Kind::CutPower(Target::Follower), begin_ms, end_ms),
+                fault(FaultKind::Corrupt(TargetNodes::Follower, corruption), begin_ms, end_ms + 1),
+                fault(FaultKind::CutPower(TargetNodes::Follower), begin_ms, end_ms),
             ];
         }
         _ => return vec![fault(kind, begin_ms, end_ms)],
     };
-    let (away_ms, forgotten_ms) = (begin_ms + (end_ms - begin_ms) / 3, begin_ms + (end_ms - begin_ms) / 2);
-    let forgets = match what {
-        DataLoss::Everything => fault(Kind::EmptyDisk(Target::Follower), away_ms, forgotten_ms),
-        DataLoss::TheLatest => fault(Kind::OldDisk(Target::Follower), begin_ms + 1, forgotten_ms),
+    let (follower_down_ms, data_loss_ms) =
+        (begin_ms + (end_ms - begin_ms) / 3, begin_ms + (end_ms - begin_ms) / 2);
+    let data_loss = match loss {
+        DataLoss::Everything => {
+            fault(FaultKind::EmptyDisk(TargetNodes::Follower), follower_down_ms, data_loss_ms)
+        }
+        DataLoss::RecentWrites => {
+            fault(FaultKind::StaleDisk(TargetNodes::Follower), begin_ms + 1, data_loss_ms)
+        }
     };
     // Only the leader can tell that a stale disk lacks acknowledged writes, so it must stay up briefly.
-    let (leader_away_ms, other_back_ms) = match what {
-        DataLoss::Everything => (away_ms + 1, forgotten_ms),
-        DataLoss::TheLatest => (forgotten_ms + HEARD_MS, forgotten_ms + HEARD_MS + 200),
+    let (leader_down_ms, other_up_ms) = match loss {
+        DataLoss::Everything => (follower_down_ms + 1, data_loss_ms),
+        DataLoss::RecentWrites => {
+            (data_loss_ms + STALE_DISK_DETECTION_MS, data_loss_ms + STALE_DISK_DETECTION_MS + 200)
+        }
     };
     vec![
-        fault(Kind::Kill(Target::Follower), begin_ms, other_back_ms),
-        forgets,
-        fault(Kind::Kill(Target::Leader), leader_away_ms, end_ms.max(other_back_ms + 1000)),
+        fault(FaultKind::Kill(TargetNodes::Follower), begin_ms, other_up_ms),
+        data_loss,
+        fault(FaultKind::Kill(TargetNodes::Leader), leader_down_ms, end_ms.max(other_up_ms + 1000)),
     ]
 }
 
 /// Selects the nodes for a fault, skipping those that are already down or impaired.
-fn targets(kind: Kind, hosts: &[Host]) -> Vec<NodeId> {
+fn targets(kind: FaultKind, hosts: &[SimHost]) -> Vec<NodeId> {
     let target = match kind {
         // These faults need peers: a single node cannot recover lost data or swap its address.
-        Kind::EmptyDisk(_)
-        | Kind::OldDisk(_)
-        | Kind::Corrupt(..)
-        | Kind::SwapMembers(_)
-        | Kind::SwapClusters
+        FaultKind::EmptyDisk(_)
+        | FaultKind::StaleDisk(_)
+        | FaultKind::Corrupt(..)
+        | FaultKind::SwapMembers(_)
+        | FaultKind::SwapClusters
             if hosts.len() == 1 =>
         {
             return Vec::new();
         }
-        Kind::Kill(target)
-        | Kind::CutPower(target)
-        | Kind::Stop(target)
-        | Kind::StopWithRequests(target)
-        | Kind::Starve(target)
-        | Kind::Restart(target)
-        | Kind::Isolate(target)
-        | Kind::Mute(target)
-        | Kind::Deafen(target)
-        | Kind::StallDisk(target)
-        | Kind::ShiftWallClock(target, _)
-        | Kind::EmptyDisk(target)
-        | Kind::OldDisk(target)
-        | Kind::SwapMembers(target)
-        | Kind::Corrupt(target, _)
-        | Kind::PauseAcrossPurge(target) => target,
-        Kind::SlowDisks | Kind::SlowNetwork => Target::All,
-        Kind::SwapClusters => return vec![3, NEIGHBOURS + 3],
-        Kind::AbandonedMemberChange
-        | Kind::LoseWrites(_)
-        | Kind::CorruptBeforeCatchUp(_)
-        | Kind::CorruptBeforePowerCut(_) => return Vec::new(),
+        FaultKind::Kill(target)
+        | FaultKind::CutPower(target)
+        | FaultKind::Pause(target)
+        | FaultKind::PauseWithRequests(target)
+        | FaultKind::Starve(target)
+        | FaultKind::Restart(target)
+        | FaultKind::Isolate(target)
+        | FaultKind::DropOutbound(target)
+        | FaultKind::DropInbound(target)
+        | FaultKind::StallDisk(target)
+        | FaultKind::ShiftWallClock(target, _)
+        | FaultKind::EmptyDisk(target)
+        | FaultKind::StaleDisk(target)
+        | FaultKind::SwapMembers(target)
+        | FaultKind::Corrupt(target, _)
+        | FaultKind::PauseAcrossPurge(target) => target,
+        FaultKind::SlowDisks | FaultKind::SlowNetwork => TargetNodes::All,
+        FaultKind::SwapClusters => return vec![3, NEIGHBOR_ID_OFFSET + 3],
+        FaultKind::AbandonedMemberChange
+        | FaultKind::LoseWrites(_)
+        | FaultKind::CorruptBeforeCatchUp(_)
+        | FaultKind::CorruptBeforePowerCut(_) => return Vec::new(),
     };
-    let leads =
-        |host: &&Host| host.consensus().is_some_and(|consensus| consensus.status().role == Role::Leader);
-    let well = || hosts.iter().filter(|host| host.is_well());
-    let followers = || well().filter(|host| !leads(host)).map(|host| host.id);
-    let most = if matches!(kind, Kind::SwapMembers(_)) { 2 } else { hosts.len() };
+    let is_leader =
+        |host: &&SimHost| host.consensus().is_some_and(|consensus| consensus.status().role == Role::Leader);
+    let healthy = || hosts.iter().filter(|host| host.is_healthy());
+    let followers = || healthy().filter(|host| !is_leader(host)).map(|host| host.id);
+    let max_targets = if matches!(kind, FaultKind::SwapMembers(_)) { 2 } else { hosts.len() };
     match target {
-        Target::Leader => well().filter(leads).map(|host| host.id).take(1).collect(),
-        Target::Follower => followers().take(1).collect(),
-        Target::BothFollowers => followers().take(most).collect(),
-        Target::All => well().map(|host| host.id).take(most).collect(),
+        TargetNodes::Leader => healthy().filter(is_leader).map(|host| host.id).take(1).collect(),
+        TargetNodes::Follower => followers().take(1).collect(),
+        TargetNodes::BothFollowers => followers().take(max_targets).collect(),
+        TargetNodes::All => healthy().map(|host| host.id).take(max_targets).collect(),
     }
 }

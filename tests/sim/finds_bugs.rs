@@ -1,60 +1,62 @@
 //! Validates the invariant checks themselves: they must detect every injected bug.
 
-use rs_registry::planted::Bug;
+use rs_registry::planted::InjectedBug;
 
-use super::disk::Flaw;
-use super::events::{Corruption, Kind};
-use super::planted_bug::PlantedBug;
+use super::disk::DiskBug;
+use super::events::{Corruption, FaultKind};
+use super::planted_bug::BugInjection;
 use super::world;
 
 /// Each bug must be detected within this many seeds. Some surface only if a power cut hits at the right time.
 const SEEDS: u64 = 40;
 
-const BUGS: &[PlantedBug] = &[
-    PlantedBug::Disk(Flaw::AnswersBeforeSync),
-    PlantedBug::Disk(Flaw::ForgetsVotes),
-    PlantedBug::Disk(Flaw::LosesTailAfterTruncation),
-    PlantedBug::Program(Bug::ExpiresRenewedLeases),
-    PlantedBug::Program(Bug::SnapshotForgetsOverrides),
-    PlantedBug::Program(Bug::SnapshotForgetsRenewals),
-    PlantedBug::Program(Bug::AppliesByOwnClock),
-    PlantedBug::Program(Bug::DeniesByOwnState),
-    PlantedBug::Program(Bug::ReadsOwnStateAtOnce),
-    PlantedBug::Program(Bug::WritesForNobody),
-    PlantedBug::Program(Bug::FreezesLogTime),
+const BUGS: &[BugInjection] = &[
+    BugInjection::Disk(DiskBug::AcksBeforeSync),
+    BugInjection::Disk(DiskBug::DropsVotes),
+    BugInjection::Disk(DiskBug::LosesTailAfterTruncation),
+    BugInjection::AllNodes(InjectedBug::ExpiresRenewedLeases),
+    BugInjection::AllNodes(InjectedBug::SnapshotOmitsOverrides),
+    BugInjection::AllNodes(InjectedBug::SnapshotOmitsRenewals),
+    BugInjection::AllNodes(InjectedBug::AppliesWithLocalClock),
+    BugInjection::AllNodes(InjectedBug::RejectsFromLocalState),
+    BugInjection::AllNodes(InjectedBug::SkipsReadIndex),
+    BugInjection::AllNodes(InjectedBug::ProposesAbandonedWrites),
+    BugInjection::AllNodes(InjectedBug::FreezesLogTime),
 ];
 
 #[test]
-fn the_rules_find_every_planted_bug() {
-    let mut not_found = Vec::new();
+fn invariants_detect_every_injected_bug() {
+    let mut undetected = Vec::new();
     for bug in BUGS {
-        let broken = |seed| Some((seed, world::run(seed, *bug).broken.first()?.clone()));
-        match (1..=SEEDS).find_map(broken) {
-            Some((seed, broken)) => println!("planted bug {bug:?} is found with seed {seed}: {broken}"),
-            None => not_found.push(*bug),
+        let violation = |seed| Some((seed, world::run(seed, *bug).violations.first()?.clone()));
+        match (1..=SEEDS).find_map(violation) {
+            Some((seed, violation)) => println!("planted bug {bug:?} is found with seed {seed}: {violation}"),
+            None => undetected.push(*bug),
         }
     }
-    assert_eq!(not_found, [], "bugs not detected within {SEEDS} seeds");
+    assert_eq!(undetected, [], "bugs not detected within {SEEDS} seeds");
 }
 
 #[test]
-fn the_rules_notice_a_copy_that_outvotes_the_healthy_node() {
-    let kinds = [Kind::CorruptBeforeCatchUp(Corruption::State)];
-    let broken = |seed| world::run_with(seed, PlantedBug::Program(Bug::TrustsCopies), &kinds).broken.pop();
-    let violation = (1..=SEEDS).find_map(broken).expect("a violation");
+fn invariants_detect_a_copied_state_outvoting_the_healthy_node() {
+    let kinds = [FaultKind::CorruptBeforeCatchUp(Corruption::State)];
+    let violation = |seed| {
+        world::run_with(seed, BugInjection::AllNodes(InjectedBug::TrustsCopies), &kinds).violations.pop()
+    };
+    let violation = (1..=SEEDS).find_map(violation).expect("a violation");
     assert!(violation.contains("ends: state diverged"), "{violation}");
 }
 
 /// When one of three nodes diverges, that node stops and the others stay available.
 #[test]
-fn a_node_that_deviates_is_stopped() {
-    const DEVIANT: u64 = 2;
+fn diverged_node_is_stopped() {
+    const DIVERGING_NODE: u64 = 2;
     const SEEDS: u64 = 7;
     let mut stopped = 0;
     for seed in 1..=SEEDS {
-        let run = world::run(seed, PlantedBug::ProgramOf(DEVIANT, Bug::AppliesByOwnClock));
-        assert_eq!(run.broken, Vec::<String>::new(), "seed {seed}");
-        assert!(run.stopped.iter().all(|node| *node == DEVIANT), "seed {seed}: {:?}", run.stopped);
+        let run = world::run(seed, BugInjection::OneNode(DIVERGING_NODE, InjectedBug::AppliesWithLocalClock));
+        assert_eq!(run.violations, Vec::<String>::new(), "seed {seed}");
+        assert!(run.stopped.iter().all(|node| *node == DIVERGING_NODE), "seed {seed}: {:?}", run.stopped);
         stopped += run.stopped.len();
     }
     println!("in {stopped} of {SEEDS} runs a node deviated and was stopped");

@@ -13,16 +13,16 @@ use openraft::storage::RaftLogStorage;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use rs_registry::auth::audit::Requester;
-use rs_registry::config::{Config, Flags};
+use rs_registry::config::{Config, ConfigFlags};
 use rs_registry::http::HttpService;
 use rs_registry::lessor::Lessor;
-use rs_registry::node::{Dependencies, NodeCore};
+use rs_registry::node::{NodeCore, NodeDependencies};
 use rs_registry::outgoing::Outgoing;
 use rs_registry::raft::propose::{ClientConnection, ClientSocket};
-use rs_registry::raft::{Consensus, ConsensusError, Deviation};
+use rs_registry::raft::{Consensus, ConsensusError, StateDeviation};
 use rs_registry::state_machine::StateMachine;
 use rs_registry::storage::{self, SnapshotDir, StateStore};
-use rs_registry_core::cluster::StorageFormats;
+use rs_registry_core::cluster::StorageFormatRange;
 use rs_registry_support::runtime::WallClock;
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
@@ -30,25 +30,25 @@ use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
 use super::data_dir;
-use super::disk::{Disk, Stored};
+use super::disk::{DiskContents, SimDisk};
 use super::paused_runtime::paused_runtime;
-use super::planted_bug::{self, PlantedBug};
-use super::wire::{NodeId, SimConnector, Wire, id_in_cluster, peer_addr};
+use super::planted_bug::{self, BugInjection};
+use super::wire::{NodeId, SimConnector, SimNetwork, id_in_cluster, peer_addr};
 
 /// The wall clock at the start of a run, in milliseconds since the Unix epoch.
-pub const BEGIN_EPOCH_MS: i64 = 1_700_000_000_000;
+pub const START_EPOCH_MS: i64 = 1_700_000_000_000;
 /// How long a node may still propose a request after its client has disconnected.
-const NOTICED_AFTER: Duration = Duration::from_millis(5);
+const DISCONNECT_DETECTION_DELAY: Duration = Duration::from_millis(5);
 
-pub struct Host {
+pub struct SimHost {
     pub id: NodeId,
-    pub disk: Disk,
-    bug: PlantedBug,
-    wire: Wire,
+    pub disk: SimDisk,
+    bug: BugInjection,
+    network: SimNetwork,
     config: Config,
     dir: TempDir,
     wall_ms: Arc<AtomicI64>,
-    process: Option<Process>,
+    process: Option<NodeProcess>,
     /// A process that has no usable state and must fetch a snapshot before it can start.
     restoring: Option<(Runtime, JoinHandle<Result<NodeCore, ConsensusError>>)>,
     /// The number of times the node restored its state from a peer.
@@ -57,24 +57,24 @@ pub struct Host {
     pub quarantines: usize,
     /// Defers the restart to the next step, so that the checker first sees what the process last applied.
     is_outvoted: bool,
-    pace: Pace,
+    cpu: CpuAllocation,
     /// Time that elapsed while the process was paused.
-    behind_ms: u64,
+    paused_ms: u64,
     /// The number of times the persisted state was lost to a power cut or disk loss.
     lost_states: u32,
     /// A backup of the log disk and the node's other files.
-    copy: Option<(Stored, TempDir)>,
+    backup: Option<(DiskContents, TempDir)>,
     /// The state divergence that permanently stopped the process.
-    deviation: Option<Deviation>,
+    divergence: Option<StateDeviation>,
     /// Whether the node was removed from the cluster.
     retired: bool,
     rng: StdRng,
 }
 
-struct Process {
+struct NodeProcess {
     consensus: Consensus,
     machine: StateMachine,
-    site: HttpService,
+    http_service: HttpService,
     /// `None` once shutdown has started.
     replica: Option<NodeCore>,
     stopping: Option<JoinHandle<()>>,
@@ -83,22 +83,22 @@ struct Process {
 
 /// A fully buffered response to a client request.
 #[derive(Debug)]
-pub struct Answer {
+pub struct SimResponse {
     pub status: u16,
     pub body: Bytes,
 }
 
 /// A client connection as seen by the node's kernel.
 #[derive(Debug, Default)]
-pub struct Socket(AtomicBool);
+pub struct SimSocket(AtomicBool);
 
-impl Socket {
+impl SimSocket {
     pub fn close(&self) {
         self.0.store(true, Ordering::Relaxed);
     }
 }
 
-impl ClientSocket for Socket {
+impl ClientSocket for SimSocket {
     fn is_closed(&self) -> bool {
         self.0.load(Ordering::Relaxed)
     }
@@ -106,73 +106,78 @@ impl ClientSocket for Socket {
 
 /// How much CPU time a process gets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Pace {
-    Free,
+pub enum CpuAllocation {
+    Unlimited,
     /// The process does not run at all, as after SIGSTOP.
-    Stopped,
+    Paused,
     /// The process runs for this many milliseconds out of every 500.
     Starved(u64),
 }
 
-impl Host {
+impl SimHost {
     pub fn new(
         id: NodeId,
         nodes: &[NodeId],
-        wire: &Wire,
+        network: &SimNetwork,
         seed: u64,
-        bug: PlantedBug,
+        bug: BugInjection,
         settings: &[(&str, String)],
     ) -> Self {
         let dir = tempfile::tempdir().expect("a directory");
         Self {
             id,
-            disk: Disk::with_flaw(bug.flaw()),
+            disk: SimDisk::with_bug(bug.disk_bug()),
             bug,
-            wire: wire.clone(),
+            network: network.clone(),
             config: config(id, nodes, dir.path(), settings),
             dir,
-            wall_ms: Arc::new(AtomicI64::new(BEGIN_EPOCH_MS)),
+            wall_ms: Arc::new(AtomicI64::new(START_EPOCH_MS)),
             process: None,
             restoring: None,
             restores: 0,
             quarantines: 0,
             is_outvoted: false,
-            pace: Pace::Free,
-            behind_ms: 0,
+            cpu: CpuAllocation::Unlimited,
+            paused_ms: 0,
             lost_states: 0,
-            copy: None,
-            deviation: None,
+            backup: None,
+            divergence: None,
             retired: false,
             rng: StdRng::seed_from_u64(seed),
         }
     }
 
     pub fn start(&mut self) {
-        assert!(!self.runs(), "node {} is already running", self.id);
-        if self.deviation.is_some() || self.retired {
+        assert!(!self.is_running(), "node {} is already running", self.id);
+        if self.divergence.is_some() || self.retired {
             return;
         }
-        self.bug.run_program_of(self.id, self.wall_ms.load(Ordering::Relaxed));
+        self.bug.activate_for(self.id, self.wall_ms.load(Ordering::Relaxed));
         let runtime = paused_runtime(self.rng.random());
         let wall_ms = self.wall_ms.clone();
         let tick = Duration::from_millis(self.config.lease_tick_ms);
         let (dependencies, needs_peers) = runtime.block_on(async {
             let lessor = Arc::new(Lessor::new(tick, self.config.self_preservation_settings()));
-            let store = open_state(&self.dir.path().join(format!("{}{}", data_dir::STATE, self.lost_states)));
+            let store = open_state(&self.dir.path().join(format!(
+                "{}{}",
+                data_dir::STATE_DIR_PREFIX,
+                self.lost_states
+            )));
             let stored = store.load().expect("load the persisted state");
-            let snapshots = SnapshotDir::open(&self.dir.path().join("snapshot"), StorageFormats::THIS)
-                .expect("snapshots");
+            let snapshots =
+                SnapshotDir::open(&self.dir.path().join("snapshot"), StorageFormatRange::SUPPORTED)
+                    .expect("snapshots");
             let machine = StateMachine::open(store, stored, snapshots, lessor.clone(), Arc::default())
                 .expect("open the state machine");
             let mut log = self.disk.open();
             let purged = log.get_log_state().await.expect("read the log state").last_purged_log_id;
             let needs_peers = purged.is_some_and(|purged| machine.last_applied() < purged.index);
-            let dependencies = Dependencies {
+            let dependencies = NodeDependencies {
                 log,
                 state_machine: machine,
                 lessor,
                 outgoing: Outgoing::default(),
-                connector: Arc::new(SimConnector { wire: self.wire.clone(), from: self.id }),
+                connector: Arc::new(SimConnector { network: self.network.clone(), from: self.id }),
                 wall_clock: WallClock::new(move || wall_ms.load(Ordering::Relaxed)),
             };
             (dependencies, needs_peers)
@@ -192,7 +197,7 @@ impl Host {
     /// supervisor would.
     fn step_restoring(&mut self) {
         let Some((runtime, _)) = &self.restoring else { return };
-        self.bug.run_program_of(self.id, self.wall_ms.load(Ordering::Relaxed));
+        self.bug.activate_for(self.id, self.wall_ms.load(Ordering::Relaxed));
         runtime.block_on(async { tokio::time::sleep(Duration::from_millis(1)).await });
         let Some((runtime, started)) = self.restoring.take_if(|(_, starting)| starting.is_finished()) else {
             return;
@@ -212,20 +217,21 @@ impl Host {
     }
 
     fn serve_from(&mut self, replica: NodeCore, runtime: Runtime) {
-        runtime
-            .block_on(async { drop(replica.serve_peers(self.wire.listen(self.id), std::future::pending())) });
-        self.behind_ms = 0;
-        self.process = Some(Process {
+        runtime.block_on(async {
+            drop(replica.serve_peers(self.network.listen(self.id), std::future::pending()))
+        });
+        self.paused_ms = 0;
+        self.process = Some(NodeProcess {
             consensus: replica.consensus().clone(),
             machine: replica.state_machine().clone(),
-            site: replica.http_service(),
+            http_service: replica.http_service(),
             replica: Some(replica),
             stopping: None,
             runtime,
         });
     }
 
-    pub fn runs(&self) -> bool {
+    pub fn is_running(&self) -> bool {
         self.process.is_some() || self.restoring.is_some()
     }
 
@@ -266,13 +272,14 @@ impl Host {
     }
 
     /// Whether the process is running at full speed and is not shutting down.
-    pub fn is_well(&self) -> bool {
-        self.process.as_ref().is_some_and(|process| process.replica.is_some()) && self.pace == Pace::Free
+    pub fn is_healthy(&self) -> bool {
+        self.process.as_ref().is_some_and(|process| process.replica.is_some())
+            && self.cpu == CpuAllocation::Unlimited
     }
 
     pub fn kill(&mut self) {
-        self.wire.killed(self.id);
-        self.end();
+        self.network.close_connections(self.id);
+        self.drop_process();
     }
 
     /// Kills the process permanently.
@@ -284,49 +291,49 @@ impl Host {
     }
 
     /// Simulates a power cut. Unsynced data is lost, except the log writes that `surviving` selects.
-    pub fn cut_power(&mut self, remaining: impl FnOnce(usize) -> usize) {
-        self.wire.powerless(self.id);
-        self.end();
-        self.disk.cut_power(remaining);
+    pub fn cut_power(&mut self, surviving: impl FnOnce(usize) -> usize) {
+        self.network.power_off(self.id);
+        self.drop_process();
+        self.disk.cut_power(surviving);
         // The persisted state is never synced while the process runs, so the next process starts without it.
         self.lost_states += 1;
     }
 
     /// Deletes all of the node's data. The process must not be running.
-    pub fn empty_disk(&mut self) {
-        self.disk.exchange(Stored::default());
-        data_dir::empty(self.dir.path());
+    pub fn wipe_disk(&mut self) {
+        self.disk.replace(DiskContents::default());
+        data_dir::clear(self.dir.path());
         self.lost_states += 1;
     }
 
     /// Backs up the data that would survive a power cut.
-    pub fn copy_disk(&mut self) {
+    pub fn back_up_disk(&mut self) {
         let files = tempfile::tempdir().expect("a directory");
         data_dir::copy(self.dir.path(), files.path());
-        self.copy = Some((self.disk.copied(), files));
+        self.backup = Some((self.disk.synced_contents(), files));
     }
 
     /// Rolls the node's data back to the last backup. The process must not be running.
     pub fn restore_disk(&mut self) {
-        let Some((stored, files)) = self.copy.take() else {
+        let Some((stored, files)) = self.backup.take() else {
             return;
         };
-        self.empty_disk();
-        self.disk.exchange(stored);
+        self.wipe_disk();
+        self.disk.replace(stored);
         data_dir::copy(files.path(), self.dir.path());
     }
 
     pub fn restore_power(&mut self) {
-        self.wire.powered(self.id);
+        self.network.power_on(self.id);
         self.start();
     }
 
-    fn end(&mut self) {
+    fn drop_process(&mut self) {
         self.process = None;
         self.restoring = None;
         self.is_outvoted = false;
-        self.pace = Pace::Free;
-        self.behind_ms = 0;
+        self.cpu = CpuAllocation::Unlimited;
+        self.paused_ms = 0;
     }
 
     /// Starts a graceful shutdown.
@@ -342,8 +349,8 @@ impl Host {
         }
     }
 
-    pub fn set_pace(&mut self, pace: Pace) {
-        self.pace = pace;
+    pub fn set_cpu(&mut self, cpu: CpuAllocation) {
+        self.cpu = cpu;
     }
 
     pub fn shift_wall_clock(&self, by_ms: i64) {
@@ -361,30 +368,30 @@ impl Host {
         let Some(process) = &self.process else {
             return;
         };
-        let runs = match self.pace {
-            Pace::Free => true,
-            Pace::Stopped => false,
-            Pace::Starved(of_ms) => now_ms % 500 < of_ms,
+        let is_scheduled = match self.cpu {
+            CpuAllocation::Unlimited => true,
+            CpuAllocation::Paused => false,
+            CpuAllocation::Starved(run_ms) => now_ms % 500 < run_ms,
         };
-        if !runs {
-            self.behind_ms += 1;
+        if !is_scheduled {
+            self.paused_ms += 1;
             return;
         }
-        self.bug.run_program_of(self.id, self.wall_ms.load(Ordering::Relaxed));
+        self.bug.activate_for(self.id, self.wall_ms.load(Ordering::Relaxed));
         let span = tracing::info_span!("node", id = self.id);
         let _entered = span.enter();
-        let behind = Duration::from_millis(std::mem::take(&mut self.behind_ms));
+        let paused_for = Duration::from_millis(std::mem::take(&mut self.paused_ms));
         process.runtime.block_on(async {
-            if !behind.is_zero() {
-                tokio::time::advance(behind).await;
+            if !paused_for.is_zero() {
+                tokio::time::advance(paused_for).await;
             }
             tokio::time::sleep(Duration::from_millis(1)).await;
         });
-        let deviation = process.replica.as_ref().and_then(|replica| replica.comparison().deviation);
-        if deviation.is_some() && self.has_corrupt_state() {
+        let divergence = process.replica.as_ref().and_then(|replica| replica.comparison().deviation);
+        if divergence.is_some() && self.has_corrupt_state() {
             self.is_outvoted = true;
-        } else if deviation.is_some() || process.stopping.as_ref().is_some_and(JoinHandle::is_finished) {
-            self.deviation = deviation;
+        } else if divergence.is_some() || process.stopping.as_ref().is_some_and(JoinHandle::is_finished) {
+            self.divergence = divergence;
             self.kill();
         }
     }
@@ -396,8 +403,8 @@ impl Host {
     }
 
     /// The state divergence that stopped the process.
-    pub fn deviation(&self) -> Option<&Deviation> {
-        self.deviation.as_ref()
+    pub fn divergence(&self) -> Option<&StateDeviation> {
+        self.divergence.as_ref()
     }
 
     /// The last log index at which the process compared its state with a peer's, or 0 if it never did.
@@ -408,25 +415,30 @@ impl Host {
 
     /// Hands a request to the process, or drops `reply` if it is not running. If the client disconnects, the
     /// server drops the request after [`DISCONNECT_DETECTION_DELAY`].
-    pub fn serve(&self, mut request: Request<Body>, socket: Arc<Socket>, mut reply: oneshot::Sender<Answer>) {
+    pub fn serve(
+        &self,
+        mut request: Request<Body>,
+        socket: Arc<SimSocket>,
+        mut reply: oneshot::Sender<SimResponse>,
+    ) {
         let Some(process) = &self.process else {
             return;
         };
         let connection = ClientConnection::new(&socket);
         request.extensions_mut().insert(Requester { connection, ..Requester::default() });
-        let site = process.site.clone();
+        let http_service = process.http_service.clone();
         process.runtime.spawn(async move {
             let _open = socket;
             let dropped = async {
                 reply.closed().await;
-                tokio::time::sleep(NOTICED_AFTER).await;
+                tokio::time::sleep(DISCONNECT_DETECTION_DELAY).await;
             };
-            let answer = tokio::select! {
+            let response = tokio::select! {
                 biased;
-                answer = async { whole(site.answer(request).await).await } => answer,
+                response = async { buffer_response(http_service.handle(request).await).await } => response,
                 () = dropped => return,
             };
-            drop(reply.send(answer));
+            drop(reply.send(response));
         });
     }
 
@@ -449,33 +461,34 @@ fn config(id: NodeId, nodes: &[NodeId], dir: &Path, settings: &[(&str, String)])
     let cluster: Vec<String> = nodes.iter().map(member).collect();
     let (id_text, http_addr) = (id_in_cluster(id).to_string(), format!("127.0.0.1:{}", 8000 + id));
     let (cluster, peer_addr, dir) = (cluster.join(","), peer_addr(id), dir.display().to_string());
-    let own = [
+    let node_settings = [
         ("node_id", id_text.as_str()),
         ("data_dir", &dir),
         ("http_addr", &http_addr),
         ("peer_addr", &peer_addr),
         ("initial_cluster", &cluster),
     ];
-    let flags =
-        Flags::from_pairs(own.into_iter().chain(settings.iter().map(|(key, value)| (*key, value.as_str()))));
+    let flags = ConfigFlags::from_pairs(
+        node_settings.into_iter().chain(settings.iter().map(|(key, value)| (*key, value.as_str()))),
+    );
     Config::load(&flags, None, []).expect("a valid configuration")
 }
 
 /// Opens the state store, retrying because sled releases its files only shortly after it is dropped.
 fn open_state(dir: &Path) -> StateStore {
-    const PATIENCE: Duration = Duration::from_secs(10);
-    let begin = Instant::now();
+    const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
+    let start = Instant::now();
     loop {
-        match StateStore::open(dir, StorageFormats::THIS) {
+        match StateStore::open(dir, StorageFormatRange::SUPPORTED) {
             Ok(store) => return store,
-            Err(error) => assert!(begin.elapsed() < PATIENCE, "cannot open the state store: {error}"),
+            Err(error) => assert!(start.elapsed() < OPEN_TIMEOUT, "cannot open the state store: {error}"),
         }
         std::thread::sleep(Duration::from_millis(5));
     }
 }
 
-async fn whole(response: Response<Body>) -> Answer {
+async fn buffer_response(response: Response<Body>) -> SimResponse {
     let status = response.status().as_u16();
     let body = response.into_body().collect().await.expect("read the response body").to_bytes();
-    Answer { status, body }
+    SimResponse { status, body }
 }

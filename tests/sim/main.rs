@@ -35,38 +35,38 @@ use std::sync::{Mutex, PoisonError};
 use std::thread;
 use std::time::Instant;
 
-use events::{Corruption, Kind};
-use planted_bug::PlantedBug;
+use events::{Corruption, FaultKind};
+use planted_bug::BugInjection;
 use tracing_subscriber::filter::Targets;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{fmt, registry};
 
 /// Small, because `cargo test` runs the simulation unoptimized.
-const SEEDS: u64 = 2;
+const DEFAULT_SEEDS: u64 = 2;
 
 /// Maximum violations printed per run. The first often causes many others.
-const PRINTED_VIOLATIONS: usize = 4;
+const MAX_PRINTED_VIOLATIONS: usize = 4;
 
 #[test]
 #[cfg_attr(not(tokio_unstable), ignore = "takes minutes unoptimized: tests/sim/run.sh")]
-fn clusters_keep_their_promises() {
-    if let Some(seed) = number("SEED") {
-        let wanted = std::env::var("RUST_LOG").unwrap_or_else(|_| "error,rs_registry=info".to_owned());
-        let wanted: Targets = wanted.parse().expect("a log filter");
+fn invariants_hold_under_faults() {
+    if let Some(seed) = env_number("SEED") {
+        let filter = std::env::var("RUST_LOG").unwrap_or_else(|_| "error,rs_registry=info".to_owned());
+        let filter: Targets = filter.parse().expect("a log filter");
         let lines = fmt::layer().without_time().with_ansi(false);
-        registry().with(wanted).with(lines).init();
-        let run = world::run(seed, PlantedBug::Nothing);
+        registry().with(filter).with(lines).init();
+        let run = world::run(seed, BugInjection::None);
         println!("{}", run.trace.join("\n"));
-        assert_eq!(run.broken, Vec::<String>::new(), "seed {seed}");
+        assert_eq!(run.violations, Vec::<String>::new(), "seed {seed}");
         return;
     }
-    let hours = number("SIM_HOURS").map(|hours| (hours * 3_600_000).div_ceil(world::RUN_MS));
-    let seeds = hours.or_else(|| number("SIM_SEEDS")).unwrap_or(SEEDS);
-    let begin = Instant::now();
-    let Results { failed, compared } = run_all(number("SIM_FIRST_SEED").unwrap_or(1), seeds);
+    let hours = env_number("SIM_HOURS").map(|hours| (hours * 3_600_000).div_ceil(world::RUN_MS));
+    let seeds = hours.or_else(|| env_number("SIM_SEEDS")).unwrap_or(DEFAULT_SEEDS);
+    let start = Instant::now();
+    let SeedResults { failed, compared } = run_all(env_number("SIM_FIRST_SEED").unwrap_or(1), seeds);
     let simulated_s = (seeds * world::RUN_MS) as f64 / 1000.0;
-    let per_minute = simulated_s / 60.0 / begin.elapsed().as_secs_f64();
+    let per_minute = simulated_s / 60.0 / start.elapsed().as_secs_f64();
     println!("simulation: {seeds} seeds, {simulated_s} simulated seconds, {per_minute:.2} hours a minute");
     println!("simulation: {compared} nodes had compared their state with another's at the end");
     assert_eq!(failed, Vec::<u64>::new(), "these seeds failed; rerun with SEED=<seed> to print a trace");
@@ -75,11 +75,11 @@ fn clusters_keep_their_promises() {
 
 #[test]
 #[cfg_attr(not(tokio_unstable), ignore = "deterministic only in the build of tests/sim/run.sh")]
-fn a_seed_is_the_same_run_again() {
-    let seed = number("SEED").unwrap_or(1);
-    let (first, second) = (world::run(seed, PlantedBug::Nothing), world::run(seed, PlantedBug::Nothing));
-    let differ = first.trace.iter().zip(&second.trace).find(|(first, second)| first != second);
-    assert_eq!(differ, None, "two runs of seed {seed} diverged");
+fn run_is_deterministic_for_a_seed() {
+    let seed = env_number("SEED").unwrap_or(1);
+    let (first, second) = (world::run(seed, BugInjection::None), world::run(seed, BugInjection::None));
+    let first_difference = first.trace.iter().zip(&second.trace).find(|(first, second)| first != second);
+    assert_eq!(first_difference, None, "two runs of seed {seed} diverged");
     assert_eq!(first.trace.len(), second.trace.len());
 }
 
@@ -88,12 +88,12 @@ fn a_seed_is_the_same_run_again() {
 #[cfg_attr(not(tokio_unstable), ignore = "takes minutes unoptimized: tests/sim/run.sh")]
 fn corruption_is_repaired_or_raises_an_alarm() {
     let (mut quarantines, mut restores, mut interventions) = (0, 0, 0);
-    let copied_state = [Kind::CorruptBeforeCatchUp(Corruption::State)];
+    let copied_state = [FaultKind::CorruptBeforeCatchUp(Corruption::State)];
     let runs =
         (1..=6).map(|seed| (seed, events::CORRUPTION)).chain((1..=3).map(|seed| (seed, &copied_state[..])));
     for (seed, kinds) in runs {
-        let run = world::run_with(seed, PlantedBug::Nothing, kinds);
-        assert_eq!(run.broken, Vec::<String>::new(), "seed {seed} with {kinds:?}");
+        let run = world::run_with(seed, BugInjection::None, kinds);
+        assert_eq!(run.violations, Vec::<String>::new(), "seed {seed} with {kinds:?}");
         quarantines += run.quarantines;
         restores += run.restores;
         interventions += run.interventions;
@@ -105,34 +105,37 @@ fn corruption_is_repaired_or_raises_an_alarm() {
 }
 
 #[derive(Default)]
-struct Results {
+struct SeedResults {
     failed: Vec<u64>,
     compared: usize,
 }
 
 /// Runs `count` consecutive seeds, one per CPU at a time.
-fn run_all(first: u64, count: u64) -> Results {
-    let (next, results) = (AtomicU64::new(first), Mutex::new(Results::default()));
+fn run_all(first: u64, count: u64) -> SeedResults {
+    let (next, results) = (AtomicU64::new(first), Mutex::new(SeedResults::default()));
     let run = || {
         while let Some(seed) = Some(next.fetch_add(1, Ordering::Relaxed)).filter(|seed| seed - first < count)
         {
             // A panic fails only its own seed.
-            let run = catch_unwind(|| world::run(seed, PlantedBug::Nothing));
+            let run = catch_unwind(|| world::run(seed, BugInjection::None));
             let mut results = results.lock().unwrap_or_else(PoisonError::into_inner);
             results.compared += run.as_ref().map_or(0, |run| run.compared);
-            let broken = run.map_or_else(|_| vec!["it panicked".to_owned()], |run| run.broken);
-            broken.iter().take(PRINTED_VIOLATIONS).for_each(|broken| println!("seed {seed}: {broken}"));
-            results.failed.extend((!broken.is_empty()).then_some(seed));
+            let violations = run.map_or_else(|_| vec!["it panicked".to_owned()], |run| run.violations);
+            violations
+                .iter()
+                .take(MAX_PRINTED_VIOLATIONS)
+                .for_each(|violations| println!("seed {seed}: {violations}"));
+            results.failed.extend((!violations.is_empty()).then_some(seed));
         }
     };
     thread::scope(|scope| {
-        let processors = thread::available_parallelism().map_or(1, NonZero::get);
-        (0..processors).for_each(|_| drop(scope.spawn(run)));
+        let cpus = thread::available_parallelism().map_or(1, NonZero::get);
+        (0..cpus).for_each(|_| drop(scope.spawn(run)));
     });
     results.into_inner().unwrap_or_else(PoisonError::into_inner)
 }
 
-fn number(variable: &str) -> Option<u64> {
+fn env_number(variable: &str) -> Option<u64> {
     let text = std::env::var(variable).ok()?;
     Some(text.parse().unwrap_or_else(|_| panic!("{variable}={text} is not a number")))
 }

@@ -1,56 +1,56 @@
 //! Bugs that can be injected into a run, to verify that the invariant checks detect them.
 
 #[cfg(feature = "planted-bugs")]
-use rs_registry::planted::{self, Bug};
+use rs_registry::planted::{self, InjectedBug};
 #[cfg(not(feature = "planted-bugs"))]
 use rs_registry::state_machine::StateMachine;
 
-use super::disk::Flaw;
+use super::disk::DiskBug;
 use super::wire::NodeId;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum PlantedBug {
-    Nothing,
+pub enum BugInjection {
+    None,
     /// A bug in every disk.
     #[cfg_attr(not(feature = "planted-bugs"), expect(dead_code, reason = "only with bugs of the program"))]
-    Disk(Flaw),
+    Disk(DiskBug),
     /// A server bug on every node.
     #[cfg(feature = "planted-bugs")]
-    Program(Bug),
+    AllNodes(InjectedBug),
     /// A server bug on one node.
     #[cfg(feature = "planted-bugs")]
-    ProgramOf(NodeId, Bug),
+    OneNode(NodeId, InjectedBug),
 }
 
-impl PlantedBug {
-    pub fn flaw(self) -> Option<Flaw> {
+impl BugInjection {
+    pub fn disk_bug(self) -> Option<DiskBug> {
         match self {
-            PlantedBug::Disk(flaw) => Some(flaw),
+            BugInjection::Disk(disk_bug) => Some(disk_bug),
             _ => None,
         }
     }
 
     /// The node whose state is allowed to diverge.
-    pub fn deviant(self) -> Option<NodeId> {
+    pub fn diverging_node(self) -> Option<NodeId> {
         match self {
             #[cfg(feature = "planted-bugs")]
-            PlantedBug::ProgramOf(node, _) => Some(node),
+            BugInjection::OneNode(node, _) => Some(node),
             _ => None,
         }
     }
 
     /// Activates `node`'s bug and wall clock on this thread. Call this before running that node.
     #[cfg_attr(not(feature = "planted-bugs"), expect(unused_variables, reason = "programs are as they are"))]
-    pub fn run_program_of(self, node: NodeId, clock_ms: i64) {
+    pub fn activate_for(self, node: NodeId, clock_ms: i64) {
         #[cfg(feature = "planted-bugs")]
-        planted::plant(self.bug_of(node), clock_ms);
+        planted::inject(self.bug_for(node), clock_ms);
     }
 
     #[cfg(feature = "planted-bugs")]
-    fn bug_of(self, node: NodeId) -> Option<Bug> {
+    fn bug_for(self, node: NodeId) -> Option<InjectedBug> {
         match self {
-            PlantedBug::Program(bug) => Some(bug),
-            PlantedBug::ProgramOf(of, bug) if of == node => Some(bug),
+            BugInjection::AllNodes(bug) => Some(bug),
+            BugInjection::OneNode(target, bug) if target == node => Some(bug),
             _ => None,
         }
     }

@@ -14,5 +14,5 @@ export SIM_SEEDS="${SIM_SEEDS:-100}"
 # The target directory is shared with the other suites, so that dependencies are compiled once.
 build=(--profile "${TEST_PROFILE:-quick}" --features planted-bugs --test sim)
 [ "${1:-}" != --no-run ] || exec cargo test "${build[@]}" --no-run
-[ -z "${SEED:-}" ] || set -- clusters_keep_their_promises "$@"
+[ -z "${SEED:-}" ] || set -- invariants_hold_under_faults "$@"
 run_tests "" "${build[@]}" -- --nocapture "$@"

@@ -13,7 +13,7 @@ use futures_util::Stream;
 use hyper_util::rt::TokioIo;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
-use rs_registry::raft::Connector;
+use rs_registry::raft::PeerConnector;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::mpsc;
 use tonic::transport::server::Connected;
@@ -23,19 +23,19 @@ use tonic::transport::{Channel, Endpoint, Error};
 pub type NodeId = u64;
 
 /// Added to the node IDs of the neighboring cluster, so 11 is its node 1.
-pub const NEIGHBOURS: NodeId = 10;
+pub const NEIGHBOR_ID_OFFSET: NodeId = 10;
 
 /// A cloneable handle to the network.
 #[derive(Clone)]
-pub struct Wire(Arc<Mutex<State>>);
+pub struct SimNetwork(Arc<Mutex<NetworkState>>);
 
-struct State {
+struct NetworkState {
     now_ms: u64,
     seed: u64,
-    slow_ms: u64,
+    extra_latency_ms: u64,
     cut: BTreeSet<(NodeId, NodeId)>,
     listeners: Vec<(NodeId, mpsc::UnboundedSender<SimStream>)>,
-    powerless: BTreeSet<NodeId>,
+    powered_off: BTreeSet<NodeId>,
     /// Pairs of nodes whose addresses are swapped.
     swapped: Vec<(NodeId, NodeId)>,
     pipes: Vec<Arc<Pipe>>,
@@ -45,41 +45,41 @@ struct State {
 struct Pipe {
     from: NodeId,
     to: NodeId,
-    flow: Mutex<Flow>,
+    state: Mutex<PipeState>,
 }
 
 #[derive(Default)]
-struct Flow {
+struct PipeState {
     in_transit: VecDeque<(u64, Bytes)>,
     arrived: VecDeque<Bytes>,
     /// How the sender closed. The reader sees it (`delivered_close`) only after all sent data has arrived.
-    ended: Option<End>,
-    delivered_end: Option<End>,
+    closed: Option<CloseKind>,
+    delivered_close: Option<CloseKind>,
     reader: Option<Waker>,
-    abandoned: bool,
+    reader_dropped: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum End {
+enum CloseKind {
     Closed,
     Reset,
 }
 
-impl Wire {
+impl SimNetwork {
     pub fn new(seed: u64) -> Self {
-        Self(Arc::new(Mutex::new(State {
+        Self(Arc::new(Mutex::new(NetworkState {
             now_ms: 0,
             seed,
-            slow_ms: 0,
+            extra_latency_ms: 0,
             cut: BTreeSet::new(),
             listeners: Vec::new(),
-            powerless: BTreeSet::new(),
+            powered_off: BTreeSet::new(),
             swapped: Vec::new(),
             pipes: Vec::new(),
         })))
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, NetworkState> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -90,7 +90,7 @@ impl Wire {
 
     /// Adds up to `by_ms` of latency to every link.
     pub fn slow_down(&self, by_ms: u64) {
-        self.state().slow_ms = by_ms;
+        self.state().extra_latency_ms = by_ms;
     }
 
     /// Cuts one direction of a link, for both existing and new connections.
@@ -106,23 +106,23 @@ impl Wire {
     pub fn swap(&self, one: NodeId, other: NodeId) {
         let mut state = self.state();
         state.swapped.push((one, other));
-        state.end_pipes(one, End::Reset);
-        state.end_pipes(other, End::Reset);
+        state.close_pipes(one, CloseKind::Reset);
+        state.close_pipes(other, CloseKind::Reset);
     }
 
     /// Undoes [`SimNetwork::swap`].
     pub fn swap_back(&self, one: NodeId, other: NodeId) {
         let mut state = self.state();
         state.swapped.retain(|swapped| *swapped != (one, other));
-        state.end_pipes(one, End::Reset);
-        state.end_pipes(other, End::Reset);
+        state.close_pipes(one, CloseKind::Reset);
+        state.close_pipes(other, CloseKind::Reset);
     }
 
     /// Returns the stream of a node's incoming connections.
     pub fn listen(&self, node: NodeId) -> impl Stream<Item = io::Result<SimStream>> + Send + 'static {
         let (sender, receiver) = mpsc::unbounded_channel();
         let mut state = self.state();
-        state.powerless.remove(&node);
+        state.powered_off.remove(&node);
         state.listeners.retain(|(id, _)| *id != node);
         state.listeners.push((node, sender));
         futures_util::stream::unfold(receiver, async |mut receiver| {
@@ -131,75 +131,76 @@ impl Wire {
     }
 
     /// Closes a killed process's connections, as its kernel would.
-    pub fn killed(&self, node: NodeId) {
+    pub fn close_connections(&self, node: NodeId) {
         let mut state = self.state();
         state.listeners.retain(|(id, _)| *id != node);
-        state.end_pipes(node, End::Closed);
+        state.close_pipes(node, CloseKind::Closed);
     }
 
     /// Disconnects a node that lost power. Its peers see their connections reset only once it is back.
-    pub fn powerless(&self, node: NodeId) {
+    pub fn power_off(&self, node: NodeId) {
         let mut state = self.state();
         state.listeners.retain(|(id, _)| *id != node);
-        state.powerless.insert(node);
+        state.powered_off.insert(node);
         for pipe in state.pipes.iter().filter(|pipe| pipe.from == node) {
-            pipe.flow().in_transit.clear();
+            pipe.state().in_transit.clear();
         }
     }
 
-    pub fn powered(&self, node: NodeId) {
+    pub fn power_on(&self, node: NodeId) {
         let mut state = self.state();
-        state.powerless.remove(&node);
-        state.end_pipes(node, End::Reset);
+        state.powered_off.remove(&node);
+        state.close_pipes(node, CloseKind::Reset);
     }
 
     /// Delivers all data that is due.
     pub fn deliver(&self, now_ms: u64) {
         let mut state = self.state();
         state.now_ms = now_ms;
-        let State { pipes, cut, powerless, .. } = &mut *state;
+        let NetworkState { pipes, cut, powered_off, .. } = &mut *state;
         for pipe in pipes.iter() {
             let open = !cut.contains(&(pipe.from, pipe.to))
-                && !powerless.contains(&pipe.from)
-                && !powerless.contains(&pipe.to);
+                && !powered_off.contains(&pipe.from)
+                && !powered_off.contains(&pipe.to);
             if open {
-                pipe.flow().deliver(now_ms);
+                pipe.state().deliver(now_ms);
             }
         }
         pipes.retain(|pipe| Arc::strong_count(pipe) > 1);
     }
 
     /// Connects to the node at `address_of`'s address. Fails with connection refused if it is not listening.
-    async fn connect(&self, from: NodeId, at: NodeId) -> io::Result<SimStream> {
-        let to = self.state().node_at(at);
-        let around = 2 * self.latency_ms(from, to);
-        tokio::time::sleep(Duration::from_millis(around)).await;
-        while self.state().is_apart(from, to) {
+    async fn connect(&self, from: NodeId, address_of: NodeId) -> io::Result<SimStream> {
+        let to = self.state().node_at(address_of);
+        let round_trip_ms = 2 * self.latency_ms(from, to);
+        tokio::time::sleep(Duration::from_millis(round_trip_ms)).await;
+        while self.state().is_unreachable(from, to) {
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
         let mut state = self.state();
-        let there = Arc::new(Pipe { from, to, flow: Mutex::default() });
-        let back = Arc::new(Pipe { from: to, to: from, flow: Mutex::default() });
-        let end = |reads: &Arc<Pipe>, writes: &Arc<Pipe>| SimStream {
+        let outbound = Arc::new(Pipe { from, to, state: Mutex::default() });
+        let inbound = Arc::new(Pipe { from: to, to: from, state: Mutex::default() });
+        let stream = |reads: &Arc<Pipe>, writes: &Arc<Pipe>| SimStream {
             reads: reads.clone(),
             writes: writes.clone(),
-            wire: self.clone(),
+            network: self.clone(),
         };
         let listener = state.listeners.iter().find(|(id, _)| *id == to);
-        let accepted = listener.is_some_and(|(_, listener)| listener.send(end(&there, &back)).is_ok());
+        let accepted =
+            listener.is_some_and(|(_, listener)| listener.send(stream(&outbound, &inbound)).is_ok());
         if !accepted {
             return Err(io::ErrorKind::ConnectionRefused.into());
         }
-        state.pipes.extend([there.clone(), back.clone()]);
-        Ok(end(&back, &there))
+        state.pipes.extend([outbound.clone(), inbound.clone()]);
+        Ok(stream(&inbound, &outbound))
     }
 }
 
-impl State {
+impl NetworkState {
     /// The latency is constant within a millisecond, so it does not depend on the order of sends.
     fn latency_ms(&self, from: NodeId, to: NodeId) -> u64 {
-        let moment = (self.now_ms << 16) ^ (from << 8) ^ to;
-        StdRng::seed_from_u64(self.seed ^ moment).random_range(1..=3 + self.slow_ms)
+        let link_seed = (self.now_ms << 16) ^ (from << 8) ^ to;
+        StdRng::seed_from_u64(self.seed ^ link_seed).random_range(1..=3 + self.extra_latency_ms)
     }
 
     /// Resolves a node's address to the node that currently holds it.
@@ -211,37 +212,37 @@ impl State {
         })
     }
 
-    fn is_apart(&self, from: NodeId, to: NodeId) -> bool {
-        self.cut.contains(&(from, to)) || self.cut.contains(&(to, from)) || self.powerless.contains(&to)
+    fn is_unreachable(&self, from: NodeId, to: NodeId) -> bool {
+        self.cut.contains(&(from, to)) || self.cut.contains(&(to, from)) || self.powered_off.contains(&to)
     }
 
-    fn end_pipes(&mut self, node: NodeId, end: End) {
+    fn close_pipes(&mut self, node: NodeId, kind: CloseKind) {
         for pipe in self.pipes.iter().filter(|pipe| pipe.from == node || pipe.to == node) {
-            let mut flow = pipe.flow();
-            if end == End::Reset {
-                flow.in_transit.clear();
+            let mut pipe_state = pipe.state();
+            if kind == CloseKind::Reset {
+                pipe_state.in_transit.clear();
             }
-            flow.ended.get_or_insert(end);
+            pipe_state.closed.get_or_insert(kind);
         }
     }
 }
 
 impl Pipe {
-    fn flow(&self) -> MutexGuard<'_, Flow> {
-        self.flow.lock().unwrap_or_else(PoisonError::into_inner)
+    fn state(&self) -> MutexGuard<'_, PipeState> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Flow {
+impl PipeState {
     fn deliver(&mut self, now_ms: u64) {
         let due = self.in_transit.partition_point(|(due_ms, _)| *due_ms <= now_ms);
-        let mut moved = due > 0;
+        let mut progressed = due > 0;
         self.arrived.extend(self.in_transit.drain(..due).map(|(_, bytes)| bytes));
-        if self.in_transit.is_empty() && self.delivered_end != self.ended {
-            self.delivered_end = self.ended;
-            moved = true;
+        if self.in_transit.is_empty() && self.delivered_close != self.closed {
+            self.delivered_close = self.closed;
+            progressed = true;
         }
-        if moved && let Some(reader) = self.reader.take() {
+        if progressed && let Some(reader) = self.reader.take() {
             reader.wake();
         }
     }
@@ -251,13 +252,13 @@ impl Flow {
 pub struct SimStream {
     reads: Arc<Pipe>,
     writes: Arc<Pipe>,
-    wire: Wire,
+    network: SimNetwork,
 }
 
 impl Drop for SimStream {
     fn drop(&mut self) {
-        self.writes.flow().ended.get_or_insert(End::Closed);
-        self.reads.flow().abandoned = true;
+        self.writes.state().closed.get_or_insert(CloseKind::Closed);
+        self.reads.state().reader_dropped = true;
     }
 }
 
@@ -268,22 +269,22 @@ impl Connected for SimStream {
 }
 
 impl AsyncRead for SimStream {
-    fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        let mut flow = self.reads.flow();
-        if let Some(bytes) = flow.arrived.front_mut() {
-            let taken = bytes.len().min(into.remaining());
-            into.put_slice(&bytes[..taken]);
-            bytes.advance(taken);
+    fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        let mut state = self.reads.state();
+        if let Some(bytes) = state.arrived.front_mut() {
+            let len = bytes.len().min(buf.remaining());
+            buf.put_slice(&bytes[..len]);
+            bytes.advance(len);
             if bytes.is_empty() {
-                flow.arrived.pop_front();
+                state.arrived.pop_front();
             }
             return Poll::Ready(Ok(()));
         }
-        match flow.delivered_end {
-            Some(End::Closed) => Poll::Ready(Ok(())),
-            Some(End::Reset) => Poll::Ready(Err(io::ErrorKind::ConnectionReset.into())),
+        match state.delivered_close {
+            Some(CloseKind::Closed) => Poll::Ready(Ok(())),
+            Some(CloseKind::Reset) => Poll::Ready(Err(io::ErrorKind::ConnectionReset.into())),
             None => {
-                flow.reader = Some(cx.waker().clone());
+                state.reader = Some(cx.waker().clone());
                 Poll::Pending
             }
         }
@@ -292,14 +293,14 @@ impl AsyncRead for SimStream {
 
 impl AsyncWrite for SimStream {
     fn poll_write(self: Pin<&mut Self>, _: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        let state = self.wire.state();
+        let state = self.network.state();
         let due_ms = state.now_ms + state.latency_ms(self.writes.from, self.writes.to);
-        let mut flow = self.writes.flow();
-        if flow.delivered_end.is_some() || flow.abandoned {
+        let mut pipe_state = self.writes.state();
+        if pipe_state.delivered_close.is_some() || pipe_state.reader_dropped {
             return Poll::Ready(Err(io::ErrorKind::BrokenPipe.into()));
         }
-        let last_ms = flow.in_transit.back().map_or(0, |(due_ms, _)| *due_ms);
-        flow.in_transit.push_back((due_ms.max(last_ms), Bytes::copy_from_slice(bytes)));
+        let last_ms = pipe_state.in_transit.back().map_or(0, |(due_ms, _)| *due_ms);
+        pipe_state.in_transit.push_back((due_ms.max(last_ms), Bytes::copy_from_slice(bytes)));
         Poll::Ready(Ok(bytes.len()))
     }
 
@@ -308,14 +309,14 @@ impl AsyncWrite for SimStream {
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.writes.flow().ended.get_or_insert(End::Closed);
+        self.writes.state().closed.get_or_insert(CloseKind::Closed);
         Poll::Ready(Ok(()))
     }
 }
 
 /// Opens one node's outgoing connections.
 pub struct SimConnector {
-    pub wire: Wire,
+    pub network: SimNetwork,
     pub from: NodeId,
 }
 
@@ -327,7 +328,7 @@ impl std::fmt::Debug for SimConnector {
 
 /// A node's ID within its own cluster.
 pub fn id_in_cluster(node: NodeId) -> NodeId {
-    if node > NEIGHBOURS { node - NEIGHBOURS } else { node }
+    if node > NEIGHBOR_ID_OFFSET { node - NEIGHBOR_ID_OFFSET } else { node }
 }
 
 /// The peer address of a node, which [`SimConnector`] resolves.
@@ -336,13 +337,13 @@ pub fn peer_addr(node: NodeId) -> String {
 }
 
 #[tonic::async_trait]
-impl Connector for SimConnector {
+impl PeerConnector for SimConnector {
     async fn connect(&self, endpoint: Endpoint) -> Result<Channel, Error> {
-        let (wire, from) = (self.wire.clone(), self.from);
+        let (network, from) = (self.network.clone(), self.from);
         let to = endpoint.uri().port_u16().map_or(0, |port| NodeId::from(port) - 9000);
         let connector = tower::service_fn(move |_| {
-            let wire = wire.clone();
-            async move { wire.connect(from, to).await.map(TokioIo::new) }
+            let network = network.clone();
+            async move { network.connect(from, to).await.map(TokioIo::new) }
         });
         endpoint.connect_with_connector(connector).await
     }

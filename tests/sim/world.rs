@@ -11,40 +11,40 @@ use rs_registry_support::runtime::simulate;
 use tokio::runtime::Runtime;
 use tokio::sync::{mpsc, oneshot};
 
-use super::client::{Access, Client, SentRequest};
-use super::committed::Committed;
-use super::events::{self, Kind};
-use super::faults::Faults;
-use super::host::{Answer, Host, Socket};
+use super::client::{ClientContext, ClientRequest, SimClient};
+use super::committed::CommittedLog;
+use super::events::{self, FaultKind};
+use super::faults::FaultInjector;
+use super::host::{SimHost, SimResponse, SimSocket};
 use super::paused_runtime::paused_runtime;
-use super::planted_bug::PlantedBug;
-use super::rules::{Rules, STEADY, UNNOTICED};
-use super::wire::{NEIGHBOURS, NodeId, Wire};
+use super::planted_bug::BugInjection;
+use super::rules::{InvariantChecker, LATE_DISCONNECT_PREFIX, STEADY_PREFIX};
+use super::wire::{NEIGHBOR_ID_OFFSET, NodeId, SimNetwork};
 
-const THREE: &[NodeId] = &[1, 2, 3];
+const THREE_NODES: &[NodeId] = &[1, 2, 3];
 /// A single node cannot rely on missed peer messages to detect that it was paused.
-const ONE: &[NodeId] = &[1];
+const SINGLE_NODE: &[NodeId] = &[1];
 /// A second cluster, which must stay separate from the first.
-const THREE_NEIGHBOURS: &[NodeId] = &[NEIGHBOURS + 1, NEIGHBOURS + 2, NEIGHBOURS + 3];
+const NEIGHBOR_NODES: &[NodeId] = &[NEIGHBOR_ID_OFFSET + 1, NEIGHBOR_ID_OFFSET + 2, NEIGHBOR_ID_OFFSET + 3];
 /// A node that an operator adds and removes.
-const JOINS: NodeId = 4;
+const JOINING_NODE: NodeId = 4;
 /// The operator starts no membership changes after this time.
 const LAST_CHANGE_MS: u64 = 80_000;
 /// The number of clients that fill the log, so that it is purged every second or two.
 const WRITERS: usize = 2;
 /// The network ID shared by all clients.
-const CLIENTS: NodeId = 0;
+const CLIENT_NETWORK_ID: NodeId = 0;
 /// The simulated duration of a run.
 pub const RUN_MS: u64 = 120_000;
 /// Time allowed for all nodes to converge at the end of a run.
-const SETTLE_MS: u64 = 1000;
+const CONVERGENCE_TIMEOUT_MS: u64 = 1000;
 /// Interval between invariant checks.
-const CHECK_EVERY_MS: u64 = 10;
+const CHECK_INTERVAL_MS: u64 = 10;
 /// Maximum time that self-preservation holds a dead instance.
-const LONGEST_HOLD_MS: u64 = 15_000;
+const MAX_HOLD_MS: u64 = 15_000;
 
-pub struct Run {
-    pub broken: Vec<String>,
+pub struct RunResult {
+    pub violations: Vec<String>,
     pub trace: Vec<String>,
     /// The number of nodes that had compared their state with a peer by the end of the run.
     pub compared: usize,
@@ -61,157 +61,165 @@ pub struct Run {
 
 struct World {
     now_ms: Arc<AtomicU64>,
-    wire: Wire,
-    cluster: Cluster,
-    neighbours: Option<Cluster>,
+    network: SimNetwork,
+    cluster: SimCluster,
+    neighbor: Option<SimCluster>,
     clients: Runtime,
     client_network: ClientNetwork,
-    faults: Faults,
+    faults: FaultInjector,
 }
 
 /// A cluster's nodes and their invariant checks.
-struct Cluster {
-    hosts: Vec<Host>,
-    rules: Rules,
-    committed: Committed,
+struct SimCluster {
+    hosts: Vec<SimHost>,
+    checker: InvariantChecker,
+    committed: CommittedLog,
 }
 
 /// Carries requests and responses between clients and nodes.
 struct ClientNetwork {
-    outbox: mpsc::UnboundedReceiver<SentRequest>,
-    in_transit: BTreeMap<(u64, u64), Message>,
-    posted: u64,
-    served: Vec<Served>,
+    outbox: mpsc::UnboundedReceiver<ClientRequest>,
+    in_transit: BTreeMap<(u64, u64), ClientMessage>,
+    next_seq: u64,
+    in_flight: Vec<InFlightRequest>,
 }
 
-struct Served {
-    socket: Arc<Socket>,
+struct InFlightRequest {
+    socket: Arc<SimSocket>,
     /// Receives the node's response.
-    answered: oneshot::Receiver<Answer>,
+    response_rx: oneshot::Receiver<SimResponse>,
     /// Forwards the response to the client.
-    reply: oneshot::Sender<Answer>,
-    noticed_after_ms: u64,
+    reply: oneshot::Sender<SimResponse>,
+    disconnect_delay_ms: u64,
     /// When the client abandoned the request.
-    given_up_ms: Option<u64>,
+    abandoned_ms: Option<u64>,
 }
 
-enum Message {
-    Request(Box<SentRequest>),
-    Answer(Answer, oneshot::Sender<Answer>),
+enum ClientMessage {
+    Request(Box<ClientRequest>),
+    Response(SimResponse, oneshot::Sender<SimResponse>),
 }
 
 /// Runs a seed to completion, or until an invariant is violated.
-pub fn run(seed: u64, bug: PlantedBug) -> Run {
-    let kinds = if bug == PlantedBug::Nothing { events::wanted() } else { events::usual() };
+pub fn run(seed: u64, bug: BugInjection) -> RunResult {
+    let kinds = if bug == BugInjection::None { events::selected() } else { events::for_injected_bugs() };
     run_with(seed, bug, &kinds)
 }
 
 /// Like [`run`], but injects only the given kinds of faults.
-pub fn run_with(seed: u64, bug: PlantedBug, kinds: &[Kind]) -> Run {
+pub fn run_with(seed: u64, bug: BugInjection, kinds: &[FaultKind]) -> RunResult {
     simulate(seed);
     let mut rng = StdRng::seed_from_u64(seed);
-    let nodes = if rng.random_bool(0.2) { ONE } else { THREE };
+    let nodes = if rng.random_bool(0.2) { SINGLE_NODE } else { THREE_NODES };
     let self_preservation = rng.random_bool(0.3);
-    let hold_ms = if self_preservation { LONGEST_HOLD_MS } else { 0 };
-    let rules = Rules::new(hold_ms, bug.deviant());
-    let wire = Wire::new(rng.random());
+    let hold_ms = if self_preservation { MAX_HOLD_MS } else { 0 };
+    let checker = InvariantChecker::new(hold_ms, bug.diverging_node());
+    let network = SimNetwork::new(rng.random());
     let (outbox, received) = mpsc::unbounded_channel();
     let now_ms = Arc::new(AtomicU64::new(0));
-    let lure = Arc::new(AtomicU64::new(0));
-    let access = Access {
+    let paused_node = Arc::new(AtomicU64::new(0));
+    let context = ClientContext {
         nodes: nodes.to_vec(),
         outbox,
         now_ms: now_ms.clone(),
-        lure: lure.clone(),
-        rules: rules.clone(),
+        paused_node: paused_node.clone(),
+        checker: checker.clone(),
     };
-    let faults = Faults::new(rng.random(), RUN_MS, wire.clone(), rules.clone(), lure, kinds);
-    let mut founded = |nodes, settings: &[_], rules| Cluster {
-        hosts: hosts(nodes, settings, bug, &wire, &mut rng),
-        rules,
-        committed: Committed::default(),
+    let faults =
+        FaultInjector::new(rng.random(), RUN_MS, network.clone(), checker.clone(), paused_node, kinds);
+    let mut new_cluster = |nodes, settings: &[_], checker| SimCluster {
+        hosts: hosts(nodes, settings, bug, &network, &mut rng),
+        checker,
+        committed: CommittedLog::default(),
     };
-    let short_log = faults.has(|kind| matches!(kind, Kind::PauseAcrossPurge(_) | Kind::Corrupt(..)));
+    let short_log =
+        faults.includes(|kind| matches!(kind, FaultKind::PauseAcrossPurge(_) | FaultKind::Corrupt(..)));
     let settings = settings(self_preservation, short_log);
-    let mut cluster = founded(nodes, &settings, rules.clone());
-    let neighbours = (nodes == THREE && faults.has(|kind| kind == Kind::SwapClusters))
-        .then(|| founded(THREE_NEIGHBOURS, &settings, Rules::new(hold_ms, None)));
-    let clients = clients(&access, &mut rng);
-    if let Some(neighbours) = &neighbours {
-        let access =
-            Access { nodes: THREE_NEIGHBOURS.to_vec(), rules: neighbours.rules.clone(), ..access.clone() };
-        clients.spawn(Client::new("neighbour", &access, rng.random()).renew_forever());
+    let mut cluster = new_cluster(nodes, &settings, checker.clone());
+    let neighbor = (nodes == THREE_NODES && faults.includes(|kind| kind == FaultKind::SwapClusters))
+        .then(|| new_cluster(NEIGHBOR_NODES, &settings, InvariantChecker::new(hold_ms, None)));
+    let clients = clients(&context, &mut rng);
+    if let Some(neighbor) = &neighbor {
+        let context = ClientContext {
+            nodes: NEIGHBOR_NODES.to_vec(),
+            checker: neighbor.checker.clone(),
+            ..context.clone()
+        };
+        clients.spawn(SimClient::new("neighbour", &context, rng.random()).renew_forever());
     }
-    if nodes == THREE && faults.has(|kind| kind == Kind::AbandonedMemberChange) {
+    if nodes == THREE_NODES && faults.includes(|kind| kind == FaultKind::AbandonedMemberChange) {
         let settings = [settings.as_slice(), &[("join", "true".to_owned())]].concat();
-        let known = [nodes, &[JOINS]].concat();
-        cluster.hosts.push(Host::new(JOINS, &known, &wire, rng.random(), bug, &settings));
-        let operator = Client::new("operator", &access, rng.random());
-        clients.spawn(operator.change_members(JOINS, LAST_CHANGE_MS));
+        let members = [nodes, &[JOINING_NODE]].concat();
+        cluster.hosts.push(SimHost::new(JOINING_NODE, &members, &network, rng.random(), bug, &settings));
+        let operator = SimClient::new("operator", &context, rng.random());
+        clients.spawn(operator.change_members(JOINING_NODE, LAST_CHANGE_MS));
     }
     if short_log {
-        for place in 0..WRITERS {
-            clients
-                .spawn(Client::new(&format!("writer-{place}"), &access, rng.random()).register_repeatedly());
+        for index in 0..WRITERS {
+            clients.spawn(
+                SimClient::new(&format!("writer-{index}"), &context, rng.random()).register_repeatedly(),
+            );
         }
     }
-    if faults.has(|kind| matches!(kind, Kind::EmptyDisk(_) | Kind::OldDisk(_))) {
-        clients.spawn(Client::new("reader", &access, rng.random()).read_all_instances());
+    if faults.includes(|kind| matches!(kind, FaultKind::EmptyDisk(_) | FaultKind::StaleDisk(_))) {
+        clients.spawn(SimClient::new("reader", &context, rng.random()).read_all_instances());
     }
     let client_network =
-        ClientNetwork { outbox: received, in_transit: BTreeMap::new(), posted: 0, served: Vec::new() };
-    let mut world = World { now_ms, wire, cluster, neighbours, clients, client_network, faults };
+        ClientNetwork { outbox: received, in_transit: BTreeMap::new(), next_seq: 0, in_flight: Vec::new() };
+    let mut world = World { now_ms, network, cluster, neighbor, clients, client_network, faults };
     world.run();
-    let (mut broken, trace) = rules.report();
-    if let Some(neighbours) = &world.neighbours {
-        let (theirs, _) = neighbours.rules.report();
-        broken.extend(theirs.into_iter().map(|broken| format!("the other cluster: {broken}")));
+    let (mut violations, trace) = checker.report();
+    if let Some(neighbor) = &world.neighbor {
+        let (neighbor_violations, _) = neighbor.checker.report();
+        violations.extend(
+            neighbor_violations.into_iter().map(|violations| format!("the other cluster: {violations}")),
+        );
     }
     let hosts = &world.cluster.hosts;
     let compared = hosts.iter().filter(|host| host.compared_index() > 0).count();
-    let stopped = hosts.iter().filter(|host| host.deviation().is_some()).map(|host| host.id).collect();
+    let stopped = hosts.iter().filter(|host| host.divergence().is_some()).map(|host| host.id).collect();
     let quarantines = hosts.iter().map(|host| host.quarantines).sum();
     let restores = hosts.iter().map(|host| host.restores).sum();
     let interventions = world.faults.corrupter.interventions;
-    Run { broken, trace, compared, stopped, quarantines, restores, interventions }
+    RunResult { violations, trace, compared, stopped, quarantines, restores, interventions }
 }
 
 /// Settings for all nodes, tuned to create and install snapshots often. With `short_log`, nodes snapshot
 /// every 100 entries and purge the whole log.
 fn settings(self_preservation: bool, short_log: bool) -> Vec<(&'static str, String)> {
-    let (entries, kept) = if short_log { (100, 0) } else { (200, 50) };
+    let (entries, retained_entries) = if short_log { (100, 0) } else { (200, 50) };
     vec![
         ("self_preservation", self_preservation.to_string()),
-        ("self_preservation_longest_hold_ms", LONGEST_HOLD_MS.to_string()),
+        ("self_preservation_longest_hold_ms", MAX_HOLD_MS.to_string()),
         ("snapshot_entries", entries.to_string()),
-        ("snapshot_keep_entries", kept.to_string()),
+        ("snapshot_keep_entries", retained_entries.to_string()),
     ]
 }
 
 fn hosts(
     nodes: &[NodeId],
     settings: &[(&'static str, String)],
-    bug: PlantedBug,
-    wire: &Wire,
+    bug: BugInjection,
+    network: &SimNetwork,
     rng: &mut StdRng,
-) -> Vec<Host> {
-    nodes.iter().map(|id| Host::new(*id, nodes, wire, rng.random(), bug, settings)).collect()
+) -> Vec<SimHost> {
+    nodes.iter().map(|id| SimHost::new(*id, nodes, network, rng.random(), bug, settings)).collect()
 }
 
-fn clients(access: &Access, rng: &mut StdRng) -> Runtime {
+fn clients(context: &ClientContext, rng: &mut StdRng) -> Runtime {
     let runtime = paused_runtime(rng.random());
-    let mut client = |id: &str| Client::new(id, access, rng.random());
-    for place in 0..4 {
-        runtime.spawn(client(&format!("{STEADY}-{place}")).renew_forever());
-        runtime.spawn(client(&format!("crashing-{place}")).crash_sometimes());
-        runtime.spawn(client(&format!("news-{place}")).say_news());
-        runtime.spawn(client(&format!("{UNNOTICED}-{place}")).say_news());
+    let mut client = |id: &str| SimClient::new(id, context, rng.random());
+    for index in 0..4 {
+        runtime.spawn(client(&format!("{STEADY_PREFIX}-{index}")).renew_forever());
+        runtime.spawn(client(&format!("crashing-{index}")).crash_sometimes());
+        runtime.spawn(client(&format!("news-{index}")).update_repeatedly());
+        runtime.spawn(client(&format!("{LATE_DISCONNECT_PREFIX}-{index}")).update_repeatedly());
     }
-    for place in 0..2 {
-        runtime.spawn(client(&format!("last-moment-{place}")).renew_at_the_last_moment());
-        runtime.spawn(client(&format!("canceller-{place}")).cancel_sometimes());
-        runtime.spawn(client(&format!("counter-{place}")).count());
-        runtime.spawn(client(&format!("counter-{place}")).read_linearizable());
+    for index in 0..2 {
+        runtime.spawn(client(&format!("last-moment-{index}")).renew_near_expiry());
+        runtime.spawn(client(&format!("canceller-{index}")).cancel_sometimes());
+        runtime.spawn(client(&format!("counter-{index}")).increment_counter());
+        runtime.spawn(client(&format!("counter-{index}")).read_linearizable());
     }
     runtime.spawn(client("overridden").override_status());
     runtime
@@ -220,36 +228,36 @@ fn clients(access: &Access, rng: &mut StdRng) -> Runtime {
 impl World {
     fn run(&mut self) {
         for cluster in self.clusters() {
-            cluster.hosts.iter_mut().for_each(Host::start);
+            cluster.hosts.iter_mut().for_each(SimHost::start);
         }
         for now_ms in 1..=RUN_MS {
             self.step(now_ms);
-            if now_ms % CHECK_EVERY_MS == 0 {
+            if now_ms % CHECK_INTERVAL_MS == 0 {
                 for cluster in self.clusters() {
-                    cluster.rules.check(now_ms, &cluster.hosts);
+                    cluster.checker.check(now_ms, &cluster.hosts);
                 }
-                if self.clusters().any(|cluster| cluster.rules.are_broken()) {
+                if self.clusters().any(|cluster| cluster.checker.has_violations()) {
                     return;
                 }
             }
         }
         self.settle();
         for cluster in self.clusters() {
-            cluster.rules.check_at_the_end(&cluster.hosts);
+            cluster.checker.check_final(&cluster.hosts);
         }
     }
 
-    fn clusters(&mut self) -> impl Iterator<Item = &mut Cluster> {
-        [&mut self.cluster].into_iter().chain(&mut self.neighbours)
+    fn clusters(&mut self) -> impl Iterator<Item = &mut SimCluster> {
+        [&mut self.cluster].into_iter().chain(&mut self.neighbor)
     }
 
     /// Lets the nodes converge while the clients are paused.
     fn settle(&mut self) {
-        for now_ms in RUN_MS + 1..RUN_MS + SETTLE_MS {
-            if self.clusters().all(|cluster| cluster.rules.have_one_state(&cluster.hosts)) {
+        for now_ms in RUN_MS + 1..RUN_MS + CONVERGENCE_TIMEOUT_MS {
+            if self.clusters().all(|cluster| cluster.checker.have_converged(&cluster.hosts)) {
                 return;
             }
-            self.wire.deliver(now_ms);
+            self.network.deliver(now_ms);
             for cluster in self.clusters() {
                 cluster.hosts.iter_mut().for_each(|host| host.step(now_ms));
             }
@@ -259,80 +267,89 @@ impl World {
     fn step(&mut self, now_ms: u64) {
         self.now_ms.store(now_ms, Ordering::Relaxed);
         self.faults.step(now_ms, &mut self.cluster.hosts);
-        let calm_since_ms = self.faults.calm_since_ms();
-        self.wire.deliver(now_ms);
-        let Self { client_network, cluster, neighbours, .. } = self;
+        let calm_since_ms = self.faults.fault_free_since_ms();
+        self.network.deliver(now_ms);
+        let Self { client_network, cluster, neighbor, .. } = self;
         client_network
-            .deliver(now_ms, || cluster.hosts.iter().chain(neighbours.iter().flat_map(|it| &it.hosts)));
+            .deliver(now_ms, || cluster.hosts.iter().chain(neighbor.iter().flat_map(|it| &it.hosts)));
         for cluster in self.clusters() {
-            cluster.rules.set_time(now_ms, calm_since_ms);
+            cluster.checker.set_time(now_ms, calm_since_ms);
             cluster.step(now_ms);
         }
         self.clients.block_on(async { tokio::time::sleep(Duration::from_millis(1)).await });
-        self.client_network.collect(now_ms, &self.wire);
+        self.client_network.collect(now_ms, &self.network);
     }
 }
 
-impl Cluster {
+impl SimCluster {
     fn step(&mut self, now_ms: u64) {
         for host in &mut self.hosts {
-            if host.id == JOINS && self.rules.has_left(JOINS) {
+            if host.id == JOINING_NODE && self.checker.was_removed(JOINING_NODE) {
                 host.retire();
             }
             host.step(now_ms);
         }
-        self.committed.check(now_ms, &self.hosts, &self.rules);
+        self.committed.check(now_ms, &self.hosts, &self.checker);
     }
 }
 
 impl ClientNetwork {
-    fn deliver<'h, I: Iterator<Item = &'h Host>>(&mut self, now_ms: u64, hosts: impl Fn() -> I) {
+    fn deliver<'h, I: Iterator<Item = &'h SimHost>>(&mut self, now_ms: u64, hosts: impl Fn() -> I) {
         while let Some(due) = self.in_transit.first_entry().filter(|first| first.key().0 <= now_ms) {
             match due.remove() {
-                Message::Answer(answer, reply) => drop(reply.send(answer)),
-                Message::Request(sent) => {
-                    let SentRequest { to, request, reply, noticed_after_ms } = *sent;
+                ClientMessage::Response(response, reply) => drop(reply.send(response)),
+                ClientMessage::Request(sent) => {
+                    let ClientRequest { to, request, reply, disconnect_delay_ms } = *sent;
                     let Some(host) = hosts().find(|host| host.id == to) else {
                         continue;
                     };
-                    let (answer, answered) = oneshot::channel();
-                    let socket = Arc::<Socket>::default();
-                    host.serve(request, socket.clone(), answer);
-                    let given_up_ms = None;
-                    self.served.push(Served { socket, answered, reply, noticed_after_ms, given_up_ms });
+                    let (response, response_rx) = oneshot::channel();
+                    let socket = Arc::<SimSocket>::default();
+                    host.serve(request, socket.clone(), response);
+                    let abandoned_ms = None;
+                    self.in_flight.push(InFlightRequest {
+                        socket,
+                        response_rx,
+                        reply,
+                        disconnect_delay_ms,
+                        abandoned_ms,
+                    });
                 }
             }
         }
     }
 
-    fn collect(&mut self, now_ms: u64, wire: &Wire) {
+    fn collect(&mut self, now_ms: u64, network: &SimNetwork) {
         while let Ok(sent) = self.outbox.try_recv() {
-            let due_ms = now_ms + wire.latency_ms(CLIENTS, sent.to);
-            self.send(due_ms, Message::Request(Box::new(sent)));
+            let due_ms = now_ms + network.latency_ms(CLIENT_NETWORK_ID, sent.to);
+            self.send(due_ms, ClientMessage::Request(Box::new(sent)));
         }
-        let mut place = 0;
-        while place < self.served.len() {
-            let served = &mut self.served[place];
-            if served.reply.is_closed()
-                && now_ms >= *served.given_up_ms.get_or_insert(now_ms) + served.noticed_after_ms
+        let mut index = 0;
+        while index < self.in_flight.len() {
+            let request = &mut self.in_flight[index];
+            if request.reply.is_closed()
+                && now_ms >= *request.abandoned_ms.get_or_insert(now_ms) + request.disconnect_delay_ms
             {
-                self.served.remove(place).socket.close();
+                self.in_flight.remove(index).socket.close();
                 continue;
             }
-            match self.served[place].answered.try_recv() {
-                Err(oneshot::error::TryRecvError::Empty) => place += 1,
-                Ok(answer) => {
-                    let Served { reply, .. } = self.served.remove(place);
-                    self.send(now_ms + wire.latency_ms(CLIENTS, CLIENTS), Message::Answer(answer, reply));
+            match self.in_flight[index].response_rx.try_recv() {
+                Err(oneshot::error::TryRecvError::Empty) => index += 1,
+                Ok(response) => {
+                    let InFlightRequest { reply, .. } = self.in_flight.remove(index);
+                    self.send(
+                        now_ms + network.latency_ms(CLIENT_NETWORK_ID, CLIENT_NETWORK_ID),
+                        ClientMessage::Response(response, reply),
+                    );
                 }
                 // The process exited, which closed the connection.
-                Err(oneshot::error::TryRecvError::Closed) => drop(self.served.remove(place)),
+                Err(oneshot::error::TryRecvError::Closed) => drop(self.in_flight.remove(index)),
             }
         }
     }
 
-    fn send(&mut self, due_ms: u64, message: Message) {
-        self.posted += 1;
-        self.in_transit.insert((due_ms, self.posted), message);
+    fn send(&mut self, due_ms: u64, message: ClientMessage) {
+        self.next_seq += 1;
+        self.in_transit.insert((due_ms, self.next_seq), message);
     }
 }

@@ -1,9 +1,9 @@
 //! Elections and leadership transfers between the two versions, with each of them in the minority.
 
-use rs_registry_testkit::{Cluster, Program, applications};
+use rs_registry_testkit::{Cluster, NodeBinary, applications};
 
-use super::programs::{STABLE_LEADER, replace_program, start_released, transfer_leadership};
-use super::work::work;
+use super::programs::{STABLE_LEADER, restart_with_binary, start_released, transfer_leadership};
+use super::work::run_workload;
 
 /// The index of the node whose version differs from the other two.
 const MINORITY: usize = 0;
@@ -23,12 +23,12 @@ fn leadership_changes_hands_with_two_upgraded_nodes() {
 fn exercise_leadership(upgraded: &[usize]) {
     let mut cluster = start_released(&STABLE_LEADER);
     for index in upgraded {
-        replace_program(&mut cluster, *index, Program::Built);
+        restart_with_binary(&mut cluster, *index, NodeBinary::Current);
     }
     // Visits every ordered pair of nodes.
     for target in [0, 1, 2, 0, 2, 1, 0] {
         transfer_leadership(&mut cluster, target);
-        work(&cluster.addrs(), "TRANSFERRED", 1);
+        run_workload(&cluster.addrs(), "TRANSFERRED", 1);
     }
     elect(&mut cluster, MINORITY, 1, "MINORITY-ELECTED");
     elect(&mut cluster, 1, MINORITY, "MAJORITY-ELECTED");
@@ -41,13 +41,13 @@ fn elect(cluster: &mut Cluster, candidate: usize, voter: usize, app: &str) {
     let (leader, addrs) = (2, cluster.addrs());
     transfer_leadership(cluster, leader);
     cluster.nodes[voter].kill();
-    work(&[addrs[leader]], app, 1);
+    run_workload(&[addrs[leader]], app, 1);
     // A graceful shutdown would transfer leadership instead.
     cluster.nodes[leader].kill();
     cluster.nodes[voter].start();
     assert_eq!(cluster.leader(), candidate, "{app}");
     cluster.nodes[voter].wait_ready();
-    cluster.settled();
+    cluster.wait_converged();
     assert!(applications(addrs[voter]).contains_key(app), "{app} was lost in the election");
     cluster.nodes[leader].start();
     cluster.nodes[leader].wait_ready();
@@ -58,7 +58,7 @@ fn fail_over(cluster: &mut Cluster) {
     transfer_leadership(cluster, 2);
     cluster.nodes[2].kill();
     cluster.leader();
-    work(&cluster.addrs()[..2], "FAILED-OVER", 1);
+    run_workload(&cluster.addrs()[..2], "FAILED-OVER", 1);
     cluster.nodes[2].start();
     cluster.nodes[2].wait_ready();
 }

@@ -1,71 +1,71 @@
 //! Mixed-version clusters, with each version acting as leader and sending snapshots to the other.
 
-use rs_registry_testkit::{Cluster, Program, applications, until};
+use rs_registry_testkit::{Cluster, NodeBinary, applications, until};
 
 use super::programs::{
-    SHORT_LOG, STABLE_LEADER, assert_compared, assert_upgraded, replace_program, start_released,
+    SHORT_LOG, STABLE_LEADER, assert_no_divergence, assert_upgraded, restart_with_binary, start_released,
     transfer_leadership,
 };
-use super::work::work;
+use super::work::run_workload;
 
 /// Writes 148 log entries: more than [`SHORT_LOG`] retains, and more than the 128 between two state comparisons.
 const ROUNDS: usize = 24;
 
 #[test]
 #[ignore = "needs the released program: tests/upgrade/run.sh"]
-fn both_programs_lead_and_follow_each_other_across_snapshots() {
+fn mixed_versions_replicate_and_exchange_snapshots() {
     let mut cluster = start_released(&[&SHORT_LOG[..], &STABLE_LEADER].concat());
     // The released version leads a mixed cluster.
     let (old, new) = (cluster.leader(), cluster.follower());
-    replace_program(&mut cluster, new, Program::Built);
-    assert_work_is_shared(&mut cluster, old, new, "OLD-LEADS");
+    restart_with_binary(&mut cluster, new, NodeBinary::Current);
+    assert_replicates(&mut cluster, old, new, "OLD-LEADS");
     // The current version leads two released nodes.
     transfer_leadership(&mut cluster, new);
-    assert_work_is_shared(&mut cluster, new, old, "NEW-LEADS");
+    assert_replicates(&mut cluster, new, old, "NEW-LEADS");
     // The current version leads a mixed cluster.
-    let last = (0..3).find(|place| ![old, new].contains(place)).expect("third node");
-    replace_program(&mut cluster, old, Program::Built);
+    let last = (0..3).find(|index| ![old, new].contains(index)).expect("third node");
+    restart_with_binary(&mut cluster, old, NodeBinary::Current);
     transfer_leadership(&mut cluster, new);
-    assert_work_is_shared(&mut cluster, new, last, "TWO-ARE-NEW");
+    assert_replicates(&mut cluster, new, last, "TWO-ARE-NEW");
     // As long as one node runs the release, the others can roll back to it.
-    replace_program(&mut cluster, old, Program::Released);
-    assert_work_is_shared(&mut cluster, last, old, "BACK");
+    restart_with_binary(&mut cluster, old, NodeBinary::Released);
+    assert_replicates(&mut cluster, last, old, "BACK");
 
-    for place in [new, old, last] {
-        if cluster.nodes[place].spec.program == Program::Released {
-            replace_program(&mut cluster, place, Program::Built);
+    for index in [new, old, last] {
+        if cluster.nodes[index].spec.binary == NodeBinary::Released {
+            restart_with_binary(&mut cluster, index, NodeBinary::Current);
         }
     }
     assert_upgraded(&mut cluster);
-    assert_work_is_shared(&mut cluster, new, old, "ALL-ARE-NEW");
+    assert_replicates(&mut cluster, new, old, "ALL-ARE-NEW");
 }
 
 /// Writes under `leader` while `lagging` is down, so that it needs a snapshot, then checks that all nodes
 /// converge.
-fn assert_work_is_shared(cluster: &mut Cluster, leader: usize, away: usize, app: &str) {
+fn assert_replicates(cluster: &mut Cluster, leader: usize, lagging: usize, app: &str) {
     transfer_leadership(cluster, leader);
-    let missed = cluster.settled()[away].last_log_index.map(|index| index + 1);
-    cluster.nodes[away].kill();
-    let others: Vec<usize> = (0..3).filter(|place| *place != away).collect();
+    let missed = cluster.wait_converged()[lagging].last_log_index.map(|index| index + 1);
+    cluster.nodes[lagging].kill();
+    let others: Vec<usize> = (0..3).filter(|index| *index != lagging).collect();
     let addrs = cluster.addrs();
-    work(&others.iter().map(|place| addrs[*place]).collect::<Vec<_>>(), app, ROUNDS);
+    run_workload(&others.iter().map(|index| addrs[*index]).collect::<Vec<_>>(), app, ROUNDS);
     until("the peers have purged the missed entries", || {
-        for place in &others {
-            let view = cluster.nodes[*place].view()?;
+        for index in &others {
+            let view = cluster.nodes[*index].view()?;
             if view.purged_index <= missed {
                 return Err(format!("{view:?}"));
             }
         }
         Ok(())
     });
-    cluster.nodes[away].start();
-    cluster.nodes[away].wait_ready();
+    cluster.nodes[lagging].start();
+    cluster.nodes[lagging].wait_ready();
 
-    work(&addrs, app, ROUNDS);
-    assert_compared(cluster);
+    run_workload(&addrs, app, ROUNDS);
+    assert_no_divergence(cluster);
     cluster.assert_states_equal();
     assert_eq!(cluster.leader(), leader, "{app}: leader changed");
-    let shown: Vec<_> = addrs.into_iter().map(applications).collect();
-    assert!(shown[0].contains_key(app));
-    assert!(shown.iter().all(|other| *other == shown[0]), "{app}: {shown:?}");
+    let registries: Vec<_> = addrs.into_iter().map(applications).collect();
+    assert!(registries[0].contains_key(app));
+    assert!(registries.iter().all(|other| *other == registries[0]), "{app}: {registries:?}");
 }

@@ -1,6 +1,6 @@
 //! Helpers for clusters that mix the released and current versions.
 
-use rs_registry_testkit::{Cluster, Node, Program, Request, until};
+use rs_registry_testkit::{Cluster, Node, NodeBinary, Request, until};
 use serde_json::{Value, json};
 
 /// Flags for frequent snapshots and a short log.
@@ -20,18 +20,18 @@ pub const STABLE_LEADER: [&str; 6] = [
 pub fn start_released(flags: &[&str]) -> Cluster {
     Cluster::start_prepared(3, |specs| {
         for spec in specs {
-            spec.program = Program::Released;
+            spec.binary = NodeBinary::Released;
             spec.extra_flags = flags.iter().map(|flag| (*flag).to_owned()).collect();
         }
     })
 }
 
 /// Restarts a node with a different binary, as described in `docs/upgrade.md`.
-pub fn replace_program(cluster: &mut Cluster, place: usize, program: Program) {
-    let node = &mut cluster.nodes[place];
-    let ended = node.terminate();
-    assert!(ended.success(), "{ended}: {}", node.log());
-    node.spec.program = program;
+pub fn restart_with_binary(cluster: &mut Cluster, index: usize, binary: NodeBinary) {
+    let node = &mut cluster.nodes[index];
+    let exit_status = node.terminate();
+    assert!(exit_status.success(), "{exit_status}: {}", node.log());
+    node.spec.binary = binary;
     node.start();
     node.wait_ready();
 }
@@ -42,7 +42,7 @@ pub fn transfer_leadership(cluster: &mut Cluster, to: usize) {
     if from == to {
         return;
     }
-    let term = cluster.settled()[0].term;
+    let term = cluster.wait_converged()[0].term;
     let body = json!({"to": cluster.nodes[to].spec.id}).to_string();
     let request = Request::post("/api/cluster/transfer-leader").json(body);
     // The leader rejects the request until the target has acknowledged its log.
@@ -50,9 +50,13 @@ pub fn transfer_leadership(cluster: &mut Cluster, to: usize) {
         response if response.status == 200 => Ok(()),
         response => Err(format!("{} {}", response.status, response.text())),
     });
-    let versions = [from, to].map(|index| cluster.nodes[index].spec.program);
+    let versions = [from, to].map(|index| cluster.nodes[index].spec.binary);
     assert_eq!(cluster.leader(), to, "another node won the transfer {versions:?}");
-    assert_eq!(cluster.settled()[0].term, term + 1, "the transfer {versions:?} took more than one election");
+    assert_eq!(
+        cluster.wait_converged()[0].term,
+        term + 1,
+        "the transfer {versions:?} took more than one election"
+    );
 }
 
 /// Waits until the cluster has an ID and uses the newest storage format, then checks that all states match.
@@ -69,8 +73,8 @@ pub fn assert_upgraded(cluster: &mut Cluster) {
 }
 
 /// Waits until the nodes have compared state hashes at the latest checkpoint, and checks that none diverged.
-pub fn assert_compared(cluster: &mut Cluster) {
-    let index = cluster.settled()[0].last_log_index;
+pub fn assert_no_divergence(cluster: &mut Cluster) {
+    let index = cluster.wait_converged()[0].last_log_index;
     // Nodes compare their states every 128 entries.
     let checkpoint = index.expect("last log index") / 128 * 128;
     until("the nodes have compared their states", || {

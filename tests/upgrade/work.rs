@@ -8,7 +8,7 @@ use rs_registry_testkit::{Document, Request, until};
 const INSTANCES: usize = 40;
 
 /// Sends `rounds` rounds of every kind of write, round-robin across the nodes.
-pub fn work(addrs: &[SocketAddr], app: &str, rounds: usize) {
+pub fn run_workload(addrs: &[SocketAddr], app: &str, rounds: usize) {
     let mut addrs = addrs.iter().cycle();
     for round in 0..rounds {
         let document = document(app, &format!("i-{}", round % INSTANCES));
@@ -22,8 +22,8 @@ pub fn work(addrs: &[SocketAddr], app: &str, rounds: usize) {
             Request::put(&format!("{path}/metadata?zone=z-{round}")),
         ];
         // Some instances keep their override.
-        let back = (round % 3 > 0).then(|| Request::delete(&format!("{path}/status?value=UP")));
-        for write in writes.into_iter().chain(back).chain(cancel) {
+        let clear_override = (round % 3 > 0).then(|| Request::delete(&format!("{path}/status?value=UP")));
+        for write in writes.into_iter().chain(clear_override).chain(cancel) {
             let addr = *addrs.next().expect("at least one node");
             until("the write succeeds", || match write.expect(addr).status {
                 200 | 204 => Ok(()),

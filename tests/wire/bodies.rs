@@ -8,7 +8,7 @@ use rs_registry_testkit::{Cluster, Document, Request};
 
 use super::framing::{chunked, gzip};
 
-const UNKNOWN: [(&str, &str); 9] = [
+const NOT_FOUND_REQUESTS: [(&str, &str); 9] = [
     ("GET", "/eureka/apps/NOPE"),
     ("GET", "/eureka/apps/NOPE/i-1"),
     ("GET", "/eureka/instances/i-1"),
@@ -21,10 +21,10 @@ const UNKNOWN: [(&str, &str); 9] = [
 ];
 
 #[test]
-fn a_404_has_no_body() {
+fn not_found_response_has_no_body() {
     let cluster = Cluster::start(1);
     let addr = cluster.addrs()[0];
-    for (method, path) in UNKNOWN {
+    for (method, path) in NOT_FOUND_REQUESTS {
         for accept in ["application/json", "application/xml", "*/*"] {
             let response = Request::new(method, path).header("Accept", accept).expect(addr);
             assert_eq!(response.status, 404, "{method} {path}");
@@ -36,14 +36,18 @@ fn a_404_has_no_body() {
 }
 
 #[test]
-fn a_406_comes_before_a_415() {
+fn content_negotiation_error_precedence() {
     let cluster = Cluster::start(1);
     let addr = cluster.addrs()[0];
     let (good, bad) = ("application/json", "text/plain");
     for path in ["/eureka/apps/BODIES", "/eureka/peerreplication/batch/"] {
-        for (sent, accepted, status) in [(bad, bad, 415), (bad, good, 415), (good, bad, 406)] {
-            let request = Request::post(path).header("Content-Type", sent).header("Accept", accepted);
-            assert_eq!(request.body("{}").expect(addr).status, status, "{path}: {sent} for {accepted}");
+        for (content_type, accepted, status) in [(bad, bad, 415), (bad, good, 415), (good, bad, 406)] {
+            let request = Request::post(path).header("Content-Type", content_type).header("Accept", accepted);
+            assert_eq!(
+                request.body("{}").expect(addr).status,
+                status,
+                "{path}: {content_type} for {accepted}"
+            );
         }
         let untyped = |accepted| Request::post(path).header("Accept", accepted).body("{}");
         assert_eq!(untyped(bad).expect(addr).status, 406, "{path}: no type for {bad}");
@@ -52,7 +56,7 @@ fn a_406_comes_before_a_415() {
 }
 
 #[test]
-fn writes_are_answered_without_a_body_and_the_connection_stays_open() {
+fn write_responses_have_no_body_and_keep_connection_open() {
     let cluster = Cluster::start(1);
     let addr = cluster.addrs()[0];
     let document = Document::new("BODIES", "i-1");
@@ -72,27 +76,28 @@ fn writes_are_answered_without_a_body_and_the_connection_stays_open() {
         ("404", document.cancel()),
     ];
     for (status, request) in writes {
-        assert_eq!(head_before_next(&request, addr), status, "{request:?}");
+        assert_eq!(bodyless_response_status(&request, addr), status, "{request:?}");
     }
 }
 
 /// Pipelines two requests and checks that the first response has no body. Returns its status.
-fn head_before_next(request: &Request, addr: SocketAddr) -> String {
+fn bodyless_response_status(request: &Request, addr: SocketAddr) -> String {
     let mut bytes = request.bytes(addr);
     bytes.extend(Request::get("/livez").header("Connection", "close").bytes(addr));
     let mut stream = TcpStream::connect(addr).expect("connect");
     stream.set_read_timeout(Some(Duration::from_secs(15))).expect("set read timeout");
     stream.write_all(&bytes).expect("send requests");
-    let mut answers = Vec::new();
-    stream.read_to_end(&mut answers).expect("read responses");
-    let answers = String::from_utf8(answers).expect("UTF-8");
-    let (first, rest) = answers.split_once("\r\n\r\n").unwrap_or_else(|| panic!("no head in {answers:?}"));
+    let mut responses = Vec::new();
+    stream.read_to_end(&mut responses).expect("read responses");
+    let responses = String::from_utf8(responses).expect("UTF-8");
+    let (first, rest) =
+        responses.split_once("\r\n\r\n").unwrap_or_else(|| panic!("no head in {responses:?}"));
     assert!(rest.starts_with("HTTP/1.1 200"), "unexpected body after {first:?}: {rest:?}");
     first.split(' ').nth(1).unwrap_or_default().to_owned()
 }
 
 #[test]
-fn a_request_may_be_compressed_chunked_or_both() {
+fn request_body_can_be_compressed_and_chunked() {
     let cluster = Cluster::start(1);
     let addr = cluster.addrs()[0];
     let post =
@@ -124,7 +129,7 @@ fn assert_registers(document: &Document, request: &Request, addr: SocketAddr) {
 }
 
 #[test]
-fn both_prefixes_are_the_same_registry() {
+fn v2_prefix_serves_the_same_registry() {
     let cluster = Cluster::start(1);
     let addr = cluster.addrs()[0];
     let document = Document::new("PREFIX", "i-1");
@@ -146,22 +151,22 @@ fn both_prefixes_are_the_same_registry() {
 }
 
 #[test]
-fn the_next_read_shows_a_write() {
+fn write_is_visible_to_next_read() {
     let cluster = Cluster::start(1);
     let addr = cluster.addrs()[0];
     for round in 0..100 {
         let document = Document::new("READS", &format!("i-{round}"));
-        let shown = |path: &str| Request::get(path).accept_json().expect(addr).text();
+        let read = |path: &str| Request::get(path).accept_json().expect(addr).text();
         assert_eq!(document.register().expect(addr).status, 204);
         for path in ["/eureka/apps", "/eureka/apps/delta", "/eureka/apps/READS"] {
-            assert!(shown(path).contains(&format!("\"{}\"", document.id)), "{path} in round {round}");
+            assert!(read(path).contains(&format!("\"{}\"", document.id)), "{path} in round {round}");
         }
         let down = Request::put(&format!("{}/status?value=DOWN", document.path()));
         assert_eq!(down.expect(addr).status, 200);
         let apps = Request::get("/eureka/apps").accept_json().expect(addr).value();
         assert_eq!(apps["applications"]["apps__hashcode"], "DOWN_1_", "round {round}");
         assert_eq!(document.cancel().expect(addr).status, 200);
-        assert!(!shown("/eureka/apps").contains(&document.id), "round {round}");
+        assert!(!read("/eureka/apps").contains(&document.id), "round {round}");
         assert_eq!(document.read().expect(addr).status, 404, "round {round}");
     }
 }

@@ -4,34 +4,34 @@ use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
-use rs_registry_testkit::{Cluster, Document, Request, exchange, uninterrupted};
+use rs_registry_testkit::{Cluster, Document, Request, exchange, retry_on_eintr};
 
 use super::framing::{chunked, gzip};
 
 /// Well above any expected response time.
-const LIMIT: Duration = Duration::from_secs(20);
-const NEXT: &[u8] = b"GET /livez HTTP/1.1\r\nHost: n\r\nConnection: close\r\n\r\n";
+const IO_TIMEOUT: Duration = Duration::from_secs(20);
+const CLOSING_REQUEST: &[u8] = b"GET /livez HTTP/1.1\r\nHost: n\r\nConnection: close\r\n\r\n";
 
 #[test]
-fn an_answer_does_not_wait_for_the_rest_of_the_next_request() {
+fn response_is_not_delayed_by_partial_pipelined_request() {
     let cluster = Cluster::start(1);
-    let mut stream = connected(cluster.addrs()[0]);
+    let mut stream = connect(cluster.addrs()[0]);
     stream.write_all(b"GET /livez HTTP/1.1\r\nHost: n\r\n\r\nGET /liv").expect("send 1.5 requests");
-    let mut answer = Vec::new();
-    while !answer.ends_with(b"ok\n") {
-        let mut piece = [0; 256];
-        let read = uninterrupted(|| stream.read(&mut piece)).expect("read first response");
-        assert!(read > 0, "closed without a full response: {:?}", String::from_utf8_lossy(&answer));
-        answer.extend_from_slice(&piece[..read]);
+    let mut response = Vec::new();
+    while !response.ends_with(b"ok\n") {
+        let mut buffer = [0; 256];
+        let read = retry_on_eintr(|| stream.read(&mut buffer)).expect("read first response");
+        assert!(read > 0, "closed without a full response: {:?}", String::from_utf8_lossy(&response));
+        response.extend_from_slice(&buffer[..read]);
     }
-    stream.write_all(&NEXT[8..]).expect("finish second request");
+    stream.write_all(&CLOSING_REQUEST[8..]).expect("finish second request");
     let mut rest = String::new();
     stream.read_to_string(&mut rest).expect("read second response");
     assert!(rest.starts_with("HTTP/1.1 200"), "{rest}");
 }
 
 #[test]
-fn malformed_request_heads_are_answered() {
+fn malformed_request_heads_get_error_responses() {
     let cluster = Cluster::start(1);
     let addr = cluster.addrs()[0];
     let many: String = (0..500).map(|number| format!("h{number}: v\r\n")).collect();
@@ -42,11 +42,11 @@ fn malformed_request_heads_are_answered() {
         ("two lengths", two_lengths(), 400),
         ("no HTTP", "HELO example.org\r\n\r\n".to_owned(), 400),
     ];
-    for (what, head, status) in heads {
-        let response = exchange(addr, head.as_bytes(), "GET", LIMIT);
-        let response = response.unwrap_or_else(|error| panic!("{what}: {error}"));
-        assert_eq!(response.status, status, "{what}");
-        assert!(response.body.is_empty(), "{what}: {response:?}");
+    for (case, head, status) in heads {
+        let response = exchange(addr, head.as_bytes(), "GET", IO_TIMEOUT);
+        let response = response.unwrap_or_else(|error| panic!("{case}: {error}"));
+        assert_eq!(response.status, status, "{case}");
+        assert!(response.body.is_empty(), "{case}: {response:?}");
     }
 }
 
@@ -55,7 +55,7 @@ fn two_lengths() -> String {
 }
 
 #[test]
-fn a_client_that_keeps_sending_after_a_refusal_can_still_read_it() {
+fn client_still_sending_can_read_early_rejection() {
     let cluster = Cluster::start(1);
     let addr = cluster.addrs()[0];
     let length = 8 << 20;
@@ -68,13 +68,13 @@ fn a_client_that_keeps_sending_after_a_refusal_can_still_read_it() {
         (head("Transfer-Encoding: chunked"), chunked(&body, 64 << 10)),
     ];
     for (head, body) in framed {
-        let mut stream = connected(addr);
+        let mut stream = connect(addr);
         stream.write_all(head.as_bytes()).expect("send head");
         // The client sends its entire body despite the early response, which a TCP reset would discard.
         stream.write_all(&body).expect("server should drain the body");
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).expect("read response without a reset");
-        assert!(answer.starts_with("HTTP/1.1 413"), "{answer}");
+        let mut response = String::new();
+        stream.read_to_string(&mut response).expect("read response without a reset");
+        assert!(response.starts_with("HTTP/1.1 413"), "{response}");
     }
 }
 
@@ -83,7 +83,7 @@ fn a_connection_stays_open_after_errors() {
     let cluster = Cluster::start(1);
     let addr = cluster.addrs()[0];
     let post = || Request::post("/eureka/apps/ERRORS");
-    let refused = [
+    let cases = [
         (404, Request::get("/eureka/apps/ERRORS")),
         (404, Request::new("HEAD", "/eureka/apps/ERRORS")),
         (400, post().json("{")),
@@ -95,14 +95,14 @@ fn a_connection_stays_open_after_errors() {
         (304, Request::get("/eureka/apps").header("If-None-Match", "*").header("Accept-Encoding", "gzip")),
         (304, Request::new("HEAD", "/eureka/apps").header("If-None-Match", "*")),
     ];
-    for (status, request) in refused {
-        let mut stream = connected(addr);
-        let bytes = [request.bytes(addr), NEXT.to_vec()].concat();
+    for (status, request) in cases {
+        let mut stream = connect(addr);
+        let bytes = [request.bytes(addr), CLOSING_REQUEST.to_vec()].concat();
         stream.write_all(&bytes).expect("send requests");
-        let mut answers = String::new();
-        stream.read_to_string(&mut answers).expect("read responses");
-        assert!(answers.starts_with(&format!("HTTP/1.1 {status} ")), "{request:?}: {answers}");
-        assert!(answers.contains("HTTP/1.1 200 OK\r\n"), "{request:?}: {answers}");
+        let mut responses = String::new();
+        stream.read_to_string(&mut responses).expect("read responses");
+        assert!(responses.starts_with(&format!("HTTP/1.1 {status} ")), "{request:?}: {responses}");
+        assert!(responses.contains("HTTP/1.1 200 OK\r\n"), "{request:?}: {responses}");
     }
 }
 
@@ -112,12 +112,12 @@ fn a_304_has_no_body_and_no_wrong_content_length() {
     let addr = cluster.addrs()[0];
     for method in ["GET", "HEAD"] {
         let read = |tag: &str| Request::new(method, "/eureka/apps").header("If-None-Match", tag).expect(addr);
-        let known = read("\"another\"");
-        assert_eq!(known.status, 200, "{method}");
-        let tag = known.header("etag").expect("ETag header");
-        let answer = read(tag);
-        assert_eq!((answer.status, answer.header("etag")), (304, Some(tag)), "{method}");
-        assert_eq!(answer.header("content-length"), None, "{method}");
+        let full = read("\"another\"");
+        assert_eq!(full.status, 200, "{method}");
+        let tag = full.header("etag").expect("ETag header");
+        let response = read(tag);
+        assert_eq!((response.status, response.header("etag")), (304, Some(tag)), "{method}");
+        assert_eq!(response.header("content-length"), None, "{method}");
     }
 }
 
@@ -154,17 +154,17 @@ fn content_encodings_are_case_insensitive_and_x_gzip_is_gzip() {
     for plain in ["identity", "Identity"] {
         assert_eq!(send(plain, json(plain)), 204, "{plain}");
     }
-    for packed in ["gzip", "GZIP", "x-gzip"] {
-        assert_eq!(send(packed, gzip(&json(packed))), 204, "{packed}");
+    for compressed in ["gzip", "GZIP", "x-gzip"] {
+        assert_eq!(send(compressed, gzip(&json(compressed))), 204, "{compressed}");
     }
     for unknown in ["deflate", "br", "gzip, gzip"] {
         assert_eq!(send(unknown, json(unknown)), 415, "{unknown}");
     }
 }
 
-fn connected(addr: SocketAddr) -> TcpStream {
+fn connect(addr: SocketAddr) -> TcpStream {
     let stream = TcpStream::connect(addr).expect("connect");
-    stream.set_read_timeout(Some(LIMIT)).expect("set read timeout");
-    stream.set_write_timeout(Some(LIMIT)).expect("set write timeout");
+    stream.set_read_timeout(Some(IO_TIMEOUT)).expect("set read timeout");
+    stream.set_write_timeout(Some(IO_TIMEOUT)).expect("set write timeout");
     stream
 }

@@ -7,12 +7,12 @@ use std::path::Path;
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::golden::Step;
-use super::meaning::{self, Asked, Parts};
+use super::golden::RecordedStep;
+use super::meaning::{self, RequestContext, ResponseParts};
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct File {
+struct DifferencesFile {
     difference: Vec<Difference>,
 }
 
@@ -37,13 +37,13 @@ struct Difference {
     /// Uses the body of another recorded step, to which `change` is then applied.
     body_of: Option<String>,
     #[serde(default)]
-    change: Vec<Change>,
+    change: Vec<BodyPatch>,
 }
 
 /// A difference within a body.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Change {
+struct BodyPatch {
     /// A path into the body. `*` matches any key, and a leading `**` matches any prefix.
     at: String,
     /// Applies only if this value was recorded.
@@ -53,37 +53,38 @@ struct Change {
 }
 
 /// The listed differences, with a usage count for each.
-pub struct Expected {
+pub struct ExpectedResponses {
     differences: Vec<Difference>,
     uses: Vec<usize>,
     recorded: HashMap<String, Value>,
 }
 
-impl Expected {
+impl ExpectedResponses {
     /// Reads `differences.toml` for the recorded steps.
-    pub fn load<'a>(steps: impl Iterator<Item = &'a Step>) -> Self {
+    pub fn load<'a>(steps: impl Iterator<Item = &'a RecordedStep>) -> Self {
         let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/wire/differences.toml");
         let text = fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
         Self::parse(&text, steps)
     }
 
-    fn parse<'a>(text: &str, steps: impl Iterator<Item = &'a Step>) -> Self {
-        let file: File = toml::from_str(text).unwrap_or_else(|error| panic!("differences.toml: {error}"));
+    fn parse<'a>(text: &str, steps: impl Iterator<Item = &'a RecordedStep>) -> Self {
+        let file: DifferencesFile =
+            toml::from_str(text).unwrap_or_else(|error| panic!("differences.toml: {error}"));
         let uses = vec![0; file.difference.len()];
         let recorded = steps.map(|step| (step.number.clone(), recorded(step))).collect();
         Self { differences: file.difference, uses, recorded }
     }
 
     /// Returns the recorded and the expected response for a step, both normalized.
-    pub fn of(&mut self, step: &Step) -> (Value, Value) {
+    pub fn for_step(&mut self, step: &RecordedStep) -> (Value, Value) {
         let recorded = self.recorded[&step.number].clone();
-        let mut wanted = recorded.clone();
+        let mut expected_response = recorded.clone();
         for (difference, uses) in self.differences.iter().zip(&mut self.uses) {
-            if difference.is_for(step) && difference.apply(&mut wanted, &self.recorded) {
+            if difference.applies_to(step) && difference.apply(&mut expected_response, &self.recorded) {
                 *uses += 1;
             }
         }
-        (recorded, wanted)
+        (recorded, expected_response)
     }
 
     /// Returns the reasons of the differences that did not affect any step.
@@ -93,93 +94,95 @@ impl Expected {
     }
 }
 
-fn recorded(step: &Step) -> Value {
-    let parts = Parts {
+fn recorded(step: &RecordedStep) -> Value {
+    let parts = ResponseParts {
         status: step.status,
         content_type: step.response_header("content-type"),
         content_encoding: step.response_header("content-encoding"),
         body: &step.body,
     };
-    meaning::of(&parts, &Asked { path: &step.path, at_ms: step.sent_at_ms })
+    meaning::normalize(&parts, &RequestContext { path: &step.path, at_ms: step.sent_at_ms })
 }
 
 impl Difference {
-    fn is_for(&self, step: &Step) -> bool {
-        let named = self.steps.iter().any(|pattern| match pattern.strip_suffix('*') {
+    fn applies_to(&self, step: &RecordedStep) -> bool {
+        let is_listed = self.steps.iter().any(|pattern| match pattern.strip_suffix('*') {
             Some(prefix) => step.number.starts_with(prefix),
             None => *pattern == step.number,
         });
-        named && (self.where_status.is_empty() || self.where_status.contains(&step.status))
+        is_listed && (self.where_status.is_empty() || self.where_status.contains(&step.status))
     }
 
     /// Applies the difference and returns whether it changed anything.
-    fn apply(&self, wanted: &mut Value, recorded: &HashMap<String, Value>) -> bool {
-        if self.where_body.as_ref().is_some_and(|body| wanted["body"] != body.as_str()) {
+    fn apply(&self, expected_response: &mut Value, recorded: &HashMap<String, Value>) -> bool {
+        if self.where_body.as_ref().is_some_and(|body| expected_response["body"] != body.as_str()) {
             return false;
         }
-        let before = wanted.clone();
+        let before = expected_response.clone();
         if let Some(status) = self.status {
-            wanted["status"] = status.into();
+            expected_response["status"] = status.into();
         }
         if let Some(media_type) = &self.r#type {
-            wanted["type"] = media_type.as_str().into();
+            expected_response["type"] = media_type.as_str().into();
         }
         if let Some(coding) = &self.coding {
-            wanted["coding"] = coding.as_str().into();
+            expected_response["coding"] = coding.as_str().into();
         }
         if let Some(text) = &self.body {
-            let status =
-                wanted["status"].as_u64().and_then(|status| status.try_into().ok()).unwrap_or_default();
-            let media_type = wanted["type"].as_str().unwrap_or_default().to_owned();
-            wanted["body"] = meaning::body(status, &media_type, text.as_bytes());
+            let status = expected_response["status"]
+                .as_u64()
+                .and_then(|status| status.try_into().ok())
+                .unwrap_or_default();
+            let media_type = expected_response["type"].as_str().unwrap_or_default().to_owned();
+            expected_response["body"] = meaning::body(status, &media_type, text.as_bytes());
         }
         if let Some(number) = &self.body_of {
             let other = recorded.get(number).unwrap_or_else(|| panic!("no step {number} was recorded"));
-            wanted["body"] = other["body"].clone();
+            expected_response["body"] = other["body"].clone();
         }
         for change in &self.change {
             let path: Vec<&str> = change.at.split('/').collect();
             match path.split_first() {
-                Some((&"**", rest)) => change.apply_anywhere(&mut wanted["body"], rest),
-                _ => change.apply_at(&mut wanted["body"], &path),
+                Some((&"**", rest)) => change.apply_anywhere(&mut expected_response["body"], rest),
+                _ => change.apply_at(&mut expected_response["body"], &path),
             }
         }
-        before != *wanted
+        before != *expected_response
     }
 }
 
-impl Change {
+impl BodyPatch {
     fn apply_anywhere(&self, value: &mut Value, path: &[&str]) {
         self.apply_at(value, path);
         match value {
-            Value::Object(members) => {
-                let others = members.iter_mut().filter(|(name, _)| *name != "metadata");
-                others.for_each(|(_, member)| self.apply_anywhere(member, path));
+            Value::Object(children) => {
+                let others = children.iter_mut().filter(|(name, _)| *name != "metadata");
+                others.for_each(|(_, child)| self.apply_anywhere(child, path));
             }
-            Value::Array(members) => members.iter_mut().for_each(|member| self.apply_anywhere(member, path)),
+            Value::Array(children) => children.iter_mut().for_each(|child| self.apply_anywhere(child, path)),
             _ => {}
         }
     }
 
     fn apply_at(&self, value: &mut Value, path: &[&str]) {
-        let (Value::Object(members), Some((name, rest))) = (value, path.split_first()) else { return };
+        let (Value::Object(children), Some((name, rest))) = (value, path.split_first()) else { return };
         if !rest.is_empty() {
-            let fits = |key: &str| *name == "*" || *name == key;
-            members
+            let key_matches = |key: &str| *name == "*" || *name == key;
+            children
                 .iter_mut()
-                .filter(|(key, _)| fits(key))
-                .for_each(|(_, member)| self.apply_at(member, rest));
+                .filter(|(key, _)| key_matches(key))
+                .for_each(|(_, child)| self.apply_at(child, rest));
             return;
         }
-        if self.from.is_some() && self.from.as_ref() != members.get(*name) {
+        if self.from.is_some() && self.from.as_ref() != children.get(*name) {
             return;
         }
         match &self.to {
             Some(to) => {
-                members.insert((*name).to_owned(), to.clone());
+                children.insert((*name).to_owned(), to.clone());
             }
             None => {
-                members.remove(*name);
+                children.remove(*name);
             }
         }
     }
@@ -191,42 +194,42 @@ mod tests {
     use crate::golden;
 
     /// Loads group 0000 with only this difference.
-    fn with(difference: &str) -> (Vec<Step>, Expected) {
+    fn load_with(difference: &str) -> (Vec<RecordedStep>, ExpectedResponses) {
         let steps = golden::load("0000");
         let text = format!("[[difference]]\nreason = 'because'\n{difference}");
-        let expected = Expected::parse(&text, steps.iter());
+        let expected = ExpectedResponses::parse(&text, steps.iter());
         (steps, expected)
     }
 
     #[test]
-    fn a_difference_changes_its_step_and_no_other() {
+    fn difference_affects_only_its_step() {
         let (steps, mut expected) =
-            with("steps = ['0000/0024']\nchange = [{ at = '**/status', from = 'UP', to = 'DOWN' }]");
+            load_with("steps = ['0000/0024']\nchange = [{ at = '**/status', from = 'UP', to = 'DOWN' }]");
         for step in &steps {
-            let (recorded, wanted) = expected.of(step);
-            assert_eq!(recorded != wanted, step.number == "0000/0024", "{}", step.number);
+            let (recorded, expected_response) = expected.for_step(step);
+            assert_eq!(recorded != expected_response, step.number == "0000/0024", "{}", step.number);
         }
         assert!(expected.unused().is_empty());
     }
 
     #[test]
-    fn a_difference_that_changes_nothing_is_reported() {
+    fn unused_difference_is_reported() {
         let (steps, mut expected) =
-            with("steps = ['0000/*']\nchange = [{ at = '**/status', from = 'STARTING', to = 'DOWN' }]");
+            load_with("steps = ['0000/*']\nchange = [{ at = '**/status', from = 'STARTING', to = 'DOWN' }]");
         for step in &steps {
-            expected.of(step);
+            expected.for_step(step);
         }
         assert_eq!(expected.unused(), ["because"]);
     }
 
     #[test]
-    fn a_body_can_be_that_of_another_step() {
-        let (steps, mut expected) = with(
+    fn body_can_be_copied_from_another_step() {
+        let (steps, mut expected) = load_with(
             "steps = ['0000/0001']\nbody_of = '0000/0033'\nchange = [{ at = 'instance/port/$', to = 9 }, { at = 'instance/app' }]",
         );
-        let (_, wanted) = expected.of(&steps[1]);
-        assert_eq!(wanted["body"]["instance"]["port"]["$"], 9);
-        assert_eq!(wanted["body"]["instance"]["hostName"], "host1.local");
-        assert_eq!(wanted["body"]["instance"].get("app"), None);
+        let (_, expected_response) = expected.for_step(&steps[1]);
+        assert_eq!(expected_response["body"]["instance"]["port"]["$"], 9);
+        assert_eq!(expected_response["body"]["instance"]["hostName"], "host1.local");
+        assert_eq!(expected_response["body"]["instance"].get("app"), None);
     }
 }

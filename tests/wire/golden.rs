@@ -11,17 +11,17 @@ use serde::Deserialize;
 pub const GROUPS: [&str; 5] = ["0000", "0100", "0520", "0600", "1000"];
 
 #[derive(Debug, Deserialize)]
-struct File {
+struct GoldenFile {
     step: String,
     #[serde(default)]
     note: String,
     sent_at_ms: i64,
-    request: Message,
-    response: Message,
+    request: RecordedMessage,
+    response: RecordedMessage,
 }
 
 #[derive(Debug, Deserialize)]
-struct Message {
+struct RecordedMessage {
     #[serde(default)]
     method: String,
     #[serde(default)]
@@ -35,7 +35,7 @@ struct Message {
     body_base64: Option<String>,
 }
 
-pub struct Step {
+pub struct RecordedStep {
     /// The `GROUP/NNNN` identifier used in `differences.toml`.
     pub number: String,
     pub name: String,
@@ -43,14 +43,14 @@ pub struct Step {
     pub sent_at_ms: i64,
     pub method: String,
     pub path: String,
-    request: Message,
+    request: RecordedMessage,
     pub status: u16,
     headers: Vec<(String, String)>,
     /// The recorded body, decompressed.
     pub body: Vec<u8>,
 }
 
-impl Step {
+impl RecordedStep {
     /// The recorded request, byte for byte.
     pub fn request_bytes(&self) -> Vec<u8> {
         let mut head = format!("{} {} HTTP/1.1\r\n", self.method, self.path);
@@ -69,10 +69,10 @@ impl Step {
     }
 }
 
-impl Message {
+impl RecordedMessage {
     fn wire_body(&self) -> Vec<u8> {
         match (&self.body_base64, &self.body) {
-            (Some(coded), _) => STANDARD.decode(coded).expect("recorded bytes are base64"),
+            (Some(encoded), _) => STANDARD.decode(encoded).expect("recorded bytes are base64"),
             (None, Some(text)) => text.clone().into_bytes(),
             (None, None) => Vec::new(),
         }
@@ -80,7 +80,7 @@ impl Message {
 }
 
 /// Loads the steps of a group, in order.
-pub fn load(group: &str) -> Vec<Step> {
+pub fn load(group: &str) -> Vec<RecordedStep> {
     let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/wire/golden").join(group);
     let entries = fs::read_dir(&dir).unwrap_or_else(|error| panic!("{}: {error}", dir.display()));
     let mut paths: Vec<_> = entries.map(|entry| entry.expect("directory entry").path()).collect();
@@ -88,14 +88,14 @@ pub fn load(group: &str) -> Vec<Step> {
     paths.iter().map(|path| read(group, path)).collect()
 }
 
-fn read(group: &str, path: &Path) -> Step {
+fn read(group: &str, path: &Path) -> RecordedStep {
     let text = fs::read_to_string(path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
-    let file: File =
+    let file: GoldenFile =
         serde_json::from_str(&text).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
     let (number, name) = file.step.split_once('-').expect("step is named NNNN-name");
     // A response's wire bytes differ from its text only by gzip, which the comparison ignores.
     let body = file.response.body.unwrap_or_default().into_bytes();
-    Step {
+    RecordedStep {
         number: format!("{group}/{number}"),
         name: name.to_owned(),
         note: file.note,

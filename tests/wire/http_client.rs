@@ -5,39 +5,39 @@ use std::net::{Shutdown, SocketAddr, TcpListener};
 use std::thread;
 use std::time::Duration;
 
-use rs_registry_testkit::{Request, Response, exchange, uninterrupted};
+use rs_registry_testkit::{Request, Response, exchange, retry_on_eintr};
 
 use super::framing::{chunked, gzip};
 
 /// Has the client parse these bytes as the response to a GET.
-fn read(answer: Vec<u8>) -> std::io::Result<Response> {
-    exchange(scripted(answer), b"GET / HTTP/1.1\r\n\r\n", "GET", Duration::from_secs(5))
+fn read(raw_response: Vec<u8>) -> std::io::Result<Response> {
+    exchange(canned_server(raw_response), b"GET / HTTP/1.1\r\n\r\n", "GET", Duration::from_secs(5))
 }
 
 /// Starts a server that reads one request, responds with these bytes and closes the connection.
-fn scripted(answer: Vec<u8>) -> SocketAddr {
+fn canned_server(raw_response: Vec<u8>) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").expect("bind");
     let addr = listener.local_addr().expect("local address");
     thread::spawn(move || {
         let (mut stream, _) = listener.accept().expect("accept");
         let mut request = [0; 1024];
         assert!(stream.read(&mut request).expect("read request") > 0);
-        stream.write_all(&answer).expect("write response");
+        stream.write_all(&raw_response).expect("write response");
         stream.shutdown(Shutdown::Write).expect("shut down");
     });
     addr
 }
 
 #[test]
-fn bodies_are_read_as_they_are_framed() {
+fn bodies_are_read_according_to_framing() {
     let framed = [
         b"HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nhello and more".to_vec(),
         [b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n".to_vec(), chunked(b"hello", 2)].concat(),
         [b"HTTP/1.1 200 \r\nContent-Encoding: gzip\r\n\r\n".to_vec(), gzip(b"hello")].concat(),
         b"HTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nhello".to_vec(),
     ];
-    for answer in framed {
-        let response = read(answer).expect("complete response");
+    for raw_response in framed {
+        let response = read(raw_response).expect("complete response");
         assert_eq!((response.status, response.text().as_str()), (200, "hello"));
     }
     let empty = read(b"HTTP/1.1 204 No Content\r\n\r\nstray".to_vec()).expect("complete response");
@@ -45,15 +45,15 @@ fn bodies_are_read_as_they_are_framed() {
 }
 
 #[test]
-fn half_a_response_is_an_error() {
-    for answer in [
+fn truncated_or_malformed_response_is_an_error() {
+    for raw_response in [
         "HTTP/1.1 200 OK\r\nContent-Le",
         "HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nhell",
         "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nhello\r\n",
         "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\nzz\r\n",
         "SSH-2.0\r\n\r\n",
     ] {
-        assert!(read(answer.into()).is_err(), "{answer:?}");
+        assert!(read(raw_response.into()).is_err(), "{raw_response:?}");
     }
 }
 
@@ -66,7 +66,7 @@ fn a_request_is_sent_byte_for_byte() {
 }
 
 #[test]
-fn an_interrupted_read_is_repeated() {
+fn interrupted_read_is_retried() {
     let mut results = [Err(ErrorKind::Interrupted.into()), Ok(3)].into_iter();
-    assert_eq!(uninterrupted(|| results.next().expect("unexpected third read")).expect("retry"), 3);
+    assert_eq!(retry_on_eintr(|| results.next().expect("unexpected third read")).expect("retry"), 3);
 }

@@ -13,7 +13,7 @@ use serde_json::{Map, Value, json};
 /// Replaces a timestamp taken from the server's clock.
 pub const CLOCK: &str = "<clock>";
 /// Replaces a timestamp that was in the future when the response was sent.
-pub const LATER: &str = "<later>";
+pub const FUTURE: &str = "<later>";
 /// Replaces the text of an error, which may differ.
 pub const REASON: &str = "<reason given>";
 /// Replaces the delta's version, which depends on the server's history.
@@ -21,7 +21,7 @@ pub const VERSION: &str = "<version>";
 /// Marker key for an application that lists a removed instance before a live one.
 pub const REMOVED_FIRST: &str = "<removed first>";
 
-const CLOCK_NAMES: [&str; 6] = [
+const TIMESTAMP_FIELDS: [&str; 6] = [
     "registrationTimestamp",
     "lastRenewalTimestamp",
     "evictionTimestamp",
@@ -30,12 +30,12 @@ const CLOCK_NAMES: [&str; 6] = [
     "lastDirtyTimestamp",
 ];
 /// A timestamp is attributed to the server's clock if it precedes the request by at most this much.
-const RECENT_MS: i64 = 600_000;
+const MAX_CLOCK_AGE_MS: i64 = 600_000;
 /// A timestamp counts as future if it follows the request by more than this.
-const SOON_MS: i64 = 15_000;
+const FUTURE_THRESHOLD_MS: i64 = 15_000;
 
 /// The parts of a response that are compared.
-pub struct Parts<'a> {
+pub struct ResponseParts<'a> {
     pub status: u16,
     pub content_type: Option<&'a str>,
     pub content_encoding: Option<&'a str>,
@@ -44,7 +44,7 @@ pub struct Parts<'a> {
 }
 
 /// The request's time and path.
-pub struct Asked<'a> {
+pub struct RequestContext<'a> {
     pub path: &'a str,
     pub at_ms: i64,
 }
@@ -55,16 +55,20 @@ pub fn now_ms() -> i64 {
 }
 
 /// Normalizes the response to a request.
-pub fn of(parts: &Parts<'_>, asked: &Asked<'_>) -> Value {
-    of_pruned(parts, asked, |tree| tree)
+pub fn normalize(parts: &ResponseParts<'_>, request: &RequestContext<'_>) -> Value {
+    normalize_pruned(parts, request, |tree| tree)
 }
 
 /// Like [`normalize`], but lets `prune` modify the body before lists are keyed and timestamps are masked.
-pub fn of_pruned(parts: &Parts<'_>, asked: &Asked<'_>, prune: impl FnOnce(Value) -> Value) -> Value {
+pub fn normalize_pruned(
+    parts: &ResponseParts<'_>,
+    request: &RequestContext<'_>,
+    prune: impl FnOnce(Value) -> Value,
+) -> Value {
     let media_type = parts.content_type.unwrap_or_default().split(';').next().unwrap_or_default();
     let media_type = media_type.trim().to_ascii_lowercase();
     let mut body = pruned_body(parts.status, &media_type, parts.body, prune);
-    mask(&mut body, "", asked);
+    mask(&mut body, "", request);
     json!({
         "status": parts.status,
         "type": media_type,
@@ -154,34 +158,34 @@ fn keyed_by(list: Value, names: &[&str]) -> Value {
     Value::Object(keyed)
 }
 
-fn mask(value: &mut Value, name: &str, asked: &Asked<'_>) {
+fn mask(value: &mut Value, name: &str, request: &RequestContext<'_>) {
     match value {
         Value::Object(members) => {
             for (name, member) in members {
                 // Metadata is client-defined, even if a key looks like a Eureka field.
                 if name != "metadata" {
-                    mask(member, name, asked);
+                    mask(member, name, request);
                 }
             }
         }
-        Value::Array(members) => members.iter_mut().for_each(|member| mask(member, "", asked)),
-        leaf if CLOCK_NAMES.contains(&name) => mask_time(leaf, asked.at_ms),
-        leaf if name == "versions__delta" && asked.path.contains("/apps/delta") => mask_version(leaf),
+        Value::Array(members) => members.iter_mut().for_each(|member| mask(member, "", request)),
+        leaf if TIMESTAMP_FIELDS.contains(&name) => mask_time(leaf, request.at_ms),
+        leaf if name == "versions__delta" && request.path.contains("/apps/delta") => mask_version(leaf),
         _ => {}
     }
 }
 
 /// Masks a timestamp, preserving whether it was a number or a string.
-fn mask_time(leaf: &mut Value, asked_at_ms: i64) {
+fn mask_time(leaf: &mut Value, requested_at_ms: i64) {
     let (millis, quote) = match &*leaf {
         Value::Number(number) => (number.as_i64(), "number "),
         Value::String(text) => (text.parse().ok(), ""),
         _ => (None, ""),
     };
     let Some(millis) = millis else { return };
-    if millis > asked_at_ms + SOON_MS {
-        *leaf = Value::String(format!("{quote}{LATER}"));
-    } else if millis > asked_at_ms - RECENT_MS {
+    if millis > requested_at_ms + FUTURE_THRESHOLD_MS {
+        *leaf = Value::String(format!("{quote}{FUTURE}"));
+    } else if millis > requested_at_ms - MAX_CLOCK_AGE_MS {
         *leaf = Value::String(format!("{quote}{CLOCK}"));
     }
 }
@@ -193,29 +197,29 @@ fn mask_version(leaf: &mut Value) {
 }
 
 /// Returns one line per difference between two normalized responses.
-pub fn differences(wanted: &Value, answered: &Value) -> Vec<String> {
+pub fn differences(expected: &Value, actual: &Value) -> Vec<String> {
     let mut lines = Vec::new();
-    collect_differences("", wanted, answered, &mut lines);
+    collect_differences("", expected, actual, &mut lines);
     lines
 }
 
-fn collect_differences(path: &str, wanted: &Value, answered: &Value, lines: &mut Vec<String>) {
-    match (wanted, answered) {
+fn collect_differences(path: &str, expected: &Value, actual: &Value, lines: &mut Vec<String>) {
+    match (expected, actual) {
         (Value::Object(left), Value::Object(right)) => {
             let names = left.keys().chain(right.keys().filter(|name| !left.contains_key(*name)));
             for name in names {
                 let at = format!("{path}/{name}");
                 match (left.get(name), right.get(name)) {
-                    (Some(wanted), Some(answered)) => collect_differences(&at, wanted, answered, lines),
-                    (Some(wanted), None) => lines.push(format!("  {at}: {wanted} is missing")),
-                    (None, answered) => {
-                        lines.push(format!("  {at}: {} is too much", answered.unwrap_or(&Value::Null)))
+                    (Some(expected), Some(actual)) => collect_differences(&at, expected, actual, lines),
+                    (Some(expected), None) => lines.push(format!("  {at}: {expected} is missing")),
+                    (None, actual) => {
+                        lines.push(format!("  {at}: {} is too much", actual.unwrap_or(&Value::Null)))
                     }
                 }
             }
         }
-        _ if wanted == answered => {}
-        _ => lines.push(format!("  {path}: wanted {wanted}, answered {answered}")),
+        _ if expected == actual => {}
+        _ => lines.push(format!("  {path}: wanted {expected}, answered {actual}")),
     }
 }
 
@@ -237,7 +241,7 @@ fn element(node: Node<'_, '_>) -> Value {
         match members.get_mut(name) {
             Some(Value::Array(list)) => list.push(element(child)),
             Some(first) => *first = json!([first.take(), element(child)]),
-            None if is_listed(node, name) => {
+            None if is_list_item(node, name) => {
                 members.insert(name.to_owned(), json!([element(child)]));
             }
             None => {
@@ -257,7 +261,7 @@ fn element(node: Node<'_, '_>) -> Value {
 }
 
 /// Whether this child is a list item, even if it is the only one.
-fn is_listed(parent: Node<'_, '_>, child: &str) -> bool {
+fn is_list_item(parent: Node<'_, '_>, child: &str) -> bool {
     matches!((parent.tag_name().name(), child), ("applications", "application") | ("application", "instance"))
 }
 
@@ -265,50 +269,54 @@ fn is_listed(parent: Node<'_, '_>, child: &str) -> bool {
 mod tests {
     use super::*;
 
-    fn meaning(content_type: &str, body: &str) -> Value {
-        let parts = Parts {
+    fn normalized(content_type: &str, body: &str) -> Value {
+        let parts = ResponseParts {
             status: 200,
             content_type: Some(content_type),
             content_encoding: None,
             body: body.as_bytes(),
         };
-        of(&parts, &Asked { path: "/eureka/apps", at_ms: 1_795_347_391_000 })
+        normalize(&parts, &RequestContext { path: "/eureka/apps", at_ms: 1_795_347_391_000 })
     }
 
     #[test]
-    fn order_and_layout_do_not_count() {
+    fn order_and_whitespace_are_ignored() {
         let one = r#"{"application":{"name":"A","instance":[{"instanceId":"x"},{"instanceId":"y"}]}}"#;
         let two = r#"{"application":{"instance":[{"instanceId":"y"}, {"instanceId":"x"}],"name":"A"}}"#;
-        assert_eq!(meaning("application/json", one), meaning("application/json;charset=UTF-8", two));
+        assert_eq!(normalized("application/json", one), normalized("application/json;charset=UTF-8", two));
         let one = "<application><name>A</name><instance><hostName>h</hostName></instance></application>";
         let two =
             "<application>\n  <instance>\n <hostName>h</hostName></instance>\n<name>A</name>\n</application>";
-        assert_eq!(meaning("application/xml", one), meaning("application/xml", two));
+        assert_eq!(normalized("application/xml", one), normalized("application/xml", two));
     }
 
     #[test]
-    fn removed_instances_before_others_count() {
-        let of = |actions: [&str; 2]| {
+    fn removed_instance_before_live_one_is_flagged() {
+        let is_flagged = |actions: [&str; 2]| {
             let [first, second] = actions.map(|action| format!(r#""actionType":"{action}""#));
             let instances = format!(r#"[{{"instanceId":"x",{first}}},{{"instanceId":"y",{second}}}]"#);
             let tree =
-                meaning("application/json", &format!(r#"{{"application":{{"instance":{instances}}}}}"#));
+                normalized("application/json", &format!(r#"{{"application":{{"instance":{instances}}}}}"#));
             tree["body"]["application"][REMOVED_FIRST] == true
         };
-        assert!(of(["DELETED", "ADDED"]));
-        assert!(!of(["ADDED", "DELETED"]) && !of(["DELETED", "DELETED"]) && !of(["MODIFIED", "ADDED"]));
+        assert!(is_flagged(["DELETED", "ADDED"]));
+        assert!(
+            !is_flagged(["ADDED", "DELETED"])
+                && !is_flagged(["DELETED", "DELETED"])
+                && !is_flagged(["MODIFIED", "ADDED"])
+        );
     }
 
     #[test]
     fn an_instance_listed_twice_differs_from_one_listed_once() {
         let once = r#"{"instance":[{"instanceId":"x"}]}"#;
         let twice = r#"{"instance":[{"instanceId":"x"},{"instanceId":"x"}]}"#;
-        assert_ne!(meaning("application/json", once), meaning("application/json", twice));
+        assert_ne!(normalized("application/json", once), normalized("application/json", twice));
     }
 
     #[test]
-    fn only_times_of_the_servers_clock_are_masked() {
-        let at = |field: &str| meaning("application/json", &format!("{{{field}}}"))["body"].clone();
+    fn only_server_clock_timestamps_are_masked() {
+        let at = |field: &str| normalized("application/json", &format!("{{{field}}}"))["body"].clone();
         assert_eq!(at(r#""evictionTimestamp":0"#), json!({"evictionTimestamp": 0}));
         assert_eq!(
             at(r#""lastDirtyTimestamp":"1700000000000""#),
@@ -326,36 +334,41 @@ mod tests {
     }
 
     #[test]
-    fn text_and_types_are_kept() {
-        assert_ne!(meaning("application/json", r#"{"n":5}"#), meaning("application/json", r#"{"n":"5"}"#));
-        assert_ne!(meaning("application/xml", "<a>x </a>"), meaning("application/xml", "<a>x</a>"));
-        assert_eq!(meaning("application/xml", "<a>&lt;&#xe9;</a>")["body"], json!({"a": "<é"}));
+    fn text_and_types_are_preserved() {
+        assert_ne!(
+            normalized("application/json", r#"{"n":5}"#),
+            normalized("application/json", r#"{"n":"5"}"#)
+        );
+        assert_ne!(normalized("application/xml", "<a>x </a>"), normalized("application/xml", "<a>x</a>"));
+        assert_eq!(normalized("application/xml", "<a>&lt;&#xe9;</a>")["body"], json!({"a": "<é"}));
         assert_eq!(
-            meaning("application/xml", r#"<p enabled="true">80</p>"#)["body"],
+            normalized("application/xml", r#"<p enabled="true">80</p>"#)["body"],
             json!({"p": {"@enabled": "true", "$": "80"}})
         );
-        assert_eq!(meaning("application/xml", "<a/>"), meaning("application/xml", "<a></a>"));
+        assert_eq!(normalized("application/xml", "<a/>"), normalized("application/xml", "<a></a>"));
     }
 
     #[test]
-    fn the_text_of_a_reason_does_not_count_but_its_presence_does() {
-        let said = |media_type: &str, text: &str| body(400, media_type, text.as_bytes());
-        assert_eq!(said("text/plain", "no time"), REASON);
-        assert_eq!(said("text/plain", ""), "");
-        let json =
-            |reason: &str| said("application/json", &format!(r#"{{"error": "x", "reason": "{reason}"}}"#));
+    fn reason_text_is_masked_but_presence_is_preserved() {
+        let error_body = |media_type: &str, text: &str| body(400, media_type, text.as_bytes());
+        assert_eq!(error_body("text/plain", "no time"), REASON);
+        assert_eq!(error_body("text/plain", ""), "");
+        let json = |reason: &str| {
+            error_body("application/json", &format!(r#"{{"error": "x", "reason": "{reason}"}}"#))
+        };
         assert_eq!(json("one"), json("another"));
         assert_ne!(json("one"), json(""));
-        let xml =
-            |reason: &str| said("application/xml", &format!("<error><reason>{reason}</reason></error>"));
+        let xml = |reason: &str| {
+            error_body("application/xml", &format!("<error><reason>{reason}</reason></error>"))
+        };
         assert_eq!(xml("one"), xml("another"));
         assert_ne!(xml("one"), xml(""));
     }
 
     #[test]
-    fn a_body_that_is_not_well_formed_stays_a_text() {
+    fn malformed_body_stays_a_string() {
         for text in ["<a><>7</></a>", "<a>", "<a></b>", "<a/><b/>", "hello"] {
-            assert_eq!(meaning("application/xml", text)["body"], Value::String(text.to_owned()));
+            assert_eq!(normalized("application/xml", text)["body"], Value::String(text.to_owned()));
         }
     }
 }

@@ -1,17 +1,21 @@
 //! Requests from humans, scripts and third-party clients. They are accepted if unambiguous, and otherwise
 //! rejected with a reason.
 
-use rs_registry_testkit::{Cluster, Document, Request, Samples};
+use rs_registry_testkit::{Cluster, Document, MetricSamples, Request};
 use serde_json::json;
 
 const JSON: &str = "application/json";
 const XML: &str = "application/xml";
 
 /// Builds an instance and its registration request, with the body produced by `encode`.
-fn saved(id: &str, content_type: &str, save: impl FnOnce(&Document) -> Vec<u8>) -> (Document, Request) {
+fn encoded_registration(
+    id: &str,
+    content_type: &str,
+    encode: impl FnOnce(&Document) -> Vec<u8>,
+) -> (Document, Request) {
     let document = Document::new("SAVED", id);
     let request = Request::post(&document.app_path()).header("Content-Type", content_type);
-    let body = save(&document);
+    let body = encode(&document);
     (document, request.body(body))
 }
 
@@ -23,25 +27,31 @@ fn latin_1(text: &str) -> Vec<u8> {
     text.chars().map(|character| u8::try_from(character).expect("Latin-1 character")).collect()
 }
 
-fn declared(encoding: &str, document: &Document) -> String {
+fn with_xml_declaration(encoding: &str, document: &Document) -> String {
     format!("<?xml version=\"1.0\" encoding=\"{encoding}\"?>\r\n{}", document.xml())
 }
 
 #[test]
-fn documents_are_read_in_the_encoding_they_were_saved_in() {
+fn document_encoding_is_detected() {
     let cluster = Cluster::start(1);
     let addr = cluster.addrs()[0];
-    let marked = |text: String| format!("\u{feff}{text}");
+    let with_bom = |text: String| format!("\u{feff}{text}");
     for (document, request) in [
-        saved("Köln, declared", XML, |document| latin_1(&declared("ISO-8859-1", document))),
-        saved("Köln, labelled", "application/xml; charset=windows-1252", |document| {
+        encoded_registration("Köln, declared", XML, |document| {
+            latin_1(&with_xml_declaration("ISO-8859-1", document))
+        }),
+        encoded_registration("Köln, labelled", "application/xml; charset=windows-1252", |document| {
             latin_1(&document.xml())
         }),
-        saved("Łódź, marked", XML, |document| utf_16(&marked(declared("UTF-16", document)))),
-        saved("Łódź, from .NET", XML, |document| declared("utf-16", document).into_bytes()),
-        saved("Łódź, from PowerShell", JSON, |document| utf_16(&marked(document.json()))),
-        saved("Łódź, unmarked", JSON, |document| utf_16(&document.json())),
-        saved("Köln, from a script", "application/json;charset=latin1", |document| {
+        encoded_registration("Łódź, marked", XML, |document| {
+            utf_16(&with_bom(with_xml_declaration("UTF-16", document)))
+        }),
+        encoded_registration("Łódź, from .NET", XML, |document| {
+            with_xml_declaration("utf-16", document).into_bytes()
+        }),
+        encoded_registration("Łódź, from PowerShell", JSON, |document| utf_16(&with_bom(document.json()))),
+        encoded_registration("Łódź, unmarked", JSON, |document| utf_16(&document.json())),
+        encoded_registration("Köln, from a script", "application/json;charset=latin1", |document| {
             latin_1(&document.json())
         }),
     ] {
@@ -52,7 +62,7 @@ fn documents_are_read_in_the_encoding_they_were_saved_in() {
 }
 
 #[test]
-fn json_as_scripts_write_it_is_accepted() {
+fn handwritten_json_is_accepted() {
     let cluster = Cluster::start(1);
     let addr = cluster.addrs()[0];
     let document = Document::new("SCRIPTS", "i-1")
@@ -68,7 +78,7 @@ fn json_as_scripts_write_it_is_accepted() {
 }
 
 #[test]
-fn refusals_give_their_reason() {
+fn rejections_include_a_reason() {
     let cluster = Cluster::start(1);
     let addr = cluster.addrs()[0];
     let document = Document::new("WHY", "i-1");
@@ -76,7 +86,7 @@ fn refusals_give_their_reason() {
     let post = || Request::post(&document.app_path());
     let typed = |content_type| post().header("Content-Type", content_type);
     let with = |name, value| post().json(Document::new("WHY", "i-2").set(name, value).json());
-    let of_a_plain_mapper = json!({
+    let unwrapped_instance = json!({
         "instanceId": "i-2", "hostName": "h", "app": "WHY", "ipAddr": "10.2.2.2",
         "dataCenterInfo": {"@class": "com.netflix.appinfo.InstanceInfo$DefaultDataCenterInfo", "name": "MyOwn"},
     });
@@ -89,7 +99,7 @@ fn refusals_give_their_reason() {
         ),
         (typed(JSON).header("Content-Encoding", "br").body("x"), 415, "unsupported Content-Encoding"),
         (
-            post().json(of_a_plain_mapper.to_string()),
+            post().json(unwrapped_instance.to_string()),
             400,
             r#"nor a port; configure the client's JSON mapper"#,
         ),
@@ -119,7 +129,7 @@ fn refusals_give_their_reason() {
 
 /// A Eureka server discards every item of a rejected batch.
 #[test]
-fn an_odd_item_of_a_batch_fails_alone() {
+fn invalid_item_does_not_fail_the_batch() {
     let cluster = Cluster::start(1);
     let addr = cluster.addrs()[0];
     assert_eq!(Document::new("BATCH", "good").register().expect(addr).status, 204);
@@ -132,8 +142,8 @@ fn an_odd_item_of_a_batch_fails_alone() {
         Request::post("/eureka/peerreplication/batch/").json(json!({"replicationList": items}).to_string());
     let codes = [200, 500, 500, 404].map(|code| json!({"statusCode": code}));
     assert_eq!(batch.expect(addr).value(), json!({"responseList": codes}));
-    let counted = Samples::scrape(addr);
+    let samples = MetricSamples::scrape(addr);
     let items =
-        |result: &str| counted.value(&format!("rs_registry_replicated_items_total{{result=\"{result}\"}}"));
+        |result: &str| samples.value(&format!("rs_registry_replicated_items_total{{result=\"{result}\"}}"));
     assert_eq!((items("done"), items("refused"), items("not_found")), (1.0, 2.0, 1.0));
 }

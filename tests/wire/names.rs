@@ -6,7 +6,7 @@ use rs_registry_testkit::{Cluster, Document, Request, Response, applications};
 use serde_json::Value;
 
 /// Unusual but valid names.
-const ODD: [&str; 16] = [
+const UNUSUAL_NAMES: [&str; 16] = [
     "a b",
     " leading and trailing ",
     "żółw ☃ 𝄞",
@@ -26,52 +26,52 @@ const ODD: [&str; 16] = [
 ];
 
 #[test]
-fn odd_instance_ids_come_back_exactly_from_json_and_xml() {
+fn unusual_instance_ids_round_trip_in_json_and_xml() {
     let cluster = Cluster::start(1);
     let addr = cluster.addrs()[0];
-    for id in ODD {
+    for id in UNUSUAL_NAMES {
         let document = Document::new("ODD", id);
-        live_through(&document, &document.register(), addr);
-        live_through(&document, &Request::post(&document.app_path()).xml(document.xml()), addr);
+        assert_lifecycle(&document, &document.register(), addr);
+        assert_lifecycle(&document, &Request::post(&document.app_path()).xml(document.xml()), addr);
     }
 }
 
 #[test]
-fn odd_application_names_come_back_exactly_from_json_and_xml() {
+fn unusual_application_names_round_trip_in_json_and_xml() {
     let cluster = Cluster::start(1);
     let addr = cluster.addrs()[0];
-    for app in ODD {
+    for app in UNUSUAL_NAMES {
         let document = Document::new(app, "i-1");
-        live_through(&document, &document.register(), addr);
-        live_through(&document, &Request::post(&document.app_path()).xml(document.xml()), addr);
+        assert_lifecycle(&document, &document.register(), addr);
+        assert_lifecycle(&document, &Request::post(&document.app_path()).xml(document.xml()), addr);
     }
 }
 
 #[test]
-fn a_name_has_at_most_1024_bytes() {
+fn names_are_limited_to_1024_bytes() {
     let cluster = Cluster::start(1);
     let addr = cluster.addrs()[0];
     let register = |app: &str, id: &str| Document::new(app, id).register().expect(addr).status;
     assert_eq!(register("NAMES", &"x".repeat(1024)), 204);
     assert_eq!(register("NAMES", &"ż".repeat(512)), 204);
     assert_eq!(register(&"A".repeat(1024), "i-1"), 204);
-    let kept = applications(addr);
+    let before = applications(addr);
     assert_eq!(register("NAMES", &"x".repeat(1025)), 400);
     assert_eq!(register("NAMES", &"ż".repeat(513)), 400);
     assert_eq!(register(&"A".repeat(1025), "i-1"), 400);
-    assert_eq!(applications(addr), kept);
+    assert_eq!(applications(addr), before);
 }
 
 #[test]
-fn a_name_holds_no_nul() {
+fn names_containing_nul_are_rejected() {
     let cluster = Cluster::start(1);
     let addr = cluster.addrs()[0];
-    let refused = [
+    let invalid = [
         Document::new("NAMES", "a\0b").register(),
         Document::new("NA\0MES", "i-1").register(),
         Request::post("/eureka/apps/NAMES").xml(Document::new("NAMES", "a&#0;b").xml().replace("&amp;", "&")),
     ];
-    for request in refused {
+    for request in invalid {
         assert_eq!(request.expect(addr).status, 400, "{request:?}");
     }
     for request in [Request::get("/eureka/apps/NAMES/a%00b"), Request::put("/eureka/apps/NA%00MES/a")] {
@@ -82,7 +82,7 @@ fn a_name_holds_no_nul() {
 }
 
 #[test]
-fn application_names_are_found_in_any_case_and_ids_only_in_their_own() {
+fn application_names_are_case_insensitive_but_ids_are_not() {
     let cluster = Cluster::start(1);
     let addr = cluster.addrs()[0];
     assert_eq!(Document::new("Mixed-ż", "Id").register().expect(addr).status, 204);
@@ -97,7 +97,7 @@ fn application_names_are_found_in_any_case_and_ids_only_in_their_own() {
 }
 
 /// Registers, reads, renews, updates and deregisters an instance, checking each step.
-fn live_through(document: &Document, register: &Request, addr: SocketAddr) {
+fn assert_lifecycle(document: &Document, register: &Request, addr: SocketAddr) {
     let context = format!("{} of {}", document.id, document.app);
     assert_eq!(register.expect(addr).status, 204, "register {context}");
     assert_found(document, addr);

@@ -17,11 +17,11 @@ const REQUESTS_PER_THREAD: usize = 1_000;
 const SEED: u64 = 0x5EED;
 
 #[test]
-fn random_and_mutated_requests_do_not_hurt_a_node() {
+fn node_survives_random_and_mutated_requests() {
     let mut cluster = Cluster::start(1);
     let addr = cluster.addrs()[0];
-    let witness = Document::new("WITNESS", "untouched-by-any-recorded-request");
-    assert_eq!(witness.register().expect(addr).status, 204);
+    let canary = Document::new("WITNESS", "untouched-by-any-recorded-request");
+    assert_eq!(canary.register().expect(addr).status, 204);
     let recorded: Vec<Vec<u8>> = GROUPS
         .into_iter()
         .flat_map(golden::load)
@@ -34,23 +34,23 @@ fn random_and_mutated_requests_do_not_hurt_a_node() {
             scope.spawn(move || {
                 let mut rng = StdRng::seed_from_u64(SEED + thread);
                 for _ in 0..REQUESTS_PER_THREAD {
-                    send(&noise(&mut rng, recorded), addr);
+                    send(&random_request(&mut rng, recorded), addr);
                 }
             });
         }
     });
     assert!(cluster.nodes[0].is_running(), "node exited");
     assert_eq!(Request::get("/livez").expect(addr).status, 200);
-    assert_eq!(witness.renew().expect(addr).status, 200);
-    let kept = lasting(addr);
-    assert!(kept["WITNESS"].contains_key(&witness.id));
+    assert_eq!(canary.renew().expect(addr).status, 200);
+    let before = stable_registry(addr);
+    assert!(before["WITNESS"].contains_key(&canary.id));
     cluster.nodes[0].restart();
-    assert_eq!(lasting(addr), kept, "the registry differs after a restart");
+    assert_eq!(stable_registry(addr), before, "the registry differs after a restart");
 }
 
 /// Returns the registry without its time-dependent parts: renewal timestamps, and any instances with a lease
 /// under one minute that the fuzzer registered.
-fn lasting(addr: SocketAddr) -> Applications {
+fn stable_registry(addr: SocketAddr) -> Applications {
     let mut all = applications(addr);
     for instances in all.values_mut() {
         instances.retain(|_, instance| {
@@ -62,7 +62,7 @@ fn lasting(addr: SocketAddr) -> Applications {
     all
 }
 
-fn noise(rng: &mut StdRng, recorded: &[Vec<u8>]) -> Vec<u8> {
+fn random_request(rng: &mut StdRng, recorded: &[Vec<u8>]) -> Vec<u8> {
     if rng.random_range(0..5) == 0 {
         let length = rng.random_range(0..400);
         return (0..length).map(|_| rng.random::<u8>()).collect();
@@ -76,7 +76,7 @@ fn noise(rng: &mut StdRng, recorded: &[Vec<u8>]) -> Vec<u8> {
 
 /// Applies one mutation: flip a bit, replace or remove a byte, truncate, duplicate, or insert a token.
 fn mutate(bytes: &mut Vec<u8>, rng: &mut StdRng) {
-    const PIECES: [&[u8]; 10] = [
+    const SPECIAL_TOKENS: [&[u8]; 10] = [
         b"\0",
         b"%00",
         b"%",
@@ -105,7 +105,7 @@ fn mutate(bytes: &mut Vec<u8>, rng: &mut StdRng) {
             bytes.splice(at..at, piece);
         }
         _ => {
-            let piece = PIECES[rng.random_range(0..PIECES.len())];
+            let piece = SPECIAL_TOKENS[rng.random_range(0..SPECIAL_TOKENS.len())];
             bytes.splice(at..at, piece.iter().copied());
         }
     }
@@ -118,8 +118,8 @@ fn send(bytes: &[u8], addr: SocketAddr) {
     // The node may reject the request and close the connection before everything is written.
     let _ = stream.write_all(bytes);
     let _ = stream.shutdown(Shutdown::Write);
-    let mut answer = Vec::new();
-    if let Err(error) = stream.read_to_end(&mut answer) {
+    let mut response = Vec::new();
+    if let Err(error) = stream.read_to_end(&mut response) {
         let hung = matches!(error.kind(), std::io::ErrorKind::WouldBlock | std::io::ErrorKind::TimedOut);
         assert!(!hung, "connection hung after {:?}", String::from_utf8_lossy(bytes));
     }

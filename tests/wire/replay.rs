@@ -7,79 +7,79 @@ use std::time::Duration;
 use rs_registry_testkit::{Cluster, Response, exchange};
 use serde_json::Value;
 
-use super::expected::Expected;
-use super::golden::{self, GROUPS, Step};
-use super::meaning::{self, Asked, Parts};
+use super::expected::ExpectedResponses;
+use super::golden::{self, GROUPS, RecordedStep};
+use super::meaning::{self, RequestContext, ResponseParts};
 
 const READ_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A recorded step and the node's normalized response.
-struct Played {
-    step: Step,
-    answered: Value,
+struct ReplayedStep {
+    step: RecordedStep,
+    actual: Value,
 }
 
 #[test]
-fn answers_as_recorded() {
-    let groups: Vec<Vec<Step>> = GROUPS.into_iter().map(golden::load).collect();
-    let mut expected = Expected::load(groups.iter().flatten());
-    let played: Vec<Played> = thread::scope(|scope| {
-        let threads: Vec<_> = groups.into_iter().map(|steps| scope.spawn(|| play(steps))).collect();
+fn responses_match_recording() {
+    let groups: Vec<Vec<RecordedStep>> = GROUPS.into_iter().map(golden::load).collect();
+    let mut expected = ExpectedResponses::load(groups.iter().flatten());
+    let replayed: Vec<ReplayedStep> = thread::scope(|scope| {
+        let threads: Vec<_> = groups.into_iter().map(|steps| scope.spawn(|| replay_group(steps))).collect();
         threads.into_iter().flat_map(|thread| thread.join().expect("replay thread panicked")).collect()
     });
     let (mut equal, mut listed, mut wrong) = (0, 0, Vec::new());
-    for Played { step, answered } in &played {
-        let (recorded, wanted) = expected.of(step);
-        match (*answered == wanted, wanted == recorded) {
+    for ReplayedStep { step, actual } in &replayed {
+        let (recorded, expected_response) = expected.for_step(step);
+        match (*actual == expected_response, expected_response == recorded) {
             (true, true) => equal += 1,
             (true, false) => listed += 1,
-            (false, _) => wrong.push(report(step, answered, &wanted, &recorded)),
+            (false, _) => wrong.push(report(step, actual, &expected_response, &recorded)),
         }
     }
     // Write to stdout directly, because `println!` is captured when the test passes.
     writeln!(
         io::stdout(),
         "wire replay: {} steps compared, {equal} equal, {listed} with listed differences, {} wrong",
-        played.len(),
+        replayed.len(),
         wrong.len()
     )
     .expect("write to stdout");
     let unused = expected.unused();
     assert!(unused.is_empty(), "listed differences that match no step (stale difference): {unused:#?}");
     assert!(wrong.is_empty(), "{} steps:\n{}", wrong.len(), wrong.join("\n"));
-    assert_eq!(played.len(), 581, "unexpected number of recorded steps");
+    assert_eq!(replayed.len(), 581, "unexpected number of recorded steps");
 }
 
-fn play(steps: Vec<Step>) -> Vec<Played> {
+fn replay_group(steps: Vec<RecordedStep>) -> Vec<ReplayedStep> {
     let cluster = Cluster::start(1);
     let addr = cluster.addrs()[0];
-    let answer = |step: &Step| {
-        let asked = Asked { path: &step.path, at_ms: meaning::now_ms() };
+    let send = |step: &RecordedStep| {
+        let request = RequestContext { path: &step.path, at_ms: meaning::now_ms() };
         let response = exchange(addr, &step.request_bytes(), &step.method, READ_TIMEOUT)
             .unwrap_or_else(|error| panic!("{} {}: {error}", step.number, step.name));
-        meaning_of(&response, &asked)
+        normalize_response(&response, &request)
     };
-    steps.into_iter().map(|step| Played { answered: answer(&step), step }).collect()
+    steps.into_iter().map(|step| ReplayedStep { actual: send(&step), step }).collect()
 }
 
-fn meaning_of(response: &Response, asked: &Asked<'_>) -> Value {
-    let body = response.decoded().unwrap_or_else(|error| panic!("{}: {error}", asked.path));
-    let parts = Parts {
+fn normalize_response(response: &Response, request: &RequestContext<'_>) -> Value {
+    let body = response.decoded().unwrap_or_else(|error| panic!("{}: {error}", request.path));
+    let parts = ResponseParts {
         status: response.status,
         content_type: response.header("content-type"),
         content_encoding: response.header("content-encoding"),
         body: &body,
     };
-    meaning::of(&parts, asked)
+    meaning::normalize(&parts, request)
 }
 
-fn report(step: &Step, answered: &Value, wanted: &Value, recorded: &Value) -> String {
-    let stale = if answered == recorded { " (stale difference: this is what was recorded)" } else { "" };
+fn report(step: &RecordedStep, actual: &Value, expected_response: &Value, recorded: &Value) -> String {
+    let stale = if actual == recorded { " (stale difference: this is what was recorded)" } else { "" };
     let mut lines = vec![format!("{}-{} {} {}{stale}", step.number, step.name, step.method, step.path)];
     if !step.note.is_empty() {
         lines.push(format!("  note: {}", step.note));
     }
-    lines.extend(meaning::differences(wanted, answered));
+    lines.extend(meaning::differences(expected_response, actual));
     lines.join("\n")
 }
 
@@ -88,28 +88,28 @@ mod comparison {
     use super::*;
 
     #[test]
-    fn every_leaf_of_every_recorded_body_counts() {
+    fn changes_to_recorded_bodies_are_detected() {
         for step in GROUPS.into_iter().flat_map(golden::load) {
             let tree = |body: &[u8]| {
-                let parts = Parts {
+                let parts = ResponseParts {
                     status: step.status,
                     content_type: step.response_header("content-type"),
                     content_encoding: None,
                     body,
                 };
-                meaning::of(&parts, &Asked { path: &step.path, at_ms: step.sent_at_ms })
+                meaning::normalize(&parts, &RequestContext { path: &step.path, at_ms: step.sent_at_ms })
             };
-            let whole = tree(&step.body);
-            assert_eq!(whole, tree(&step.body), "{}", step.number);
+            let original = tree(&step.body);
+            assert_eq!(original, tree(&step.body), "{}", step.number);
             if step.status == 200 && !step.body.is_empty() {
                 let text = String::from_utf8_lossy(&step.body);
                 for (from, to) in [("UP", "DOWN"), ("8080", "8081"), ("local", "lokal"), ("true", "false")] {
                     if text.contains(from) {
                         let changed = text.replacen(from, to, 1);
-                        assert_ne!(whole, tree(changed.as_bytes()), "{}: {from} for {to}", step.number);
+                        assert_ne!(original, tree(changed.as_bytes()), "{}: {from} for {to}", step.number);
                     }
                 }
-                assert_ne!(whole, tree(&step.body[..step.body.len() - 1]), "{}: cut off", step.number);
+                assert_ne!(original, tree(&step.body[..step.body.len() - 1]), "{}: cut off", step.number);
             }
         }
     }

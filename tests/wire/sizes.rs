@@ -11,7 +11,7 @@ const KIB: usize = 1024;
 const MIB: usize = 1024 * KIB;
 
 #[test]
-fn a_body_over_one_mebibyte_is_refused_however_it_is_framed() {
+fn body_over_1_mib_is_rejected_with_any_framing() {
     let cluster = Cluster::start(1);
     let addr = cluster.addrs()[0];
     let document = padded("big", MIB);
@@ -24,17 +24,17 @@ fn a_body_over_one_mebibyte_is_refused_however_it_is_framed() {
         ("compressed", post().header("Content-Encoding", "gzip").body(gzip(&text))),
         ("as a bomb", post().header("Content-Encoding", "gzip").body(gzip(&vec![b' '; 64 * MIB]))),
     ];
-    for (how, request) in framed {
-        assert_refused(&request, addr, how);
+    for (case, request) in framed {
+        assert_too_large(&request, addr, case);
     }
     let batch = json!({"replicationList": [], "pad": "x".repeat(MIB)}).to_string();
-    assert_refused(&Request::post("/eureka/peerreplication/batch/").json(batch), addr, "a batch");
+    assert_too_large(&Request::post("/eureka/peerreplication/batch/").json(batch), addr, "a batch");
     assert_eq!(applications(addr).len(), 0);
 }
 
 /// Small responses are rendered inline and large ones on another thread. The results must be the same.
 #[test]
-fn an_application_of_any_size_is_read_whole() {
+fn applications_of_any_size_are_returned_in_full() {
     let cluster = Cluster::start(1);
     let addr = cluster.addrs()[0];
     let mut registered = 0;
@@ -46,9 +46,9 @@ fn an_application_of_any_size_is_read_whole() {
         }
         registered = size;
         let read = |path: &str| {
-            let answer = Request::get(path).accept_json().expect(addr);
-            assert_eq!(answer.status, 200, "{path}");
-            answer.value()
+            let result = Request::get(path).accept_json().expect(addr);
+            assert_eq!(result.status, 200, "{path}");
+            result.value()
         };
         let instances = |app: &Value| app["instance"].as_array().map_or(0, Vec::len);
         assert_eq!(instances(&read("/eureka/apps/growing")["application"]), size);
@@ -60,7 +60,7 @@ fn an_application_of_any_size_is_read_whole() {
 }
 
 #[test]
-fn a_body_just_below_one_mebibyte_is_read() {
+fn body_just_under_1_mib_is_accepted() {
     let cluster = Cluster::start(1);
     let addr = cluster.addrs()[0];
     let document = Document::new("SIZES", "roomy");
@@ -72,7 +72,7 @@ fn a_body_just_below_one_mebibyte_is_read() {
 }
 
 #[test]
-fn bodies_may_be_allowed_up_to_eight_mebibytes() {
+fn body_limit_can_be_raised_to_8_mib() {
     let cluster = Cluster::start_with(1, &["--max-body-bytes", &(8 * MIB).to_string()]);
     let addr = cluster.addrs()[0];
     for format in ["json", "xml", "batch"] {
@@ -89,17 +89,17 @@ fn bodies_may_be_allowed_up_to_eight_mebibytes() {
         assert_eq!(request.expect(addr).status, status, "{format}");
     }
     let over = vec![b' '; 8 * MIB + 1];
-    assert_refused(&Request::post("/eureka/apps/SIZES").json(over), addr, "a byte more");
+    assert_too_large(&Request::post("/eureka/apps/SIZES").json(over), addr, "a byte more");
 }
 
 #[test]
-fn an_instance_over_64_kib_is_refused() {
+fn instance_over_64_kib_is_rejected() {
     let cluster = Cluster::start(1);
     let addr = cluster.addrs()[0];
     let small = padded("small", 60 * KIB);
     assert_eq!(small.register().expect(addr).status, 204);
     let large = padded("large", 66 * KIB);
-    assert_refused(&large.register(), addr, "66 KiB in JSON");
+    assert_too_large(&large.register(), addr, "66 KiB in JSON");
     assert_eq!(large.read().expect(addr).status, 404);
 }
 
@@ -111,13 +111,13 @@ fn metadata_does_not_grow_an_instance_over_64_kib() {
     assert_eq!(document.register().expect(addr).status, 204);
     let before = document.read().expect(addr).value();
     let more = format!("{}/metadata?more={}", document.path(), "y".repeat(6 * KIB));
-    assert_refused(&Request::put(&more), addr, "metadata");
+    assert_too_large(&Request::put(&more), addr, "metadata");
     assert_eq!(document.read().expect(addr).value(), before);
 }
 
 /// The request is 640 KB, but an unbounded response would be 480 MB.
 #[test]
-fn the_answer_to_a_batch_that_repeats_a_large_instance_is_limited() {
+fn batch_response_size_is_bounded() {
     const ITEMS: usize = 8_000;
     let cluster = Cluster::start(3);
     let document = padded("stored", 60 * KIB).set("lastDirtyTimestamp", json!(1_700_000_000_000_i64));
@@ -126,30 +126,34 @@ fn the_answer_to_a_batch_that_repeats_a_large_instance_is_limited() {
     let batch = json!({"replicationList": vec![stale; ITEMS]}).to_string();
     for addr in cluster.addrs() {
         let post = Request::post("/eureka/peerreplication/batch/").json(batch.clone());
-        let answer = until("the batch succeeds", || match post.expect(addr) {
+        let result = until("the batch succeeds", || match post.expect(addr) {
             response if response.status == 200 => Ok(response.value()),
             response => Err(format!("{} at {addr}", response.status)),
         });
-        let items = answer["responseList"].as_array().unwrap_or_else(|| panic!("no list at {addr}"));
+        let items = result["responseList"].as_array().unwrap_or_else(|| panic!("no list at {addr}"));
         assert_eq!(items.len(), ITEMS);
         assert!(items.iter().all(|item| item["statusCode"] == 409), "at {addr}");
         let stored = |item: &&Value| item["responseEntity"]["instanceId"] == "stored";
-        let carried = items.iter().take_while(stored).count();
-        assert_eq!(items.iter().filter(stored).count(), carried, "documents should come first, at {addr}");
-        assert!((1..100).contains(&carried), "{carried} documents at {addr}");
+        let with_document = items.iter().take_while(stored).count();
+        assert_eq!(
+            items.iter().filter(stored).count(),
+            with_document,
+            "documents should come first, at {addr}"
+        );
+        assert!((1..100).contains(&with_document), "{with_document} documents at {addr}");
     }
 }
 
 /// Java's XML parsers reject longer element names, which would make the entire registry unreadable.
 #[test]
-fn a_metadata_name_over_1000_characters_in_xml_is_refused() {
+fn metadata_key_over_1000_xml_characters_is_rejected() {
     let cluster = Cluster::start(1);
     let addr = cluster.addrs()[0];
     let named = |id: &str, name: &str| Document::new("SIZES", id).set("metadata", json!({name: "v"}));
-    let (longest, too_long) = ("x".repeat(1000), format!("{}:", "x".repeat(995)));
-    let document = named("longest", &longest);
+    let (max_length_key, too_long) = ("x".repeat(1000), format!("{}:", "x".repeat(995)));
+    let document = named("longest", &max_length_key);
     assert_eq!(document.register().expect(addr).status, 204);
-    let kept = applications(addr);
+    let before = applications(addr);
     let text = "metadata key is 1001 characters long when encoded as an XML element name; the limit is 1000";
     for request in [
         named("long", &too_long).register(),
@@ -164,15 +168,15 @@ fn a_metadata_name_over_1000_characters_in_xml_is_refused() {
     let batch = json!({"replicationList": [item]}).to_string();
     let response = Request::post("/eureka/peerreplication/batch/").json(batch).expect(addr);
     assert_eq!(response.text(), r#"{"responseList":[{"statusCode":200}]}"#, "rejected items return 200");
-    assert_eq!(applications(addr), kept);
+    assert_eq!(applications(addr), before);
 }
 
 fn padded(id: &str, bytes: usize) -> Document {
     Document::new("SIZES", id).set("metadata", json!({"pad": "x".repeat(bytes)}))
 }
 
-fn assert_refused(request: &Request, addr: SocketAddr, how: &str) {
+fn assert_too_large(request: &Request, addr: SocketAddr, case: &str) {
     let response = request.expect(addr);
-    assert_eq!(response.status, 413, "{how}: {response:?}");
-    assert!(response.text().starts_with("request too large: "), "{how}: {response:?}");
+    assert_eq!(response.status, 413, "{case}: {response:?}");
+    assert!(response.text().starts_with("request too large: "), "{case}: {response:?}");
 }

@@ -14,7 +14,7 @@ use hyper::body::Incoming;
 use hyper::server::conn::{http1, http2};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo};
-use rs_registry_testkit::test_ca::Issued;
+use rs_registry_testkit::test_ca::IssuedCert;
 use rs_registry_testkit::{self, Document, free_addr};
 use rustls::ServerConfig;
 use rustls::crypto::ring;
@@ -31,7 +31,7 @@ use super::status;
 
 const APP: &str = "ORDERS";
 /// Latency of the `Slow` method.
-const SLOW: Duration = Duration::from_secs(2);
+const SLOW_METHOD_DELAY: Duration = Duration::from_secs(2);
 
 static RUNTIME: LazyLock<Runtime> = LazyLock::new(|| Runtime::new().expect("failed to build the runtime"));
 
@@ -54,7 +54,7 @@ impl Backend {
     }
 
     /// Starts and registers a TLS-only instance that presents the given certificate.
-    pub fn register_with_tls(name: &'static str, issued: &Issued, addr: SocketAddr) {
+    pub fn register_with_tls(name: &'static str, issued: &IssuedCert, addr: SocketAddr) {
         let listen = free_addr();
         let listener = RUNTIME.block_on(TcpListener::bind(listen)).expect("a free port");
         RUNTIME.spawn(serve_https(listener, acceptor(issued), name));
@@ -100,7 +100,7 @@ impl Backend {
         )
     }
 
-    pub fn put_into_service(&self, addr: SocketAddr) -> u16 {
+    pub fn return_to_service(&self, addr: SocketAddr) -> u16 {
         status(
             &rs_registry_testkit::Request::delete(&format!("{}/status?value=UP", self.document.path())),
             addr,
@@ -116,18 +116,20 @@ fn document(app: &str, name: &str, http: SocketAddr) -> Document {
 }
 
 /// An instance of the same application with values that some xDS clients would reject.
-pub struct Odd {
+pub struct EdgeCaseInstance {
     pub id: &'static str,
     pub address: &'static str,
     /// Index of the backend whose ports to use, or `None` for port 0.
-    pub of: Option<usize>,
+    pub backend_index: Option<usize>,
     pub zone: &'static str,
     pub weight: &'static str,
 }
 
-impl Odd {
+impl EdgeCaseInstance {
     pub fn register(&self, backends: &[Backend], addr: SocketAddr) -> u16 {
-        let (http, grpc) = self.of.map_or((0, 0), |of| (backends[of].http.port(), backends[of].grpc.port()));
+        let (http, grpc) = self.backend_index.map_or((0, 0), |backend_index| {
+            (backends[backend_index].http.port(), backends[backend_index].grpc.port())
+        });
         let metadata = json!({"zone": self.zone, "weight": self.weight, "gRPC_port": grpc.to_string()});
         let document = Document::new(APP, self.id)
             .set("ipAddr", json!(self.address))
@@ -151,7 +153,7 @@ async fn accept(listener: &TcpListener) -> Option<TcpStream> {
 
 async fn serve_http(listener: TcpListener, name: &'static str) {
     while let Some(stream) = accept(&listener).await {
-        tokio::spawn(answer_http(stream, name));
+        tokio::spawn(serve_http_connection(stream, name));
     }
 }
 
@@ -161,20 +163,20 @@ async fn serve_https(listener: TcpListener, acceptor: TlsAcceptor, name: &'stati
         tokio::spawn(async move {
             // Drop connections that fail the TLS handshake.
             if let Ok(stream) = acceptor.accept(stream).await {
-                answer_http(stream, name).await;
+                serve_http_connection(stream, name).await;
             }
         });
     }
 }
 
-async fn answer_http(stream: impl AsyncRead + AsyncWrite + Unpin, name: &'static str) {
+async fn serve_http_connection(stream: impl AsyncRead + AsyncWrite + Unpin, name: &'static str) {
     let service =
         service_fn(move |_| async move { Ok::<_, Infallible>(Response::new(Full::<Bytes>::from(name))) });
     // Fails only if the client disconnected.
     drop(http1::Builder::new().serve_connection(TokioIo::new(stream), service).await);
 }
 
-fn acceptor(issued: &Issued) -> TlsAcceptor {
+fn acceptor(issued: &IssuedCert) -> TlsAcceptor {
     let cert = CertificateDer::from_pem_slice(issued.cert.as_bytes()).expect("invalid certificate PEM");
     let key = PrivateKeyDer::from_pem_slice(issued.key.as_bytes()).expect("invalid private key PEM");
     let config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
@@ -189,9 +191,9 @@ async fn serve_grpc(listener: TcpListener, name: &'static str) {
     while let Some(stream) = accept(&listener).await {
         let service = service_fn(move |request: Request<Incoming>| async move {
             if request.uri().path().ends_with("/Slow") {
-                sleep(SLOW).await;
+                sleep(SLOW_METHOD_DELAY).await;
             }
-            Ok::<_, Infallible>(grpc_answer(name))
+            Ok::<_, Infallible>(grpc_response(name))
         });
         let http = http2::Builder::new(TokioExecutor::new());
         tokio::spawn(http.serve_connection(TokioIo::new(stream), service));
@@ -201,13 +203,13 @@ async fn serve_grpc(listener: TcpListener, name: &'static str) {
 type Frames = stream::Iter<std::array::IntoIter<Result<Frame<Bytes>, Infallible>, 2>>;
 
 /// Builds a gRPC response whose single message is the raw name.
-fn grpc_answer(name: &str) -> Response<StreamBody<Frames>> {
+fn grpc_response(name: &str) -> Response<StreamBody<Frames>> {
     let length = u32::try_from(name.len()).expect("length fits in u32").to_be_bytes();
     let message = [&[0][..], &length, name.as_bytes()].concat();
     let trailers =
         HeaderMap::from_iter([("grpc-status".parse().expect("a name"), HeaderValue::from_static("0"))]);
     let frames = [Ok(Frame::data(message.into())), Ok(Frame::trailers(trailers))];
-    let mut answer = Response::new(StreamBody::new(stream::iter(frames)));
-    answer.headers_mut().insert("content-type", HeaderValue::from_static("application/grpc"));
-    answer
+    let mut response = Response::new(StreamBody::new(stream::iter(frames)));
+    response.headers_mut().insert("content-type", HeaderValue::from_static("application/grpc"));
+    response
 }

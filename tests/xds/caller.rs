@@ -14,20 +14,20 @@ use rustix::process::geteuid;
 
 use super::manual;
 
-const PAUSE: Duration = Duration::from_millis(2);
-const CALL_LIMIT: Duration = Duration::from_secs(10);
+const CALL_INTERVAL: Duration = Duration::from_millis(2);
+const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 const LOG_TAIL_LINES: usize = 40;
 
 /// A call's start time in Unix microseconds and its result: the backend's name, or `failed: ...`.
 #[derive(Debug, Clone)]
-pub struct Call {
-    pub begin_us: i64,
-    pub answer: String,
+pub struct RecordedCall {
+    pub start_us: i64,
+    pub result: String,
 }
 
-impl Call {
+impl RecordedCall {
     pub fn has_failed(&self) -> bool {
-        self.answer.starts_with("failed")
+        self.result.starts_with("failed")
     }
 }
 
@@ -35,19 +35,19 @@ pub struct Caller {
     pub name: &'static str,
     /// The listener address, if this is an Envoy.
     pub listen: Option<SocketAddr>,
-    calls: Arc<Mutex<Vec<Call>>>,
+    calls: Arc<Mutex<Vec<RecordedCall>>>,
     child: Child,
     log_file: PathBuf,
 }
 
 pub fn now_us() -> i64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).expect("system clock is before 1970");
-    i64::try_from(since.as_micros()).expect("timestamp fits in i64")
+    let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).expect("system clock is before 1970");
+    i64::try_from(since_epoch.as_micros()).expect("timestamp fits in i64")
 }
 
 impl Caller {
     pub fn python(cluster: &Cluster) -> Self {
-        Self::program(cluster, "Python", Self::python_command(cluster), &bootstrap(cluster))
+        Self::grpc_client(cluster, "Python", Self::python_command(cluster), &bootstrap(cluster))
     }
 
     fn python_command(cluster: &Cluster) -> Command {
@@ -59,64 +59,64 @@ impl Caller {
     pub fn node(cluster: &Cluster) -> Self {
         let mut command = with_hosts(cluster, Path::new("node"));
         command.env("NODE_PATH", installed("node/node_modules")).arg(source("node/client.js"));
-        Self::program(cluster, "Node", command, &bootstrap(cluster))
+        Self::grpc_client(cluster, "Node", command, &bootstrap(cluster))
     }
 
     pub fn go(cluster: &Cluster) -> Self {
         let command = with_hosts(cluster, &installed("go/client"));
-        Self::program(cluster, "Go", command, &bootstrap(cluster))
+        Self::grpc_client(cluster, "Go", command, &bootstrap(cluster))
     }
 
     pub fn java(cluster: &Cluster) -> Self {
         let mut command = Command::new("java");
-        let (program, libraries) = (installed("java/client.jar"), installed("java/lib"));
-        let class_path = format!("{}:{}/*", program.display(), libraries.display());
+        let (jar, libraries) = (installed("java/client.jar"), installed("java/lib"));
+        let class_path = format!("{}:{}/*", jar.display(), libraries.display());
         command
             .arg("-XX:TieredStopAtLevel=1")
             .arg(format!("-Djdk.net.hosts.file={}", hosts(cluster).display()));
         command.args(["-cp", &class_path, "Client"]);
-        Self::program(cluster, "Java", command, &bootstrap(cluster))
+        Self::grpc_client(cluster, "Java", command, &bootstrap(cluster))
     }
 
     /// Starts gRPC clients that use TLS and a token. The Java and Node.js libraries do not support this yet.
     pub fn with_token(cluster: &Cluster, ca: &Path, token: &Path) -> [Self; 2] {
         let file = cluster.scratch("secured.json");
         fs::write(&file, manual::secured_bootstrap(cluster, ca, token)).expect("failed to write bootstrap");
-        let programs =
+        let clients =
             [("Python", Self::python_command(cluster)), ("Go", with_hosts(cluster, &installed("go/client")))];
-        programs.map(|(name, mut command)| {
+        clients.map(|(name, mut command)| {
             command.env("GRPC_EXPERIMENTAL_XDS_BOOTSTRAP_CALL_CREDS", "true");
-            Self::program(cluster, name, command, &file)
+            Self::grpc_client(cluster, name, command, &file)
         })
     }
 
     /// Starts a gRPC client process that prints one line per call.
-    fn program(cluster: &Cluster, name: &'static str, mut command: Command, bootstrap: &Path) -> Self {
+    fn grpc_client(cluster: &Cluster, name: &'static str, mut command: Command, bootstrap: &Path) -> Self {
         command.env("GRPC_XDS_BOOTSTRAP", bootstrap).stdout(Stdio::piped());
         let mut caller = Self::start(cluster, name, command);
         let (output, calls) = (caller.child.stdout.take().expect("piped stdout"), caller.calls.clone());
         thread::spawn(move || {
             for line in BufReader::new(output).lines().map_while(Result::ok) {
-                let words: Vec<&str> = line.splitn(3, ' ').collect();
+                let fields: Vec<&str> = line.splitn(3, ' ').collect();
                 // A killed process may leave its last line truncated.
-                let [begin, _end, answer] = words[..] else { break };
-                let begin_us = begin.parse().expect("invalid timestamp");
-                note(&calls, Call { begin_us, answer: answer.to_owned() });
+                let [start, _end, result] = fields[..] else { break };
+                let start_us = start.parse().expect("invalid timestamp");
+                record(&calls, RecordedCall { start_us, result: result.to_owned() });
             }
         });
         caller
     }
 
-    pub fn envoy(cluster: &Cluster, name: &'static str, by_differences: bool) -> Self {
+    pub fn envoy(cluster: &Cluster, name: &'static str, use_delta_xds: bool) -> Self {
         let listen = free_addr();
-        let config = manual::envoy(cluster, listen, by_differences);
+        let config = manual::envoy(cluster, listen, use_delta_xds);
         Self::envoy_with(cluster, name, &config, listen)
     }
 
     /// Starts an Envoy that does not use the registry as its ADS server.
-    pub fn envoy_apart(cluster: &Cluster) -> Self {
+    pub fn envoy_without_ads(cluster: &Cluster) -> Self {
         let listen = free_addr();
-        Self::envoy_with(cluster, "Envoy apart", &manual::envoy_apart(cluster, listen), listen)
+        Self::envoy_with(cluster, "Envoy apart", &manual::envoy_without_ads(cluster, listen), listen)
     }
 
     /// Starts an Envoy that trusts the CA in `ca` and authenticates with `token`.
@@ -139,13 +139,13 @@ impl Caller {
             // Envoy opens its listener only after it has received its clusters.
             let mut connection = None;
             loop {
-                let begin_us = now_us();
-                let Some(answer) = call(&mut connection, &request, listen) else {
-                    thread::sleep(10 * PAUSE);
+                let start_us = now_us();
+                let Some(result) = call(&mut connection, &request, listen) else {
+                    thread::sleep(10 * CALL_INTERVAL);
                     continue;
                 };
-                note(&calls, Call { begin_us, answer });
-                thread::sleep(PAUSE);
+                record(&calls, RecordedCall { start_us, result });
+                thread::sleep(CALL_INTERVAL);
             }
         });
         caller
@@ -160,9 +160,9 @@ impl Caller {
     }
 
     /// Returns the calls that started at or after `start_us`.
-    pub fn calls_since(&self, begin_us: i64) -> Vec<Call> {
+    pub fn calls_since(&self, start_us: i64) -> Vec<RecordedCall> {
         let calls = self.calls.lock().unwrap_or_else(PoisonError::into_inner);
-        let first = calls.partition_point(|call| call.begin_us < begin_us);
+        let first = calls.partition_point(|call| call.start_us < start_us);
         calls[first..].to_vec()
     }
 }
@@ -182,9 +182,9 @@ impl Drop for Caller {
 }
 
 /// Runs a Python script with these arguments and returns its stdout.
-pub fn python_prints(cluster: &Cluster, program: &str, arguments: &[String]) -> String {
+pub fn run_python(cluster: &Cluster, script: &str, arguments: &[String]) -> String {
     let mut command = with_hosts(cluster, &installed("python/bin/python"));
-    command.arg(source(program)).args(arguments).env("GRPC_XDS_BOOTSTRAP", bootstrap(cluster));
+    command.arg(source(script)).args(arguments).env("GRPC_XDS_BOOTSTRAP", bootstrap(cluster));
     let output = command.output().expect("failed to run Python");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     String::from_utf8(output.stdout).expect("text")
@@ -198,13 +198,13 @@ fn bootstrap(cluster: &Cluster) -> PathBuf {
 }
 
 /// Returns a command that runs `binary` in a mount namespace with a private `/etc/hosts`.
-fn with_hosts(cluster: &Cluster, program: &Path) -> Command {
+fn with_hosts(cluster: &Cluster, binary: &Path) -> Command {
     let mut command = Command::new("unshare");
     if !geteuid().is_root() {
         command.arg("--map-root-user");
     }
     command.args(["--mount", "sh", "-c"]);
-    command.arg("mount --bind \"$0\" /etc/hosts && exec \"$@\"").arg(hosts(cluster)).arg(program);
+    command.arg("mount --bind \"$0\" /etc/hosts && exec \"$@\"").arg(hosts(cluster)).arg(binary);
     command
 }
 
@@ -216,18 +216,18 @@ fn hosts(cluster: &Cluster) -> PathBuf {
     hosts
 }
 
-fn note(calls: &Mutex<Vec<Call>>, call: Call) {
+fn record(calls: &Mutex<Vec<RecordedCall>>, call: RecordedCall) {
     calls.lock().unwrap_or_else(PoisonError::into_inner).push(call);
 }
 
 /// Makes one call over a persistent connection. Returns `None` if it cannot connect.
 fn call(connection: &mut Option<Connection>, request: &Request, addr: SocketAddr) -> Option<String> {
     if connection.is_none() {
-        *connection = Connection::open(addr, CALL_LIMIT).ok();
+        *connection = Connection::open(addr, CALL_TIMEOUT).ok();
     }
     let open = connection.as_mut()?;
-    let answer = open.send(&request.bytes(addr)).and_then(|()| open.receive("GET"));
-    Some(match answer {
+    let result = open.send(&request.bytes(addr)).and_then(|()| open.receive("GET"));
+    Some(match result {
         Ok(response) if response.status == 200 => response.text(),
         Ok(response) => format!("failed: {} {}", response.status, response.text()),
         Err(error) => {

@@ -15,11 +15,11 @@ use std::ops::Range;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use backend::{Backend, Odd};
-use caller::{Call, Caller, now_us};
+use backend::{Backend, EdgeCaseInstance};
+use caller::{Caller, RecordedCall, now_us};
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
-use rs_registry_testkit::{Cluster, Request, Samples, free_addr, until_within};
+use rs_registry_testkit::{Cluster, MetricSamples, Request, free_addr, until_within};
 
 /// How many changes are made at random moments.
 const CHANGES: usize = 100;
@@ -60,12 +60,12 @@ fn clients_follow_the_registry() {
     run.assert_sent_in_time();
     run.odd_instances();
     run.own_zone_vanishes();
-    run.last_instance_goes();
-    run.many_services();
-    run.other_ways_to_call();
-    run.many_calls_at_once();
-    run.a_service_comes_late();
-    run.an_instance_crashes();
+    run.check_empty_service_recovers();
+    run.check_many_services();
+    run.check_alternative_targets();
+    run.check_high_concurrency();
+    run.check_late_service();
+    run.check_crashed_instance();
     run.nodes_are_killed();
     run.assert_no_call_failed();
 }
@@ -83,7 +83,7 @@ impl Run {
         let backends: Vec<Backend> = backends.map(|(name, zone)| Backend::start(name, zone)).into();
         let addrs = cluster.addrs();
         backends.iter().for_each(|backend| assert_eq!(backend.register(addrs[0]), 204));
-        manual::assert_channels();
+        manual::assert_clients_match_manual();
         let callers = vec![
             Caller::python(&cluster),
             Caller::java(&cluster),
@@ -91,7 +91,7 @@ impl Run {
             Caller::node(&cluster),
             Caller::envoy(&cluster, "Envoy", false),
             Caller::envoy(&cluster, "Envoy by differences", true),
-            Caller::envoy_apart(&cluster),
+            Caller::envoy_without_ads(&cluster),
         ];
         Self { cluster, backends, callers, outage: 0..0 }
     }
@@ -106,7 +106,7 @@ impl Run {
         for caller in &self.callers {
             until_within(FAILOVER_LIMIT, &format!("{} calls {backend}", caller.name), || {
                 let calls = caller.calls_since(since);
-                let is_called = calls.iter().any(|call| call.answer == backend);
+                let is_called = calls.iter().any(|call| call.result == backend);
                 if is_called { Ok(()) } else { Err(format!("{:?}", calls.last())) }
             });
         }
@@ -118,7 +118,7 @@ impl Run {
         for caller in &self.callers {
             until_within(FAILOVER_LIMIT, &format!("{} calls {wanted:?} alone", caller.name), || {
                 let calls = caller.calls_since(now_us() - 200_000);
-                let called: BTreeSet<&str> = calls.iter().map(|call| call.answer.as_str()).collect();
+                let called: BTreeSet<&str> = calls.iter().map(|call| call.result.as_str()).collect();
                 if called == wanted { Ok(()) } else { Err(format!("{called:?}")) }
             });
         }
@@ -129,7 +129,7 @@ impl Run {
         for caller in &self.callers {
             until_within(FAILOVER_LIMIT, &format!("{} calls {backend} no more", caller.name), || {
                 let calls = caller.calls_since(now_us() - 200_000);
-                let is_called = calls.is_empty() || calls.iter().any(|call| call.answer == backend);
+                let is_called = calls.is_empty() || calls.iter().any(|call| call.result == backend);
                 if is_called { Err(format!("{} calls", calls.len())) } else { Ok(()) }
             });
         }
@@ -158,7 +158,7 @@ impl Run {
                     backend.cancel(addr)
                 }
                 (true, _) => backend.take_out_of_service(addr),
-                (false, true) => backend.put_into_service(addr),
+                (false, true) => backend.return_to_service(addr),
                 (false, false) => {
                     is_registered[place] = true;
                     backend.register(addr)
@@ -171,12 +171,13 @@ impl Run {
             sleep(Duration::from_millis(*[100, 130, 170, 250].choose(&mut random).expect("a pause")));
         }
         sleep(TIME_TO_LEARN);
-        let calls: Vec<Vec<Call>> = self.callers.iter().map(|caller| caller.calls_since(begin)).collect();
+        let calls: Vec<Vec<RecordedCall>> =
+            self.callers.iter().map(|caller| caller.calls_since(begin)).collect();
         let all = self.backends.iter().zip(is_there);
         self.each_calls_exactly(&Vec::from_iter(all.filter(|(_, it)| *it).map(|(backend, _)| backend.name)));
         for (place, backend) in self.backends.iter().take(IN_ZONE).enumerate() {
             if !is_there[place] && is_registered[place] {
-                backend.put_into_service(self.addr(0));
+                backend.return_to_service(self.addr(0));
             }
             backend.register(self.addr(0));
             self.each_calls(backend.name);
@@ -197,7 +198,7 @@ impl Run {
     fn assert_sent_in_time(&self) {
         let (mut sent, mut in_time) = (0.0, 0.0);
         for addr in self.cluster.addrs() {
-            let samples = Samples::scrape(addr);
+            let samples = MetricSamples::scrape(addr);
             sent += samples.sum("rs_registry_xds_delay_seconds_count");
             in_time += samples.value(SENT_WITHIN);
         }
@@ -208,7 +209,8 @@ impl Run {
 
     /// A registration that one client would refuse does not take the others' endpoints away.
     fn odd_instances(&self) {
-        let odd = |id, address, of, zone, weight| Odd { id, address, of, zone, weight };
+        let odd =
+            |id, address, of, zone, weight| EdgeCaseInstance { id, address, backend_index: of, zone, weight };
         let odds = [
             odd("host", "not.an.address", Some(0), "a", "1"),
             odd("twin", "127.0.0.1", Some(3), "b", "1"),
@@ -224,7 +226,7 @@ impl Run {
         self.backends[0].register(self.addr(2));
         self.each_calls("a1");
         for addr in self.cluster.addrs() {
-            assert_eq!(Samples::scrape(addr).sum("rs_registry_xds_refused_total"), 0.0, "at {addr}");
+            assert_eq!(MetricSamples::scrape(addr).sum("rs_registry_xds_refused_total"), 0.0, "at {addr}");
         }
         odds.iter().for_each(|odd| assert_eq!(odd.cancel(self.addr(0)), 200));
     }
@@ -238,12 +240,12 @@ impl Run {
         for caller in &self.callers {
             let calls = caller.calls_since(gone);
             let late =
-                calls.iter().filter(|call| call.answer.starts_with('a')).map(|call| call.begin_us).max();
+                calls.iter().filter(|call| call.result.starts_with('a')).map(|call| call.start_us).max();
             let delay = late.map_or(Duration::ZERO, |late| micros(late - gone));
             println!("xds: {} calls the next zone after {delay:?}", caller.name);
         }
         for backend in &self.backends[..IN_ZONE] {
-            backend.put_into_service(self.addr(0));
+            backend.return_to_service(self.addr(0));
         }
         self.each_calls("a1");
     }
@@ -276,8 +278,8 @@ impl Run {
             let calls = caller.calls_since(0);
             // On a slow machine, a client may give up its first call before it knows anything.
             let from_first = calls.iter().skip_while(|call| call.has_failed());
-            let from_first = from_first.filter(|call| !self.outage.contains(&call.begin_us));
-            let failed: Vec<&Call> = from_first.filter(|call| call.has_failed()).collect();
+            let from_first = from_first.filter(|call| !self.outage.contains(&call.start_us));
+            let failed: Vec<&RecordedCall> = from_first.filter(|call| call.has_failed()).collect();
             println!("xds: {} of {} calls of {} failed", failed.len(), calls.len(), caller.name);
             assert!(failed.is_empty(), "{}: {:?}", caller.name, &failed[..failed.len().min(5)]);
         }
@@ -285,7 +287,7 @@ impl Run {
 }
 
 /// How long after each change a client still called a backend that was gone, or did not call one that was there. Ascending.
-fn delays(changes: &[Change], calls: &[Call]) -> Vec<Duration> {
+fn delays(changes: &[Change], calls: &[RecordedCall]) -> Vec<Duration> {
     let each = changes.iter().enumerate();
     let mut delays: Vec<Duration> =
         each.filter_map(|(place, change)| delay(change, &changes[place + 1..], calls)).collect();
@@ -295,19 +297,19 @@ fn delays(changes: &[Change], calls: &[Call]) -> Vec<Duration> {
 
 /// [`LOST`] if the client had not learned of the change when the backend changed again. `None` if that was so soon that it need
 /// not have.
-fn delay(change: &Change, later: &[Change], calls: &[Call]) -> Option<Duration> {
+fn delay(change: &Change, later: &[Change], calls: &[RecordedCall]) -> Option<Duration> {
     // A client may know the next change sooner than whoever asked for it.
     let end = later.iter().find(|next| next.backend == change.backend).map_or(i64::MAX, |next| next.asked_us);
-    let until_end = |call: &&Call| call.begin_us > change.at_us && call.begin_us < end;
-    let after: Vec<&Call> = calls.iter().filter(until_end).collect();
-    let is_to_it = |call: &&Call| call.answer == change.backend;
+    let until_end = |call: &&RecordedCall| call.start_us > change.at_us && call.start_us < end;
+    let after: Vec<&RecordedCall> = calls.iter().filter(until_end).collect();
+    let is_to_it = |call: &&RecordedCall| call.result == change.backend;
     let known_us = if change.is_there {
-        after.iter().copied().find(is_to_it).map(|call| call.begin_us - change.at_us)
+        after.iter().copied().find(is_to_it).map(|call| call.start_us - change.at_us)
     } else {
         let last = after.iter().rposition(is_to_it);
         let calls_to_others = after.len() - last.map_or(0, |last| last + 1);
         // All backends that are there are called in turn.
-        (calls_to_others >= IN_ZONE).then(|| last.map_or(0, |last| after[last].begin_us - change.at_us))
+        (calls_to_others >= IN_ZONE).then(|| last.map_or(0, |last| after[last].start_us - change.at_us))
     };
     let had_time = micros(end.saturating_sub(change.at_us)) > TIME_TO_LEARN;
     known_us.map(micros).or(had_time.then_some(LOST))

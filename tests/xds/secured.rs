@@ -3,40 +3,40 @@
 use std::path::Path;
 use std::process::Command;
 
-use rs_registry_testkit::certificates::{Files, trusting};
-use rs_registry_testkit::test_ca::Authority;
-use rs_registry_testkit::users::{PASSWORD, know, write_file};
+use rs_registry_testkit::certificates::{CertFiles, tls_client_config};
+use rs_registry_testkit::test_ca::TestCa;
+use rs_registry_testkit::users::{PASSWORD, enable_auth, write_auth_file};
 use rs_registry_testkit::{Cluster, NodeSpec, until};
 
 use super::backend::Backend;
 use super::caller::Caller;
 
 /// Starts three nodes (as in the manual) with TLS and authentication, and writes their CA to `ca.pem`.
-fn secured_cluster(dir: &Path, more_users: &str) -> Cluster {
-    let authority = Authority::new();
-    let (files, users) = (Files::issued(&authority, dir, "node"), dir.join("auth.toml"));
-    write_file(&users, PASSWORD);
-    let others = std::fs::read_to_string(&users).expect("failed to read the auth file");
-    std::fs::write(&users, others + more_users).expect("failed to write the auth file");
-    std::fs::write(dir.join("ca.pem"), authority.pem()).expect("failed to write the CA file");
+fn secured_cluster(dir: &Path, extra_users: &str) -> Cluster {
+    let ca = TestCa::new();
+    let (files, auth_file) = (CertFiles::issue(&ca, dir, "node"), dir.join("auth.toml"));
+    write_auth_file(&auth_file, PASSWORD);
+    let existing = std::fs::read_to_string(&auth_file).expect("failed to read the auth file");
+    std::fs::write(&auth_file, existing + extra_users).expect("failed to write the auth file");
+    std::fs::write(dir.join("ca.pem"), ca.pem()).expect("failed to write the CA file");
     let secure = |spec: &mut NodeSpec| {
         spec.extra_flags = files.flags("--tls-cert-file", "--tls-key-file");
-        spec.credentials.tls = Some(trusting(&authority));
-        know(spec, &users);
+        spec.credentials.tls = Some(tls_client_config(&ca));
+        enable_auth(spec, &auth_file);
     };
     Cluster::start_prepared(3, |specs| specs.iter_mut().for_each(secure))
 }
 
 /// Waits until the caller has reached backend `a1`.
-fn calls_a_backend(cluster: &Cluster, caller: &Caller) {
+fn wait_for_backend_call(cluster: &Cluster, caller: &Caller) {
     until(&format!("{} calls the backend", caller.name), || {
         let calls = caller.calls_since(0);
-        let is_called = calls.iter().any(|call| call.answer == "a1");
+        let is_called = calls.iter().any(|call| call.result == "a1");
         if is_called { Ok(()) } else { Err(format!("{:?} of {} nodes", calls.last(), cluster.nodes.len())) }
     });
 }
 
-fn register_a_backend(cluster: &Cluster) {
+fn register_backend(cluster: &Cluster) {
     let (backend, spec) = (Backend::start("a1", "a"), &cluster.nodes[0].spec);
     let registered = backend.document().register().with(&spec.credentials).expect(spec.http);
     assert_eq!(registered.status, 204);
@@ -44,36 +44,36 @@ fn register_a_backend(cluster: &Cluster) {
 
 #[test]
 #[ignore = "needs clients: tests/xds/run.sh"]
-fn an_envoy_comes_by_tls_with_a_token() {
+fn envoy_connects_over_tls_with_a_token() {
     let dir = tempfile::tempdir().expect("failed to create a temp directory");
     let cluster = secured_cluster(dir.path(), "");
-    register_a_backend(&cluster);
+    register_backend(&cluster);
     let envoy = Caller::secured_envoy(&cluster, &dir.path().join("ca.pem"), &format!("ci.{PASSWORD}"));
-    calls_a_backend(&cluster, &envoy);
+    wait_for_backend_call(&cluster, &envoy);
 }
 
 /// gRPC clients reject tokens that are not JWTs.
 #[test]
 #[ignore = "needs clients: tests/xds/run.sh"]
-fn grpc_programs_come_by_tls_with_a_token_that_we_make() {
+fn grpc_clients_connect_over_tls_with_a_generated_token() {
     let dir = tempfile::tempdir().expect("failed to create a temp directory");
     let token = dir.path().join("xds.token");
     let mut hash = Command::new(env!("CARGO_BIN_EXE_rs-registry"));
-    let made = hash.args(["hash", "--grpc-token", "billing", "--write"]).arg(&token).output();
-    let made = made.expect("failed to run rs-registry hash");
-    assert!(made.status.success(), "{}", String::from_utf8_lossy(&made.stderr));
-    let cluster = secured_cluster(dir.path(), &String::from_utf8(made.stdout).expect("text"));
-    register_a_backend(&cluster);
+    let output = hash.args(["hash", "--grpc-token", "billing", "--write"]).arg(&token).output();
+    let output = output.expect("failed to run rs-registry hash");
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let cluster = secured_cluster(dir.path(), &String::from_utf8(output.stdout).expect("text"));
+    register_backend(&cluster);
     for caller in Caller::with_token(&cluster, &dir.path().join("ca.pem"), &token) {
-        calls_a_backend(&cluster, &caller);
+        wait_for_backend_call(&cluster, &caller);
     }
 }
 
 /// An instance may accept only TLS connections.
 #[test]
 #[ignore = "needs clients: tests/xds/run.sh"]
-fn an_envoy_calls_by_tls_where_it_has_to() {
+fn envoy_uses_tls_for_tls_only_instances() {
     let cluster = Cluster::start(3);
-    Backend::register_with_tls("a1", &Authority::new().issue("a1.internal"), cluster.addrs()[0]);
-    calls_a_backend(&cluster, &Caller::envoy(&cluster, "Envoy", false));
+    Backend::register_with_tls("a1", &TestCa::new().issue("a1.internal"), cluster.addrs()[0]);
+    wait_for_backend_call(&cluster, &Caller::envoy(&cluster, "Envoy", false));
 }

@@ -12,23 +12,23 @@ use super::{FAILOVER_LIMIT, IN_ZONE, Run, status};
 /// More services than any client in the other tests calls.
 const SERVICES: usize = 20;
 /// Exceeds the default circuit breaker limit of 1,024 concurrent requests.
-const CALLS_AT_ONCE: usize = 1200;
+const CONCURRENT_CALLS: usize = 1200;
 /// Less than the 15 s that gRPC clients wait for a resource before treating it as nonexistent.
-const EARLY: Duration = Duration::from_secs(8);
-const CRASHED_FOR: Duration = Duration::from_secs(2);
+const LATE_REGISTRATION_DELAY: Duration = Duration::from_secs(8);
+const CRASH_DURATION: Duration = Duration::from_secs(2);
 
 impl Run {
     /// The service loses all instances and recovers. Meanwhile, its clients must not block other drains.
-    pub fn last_instance_goes(&mut self) {
-        let begin = now_us();
+    pub fn check_empty_service_recovers(&mut self) {
+        let start_us = now_us();
         for backend in &self.backends {
             assert_eq!(backend.cancel(self.addr(0)), 200);
         }
         for caller in &self.callers {
             until_within(FAILOVER_LIMIT, &format!("all calls from {} fail", caller.name), || {
                 let calls = caller.calls_since(now_us() - 200_000);
-                let is_over = !calls.is_empty() && calls.iter().all(|call| call.has_failed());
-                if is_over { Ok(()) } else { Err(format!("{:?}", calls.last())) }
+                let all_failed = !calls.is_empty() && calls.iter().all(|call| call.has_failed());
+                if all_failed { Ok(()) } else { Err(format!("{:?}", calls.last())) }
             });
         }
         let others = ["b-1", "b-2"].map(|id| Document::new("BILLING", id).lease_secs(600));
@@ -42,62 +42,65 @@ impl Run {
         assert_eq!(drained.status, 200, "{}", drained.text());
 
         self.backends.iter().for_each(|backend| assert_eq!(backend.register(self.addr(0)), 204));
-        let near: Vec<&str> = self.backends[..IN_ZONE].iter().map(|backend| backend.name).collect();
-        self.each_calls_exactly(&near);
-        self.outage = begin..now_us();
+        let same_zone: Vec<&str> = self.backends[..IN_ZONE].iter().map(|backend| backend.name).collect();
+        self.each_calls_exactly(&same_zone);
+        self.outage = start_us..now_us();
         println!(
             "xds: all clients recovered after a {:?} outage",
-            Duration::from_micros((now_us() - begin).unsigned_abs())
+            Duration::from_micros((now_us() - start_us).unsigned_abs())
         );
     }
 
     /// The Python client opens one stream per service, all on one connection.
-    pub fn many_services(&self) {
+    pub fn check_many_services(&self) {
         let names: Vec<String> = (1..=SERVICES).map(|n| format!("service-{n}")).collect();
         let backend = &self.backends[0];
         names.iter().for_each(|name| assert_eq!(backend.register_as(name, self.addr(0)), 204));
         let targets: Vec<String> = names.iter().map(|name| format!("xds:///{name}")).collect();
-        let answers = caller::python_prints(&self.cluster, "python/many.py", &targets);
-        assert_eq!(answers.split_whitespace().collect::<Vec<_>>(), [backend.name; SERVICES]);
+        let responses = caller::run_python(&self.cluster, "python/many.py", &targets);
+        assert_eq!(responses.split_whitespace().collect::<Vec<_>>(), [backend.name; SERVICES]);
     }
 
     /// Targets may include a port, as with other resolvers, and Envoy also proxies gRPC calls.
-    pub fn other_ways_to_call(&self) {
+    pub fn check_alternative_targets(&self) {
         let envoy = self.callers.iter().find_map(|caller| caller.listen).expect("an Envoy");
         let targets = ["xds:///service-1:8080".to_owned(), envoy.to_string()];
-        let answers = caller::python_prints(&self.cluster, "python/many.py", &targets);
-        assert_eq!(answers.split_whitespace().count(), 2, "{answers}");
+        let responses = caller::run_python(&self.cluster, "python/many.py", &targets);
+        assert_eq!(responses.split_whitespace().count(), 2, "{responses}");
     }
 
     /// Makes more concurrent calls than Envoy and gRPC allow by default.
-    pub fn many_calls_at_once(&self) {
+    pub fn check_high_concurrency(&self) {
         let envoy = self.callers.iter().find_map(|caller| caller.listen).expect("an Envoy");
         for target in ["xds:///orders".to_owned(), envoy.to_string()] {
-            let arguments = [target.clone(), CALLS_AT_ONCE.to_string()];
-            let failures = caller::python_prints(&self.cluster, "python/crowd.py", &arguments);
-            assert_eq!(failures.trim(), "0", "failures among {CALLS_AT_ONCE} calls to {target}");
+            let arguments = [target.clone(), CONCURRENT_CALLS.to_string()];
+            let failures = caller::run_python(&self.cluster, "python/crowd.py", &arguments);
+            assert_eq!(failures.trim(), "0", "failures among {CONCURRENT_CALLS} calls to {target}");
         }
     }
 
     /// A client starts before the service that it calls is registered.
-    pub fn a_service_comes_late(&self) {
+    pub fn check_late_service(&self) {
         let (backend, addr) = (&self.backends[0], self.addr(1));
         let printed = thread::scope(|scope| {
             scope.spawn(|| {
-                thread::sleep(EARLY);
+                thread::sleep(LATE_REGISTRATION_DELAY);
                 assert_eq!(backend.register_as("late", addr), 204);
             });
-            caller::python_prints(&self.cluster, "python/early.py", &["xds:///late".to_owned()])
+            caller::run_python(&self.cluster, "python/early.py", &["xds:///late".to_owned()])
         });
-        let (failed_after, answer) = printed.trim().split_once('\n').unwrap_or_else(|| panic!("{printed}"));
-        assert!(failed_after.parse::<f64>().is_ok_and(|secs| secs < EARLY.as_secs_f64()), "{printed}");
-        assert_eq!(answer, backend.name);
+        let (failed_after, response) = printed.trim().split_once('\n').unwrap_or_else(|| panic!("{printed}"));
+        assert!(
+            failed_after.parse::<f64>().is_ok_and(|secs| secs < LATE_REGISTRATION_DELAY.as_secs_f64()),
+            "{printed}"
+        );
+        assert_eq!(response, backend.name);
     }
 
     /// Envoy detects an unreachable instance and retries another. The run later asserts that no call failed.
-    pub fn an_instance_crashes(&self) {
+    pub fn check_crashed_instance(&self) {
         let crashed = Backend::register_crashed(self.addr(0));
-        thread::sleep(CRASHED_FOR);
+        thread::sleep(CRASH_DURATION);
         assert_eq!(status(&crashed.cancel(), self.addr(0)), 200);
     }
 }

@@ -5,21 +5,21 @@
 
 use crate::cluster::{ClusterId, StorageFormat};
 use crate::registry::{
-    AlertUpdate, AppName, Change, EncodedInstance, FoundTrouble, Key, Metadata, Origin, Outcome,
-    PeerProgress, Registry, Scope, Silence, Status,
+    AlertUpdate, AppName, Change, CommandOutcome, EncodedInstance, InstanceKey, LegacyAlertDetails, Metadata,
+    Origin, OverdueStats, PeerProgress, PreservationScope, Registry, Status,
 };
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Command {
     Register {
-        key: Key,
+        key: InstanceKey,
         instance: EncodedInstance,
         /// The document's `lastDirtyTimestamp`. Defaults to log time.
         last_dirty_ms: Option<i64>,
         origin: Origin,
     },
     Renew {
-        key: Key,
+        key: InstanceKey,
         last_dirty_ms: Option<i64>,
         /// The override on the replicating Eureka server; `None` if absent or `UNKNOWN`.
         overridden: Option<Status>,
@@ -28,17 +28,17 @@ pub enum Command {
         origin: Origin,
     },
     Cancel {
-        key: Key,
+        key: InstanceKey,
         origin: Origin,
     },
     /// The retry of a client's `Cancel` whose outcome is unknown. It applies only if `renew_seq` still
     /// matches, so a client that has since registered or renewed keeps its lease.
     CancelUnrenewed {
-        key: Key,
+        key: InstanceKey,
         renew_seq: u64,
     },
     SetStatus {
-        key: Key,
+        key: InstanceKey,
         status: Status,
         last_dirty_ms: Option<i64>,
         /// Makes this an operator override, which persists until it is explicitly removed.
@@ -46,7 +46,7 @@ pub enum Command {
         origin: Origin,
     },
     RemoveStatus {
-        key: Key,
+        key: InstanceKey,
         /// The fallback if the client's own status is not known. Defaults to `UNKNOWN`.
         status: Option<Status>,
         last_dirty_ms: Option<i64>,
@@ -55,25 +55,25 @@ pub enum Command {
     /// Marks a drain as finished, so that the client's next registration clears the `OUT_OF_SERVICE`
     /// override.
     FinishDrain {
-        key: Key,
+        key: InstanceKey,
     },
     PutMetadata {
-        key: Key,
+        key: InstanceKey,
         pairs: Metadata,
     },
     /// Evicts leases that expired on the leader's clock, skipping any whose renewal sequence has changed.
     Expire {
-        leases: Vec<(Key, u64)>,
+        leases: Vec<(InstanceKey, u64)>,
     },
     /// Sets an operator override with a TTL.
     SetTimedOverride {
-        key: Key,
+        key: InstanceKey,
         status: Status,
         duration_ms: u64,
     },
     /// Removes an operator override if its TTL has elapsed.
     ExpireOverride {
-        key: Key,
+        key: InstanceKey,
     },
     UpdateAlert {
         key: Box<str>,
@@ -84,23 +84,23 @@ pub enum Command {
         app: AppName,
     },
     /// Format 6 only: drops the record of an instance that expired without deregistering.
-    ForgetGone {
-        key: Key,
+    ForgetLostInstance {
+        key: InstanceKey,
     },
     /// Format 6 only: starts an alert, or resolves it (`None`).
-    NoteTrouble {
+    UpdateLegacyAlert {
         key: Box<str>,
-        found: Option<FoundTrouble>,
+        details: Option<LegacyAlertDetails>,
     },
     /// Format 6 only: acknowledges an alert, or clears the acknowledgment (`None`).
-    TakeTrouble {
+    AcknowledgeLegacyAlert {
         key: Box<str>,
-        who: Option<Box<str>>,
+        user: Option<Box<str>>,
     },
     /// Activates self-preservation in a scope, updates its statistics, or deactivates it (`None`).
     SetSelfPreservation {
-        scope: Scope,
-        silence: Option<Silence>,
+        scope: PreservationScope,
+        stats: Option<OverdueStats>,
     },
     /// Replaces the replication checkpoints of all Eureka peers.
     SetPeerProgress {
@@ -119,40 +119,40 @@ pub enum Command {
 
 /// Everything about a command other than its effect ([`Command::apply`]) and its encoding.
 #[derive(Debug, Clone, Copy)]
-pub struct Properties<'c> {
+pub struct CommandProperties<'c> {
     /// The kind of sender; `None` for commands that only the leader proposes.
     pub origin: Option<Origin>,
     /// `None` if the command does not modify an instance.
     pub audit: Option<AuditEntry<'c>>,
-    pub repeat: Repeat<'c>,
+    pub retry: RetryPolicy<'c>,
     pub format: RequiredFormat,
     /// The metric to increment when the command is applied.
-    pub counter: Option<Counter>,
+    pub counter: Option<CommandCounter>,
 }
 
 #[derive(Debug, Clone, Copy)]
 pub struct AuditEntry<'c> {
     pub action: &'static str,
-    pub key: &'c Key,
+    pub key: &'c InstanceKey,
     /// Renewals outnumber other commands about 100 to 1, so the audit log can omit them.
     pub is_renewal: bool,
 }
 
 impl<'c> AuditEntry<'c> {
-    fn change(action: &'static str, key: &'c Key) -> Self {
+    fn change(action: &'static str, key: &'c InstanceKey) -> Self {
         Self { action, key, is_renewal: false }
     }
 }
 
 /// How to retry a command whose outcome is unknown because the leader was lost before it responded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Repeat<'c> {
+pub enum RetryPolicy<'c> {
     /// Do not retry; return an error to the caller.
     Never,
     /// Resend the same command. It is idempotent, even if other writes are interleaved.
-    Unchanged,
+    Idempotent,
     /// Send [`Command::CancelUnrenewed`] instead, which is a no-op if the first attempt was committed.
-    AsCancelUnrenewed { key: &'c Key },
+    AsCancelUnrenewed { key: &'c InstanceKey },
 }
 
 /// The storage format that the cluster must have reached before a command may enter the log. A version that
@@ -168,7 +168,7 @@ pub enum RequiredFormat {
 
 /// The metrics that count applied commands.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Counter {
+pub enum CommandCounter {
     Registrations,
     Renewals,
     Cancellations,
@@ -176,154 +176,154 @@ pub enum Counter {
 }
 
 impl Command {
-    pub fn properties(&self) -> Properties<'_> {
+    pub fn properties(&self) -> CommandProperties<'_> {
         match self {
-            Command::Register { key, origin, .. } => Properties {
+            Command::Register { key, origin, .. } => CommandProperties {
                 origin: Some(*origin),
                 audit: Some(AuditEntry::change("register", key)),
-                repeat: Repeat::Never,
+                retry: RetryPolicy::Never,
                 format: RequiredFormat::Any,
-                counter: Some(Counter::Registrations),
+                counter: Some(CommandCounter::Registrations),
             },
-            Command::Renew { key, overridden, origin, .. } => Properties {
+            Command::Renew { key, overridden, origin, .. } => CommandProperties {
                 origin: Some(*origin),
                 audit: Some(AuditEntry { action: "renew", key, is_renewal: true }),
                 // A retry could restore an override that was removed in the meantime.
-                repeat: if overridden.is_none() { Repeat::Unchanged } else { Repeat::Never },
+                retry: if overridden.is_none() { RetryPolicy::Idempotent } else { RetryPolicy::Never },
                 format: RequiredFormat::Any,
-                counter: Some(Counter::Renewals),
+                counter: Some(CommandCounter::Renewals),
             },
-            Command::Cancel { key, origin } => Properties {
+            Command::Cancel { key, origin } => CommandProperties {
                 origin: Some(*origin),
                 audit: Some(AuditEntry::change("cancel", key)),
-                repeat: match origin {
-                    Origin::Client => Repeat::AsCancelUnrenewed { key },
-                    Origin::Replication | Origin::Import => Repeat::Never,
+                retry: match origin {
+                    Origin::Client => RetryPolicy::AsCancelUnrenewed { key },
+                    Origin::Replication | Origin::Import => RetryPolicy::Never,
                 },
                 format: RequiredFormat::Any,
-                counter: Some(Counter::Cancellations),
+                counter: Some(CommandCounter::Cancellations),
             },
-            Command::CancelUnrenewed { key, .. } => Properties {
+            Command::CancelUnrenewed { key, .. } => CommandProperties {
                 origin: Some(Origin::Client),
                 audit: Some(AuditEntry::change("cancel", key)),
-                repeat: Repeat::Never,
-                format: RequiredFormat::AtLeast(StorageFormat::TRUSTS_CLIENTS),
-                counter: Some(Counter::Cancellations),
+                retry: RetryPolicy::Never,
+                format: RequiredFormat::AtLeast(StorageFormat::AUTHORITATIVE_CLIENTS),
+                counter: Some(CommandCounter::Cancellations),
             },
-            Command::SetStatus { key, origin, .. } => Properties {
+            Command::SetStatus { key, origin, .. } => CommandProperties {
                 origin: Some(*origin),
                 audit: Some(AuditEntry::change("set_status", key)),
-                repeat: Repeat::Never,
+                retry: RetryPolicy::Never,
                 format: RequiredFormat::Any,
                 counter: None,
             },
-            Command::RemoveStatus { key, origin, .. } => Properties {
+            Command::RemoveStatus { key, origin, .. } => CommandProperties {
                 origin: Some(*origin),
                 audit: Some(AuditEntry::change("remove_status", key)),
-                repeat: Repeat::Never,
+                retry: RetryPolicy::Never,
                 format: RequiredFormat::Any,
                 counter: None,
             },
-            Command::FinishDrain { key } => Properties {
+            Command::FinishDrain { key } => CommandProperties {
                 origin: Some(Origin::Client),
                 audit: Some(AuditEntry::change("finish_drain", key)),
                 // A retry could apply to an override that was set in the meantime.
-                repeat: Repeat::Never,
-                format: RequiredFormat::AtLeast(StorageFormat::ENDS_DRAINS),
+                retry: RetryPolicy::Never,
+                format: RequiredFormat::AtLeast(StorageFormat::DRAIN_COMPLETION),
                 counter: None,
             },
-            Command::PutMetadata { key, .. } => Properties {
+            Command::PutMetadata { key, .. } => CommandProperties {
                 origin: Some(Origin::Client),
                 audit: Some(AuditEntry::change("put_metadata", key)),
-                repeat: Repeat::Never,
+                retry: RetryPolicy::Never,
                 format: RequiredFormat::Any,
                 counter: None,
             },
-            Command::Expire { .. } => Properties {
+            Command::Expire { .. } => CommandProperties {
                 origin: None,
                 audit: None,
-                repeat: Repeat::Unchanged,
+                retry: RetryPolicy::Idempotent,
                 format: RequiredFormat::Any,
-                counter: Some(Counter::Expirations),
+                counter: Some(CommandCounter::Expirations),
             },
-            Command::SetTimedOverride { key, .. } => Properties {
+            Command::SetTimedOverride { key, .. } => CommandProperties {
                 origin: Some(Origin::Client),
                 audit: Some(AuditEntry::change("set_status", key)),
-                repeat: Repeat::Never,
+                retry: RetryPolicy::Never,
                 format: RequiredFormat::AtLeast(StorageFormat::ALERTS),
                 counter: None,
             },
-            Command::ExpireOverride { .. } => Properties {
+            Command::ExpireOverride { .. } => CommandProperties {
                 origin: None,
                 audit: None,
-                repeat: Repeat::Unchanged,
+                retry: RetryPolicy::Idempotent,
                 format: RequiredFormat::AtLeast(StorageFormat::ALERTS),
                 counter: None,
             },
-            Command::UpdateAlert { .. } | Command::ClearApplication { .. } => Properties {
+            Command::UpdateAlert { .. } | Command::ClearApplication { .. } => CommandProperties {
                 origin: Some(Origin::Client),
                 audit: None,
-                repeat: Repeat::Never,
+                retry: RetryPolicy::Never,
                 format: RequiredFormat::AtLeast(StorageFormat::ALERTS),
                 counter: None,
             },
-            Command::ForgetGone { key } => Properties {
+            Command::ForgetLostInstance { key } => CommandProperties {
                 origin: Some(Origin::Client),
                 audit: Some(AuditEntry::change("forget_gone", key)),
-                repeat: Repeat::Never,
-                format: RequiredFormat::AtLeast(StorageFormat::REMEMBERS_LOSSES),
+                retry: RetryPolicy::Never,
+                format: RequiredFormat::AtLeast(StorageFormat::LEGACY_ALERTS),
                 counter: None,
             },
-            Command::NoteTrouble { .. } => Properties {
+            Command::UpdateLegacyAlert { .. } => CommandProperties {
                 origin: None,
                 audit: None,
-                repeat: Repeat::Never,
-                format: RequiredFormat::AtLeast(StorageFormat::REMEMBERS_LOSSES),
+                retry: RetryPolicy::Never,
+                format: RequiredFormat::AtLeast(StorageFormat::LEGACY_ALERTS),
                 counter: None,
             },
-            Command::TakeTrouble { .. } => Properties {
+            Command::AcknowledgeLegacyAlert { .. } => CommandProperties {
                 origin: Some(Origin::Client),
                 audit: None,
-                repeat: Repeat::Never,
-                format: RequiredFormat::AtLeast(StorageFormat::REMEMBERS_LOSSES),
+                retry: RetryPolicy::Never,
+                format: RequiredFormat::AtLeast(StorageFormat::LEGACY_ALERTS),
                 counter: None,
             },
-            Command::SetSelfPreservation { scope, .. } => Properties {
+            Command::SetSelfPreservation { scope, .. } => CommandProperties {
                 origin: None,
                 audit: None,
-                repeat: Repeat::Unchanged,
+                retry: RetryPolicy::Idempotent,
                 format: match scope {
-                    Scope::Site(_) => RequiredFormat::AtLeast(StorageFormat::INDEPENDENT_SITES),
-                    Scope::Cluster | Scope::Application(_) => RequiredFormat::Any,
+                    PreservationScope::Site(_) => RequiredFormat::AtLeast(StorageFormat::INDEPENDENT_SITES),
+                    PreservationScope::Cluster | PreservationScope::Application(_) => RequiredFormat::Any,
                 },
                 counter: None,
             },
-            Command::SetPeerProgress { .. } => Properties {
+            Command::SetPeerProgress { .. } => CommandProperties {
                 origin: None,
                 audit: None,
-                repeat: Repeat::Never,
+                retry: RetryPolicy::Never,
                 format: RequiredFormat::Any,
                 counter: None,
             },
-            Command::RaiseFormat { to } => Properties {
+            Command::RaiseFormat { to } => CommandProperties {
                 origin: None,
                 audit: None,
-                repeat: Repeat::Never,
+                retry: RetryPolicy::Never,
                 format: RequiredFormat::RaisesTo(*to),
                 counter: None,
             },
-            Command::SetClusterId { .. } => Properties {
+            Command::SetClusterId { .. } => CommandProperties {
                 origin: None,
                 audit: None,
-                repeat: Repeat::Never,
-                format: RequiredFormat::AtLeast(StorageFormat::WITH_CLUSTER_ID),
+                retry: RetryPolicy::Never,
+                format: RequiredFormat::AtLeast(StorageFormat::CLUSTER_IDS),
                 counter: None,
             },
         }
     }
 
     /// Applies the command at the registry's current log time.
-    pub fn apply(self, registry: &mut Registry, changes: &mut Vec<Change>) -> Outcome {
+    pub fn apply(self, registry: &mut Registry, changes: &mut Vec<Change>) -> CommandOutcome {
         match self {
             Command::Register { key, instance, last_dirty_ms, origin } => {
                 registry.register(key, instance, last_dirty_ms, origin, changes)
@@ -350,11 +350,15 @@ impl Command {
             Command::ExpireOverride { key } => registry.expire_override(&key, changes),
             Command::UpdateAlert { key, update } => registry.update_alert(&key, update, changes),
             Command::ClearApplication { app } => registry.clear_application(&app, changes),
-            Command::ForgetGone { key } => registry.forget_gone(&key, changes),
-            Command::NoteTrouble { key, found } => registry.note_trouble(&key, found, changes),
-            Command::TakeTrouble { key, who } => registry.take_trouble(&key, who, changes),
-            Command::SetSelfPreservation { scope, silence } => {
-                registry.set_self_preservation(scope, silence, changes)
+            Command::ForgetLostInstance { key } => registry.forget_lost_instance(&key, changes),
+            Command::UpdateLegacyAlert { key, details } => {
+                registry.update_legacy_alert(&key, details, changes)
+            }
+            Command::AcknowledgeLegacyAlert { key, user } => {
+                registry.acknowledge_legacy_alert(&key, user, changes)
+            }
+            Command::SetSelfPreservation { scope, stats } => {
+                registry.set_self_preservation(scope, stats, changes)
             }
             Command::SetPeerProgress { progress } => registry.set_peer_progress(progress),
             Command::RaiseFormat { to } => registry.raise_format(to),

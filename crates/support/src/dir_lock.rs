@@ -7,21 +7,21 @@ use std::path::{Path, PathBuf};
 use thiserror::Error;
 
 /// The lock file. It contains the PID of the lock holder.
-pub const LOCK_NAME: &str = "LOCK";
+pub const LOCK_FILE_NAME: &str = "LOCK";
 /// Bounds the read in case the file was written by some other software; a PID is much shorter.
-const MAX_ID_BYTES: u64 = 4096;
+const MAX_PID_FILE_BYTES: u64 = 4096;
 
 /// Why a data directory cannot be used.
 #[derive(Debug, Error)]
 pub enum DirError {
     #[error("{action} {}: {cause}", path.display())]
     Io { action: &'static str, path: PathBuf, cause: io::Error },
-    #[error("data directory {} is in use{}; stop that process or use another data_dir", dir.display(), holder(pid))]
+    #[error("data directory {} is in use{}; stop that process or use another data_dir", dir.display(), describe_holder(pid))]
     InUse { dir: PathBuf, pid: Option<u32> },
 }
 
 /// Formats the lock holder's PID, if known, for the error message.
-fn holder(pid: &Option<u32>) -> String {
+fn describe_holder(pid: &Option<u32>) -> String {
     pid.map(|pid| format!(" by process {pid}")).unwrap_or_default()
 }
 
@@ -35,7 +35,7 @@ impl DirLock {
     /// Locks `dir` without blocking, creating it if necessary. Does not inspect the directory's contents.
     pub fn acquire(dir: &Path) -> Result<Self, DirError> {
         create_dir(dir)?;
-        let path = dir.join(LOCK_NAME);
+        let path = dir.join(LOCK_FILE_NAME);
         let opened = OpenOptions::new().read(true).write(true).create(true).truncate(false).open(&path);
         let mut file = match opened {
             Ok(file) => file,
@@ -50,8 +50,8 @@ impl DirLock {
                 return Err(DirError::Io { action: "cannot lock", path, cause });
             }
         }
-        let noted = file.set_len(0).and_then(|()| writeln!(file, "{}", std::process::id()));
-        noted.map_err(|cause| DirError::Io { action: "cannot write", path, cause })?;
+        let written = file.set_len(0).and_then(|()| writeln!(file, "{}", std::process::id()));
+        written.map_err(|cause| DirError::Io { action: "cannot write", path, cause })?;
         Ok(Self { _file: file })
     }
 }
@@ -59,13 +59,14 @@ impl DirLock {
 /// Reads the lock holder's PID.
 pub fn read_pid(file: &mut File) -> Option<u32> {
     let mut text = String::new();
-    file.take(MAX_ID_BYTES).read_to_string(&mut text).ok()?;
+    file.take(MAX_PID_FILE_BYTES).read_to_string(&mut text).ok()?;
     text.trim().parse().ok()
 }
 
 /// Creates `dir` and any missing parents, and fsyncs the new directory entries.
 pub fn create_dir(dir: &Path) -> Result<(), DirError> {
-    let failed = |cause| DirError::Io { action: "cannot create data directory", path: dir.to_owned(), cause };
+    let to_error =
+        |cause| DirError::Io { action: "cannot create data directory", path: dir.to_owned(), cause };
     if dir.is_dir() {
         // A previous process may have crashed between creating the directory and syncing its parent. Ignore
         // errors: if we cannot open the parent, another user created the directory.
@@ -73,17 +74,17 @@ pub fn create_dir(dir: &Path) -> Result<(), DirError> {
         return Ok(());
     }
     let missing: Vec<&Path> =
-        dir.ancestors().take_while(|dir| !names_nothing(dir) && !dir.exists()).collect();
-    fs::create_dir_all(dir).map_err(failed)?;
-    missing.into_iter().try_for_each(|created| sync_dir(parent(created))).map_err(failed)
+        dir.ancestors().take_while(|dir| !is_empty_path(dir) && !dir.exists()).collect();
+    fs::create_dir_all(dir).map_err(to_error)?;
+    missing.into_iter().try_for_each(|created| sync_dir(parent(created))).map_err(to_error)
 }
 
 fn parent(dir: &Path) -> &Path {
-    dir.parent().filter(|parent| !names_nothing(parent)).unwrap_or(Path::new("."))
+    dir.parent().filter(|parent| !is_empty_path(parent)).unwrap_or(Path::new("."))
 }
 
 /// Whether `path` is empty, which the parent of a relative path can be.
-pub fn names_nothing(path: &Path) -> bool {
+pub fn is_empty_path(path: &Path) -> bool {
     path.as_os_str().is_empty()
 }
 

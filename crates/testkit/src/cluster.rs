@@ -5,15 +5,15 @@ use std::net::SocketAddr;
 use std::path::Path;
 
 use crate::deadline::until;
-use crate::directory::Directory;
+use crate::directory::TestDir;
 use crate::http::Credentials;
-use crate::node::{ClusterView, Node, NodeSpec, Program};
+use crate::node::{ClusterView, Node, NodeBinary, NodeSpec};
 use crate::ports::free_addr;
 
 pub struct Cluster {
     pub nodes: Vec<Node>,
     // Declared after `nodes`, so it is deleted only after they have been killed.
-    dir: Directory,
+    dir: TestDir,
 }
 
 impl Cluster {
@@ -30,18 +30,18 @@ impl Cluster {
 
     /// Like [`Cluster::start`], letting `prepare` modify the node specs first.
     pub fn start_prepared(size: u64, prepare: impl FnOnce(&mut [NodeSpec])) -> Self {
-        Self::start_in(Directory::temporary(), size, prepare)
+        Self::start_in(TestDir::temporary(), size, prepare)
     }
 
     /// Like [`Cluster::start_prepared`], with logs and data in `dir`.
-    pub fn start_in(dir: Directory, size: u64, prepare: impl FnOnce(&mut [NodeSpec])) -> Self {
-        let mut cluster = Self::founded_in(dir, size, prepare);
+    pub fn start_in(dir: TestDir, size: u64, prepare: impl FnOnce(&mut [NodeSpec])) -> Self {
+        let mut cluster = Self::configure_in(dir, size, prepare);
         cluster.start_nodes();
         cluster
     }
 
     /// Configures a cluster with logs and data in `dir`, without starting its nodes.
-    pub fn founded_in(dir: Directory, size: u64, prepare: impl FnOnce(&mut [NodeSpec])) -> Self {
+    pub fn configure_in(dir: TestDir, size: u64, prepare: impl FnOnce(&mut [NodeSpec])) -> Self {
         let mut specs = specs(dir.path(), size);
         prepare(&mut specs);
         Self { nodes: specs.into_iter().map(Node::new).collect(), dir }
@@ -67,11 +67,11 @@ impl Cluster {
     pub fn leader(&mut self) -> usize {
         until("all running nodes agree on a leader", || {
             let views = self.running_views()?;
-            let leader = views.iter().find(|(_, view)| view.leads());
-            let (place, leader) = leader.ok_or_else(|| format!("no leader in {views:?}"))?;
+            let leader = views.iter().find(|(_, view)| view.is_leader());
+            let (index, leader) = leader.ok_or_else(|| format!("no leader in {views:?}"))?;
             match views.iter().find(|(_, view)| view.leader_id != Some(leader.node_id)) {
                 Some((_, view)) => Err(format!("{view:?} does not follow {}", leader.node_id)),
-                None => Ok(*place),
+                None => Ok(*index),
             }
         })
     }
@@ -79,13 +79,13 @@ impl Cluster {
     /// Returns the index in `nodes` of a running follower.
     pub fn follower(&mut self) -> usize {
         let leader = self.leader();
-        let place = (0..self.nodes.len()).find(|place| *place != leader && self.nodes[*place].is_running());
-        place.unwrap_or_else(|| panic!("no follower is running"))
+        let index = (0..self.nodes.len()).find(|index| *index != leader && self.nodes[*index].is_running());
+        index.unwrap_or_else(|| panic!("no follower is running"))
     }
 
     /// Waits until all running nodes have applied the entire log, and returns their views. No writes may be
     /// in flight.
-    pub fn settled(&mut self) -> Vec<ClusterView> {
+    pub fn wait_converged(&mut self) -> Vec<ClusterView> {
         until("all running nodes have applied the same log", || {
             let views: Vec<ClusterView> = self.running_views()?.into_iter().map(|(_, view)| view).collect();
             let last = views.iter().map(|view| view.last_log_index).max().flatten();
@@ -99,7 +99,7 @@ impl Cluster {
 
     /// Waits for [`Cluster::wait_converged`], then checks that all nodes have the same state hash.
     pub fn assert_states_equal(&mut self) {
-        let views = self.settled();
+        let views = self.wait_converged();
         for view in &views {
             assert_eq!(view.state_hash, views[0].state_hash, "states differ: {views:?}");
         }
@@ -107,9 +107,9 @@ impl Cluster {
 
     fn running_views(&mut self) -> Result<Vec<(usize, ClusterView)>, String> {
         let mut views = Vec::new();
-        for (place, node) in self.nodes.iter_mut().enumerate() {
+        for (index, node) in self.nodes.iter_mut().enumerate() {
             if node.is_running() {
-                views.push((place, node.view()?));
+                views.push((index, node.view()?));
             }
         }
         Ok(views)
@@ -135,7 +135,7 @@ fn specs(dir: &Path, size: u64) -> Vec<NodeSpec> {
             extra_flags: Vec::new(),
             environment: Vec::new(),
             wrapper: Vec::new(),
-            program: Program::Built,
+            binary: NodeBinary::Current,
             credentials: Credentials::default(),
         }
     };

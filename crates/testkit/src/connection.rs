@@ -15,8 +15,8 @@ const MAX_HEADERS: usize = 64;
 
 /// Sends raw bytes on a new connection and reads one response. The request `method` determines whether the
 /// response has a body.
-pub fn exchange(addr: SocketAddr, bytes: &[u8], method: &str, limit: Duration) -> io::Result<Response> {
-    exchange_on(Connection::open(addr, limit)?, bytes, method)
+pub fn exchange(addr: SocketAddr, bytes: &[u8], method: &str, timeout: Duration) -> io::Result<Response> {
+    exchange_on(Connection::open(addr, timeout)?, bytes, method)
 }
 
 /// Like [`exchange`], on an existing connection.
@@ -38,19 +38,19 @@ pub struct Connection {
 
 impl Connection {
     /// Connects within five seconds. `timeout` applies to each subsequent read and write.
-    pub fn open(addr: SocketAddr, limit: Duration) -> io::Result<Self> {
+    pub fn open(addr: SocketAddr, timeout: Duration) -> io::Result<Self> {
         let stream = TcpStream::connect_timeout(&addr, CONNECT_TIMEOUT)?;
         stream.set_nodelay(true)?;
-        stream.set_write_timeout(Some(limit))?;
-        stream.set_read_timeout(Some(limit))?;
+        stream.set_write_timeout(Some(timeout))?;
+        stream.set_read_timeout(Some(timeout))?;
         Ok(Self { stream: Stream::Plain(stream), buffer: Vec::new() })
     }
 
     /// Like [`Connection::open`], with TLS.
-    pub fn open_tls(addr: SocketAddr, limit: Duration, tls: &Arc<ClientConfig>) -> io::Result<Self> {
-        let mut connection = Self::open(addr, limit)?;
+    pub fn open_tls(addr: SocketAddr, timeout: Duration, tls: &Arc<ClientConfig>) -> io::Result<Self> {
+        let mut connection = Self::open(addr, timeout)?;
         if let Stream::Plain(tcp) = connection.stream {
-            connection.stream = Stream::secured(tcp, tls)?;
+            connection.stream = Stream::connect_tls(tcp, tls)?;
         }
         Ok(connection)
     }
@@ -83,9 +83,9 @@ impl Connection {
         loop {
             let mut headers = [httparse::EMPTY_HEADER; MAX_HEADERS];
             let mut head = httparse::Response::new(&mut headers);
-            let parsed = head.parse(&self.buffer).map_err(|error| invalid(&error.to_string()))?;
+            let parsed = head.parse(&self.buffer).map_err(|error| invalid_data(&error.to_string()))?;
             if let httparse::Status::Complete(length) = parsed {
-                let status = head.code.ok_or_else(|| invalid("the response has no status"))?;
+                let status = head.code.ok_or_else(|| invalid_data("the response has no status"))?;
                 let headers = head
                     .headers
                     .iter()
@@ -105,7 +105,7 @@ impl Connection {
             return self.chunks();
         }
         if let Some(length) = response.header("content-length") {
-            let length = length.parse().map_err(|_| invalid("the Content-Length is not a number"))?;
+            let length = length.parse().map_err(|_| invalid_data("the Content-Length is not a number"))?;
             return self.take(length);
         }
         self.stream.read_to_end(&mut self.buffer)?;
@@ -118,17 +118,18 @@ impl Connection {
             let size = match httparse::parse_chunk_size(&self.buffer) {
                 Ok(httparse::Status::Complete((start, size))) => {
                     self.buffer.drain(..start);
-                    usize::try_from(size).map_err(|_| invalid("a chunk is larger than the address space"))?
+                    usize::try_from(size)
+                        .map_err(|_| invalid_data("a chunk is larger than the address space"))?
                 }
                 Ok(httparse::Status::Partial) => {
                     self.fill()?;
                     continue;
                 }
-                Err(_) => return Err(invalid("a chunk size is not a number")),
+                Err(_) => return Err(invalid_data("a chunk size is not a number")),
             };
             let chunk = self.take(size + 2)?;
             if !chunk.ends_with(b"\r\n") {
-                return Err(invalid("a chunk is longer than its size"));
+                return Err(invalid_data("a chunk is longer than its size"));
             }
             if size == 0 {
                 return Ok(body);
@@ -145,14 +146,14 @@ impl Connection {
     }
 
     fn fill(&mut self) -> io::Result<()> {
-        let mut piece = [0; 16 * 1024];
-        match self.stream.read(&mut piece)? {
+        let mut scratch = [0; 16 * 1024];
+        match self.stream.read(&mut scratch)? {
             0 => Err(io::Error::new(
                 ErrorKind::UnexpectedEof,
                 "the connection was closed before the response was complete",
             )),
             read => {
-                self.buffer.extend_from_slice(&piece[..read]);
+                self.buffer.extend_from_slice(&scratch[..read]);
                 Ok(())
             }
         }
@@ -166,6 +167,6 @@ impl Read for Connection {
     }
 }
 
-pub(super) fn invalid(reason: &str) -> io::Error {
+pub(super) fn invalid_data(reason: &str) -> io::Error {
     io::Error::new(ErrorKind::InvalidData, reason.to_owned())
 }

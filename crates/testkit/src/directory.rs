@@ -6,12 +6,12 @@ use std::{fs, thread};
 use tempfile::TempDir;
 
 /// A directory that is deleted on drop. `RetainedOnFailure` is left in place if the test failed.
-pub enum Directory {
+pub enum TestDir {
     Temporary(TempDir),
-    KeptOnFailure(PathBuf),
+    RetainedOnFailure(PathBuf),
 }
 
-impl Directory {
+impl TestDir {
     pub fn temporary() -> Self {
         Self::Temporary(
             tempfile::tempdir()
@@ -20,27 +20,27 @@ impl Directory {
     }
 
     /// Creates an empty directory at `target/SUITE/NAME`.
-    pub fn kept_on_failure(suite: &str, name: &str) -> Self {
+    pub fn retained_on_failure(suite: &str, name: &str) -> Self {
         let target = crate::build_output::target_dir();
         let path = target.join(suite).join(name);
         if path.exists() {
             fs::remove_dir_all(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
         }
         fs::create_dir_all(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
-        Self::KeptOnFailure(path)
+        Self::RetainedOnFailure(path)
     }
 
     pub fn path(&self) -> &Path {
         match self {
             Self::Temporary(dir) => dir.path(),
-            Self::KeptOnFailure(path) => path,
+            Self::RetainedOnFailure(path) => path,
         }
     }
 }
 
-impl Drop for Directory {
+impl Drop for TestDir {
     fn drop(&mut self) {
-        if let Self::KeptOnFailure(path) = self {
+        if let Self::RetainedOnFailure(path) = self {
             if thread::panicking() {
                 eprintln!("--- kept: {}", path.display());
             } else if let Err(error) = fs::remove_dir_all(&*path) {

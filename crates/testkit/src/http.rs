@@ -8,7 +8,7 @@ use std::time::Duration;
 use flate2::read::GzDecoder;
 use rustls::ClientConfig;
 
-use crate::connection::{Connection, exchange_on, invalid};
+use crate::connection::{Connection, exchange_on, invalid_data};
 
 /// Longer than the replication timeout that `NodeSpec::command` sets, so that the node's 503 arrives first.
 const READ_TIMEOUT: Duration = Duration::from_secs(20);
@@ -104,8 +104,8 @@ impl Request {
         self
     }
 
-    pub fn read_timeout(mut self, limit: Duration) -> Self {
-        self.read_timeout = limit;
+    pub fn read_timeout(mut self, timeout: Duration) -> Self {
+        self.read_timeout = timeout;
         self
     }
 
@@ -184,7 +184,7 @@ impl Response {
                 GzDecoder::new(self.body.as_slice()).read_to_end(&mut plain)?;
                 Ok(plain)
             }
-            Some(other) => Err(invalid(&format!("unknown content coding {other}"))),
+            Some(other) => Err(invalid_data(&format!("unknown content coding {other}"))),
         }
     }
 

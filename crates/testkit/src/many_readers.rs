@@ -14,38 +14,38 @@ use tokio::time::sleep;
 /// A set of running readers, stopped on drop.
 pub struct ManyReaders {
     runtime: Option<Runtime>,
-    shared: Arc<Shared>,
+    shared: Arc<ReaderPoolState>,
 }
 
-struct Shared {
+struct ReaderPoolState {
     path: String,
     /// The delay after each response.
-    pause: Duration,
+    interval: Duration,
     /// The last log index that each reader received.
     indexes: Vec<AtomicU64>,
-    answers: AtomicU64,
+    responses: AtomicU64,
     /// The error of the first reader that failed.
     failure: Mutex<Option<String>>,
 }
 
 /// Reader starts are spread over this period, or over their poll interval if that is shorter.
-const BEGIN_WITHIN: Duration = Duration::from_secs(10);
+const RAMP_UP: Duration = Duration::from_secs(10);
 
 impl ManyReaders {
     /// Spreads `count` readers over the nodes.
-    pub fn start(addrs: &[SocketAddr], count: usize, path: &str, pause: Duration) -> Self {
-        let shared = Arc::new(Shared {
+    pub fn start(addrs: &[SocketAddr], count: usize, path: &str, interval: Duration) -> Self {
+        let shared = Arc::new(ReaderPoolState {
             path: path.to_owned(),
-            pause,
+            interval,
             indexes: (0..count).map(|_| AtomicU64::new(0)).collect(),
-            answers: AtomicU64::new(0),
+            responses: AtomicU64::new(0),
             failure: Mutex::default(),
         });
         let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build();
         let runtime = runtime.expect("build runtime");
         for number in 0..count {
             let (shared, addr) = (shared.clone(), addrs[number % addrs.len()]);
-            let delay = pause.min(BEGIN_WITHIN).mul_f64(number as f64 / count as f64);
+            let delay = interval.min(RAMP_UP).mul_f64(number as f64 / count as f64);
             runtime.spawn(async move {
                 sleep(delay).await;
                 if let Err(error) = shared.read(addr, number).await {
@@ -58,12 +58,12 @@ impl ManyReaders {
     }
 
     /// Returns the total number of responses received.
-    pub fn answers(&self) -> u64 {
-        self.shared.answers.load(Ordering::Relaxed)
+    pub fn responses(&self) -> u64 {
+        self.shared.responses.load(Ordering::Relaxed)
     }
 
     /// Checks that every reader has received at least this log index. Panics if any reader has failed.
-    pub fn all_have(&self, index: u64) -> Result<(), String> {
+    pub fn all_reached(&self, index: u64) -> Result<(), String> {
         if let Some(failure) = &*self.shared.failure.lock().unwrap_or_else(PoisonError::into_inner) {
             panic!("{failure}");
         }
@@ -80,7 +80,7 @@ impl Drop for ManyReaders {
     }
 }
 
-impl Shared {
+impl ReaderPoolState {
     async fn read(&self, addr: SocketAddr, number: usize) -> io::Result<()> {
         let mut stream = TcpStream::connect(addr).await?;
         stream.set_nodelay(true)?;
@@ -92,27 +92,27 @@ impl Shared {
                 self.path
             );
             stream.write_all(request.as_bytes()).await?;
-            let answer = receive(&mut stream).await?;
-            if let Some(sent) = answer.cookie {
+            let response = receive(&mut stream).await?;
+            if let Some(sent) = response.cookie {
                 cookie = format!("Cookie: {sent}\r\n");
             }
-            self.indexes[number].store(answer.index, Ordering::Relaxed);
-            self.answers.fetch_add(1, Ordering::Relaxed);
-            sleep(self.pause).await;
+            self.indexes[number].store(response.index, Ordering::Relaxed);
+            self.responses.fetch_add(1, Ordering::Relaxed);
+            sleep(self.interval).await;
         }
     }
 }
 
-struct Answer {
+struct DeltaResponseHead {
     /// The log index parsed from the `ETag`.
     index: u64,
     cookie: Option<String>,
 }
 
 /// Reads a response and discards its body.
-async fn receive(stream: &mut TcpStream) -> io::Result<Answer> {
+async fn receive(stream: &mut TcpStream) -> io::Result<DeltaResponseHead> {
     let mut received = Vec::with_capacity(1024);
-    let (answer, left) = loop {
+    let (response, remaining) = loop {
         if stream.read_buf(&mut received).await? == 0 {
             return Err(ErrorKind::UnexpectedEof.into());
         }
@@ -132,8 +132,8 @@ async fn receive(stream: &mut TcpStream) -> io::Result<Answer> {
         let index = value("etag").and_then(|tag| tag.strip_prefix("W/\"")?.split_once('-')?.0.parse().ok());
         let index = index.ok_or_else(|| io::Error::other("the answer has no ETag"))?;
         let cookie = value("set-cookie").and_then(|cookie| cookie.split(';').next()).map(str::to_owned);
-        break (Answer { index, cookie }, length.saturating_sub(received.len() - end));
+        break (DeltaResponseHead { index, cookie }, length.saturating_sub(received.len() - end));
     };
-    let read = copy(&mut stream.take(left as u64), &mut sink()).await?;
-    if read == left as u64 { Ok(answer) } else { Err(ErrorKind::UnexpectedEof.into()) }
+    let read = copy(&mut stream.take(remaining as u64), &mut sink()).await?;
+    if read == remaining as u64 { Ok(response) } else { Err(ErrorKind::UnexpectedEof.into()) }
 }

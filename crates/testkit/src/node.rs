@@ -19,16 +19,16 @@ use crate::http::{Credentials, Request};
 /// Path of the server binary: the one built with the tests, unless `NODE_BINARY` overrides it.
 pub static SERVER: LazyLock<String> =
     LazyLock::new(|| env::var("NODE_BINARY").unwrap_or_else(|_| crate::build_output::server_binary()));
-/// Path of the [`Program::Released`] binary.
+/// Path of the [`NodeBinary::Released`] binary.
 pub static RELEASED: LazyLock<String> =
     LazyLock::new(|| env::var("RELEASED_BINARY").expect("tests/upgrade/run.sh sets RELEASED_BINARY"));
 const LOG_TAIL_LINES: usize = 40;
-const STOP_LIMIT: Duration = Duration::from_secs(10);
+const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The binary that a node runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Program {
-    Built,
+pub enum NodeBinary {
+    Current,
     /// The release that `tests/upgrade/run.sh` is testing against.
     Released,
     /// A stand-in for a future version with a newer storage format. This is the `tests/cluster` executable
@@ -50,7 +50,7 @@ pub struct NodeSpec {
     pub environment: Vec<(String, String)>,
     /// A command prefix that execs the server, such as `ip netns exec NAME`.
     pub wrapper: Vec<String>,
-    pub program: Program,
+    pub binary: NodeBinary,
     /// The credentials that the harness uses for its own requests to this node.
     pub credentials: Credentials,
 }
@@ -58,22 +58,22 @@ pub struct NodeSpec {
 impl NodeSpec {
     /// Builds the server command. `RS_REGISTRY_*` and `RUST_LOG` are not inherited from the test.
     pub fn command(&self) -> Command {
-        let mut command = match self.program {
-            Program::Built | Program::Released => {
-                let server = if self.program == Program::Released { &RELEASED } else { &SERVER };
-                let mut words = self.wrapper.iter().map(String::as_str).chain([server.as_str()]);
-                let mut command = Command::new(words.next().unwrap_or(server));
-                command.args(words).args(self.arguments());
+        let mut command = match self.binary {
+            NodeBinary::Current | NodeBinary::Released => {
+                let server = if self.binary == NodeBinary::Released { &RELEASED } else { &SERVER };
+                let mut argv = self.wrapper.iter().map(String::as_str).chain([server.as_str()]);
+                let mut command = Command::new(argv.next().unwrap_or(server));
+                command.args(argv).args(self.arguments());
                 command
             }
-            Program::Next => {
-                let this = env::current_exe()
+            NodeBinary::Next => {
+                let test_exe = env::current_exe()
                     .unwrap_or_else(|error| panic!("cannot find the test executable: {error}"));
-                let words: Vec<String> = [SERVER.clone()].into_iter().chain(self.arguments()).collect();
-                let mut command = Command::new(this);
+                let argv: Vec<String> = [SERVER.clone()].into_iter().chain(self.arguments()).collect();
+                let mut command = Command::new(test_exe);
                 command
                     .args(["--exact", "upgrade::as_the_next_program", "--ignored", "--nocapture"])
-                    .env("NEXT_PROGRAM_WORDS", Value::from(words).to_string());
+                    .env("NEXT_PROGRAM_WORDS", Value::from(argv).to_string());
                 command
             }
         };
@@ -118,7 +118,7 @@ pub struct ClusterView {
 }
 
 impl ClusterView {
-    pub fn leads(&self) -> bool {
+    pub fn is_leader(&self) -> bool {
         self.role == "leader" && self.leader_id == Some(self.node_id)
     }
 }
@@ -150,9 +150,9 @@ impl Node {
             .append(true)
             .open(&self.spec.log_file)
             .unwrap_or_else(|error| panic!("{}: {error}", self.spec.log_file.display()));
-        let errors =
+        let stderr =
             log.try_clone().unwrap_or_else(|error| panic!("cannot clone the log file handle: {error}"));
-        let child = self.spec.command().stdout(log).stderr(errors).spawn();
+        let child = self.spec.command().stdout(log).stderr(stderr).spawn();
         self.child = Some(child.unwrap_or_else(|error| panic!("cannot start the server: {error}")));
     }
 
@@ -203,7 +203,7 @@ impl Node {
     pub fn terminate(&mut self) -> ExitStatus {
         self.signal(Signal::TERM);
         let id = self.spec.id;
-        let status = until_within(STOP_LIMIT, &format!("node {id} exits after SIGTERM"), || {
+        let status = until_within(STOP_TIMEOUT, &format!("node {id} exits after SIGTERM"), || {
             self.exited().ok_or_else(|| "still running".to_owned())
         });
         self.child = None;
@@ -248,14 +248,14 @@ impl Node {
     }
 
     /// Prints whether the node crashed, was stopped by the test, or is still running.
-    fn print_end(&mut self) {
-        let end = match self.child.as_mut().map(Child::try_wait) {
+    fn print_process_state(&mut self) {
+        let state = match self.child.as_mut().map(Child::try_wait) {
             None => "was ended by the test".to_owned(),
             Some(Ok(None)) => "still runs".to_owned(),
             Some(Ok(Some(status))) => format!("ended without the test's doing: {status}"),
             Some(Err(error)) => format!("cannot be waited for: {error}"),
         };
-        eprintln!("--- node {}: {end}", self.spec.id);
+        eprintln!("--- node {}: {state}", self.spec.id);
     }
 
     fn print_log_tail(&self) {
@@ -272,7 +272,7 @@ impl Node {
 impl Drop for Node {
     fn drop(&mut self) {
         if thread::panicking() {
-            self.print_end();
+            self.print_process_state();
             self.print_log_tail();
         }
         self.kill();

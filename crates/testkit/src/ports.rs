@@ -10,7 +10,7 @@ use tokio::net::TcpSocket;
 const FIRST_PORT: u32 = 20_000;
 const PORT_COUNT: u32 = 12_000;
 
-static NEXT: AtomicU32 = AtomicU32::new(0);
+static NEXT_OFFSET: AtomicU32 = AtomicU32::new(0);
 
 /// Returns an unused address. No other call in this process returns the same one.
 pub fn free_addr() -> SocketAddr {
@@ -21,7 +21,7 @@ pub fn free_addr() -> SocketAddr {
 pub fn free_addr_at(host: Ipv4Addr) -> SocketAddr {
     let start = process::id().wrapping_mul(97) % PORT_COUNT;
     for _ in 0..PORT_COUNT {
-        let offset = (start + NEXT.fetch_add(1, Ordering::Relaxed)) % PORT_COUNT;
+        let offset = (start + NEXT_OFFSET.fetch_add(1, Ordering::Relaxed)) % PORT_COUNT;
         let port = u16::try_from(FIRST_PORT + offset).expect("port is below 32,000");
         let addr = SocketAddr::from((host, port));
         if is_free(addr).is_ok() {

@@ -7,7 +7,7 @@ use std::time::Duration;
 ///
 /// # Panics
 /// If there is no such process.
-pub fn processor_time(pid: u32) -> Duration {
+pub fn cpu_time(pid: u32) -> Duration {
     let path = format!("/proc/{pid}/stat");
     let stat = fs::read_to_string(&path).unwrap_or_else(|error| panic!("{path}: {error}"));
     // The command name comes first, in parentheses, and may contain spaces.

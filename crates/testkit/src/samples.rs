@@ -7,20 +7,20 @@ use crate::http::Request;
 
 /// The samples of one scrape of `/metrics`.
 #[derive(Debug)]
-pub struct Samples {
+pub struct MetricSamples {
     /// Values keyed by name and labels, such as `name{label="value"}`.
     values: BTreeMap<String, f64>,
     /// All sample names implied by the `# TYPE` lines, including those with no samples yet.
     names: BTreeSet<String>,
 }
 
-impl Samples {
+impl MetricSamples {
     /// # Panics
     /// If the response is not valid OpenMetrics text.
     pub fn scrape(addr: SocketAddr) -> Self {
-        let answer = Request::get("/metrics").header("Accept", "application/openmetrics-text").expect(addr);
-        assert_eq!(answer.status, 200, "GET /metrics at {addr}");
-        let text = answer.text();
+        let response = Request::get("/metrics").header("Accept", "application/openmetrics-text").expect(addr);
+        assert_eq!(response.status, 200, "GET /metrics at {addr}");
+        let text = response.text();
         assert!(text.ends_with("# EOF\n"), "metrics are truncated:\n{text}");
         let lines = text.lines().filter(|line| !line.starts_with('#'));
         let value = |line: &str| {
@@ -44,10 +44,10 @@ impl Samples {
 
     /// Sums all samples with this name, across all labels.
     pub fn sum(&self, name: &str) -> f64 {
-        let labelled = format!("{name}{{");
-        let of_name =
-            self.values.iter().filter(|(sample, _)| *sample == name || sample.starts_with(&labelled));
-        of_name.map(|(_, value)| value).sum()
+        let labeled = format!("{name}{{");
+        let matching =
+            self.values.iter().filter(|(sample, _)| *sample == name || sample.starts_with(&labeled));
+        matching.map(|(_, value)| value).sum()
     }
 
     pub fn names(&self) -> &BTreeSet<String> {
@@ -56,12 +56,12 @@ impl Samples {
 }
 
 fn sample_names(name: &str, kind: &str) -> Vec<String> {
-    let endings: &[&str] = match kind {
+    let suffixes: &[&str] = match kind {
         "gauge" => &[""],
         "counter" => &["_total"],
         "info" => &["_info"],
         "histogram" => &["_bucket", "_count", "_sum"],
         other => panic!("{name} has unknown type {other}"),
     };
-    endings.iter().map(|ending| format!("{name}{ending}")).collect()
+    suffixes.iter().map(|suffix| format!("{name}{suffix}")).collect()
 }

@@ -15,7 +15,7 @@ pub enum Stream {
 
 impl Stream {
     /// Performs the TLS handshake. The server certificate must be valid for its IP address.
-    pub fn secured(mut tcp: TcpStream, config: &Arc<ClientConfig>) -> io::Result<Self> {
+    pub fn connect_tls(mut tcp: TcpStream, config: &Arc<ClientConfig>) -> io::Result<Self> {
         let name = ServerName::from(tcp.peer_addr()?.ip());
         let mut tls = ClientConnection::new(config.clone(), name).map_err(io::Error::other)?;
         while tls.is_handshaking() {
@@ -34,7 +34,7 @@ impl Stream {
 
 impl Read for Stream {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        uninterrupted(|| match self {
+        retry_on_eintr(|| match self {
             Self::Plain(tcp) => tcp.read(buffer),
             Self::Tls(tls) => tls.read(buffer),
         })
@@ -59,7 +59,7 @@ impl Write for Stream {
 
 /// Retries a read on `EINTR`. Linux interrupts reads on sockets with a timeout when a stopped process
 /// resumes, as happens on a paused machine, and [`Read::read`] does not retry.
-pub fn uninterrupted<T>(mut read: impl FnMut() -> io::Result<T>) -> io::Result<T> {
+pub fn retry_on_eintr<T>(mut read: impl FnMut() -> io::Result<T>) -> io::Result<T> {
     loop {
         match read() {
             Err(error) if error.kind() == ErrorKind::Interrupted => {}

@@ -22,7 +22,7 @@ pub fn bearer(token: &str) -> Credentials {
 }
 
 /// Hashes a secret with `rs-registry hash`.
-pub fn hashed(secret: &str) -> String {
+pub fn hash_secret(secret: &str) -> String {
     let mut command = Command::new(crate::build_output::server_binary());
     let output = command.args(["hash", "--env", "SECRET"]).env("SECRET", secret).output().expect("run hash");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
@@ -31,8 +31,8 @@ pub fn hashed(secret: &str) -> String {
 
 /// Writes an auth file with the users `reader`, `writer` and `admin`, and a `ci` token with the write role.
 /// All use `password` as their secret.
-pub fn write_file(file: &Path, password: &str) {
-    let hash = hashed(password);
+pub fn write_auth_file(file: &Path, password: &str) {
+    let hash = hash_secret(password);
     let users = ["reader", "writer", "admin"].map(|name| {
         let role = name.replace("reader", "read").replace("writer", "write");
         format!("[[user]]\nname = \"{name}\"\npassword_hash = \"{hash}\"\nrole = \"{role}\"\n")
@@ -42,16 +42,16 @@ pub fn write_file(file: &Path, password: &str) {
 }
 
 /// Sets a node's auth file and makes the harness authenticate as `admin`.
-pub fn know(spec: &mut NodeSpec, file: &Path) {
+pub fn enable_auth(spec: &mut NodeSpec, file: &Path) {
     spec.extra_flags.extend(["--auth-file".to_owned(), file.display().to_string()]);
     spec.credentials.authorization = basic("admin", PASSWORD).authorization;
 }
 
 /// Writes an auth file and starts a single node that uses it.
-pub fn node(file: &Path, more_flags: &[&str]) -> Cluster {
-    write_file(file, PASSWORD);
+pub fn start_node_with_auth(file: &Path, extra_flags: &[&str]) -> Cluster {
+    write_auth_file(file, PASSWORD);
     Cluster::start_prepared(1, |specs| {
-        specs[0].extra_flags = more_flags.iter().map(|flag| (*flag).to_owned()).collect();
-        know(&mut specs[0], file);
+        specs[0].extra_flags = extra_flags.iter().map(|flag| (*flag).to_owned()).collect();
+        enable_auth(&mut specs[0], file);
     })
 }

@@ -4,11 +4,11 @@ use serde::Deserialize;
 
 use crate::cli::table::{plain, table};
 
-const HEAD: [&str; 5] = ["Eureka server", "state", "queue", "lag", "last error"];
+const HEADER: [&str; 5] = ["Eureka server", "state", "queue", "lag", "last error"];
 
 /// An element of `eureka_peers` in the `/api/cluster` response.
 #[derive(Debug, Clone, Deserialize)]
-pub struct EurekaServer {
+pub struct EurekaServerStatus {
     url: String,
     /// Whether the reporting node replicates to the server. Only the leader does.
     told_from_here: bool,
@@ -20,7 +20,7 @@ pub struct EurekaServer {
     last_error_age_ms: Option<u64>,
 }
 
-impl EurekaServer {
+impl EurekaServerStatus {
     fn line(&self) -> [String; 5] {
         let unknown = || "-".to_owned();
         if !self.told_from_here {
@@ -45,10 +45,10 @@ impl EurekaServer {
     }
 }
 
-pub fn lines(servers: &[EurekaServer]) -> String {
-    let head = HEAD.map(str::to_owned);
+pub fn lines(servers: &[EurekaServerStatus]) -> String {
+    let header = HEADER.map(str::to_owned);
     let lines: Vec<[String; 5]> =
-        std::iter::once(head).chain(servers.iter().map(EurekaServer::line)).collect();
+        std::iter::once(header).chain(servers.iter().map(EurekaServerStatus::line)).collect();
     table(&lines, "  ")
 }
 
@@ -56,10 +56,10 @@ pub fn lines(servers: &[EurekaServer]) -> String {
 mod tests {
     use super::*;
 
-    fn server(url: &str, told_from_here: bool, reachable: Option<bool>) -> EurekaServer {
-        EurekaServer {
+    fn server(url: &str, replicated_by_this_node: bool, reachable: Option<bool>) -> EurekaServerStatus {
+        EurekaServerStatus {
             url: url.to_owned(),
-            told_from_here,
+            told_from_here: replicated_by_this_node,
             reachable,
             queue: 12,
             lag_ms: 61_250,
@@ -69,8 +69,8 @@ mod tests {
     }
 
     #[test]
-    fn a_line_for_each_server() {
-        let well = EurekaServer {
+    fn table_lists_each_server() {
+        let healthy = EurekaServerStatus {
             last_error: None,
             last_error_age_ms: None,
             queue: 0,
@@ -79,7 +79,7 @@ mod tests {
         };
         let servers = [
             server("http://e1/eureka", true, Some(false)),
-            well,
+            healthy,
             server("http://e3/eureka", false, None),
             server("http://e4/eureka", true, None),
         ];

@@ -2,53 +2,56 @@
 
 use std::collections::BTreeMap;
 
-use super::look::Look;
+use super::look::ClusterSurvey;
 use super::status::ClusterStatus;
 use crate::raft::{NodeId, NodeReport};
 
 /// A member within this many entries of the leader counts as caught up. Under load there is always some lag.
-const LAG_MAX: u64 = 1_000;
+const MAX_HEALTHY_LAG: u64 = 1_000;
 
 /// Returns the first problem, if any. `committed` is the log index that every member must have applied.
-pub fn unhealthy(look: &Look, committed: u64) -> Option<String> {
-    let Some(leader) = look.status.leader_id else {
-        let reason = look.status.obstacles.first().map(|reason| format!(": {}", reason.text));
+pub fn first_problem(survey: &ClusterSurvey, committed: u64) -> Option<String> {
+    let Some(leader) = survey.status.leader_id else {
+        let reason = survey.status.obstacles.first().map(|reason| format!(": {}", reason.text));
         return Some(format!("no leader is known{}", reason.unwrap_or_default()));
     };
-    let known = match look.members.get(&leader) {
-        Some(Ok(known)) => known,
+    let leader_report = match survey.members.get(&leader) {
+        Some(Ok(leader_report)) => leader_report,
         Some(Err(reason)) => return Some(format!("node {leader} is the leader but {reason}")),
         None => return Some(format!("node {leader} is the leader but is unreachable from here")),
     };
-    if known.leader_id != Some(leader) {
+    if leader_report.leader_id != Some(leader) {
         return Some(format!("node {leader} is no longer the leader"));
     }
-    if let Some(reason) = reported_problem(look, leader) {
+    if let Some(reason) = reported_problem(survey, leader) {
         return Some(reason);
     }
-    let unhealthy = known.members.keys().find_map(|id| match look.members.get(id) {
-        Some(Ok(member)) => difference(member, known, committed).map(|reason| format!("node {id}: {reason}")),
+    let first_problem = leader_report.members.keys().find_map(|id| match survey.members.get(id) {
+        Some(Ok(member)) => {
+            member_problem(member, leader_report, committed).map(|reason| format!("node {id}: {reason}"))
+        }
         Some(Err(reason)) => Some(format!("node {id} {reason}")),
         // An older node, whose health only the leader can report.
-        None if look.status.leads() => None,
+        None if survey.status.is_leader() => None,
         None => Some(format!("node {id} is unreachable from here")),
     });
-    unhealthy
-        .or_else(|| state_difference(look))
-        .or_else(|| look.status.leads().then(|| unhealthy_by_leader(&look.status)).flatten())
+    first_problem
+        .or_else(|| state_divergence(survey))
+        .or_else(|| survey.status.is_leader().then(|| problem_seen_by_leader(&survey.status)).flatten())
 }
 
 /// Reports two members whose state diverges at the same log index. Under load, members are rarely at the same
 /// index, so this also uses the checkpoint comparisons that the nodes run themselves.
-pub fn state_difference(look: &Look) -> Option<String> {
+pub fn state_divergence(survey: &ClusterSurvey) -> Option<String> {
     let mut hashes = BTreeMap::new();
-    let current = look.members.iter().find_map(|(id, member)| {
+    let current = survey.members.iter().find_map(|(id, member)| {
         let member = member.as_ref().ok()?;
         let hash = member.state_hash.as_ref()?;
         let (first, first_hash) = *hashes.entry(member.applied_index).or_insert((*id, hash));
         (first_hash != hash).then_some((first, *id, member.applied_index))
     });
-    let mut statuses = look.urls.iter().filter_map(|(_, status)| status.as_ref().ok()).chain([&look.status]);
+    let mut statuses =
+        survey.urls.iter().filter_map(|(_, status)| status.as_ref().ok()).chain([&survey.status]);
     let (one, other, index) = current.or_else(|| {
         statuses.find_map(|status| {
             let (other, index) = status.state_differs_at.first_key_value()?;
@@ -62,24 +65,25 @@ pub fn state_difference(look: &Look) -> Option<String> {
 }
 
 /// A problem reported despite there being a leader: a duplicate node, or a node that cannot reach the leader.
-fn reported_problem(look: &Look, leader: NodeId) -> Option<String> {
-    if let Some(twice) = look.status.obstacles.iter().find(|reason| reason.code == "runs_twice") {
-        return Some(twice.text.clone());
+fn reported_problem(survey: &ClusterSurvey, leader: NodeId) -> Option<String> {
+    if let Some(duplicate) = survey.status.obstacles.iter().find(|reason| reason.code == "runs_twice") {
+        return Some(duplicate.text.clone());
     }
-    look.urls.iter().filter_map(|(_, answer)| answer.as_ref().ok()).find_map(|status| {
-        let unreached = status.nodes.get(&leader)?.unreached.as_ref().filter(|_| status.members_asked)?;
-        Some(format!("node {} cannot reach the leader, node {leader}: {unreached}", status.node_id))
+    survey.urls.iter().filter_map(|(_, response)| response.as_ref().ok()).find_map(|status| {
+        let unreachable_reason =
+            status.nodes.get(&leader)?.unreached.as_ref().filter(|_| status.members_asked)?;
+        Some(format!("node {} cannot reach the leader, node {leader}: {unreachable_reason}", status.node_id))
     })
 }
 
 /// Whether some members are known only through the leader, which takes a while to detect that one has
 /// stopped.
-pub fn relies_on_leader(look: &Look) -> bool {
-    look.status.nodes.keys().any(|id| !look.members.contains_key(id))
+pub fn relies_on_leader(survey: &ClusterSurvey) -> bool {
+    survey.status.nodes.keys().any(|id| !survey.members.contains_key(id))
 }
 
 /// Describes how a member's own status differs from the leader's.
-fn difference(member: &NodeReport, leader: &NodeReport, committed: u64) -> Option<String> {
+fn member_problem(member: &NodeReport, leader: &NodeReport, committed: u64) -> Option<String> {
     if let Some(reason) = &member.not_ready {
         return Some(reason.clone());
     }
@@ -94,12 +98,12 @@ fn difference(member: &NodeReport, leader: &NodeReport, committed: u64) -> Optio
 }
 
 /// A problem with the leader itself, or with a member as seen by the leader.
-fn unhealthy_by_leader(status: &ClusterStatus) -> Option<String> {
+fn problem_seen_by_leader(status: &ClusterStatus) -> Option<String> {
     if let Some(failing) = status.failing.first() {
         return Some(format!("node {}: {failing}", status.node_id));
     }
     status.nodes.iter().find_map(|(id, node)| match (node.answered_ms_ago, status.lag(node)) {
-        _ if node.answers == Some(true) && status.lag(node).is_some_and(|lag| lag <= LAG_MAX) => None,
+        _ if node.answers == Some(true) && status.lag(node).is_some_and(|lag| lag <= MAX_HEALTHY_LAG) => None,
         (None, _) => Some(format!("node {id} has not responded yet")),
         (Some(ago), _) if node.answers != Some(true) => {
             Some(format!("node {id} has not responded for {} s", ago / 1000))
@@ -129,10 +133,12 @@ mod tests {
     }
 
     #[test]
-    fn all_is_well_when_every_member_answers_and_has_caught_up() {
-        let unhealthy = |change: fn(&mut serde_json::Value)| unhealthy(&Look::of(status(change)), 0);
-        assert_eq!(unhealthy(|_| ()), None);
-        let reason = |change| unhealthy(change).unwrap();
+    fn healthy_when_every_member_responds_and_has_caught_up() {
+        let first_problem = |change: fn(&mut serde_json::Value)| {
+            first_problem(&ClusterSurvey::from_status(status(change)), 0)
+        };
+        assert_eq!(first_problem(|_| ()), None);
+        let reason = |change| first_problem(change).unwrap();
         assert_eq!(reason(|it| it["leader_id"] = json!(null)), "no leader is known");
         assert!(reason(|it| it["leader_id"] = json!(2)).contains("is unreachable"));
         assert!(reason(|it| it["failing"] = json!(["the state cannot be written"])).contains("the state"));
@@ -148,18 +154,18 @@ mod tests {
     }
 
     #[test]
-    fn every_member_is_asked_itself() {
+    fn each_member_report_is_checked() {
         let member = |change: fn(&mut NodeReport)| {
-            let mut look = Look::of(status(|_| ()));
-            let mut standing = look.status.standing();
-            standing.applied_index = 5000;
-            look.members.insert(1, Ok(standing.clone()));
-            assert!(relies_on_leader(&look), "two members have not reported");
-            look.members.insert(3, Ok(standing.clone()));
-            change(&mut standing);
-            look.members.insert(2, Ok(standing));
-            assert!(!relies_on_leader(&look));
-            unhealthy(&look, 5000)
+            let mut survey = ClusterSurvey::from_status(status(|_| ()));
+            let mut report = survey.status.report();
+            report.applied_index = 5000;
+            survey.members.insert(1, Ok(report.clone()));
+            assert!(relies_on_leader(&survey), "two members have not reported");
+            survey.members.insert(3, Ok(report.clone()));
+            change(&mut report);
+            survey.members.insert(2, Ok(report));
+            assert!(!relies_on_leader(&survey));
+            first_problem(&survey, 5000)
         };
         assert_eq!(member(|_| ()), None);
         assert_eq!(member(|it| it.not_ready = Some("stopping".to_owned())).unwrap(), "node 2: stopping");
@@ -169,56 +175,57 @@ mod tests {
         );
         assert!(member(|it| it.leader_id = Some(3)).unwrap().contains("does not follow the leader"));
         assert!(member(|it| drop(it.members.remove(&3))).unwrap().contains("list of members differs"));
-        let mut look = Look::of(status(|it| {
+        let mut survey = ClusterSurvey::from_status(status(|it| {
             it["obstacles"] = json!([{"code": "runs_twice", "text": "node 3 runs twice"}]);
         }));
-        assert_eq!(unhealthy(&look, 0).unwrap(), "node 3 runs twice");
-        look.status.obstacles.clear();
+        assert_eq!(first_problem(&survey, 0).unwrap(), "node 3 runs twice");
+        survey.status.obstacles.clear();
         let follower = status(|it| {
             it["node_id"] = json!(2);
             it["members_asked"] = json!(true);
             it["nodes"]["1"]["unreached"] = json!("refused");
         });
-        look.urls = vec![("h:8762".to_owned(), Ok(follower))];
-        assert_eq!(unhealthy(&look, 0).unwrap(), "node 2 cannot reach the leader, node 1: refused");
-        look.urls.clear();
-        look.members.insert(3, Err("has not responded to node 1: refused".to_owned()));
-        assert_eq!(unhealthy(&look, 0).unwrap(), "node 3 has not responded to node 1: refused");
+        survey.urls = vec![("h:8762".to_owned(), Ok(follower))];
+        assert_eq!(first_problem(&survey, 0).unwrap(), "node 2 cannot reach the leader, node 1: refused");
+        survey.urls.clear();
+        survey.members.insert(3, Err("has not responded to node 1: refused".to_owned()));
+        assert_eq!(first_problem(&survey, 0).unwrap(), "node 3 has not responded to node 1: refused");
     }
 
     #[test]
     fn members_must_have_equal_hashes_at_equal_indexes() {
         let with_member = |index: u64, hash: Option<&str>| {
-            let mut look = Look::of(status(|it| {
+            let mut survey = ClusterSurvey::from_status(status(|it| {
                 it["applied_index"] = json!(5000);
                 it["state_hash"] = json!("aa");
             }));
             let state_hash = hash.map(str::to_owned);
-            look.members
-                .insert(2, Ok(NodeReport { applied_index: index, state_hash, ..look.status.standing() }));
-            unhealthy(&look, 0)
+            survey
+                .members
+                .insert(2, Ok(NodeReport { applied_index: index, state_hash, ..survey.status.report() }));
+            first_problem(&survey, 0)
         };
         assert_eq!(with_member(5000, Some("aa")), None);
         assert_eq!(with_member(4999, Some("bb")), None);
         assert_eq!(with_member(5000, None), None);
         let reason = with_member(5000, Some("bb")).unwrap();
         assert!(reason.starts_with("nodes 1 and 2 have different states at log index 5000"), "{reason}");
-        let under_load = Look::of(status(|it| it["state_differs_at"] = json!({"2": 4992})));
-        let reason = unhealthy(&under_load, 0).unwrap();
+        let under_load = ClusterSurvey::from_status(status(|it| it["state_differs_at"] = json!({"2": 4992})));
+        let reason = first_problem(&under_load, 0).unwrap();
         assert!(reason.starts_with("nodes 1 and 2 have different states at log index 4992"), "{reason}");
     }
 
     #[test]
-    fn a_leader_that_only_other_nodes_reach_is_asked_by_them() {
-        let mut look = Look::of(status(|it| it["leader_id"] = json!(2)));
-        look.members.insert(2, Ok(look.status.standing()));
-        assert!(unhealthy(&look, 0).unwrap().contains("node 3 is unreachable from here"));
-        look.members.insert(3, Ok(look.status.standing()));
-        assert_eq!(unhealthy(&look, 0), None);
+    fn leader_report_can_be_relayed_by_other_nodes() {
+        let mut survey = ClusterSurvey::from_status(status(|it| it["leader_id"] = json!(2)));
+        survey.members.insert(2, Ok(survey.status.report()));
+        assert!(first_problem(&survey, 0).unwrap().contains("node 3 is unreachable from here"));
+        survey.members.insert(3, Ok(survey.status.report()));
+        assert_eq!(first_problem(&survey, 0), None);
     }
 
     #[test]
-    fn the_status_is_a_table() {
+    fn status_is_formatted_as_a_table() {
         let text = status(|_| ()).to_string();
         let lines: Vec<&str> = text.lines().map(str::trim_end).collect();
         assert_eq!(lines[0], "node 1 is the leader in term 3; 2 voters (quorum 2), 1 learner; 7 instances");
@@ -234,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn eureka_servers_are_told_below_the_members() {
+    fn eureka_peers_are_listed_below_the_members() {
         let server = json!([{
             "url": "http://e1/eureka", "told_from_here": false, "reachable": null, "queue": 0, "lag_ms": 0,
             "last_error": null, "last_error_age_ms": null,

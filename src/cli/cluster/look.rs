@@ -7,11 +7,11 @@ use anyhow::Context;
 use serde_json::{Value, json};
 
 use super::status::ClusterStatus;
-use crate::cli::admin_client::{AdminAnswer, AdminClient};
-use crate::cli::no_quorum::MEMBERS_ASKED;
+use crate::cli::admin_client::{AdminClient, AdminResponse};
+use crate::cli::no_quorum::CLUSTER_WITH_MEMBERS_PATH;
 use crate::raft::{NodeId, NodeReport};
 
-pub struct Look {
+pub struct ClusterSurvey {
     /// The status from the leader, or else from the most up-to-date node.
     pub status: ClusterStatus,
     pub raw: Value,
@@ -22,42 +22,42 @@ pub struct Look {
     pub members: BTreeMap<NodeId, Result<NodeReport, String>>,
 }
 
-type Answer = (ClusterStatus, Value);
+type StatusResponse = (ClusterStatus, Value);
 
-impl Look {
+impl ClusterSurvey {
     /// Fails if no URL returns a valid cluster status.
-    pub async fn at(client: &AdminClient) -> anyhow::Result<Self> {
+    pub async fn collect(client: &AdminClient) -> anyhow::Result<Self> {
         let mut urls = Vec::new();
-        let mut answers: Vec<Answer> = Vec::new();
-        let mut last = None;
-        for (authority, answer) in client.ask_each(MEMBERS_ASKED).await {
-            match answer.and_then(read) {
+        let mut responses: Vec<StatusResponse> = Vec::new();
+        let mut last_error = None;
+        for (authority, response) in client.get_from_all(CLUSTER_WITH_MEMBERS_PATH).await {
+            match response.and_then(parse_status) {
                 Ok((status, raw)) => {
                     urls.push((authority, Ok(status.clone())));
-                    answers.push((status, raw));
+                    responses.push((status, raw));
                 }
                 Err(error) => {
                     urls.push((authority, Err(format!("{error:#}"))));
-                    last = Some(error);
+                    last_error = Some(error);
                 }
             }
         }
-        if answers.is_empty() {
-            return Err(last.context("no URL specified")?);
+        if responses.is_empty() {
+            return Err(last_error.context("no URL specified")?);
         }
-        answers.extend(leader_elsewhere(client, &answers).await);
-        let mut members = members(answers.iter().map(|(status, _)| status));
-        let best = answers
+        responses.extend(query_unlisted_leader(client, &responses).await);
+        let mut members = members(responses.iter().map(|(status, _)| status));
+        let best = responses
             .into_iter()
-            .max_by_key(|(status, _)| (status.leads(), status.leader_id.is_some(), status.term));
+            .max_by_key(|(status, _)| (status.is_leader(), status.leader_id.is_some(), status.term));
         let (status, raw) = best.context("no URL specified")?;
         for (id, node) in &status.nodes {
             if let (false, Some(http_addr)) = (members.contains_key(id), &node.http_addr) {
                 // The address may be unreachable from here, or belong to a different node.
                 if let Some((member, _)) =
-                    one(client, http_addr).await.filter(|(member, _)| member.node_id == *id)
+                    query_node(client, http_addr).await.filter(|(member, _)| member.node_id == *id)
                 {
-                    members.insert(*id, Ok(member.standing()));
+                    members.insert(*id, Ok(member.report()));
                 }
             }
         }
@@ -66,7 +66,7 @@ impl Look {
 
     /// Builds a survey from a single node's status.
     #[cfg(test)]
-    pub fn of(status: ClusterStatus) -> Self {
+    pub fn from_status(status: ClusterStatus) -> Self {
         let members = members([&status].into_iter());
         Self { status, raw: Value::Null, urls: Vec::new(), members }
     }
@@ -79,7 +79,7 @@ impl Look {
 
     /// The raw form of `status`, with a summary of each URL's response under `urls`.
     pub fn json(&self) -> Value {
-        let urls = self.urls.iter().map(|(authority, answer)| match answer {
+        let urls = self.urls.iter().map(|(authority, response)| match response {
             Ok(status) => json!({
                 "url": authority,
                 "node_id": status.node_id,
@@ -98,23 +98,23 @@ impl Look {
 }
 
 /// Queries the leader at its advertised address if it is not among the URLs.
-async fn leader_elsewhere(client: &AdminClient, answers: &[Answer]) -> Option<Answer> {
-    if answers.iter().any(|(status, _)| status.leads()) {
+async fn query_unlisted_leader(client: &AdminClient, responses: &[StatusResponse]) -> Option<StatusResponse> {
+    if responses.iter().any(|(status, _)| status.is_leader()) {
         return None;
     }
-    let knowing = answers.iter().filter(|(status, _)| status.leader_id.is_some());
-    let (status, _) = knowing.max_by_key(|(status, _)| status.term)?;
+    let with_leader = responses.iter().filter(|(status, _)| status.leader_id.is_some());
+    let (status, _) = with_leader.max_by_key(|(status, _)| status.term)?;
     let http_addr = status.nodes.get(&status.leader_id?)?.http_addr.as_ref()?;
-    one(client, http_addr).await
+    query_node(client, http_addr).await
 }
 
-async fn one(client: &AdminClient, http_addr: &str) -> Option<Answer> {
-    let (_, answer) = client.at(http_addr).ask_each(MEMBERS_ASKED).await.pop()?;
-    answer.and_then(read).ok()
+async fn query_node(client: &AdminClient, http_addr: &str) -> Option<StatusResponse> {
+    let (_, response) = client.for_node(http_addr).get_from_all(CLUSTER_WITH_MEMBERS_PATH).await.pop()?;
+    response.and_then(parse_status).ok()
 }
 
-fn read(answer: AdminAnswer) -> anyhow::Result<Answer> {
-    let raw = answer.good()?;
+fn parse_status(response: AdminResponse) -> anyhow::Result<StatusResponse> {
+    let raw = response.into_body()?;
     let status = serde_json::from_value(raw.clone())
         .context("unexpected response; check that the URL points to an rs-registry node")?;
     Ok((status, raw))
@@ -122,22 +122,22 @@ fn read(answer: AdminAnswer) -> anyhow::Result<Answer> {
 
 /// Each member's report, preferring a direct response over one relayed by another node.
 fn members<'a>(
-    answers: impl Iterator<Item = &'a ClusterStatus> + Clone,
+    responses: impl Iterator<Item = &'a ClusterStatus> + Clone,
 ) -> BTreeMap<NodeId, Result<NodeReport, String>> {
     let mut members: BTreeMap<_, _> =
-        answers.clone().map(|status| (status.node_id, Ok(status.standing()))).collect();
-    for status in answers.filter(|status| status.members_asked) {
+        responses.clone().map(|status| (status.node_id, Ok(status.report()))).collect();
+    for status in responses.filter(|status| status.members_asked) {
         for (id, node) in &status.nodes {
-            let answer = match (&node.standing, &node.unreached) {
-                (Some(standing), _) => Ok(standing.clone()),
+            let response = match (&node.report, &node.unreached) {
+                (Some(report), _) => Ok(report.clone()),
                 (None, Some(reason)) => {
                     Err(format!("has not responded to node {}: {reason}", status.node_id))
                 }
                 (None, None) => continue,
             };
-            let known = members.entry(*id).or_insert_with(|| answer.clone());
-            if known.is_err() && answer.is_ok() {
-                *known = answer;
+            let entry = members.entry(*id).or_insert_with(|| response.clone());
+            if entry.is_err() && response.is_ok() {
+                *entry = response;
             }
         }
     }
@@ -157,21 +157,21 @@ mod tests {
     }
 
     #[test]
-    fn a_member_that_anybody_reaches_is_there() {
+    fn member_is_reported_if_any_node_reaches_it() {
         let (reached, unreached) = (
             json!({"peer_addr": "h:1", "standing": {"last_log_index": 7}}),
             json!({"peer_addr": "h:1", "unreached": "refused"}),
         );
-        let one = status(1, json!({"1": {"peer_addr": "h:1"}, "2": unreached, "3": unreached}));
-        let two = status(2, json!({"1": unreached, "2": {"peer_addr": "h:1"}, "3": reached}));
-        let found = members([&one, &two].into_iter());
-        assert_eq!(found[&3].as_ref().map(|standing| standing.last_log_index), Ok(7));
+        let first = status(1, json!({"1": {"peer_addr": "h:1"}, "2": unreached, "3": unreached}));
+        let second = status(2, json!({"1": unreached, "2": {"peer_addr": "h:1"}, "3": reached}));
+        let reports = members([&first, &second].into_iter());
+        assert_eq!(reports[&3].as_ref().map(|report| report.last_log_index), Ok(7));
         assert_eq!(
-            found[&1].as_ref().map(|standing| standing.last_log_index),
+            reports[&1].as_ref().map(|report| report.last_log_index),
             Ok(9),
             "the direct response takes precedence"
         );
-        let found = members([&one].into_iter());
-        assert_eq!(found[&3], Err("has not responded to node 1: refused".to_owned()));
+        let reports = members([&first].into_iter());
+        assert_eq!(reports[&3], Err("has not responded to node 1: refused".to_owned()));
     }
 }

@@ -2,55 +2,56 @@
 
 use std::collections::BTreeMap;
 
-use super::health::state_difference;
-use super::look::Look;
+use super::health::state_divergence;
+use super::look::ClusterSurvey;
 use crate::cli::table::{plain, table};
 use crate::raft::{NodeId, NodeReport};
 
 /// Returns newline-terminated lines, or an empty string if the cluster is healthy.
-pub fn reasons(look: &Look) -> String {
-    let has_leader = look.status.leader_id.is_some();
+pub fn reasons(survey: &ClusterSurvey) -> String {
+    let has_leader = survey.status.leader_id.is_some();
     let mut lines = String::new();
-    if look.urls.iter().any(|(_, answer)| answer.is_err()) {
+    if survey.urls.iter().any(|(_, response)| response.is_err()) {
         lines.push('\n');
     }
-    for (authority, answer) in &look.urls {
-        if let Err(error) = answer {
+    for (authority, response) in &survey.urls {
+        if let Err(error) = response {
             lines += &format!("{authority} did not respond as expected: {}\n", plain(error));
         }
     }
     let mut texts: Vec<&str> = Vec::new();
-    let answers = look.urls.iter().filter_map(|(_, answer)| answer.as_ref().ok()).chain([&look.status]);
-    for reason in answers.flat_map(|status| &status.obstacles) {
+    let statuses =
+        survey.urls.iter().filter_map(|(_, response)| response.as_ref().ok()).chain([&survey.status]);
+    for reason in statuses.flat_map(|status| &status.obstacles) {
         if !texts.contains(&reason.text.as_str()) {
             texts.push(&reason.text);
         }
     }
-    let difference = state_difference(look);
+    let difference = state_divergence(survey);
     texts.extend(difference.as_deref());
     if !texts.is_empty() {
         lines += if has_leader { "\nWhat is wrong:\n" } else { "\nWhy there is no leader:\n" };
         lines.extend(texts.iter().map(|text| format!("- {}\n", plain(text))));
     }
-    if !has_leader || look.members.values().any(Result::is_err) {
-        lines += &format!("\nStatus of each node:\n\n{}", own_words(&look.members));
+    if !has_leader || survey.members.values().any(Result::is_err) {
+        lines += &format!("\nStatus of each node:\n\n{}", member_table(&survey.members));
     }
     lines
 }
 
-const HEAD: [&str; 6] = ["node", "leader", "term", "last entry", "reaches", "state"];
+const HEADER: [&str; 6] = ["node", "leader", "term", "last entry", "reaches", "state"];
 
-fn own_words(members: &BTreeMap<NodeId, Result<NodeReport, String>>) -> String {
-    let lines = members.iter().map(|(id, answer)| match answer {
-        Ok(standing) => {
-            let reached: Vec<String> = standing.reached.iter().map(NodeId::to_string).collect();
+fn member_table(members: &BTreeMap<NodeId, Result<NodeReport, String>>) -> String {
+    let lines = members.iter().map(|(id, response)| match response {
+        Ok(report) => {
+            let reached: Vec<String> = report.reached.iter().map(NodeId::to_string).collect();
             [
                 id.to_string(),
-                standing.leader_id.map_or_else(|| "none".to_owned(), |leader| leader.to_string()),
-                standing.term.to_string(),
-                standing.last_log_index.to_string(),
+                report.leader_id.map_or_else(|| "none".to_owned(), |leader| leader.to_string()),
+                report.term.to_string(),
+                report.last_log_index.to_string(),
                 if reached.is_empty() { "-".to_owned() } else { reached.join(", ") },
-                match (&standing.not_ready, standing.leader_id) {
+                match (&report.not_ready, report.leader_id) {
                     (Some(reason), _) => plain(reason),
                     (None, Some(_)) => "ready".to_owned(),
                     // Older nodes report no reason.
@@ -63,7 +64,7 @@ fn own_words(members: &BTreeMap<NodeId, Result<NodeReport, String>>) -> String {
             [id.to_string(), unknown(), unknown(), unknown(), unknown(), plain(reason)]
         }
     });
-    let lines: Vec<_> = [HEAD.map(str::to_owned)].into_iter().chain(lines).collect();
+    let lines: Vec<_> = [HEADER.map(str::to_owned)].into_iter().chain(lines).collect();
     table(&lines, "  ")
 }
 
@@ -73,33 +74,33 @@ mod tests {
 
     use super::*;
 
-    fn look(leader_id: Option<NodeId>) -> Look {
+    fn survey(leader_id: Option<NodeId>) -> ClusterSurvey {
         let status = json!({
             "node_id": 1, "leader_id": leader_id, "term": 3, "last_log_index": 90, "voters": [1, 2], "learners": [],
             "instances": 0, "failing": [], "nodes": {"1": {"peer_addr": "h:1"}, "2": {"peer_addr": "h:2"}},
         });
-        Look::of(serde_json::from_value(status).unwrap())
+        ClusterSurvey::from_status(serde_json::from_value(status).unwrap())
     }
 
     #[test]
-    fn a_cluster_that_is_well_has_no_reasons() {
-        assert_eq!(reasons(&look(Some(1))), "");
+    fn healthy_cluster_has_no_diagnostics() {
+        assert_eq!(reasons(&survey(Some(1))), "");
     }
 
     #[test]
-    fn without_a_leader_each_reason_and_each_node_is_shown_once() {
-        let mut look = look(None);
-        look.status.not_ready = Some("no leader known".to_owned());
-        look.members.insert(1, Ok(look.status.standing()));
+    fn leaderless_cluster_lists_each_reason_and_node_once() {
+        let mut survey = survey(None);
+        survey.status.not_ready = Some("no leader known".to_owned());
+        survey.members.insert(1, Ok(survey.status.report()));
         let reason = json!({"code": "no_quorum", "text": "there is no quorum"});
-        look.status.obstacles = vec![serde_json::from_value(reason).unwrap()];
-        look.urls = vec![
-            ("h:8761".to_owned(), Ok(look.status.clone())),
+        survey.status.obstacles = vec![serde_json::from_value(reason).unwrap()];
+        survey.urls = vec![
+            ("h:8761".to_owned(), Ok(survey.status.clone())),
             ("h:8762".to_owned(), Err("cannot reach h:8762".to_owned())),
         ];
-        look.members.insert(2, Err("has not responded to node 1: refused".to_owned()));
+        survey.members.insert(2, Err("has not responded to node 1: refused".to_owned()));
         assert_eq!(
-            reasons(&look),
+            reasons(&survey),
             "\n\
              h:8762 did not respond as expected: cannot reach h:8762\n\
              \n\

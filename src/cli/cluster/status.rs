@@ -5,7 +5,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::eureka_servers::{self, EurekaServer};
+use super::eureka_servers::{self, EurekaServerStatus};
 use crate::cli::table::table;
 use crate::raft::{NodeId, NodeReport};
 
@@ -18,11 +18,11 @@ pub struct ClusterStatus {
     pub last_log_index: u64,
     pub voters: BTreeSet<NodeId>,
     pub learners: BTreeSet<NodeId>,
-    pub nodes: BTreeMap<NodeId, NodeStatus>,
+    pub nodes: BTreeMap<NodeId, MemberStatusView>,
     pub instances: usize,
     pub failing: Vec<String>,
     #[serde(default)]
-    pub eureka_peers: Vec<EurekaServer>,
+    pub eureka_peers: Vec<EurekaServerStatus>,
     #[serde(default)]
     pub committed_index: u64,
     #[serde(default)]
@@ -36,7 +36,7 @@ pub struct ClusterStatus {
     #[serde(default)]
     pub not_ready: Option<String>,
     #[serde(default)]
-    pub obstacles: Vec<Reason>,
+    pub obstacles: Vec<BlockerSummary>,
     /// Whether the node queried the other members before responding.
     #[serde(default)]
     pub members_asked: bool,
@@ -44,13 +44,13 @@ pub struct ClusterStatus {
 
 /// Why there is no leader, or why the node is not ready.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Reason {
+pub struct BlockerSummary {
     pub code: String,
     pub text: String,
 }
 
 #[derive(Debug, Clone, Deserialize)]
-pub struct NodeStatus {
+pub struct MemberStatusView {
     pub peer_addr: String,
     pub http_addr: Option<String>,
     /// Known only to the leader.
@@ -58,18 +58,19 @@ pub struct NodeStatus {
     pub answers: Option<bool>,
     pub answered_ms_ago: Option<u64>,
     /// The member's own report, relayed by the reporting node. Older nodes do not collect it.
-    pub standing: Option<NodeReport>,
+    #[serde(rename = "standing")]
+    pub report: Option<NodeReport>,
     pub reached: Option<bool>,
     pub unreached: Option<String>,
 }
 
 impl ClusterStatus {
-    pub fn leads(&self) -> bool {
+    pub fn is_leader(&self) -> bool {
         self.leader_id == Some(self.node_id)
     }
 
     /// The reporting node's own status.
-    pub fn standing(&self) -> NodeReport {
+    pub fn report(&self) -> NodeReport {
         NodeReport {
             leader_id: self.leader_id,
             term: self.term,
@@ -90,7 +91,7 @@ impl ClusterStatus {
         }
     }
 
-    pub fn lag(&self, node: &NodeStatus) -> Option<u64> {
+    pub fn lag(&self, node: &MemberStatusView) -> Option<u64> {
         node.matched_index.map(|matched| self.last_log_index.saturating_sub(matched))
     }
 
@@ -100,7 +101,7 @@ impl ClusterStatus {
             Some(leader) => format!("node {leader} is the leader in term {}", self.term),
             None => "no leader is known".to_owned(),
         };
-        let count = |count: usize, what: &str| format!("{count} {what}{}", if count == 1 { "" } else { "s" });
+        let count = |count: usize, noun: &str| format!("{count} {noun}{}", if count == 1 { "" } else { "s" });
         format!(
             "{leader}; {} (quorum {}), {}; {}",
             count(self.voters.len(), "voter"),
@@ -139,7 +140,7 @@ impl fmt::Display for ClusterStatus {
         if !self.eureka_peers.is_empty() {
             write!(f, "\n{}", eureka_servers::lines(&self.eureka_peers))?;
         }
-        if !self.leads() {
+        if !self.is_leader() {
             let servers =
                 if self.eureka_peers.is_empty() { "" } else { " and the state of the Eureka servers" };
             write!(

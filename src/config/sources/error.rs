@@ -5,11 +5,11 @@ use std::path::PathBuf;
 use clap::Command;
 use figment::error::Kind;
 use figment::{Figment, Profile};
-use rs_registry_support::input::{TomlError, nearest};
+use rs_registry_support::input::{TomlError, closest_match};
 use thiserror::Error;
 
-use super::setting_names::{flag, help, variable};
-use crate::config::Violation;
+use super::setting_names::{env_var_name, flag_name, help};
+use crate::config::ConfigViolation;
 
 /// An invalid configuration. Each message is a single line that includes the fix.
 #[derive(Debug, Error)]
@@ -17,13 +17,13 @@ pub enum ConfigError {
     #[error("cannot read the config file {}: {cause}", path.display())]
     Unreadable { path: PathBuf, cause: std::io::Error },
     #[error("the config file {}, {cause}", path.display())]
-    BadFile { path: PathBuf, cause: TomlError },
+    InvalidFile { path: PathBuf, cause: TomlError },
     #[error("unknown key {key:?} in the config file {}; {hint}", path.display())]
     UnknownKey { path: PathBuf, key: String, hint: String },
     #[error(
         "{key} is not set; pass --{}, set {}, or add {key} to the --config file ({help})",
-        flag(key),
-        variable(key)
+        flag_name(key),
+        env_var_name(key)
     )]
     Missing { key: String, help: String },
     #[error("environment variable {name}: value is not valid UTF-8")]
@@ -44,8 +44,8 @@ impl ConfigError {
         };
         let problem = match &error.kind {
             Kind::UnknownField(name, known) => {
-                let all = format!("valid keys are {}", known.join(", "));
-                format!("[[{key}]] has the unknown key {name:?}; {}", hint(name, known, &all))
+                let fallback = format!("valid keys are {}", known.join(", "));
+                format!("[[{key}]] has the unknown key {name:?}; {}", hint(name, known, &fallback))
             }
             kind => kind.to_string(),
         };
@@ -53,11 +53,11 @@ impl ConfigError {
     }
 
     pub(super) fn unknown_key(path: PathBuf, key: &str, known: &[&str]) -> Self {
-        let all = "keys are the long options in rs-registry serve --help, with _ instead of -";
-        Self::UnknownKey { path, key: key.to_owned(), hint: hint(key, known, all) }
+        let fallback = "keys are the long options in rs-registry serve --help, with _ instead of -";
+        Self::UnknownKey { path, key: key.to_owned(), hint: hint(key, known, fallback) }
     }
 
-    pub(super) fn from_violation(violation: Violation, sources: &Figment, settings: &Command) -> Self {
+    pub(super) fn from_violation(violation: ConfigViolation, sources: &Figment, settings: &Command) -> Self {
         Self::invalid(violation.key, violation.problem, sources, settings)
     }
 
@@ -71,7 +71,7 @@ impl ConfigError {
 }
 
 /// Suggests the known key closest to a misspelled `key`, or returns `fallback` if none is close.
-fn hint(key: &str, known: &[&str], all: &str) -> String {
-    nearest(key, known.iter().copied())
-        .map_or_else(|| all.to_owned(), |known| format!("did you mean {known}?"))
+fn hint(key: &str, known: &[&str], fallback: &str) -> String {
+    closest_match(key, known.iter().copied())
+        .map_or_else(|| fallback.to_owned(), |known| format!("did you mean {known}?"))
 }

@@ -8,18 +8,18 @@ use figment::value::Value;
 use serde::Deserialize;
 
 use super::error::ConfigError;
-use super::flags::Flags;
-use super::layered;
+use super::flags::ConfigFlags;
+use super::merge_sources;
 use super::setting_names::settings;
-use super::value_forms::Form;
+use super::value_forms::ValueSyntax;
 use crate::config::{Config, EurekaPeers, InitialCluster, Webhooks};
 
 /// Validation rejects credentials in this URL, but they must still be redacted from the output.
-const COLLECTOR: &str = "otlp_endpoint";
+const OTLP_ENDPOINT_KEY: &str = "otlp_endpoint";
 
 /// A setting's effective value and its source.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Explained {
+pub struct EffectiveSetting {
     pub key: String,
     /// `None` if it is not set and has no default.
     pub value: Option<String>,
@@ -31,18 +31,18 @@ impl Config {
     /// Lists all settings in `--help` order without validating them. Fails only if the config file is
     /// unreadable or malformed, or has unknown keys.
     pub fn explain(
-        flags: &Flags,
+        flags: &ConfigFlags,
         file: Option<&Path>,
         environment: impl IntoIterator<Item = (String, String)>,
-    ) -> Result<Vec<Explained>, ConfigError> {
+    ) -> Result<Vec<EffectiveSetting>, ConfigError> {
         let settings = settings();
-        let sources = layered(flags, file, environment, &settings)?;
+        let sources = merge_sources(flags, file, environment, &settings)?;
         let explained = settings.get_arguments().map(|setting| {
             let key = setting.get_id().as_str();
             let origin = sources.find_metadata(key);
-            Explained {
+            EffectiveSetting {
                 key: key.to_owned(),
-                value: sources.find_value(key).ok().map(|value| shown(setting, &value)),
+                value: sources.find_value(key).ok().map(|value| display_value(setting, &value)),
                 origin: origin.map(|origin| origin.interpolate(&Profile::Default, &[key])),
             }
         });
@@ -51,25 +51,29 @@ impl Config {
 }
 
 /// Formats the value in flag syntax, regardless of its source, with credentials removed.
-fn shown(setting: &Arg, value: &Value) -> String {
-    match Form::of(setting) {
+fn display_value(setting: &Arg, value: &Value) -> String {
+    match ValueSyntax::of(setting) {
         // Never echo the raw value: it may contain a password.
-        Form::Servers => read::<EurekaPeers>(value).unwrap_or_else(|| "(unreadable)".to_owned()),
-        Form::Webhooks => read::<Webhooks>(value).unwrap_or_else(|| "(unreadable)".to_owned()),
-        Form::Members => read::<InitialCluster>(value).unwrap_or_else(|| text(value)),
-        _ if setting.get_id() == COLLECTOR => without_user(&text(value)),
+        ValueSyntax::EurekaPeers => {
+            parse_and_format::<EurekaPeers>(value).unwrap_or_else(|| "(unreadable)".to_owned())
+        }
+        ValueSyntax::Webhooks => {
+            parse_and_format::<Webhooks>(value).unwrap_or_else(|| "(unreadable)".to_owned())
+        }
+        ValueSyntax::Members => parse_and_format::<InitialCluster>(value).unwrap_or_else(|| text(value)),
+        _ if setting.get_id() == OTLP_ENDPOINT_KEY => redact_credentials(&text(value)),
         _ => text(value),
     }
 }
 
-fn read<'de, T: Deserialize<'de> + ToString>(value: &Value) -> Option<String> {
+fn parse_and_format<'de, T: Deserialize<'de> + ToString>(value: &Value) -> Option<String> {
     value.deserialize().ok().map(|value: T| value.to_string())
 }
 
-fn without_user(url: &str) -> String {
+fn redact_credentials(url: &str) -> String {
     let (scheme, rest) = url.split_once("://").map_or(("", url), |(scheme, rest)| (scheme, rest));
     match rest.rsplit_once('@') {
-        Some((_, place)) => format!("{scheme}://…@{place}"),
+        Some((_, host_and_path)) => format!("{scheme}://…@{host_and_path}"),
         None => url.to_owned(),
     }
 }
@@ -80,8 +84,8 @@ fn text(value: &Value) -> String {
         Value::Char(_, character) => character.to_string(),
         Value::Bool(_, flag) => flag.to_string(),
         Value::Num(_, number) => {
-            let whole = number.to_i128().map(|number| number.to_string());
-            whole.or_else(|| number.to_f64().map(|number| number.to_string())).unwrap_or_default()
+            let integer = number.to_i128().map(|number| number.to_string());
+            integer.or_else(|| number.to_f64().map(|number| number.to_string())).unwrap_or_default()
         }
         Value::Empty(..) => String::new(),
         Value::Array(_, values) => values.iter().map(text).collect::<Vec<_>>().join(","),
@@ -99,43 +103,43 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_setting_has_its_value_and_where_that_came_from() {
+    fn reports_value_and_source_of_each_setting() {
         let mut file = tempfile::NamedTempFile::new().unwrap();
         write!(file, "lease_tick_ms = 100\nself_preservation = false\nnode_id = 7\n").unwrap();
-        let flags = Flags::from_pairs([
+        let flags = ConfigFlags::from_pairs([
             ("data_dir", "/data"),
             ("eureka_peer", "http://u:secret@eureka-1:8761"),
             ("otlp_endpoint", "http://u:secret@collector:4317"),
         ]);
         let environment = [("RS_REGISTRY_NODE_ID".to_owned(), "2".to_owned())];
         let explained = Config::explain(&flags, Some(file.path()), environment).unwrap();
-        let of = |key: &str| {
-            let found = explained.iter().find(|explained| explained.key == key).expect("setting exists");
-            (found.value.as_deref(), found.origin.clone().unwrap_or_default())
+        let lookup = |key: &str| {
+            let setting = explained.iter().find(|explained| explained.key == key).expect("setting exists");
+            (setting.value.as_deref(), setting.origin.clone().unwrap_or_default())
         };
-        assert_eq!(of("data_dir"), (Some("/data"), "flag --data-dir".to_owned()));
-        assert_eq!(of("eureka_peer").0, Some("http://eureka-1:8761/eureka"));
-        assert_eq!(of("otlp_endpoint").0, Some("http://…@collector:4317"));
-        assert_eq!(of("node_id"), (Some("2"), "environment variable RS_REGISTRY_NODE_ID".to_owned()));
-        let (value, origin) = of("lease_tick_ms");
+        assert_eq!(lookup("data_dir"), (Some("/data"), "flag --data-dir".to_owned()));
+        assert_eq!(lookup("eureka_peer").0, Some("http://eureka-1:8761/eureka"));
+        assert_eq!(lookup("otlp_endpoint").0, Some("http://…@collector:4317"));
+        assert_eq!(lookup("node_id"), (Some("2"), "environment variable RS_REGISTRY_NODE_ID".to_owned()));
+        let (value, origin) = lookup("lease_tick_ms");
         assert_eq!(value, Some("100"));
         assert!(origin.starts_with("lease_tick_ms in the config file"), "{origin}");
-        assert_eq!(of("self_preservation").0, Some("false"));
-        assert_eq!(of("cluster_name"), (Some("rs-registry"), "default of cluster_name".to_owned()));
-        assert_eq!(of("http_addr"), (None, String::new()));
+        assert_eq!(lookup("self_preservation").0, Some("false"));
+        assert_eq!(lookup("cluster_name"), (Some("rs-registry"), "default of cluster_name".to_owned()));
+        assert_eq!(lookup("http_addr"), (None, String::new()));
     }
     #[test]
-    fn a_value_is_shown_as_its_flag_takes_it_whatever_its_source() {
+    fn values_use_flag_syntax_regardless_of_source() {
         const MEMBERS: &str = "1=node1:9761,2=node2:9761,10=node10:9761";
-        let shown = |key: &str, flags: &Flags, file: &str, variable: Option<&str>| {
-            let mut written = tempfile::NamedTempFile::new().unwrap();
-            written.write_all(file.as_bytes()).unwrap();
+        let display_value = |key: &str, flags: &ConfigFlags, file: &str, variable: Option<&str>| {
+            let mut config_file = tempfile::NamedTempFile::new().unwrap();
+            config_file.write_all(file.as_bytes()).unwrap();
             let variables = variable
-                .map(|value| (crate::config::sources::setting_names::variable(key), value.to_owned()));
-            let explained = Config::explain(flags, Some(written.path()), variables).unwrap();
+                .map(|value| (crate::config::sources::setting_names::env_var_name(key), value.to_owned()));
+            let explained = Config::explain(flags, Some(config_file.path()), variables).unwrap();
             explained.into_iter().find(|setting| setting.key == key).and_then(|setting| setting.value)
         };
-        for (key, text, in_file) in [
+        for (key, text, file_variants) in [
             (
                 "initial_cluster",
                 MEMBERS,
@@ -169,11 +173,14 @@ mod tests {
             ("write_timeout_ms", "0.5", &["write_timeout_ms = 0.5\n"]),
             ("insecure", "true", &["insecure = true\n", "insecure = \"yes\"\n"]),
         ] {
-            let none = Flags::default();
-            assert_eq!(shown(key, &Flags::from_pairs([(key, text)]), "", None).as_deref(), Some(text));
-            assert_eq!(shown(key, &none, "", Some(text)).as_deref(), Some(text));
-            for file in in_file {
-                assert_eq!(shown(key, &none, file, None).as_deref(), Some(text), "{file}");
+            let no_flags = ConfigFlags::default();
+            assert_eq!(
+                display_value(key, &ConfigFlags::from_pairs([(key, text)]), "", None).as_deref(),
+                Some(text)
+            );
+            assert_eq!(display_value(key, &no_flags, "", Some(text)).as_deref(), Some(text));
+            for file in file_variants {
+                assert_eq!(display_value(key, &no_flags, file, None).as_deref(), Some(text), "{file}");
             }
         }
     }

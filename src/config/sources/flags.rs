@@ -6,31 +6,31 @@ use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, Command, FromArgMatches};
 
 use super::setting_names::settings;
-use super::value_forms::Form;
+use super::value_forms::ValueSyntax;
 use crate::config::Config;
 
 /// Raw values of the flags on the command line. Add to a clap command with `#[command(flatten)]`.
 #[derive(Debug, Clone, Default)]
-pub struct Flags {
-    pub(super) given: BTreeMap<String, String>,
+pub struct ConfigFlags {
+    pub(super) values: BTreeMap<String, String>,
 }
 
-impl Flags {
+impl ConfigFlags {
     /// Builds flags from `(setting key, raw value)` pairs.
     pub fn from_pairs<'a>(pairs: impl IntoIterator<Item = (&'a str, &'a str)>) -> Self {
-        Self { given: pairs.into_iter().map(|(key, text)| (key.to_owned(), text.to_owned())).collect() }
+        Self { values: pairs.into_iter().map(|(key, text)| (key.to_owned(), text.to_owned())).collect() }
     }
 }
 
 /// Implemented by hand: the derive would require flags that can also come from the environment or the config
 /// file, and its defaults would override both.
-impl Args for Flags {
+impl Args for ConfigFlags {
     fn augment_args(command: Command) -> Command {
         let settings = settings();
         let command = Config::augment_args(command);
         settings.get_arguments().fold(command, |command, setting| {
-            let form = Form::of(setting);
-            command.mut_arg(setting.get_id().as_str(), |flag| form.parse_flag(flag.required(false)))
+            let syntax = ValueSyntax::of(setting);
+            command.mut_arg(setting.get_id().as_str(), |flag| syntax.configure_flag(flag.required(false)))
         })
     }
 
@@ -39,7 +39,7 @@ impl Args for Flags {
     }
 }
 
-impl FromArgMatches for Flags {
+impl FromArgMatches for ConfigFlags {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
         let mut flags = Self::default();
         flags.update_from_arg_matches(matches)?;
@@ -54,7 +54,7 @@ impl FromArgMatches for Flags {
             for value in matches.get_raw(key).into_iter().flatten() {
                 let text =
                     value.to_str().ok_or_else(|| clap::Error::new(clap::error::ErrorKind::InvalidUtf8))?;
-                self.given.insert(key.to_owned(), text.to_owned());
+                self.values.insert(key.to_owned(), text.to_owned());
             }
         }
         Ok(())
@@ -66,12 +66,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_flags_of_the_command_line_count_as_given() {
-        let matches = Flags::augment_args(Command::new("serve"))
+    fn ignores_clap_defaults() {
+        let matches = ConfigFlags::augment_args(Command::new("serve"))
             .try_get_matches_from(["serve", "--node-id", "7", "--log-format=json"])
             .expect("valid flags");
-        let flags = Flags::from_arg_matches(&matches).expect("flags");
-        let given: Vec<_> = flags.given.into_iter().collect();
-        assert_eq!(given, [("log_format".into(), "json".into()), ("node_id".into(), "7".into())]);
+        let flags = ConfigFlags::from_arg_matches(&matches).expect("flags");
+        let values: Vec<_> = flags.values.into_iter().collect();
+        assert_eq!(values, [("log_format".into(), "json".into()), ("node_id".into(), "7".into())]);
     }
 }

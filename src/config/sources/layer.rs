@@ -6,31 +6,33 @@ use std::path::Path;
 use clap::Command;
 use figment::value::{Dict, Map, Value};
 use figment::{Metadata, Profile, Provider};
-use rs_registry_support::input::{Layout, TomlFile, unquoted};
+use rs_registry_support::input::{TomlFile, TomlLayout, unquoted};
 
 use super::error::ConfigError;
-use super::flags::Flags;
-use super::setting_names::{flag, variable};
-use super::value_forms::Form;
-use crate::config::traces::open_telemetry;
+use super::flags::ConfigFlags;
+use super::setting_names::{env_var_name, flag_name};
+use super::value_forms::ValueSyntax;
+use crate::config::traces::otel_settings;
 
 /// The values from one source, with the metadata that identifies the source in errors.
-pub struct Layer {
+pub struct ConfigLayer {
     metadata: Metadata,
     values: Dict,
 }
 
-impl Layer {
+impl ConfigLayer {
     fn new(
         values: impl IntoIterator<Item = (String, Value)>,
         settings: &Command,
-        name: impl Fn(&str) -> String + Clone + Send + Sync + 'static,
+        describe_origin: impl Fn(&str) -> String + Clone + Send + Sync + 'static,
     ) -> Self {
-        let metadata = Metadata::named("settings")
-            .interpolater(move |_: &Profile, path: &[&str]| name(path.first().copied().unwrap_or_default()));
+        let metadata = Metadata::named("settings").interpolater(move |_: &Profile, path: &[&str]| {
+            describe_origin(path.first().copied().unwrap_or_default())
+        });
         let normalized = |(key, value): (String, Value)| {
             let setting = settings.get_arguments().find(|setting| *setting.get_id() == *key);
-            let value = setting.map(Form::of).map_or(value.clone(), |form| form.normalize_value(value));
+            let value =
+                setting.map(ValueSyntax::of).map_or(value.clone(), |syntax| syntax.normalize_value(value));
             (key, value)
         };
         Self { metadata, values: values.into_iter().map(normalized).collect() }
@@ -46,9 +48,10 @@ impl Layer {
 
     /// Reads the standard `OTEL_*` environment variables.
     pub fn open_telemetry(variables: &BTreeMap<String, String>, settings: &Command) -> Self {
-        let found = open_telemetry(variables);
-        let names: BTreeMap<&str, &str> = found.iter().map(|given| (given.key, given.variable)).collect();
-        let values = found.iter().map(|given| (given.key.to_owned(), Value::from(given.value)));
+        let otel_values = otel_settings(variables);
+        let names: BTreeMap<&str, &str> =
+            otel_values.iter().map(|entry| (entry.key, entry.variable)).collect();
+        let values = otel_values.iter().map(|entry| (entry.key.to_owned(), Value::from(entry.value)));
         Self::new(values, settings, move |key| {
             format!("environment variable {}", names.get(key).copied().unwrap_or_default())
         })
@@ -60,16 +63,18 @@ impl Layer {
             Ok(contents) => contents,
             Err(cause) => return Err(ConfigError::Unreadable { path, cause }),
         };
-        let known: Vec<&str> = settings.get_arguments().map(|setting| setting.get_id().as_str()).collect();
-        let tables = settings.get_arguments().filter(|setting| Form::of(setting) == Form::Servers);
+        let known_keys: Vec<&str> =
+            settings.get_arguments().map(|setting| setting.get_id().as_str()).collect();
+        let tables =
+            settings.get_arguments().filter(|setting| ValueSyntax::of(setting) == ValueSyntax::EurekaPeers);
         let tables: Vec<&str> = tables.map(|setting| setting.get_id().as_str()).collect();
-        let layout = Layout { keys: &known, repeated: &tables };
+        let layout = TomlLayout { keys: &known_keys, table_arrays: &tables };
         let values: Dict = match TomlFile::read(&contents, layout).and_then(|file| file.parse()) {
             Ok(values) => values,
-            Err(cause) => return Err(ConfigError::BadFile { path, cause }),
+            Err(cause) => return Err(ConfigError::InvalidFile { path, cause }),
         };
-        if let Some(key) = values.keys().find(|key| !known.contains(&key.as_str())) {
-            return Err(ConfigError::unknown_key(path, key, &known));
+        if let Some(key) = values.keys().find(|key| !known_keys.contains(&key.as_str())) {
+            return Err(ConfigError::unknown_key(path, key, &known_keys));
         }
         Ok(Self::new(values, settings, move |key| format!("{key} in the config file {}", path.display())))
     }
@@ -77,19 +82,19 @@ impl Layer {
     pub fn environment(variables: &BTreeMap<String, String>, settings: &Command) -> Self {
         let values = settings.get_arguments().filter_map(|setting| {
             let key = setting.get_id().as_str();
-            let text = variables.get(&variable(key)).filter(|text| !unquoted(text).is_empty())?;
+            let text = variables.get(&env_var_name(key)).filter(|text| !unquoted(text).is_empty())?;
             Some((key.to_owned(), Value::from(text.as_str())))
         });
-        Self::new(values, settings, |key| format!("environment variable {}", variable(key)))
+        Self::new(values, settings, |key| format!("environment variable {}", env_var_name(key)))
     }
 
-    pub fn flags(flags: &Flags, settings: &Command) -> Self {
-        let values = flags.given.iter().map(|(key, text)| (key.clone(), Value::from(text.as_str())));
-        Self::new(values, settings, |key| format!("flag --{}", flag(key)))
+    pub fn flags(flags: &ConfigFlags, settings: &Command) -> Self {
+        let values = flags.values.iter().map(|(key, text)| (key.clone(), Value::from(text.as_str())));
+        Self::new(values, settings, |key| format!("flag --{}", flag_name(key)))
     }
 }
 
-impl Provider for Layer {
+impl Provider for ConfigLayer {
     fn metadata(&self) -> Metadata {
         self.metadata.clone()
     }

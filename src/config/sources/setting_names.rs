@@ -4,7 +4,7 @@ use clap::{Args, Command};
 
 use crate::config::Config;
 
-pub const VARIABLE_PREFIX: &str = "RS_REGISTRY_";
+pub const ENV_PREFIX: &str = "RS_REGISTRY_";
 
 /// A clap command that describes every setting: name, help and default.
 pub fn settings() -> Command {
@@ -18,10 +18,10 @@ pub fn help(key: &str, settings: &Command) -> String {
 }
 
 /// The setting's flag name, without the leading `--`.
-pub fn flag(key: &str) -> String {
+pub fn flag_name(key: &str) -> String {
     key.replace('_', "-")
 }
 
-pub fn variable(key: &str) -> String {
-    format!("{VARIABLE_PREFIX}{}", key.to_ascii_uppercase())
+pub fn env_var_name(key: &str) -> String {
+    format!("{ENV_PREFIX}{}", key.to_ascii_uppercase())
 }

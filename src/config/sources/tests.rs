@@ -4,7 +4,7 @@ use std::io::Write;
 
 use rs_registry_support::logging::LogFormat;
 
-use super::setting_names::variable;
+use super::setting_names::env_var_name;
 use super::*;
 
 const BASE: [(&str, &str); 5] = [
@@ -15,8 +15,8 @@ const BASE: [(&str, &str); 5] = [
     ("initial_cluster", "1=node1:9761"),
 ];
 
-fn flags(more: &[(&'static str, &'static str)]) -> Flags {
-    Flags::from_pairs(BASE.into_iter().chain(more.iter().copied()))
+fn flags(extra: &[(&'static str, &'static str)]) -> ConfigFlags {
+    ConfigFlags::from_pairs(BASE.into_iter().chain(extra.iter().copied()))
 }
 
 fn environment(pairs: &[(&str, &str)]) -> Vec<(String, String)> {
@@ -29,7 +29,7 @@ fn file(text: &str) -> tempfile::NamedTempFile {
     file
 }
 
-fn error_of(flags: &Flags, file: Option<&Path>, variables: &[(&str, &str)]) -> String {
+fn load_error(flags: &ConfigFlags, file: Option<&Path>, variables: &[(&str, &str)]) -> String {
     let error = Config::load(flags, file, environment(variables)).expect_err("invalid config");
     let text = error.to_string();
     assert_eq!(text.lines().count(), 1, "expected a single line: {text}");
@@ -37,7 +37,7 @@ fn error_of(flags: &Flags, file: Option<&Path>, variables: &[(&str, &str)]) -> S
 }
 
 #[test]
-fn defaults_stand_where_nothing_is_given() {
+fn unset_settings_use_defaults() {
     let config = Config::load(&flags(&[]), None, []).expect("valid config");
     assert_eq!(config.cluster_name, "rs-registry");
     assert_eq!(config.heartbeat_interval_ms, 100);
@@ -47,7 +47,7 @@ fn defaults_stand_where_nothing_is_given() {
 }
 
 #[test]
-fn flags_win_over_environment_over_file_over_default() {
+fn precedence_is_flags_env_file_defaults() {
     let file = file("write_timeout_ms = 301\nmax_connections = 302\nlease_tick_ms = 103\n");
     let variables = environment(&[
         ("RS_REGISTRY_WRITE_TIMEOUT_MS", "201"),
@@ -64,18 +64,18 @@ fn flags_win_over_environment_over_file_over_default() {
 }
 
 #[test]
-fn a_file_alone_is_enough_and_a_cluster_may_be_a_table() {
+fn loads_from_file_only_with_cluster_table() {
     let file = file(
         "node_id = 2\ndata_dir = \"d\"\nhttp_addr = \"[::1]:8761\"\npeer_addr = \"b:1\"\nlog_format = \"json\"\n\
          [initial_cluster]\n1 = \"a:1\"\n2 = \"b:1\"\n",
     );
-    let config = Config::load(&Flags::default(), Some(file.path()), []).expect("valid config");
+    let config = Config::load(&ConfigFlags::default(), Some(file.path()), []).expect("valid config");
     assert_eq!(config.initial_cluster.to_string(), "1=a:1,2=b:1");
     assert_eq!(config.log_format, LogFormat::Json);
 }
 
 #[test]
-fn variables_that_are_no_settings_or_empty_are_left_alone() {
+fn ignores_unknown_and_empty_env_vars() {
     let variables =
         [("RS_REGISTRY_SERVICE_HOST", "10.0.0.1"), ("RS_REGISTRY_HTTP_ADVERTISE", ""), ("PATH", "/bin")];
     let config = Config::load(&flags(&[]), None, environment(&variables)).expect("valid config");
@@ -83,7 +83,7 @@ fn variables_that_are_no_settings_or_empty_are_left_alone() {
 }
 
 #[test]
-fn ordinary_forms_are_the_same_in_each_source() {
+fn value_syntax_is_the_same_in_every_source() {
     let pairs = [
         ("http_addr", "localhost:8761"),
         ("write_timeout_ms", "5s"),
@@ -93,16 +93,16 @@ fn ordinary_forms_are_the_same_in_each_source() {
     ];
     let text: String = pairs.iter().map(|(key, value)| format!("{key} = \"{value}\"\n")).collect();
     let file = file(&format!("\u{feff}{}", text.replace('\n', "\r\n")));
-    let variables = pairs.map(|(key, value)| (variable(key), format!("{value}\r")));
+    let variables = pairs.map(|(key, value)| (env_var_name(key), format!("{value}\r")));
     let without: Vec<_> = BASE.into_iter().filter(|(key, _)| *key != "http_addr").collect();
-    let with = Flags::from_pairs(without.iter().copied().chain(pairs));
-    let without = Flags::from_pairs(without);
-    let read = [
+    let with = ConfigFlags::from_pairs(without.iter().copied().chain(pairs));
+    let without = ConfigFlags::from_pairs(without);
+    let results = [
         Config::load(&with, None, []),
         Config::load(&without, None, variables),
         Config::load(&without, Some(file.path()), []),
     ];
-    for config in read.map(|config| config.expect("valid config")) {
+    for config in results.map(|config| config.expect("valid config")) {
         assert_eq!(config.http_addr, ([127, 0, 0, 1], 8761).into());
         assert_eq!((config.write_timeout_ms, config.max_body_bytes), (5000, 2 << 20));
         assert_eq!((config.log_format, config.insecure), (LogFormat::Json, true));
@@ -110,22 +110,22 @@ fn ordinary_forms_are_the_same_in_each_source() {
 }
 
 #[test]
-fn windows_line_ends_of_a_file_of_variables_are_no_part_of_values() {
+fn strips_carriage_returns_from_env_vars() {
     let variables = environment(&[
         ("RS_REGISTRY_DATA_DIR", "/no/such/data\r"),
         ("RS_REGISTRY_HTTP_ADVERTISE", "\r"),
         ("RS_REGISTRY_CLUSTER_NAME", "\"shop\"\r"),
     ]);
     let pairs = BASE.into_iter().filter(|(key, _)| *key != "data_dir");
-    let config = Config::load(&Flags::from_pairs(pairs), None, variables).expect("valid config");
+    let config = Config::load(&ConfigFlags::from_pairs(pairs), None, variables).expect("valid config");
     assert_eq!(config.data_dir, Path::new("/no/such/data"));
     assert_eq!((config.http_advertise, config.cluster_name.as_str()), (None, "shop"));
 }
 
 #[test]
-fn a_setting_below_a_table_is_told_to_move() {
+fn reports_top_level_key_inside_a_table() {
     let file = file("[initial_cluster]\n1 = \"node1:9761\"\nlease_tick_ms = 100\n");
-    let text = error_of(&flags(&[]), Some(file.path()), &[]);
+    let text = load_error(&flags(&[]), Some(file.path()), &[]);
     assert!(
         text.contains("line 3: lease_tick_ms is a top-level key but appears under [initial_cluster]"),
         "{text}"
@@ -133,60 +133,60 @@ fn a_setting_below_a_table_is_told_to_move() {
 }
 
 #[test]
-fn lists_may_be_written_as_such() {
+fn list_settings_accept_arrays() {
     let pairs = BASE.into_iter().filter(|(key, _)| *key != "initial_cluster");
     let file = file(
         "initial_cluster = [\"1=node1:9761\", \"2=node2:9761\"]\nlog_filter = [\"warn\", \"rs_registry=info\"]\n\
          eureka_peer = [\"http://a\", \"http://b\"]\n",
     );
-    let config = Config::load(&Flags::from_pairs(pairs), Some(file.path()), []).expect("valid config");
+    let config = Config::load(&ConfigFlags::from_pairs(pairs), Some(file.path()), []).expect("valid config");
     assert_eq!(config.initial_cluster.to_string(), "1=node1:9761,2=node2:9761");
     assert_eq!(config.log_filter, "warn,rs_registry=info");
     assert_eq!(config.eureka_peer.to_string(), "http://a/eureka,http://b/eureka");
 }
 
 #[test]
-fn a_path_or_filter_that_cannot_be_meant_is_refused() {
+fn rejects_invalid_path_and_log_filter() {
     for (key, value) in [("data_dir", "~nobody-of-this-name/data"), ("log_filter", "loud")] {
-        let text = error_of(&flags(&[(key, value)]), None, &[]);
+        let text = load_error(&flags(&[(key, value)]), None, &[]);
         assert!(text.starts_with("flag --") && text.contains(value), "{text}");
     }
 }
 
 #[test]
-fn a_missing_setting_is_named_in_all_its_forms() {
-    let text = error_of(&Flags::default(), None, &[]);
+fn missing_setting_error_names_key_flag_and_env_var() {
+    let text = load_error(&ConfigFlags::default(), None, &[]);
     for part in ["node_id is not set", "--node-id", "RS_REGISTRY_NODE_ID"] {
         assert!(text.contains(part), "{text}");
     }
 }
 
 #[test]
-fn a_bad_value_names_its_setting_and_origin() {
-    let text = error_of(&flags(&[]), None, &[("RS_REGISTRY_LEASE_TICK_MS", "soon")]);
+fn parse_error_names_setting_and_source() {
+    let text = load_error(&flags(&[]), None, &[("RS_REGISTRY_LEASE_TICK_MS", "soon")]);
     assert!(text.starts_with("environment variable RS_REGISTRY_LEASE_TICK_MS: "), "{text}");
     assert!(text.contains("\"soon\""), "{text}");
 
-    let text = error_of(&flags(&[("log_format", "xml")]), None, &[]);
+    let text = load_error(&flags(&[("log_format", "xml")]), None, &[]);
     assert!(text.starts_with("flag --log-format: ") && text.contains("human"), "{text}");
 
     let file = file("write_timeout_ms = -5\n");
-    let text = error_of(&flags(&[]), Some(file.path()), &[]);
+    let text = load_error(&flags(&[]), Some(file.path()), &[]);
     assert!(text.starts_with("write_timeout_ms in the config file /"), "{text}");
     assert!(text.contains("-5"), "{text}");
 }
 
 #[test]
-fn a_violation_names_the_origin_of_the_value() {
-    let text = error_of(&flags(&[]), None, &[("RS_REGISTRY_HEARTBEAT_INTERVAL_MS", "300")]);
+fn validation_error_names_the_source() {
+    let text = load_error(&flags(&[]), None, &[("RS_REGISTRY_HEARTBEAT_INTERVAL_MS", "300")]);
     assert!(text.starts_with("default of election_timeout_min_ms: 150 is below 450"), "{text}");
-    let text = error_of(&flags(&[("node_id", "2")]), None, &[]);
+    let text = load_error(&flags(&[("node_id", "2")]), None, &[]);
     assert!(text.starts_with("flag --initial-cluster: 1=node1:9761 does not include this node"), "{text}");
 }
 
 #[test]
-fn a_misspelt_key_in_a_table_is_named() {
-    for (table, meant) in [
+fn reports_misspelled_key_in_a_table() {
+    for (table, expected) in [
         ("[[webhook]]\nurl = \"http://u:secret@a\"\nevent = \"all\"\n", "\"event\"; did you mean events?"),
         (
             "[[eureka_peer]]\nurl = \"http://u:secret@a\"\nca_files = \"f\"\n",
@@ -194,37 +194,37 @@ fn a_misspelt_key_in_a_table_is_named() {
         ),
         ("[[webhook]]\nurl = \"http://u:secret@a\"\ncolour = 1\n", "\"colour\"; valid keys are url, events"),
     ] {
-        let text = error_of(&flags(&[]), Some(file(table).path()), &[]);
-        assert!(text.contains(meant) && !text.contains("secret@"), "{text}");
+        let text = load_error(&flags(&[]), Some(file(table).path()), &[]);
+        assert!(text.contains(expected) && !text.contains("secret@"), "{text}");
     }
-    let text = error_of(&flags(&[]), Some(file("webhook = 5\n").path()), &[]);
+    let text = load_error(&flags(&[]), Some(file("webhook = 5\n").path()), &[]);
     assert!(text.contains("[[webhook]] tables"), "{text}");
 }
 
 #[test]
-fn the_cluster_of_a_table_is_checked_like_the_text() {
+fn validates_cluster_table_like_the_string_form() {
     let mut pairs = BASE.to_vec();
     pairs.retain(|(key, _)| *key != "initial_cluster");
     let file = file("initial_cluster = { 1 = \"node1:9761\", x = \"b:1\" }\n");
-    let text = error_of(&Flags::from_pairs(pairs), Some(file.path()), &[]);
+    let text = load_error(&ConfigFlags::from_pairs(pairs), Some(file.path()), &[]);
     assert!(text.starts_with("initial_cluster in the config file"), "{text}");
     assert!(text.contains("\"x=b:1\" is not ID=HOST:PORT"), "{text}");
 }
 
 #[test]
-fn an_unknown_key_a_bad_file_and_no_file_are_told_apart() {
+fn distinguishes_unknown_key_invalid_toml_and_missing_file() {
     let unknown = file("nod_id = 1\n");
-    let text = error_of(&flags(&[]), Some(unknown.path()), &[]);
+    let text = load_error(&flags(&[]), Some(unknown.path()), &[]);
     assert!(text.contains("unknown key \"nod_id\"") && text.contains("did you mean node_id?"), "{text}");
     assert!(text.ends_with("did you mean node_id?"), "{text}");
     let unknown = file("colour = 1\n");
-    let text = error_of(&flags(&[]), Some(unknown.path()), &[]);
+    let text = load_error(&flags(&[]), Some(unknown.path()), &[]);
     assert!(text.contains("rs-registry serve --help"), "{text}");
 
     let broken = file("node_id = 1\nhttp_addr = [\n");
-    let text = error_of(&flags(&[]), Some(broken.path()), &[]);
+    let text = load_error(&flags(&[]), Some(broken.path()), &[]);
     assert!(text.contains(", line 2: invalid TOML: "), "{text}");
 
-    let text = error_of(&flags(&[]), Some(Path::new("/no/such/file.toml")), &[]);
+    let text = load_error(&flags(&[]), Some(Path::new("/no/such/file.toml")), &[]);
     assert!(text.starts_with("cannot read the config file /no/such/file.toml"), "{text}");
 }

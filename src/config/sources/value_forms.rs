@@ -16,10 +16,10 @@ use crate::config::{EurekaPeers, GIB, InitialCluster, MIB, Webhooks};
 
 /// The syntax that a setting's value must follow.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Form {
+pub enum ValueSyntax {
     Bool,
     /// One of a fixed set of case-insensitive keywords.
-    Word,
+    Keyword,
     /// A number with an optional unit, given as `(suffix, multiplier to the setting's base unit)`.
     Number(&'static [(&'static str, u64)]),
     Path,
@@ -27,7 +27,7 @@ pub enum Form {
     Socket(u16),
     LogFilter,
     /// Eureka peers, whose URLs may contain passwords.
-    Servers,
+    EurekaPeers,
     /// Webhooks, whose URLs may contain secrets.
     Webhooks,
     /// Cluster members and their addresses.
@@ -36,9 +36,9 @@ pub enum Form {
     Other,
 }
 
-const SECONDS: [(&str, u64); 7] =
+const SECOND_UNITS: [(&str, u64); 7] =
     [("s", 1), ("sec", 1), ("secs", 1), ("m", 60), ("min", 60), ("h", 3600), ("d", 86_400)];
-const BYTES: [(&str, u64); 10] = [
+const BYTE_UNITS: [(&str, u64); 10] = [
     ("b", 1),
     ("kib", 1024),
     ("ki", 1024),
@@ -51,10 +51,10 @@ const BYTES: [(&str, u64); 10] = [
     ("gb", 1_000_000_000),
 ];
 /// Matches clap's `BoolishValueParser`.
-const TRUE: [&str; 6] = ["true", "yes", "on", "1", "y", "t"];
-const FALSE: [&str; 6] = ["false", "no", "off", "0", "n", "f"];
+const TRUE_VALUES: [&str; 6] = ["true", "yes", "on", "1", "y", "t"];
+const FALSE_VALUES: [&str; 6] = ["false", "no", "off", "0", "n", "f"];
 
-impl Form {
+impl ValueSyntax {
     pub fn of(setting: &Arg) -> Self {
         let kind = setting.get_value_parser().type_id();
         let is = |other: TypeId| kind == other;
@@ -70,7 +70,7 @@ impl Form {
                 _ => 8761,
             })
         } else if is(TypeId::of::<EurekaPeers>()) {
-            Self::Servers
+            Self::EurekaPeers
         } else if is(TypeId::of::<Webhooks>()) {
             Self::Webhooks
         } else if is(TypeId::of::<InitialCluster>()) {
@@ -78,13 +78,13 @@ impl Form {
         } else if [TypeId::of::<u64>(), TypeId::of::<u32>(), TypeId::of::<usize>()].into_iter().any(is) {
             Self::Number(match name.rsplit('_').next() {
                 Some("ms") => &input::DURATION_UNITS,
-                Some("ttl") => &SECONDS,
-                Some("bytes") => &BYTES,
+                Some("ttl") => &SECOND_UNITS,
+                Some("bytes") => &BYTE_UNITS,
                 Some("percent") => &[("%", 1)],
                 _ => &[],
             })
         } else if !setting.get_possible_values().is_empty() {
-            Self::Word
+            Self::Keyword
         } else if name == "log_filter" {
             Self::LogFilter
         } else {
@@ -94,44 +94,44 @@ impl Form {
 
     /// Converts a value to the canonical string that the setting's type parses. The error message describes
     /// the expected syntax.
-    pub fn normalize<'t>(&self, written: &'t str) -> Result<Cow<'t, str>, String> {
-        let text = unquoted(written);
+    pub fn normalize<'t>(&self, raw: &'t str) -> Result<Cow<'t, str>, String> {
+        let text = unquoted(raw);
         match self {
-            Self::Bool => boolean(text).map(Cow::Borrowed),
-            Self::Word => Ok(text.to_ascii_lowercase().into()),
+            Self::Bool => parse_bool(text).map(Cow::Borrowed),
+            Self::Keyword => Ok(text.to_ascii_lowercase().into()),
             Self::Number(units) => number(text, units).map(|number| number.to_string().into()),
             Self::Path => {
-                let path = input::expand_path(Path::new(written)).map_err(|error| error.to_string())?;
+                let path = input::expand_path(Path::new(raw)).map_err(|error| error.to_string())?;
                 let text = path.into_os_string().into_string();
                 text.map(Cow::Owned).map_err(|path| format!("{} is not valid UTF-8", path.display()))
             }
             Self::Socket(port) => socket(text, *port).map(|socket| socket.to_string().into()),
             Self::LogFilter => log_filter(text).map(Cow::Owned),
-            Self::Servers | Self::Webhooks | Self::Members | Self::Other => Ok(text.into()),
+            Self::EurekaPeers | Self::Webhooks | Self::Members | Self::Other => Ok(text.into()),
         }
     }
 
     /// Normalizes a figment value. An invalid value is returned unchanged so that the error can quote it.
-    pub fn normalize_value(&self, written: Value) -> Value {
-        let joined = match (&written, self) {
+    pub fn normalize_value(&self, raw: Value) -> Value {
+        let joined = match (&raw, self) {
             (Value::Array(_, parts), Self::LogFilter) => {
                 parts.iter().map(Value::as_str).collect::<Option<Vec<_>>>().map(|parts| parts.join(","))
             }
-            _ => written.as_str().map(str::to_owned),
+            _ => raw.as_str().map(str::to_owned),
         };
         match joined.as_deref().map(|text| self.normalize(text)) {
             Some(Ok(text)) => Value::from(&*text),
-            _ => written,
+            _ => raw,
         }
     }
 
     /// Installs a value parser for this syntax on `flag`.
-    pub fn parse_flag(self, flag: Arg) -> Arg {
+    pub fn configure_flag(self, flag: Arg) -> Arg {
         match self {
             Self::Bool => flag.value_parser(BoolishValueParser::new()),
-            Self::Word => flag.ignore_case(true),
+            Self::Keyword => flag.ignore_case(true),
             Self::Path => flag.value_parser(PathParser),
-            Self::Servers => flag.value_parser(SecretParser::<EurekaPeers>::new()),
+            Self::EurekaPeers => flag.value_parser(SecretParser::<EurekaPeers>::new()),
             Self::Webhooks => flag.value_parser(SecretParser::<Webhooks>::new()),
             Self::Members | Self::Other => flag,
             _ => flag.value_parser(move |text: &str| self.normalize(text).map(Cow::into_owned)),
@@ -139,9 +139,9 @@ impl Form {
     }
 }
 
-fn boolean(text: &str) -> Result<&'static str, String> {
+fn parse_bool(text: &str) -> Result<&'static str, String> {
     let is_in = |words: &[&str]| words.iter().any(|word| text.eq_ignore_ascii_case(word));
-    match (is_in(&TRUE), is_in(&FALSE)) {
+    match (is_in(&TRUE_VALUES), is_in(&FALSE_VALUES)) {
         (true, _) => Ok("true"),
         (_, true) => Ok("false"),
         _ => Err(format!("invalid boolean {text:?}: use true or false")),
@@ -162,8 +162,8 @@ fn number(text: &str, units: &[(&str, u64)]) -> Result<u64, String> {
 /// Parses a listen address. `port` is only used as a suggestion in error messages.
 fn socket(text: &str, port: u16) -> Result<SocketAddr, String> {
     let local = text.get(..LOCALHOST.len()).filter(|host| host.eq_ignore_ascii_case(LOCALHOST));
-    let numbers = local.map(|_| format!("127.0.0.1:{}", &text[LOCALHOST.len()..]));
-    numbers.as_deref().unwrap_or(text).parse().map_err(|_| match text.trim_matches(['[', ']']).parse() {
+    let numeric = local.map(|_| format!("127.0.0.1:{}", &text[LOCALHOST.len()..]));
+    numeric.as_deref().unwrap_or(text).parse().map_err(|_| match text.trim_matches(['[', ']']).parse() {
         Ok(ip) => format!("{text:?} is missing a port; use {}", SocketAddr::new(ip, port)),
         Err(_) => format!(
             "{text:?} is not IP:PORT; use 127.0.0.1:{port} for loopback only, 0.0.0.0:{port} for all \
@@ -179,15 +179,15 @@ mod tests {
     use super::*;
     use crate::config::sources::setting_names::settings;
 
-    fn plain(key: &str, written: &str) -> Result<String, String> {
+    fn normalize_setting(key: &str, raw: &str) -> Result<String, String> {
         let settings = settings();
         let setting = settings.get_arguments().find(|setting| setting.get_id() == key).expect(key);
-        Form::of(setting).normalize(written).map(Cow::into_owned)
+        ValueSyntax::of(setting).normalize(raw).map(Cow::into_owned)
     }
 
     #[test]
-    fn ordinary_forms_are_taken() {
-        for (key, written, read) in [
+    fn accepts_human_friendly_values() {
+        for (key, raw, expected) in [
             ("write_timeout_ms", "2000", "2000"),
             ("write_timeout_ms", "5s", "5000"),
             ("write_timeout_ms", "1.5 s", "1500"),
@@ -207,13 +207,13 @@ mod tests {
             ("data_dir", "\"/no/such/dir\"", "/no/such/dir"),
             ("cluster_name", " shop ", "shop"),
         ] {
-            assert_eq!(plain(key, written).as_deref(), Ok(read), "{key} = {written}");
+            assert_eq!(normalize_setting(key, raw).as_deref(), Ok(expected), "{key} = {raw}");
         }
     }
 
     #[test]
-    fn what_is_wrong_is_told_with_the_right_form() {
-        for (key, written, told) in [
+    fn errors_describe_the_expected_syntax() {
+        for (key, raw, expected_hint) in [
             ("write_timeout_ms", "soon", "2000ms or 2s"),
             ("write_timeout_ms", "0.5ms", "2000ms or 2s"),
             ("write_timeout_ms", "5 parsecs", "2000ms or 2s"),
@@ -227,8 +227,8 @@ mod tests {
             ("dns_addr", "0.0.0.0", "missing a port; use 0.0.0.0:8600"),
             ("peer_listen_addr", "::", "missing a port; use [::]:9761"),
         ] {
-            let problem = plain(key, written).unwrap_err();
-            assert!(problem.contains(told) && problem.contains(written), "{problem}");
+            let problem = normalize_setting(key, raw).unwrap_err();
+            assert!(problem.contains(expected_hint) && problem.contains(raw), "{problem}");
         }
     }
 }

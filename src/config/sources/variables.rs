@@ -3,20 +3,20 @@
 use std::collections::BTreeMap;
 use std::env;
 
-use rs_registry_support::input::{nearest, unquoted};
+use rs_registry_support::input::{closest_match, unquoted};
 
 use super::error::ConfigError;
-use super::setting_names::{VARIABLE_PREFIX, settings, variable};
-use crate::config::traces::unused_endpoint;
+use super::setting_names::{ENV_PREFIX, env_var_name, settings};
+use crate::config::traces::ignored_endpoint_warning;
 
 /// Returns the process environment. A non-UTF-8 value is an error for `RS_REGISTRY_*` variables and is
 /// skipped otherwise.
-pub fn variables_of_process() -> Result<Vec<(String, String)>, ConfigError> {
+pub fn process_env_vars() -> Result<Vec<(String, String)>, ConfigError> {
     let mut variables = Vec::new();
     for (name, value) in env::vars_os() {
         match (name.into_string(), value.into_string()) {
             (Ok(name), Ok(value)) => variables.push((name, value)),
-            (Ok(name), Err(_)) if name.starts_with(VARIABLE_PREFIX) => {
+            (Ok(name), Err(_)) if name.starts_with(ENV_PREFIX) => {
                 return Err(ConfigError::NotUtf8 { name });
             }
             _ => {}
@@ -27,26 +27,28 @@ pub fn variables_of_process() -> Result<Vec<(String, String)>, ConfigError> {
 
 /// Returns a warning for each variable that has no effect, with a suggested spelling. `extra_known` lists
 /// the variables that the binary reads in addition to its settings.
-pub fn remarks(variables: &[(String, String)], others: &[String]) -> Vec<String> {
+pub fn env_var_warnings(variables: &[(String, String)], extra_known: &[String]) -> Vec<String> {
     let settings = settings();
-    let settings = settings.get_arguments().map(|setting| variable(setting.get_id().as_str()));
-    let known: Vec<String> = settings.chain(others.iter().cloned()).collect();
+    let settings = settings.get_arguments().map(|setting| env_var_name(setting.get_id().as_str()));
+    let known: Vec<String> = settings.chain(extra_known.iter().cloned()).collect();
     let unknown = variables.iter().filter(|(name, value)| {
-        let own = name.to_ascii_uppercase();
-        let own = own.strip_prefix(VARIABLE_PREFIX);
-        own.is_some_and(|own| {
-            !known.contains(name) && !unquoted(value).is_empty() && !is_service_link(own, value)
+        let suffix = name.to_ascii_uppercase();
+        let suffix = suffix.strip_prefix(ENV_PREFIX);
+        suffix.is_some_and(|suffix| {
+            !known.contains(name) && !unquoted(value).is_empty() && !is_service_link(suffix, value)
         })
     });
     let unknown = unknown.map(|(name, _)| {
-        let meant = nearest(name, known.iter().map(String::as_str));
-        let meant = meant.map(|meant| format!("; did you mean {meant}?")).unwrap_or_default();
-        format!("the environment variable {name} has no effect: there is no such setting{meant}")
+        let suggestion = closest_match(name, known.iter().map(String::as_str));
+        let suggestion =
+            suggestion.map(|suggestion| format!("; did you mean {suggestion}?")).unwrap_or_default();
+        format!("the environment variable {name} has no effect: there is no such setting{suggestion}")
     });
-    let own_endpoint = variable("otlp_endpoint");
-    let is_own = |(name, value): &(String, String)| *name == own_endpoint && !unquoted(value).is_empty();
+    let endpoint_var = env_var_name("otlp_endpoint");
+    let sets_endpoint =
+        |(name, value): &(String, String)| *name == endpoint_var && !unquoted(value).is_empty();
     let by_name: BTreeMap<String, String> = variables.iter().cloned().collect();
-    let unused = if variables.iter().any(is_own) { None } else { unused_endpoint(&by_name) };
+    let unused = if variables.iter().any(sets_endpoint) { None } else { ignored_endpoint_warning(&by_name) };
     unknown.chain(unused).collect()
 }
 
@@ -65,28 +67,28 @@ fn is_service_link(name: &str, value: &str) -> bool {
 mod tests {
     use super::*;
 
-    fn remarks_of(pairs: &[(&str, &str)]) -> Vec<String> {
+    fn warnings_for(pairs: &[(&str, &str)]) -> Vec<String> {
         let variables: Vec<_> =
             pairs.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect();
-        remarks(&variables, &["RS_REGISTRY_CONFIG".to_owned()])
+        env_var_warnings(&variables, &["RS_REGISTRY_CONFIG".to_owned()])
     }
 
     #[test]
-    fn a_misspelt_variable_is_named_with_the_nearest() {
-        for (name, meant) in [
+    fn misspelled_variable_gets_a_suggestion() {
+        for (name, suggestion) in [
             ("RS_REGISTRY_LEASE_TICK", "did you mean RS_REGISTRY_LEASE_TICK_MS?"),
             ("RS_REGISTRY_CONFIG_FILE", "did you mean RS_REGISTRY_CONFIG?"),
             ("rs_registry_node_id", "did you mean RS_REGISTRY_NODE_ID?"),
             ("RS_REGISTRY_HTTP_PORT", "there is no such setting"),
         ] {
-            let remarks = remarks_of(&[(name, "1"), ("RS_REGISTRY_NODE_ID", "1"), ("PATH", "/bin")]);
-            assert_eq!(remarks.len(), 1, "{remarks:?}");
-            assert!(remarks[0].contains(name) && remarks[0].contains(meant), "{remarks:?}");
+            let warnings = warnings_for(&[(name, "1"), ("RS_REGISTRY_NODE_ID", "1"), ("PATH", "/bin")]);
+            assert_eq!(warnings.len(), 1, "{warnings:?}");
+            assert!(warnings[0].contains(name) && warnings[0].contains(suggestion), "{warnings:?}");
         }
     }
 
     #[test]
-    fn what_kubernetes_sets_for_services_is_no_mistake() {
+    fn ignores_kubernetes_service_links() {
         let links = [
             ("RS_REGISTRY_SERVICE_HOST", "10.0.0.1"),
             ("RS_REGISTRY_SERVICE_PORT", "8761"),
@@ -99,6 +101,6 @@ mod tests {
             ("RS_REGISTRY_PEERS_SERVICE_HOST", "10.0.0.2"),
             ("RS_REGISTRY_PEERS_PORT", "tcp://10.0.0.2:9761"),
         ];
-        assert_eq!(remarks_of(&links), Vec::<String>::new());
+        assert_eq!(warnings_for(&links), Vec::<String>::new());
     }
 }

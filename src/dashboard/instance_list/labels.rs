@@ -6,44 +6,53 @@ use rs_registry_core::registry::InstanceId;
 use rs_registry_core::view::AppView;
 
 /// A common prefix is stripped only if it is longer than this many bytes.
-const LONG_BEGIN: usize = 12;
+const PREFIX_STRIP_THRESHOLD: usize = 12;
 
 /// The common prefix and suffix of an application's instance IDs.
 #[derive(Debug, Default)]
-pub struct Labels {
+pub struct IdShortener {
     /// Whether the part before the first colon, usually the host, is unique per instance.
     by_host: bool,
-    begin: usize,
-    end: usize,
+    prefix_len: usize,
+    suffix_len: usize,
 }
 
-impl Labels {
-    pub fn of(app: &AppView) -> Self {
-        Self::of_ids(&app.instances().map(|(id, _)| id.as_str()).collect::<Vec<_>>())
+impl IdShortener {
+    pub fn for_app(app: &AppView) -> Self {
+        Self::from_ids(&app.instances().map(|(id, _)| id.as_str()).collect::<Vec<_>>())
     }
 
-    fn of_ids(ids: &[&str]) -> Self {
+    fn from_ids(ids: &[&str]) -> Self {
         let hosts: BTreeSet<&str> = ids.iter().map(|id| host(id)).collect();
         let by_host = hosts.len() == ids.len() && !hosts.contains("");
         let names: Vec<&str> = ids.iter().map(|id| if by_host { host(id) } else { id }).collect();
         let Some((first, others)) = names.split_first().filter(|(_, others)| !others.is_empty()) else {
-            return Self { by_host, begin: 0, end: 0 };
+            return Self { by_host, prefix_len: 0, suffix_len: 0 };
         };
-        let (mut begin, mut end) = (first.len(), first.len());
+        let (mut prefix_len, mut suffix_len) = (first.len(), first.len());
         for other in others {
-            begin =
-                first.bytes().zip(other.bytes()).take_while(|(one, other)| one == other).count().min(begin);
+            prefix_len = first
+                .bytes()
+                .zip(other.bytes())
+                .take_while(|(one, other)| one == other)
+                .count()
+                .min(prefix_len);
             let same = first.bytes().rev().zip(other.bytes().rev()).take_while(|(one, other)| one == other);
-            end = same.count().min(end);
+            suffix_len = same.count().min(suffix_len);
         }
         // Strip only whole words. Keep a suffix without letters: it is part of an IP address.
-        let begin = first[..floor(first, begin)]
+        let prefix_len = first[..floor_char_boundary(first, prefix_len)]
             .rfind(|letter: char| !letter.is_alphanumeric())
             .map_or(0, |at| at + 1);
-        let shared = &first[ceil(first, first.len() - end)..];
-        let end = shared.find('.').map_or("", |at| &shared[at..]);
-        let end = if end.contains(|letter: char| letter.is_alphabetic()) { end.len() } else { 0 };
-        Self { by_host, begin: if begin > LONG_BEGIN { begin } else { 0 }, end }
+        let shared = &first[ceil_char_boundary(first, first.len() - suffix_len)..];
+        let suffix_len = shared.find('.').map_or("", |at| &shared[at..]);
+        let suffix_len =
+            if suffix_len.contains(|letter: char| letter.is_alphabetic()) { suffix_len.len() } else { 0 };
+        Self {
+            by_host,
+            prefix_len: if prefix_len > PREFIX_STRIP_THRESHOLD { prefix_len } else { 0 },
+            suffix_len,
+        }
     }
 
     pub fn label(&self, id: &InstanceId) -> String {
@@ -52,9 +61,9 @@ impl Labels {
 
     fn label_of(&self, id: &str) -> String {
         let name = if self.by_host { host(id) } else { id };
-        match name.get(self.begin..name.len().saturating_sub(self.end)) {
-            Some(own) if !own.is_empty() && self.begin > 0 => format!("…{own}"),
-            Some(own) if !own.is_empty() => own.to_owned(),
+        match name.get(self.prefix_len..name.len().saturating_sub(self.suffix_len)) {
+            Some(unique_part) if !unique_part.is_empty() && self.prefix_len > 0 => format!("…{unique_part}"),
+            Some(unique_part) if !unique_part.is_empty() => unique_part.to_owned(),
             _ => name.to_owned(),
         }
     }
@@ -65,12 +74,12 @@ fn host(id: &str) -> &str {
 }
 
 /// Returns the last character boundary at or before `at`.
-fn floor(text: &str, at: usize) -> usize {
+fn floor_char_boundary(text: &str, at: usize) -> usize {
     (0..=at).rev().find(|at| text.is_char_boundary(*at)).unwrap_or(0)
 }
 
 /// Returns the first character boundary at or after `at`.
-fn ceil(text: &str, at: usize) -> usize {
+fn ceil_char_boundary(text: &str, at: usize) -> usize {
     (at..=text.len()).find(|at| text.is_char_boundary(*at)).unwrap_or(text.len())
 }
 
@@ -79,7 +88,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_lack_what_all_share() {
+    fn labels_omit_the_common_prefix_and_suffix() {
         for (ids, labels) in [
             (
                 &["ip-10-1.eu-west-1.internal:search:8080", "ip-10-2.eu-west-1.internal:search:8080"][..],
@@ -93,9 +102,9 @@ mod tests {
             (&[":a", ":b"], &[":a", ":b"]),
             (&["a.b", ".b"], &["a", ".b"]),
         ] {
-            let found = Labels::of_ids(ids);
-            let found: Vec<String> = ids.iter().map(|id| found.label_of(id)).collect();
-            assert_eq!(found, labels, "{ids:?}");
+            let actual = IdShortener::from_ids(ids);
+            let actual: Vec<String> = ids.iter().map(|id| actual.label_of(id)).collect();
+            assert_eq!(actual, labels, "{ids:?}");
         }
     }
 }

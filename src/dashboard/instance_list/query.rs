@@ -2,7 +2,7 @@
 
 use rs_registry_core::registry::AppName;
 
-use super::Sort;
+use super::SortColumn;
 use crate::health::scan::{InstanceHealth, ScannedInstance};
 
 pub const MAX_LIMIT: usize = 200;
@@ -13,12 +13,12 @@ const PARAMETERS: &str =
 
 /// Filters, sort order and pagination for the instance list.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Query {
+pub struct InstanceQuery {
     /// All terms must match.
-    terms: Vec<Term>,
+    terms: Vec<SearchTerm>,
     pub(super) app: Option<String>,
     /// Any of these may match. Empty disables the filter.
-    standings: Vec<InstanceHealth>,
+    health_states: Vec<InstanceHealth>,
     zone: Option<String>,
     /// An exact host name or IP address, lowercased.
     host: Option<String>,
@@ -26,7 +26,7 @@ pub struct Query {
     includes_lanes: bool,
     /// Required metadata pairs. An empty value also matches a missing key.
     metadata: Vec<(String, String)>,
-    pub(super) sort: Sort,
+    pub(super) sort: SortColumn,
     pub(super) is_descending: bool,
     pub(super) offset: usize,
     pub(super) limit: usize,
@@ -34,7 +34,7 @@ pub struct Query {
 
 /// A lowercased search term.
 #[derive(Debug, Clone, PartialEq, Eq)]
-enum Term {
+enum SearchTerm {
     /// Matches a substring of the instance's names, addresses or metadata values.
     Word(String),
     /// `version=3.4`: matches a prefix of a metadata value, or of `app`, `host`, `zone` or `status`.
@@ -42,25 +42,25 @@ enum Term {
 }
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub enum BadQuery {
+pub enum QueryError {
     #[error("unknown parameter {name:?}: use {known}")]
-    Unknown { name: String, known: &'static str },
+    UnknownParameter { name: String, known: &'static str },
     #[error("{name} must be {wanted}")]
-    Value { name: &'static str, wanted: &'static str },
+    InvalidValue { name: &'static str, wanted: &'static str },
 }
 
-impl Default for Query {
+impl Default for InstanceQuery {
     fn default() -> Self {
         Self {
             terms: Vec::new(),
             app: None,
-            standings: Vec::new(),
+            health_states: Vec::new(),
             zone: None,
             host: None,
             overridden: None,
             includes_lanes: true,
             metadata: Vec::new(),
-            sort: Sort::Application,
+            sort: SortColumn::ApplicationCounts,
             is_descending: false,
             offset: 0,
             limit: DEFAULT_LIMIT,
@@ -68,8 +68,8 @@ impl Default for Query {
     }
 }
 
-impl Query {
-    pub fn parse(parameters: impl IntoIterator<Item = (String, String)>) -> Result<Self, BadQuery> {
+impl InstanceQuery {
+    pub fn parse(parameters: impl IntoIterator<Item = (String, String)>) -> Result<Self, QueryError> {
         let mut query = Self::default();
         for (name, value) in parameters {
             query.set(name, value)?;
@@ -77,17 +77,17 @@ impl Query {
         Ok(query)
     }
 
-    fn set(&mut self, name: String, value: String) -> Result<(), BadQuery> {
-        let bad = |name, wanted| BadQuery::Value { name, wanted };
+    fn set(&mut self, name: String, value: String) -> Result<(), QueryError> {
+        let invalid = |name, wanted| QueryError::InvalidValue { name, wanted };
         match name.as_str() {
-            "q" if value.len() > MAX_TEXT_BYTES => return Err(bad("q", "at most 256 bytes long")),
-            "q" => self.terms = value.to_lowercase().split_whitespace().map(Term::new).collect(),
+            "q" if value.len() > MAX_TEXT_BYTES => return Err(invalid("q", "at most 256 bytes long")),
+            "q" => self.terms = value.to_lowercase().split_whitespace().map(SearchTerm::new).collect(),
             "app" => self.app = Some(value.to_uppercase()),
             "status" => {
                 for name in value.split(',') {
-                    let standing =
-                        standing(name).ok_or_else(|| bad("status", "a status, such as UP or SILENT"))?;
-                    self.standings.push(standing);
+                    let health =
+                        health(name).ok_or_else(|| invalid("status", "a status, such as UP or SILENT"))?;
+                    self.health_states.push(health);
                 }
             }
             "zone" => self.zone = Some(value),
@@ -97,32 +97,35 @@ impl Query {
                 self.overridden = match value.as_str() {
                     "yes" => Some(true),
                     "no" => Some(false),
-                    _ => return Err(bad("overridden", "yes or no")),
+                    _ => return Err(invalid("overridden", "yes or no")),
                 }
             }
             "lanes" => {
                 self.includes_lanes = match value.as_str() {
                     "yes" => true,
                     "no" => false,
-                    _ => return Err(bad("lanes", "yes or no")),
+                    _ => return Err(invalid("lanes", "yes or no")),
                 }
             }
-            "sort" => self.sort = Sort::parse(&value).ok_or_else(|| bad("sort", Sort::WANTED))?,
+            "sort" => {
+                self.sort =
+                    SortColumn::parse(&value).ok_or_else(|| invalid("sort", SortColumn::VALID_VALUES))?
+            }
             "order" => {
                 self.is_descending = match value.as_str() {
                     "asc" => false,
                     "desc" => true,
-                    _ => return Err(bad("order", "asc or desc")),
+                    _ => return Err(invalid("order", "asc or desc")),
                 }
             }
-            "offset" => self.offset = value.parse().map_err(|_| bad("offset", "a number"))?,
+            "offset" => self.offset = value.parse().map_err(|_| invalid("offset", "a number"))?,
             "limit" => {
                 let limit = value.parse().ok().filter(|limit| (1..=MAX_LIMIT).contains(limit));
-                self.limit = limit.ok_or_else(|| bad("limit", "a number from 1 to 200"))?;
+                self.limit = limit.ok_or_else(|| invalid("limit", "a number from 1 to 200"))?;
             }
             _ => match name.strip_prefix("meta.") {
-                Some(of) if !of.is_empty() => self.metadata.push((of.to_owned(), value)),
-                _ => return Err(BadQuery::Unknown { name, known: PARAMETERS }),
+                Some(key) if !key.is_empty() => self.metadata.push((key.to_owned(), value)),
+                _ => return Err(QueryError::UnknownParameter { name, known: PARAMETERS }),
             },
         }
         Ok(())
@@ -133,22 +136,27 @@ impl Query {
         !self.includes_lanes && self.app.as_deref() != Some(app.as_str())
     }
 
-    pub(super) fn wants(&self, scanned: &ScannedInstance<'_>) -> bool {
+    pub(super) fn matches(&self, scanned: &ScannedInstance<'_>) -> bool {
         let summary = &scanned.summary;
         self.app.as_deref().is_none_or(|app| scanned.app.as_str() == app)
-            && (self.standings.is_empty() || self.standings.contains(&scanned.health))
+            && (self.health_states.is_empty() || self.health_states.contains(&scanned.health))
             && self.zone.as_ref().is_none_or(|zone| summary.zone.as_deref().unwrap_or_default() == zone)
             && self.host.as_ref().is_none_or(|host| {
                 [&summary.host_name, &summary.ip_addr].iter().any(|name| name.to_lowercase() == *host)
             })
-            && self.overridden.is_none_or(|is| scanned.instance.registration().overridden.is_some() == is)
-            && self.metadata.iter().all(|(name, value)| summary.value(name).unwrap_or_default() == value)
+            && self
+                .overridden
+                .is_none_or(|expected| scanned.instance.registration().overridden.is_some() == expected)
+            && self
+                .metadata
+                .iter()
+                .all(|(name, value)| summary.metadata_value(name).unwrap_or_default() == value)
             && self.terms.iter().all(|term| term.matches(scanned))
     }
 }
 
 /// Values of the `status` parameter: the Eureka statuses plus `SILENT`.
-const STANDINGS: [(&str, InstanceHealth); 6] = [
+const HEALTH_NAMES: [(&str, InstanceHealth); 6] = [
     ("UP", InstanceHealth::Up),
     ("SILENT", InstanceHealth::Overdue),
     ("DOWN", InstanceHealth::Down),
@@ -157,17 +165,17 @@ const STANDINGS: [(&str, InstanceHealth); 6] = [
     ("UNKNOWN", InstanceHealth::Unknown),
 ];
 
-fn standing(name: &str) -> Option<InstanceHealth> {
-    STANDINGS.iter().find(|(known, _)| *known == name).map(|(_, standing)| *standing)
+fn health(name: &str) -> Option<InstanceHealth> {
+    HEALTH_NAMES.iter().find(|(known, _)| *known == name).map(|(_, health)| *health)
 }
 
 /// Whether the health state's name starts with `prefix`. Accepts both `out-of` and `out_of`.
-fn is_called(standing: InstanceHealth, begin: &str) -> bool {
-    let begin = begin.replace('-', "_").to_uppercase();
-    STANDINGS.iter().any(|(name, known)| *known == standing && name.starts_with(&begin))
+fn health_name_starts_with(health: InstanceHealth, prefix: &str) -> bool {
+    let prefix = prefix.replace('-', "_").to_uppercase();
+    HEALTH_NAMES.iter().any(|(name, candidate)| *candidate == health && name.starts_with(&prefix))
 }
 
-impl Term {
+impl SearchTerm {
     fn new(text: &str) -> Self {
         match text.split_once('=') {
             Some((name, value)) if !name.is_empty() => Self::Pair(name.to_owned(), value.to_owned()),
@@ -194,15 +202,16 @@ impl Term {
                 texts.into_iter().chain(values).any(|text| text.to_lowercase().contains(word))
             }
             Self::Pair(name, value) => {
-                let begins = |text: &str| text.to_lowercase().starts_with(value);
-                let is_own = match name.as_str() {
-                    "zone" => return begins(summary.zone.as_deref().unwrap_or_default()),
-                    "status" => is_called(scanned.health, value),
-                    "app" => begins(scanned.app.as_str()),
-                    "host" => begins(&summary.host_name) || begins(&summary.ip_addr),
+                let has_prefix = |text: &str| text.to_lowercase().starts_with(value);
+                let matches_builtin_field = match name.as_str() {
+                    "zone" => return has_prefix(summary.zone.as_deref().unwrap_or_default()),
+                    "status" => health_name_starts_with(scanned.health, value),
+                    "app" => has_prefix(scanned.app.as_str()),
+                    "host" => has_prefix(&summary.host_name) || has_prefix(&summary.ip_addr),
                     _ => false,
                 };
-                is_own || metadata().any(|(known, of)| known.to_lowercase() == *name && begins(of))
+                matches_builtin_field
+                    || metadata().any(|(key, actual)| key.to_lowercase() == *name && has_prefix(actual))
             }
         }
     }

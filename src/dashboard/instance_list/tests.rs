@@ -1,6 +1,6 @@
 use rs_registry_core::eureka::{RequestFormat, decode_document};
 use rs_registry_core::registry::arbitrary::{key_of, plain_instance, plain_registration};
-use rs_registry_core::registry::{Instance, Key, Metadata, Origin, Registry};
+use rs_registry_core::registry::{Instance, InstanceKey, Metadata, Origin, Registry};
 use serde_json::{Value, json};
 
 use super::query::MAX_TEXT_BYTES;
@@ -22,12 +22,12 @@ fn view() -> View {
                 "@class": "com.netflix.appinfo.InstanceInfo$DefaultDataCenterInfo", "name": "MyOwn",
             },
         }});
-        let read = decode_document(RequestFormat::Json, document.to_string().as_bytes());
-        let accepted = read.unwrap().into_registration(app).unwrap();
-        let key = Key::new(AppName::parse(app).unwrap(), InstanceId::parse(id).unwrap());
+        let decoded = decode_document(RequestFormat::Json, document.to_string().as_bytes());
+        let accepted = decoded.unwrap().into_registration(app).unwrap();
+        let key = InstanceKey::new(AppName::parse(app).unwrap(), InstanceId::parse(id).unwrap());
         registry.register(key, accepted.instance.into(), None, Origin::Client, &mut Vec::new());
     }
-    View::of(&registry, 7)
+    View::from_registry(&registry, 7)
 }
 
 fn listed(query: &str) -> Value {
@@ -36,8 +36,8 @@ fn listed(query: &str) -> Value {
 
 fn listed_at(query: &str, clock: LeaseClock) -> Value {
     let parameters = form_urlencoded::parse(query.as_bytes()).into_owned();
-    let query = Query::parse(parameters).unwrap();
-    serde_json::to_value(listing(&view(), &query, clock)).unwrap()
+    let query = InstanceQuery::parse(parameters).unwrap();
+    serde_json::to_value(list_instances(&view(), &query, clock)).unwrap()
 }
 
 fn ids(query: &str) -> Vec<String> {
@@ -86,7 +86,7 @@ fn instances_are_searched_filtered_sorted_and_paged() {
 }
 
 #[test]
-fn a_list_tells_what_there_is_beside_it() {
+fn page_includes_totals_and_facet_counts() {
     let listed = listed("q=o-&limit=1");
     assert_eq!(
         (&listed["total"], &listed["matched"], &listed["view_index"]),
@@ -98,7 +98,7 @@ fn a_list_tells_what_there_is_beside_it() {
 }
 
 #[test]
-fn a_filter_finds_as_many_as_the_list_says() {
+fn status_counts_match_filter_results() {
     let clock = LeaseClock { now_ms: 80_000, run_since_ms: Some(0) };
     for (status, number) in [("UP", 0), ("SILENT", 3), ("DOWN", 1), ("OUT_OF_SERVICE", 0)] {
         let listed = listed_at(&format!("status={status}"), clock);
@@ -111,7 +111,7 @@ fn a_filter_finds_as_many_as_the_list_says() {
 }
 
 #[test]
-fn a_list_tells_which_overrides_end_by_themselves() {
+fn completed_drains_are_flagged() {
     let mut registry = Registry::default();
     let keys = ["1", "2"].map(|id| key_of("A", id));
     for key in &keys {
@@ -120,13 +120,14 @@ fn a_list_tells_which_overrides_end_by_themselves() {
         registry.set_status(key, Status::OutOfService, None, false, Origin::Client, &mut Vec::new());
     }
     registry.finish_drain(&keys[0], &mut Vec::new());
-    let view = View::of(&registry, 1);
-    let listed = listing(&view, &Query::default(), LeaseClock { now_ms: 99, run_since_ms: None });
+    let view = View::from_registry(&registry, 1);
+    let listed =
+        list_instances(&view, &InstanceQuery::default(), LeaseClock { now_ms: 99, run_since_ms: None });
     assert_eq!(listed.instances.iter().map(|row| row.drained).collect::<Vec<_>>(), [true, false]);
 }
 
 #[test]
-fn parameters_that_mean_nothing_are_refused() {
+fn invalid_parameters_are_rejected() {
     for query in [
         "limit=0",
         "limit=201",
@@ -141,10 +142,10 @@ fn parameters_that_mean_nothing_are_refused() {
         "lanes=1",
     ] {
         let parameters = form_urlencoded::parse(query.as_bytes()).into_owned();
-        assert!(Query::parse(parameters).is_err(), "{query}");
+        assert!(InstanceQuery::parse(parameters).is_err(), "{query}");
     }
     let long = [("q".to_owned(), "x".repeat(MAX_TEXT_BYTES + 1))];
-    assert!(Query::parse(long).is_err());
+    assert!(InstanceQuery::parse(long).is_err());
 }
 
 #[test]
@@ -156,7 +157,8 @@ fn zones_beyond_the_limit_are_counted() {
         let instance = Instance { metadata, ..plain_instance(&key) };
         registry.register(key, instance.into(), None, Origin::Client, &mut Vec::new());
     }
-    let view = View::of(&registry, 1);
-    let listed = listing(&view, &Query::default(), LeaseClock { now_ms: 99, run_since_ms: None });
+    let view = View::from_registry(&registry, 1);
+    let listed =
+        list_instances(&view, &InstanceQuery::default(), LeaseClock { now_ms: 99, run_since_ms: None });
     assert_eq!((listed.zones.len(), listed.more_zones), (MAX_ZONES, 3));
 }

@@ -3,7 +3,7 @@
 use rs_registry_core::registry::Severity;
 use rs_registry_support::metrics::{Warning, WarningKind};
 
-use crate::changes::event_log::Event;
+use crate::changes::event_log::EventKind;
 use crate::health::Alert;
 use crate::health::cluster::{ClusterSnapshot, ClusterWatch, NodeSnapshot};
 
@@ -111,13 +111,13 @@ fn the_next_step_is_the_advice_of_cluster_status() {
 #[test]
 fn each_change_is_one_event_and_frequent_elections_alert() {
     let (mut cluster, mut watch) = (healthy(), ClusterWatch::default());
-    assert_eq!(watch.observe(&cluster, 0).1, [Event::Leader { node_id: Some(1) }]);
+    assert_eq!(watch.observe(&cluster, 0).1, [EventKind::LeaderChanged { node_id: Some(1) }]);
     node(&mut cluster, 3).is_unreachable = true;
     assert_eq!(watch.observe(&cluster, 1000).1, []);
-    assert_eq!(watch.observe(&cluster, 3000).1, [Event::NodeLost { node_id: 3 }]);
+    assert_eq!(watch.observe(&cluster, 3000).1, [EventKind::NodeUnreachable { node_id: 3 }]);
     assert_eq!(watch.observe(&cluster, 4000).1, []);
     node(&mut cluster, 3).is_unreachable = false;
-    assert_eq!(watch.observe(&cluster, 5000).1, [Event::NodeBack { node_id: 3 }]);
+    assert_eq!(watch.observe(&cluster, 5000).1, [EventKind::NodeRecovered { node_id: 3 }]);
     for (leader, is_flapping) in [(2, false), (1, false), (3, false), (1, true)] {
         node(&mut cluster, 1).leader = Some(leader);
         assert_eq!(watch.observe(&cluster, 6000).0.len(), usize::from(is_flapping));

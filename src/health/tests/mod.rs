@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use rs_registry_core::cluster::StorageFormat;
 use rs_registry_core::registry::arbitrary::{START_MS, key_of, plain_instance};
-use rs_registry_core::registry::{Author, Change, Instance, Key, Metadata, Origin, Registry, Status};
+use rs_registry_core::registry::{Author, Change, Instance, InstanceKey, Metadata, Origin, Registry, Status};
 use rs_registry_core::view::View;
 
 use super::evaluation::{Evaluation, InstanceReport, RegistryFacts};
@@ -22,11 +22,11 @@ struct World {
     registry: Registry,
     notifier: Notifier,
     /// Instances that no longer send heartbeats.
-    dead: BTreeSet<Key>,
+    dead: BTreeSet<InstanceKey>,
     /// Whether self-preservation keeps their leases.
     holds_leases: bool,
     leader_since_ms: i64,
-    addresses: BTreeMap<Key, usize>,
+    addresses: BTreeMap<InstanceKey, usize>,
     /// What an `alerts` webhook received.
     notifications: Vec<String>,
 }
@@ -35,7 +35,7 @@ impl World {
     fn new() -> Self {
         let mut registry = Registry::default();
         registry.raise_format(StorageFormat::ALERTS);
-        registry.advance(START_MS, &mut Vec::new());
+        registry.advance_time(START_MS, &mut Vec::new());
         let (notifier, dead, addresses, notifications) = Default::default();
         Self { registry, notifier, dead, holds_leases: false, leader_since_ms: 0, addresses, notifications }
     }
@@ -79,7 +79,7 @@ impl World {
     }
 
     fn take_out(&mut self, app: &str, ids: &str, reason: &str) {
-        self.registry.act_for(Author { who: "ann".into(), reason: reason.into() });
+        self.registry.set_author(Author { user: "ann".into(), reason: reason.into() });
         for key in keys(app, ids) {
             self.registry.set_status(&key, Status::OutOfService, None, true, Origin::Client, &mut Vec::new());
         }
@@ -105,7 +105,7 @@ impl World {
 
     fn step(&mut self, step_ms: i64) {
         let (now_ms, mut changes) = (self.registry.now_ms() + step_ms, Vec::new());
-        self.registry.advance(now_ms, &mut changes);
+        self.registry.advance_time(now_ms, &mut changes);
         for (key, lease) in self.registry.registrations().map(|(key, it)| (key, it.lease)).collect::<Vec<_>>()
         {
             if !self.dead.contains(&key) {
@@ -131,7 +131,7 @@ impl World {
     fn evaluate(&self) -> Evaluation {
         let clock = LeaseClock { now_ms: self.registry.now_ms(), run_since_ms: Some(self.leader_since_ms) };
         let facts = RegistryFacts::of(&self.registry, 600_000);
-        let report = InstanceReport::new(&View::of(&self.registry, 1), &facts, clock);
+        let report = InstanceReport::new(&View::from_registry(&self.registry, 1), &facts, clock);
         Evaluation::new(Arc::new(report), Vec::new(), BTreeSet::new(), facts.health, clock.now_ms)
     }
 
@@ -146,6 +146,6 @@ impl World {
     }
 }
 
-fn keys(app: &str, ids: &str) -> Vec<Key> {
+fn keys(app: &str, ids: &str) -> Vec<InstanceKey> {
     ids.chars().map(|id| key_of(app, &id.to_string())).collect()
 }

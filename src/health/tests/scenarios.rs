@@ -1,7 +1,7 @@
 //! The alert rules for applications, and realistic sequences of events.
 
 use rs_registry_core::registry::Status::{Down, Starting, Up};
-use rs_registry_core::registry::{AlertUpdate, LaneName, MIN_INSTANCES, Scope, Silence};
+use rs_registry_core::registry::{AlertUpdate, LaneName, MIN_INSTANCES, OverdueStats, PreservationScope};
 use serde_json::json;
 
 use super::*;
@@ -207,7 +207,7 @@ const RULES: &[Scenario] = &[
             (|w| {
                 for app in ["A", "B"] { w.start(app, "abc", Up); w.kill(app, "abc"); }
                 w.holds_leases = true;
-                w.registry.set_self_preservation(Scope::Cluster, Some(Silence { silent: 6, leases: 6 }), &mut Vec::new());
+                w.registry.set_self_preservation(PreservationScope::Cluster, Some(OverdueStats { overdue: 6, leases: 6 }), &mut Vec::new());
                 w.change_leader();
                 w.notifications.clear();
             }, 5, &["warning self_preservation The registry"]),

@@ -4,11 +4,11 @@ use axum::http::StatusCode;
 use serde_json::json;
 
 use crate::http::admin::probes;
-use crate::http::answer::{Answer, json as json_answer};
+use crate::http::answer::{HttpResponse, json as json_answer};
 use crate::http::state::AppState;
 
 /// `GET /actuator`: the endpoint index. Links omit the host, because a proxy may expose a different one.
-pub fn index(state: &AppState) -> Answer {
+pub fn index(state: &AppState) -> HttpResponse {
     let base = &*state.config.http_base_path;
     let link = |path: &str, templated| json!({"href": format!("{base}{path}"), "templated": templated});
     let links = json!({
@@ -21,8 +21,8 @@ pub fn index(state: &AppState) -> Answer {
 }
 
 /// `GET /actuator/health` and `/actuator/health/readiness`: equivalent to `/readyz`.
-pub fn health(state: &AppState) -> Answer {
-    match probes::unready(state) {
+pub fn health(state: &AppState) -> HttpResponse {
+    match probes::not_ready_reason(state) {
         None => json_answer(StatusCode::OK, &json!({"status": "UP"})),
         Some(reason) => {
             let details = json!({"status": "OUT_OF_SERVICE", "details": {"reason": reason}});
@@ -32,8 +32,8 @@ pub fn health(state: &AppState) -> Answer {
 }
 
 /// `GET /actuator/health/liveness`: equivalent to `/livez`.
-pub fn liveness(state: &AppState) -> Answer {
-    match probes::dead(state) {
+pub fn liveness(state: &AppState) -> HttpResponse {
+    match probes::liveness_failure(state) {
         None => json_answer(StatusCode::OK, &json!({"status": "UP"})),
         Some(reason) => {
             let details = json!({"status": "DOWN", "details": {"reason": reason}});
@@ -43,7 +43,7 @@ pub fn liveness(state: &AppState) -> Answer {
 }
 
 /// `GET /actuator/info`.
-pub fn info(state: &AppState) -> Answer {
+pub fn info(state: &AppState) -> HttpResponse {
     let name = env!("CARGO_PKG_NAME");
     let info = json!({
         "build": {"artifact": name, "name": name, "version": env!("CARGO_PKG_VERSION")},

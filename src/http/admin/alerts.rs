@@ -7,7 +7,9 @@ use axum::body::Body;
 use axum::http::{Request, StatusCode};
 use rs_registry_core::cluster::StorageFormat;
 use rs_registry_core::command::Command;
-use rs_registry_core::registry::{AlertUpdate, AppName, Key, MAX_ALERT_RECORDS, MAX_REASON_BYTES, Outcome};
+use rs_registry_core::registry::{
+    AlertUpdate, AppName, CommandOutcome, InstanceKey, MAX_ALERT_RECORDS, MAX_REASON_BYTES,
+};
 use rs_registry_support::input::parse_duration;
 use rs_registry_support::runtime::{blocking, millis};
 use serde::Deserialize;
@@ -17,10 +19,10 @@ use tokio::time::timeout;
 use crate::auth::audit::Requester;
 use crate::health::{Evaluation, HealthMonitor, MAX_KEY_BYTES, update_command};
 use crate::http::admin::applications::as_json;
-use crate::http::admin::instances::{MAX_WAIT, busy};
-use crate::http::answer::{Answer, empty, json as json_answer};
+use crate::http::admin::instances::{PERMIT_TIMEOUT, busy_response};
+use crate::http::answer::{HttpResponse, empty, json as json_answer};
 use crate::http::error::HttpError;
-use crate::http::request::Parameters;
+use crate::http::request::QueryParameters;
 use crate::http::request_body;
 use crate::http::state::AppState;
 
@@ -49,7 +51,7 @@ struct ActionRequest {
 /// A request that is rejected with a JSON error.
 pub struct Rejection(StatusCode, String);
 
-impl From<Rejection> for Answer {
+impl From<Rejection> for HttpResponse {
     fn from(Rejection(status, error): Rejection) -> Self {
         json_answer(status, &json!({"error": error}))
     }
@@ -63,17 +65,17 @@ fn invalid(error: impl Into<String>) -> Rejection {
 pub async fn with_monitor<T: Send + 'static>(
     state: &AppState,
     work: impl FnOnce(&HealthMonitor) -> T + Send + 'static,
-) -> Result<T, Answer> {
-    let Ok(Ok(_permit)) = timeout(MAX_WAIT, state.operators.listings.acquire()).await else {
-        return Err(busy());
+) -> Result<T, HttpResponse> {
+    let Ok(Ok(_permit)) = timeout(PERMIT_TIMEOUT, state.operators.listings.acquire()).await else {
+        return Err(busy_response());
     };
     let monitor = state.health.clone();
     blocking(move || work(&monitor)).await.map_err(|_| empty(StatusCode::INTERNAL_SERVER_ERROR))
 }
 
-pub async fn list(state: &AppState, query: Option<&str>) -> Result<Answer, Answer> {
+pub async fn list(state: &AppState, query: Option<&str>) -> Result<HttpResponse, HttpResponse> {
     let (mut app, mut limit) = (None, DEFAULT_LIMIT);
-    for (name, value) in Parameters::new(query).pairs() {
+    for (name, value) in QueryParameters::new(query).pairs() {
         match name.as_str() {
             "app" => app = Some(AppName::parse(&value).map_err(HttpError::from)?),
             "limit" => {
@@ -90,8 +92,12 @@ pub async fn list(state: &AppState, query: Option<&str>) -> Result<Answer, Answe
     .await
 }
 
-pub async fn act(state: &AppState, action: AlertAction, request: Request<Body>) -> Result<Answer, Answer> {
-    let requester = Requester::of(request.extensions());
+pub async fn act(
+    state: &AppState,
+    action: AlertAction,
+    request: Request<Body>,
+) -> Result<HttpResponse, HttpResponse> {
+    let requester = Requester::from_extensions(request.extensions());
     let ActionRequest { key, who, duration, reason } = request_body::json(state, request).await?;
     let reason = reason.as_deref().map(str::trim).filter(|reason| !reason.is_empty());
     let update = match action {
@@ -101,11 +107,11 @@ pub async fn act(state: &AppState, action: AlertAction, request: Request<Body>) 
         AlertAction::Unsilence => AlertUpdate::Unsilence,
     };
     let reason = reason.filter(|_| action == AlertAction::Silence);
-    apply(state, &requester.because(reason.map(Arc::from)), key, update).await
+    apply(state, &requester.with_reason(reason.map(Arc::from)), key, update).await
 }
 
 pub fn acknowledgment(requester: &Requester, name: &str) -> Result<AlertUpdate, Rejection> {
-    let user = requester.author().who;
+    let user = requester.author().user;
     let who = if user.is_empty() { name.trim() } else { &user };
     if who.is_empty() || who.len() > MAX_REASON_BYTES {
         return Err(invalid(format!("who must be a name of 1 to {MAX_REASON_BYTES} bytes")));
@@ -163,7 +169,7 @@ pub async fn apply(
     requester: &Requester,
     key: String,
     update: AlertUpdate,
-) -> Result<Answer, Answer> {
+) -> Result<HttpResponse, HttpResponse> {
     let unknown = || {
         let key: String = key.chars().take(MAX_KEY_BYTES).collect();
         Rejection(
@@ -190,7 +196,7 @@ pub async fn apply(
         return Err(unknown().into());
     }
     let outcomes = state.write_all(requester, &commands).await.map_err(HttpError::from)?;
-    if outcomes.iter().any(|outcome| *outcome != Outcome::Done) {
+    if outcomes.iter().any(|outcome| *outcome != CommandOutcome::Done) {
         let error = format!(
             "the limit of {MAX_ALERT_RECORDS} alert records is reached; clear alerts or remove silences first"
         );
@@ -200,16 +206,16 @@ pub async fn apply(
 }
 
 /// `DELETE /api/applications/{app}/gone`: forgets what the application has lost. Registered instances are not affected.
-pub async fn clear(state: &AppState, app: &str, requester: &Requester) -> Result<Answer, HttpError> {
+pub async fn clear(state: &AppState, app: &str, requester: &Requester) -> Result<HttpResponse, HttpError> {
     let app = AppName::parse(app)?;
     state.check_change(requester, [&app])?;
     let commands = if state.state_machine.format() >= StorageFormat::ALERTS {
         vec![Command::ClearApplication { app }]
     } else {
-        let (app, turnover) = state.state_machine.with_registry(|registry| registry.turnover(app));
+        let (app, turnover) = state.state_machine.with_registry(|registry| registry.churn(app));
         turnover
-            .gone()
-            .map(|(id, _)| Command::ForgetGone { key: Key::new(app.clone(), id.clone()) })
+            .lost()
+            .map(|(id, _)| Command::ForgetLostInstance { key: InstanceKey::new(app.clone(), id.clone()) })
             .collect()
     };
     if !commands.is_empty() {

@@ -9,19 +9,19 @@ use serde::Serialize;
 use serde_json::json;
 use tokio::time::timeout;
 
-use crate::dashboard::{ChangesQuery, application, changes};
+use crate::dashboard::{ChangesQuery, application_detail, changes};
 use crate::health::{AlertList, Overview};
 use crate::http::admin::alerts::{DEFAULT_LIMIT, with_monitor};
-use crate::http::admin::dashboard::data;
-use crate::http::admin::instances::{MAX_WAIT, busy};
+use crate::http::admin::dashboard::with_nosniff;
+use crate::http::admin::instances::{PERMIT_TIMEOUT, busy_response};
 use crate::http::admin::troubles::Troubles;
-use crate::http::answer::{Answer, empty, json as json_answer, text};
+use crate::http::answer::{HttpResponse, empty, json as json_answer, text};
 use crate::http::error::HttpError;
-use crate::http::request::Parameters;
+use crate::http::request::QueryParameters;
 use crate::http::state::AppState;
 
 #[derive(Serialize)]
-struct Applications<'o> {
+struct ApplicationsResponse<'o> {
     health: &'o AlertList,
     #[serde(flatten)]
     troubles: Troubles,
@@ -29,55 +29,59 @@ struct Applications<'o> {
     overview: &'o Overview,
 }
 
-pub async fn all(state: &AppState, query: Option<&str>) -> Result<Answer, Answer> {
-    let is_fresh = Parameters::new(query).first("fresh").is_some_and(|value| value == "yes");
+pub async fn list_applications(state: &AppState, query: Option<&str>) -> Result<HttpResponse, HttpResponse> {
+    let is_fresh = QueryParameters::new(query).first("fresh").is_some_and(|value| value == "yes");
     with_monitor(state, move |monitor| {
         let evaluation = if is_fresh { monitor.evaluate_fresh() } else { monitor.evaluate() };
         let health = &evaluation.list(None, DEFAULT_LIMIT);
-        as_json(&Applications { health, troubles: health.into(), overview: &evaluation.instances.overview })
+        as_json(&ApplicationsResponse {
+            health,
+            troubles: health.into(),
+            overview: &evaluation.instances.overview,
+        })
     })
     .await
 }
 
-pub async fn one(state: &Arc<AppState>, app: &str) -> Result<Answer, HttpError> {
+pub async fn get_application(state: &Arc<AppState>, app: &str) -> Result<HttpResponse, HttpError> {
     let app = AppName::parse(app)?;
-    let Ok(Ok(_place)) = timeout(MAX_WAIT, state.operators.listings.acquire()).await else {
-        return Ok(busy());
+    let Ok(Ok(_permit)) = timeout(PERMIT_TIMEOUT, state.operators.listings.acquire()).await else {
+        return Ok(busy_response());
     };
     let shared = state.clone();
-    let made = blocking(move || {
+    let task = blocking(move || {
         let (view, clock) = (shared.state_machine.view(), shared.health.lease_clock());
-        application(&app, &shared.state_machine.with_registry(Registry::health), &view, clock)
+        application_detail(&app, &shared.state_machine.with_registry(Registry::health), &view, clock)
     });
-    Ok(match made.await {
+    Ok(match task.await {
         Ok(Some(application)) => as_json(&application),
         Ok(None) => json_answer(StatusCode::NOT_FOUND, &json!({"error": "no such application"})),
         Err(_) => empty(StatusCode::INTERNAL_SERVER_ERROR),
     })
 }
 
-pub async fn list_changes(state: &Arc<AppState>, query: Option<&str>) -> Answer {
-    let query = match ChangesQuery::parse(Parameters::new(query).pairs()) {
+pub async fn list_changes(state: &Arc<AppState>, query: Option<&str>) -> HttpResponse {
+    let query = match ChangesQuery::parse(QueryParameters::new(query).pairs()) {
         Ok(query) => query,
         Err(error) => return json_answer(StatusCode::BAD_REQUEST, &json!({"error": error.to_string()})),
     };
-    let Ok(Ok(_place)) = timeout(MAX_WAIT, state.operators.listings.acquire()).await else {
-        return busy();
+    let Ok(Ok(_permit)) = timeout(PERMIT_TIMEOUT, state.operators.listings.acquire()).await else {
+        return busy_response();
     };
     let (state, now_ms) = (state.clone(), state.health.now_ms());
-    let made = blocking(move || {
-        let events = state.health.event_log().events();
+    let task = blocking(move || {
+        let events = state.health.event_log().snapshot();
         serde_json::to_vec(&changes(&events, &query, now_ms))
     });
-    match made.await {
-        Ok(Ok(changes)) => data(text(StatusCode::OK, "application/json", changes)),
+    match task.await {
+        Ok(Ok(changes)) => with_nosniff(text(StatusCode::OK, "application/json", changes)),
         _ => empty(StatusCode::INTERNAL_SERVER_ERROR),
     }
 }
 
-pub fn as_json(value: &impl Serialize) -> Answer {
+pub fn as_json(value: &impl Serialize) -> HttpResponse {
     match serde_json::to_vec(value) {
-        Ok(json) => data(text(StatusCode::OK, "application/json", json)),
+        Ok(json) => with_nosniff(text(StatusCode::OK, "application/json", json)),
         Err(_) => empty(StatusCode::INTERNAL_SERVER_ERROR),
     }
 }

@@ -16,16 +16,16 @@ use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::auth::audit::Requester;
-use crate::http::answer::{Answer, json as json_answer, with};
+use crate::http::answer::{HttpResponse, json as json_answer, with_header};
 use crate::http::error::HttpError;
-use crate::http::request::Parameters;
+use crate::http::request::QueryParameters;
 use crate::http::state::AppState;
 use crate::raft::CapturedState;
 use crate::storage::low_priority;
 
 const CHUNK_BYTES: usize = 64 * 1024;
 /// Number of chunks buffered for a slow client.
-const CHUNKS: usize = 4;
+const MAX_BUFFERED_CHUNKS: usize = 4;
 /// Slower backups are aborted, because they block other backups.
 const MAX_DURATION: Duration = Duration::from_secs(600);
 /// How long to wait for a slow client to accept the error that aborts its download.
@@ -33,11 +33,11 @@ const FAILURE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Streams a backup that includes every write acknowledged before the request. With `?consistency=local`,
 /// streams the local state instead.
-pub async fn backup(state: &AppState, request: Request<Body>) -> Answer {
-    let Ok(place) = state.operators.backups.clone().try_acquire_owned() else {
+pub async fn backup(state: &AppState, request: Request<Body>) -> HttpResponse {
+    let Ok(permit) = state.operators.backups.clone().try_acquire_owned() else {
         return unavailable("a backup of this node is already in progress; retry later or use another node");
     };
-    match Parameters::new(request.uri().query()).first("consistency").as_deref() {
+    match QueryParameters::new(request.uri().query()).first("consistency").as_deref() {
         None | Some("linearizable") => {
             if state.linearizer.wait().await.is_err() {
                 return unavailable(
@@ -50,21 +50,21 @@ pub async fn backup(state: &AppState, request: Request<Body>) -> Answer {
     }
     let (consensus, cluster) = (state.consensus.clone(), state.config.cluster_name.clone());
     let taken_ms = state.wall_clock.epoch_ms();
-    let capturing = blocking(move || consensus.capture(&cluster, taken_ms));
-    let Ok(Some(captured)) = capturing.await else {
+    let capture = blocking(move || consensus.capture_backup(&cluster, taken_ms));
+    let Ok(Some(captured)) = capture.await else {
         return unavailable("this node has no registry data yet");
     };
-    state.config.audit.log_backup(&Requester::of(request.extensions()), captured.index());
-    stream_of(captured, place)
+    state.config.audit.log_backup(&Requester::from_extensions(request.extensions()), captured.index());
+    stream_backup(captured, permit)
 }
 
-fn unavailable(reason: &str) -> Answer {
-    let answer = json_answer(StatusCode::SERVICE_UNAVAILABLE, &json!({"error": reason}));
-    with(answer, header::RETRY_AFTER, HeaderValue::from_static("1"))
+fn unavailable(reason: &str) -> HttpResponse {
+    let response = json_answer(StatusCode::SERVICE_UNAVAILABLE, &json!({"error": reason}));
+    with_header(response, header::RETRY_AFTER, HeaderValue::from_static("1"))
 }
 
-fn stream_of(captured: CapturedState, place: OwnedSemaphorePermit) -> Answer {
-    let (sender, receiver) = mpsc::channel(CHUNKS);
+fn stream_backup(captured: CapturedState, permit: OwnedSemaphorePermit) -> HttpResponse {
+    let (sender, receiver) = mpsc::channel(MAX_BUFFERED_CHUNKS);
     let out = ChunkWriter {
         chunk: BytesMut::with_capacity(CHUNK_BYTES),
         sender: sender.clone(),
@@ -72,7 +72,7 @@ fn stream_of(captured: CapturedState, place: OwnedSemaphorePermit) -> Answer {
         runtime: Handle::current(),
     };
     tokio::spawn(async move {
-        let _place = place;
+        let _permit = permit;
         let (index, instances) = (captured.index(), captured.instances());
         let written = blocking(move || low_priority(|| captured.write(out))).await.flatten().flatten();
         match written {
@@ -87,9 +87,9 @@ fn stream_of(captured: CapturedState, place: OwnedSemaphorePermit) -> Answer {
         }
     });
     let chunks = stream::unfold(receiver, async |mut receiver| Some((receiver.recv().await?, receiver)));
-    let mut answer = Answer::new(Body::from_stream(chunks));
-    answer.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/octet-stream"));
-    with(answer, header::CACHE_CONTROL, HeaderValue::from_static("no-store"))
+    let mut response = HttpResponse::new(Body::from_stream(chunks));
+    response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/octet-stream"));
+    with_header(response, header::CACHE_CONTROL, HeaderValue::from_static("no-store"))
 }
 
 /// A blocking writer that sends chunks to the response body, with backpressure.

@@ -5,29 +5,29 @@ use std::time::Duration;
 
 use axum::http::{HeaderMap, StatusCode, header};
 use rs_registry_core::registry::Status;
-use rs_registry_support::metrics::{self, Exposition, Gauges, Process};
+use rs_registry_support::metrics::{self, ExpositionFormat, Gauges, ProcessStats};
 use rs_registry_support::runtime::{blocking, millis};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use crate::http::admin::probes::{failing, unready};
+use crate::http::admin::probes::{disk_failures, not_ready_reason};
 use crate::http::admin::{eureka_peers, self_preservation};
-use crate::http::answer::{Answer, empty, json as json_answer, text};
+use crate::http::answer::{HttpResponse, empty, json as json_answer, text};
 use crate::http::request;
-use crate::http::request::Parameters;
+use crate::http::request::QueryParameters;
 use crate::http::state::AppState;
 use crate::raft::{self, Role, VoterChange};
 use crate::storage::DiskPart;
 
 /// `GET /api/cluster`. Shows the last known peer statuses. With `?ask=members`, queries the peers first,
 /// which takes 1.5 s if one is unresponsive.
-pub async fn cluster(state: &AppState, query: Option<&str>) -> Answer {
-    let asks = Parameters::new(query).first("ask").as_deref() == Some("members");
-    if asks {
-        state.cluster.peers.ask_all().await;
+pub async fn cluster(state: &AppState, query: Option<&str>) -> HttpResponse {
+    let query_peers = QueryParameters::new(query).first("ask").as_deref() == Some("members");
+    if query_peers {
+        state.cluster.peers.poll_all().await;
     }
     let mut state_json = cluster_state(state);
-    state_json["members_asked"] = json!(asks);
+    state_json["members_asked"] = json!(query_peers);
     json_answer(StatusCode::OK, &state_json)
 }
 
@@ -35,39 +35,39 @@ pub fn cluster_state(state: &AppState) -> Value {
     let consensus = &state.consensus;
     let applied = state.state_machine.applied_state();
     let status = consensus.status();
-    let leads = status.role == Role::Leader;
-    let described = state.cluster.peers.descriptions();
-    let answers = state.cluster.peers.answers();
+    let is_leader = status.role == Role::Leader;
+    let peer_descriptions = state.cluster.peers.descriptions();
+    let peer_statuses = state.cluster.peers.poll_results();
     // Compare now, so that `wait-healthy` sees a divergence as soon as the members have reported it.
-    let compared = raft::compare_with_peers(consensus, &state.cluster.peers);
-    let compared_index = compared.index.max(state.cluster.comparison.borrow().index);
+    let comparison = raft::compare_with_peers(consensus, &state.cluster.peers);
+    let compared_index = comparison.index.max(state.cluster.comparison.borrow().index);
     let nodes: BTreeMap<String, Value> = status
         .nodes
         .iter()
         .map(|(id, node)| {
-            let this = *id == consensus.node_id();
-            let http_addr = if this {
+            let is_self = *id == consensus.node_id();
+            let http_addr = if is_self {
                 Some(state.config.advertised_http_addr().to_string())
             } else {
-                described.get(id).map(|peer| peer.http_addr.clone())
+                peer_descriptions.get(id).map(|peer| peer.http_addr.clone())
             };
             let mut entry = json!({"peer_addr": node.peer_addr, "http_addr": http_addr});
-            if let Some(peer) = described.get(id) {
+            if let Some(peer) = peer_descriptions.get(id) {
                 entry["version"] = json!(peer.version);
                 entry["newest_format"] = json!(peer.formats.newest().number());
             }
-            if let Some((_, answer)) = answers.get(id) {
-                entry["reached"] = json!(answer.is_reached());
-                entry["unreached"] = json!(answer.failure());
-                entry["standing"] = json!(answer.report());
+            if let Some((_, peer_status)) = peer_statuses.get(id) {
+                entry["reached"] = json!(peer_status.is_reachable());
+                entry["unreached"] = json!(peer_status.failure());
+                entry["standing"] = json!(peer_status.report());
             }
-            if leads {
-                let own = this.then_some(status.last_log_index);
-                entry["matched_index"] = json!(own.or(status.matched.get(id).copied()));
-                let answered =
-                    if this { Some(Duration::ZERO) } else { status.answered.get(id).copied().flatten() };
-                entry["answers"] = json!(status.answers(*id));
-                entry["answered_ms_ago"] = json!(answered.map(millis));
+            if is_leader {
+                let local_index = is_self.then_some(status.last_log_index);
+                entry["matched_index"] = json!(local_index.or(status.matched.get(id).copied()));
+                let since_last_response =
+                    if is_self { Some(Duration::ZERO) } else { status.last_ack.get(id).copied().flatten() };
+                entry["answers"] = json!(status.is_responsive(*id));
+                entry["answered_ms_ago"] = json!(since_last_response.map(millis));
             }
             (id.to_string(), entry)
         })
@@ -94,11 +94,11 @@ pub fn cluster_state(state: &AppState) -> Value {
         "instances": applied.instances,
         "state_hash": applied.hash_hex(),
         "state_compared_index": compared_index,
-        "state_differs_at": compared.differing,
-        "failing": failing(state),
+        "state_differs_at": comparison.differing,
+        "failing": disk_failures(state),
         "warnings": consensus.warnings().into_iter().map(|warning| warning.text).collect::<Vec<_>>(),
-        "not_ready": consensus.why_not_recovered(),
-        "obstacles": obstacles(state),
+        "not_ready": consensus.not_recovered_reason(),
+        "obstacles": readiness_blockers(state),
         "self_preservation": self_preservation::state_json(state),
         "eureka_peers": eureka_peers::state_json(state),
     });
@@ -108,20 +108,20 @@ pub fn cluster_state(state: &AppState) -> Value {
     state_json
 }
 
-fn obstacles(state: &AppState) -> Vec<Value> {
-    let obstacles = raft::obstacles(&state.consensus, &state.cluster.peers).into_iter();
-    obstacles.map(|obstacle| json!({"code": obstacle.kind.as_str(), "text": obstacle.text})).collect()
+fn readiness_blockers(state: &AppState) -> Vec<Value> {
+    let readiness_blockers = raft::readiness_blockers(&state.consensus, &state.cluster.peers).into_iter();
+    readiness_blockers.map(|blocker| json!({"code": blocker.kind.as_str(), "text": blocker.text})).collect()
 }
 
 /// `GET /metrics`: OpenMetrics if the client explicitly accepts it, otherwise the Prometheus text format.
-pub async fn metrics(state: &AppState, headers: &HeaderMap) -> Answer {
-    let accept = request::joined(headers, &header::ACCEPT).unwrap_or_default().to_ascii_lowercase();
+pub async fn metrics(state: &AppState, headers: &HeaderMap) -> HttpResponse {
+    let accept = request::joined_header(headers, &header::ACCEPT).unwrap_or_default().to_ascii_lowercase();
     let exposition = if accept.contains("application/openmetrics-text") {
-        Exposition::OpenMetrics
+        ExpositionFormat::OpenMetrics
     } else {
-        Exposition::Prometheus
+        ExpositionFormat::Prometheus
     };
-    let process = blocking(Process::read).await.ok().flatten();
+    let process = blocking(ProcessStats::read).await.ok().flatten();
     let readers = state.readers.clone();
     let readers = blocking(move || readers.count(Instant::now())).await.unwrap_or_default();
     let monitor = state.health.clone();
@@ -137,11 +137,11 @@ pub async fn metrics(state: &AppState, headers: &HeaderMap) -> Answer {
 fn gauges(state: &AppState, readers: usize) -> Gauges {
     let consensus = &state.consensus;
     let status = consensus.status();
-    let compared = state.cluster.comparison.borrow().clone();
+    let comparison = state.cluster.comparison.borrow().clone();
     let view = state.state_machine.view();
     Gauges {
         version: env!("CARGO_PKG_VERSION"),
-        is_ready: unready(state).is_none(),
+        is_ready: not_ready_reason(state).is_none(),
         has_leader: consensus.knows_leader(),
         is_leader: status.role == Role::Leader,
         term: status.term,
@@ -154,13 +154,13 @@ fn gauges(state: &AppState, readers: usize) -> Gauges {
         delta_entries: view.delta_count(),
         alerts: BTreeMap::new(),
         readers,
-        state_compared_index: compared.index,
-        state_deviations: compared.differing.len(),
+        state_compared_index: comparison.index,
+        diverged_peers: comparison.differing.len(),
         disk_failed: DiskPart::ALL
             .map(|part| (part.as_str(), consensus.disk_failure(part).is_some()))
             .to_vec(),
-        self_preservation: self_preservation::in_force(state),
-        eureka_peers: eureka_peers::figures(state),
+        self_preservation: self_preservation::active_scopes(state),
+        eureka_peers: eureka_peers::peer_metrics(state),
         max_connections: state.config.max_connections,
         process: None,
     }

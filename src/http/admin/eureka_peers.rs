@@ -1,7 +1,7 @@
 //! Status of the Eureka peers that this cluster replicates to.
 
 use rs_registry_core::registry::PeerProgress;
-use rs_registry_support::metrics::EurekaPeer;
+use rs_registry_support::metrics::EurekaPeerGauges;
 use rs_registry_support::runtime::millis;
 use serde_json::{Value, json};
 
@@ -17,11 +17,11 @@ pub fn state_json(state: &AppState) -> Value {
 
 fn peer_json(progress: &PeerProgress, peer: PeerStatus) -> Value {
     let (last_error, last_error_age) = peer.last_error.unzip();
-    let PeerCounts { batches, items, refused, failed, adopted } = peer.counts;
+    let PeerCounts { batches, items, rejected: refused, failed, adopted } = peer.counts;
     json!({
         "url": peer.url,
         "told_up_to_ms": progress.get(peer.url.as_str()),
-        "told_from_here": peer.is_sent_from_here,
+        "told_from_here": peer.is_replicating,
         "reachable": peer.is_reachable,
         "queue": peer.queue,
         "lag_ms": millis(peer.lag),
@@ -36,21 +36,21 @@ fn peer_json(progress: &PeerProgress, peer: PeerStatus) -> Value {
 }
 
 /// For `/metrics`.
-pub fn figures(state: &AppState) -> Vec<EurekaPeer> {
-    let figures = |peer: PeerStatus| {
-        let PeerCounts { batches, items, refused, failed, adopted } = peer.counts;
-        EurekaPeer {
+pub fn peer_metrics(state: &AppState) -> Vec<EurekaPeerGauges> {
+    let peer_metrics = |peer: PeerStatus| {
+        let PeerCounts { batches, items, rejected: refused, failed, adopted } = peer.counts;
+        EurekaPeerGauges {
             url: peer.url,
-            is_told_from_here: peer.is_sent_from_here,
+            is_replicating: peer.is_replicating,
             is_reachable: peer.is_reachable,
             queue: peer.queue,
             lag_seconds: peer.lag.as_secs_f64(),
             batches,
             items,
-            refused,
+            rejected: refused,
             failed,
             adopted,
         }
     };
-    state.cluster.eureka_peers.statuses().into_iter().map(figures).collect()
+    state.cluster.eureka_peers.statuses().into_iter().map(peer_metrics).collect()
 }

@@ -19,86 +19,92 @@ use tokio::time::{Instant, MissedTickBehavior, interval, timeout_at};
 
 use crate::auth::audit::Requester;
 use crate::auth::{Principal, Role};
-use crate::dashboard::{ClusterSummary, Rates, Totals};
+use crate::dashboard::{ClusterSummary, CounterTotals, Rates};
 use crate::http::admin::alerts::DEFAULT_LIMIT;
-use crate::http::admin::dashboard::data;
-use crate::http::admin::live::Latest;
+use crate::http::admin::dashboard::with_nosniff;
+use crate::http::admin::live::FeedState;
 use crate::http::admin::troubles::Troubles;
 use crate::http::admin::{cluster, probes};
-use crate::http::answer::{Answer, empty, text, with};
+use crate::http::answer::{HttpResponse, empty, text, with_header};
 use crate::http::state::AppState;
 
 /// Short enough that proxies do not treat the connection as idle.
-const INTERVAL: Duration = Duration::from_secs(1);
+const TICK_INTERVAL: Duration = Duration::from_secs(1);
 /// Keeps nginx from buffering the events.
 const X_ACCEL_BUFFERING: HeaderName = HeaderName::from_static("x-accel-buffering");
 /// Maximum stream lifetime. Forces viewers to reconnect and reauthenticate.
-const MAX_DURATION: Duration = Duration::from_secs(300);
+const MAX_STREAM_DURATION: Duration = Duration::from_secs(300);
 
 /// Sends an event each second while there are viewers.
 pub async fn send_dashboard_events(state: Arc<AppState>) {
-    let mut ticks = interval(INTERVAL);
+    let mut ticks = interval(TICK_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let metrics = state.metrics.clone();
-    let (mut former, mut at) = (Totals::of(&metrics), ticks.tick().await);
+    let (mut previous_totals, mut previous_tick) =
+        (CounterTotals::from_metrics(&metrics), ticks.tick().await);
     loop {
         let now = ticks.tick().await;
-        let totals = Totals::of(&metrics);
-        let rates = state.operators.live.add(Rates::between(&former, &totals, now - at));
-        (former, at) = (totals, now);
-        if state.operators.live.latest.receiver_count() > 0 {
+        let totals = CounterTotals::from_metrics(&metrics);
+        let rates = state.operators.dashboard_feed.add(Rates::between(
+            &previous_totals,
+            &totals,
+            now - previous_tick,
+        ));
+        (previous_totals, previous_tick) = (totals, now);
+        if state.operators.dashboard_feed.latest.receiver_count() > 0 {
             let node_state = current_state(&state).await;
-            state.operators.live.send(event("tick", &json!({"rates": rates, "state": node_state})));
+            state.operators.dashboard_feed.send(event("tick", &json!({"rates": rates, "state": node_state})));
         }
     }
 }
 
 /// Responds with the current state, followed by one event per second.
-pub async fn watch(state: &Arc<AppState>, extensions: &Extensions) -> Answer {
-    let Ok(place) = state.operators.live.places.clone().try_acquire_owned() else {
-        return with(
+pub async fn watch(state: &Arc<AppState>, extensions: &Extensions) -> HttpResponse {
+    let Ok(permit) = state.operators.dashboard_feed.permits.clone().try_acquire_owned() else {
+        return with_header(
             empty(StatusCode::SERVICE_UNAVAILABLE),
             header::RETRY_AFTER,
             HeaderValue::from_static("5"),
         );
     };
-    let latest = state.operators.live.latest.subscribe();
-    let requester = Requester::of(extensions);
+    let latest = state.operators.dashboard_feed.latest.subscribe();
+    let requester = Requester::from_extensions(extensions);
     let hello = hello(state, &requester, &current_state(state).await);
-    let limited = requester.principal.filter(|principal| principal.is_limited());
+    let limited = requester.principal.filter(|principal| principal.is_scoped());
     let permissions =
-        limited.map(|principal| PermissionWatch { state: state.clone(), principal, sent: None });
-    let mut answer = text(StatusCode::OK, "text/event-stream", Bytes::new());
-    *answer.body_mut() = Body::from_stream(events(Some(hello), latest, permissions, place));
-    let answer = with(data(answer), header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
-    with(answer, X_ACCEL_BUFFERING, HeaderValue::from_static("no"))
+        limited.map(|principal| PermissionWatch { state: state.clone(), principal, last_sent: None });
+    let mut response = text(StatusCode::OK, "text/event-stream", Bytes::new());
+    *response.body_mut() = Body::from_stream(events(Some(hello), latest, permissions, permit));
+    let response =
+        with_header(with_nosniff(response), header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    with_header(response, X_ACCEL_BUFFERING, HeaderValue::from_static("no"))
 }
 
 fn events(
     hello: Option<Bytes>,
-    latest: watch::Receiver<Latest>,
+    latest: watch::Receiver<FeedState>,
     permissions: Option<PermissionWatch>,
-    place: OwnedSemaphorePermit,
+    permit: OwnedSemaphorePermit,
 ) -> impl Stream<Item = Result<Bytes, Infallible>> {
-    let until = Instant::now() + MAX_DURATION;
-    let initial = (hello, latest, permissions, place);
-    stream::unfold(initial, move |(hello, mut latest, mut permissions, place)| async move {
+    let deadline = Instant::now() + MAX_STREAM_DURATION;
+    let initial = (hello, latest, permissions, permit);
+    stream::unfold(initial, move |(hello, mut latest, mut permissions, permit)| async move {
         let mut chunk = match hello {
             Some(hello) => hello,
-            None => next_event(&mut latest, until).await?,
+            None => next_event(&mut latest, deadline).await?,
         };
         if let Some(watch) = &mut permissions {
             chunk = watch.prepend_update(chunk).await;
         }
-        Some((Ok(chunk), (None, latest, permissions, place)))
+        Some((Ok(chunk), (None, latest, permissions, permit)))
     })
 }
 
-async fn next_event(latest: &mut watch::Receiver<Latest>, until: Instant) -> Option<Bytes> {
-    timeout_at(until, latest.changed()).await.ok()?.ok()?;
+async fn next_event(latest: &mut watch::Receiver<FeedState>, deadline: Instant) -> Option<Bytes> {
+    timeout_at(deadline, latest.changed()).await.ok()?.ok()?;
     match &*latest.borrow_and_update() {
-        Latest::Event(event) => Some(event.clone()),
-        Latest::Nothing | Latest::End => None,
+        FeedState::Event(event) => Some(event.clone()),
+        FeedState::Empty | FeedState::Closed => None,
     }
 }
 
@@ -106,7 +112,7 @@ async fn next_event(latest: &mut watch::Receiver<Latest>, until: Instant) -> Opt
 struct PermissionWatch {
     state: Arc<AppState>,
     principal: Arc<Principal>,
-    sent: Option<Bytes>,
+    last_sent: Option<Bytes>,
 }
 
 impl PermissionWatch {
@@ -114,9 +120,9 @@ impl PermissionWatch {
     async fn prepend_update(&mut self, next: Bytes) -> Bytes {
         let (state, principal) = (self.state.clone(), self.principal.clone());
         match blocking(move || permissions(&state, &principal)).await {
-            Ok(update) if self.sent.as_ref() != Some(&update) => {
+            Ok(update) if self.last_sent.as_ref() != Some(&update) => {
                 let chunk = [&update[..], &next[..]].concat();
-                self.sent = Some(update);
+                self.last_sent = Some(update);
                 chunk.into()
             }
             _ => next,
@@ -128,13 +134,13 @@ impl PermissionWatch {
 fn permissions(state: &AppState, principal: &Principal) -> Bytes {
     let machine = &state.state_machine;
     let (view, health) = (machine.view(), machine.with_registry(Registry::health));
-    let overrides = machine.with_registry(Registry::waiting_overrides);
-    let known = view
+    let overrides = machine.with_registry(Registry::pending_overrides);
+    let app_names = view
         .applications()
         .map(|app| app.name().as_str())
         .chain(health.applications.keys().map(AppName::as_str))
         .chain(overrides.iter().map(|(key, _)| key.app.as_str()));
-    let applications: BTreeSet<&str> = known.filter(|app| principal.may_write(app)).collect();
+    let applications: BTreeSet<&str> = app_names.filter(|app| principal.may_write(app)).collect();
     // `AppState::check_alert` applies the same check to shared alerts, but would also record a denied write.
     event("permissions", &json!({"applications": applications, "shared_alerts": principal.may_write("*")}))
 }
@@ -143,7 +149,7 @@ fn hello(state: &AppState, requester: &Requester, node_state: &Value) -> Bytes {
     // With authentication disabled, every viewer is an admin.
     let role = requester.principal.as_ref().map_or(Role::Admin, |principal| principal.role);
     let name = requester.principal.as_ref().map(|principal| principal.name.to_string());
-    let is_limited = requester.principal.as_ref().is_some_and(|principal| principal.is_limited());
+    let is_limited = requester.principal.as_ref().is_some_and(|principal| principal.is_scoped());
     let links = state.config.dashboard_links.iter().map(|link| json!({"name": link.name, "url": link.url}));
     event(
         "hello",
@@ -152,7 +158,7 @@ fn hello(state: &AppState, requester: &Requester, node_state: &Value) -> Bytes {
             "scheme": state.scheme(),
             "links": links.collect::<Vec<_>>(),
             "viewer": {"name": name, "may_write": role >= Role::Write, "is_limited": is_limited},
-            "series": state.operators.live.series(),
+            "series": state.operators.dashboard_feed.series(),
             "state": node_state,
         }),
     )
@@ -182,15 +188,15 @@ fn node_state(state: &AppState) -> Value {
         "instances": view.instance_count(),
         "statuses": serde_json::Map::from_iter(statuses),
         "leases_run_since_ms": clock.run_since_ms,
-        "not_ready": probes::unready(state),
+        "not_ready": probes::not_ready_reason(state),
         "health": health,
         "cluster_summary": cluster_summary,
         "cluster": cluster::cluster_state(state),
     });
-    if let (Value::Object(fields), Value::Object(released)) =
+    if let (Value::Object(fields), Value::Object(legacy_fields)) =
         (&mut node_state, json!(Troubles::from(&health)))
     {
-        fields.extend(released);
+        fields.extend(legacy_fields);
     }
     node_state
 }

@@ -14,79 +14,98 @@ use crate::http::admin::{
     actuator, applications, backup, cluster, dashboard, events, instances, lanes, membership, overrides,
     probes, prometheus, readers, sign_out, troubles,
 };
-use crate::http::answer::{Answer, empty, not_utf8};
-use crate::http::route_table::Page;
-use crate::http::routing::Target;
+use crate::http::answer::{HttpResponse, empty, not_utf8};
+use crate::http::route_table::NodeAction;
+use crate::http::routing::RouteMatch;
 use crate::http::state::AppState;
 use crate::http::watch::{drain, watchers};
 
-pub async fn answer(state: &Arc<AppState>, target: Target, page: Page, request: Request<Body>) -> Answer {
+pub async fn handle(
+    state: &Arc<AppState>,
+    target: RouteMatch,
+    action: NodeAction,
+    request: Request<Body>,
+) -> HttpResponse {
     let (head, body) = request.into_parts();
     let Ok(names) = target.names(head.uri.path()) else {
         return not_utf8();
     };
     let [first, second] = names.map(Cow::into_owned);
-    match page {
-        Page::Live => probes::live(state),
-        Page::Ready => probes::ready(state, head.uri.query()),
-        Page::Actuator => actuator::index(state),
-        Page::ActuatorHealth => actuator::health(state),
-        Page::ActuatorLiveness => actuator::liveness(state),
-        Page::ActuatorInfo => actuator::info(state),
-        Page::Cluster => cluster::cluster(state, head.uri.query()).await,
-        Page::AddMember => membership::add(state, Request::from_parts(head, body)).await,
-        Page::RemoveMember => membership::remove(state, &first, Request::from_parts(head, body)).await,
-        Page::PromoteMember => membership::promote(state, &first, Request::from_parts(head, body)).await,
-        Page::SetMemberAddress => {
+    match action {
+        NodeAction::Live => probes::live(state),
+        NodeAction::Ready => probes::ready(state, head.uri.query()),
+        NodeAction::Actuator => actuator::index(state),
+        NodeAction::ActuatorHealth => actuator::health(state),
+        NodeAction::ActuatorLiveness => actuator::liveness(state),
+        NodeAction::ActuatorInfo => actuator::info(state),
+        NodeAction::Cluster => cluster::cluster(state, head.uri.query()).await,
+        NodeAction::AddMember => membership::add(state, Request::from_parts(head, body)).await,
+        NodeAction::RemoveMember => membership::remove(state, &first, Request::from_parts(head, body)).await,
+        NodeAction::PromoteMember => {
+            membership::promote(state, &first, Request::from_parts(head, body)).await
+        }
+        NodeAction::SetMemberAddress => {
             membership::set_address(state, &first, Request::from_parts(head, body)).await
         }
-        Page::TransferLeadership => membership::transfer_leader(state, Request::from_parts(head, body)).await,
-        Page::Backup => backup::backup(state, Request::from_parts(head, body)).await,
-        Page::Metrics => cluster::metrics(state, &head.headers).await,
-        Page::StatusOverrides => {
-            overrides::by_instance(state, head.uri.query()).await.unwrap_or_else(Answer::from)
+        NodeAction::TransferLeadership => {
+            membership::transfer_leader(state, Request::from_parts(head, body)).await
         }
-        Page::Overrides => overrides::list(state, head.uri.query()).await.unwrap_or_else(Answer::from),
-        Page::Dashboard => {
+        NodeAction::Backup => backup::backup(state, Request::from_parts(head, body)).await,
+        NodeAction::Metrics => cluster::metrics(state, &head.headers).await,
+        NodeAction::StatusOverrides => {
+            overrides::by_instance(state, head.uri.query()).await.unwrap_or_else(HttpResponse::from)
+        }
+        NodeAction::Overrides => {
+            overrides::list(state, head.uri.query()).await.unwrap_or_else(HttpResponse::from)
+        }
+        NodeAction::Dashboard => {
             let asset = ASSETS.iter().find(|asset| asset.path == head.uri.path());
-            asset
-                .map_or_else(|| empty(StatusCode::NOT_FOUND), |asset| dashboard::answer(asset, &head.headers))
+            asset.map_or_else(
+                || empty(StatusCode::NOT_FOUND),
+                |asset| dashboard::serve_asset(asset, &head.headers),
+            )
         }
-        Page::Watch => watchers::answer(state, &head).await,
-        Page::Prometheus => prometheus::answer(state, head.uri.query()).await,
-        Page::DashboardEvents => events::watch(state, &head.extensions).await,
-        Page::SignOut => sign_out::answer(&head),
-        Page::Drain => drain::many(state, Request::from_parts(head, body)).await,
-        Page::Applications => applications::all(state, head.uri.query()).await.unwrap_or_else(identity),
-        Page::Application => applications::one(state, &first).await.unwrap_or_else(Answer::from),
-        Page::Alerts => alerts::list(state, head.uri.query()).await.unwrap_or_else(identity),
-        Page::AcknowledgeAlert => {
+        NodeAction::Watch => watchers::handle(state, &head).await,
+        NodeAction::Prometheus => prometheus::handle(state, head.uri.query()).await,
+        NodeAction::DashboardEvents => events::watch(state, &head.extensions).await,
+        NodeAction::SignOut => sign_out::handle(&head),
+        NodeAction::Drain => drain::drain_many(state, Request::from_parts(head, body)).await,
+        NodeAction::Applications => {
+            applications::list_applications(state, head.uri.query()).await.unwrap_or_else(identity)
+        }
+        NodeAction::Application => {
+            applications::get_application(state, &first).await.unwrap_or_else(HttpResponse::from)
+        }
+        NodeAction::Alerts => alerts::list(state, head.uri.query()).await.unwrap_or_else(identity),
+        NodeAction::AcknowledgeAlert => {
             update_alert(state, AlertAction::Acknowledge, Request::from_parts(head, body)).await
         }
-        Page::UnacknowledgeAlert => {
+        NodeAction::UnacknowledgeAlert => {
             update_alert(state, AlertAction::Unacknowledge, Request::from_parts(head, body)).await
         }
-        Page::SilenceAlert => {
+        NodeAction::SilenceAlert => {
             update_alert(state, AlertAction::Silence, Request::from_parts(head, body)).await
         }
-        Page::UnsilenceAlert => {
+        NodeAction::UnsilenceAlert => {
             update_alert(state, AlertAction::Unsilence, Request::from_parts(head, body)).await
         }
-        Page::Troubles => troubles::list(state).await.unwrap_or_else(identity),
-        Page::TakeTrouble => {
+        NodeAction::Troubles => troubles::list(state).await.unwrap_or_else(identity),
+        NodeAction::TakeTrouble => {
             troubles::acknowledge(state, Request::from_parts(head, body)).await.unwrap_or_else(identity)
         }
-        Page::ForgetGone => {
-            alerts::clear(state, &first, &Requester::of(&head.extensions)).await.unwrap_or_else(Answer::from)
+        NodeAction::ForgetGone => alerts::clear(state, &first, &Requester::from_extensions(&head.extensions))
+            .await
+            .unwrap_or_else(HttpResponse::from),
+        NodeAction::Changes => applications::list_changes(state, head.uri.query()).await,
+        NodeAction::Lanes => lanes::list(state).await,
+        NodeAction::Instances => instances::get_instances(state, head.uri.query()).await,
+        NodeAction::Readers => readers::list(state, head.uri.query()).await,
+        NodeAction::Instance => {
+            instances::get_instance(state, &first, &second).await.unwrap_or_else(HttpResponse::from)
         }
-        Page::Changes => applications::list_changes(state, head.uri.query()).await,
-        Page::Lanes => lanes::list(state).await,
-        Page::Instances => instances::list(state, head.uri.query()).await,
-        Page::Readers => readers::list(state, head.uri.query()).await,
-        Page::Instance => instances::one(state, &first, &second).await.unwrap_or_else(Answer::from),
     }
 }
 
-async fn update_alert(state: &AppState, action: AlertAction, request: Request<Body>) -> Answer {
+async fn update_alert(state: &AppState, action: AlertAction, request: Request<Body>) -> HttpResponse {
     alerts::act(state, action, request).await.unwrap_or_else(identity)
 }

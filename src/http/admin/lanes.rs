@@ -9,28 +9,28 @@ use rs_registry_support::runtime::blocking;
 use serde::Serialize;
 use tokio::time::timeout;
 
-use crate::http::admin::dashboard::data;
-use crate::http::admin::instances::{MAX_WAIT, busy};
-use crate::http::answer::{Answer, empty, text};
+use crate::http::admin::dashboard::with_nosniff;
+use crate::http::admin::instances::{PERMIT_TIMEOUT, busy_response};
+use crate::http::answer::{HttpResponse, empty, text};
 use crate::http::state::AppState;
 
 #[derive(Debug, Serialize)]
-struct Answered {
+struct LanesResponse {
     /// Log time, in epoch milliseconds.
     now_ms: i64,
-    lanes: Vec<Lane>,
+    lanes: Vec<LaneSummary>,
 }
 
 #[derive(Debug, PartialEq, Eq, Serialize)]
-struct Lane {
+struct LaneSummary {
     name: String,
     /// Registration time of the lane's oldest current instance, in epoch milliseconds of log time.
     since_ms: i64,
-    applications: Vec<Application>,
+    applications: Vec<LaneApplicationSummary>,
 }
 
 #[derive(Debug, PartialEq, Eq, Serialize)]
-struct Application {
+struct LaneApplicationSummary {
     /// The name that the client sent.
     name: String,
     /// The lane-qualified name, which any client can look up.
@@ -39,30 +39,30 @@ struct Application {
     up: usize,
 }
 
-pub async fn list(state: &AppState) -> Answer {
-    let Ok(Ok(_place)) = timeout(MAX_WAIT, state.operators.listings.acquire()).await else {
-        return busy();
+pub async fn list(state: &AppState) -> HttpResponse {
+    let Ok(Ok(_permit)) = timeout(PERMIT_TIMEOUT, state.operators.listings.acquire()).await else {
+        return busy_response();
     };
     let (view, now_ms) = (state.state_machine.view(), state.health.now_ms());
-    match blocking(move || serde_json::to_vec(&Answered { now_ms, lanes: lanes(&view) })).await {
-        Ok(Ok(list)) => data(text(StatusCode::OK, "application/json", list)),
+    match blocking(move || serde_json::to_vec(&LanesResponse { now_ms, lanes: lanes(&view) })).await {
+        Ok(Ok(list)) => with_nosniff(text(StatusCode::OK, "application/json", list)),
         _ => empty(StatusCode::INTERNAL_SERVER_ERROR),
     }
 }
 
 /// Returns all lanes, sorted by name.
-fn lanes(view: &View) -> Vec<Lane> {
-    let mut lanes: BTreeMap<&str, Lane> = BTreeMap::new();
+fn lanes(view: &View) -> Vec<LaneSummary> {
+    let mut lanes: BTreeMap<&str, LaneSummary> = BTreeMap::new();
     for app in view.applications() {
-        let Some(of) = app.lane() else { continue };
+        let Some(lane_app) = app.lane() else { continue };
         let registrations = || app.instances().map(|(_, instance)| instance.registration());
         let since_ms = registrations().map(|it| it.lease.registered_ms).min().unwrap_or_default();
-        let name = of.lane.as_str();
-        let new = || Lane { name: name.to_owned(), since_ms, applications: Vec::new() };
+        let name = lane_app.lane.as_str();
+        let new = || LaneSummary { name: name.to_owned(), since_ms, applications: Vec::new() };
         let lane = lanes.entry(name).or_insert_with(new);
         lane.since_ms = lane.since_ms.min(since_ms);
-        lane.applications.push(Application {
-            name: of.app.to_string(),
+        lane.applications.push(LaneApplicationSummary {
+            name: lane_app.app.to_string(),
             registered_as: app.name().to_string(),
             instances: app.instance_count(),
             up: registrations().filter(|it| it.status == Status::Up).count(),
@@ -77,7 +77,7 @@ mod tests {
 
     use rs_registry_core::registry::arbitrary::{key_of, plain_instance, plain_registration};
     use rs_registry_core::registry::{
-        Cause, Change, Instance, LaneName, Lease, Metadata, Origin, Registration,
+        Change, ChangeCause, Instance, LaneName, Lease, Metadata, Origin, Registration,
     };
 
     use super::*;
@@ -87,29 +87,29 @@ mod tests {
         let instance = Instance { metadata, ..plain_instance(&key) }.into();
         let lease = Lease { registered_ms, ..Lease::default() };
         let registration = Arc::new(Registration { instance, lease, ..plain_registration(&key) });
-        Change::Put { key, registration, former: None, cause: Cause::Registered(Origin::Client) }
+        Change::Put { key, registration, previous: None, cause: ChangeCause::Registered(Origin::Client) }
     }
 
     #[test]
-    fn a_lane_has_its_applications_and_its_oldest_instance() {
-        let of = |lane: &str, app| LaneName::parse(lane).expect("valid lane name").metadata(app);
+    fn lane_lists_applications_and_oldest_registration() {
+        let lane_metadata = |lane: &str, app| LaneName::parse(lane).expect("valid lane name").metadata(app);
         let view = View::default().update(
             &[
                 put("BOWLING-LANE-API", "1", Metadata::default(), 1),
                 put("ORDERS", "1", Metadata::default(), 2),
-                put("ORDERS-LANE-A", "x", of("a", "orders"), 9),
-                put("ORDERS-LANE-A", "y", of("a", "orders"), 7),
-                put("PAY-LANE-A", "x", of("a", "pay"), 8),
+                put("ORDERS-LANE-A", "x", lane_metadata("a", "orders"), 9),
+                put("ORDERS-LANE-A", "y", lane_metadata("a", "orders"), 7),
+                put("PAY-LANE-A", "x", lane_metadata("a", "pay"), 8),
             ],
             1,
         );
-        let application = |name: &str, instances| Application {
+        let application = |name: &str, instances| LaneApplicationSummary {
             name: name.to_owned(),
             registered_as: format!("{name}-LANE-A"),
             instances,
             up: instances,
         };
         let applications = vec![application("ORDERS", 2), application("PAY", 1)];
-        assert_eq!(lanes(&view), [Lane { name: "a".to_owned(), since_ms: 7, applications }]);
+        assert_eq!(lanes(&view), [LaneSummary { name: "a".to_owned(), since_ms: 7, applications }]);
     }
 }

@@ -6,40 +6,40 @@ use axum::body::Bytes;
 use rs_registry_support::runtime::lock;
 use tokio::sync::{Semaphore, watch};
 
-use crate::dashboard::{Rates, Series};
+use crate::dashboard::{RateHistory, Rates};
 
 const MAX_VIEWERS: usize = 100;
 
 /// Broadcasts dashboard events to a limited number of viewers.
-pub struct Live {
-    pub latest: watch::Sender<Latest>,
-    pub series: Mutex<Series>,
-    pub places: Arc<Semaphore>,
+pub struct DashboardFeed {
+    pub latest: watch::Sender<FeedState>,
+    pub series: Mutex<RateHistory>,
+    pub permits: Arc<Semaphore>,
 }
 
 #[derive(Clone)]
-pub enum Latest {
-    Nothing,
+pub enum FeedState {
+    Empty,
     Event(Bytes),
     /// The node is shutting down; all streams end.
-    End,
+    Closed,
 }
 
-impl Default for Live {
+impl Default for DashboardFeed {
     fn default() -> Self {
         Self {
-            latest: watch::Sender::new(Latest::Nothing),
+            latest: watch::Sender::new(FeedState::Empty),
             series: Mutex::default(),
-            places: Arc::new(Semaphore::new(MAX_VIEWERS)),
+            permits: Arc::new(Semaphore::new(MAX_VIEWERS)),
         }
     }
 }
 
-impl Live {
+impl DashboardFeed {
     /// Ends all streams and rejects new ones.
     pub fn close(&self) {
-        self.places.close();
-        self.latest.send_replace(Latest::End);
+        self.permits.close();
+        self.latest.send_replace(FeedState::Closed);
     }
 
     pub fn add(&self, rates: Rates) -> Rates {
@@ -53,11 +53,11 @@ impl Live {
 
     pub fn send(&self, event: Bytes) {
         self.latest.send_if_modified(|latest| {
-            let goes_on = !matches!(latest, Latest::End);
-            if goes_on {
-                *latest = Latest::Event(event);
+            let is_open = !matches!(latest, FeedState::Closed);
+            if is_open {
+                *latest = FeedState::Event(event);
             }
-            goes_on
+            is_open
         });
     }
 }

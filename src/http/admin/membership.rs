@@ -8,7 +8,7 @@ use serde_json::json;
 
 use crate::auth::audit::Requester;
 use crate::config::HostPort;
-use crate::http::answer::{Answer, json as json_answer};
+use crate::http::answer::{HttpResponse, json as json_answer};
 use crate::http::error::HttpError;
 use crate::http::request_body;
 use crate::http::state::AppState;
@@ -17,67 +17,67 @@ use crate::raft::{MembershipChange, MembershipError, NodeId};
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct NewMember {
+struct AddMemberRequest {
     node_id: NodeId,
     peer_addr: HostPort,
 }
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct NewAddress {
+struct SetMemberAddressRequest {
     peer_addr: HostPort,
 }
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Successor {
+struct TransferLeaderRequest {
     to: Option<NodeId>,
 }
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Nothing {}
+struct PromoteMemberRequest {}
 
 /// `POST /api/cluster/members` with body `{"node_id": 4, "peer_addr": "host:port"}`.
-pub async fn add(state: &AppState, request: Request<Body>) -> Answer {
-    let requester = Requester::of(request.extensions());
-    match request_body::json::<NewMember>(state, request).await {
-        Ok(NewMember { node_id, peer_addr }) => {
+pub async fn add(state: &AppState, request: Request<Body>) -> HttpResponse {
+    let requester = Requester::from_extensions(request.extensions());
+    match request_body::json::<AddMemberRequest>(state, request).await {
+        Ok(AddMemberRequest { node_id, peer_addr }) => {
             let peer_addr = peer_addr.to_string();
             change(state, &requester, MembershipChange::AddLearner { node_id, peer_addr }).await
         }
-        Err(answer) => answer,
+        Err(response) => response,
     }
 }
 
 /// `POST /api/cluster/members/{id}/promote` with body `{}`.
-pub async fn promote(state: &AppState, id: &str, request: Request<Body>) -> Answer {
-    let requester = Requester::of(request.extensions());
-    match (id.parse(), request_body::json::<Nothing>(state, request).await) {
-        (Ok(node_id), Ok(Nothing {})) => {
+pub async fn promote(state: &AppState, id: &str, request: Request<Body>) -> HttpResponse {
+    let requester = Requester::from_extensions(request.extensions());
+    match (id.parse(), request_body::json::<PromoteMemberRequest>(state, request).await) {
+        (Ok(node_id), Ok(PromoteMemberRequest {})) => {
             change(state, &requester, MembershipChange::Promote { node_id }).await
         }
         (Err(_), _) => invalid_id(id),
-        (_, Err(answer)) => answer,
+        (_, Err(response)) => response,
     }
 }
 
 /// `POST /api/cluster/members/{id}/address` with body `{"peer_addr": "host:port"}`.
-pub async fn set_address(state: &AppState, id: &str, request: Request<Body>) -> Answer {
-    let requester = Requester::of(request.extensions());
-    match (id.parse(), request_body::json::<NewAddress>(state, request).await) {
-        (Ok(node_id), Ok(NewAddress { peer_addr })) => {
+pub async fn set_address(state: &AppState, id: &str, request: Request<Body>) -> HttpResponse {
+    let requester = Requester::from_extensions(request.extensions());
+    match (id.parse(), request_body::json::<SetMemberAddressRequest>(state, request).await) {
+        (Ok(node_id), Ok(SetMemberAddressRequest { peer_addr })) => {
             let peer_addr = peer_addr.to_string();
             change(state, &requester, MembershipChange::SetAddress { node_id, peer_addr }).await
         }
         (Err(_), _) => invalid_id(id),
-        (_, Err(answer)) => answer,
+        (_, Err(response)) => response,
     }
 }
 
 /// `DELETE /api/cluster/members/{id}`.
-pub async fn remove(state: &AppState, id: &str, request: Request<Body>) -> Answer {
-    let requester = Requester::of(request.extensions());
+pub async fn remove(state: &AppState, id: &str, request: Request<Body>) -> HttpResponse {
+    let requester = Requester::from_extensions(request.extensions());
     match id.parse() {
         Ok(node_id) => change(state, &requester, MembershipChange::Remove { node_id }).await,
         Err(_) => invalid_id(id),
@@ -85,33 +85,35 @@ pub async fn remove(state: &AppState, id: &str, request: Request<Body>) -> Answe
 }
 
 /// `POST /api/cluster/transfer-leader` with body `{}` or `{"to": 2}`.
-pub async fn transfer_leader(state: &AppState, request: Request<Body>) -> Answer {
-    let requester = Requester::of(request.extensions());
-    match request_body::json::<Successor>(state, request).await {
-        Ok(Successor { to }) => change(state, &requester, MembershipChange::TransferLeader { to }).await,
-        Err(answer) => answer,
+pub async fn transfer_leader(state: &AppState, request: Request<Body>) -> HttpResponse {
+    let requester = Requester::from_extensions(request.extensions());
+    match request_body::json::<TransferLeaderRequest>(state, request).await {
+        Ok(TransferLeaderRequest { to }) => {
+            change(state, &requester, MembershipChange::TransferLeader { to }).await
+        }
+        Err(response) => response,
     }
 }
 
-async fn change(state: &AppState, requester: &Requester, change: MembershipChange) -> Answer {
+async fn change(state: &AppState, requester: &Requester, change: MembershipChange) -> HttpResponse {
     let (consensus, peers) = (state.consensus.clone(), state.cluster.peers.clone());
     let (audit, requester) = (state.config.audit, requester.clone());
     // Spawned so that the audit line is written even if the client disconnects. Timeouts bound the task.
-    let changing = tokio::spawn(async move {
-        let changed = if requester.connection.has_ended() {
-            Err(MembershipError::Refused(ProposeError::ClientGone.to_string()))
+    let task = tokio::spawn(async move {
+        let result = if requester.connection.is_disconnected() {
+            Err(MembershipError::Rejected(ProposeError::ClientDisconnected.to_string()))
         } else {
             consensus.change_membership(&peers, &change).await
         };
-        audit.log_membership_change(&requester, &change, &changed);
-        changed
+        audit.log_membership_change(&requester, &change, &result);
+        result
     });
-    let changed = changing.await;
-    match changed.unwrap_or_else(|error| Err(MembershipError::Unknown(error.to_string()))) {
+    let result = task.await;
+    match result.unwrap_or_else(|error| Err(MembershipError::Unknown(error.to_string()))) {
         Ok(done) => json_answer(StatusCode::OK, &json!({"done": done})),
         Err(error) => {
             let status = match error {
-                MembershipError::Refused(_) => StatusCode::CONFLICT,
+                MembershipError::Rejected(_) => StatusCode::CONFLICT,
                 MembershipError::NoLeader => return HttpError::NoLeader.into(),
                 MembershipError::Unknown(_) => StatusCode::GATEWAY_TIMEOUT,
             };
@@ -120,6 +122,6 @@ async fn change(state: &AppState, requester: &Requester, change: MembershipChang
     }
 }
 
-fn invalid_id(id: &str) -> Answer {
+fn invalid_id(id: &str) -> HttpResponse {
     json_answer(StatusCode::BAD_REQUEST, &json!({"error": format!("invalid node ID {id:?}")}))
 }

@@ -9,41 +9,41 @@ use serde_json::json;
 use tokio::time::timeout;
 
 use crate::dashboard::override_list;
-use crate::http::admin::dashboard::data;
-use crate::http::admin::instances::{MAX_WAIT, busy};
-use crate::http::answer::{Answer, empty, json as json_answer, text};
+use crate::http::admin::dashboard::with_nosniff;
+use crate::http::admin::instances::{PERMIT_TIMEOUT, busy_response};
+use crate::http::answer::{HttpResponse, empty, json as json_answer, text};
 use crate::http::error::HttpError;
 use crate::http::eureka::read;
-use crate::http::request::Parameters;
+use crate::http::request::QueryParameters;
 use crate::http::state::AppState;
 
 /// Lists the overrides, optionally filtered by `?app=`.
-pub async fn list(state: &AppState, query: Option<&str>) -> Result<Answer, HttpError> {
-    let app = Parameters::new(query).first("app").map(|app| AppName::parse(&app)).transpose()?;
-    let Ok(Ok(_place)) = timeout(MAX_WAIT, state.operators.listings.acquire()).await else {
-        return Ok(busy());
+pub async fn list(state: &AppState, query: Option<&str>) -> Result<HttpResponse, HttpError> {
+    let app = QueryParameters::new(query).first("app").map(|app| AppName::parse(&app)).transpose()?;
+    let Ok(Ok(_permit)) = timeout(PERMIT_TIMEOUT, state.operators.listings.acquire()).await else {
+        return Ok(busy_response());
     };
     let (machine, now_ms) = (state.state_machine.clone(), state.health.now_ms());
-    let made = blocking(move || {
-        let waiting = machine.with_registry(Registry::waiting_overrides);
+    let encoding = blocking(move || {
+        let waiting = machine.with_registry(Registry::pending_overrides);
         serde_json::to_vec(&override_list(&machine.view(), &waiting, app.as_ref(), now_ms))
     });
-    Ok(match made.await {
-        Ok(Ok(list)) => data(text(StatusCode::OK, "application/json", list)),
+    Ok(match encoding.await {
+        Ok(Ok(list)) => with_nosniff(text(StatusCode::OK, "application/json", list)),
         _ => empty(StatusCode::INTERNAL_SERVER_ERROR),
     })
 }
 
 /// `GET /serverinfo/statusoverrides`: overrides by instance ID, in Eureka's format.
-pub async fn by_instance(state: &AppState, query: Option<&str>) -> Result<Answer, HttpError> {
-    read::consistency(state, &Parameters::new(query)).await?;
+pub async fn by_instance(state: &AppState, query: Option<&str>) -> Result<HttpResponse, HttpError> {
+    read::ensure_consistency(state, &QueryParameters::new(query)).await?;
     let overrides = |registry: &Registry| {
-        let waiting = registry.waiting_overrides().into_iter();
-        let waiting = waiting.map(|(key, kept)| (key.id.to_string(), kept.status));
-        let in_force = registry
+        let waiting = registry.pending_overrides().into_iter();
+        let waiting = waiting.map(|(key, pending)| (key.id.to_string(), pending.status));
+        let active = registry
             .registrations()
             .filter_map(|(key, registration)| Some((key.id.to_string(), registration.overridden?)));
-        let by_id = waiting.chain(in_force).map(|(id, status)| (id, Status::as_str(status)));
+        let by_id = waiting.chain(active).map(|(id, status)| (id, Status::as_str(status)));
         by_id.collect::<BTreeMap<String, &'static str>>()
     };
     Ok(json_answer(StatusCode::OK, &json!(state.state_machine.with_registry(overrides))))

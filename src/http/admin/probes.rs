@@ -2,45 +2,45 @@
 
 use axum::http::StatusCode;
 
-use crate::http::answer::{Answer, text};
-use crate::http::request::Parameters;
+use crate::http::answer::{HttpResponse, text};
+use crate::http::request::QueryParameters;
 use crate::http::state::AppState;
-use crate::raft::{Obstacle, ObstacleKind, obstacles};
-use crate::serving::Clients;
+use crate::raft::{BlockerKind, ReadinessBlocker, readiness_blockers};
+use crate::serving::ClientKind;
 use crate::storage::DiskPart;
 
 /// `/livez` fails only if restarting the process would help.
-pub fn live(state: &AppState) -> Answer {
-    match dead(state) {
+pub fn live(state: &AppState) -> HttpResponse {
+    match liveness_failure(state) {
         None => text(StatusCode::OK, "text/plain", "ok\n"),
         Some(reason) => text(StatusCode::SERVICE_UNAVAILABLE, "text/plain", format!("{reason}\n")),
     }
 }
 
 /// Why this process needs a restart, if it does. It normally exits on its own in that case.
-pub fn dead(state: &AppState) -> Option<String> {
-    if state.standing.is_stopping() { None } else { state.consensus.needs_restart() }
+pub fn liveness_failure(state: &AppState) -> Option<String> {
+    if state.serving.is_stopping() { None } else { state.consensus.needs_restart() }
 }
 
 /// `/readyz` succeeds if this node knows a leader, has caught up and is not shutting down.
 /// With `exclude=quorum`, it also succeeds without a leader, as long as this node can serve reads.
-pub fn ready(state: &AppState, query: Option<&str>) -> Answer {
-    let reason = match excludes_quorum(&Parameters::new(query)) {
-        Ok(true) => unready_for_reads(state),
-        Ok(false) => unready(state),
+pub fn ready(state: &AppState, query: Option<&str>) -> HttpResponse {
+    let reason = match excludes_quorum(&QueryParameters::new(query)) {
+        Ok(true) => not_ready_for_reads_reason(state),
+        Ok(false) => not_ready_reason(state),
         Err(message) => return text(StatusCode::BAD_REQUEST, "text/plain", message),
     };
     match reason {
-        None => text(StatusCode::OK, "text/plain", readiness(&failing(state))),
+        None => text(StatusCode::OK, "text/plain", ready_body(&disk_failures(state))),
         Some(reason) => {
-            let obstacles = obstacles(&state.consensus, &state.cluster.peers);
-            text(StatusCode::SERVICE_UNAVAILABLE, "text/plain", unreadiness(&reason, &obstacles))
+            let blockers = readiness_blockers(&state.consensus, &state.cluster.peers);
+            text(StatusCode::SERVICE_UNAVAILABLE, "text/plain", not_ready_body(&reason, &blockers))
         }
     }
 }
 
 /// Rejects unknown values, so that a typo cannot silently select the stricter probe.
-fn excludes_quorum(parameters: &Parameters<'_>) -> Result<bool, String> {
+fn excludes_quorum(parameters: &QueryParameters<'_>) -> Result<bool, String> {
     let mut is_excluded = false;
     for (_, value) in parameters.pairs().filter(|(name, _)| name == "exclude") {
         if value != "quorum" {
@@ -54,49 +54,49 @@ fn excludes_quorum(parameters: &Parameters<'_>) -> Result<bool, String> {
 }
 
 /// Like [`not_ready_reason`], but does not require a leader.
-fn unready_for_reads(state: &AppState) -> Option<String> {
-    if state.standing.is_stopping() {
-        return unready(state);
+fn not_ready_for_reads_reason(state: &AppState) -> Option<String> {
+    if state.serving.is_stopping() {
+        return not_ready_reason(state);
     }
-    if let Some(reason) = state.consensus.why_not_ready_ignoring_quorum() {
+    if let Some(reason) = state.consensus.not_ready_reason_ignoring_quorum() {
         return Some(reason);
     }
-    if !state.standing.now().serves(Clients::Read) {
+    if !state.serving.current().serves(ClientKind::Polling) {
         return Some("this node has no registry data yet".to_owned());
     }
     // A removed node has no leader either, but its data will never be updated again.
     let status = state.consensus.status();
     let is_removed = !status.nodes.contains_key(&status.node_id)
-        || obstacles(&state.consensus, &state.cluster.peers)
+        || readiness_blockers(&state.consensus, &state.cluster.peers)
             .iter()
-            .any(|blocker| blocker.kind == ObstacleKind::Removed);
+            .any(|blocker| blocker.kind == BlockerKind::Removed);
     is_removed.then(|| "this node is not a cluster member".to_owned())
 }
 
 /// Formats the reason, followed by one line per readiness blocker.
-fn unreadiness(reason: &str, obstacles: &[Obstacle]) -> String {
-    let obstacles = obstacles.iter().filter(|obstacle| obstacle.kind != ObstacleKind::Stopping);
-    let lines = obstacles.map(|obstacle| format!("- {}\n", obstacle.text));
+fn not_ready_body(reason: &str, blockers: &[ReadinessBlocker]) -> String {
+    let blockers = blockers.iter().filter(|blocker| blocker.kind != BlockerKind::ShuttingDown);
+    let lines = blockers.map(|blocker| format!("- {}\n", blocker.text));
     std::iter::once(format!("not ready: {reason}\n")).chain(lines).collect()
 }
 
 /// The body for a ready node, with one line per disk failure. Other warnings are omitted because the endpoint
 /// is unauthenticated.
-fn readiness(failing: &[String]) -> String {
-    let warnings = failing.iter().map(|reason| format!("but {reason}\n"));
+fn ready_body(disk_failures: &[String]) -> String {
+    let warnings = disk_failures.iter().map(|reason| format!("but {reason}\n"));
     std::iter::once("ready\n".to_owned()).chain(warnings).collect()
 }
 
 /// Returns the error for each part of this node's storage that cannot be written.
-pub fn failing(state: &AppState) -> Vec<String> {
+pub fn disk_failures(state: &AppState) -> Vec<String> {
     DiskPart::ALL.iter().filter_map(|part| state.consensus.disk_failure(*part)).collect()
 }
 
-pub fn unready(state: &AppState) -> Option<String> {
-    if state.standing.is_stopping() {
+pub fn not_ready_reason(state: &AppState) -> Option<String> {
+    if state.serving.is_stopping() {
         Some("this node is stopping".to_owned())
     } else {
-        state.consensus.why_not_ready()
+        state.consensus.not_ready_reason()
     }
 }
 
@@ -105,24 +105,25 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_node_that_is_not_ready_says_why() {
-        let obstacle = |kind, text: &str| Obstacle { kind, text: text.to_owned() };
-        let obstacles = [
-            obstacle(ObstacleKind::Stopping, "this node is stopping"),
-            obstacle(ObstacleKind::NoQuorum, "there is no quorum. Bring back node 2"),
+    fn not_ready_body_lists_blockers() {
+        let blocker = |kind, text: &str| ReadinessBlocker { kind, text: text.to_owned() };
+        let blockers = [
+            blocker(BlockerKind::ShuttingDown, "this node is stopping"),
+            blocker(BlockerKind::NoQuorum, "there is no quorum. Bring back node 2"),
         ];
         assert_eq!(
-            unreadiness("no leader known", &obstacles),
+            not_ready_body("no leader known", &blockers),
             "not ready: no leader known\n- there is no quorum. Bring back node 2\n"
         );
     }
 
     #[test]
-    fn a_node_that_serves_warns_of_failing_disks() {
-        assert_eq!(readiness(&[]), "ready\n");
-        let failing = ["no snapshot can be written".to_owned(), "the state cannot be written".to_owned()];
+    fn ready_body_lists_disk_failures() {
+        assert_eq!(ready_body(&[]), "ready\n");
+        let disk_failures =
+            ["no snapshot can be written".to_owned(), "the state cannot be written".to_owned()];
         assert_eq!(
-            readiness(&failing),
+            ready_body(&disk_failures),
             "ready\nbut no snapshot can be written\nbut the state cannot be written\n"
         );
     }

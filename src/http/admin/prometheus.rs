@@ -15,37 +15,37 @@ use rs_registry_support::runtime::blocking;
 use serde::Serialize;
 use tokio::time::timeout;
 
-use crate::changes::Filter;
-use crate::http::admin::instances::{MAX_WAIT, busy};
-use crate::http::answer::{Answer, empty, text};
+use crate::changes::InstanceFilter;
+use crate::http::admin::instances::{PERMIT_TIMEOUT, busy_response};
+use crate::http::answer::{HttpResponse, empty, text};
 use crate::http::error::HttpError;
-use crate::http::request::Parameters;
+use crate::http::request::QueryParameters;
 use crate::http::state::AppState;
 use crate::http::watch::watchers::candidates;
-use crate::serving::Clients;
+use crate::serving::ClientKind;
 
-const PREFIX: &str = "__meta_eureka_app_instance_";
+const LABEL_PREFIX: &str = "__meta_eureka_app_instance_";
 
 /// One target per group, because each target has its own labels.
 #[derive(Debug, PartialEq, Eq, Serialize)]
-struct Group {
+struct TargetGroup {
     targets: [String; 1],
     labels: BTreeMap<String, String>,
 }
 
-pub async fn answer(state: &Arc<AppState>, query: Option<&str>) -> Answer {
-    let mut filter = Filter::default();
-    for (name, values) in Parameters::new(query).pairs() {
+pub async fn handle(state: &Arc<AppState>, query: Option<&str>) -> HttpResponse {
+    let mut filter = InstanceFilter::default();
+    for (name, values) in QueryParameters::new(query).pairs() {
         if let Err(error) = filter.add(&name, &values) {
             return text(StatusCode::BAD_REQUEST, "text/plain", format!("{error}\n"));
         }
     }
-    if !state.standing.now().serves(Clients::Believe) {
+    if !state.serving.current().serves(ClientKind::NoFailover) {
         // Prometheus keeps its targets on an error, but would accept an empty or stale list.
         return HttpError::NotCaughtUp.into();
     }
-    let Ok(Ok(_place)) = timeout(MAX_WAIT, state.operators.listings.acquire()).await else {
-        return busy();
+    let Ok(Ok(_permit)) = timeout(PERMIT_TIMEOUT, state.operators.listings.acquire()).await else {
+        return busy_response();
     };
     let view = state.state_machine.view();
     match blocking(move || serde_json::to_vec(&groups(&view, &filter))).await {
@@ -54,13 +54,13 @@ pub async fn answer(state: &Arc<AppState>, query: Option<&str>) -> Answer {
     }
 }
 
-fn groups(view: &View, filter: &Filter) -> Vec<Group> {
+fn groups(view: &View, filter: &InstanceFilter) -> Vec<TargetGroup> {
     let candidates = candidates(view, filter, None);
-    let matching = candidates.filter(|(app, _, of)| filter.matches(app, of.registration()));
-    matching.map(|(app, id, of)| group(app, id, of.registration())).collect()
+    let matching = candidates.filter(|(app, _, instance)| filter.matches(app, instance.registration()));
+    matching.map(|(app, id, instance)| group(app, id, instance.registration())).collect()
 }
 
-fn group(app: &AppName, id: &InstanceId, registration: &Registration) -> Group {
+fn group(app: &AppName, id: &InstanceId, registration: &Registration) -> TargetGroup {
     let instance = registration.instance.decode();
     let mut labels = BTreeMap::from([
         ("instance".to_owned(), id.to_string()),
@@ -78,7 +78,7 @@ fn group(app: &AppName, id: &InstanceId, registration: &Registration) -> Group {
         add_metadata(&mut labels, "datacenterinfo_metadata", metadata);
     }
     add_metadata(&mut labels, "metadata", &instance.metadata);
-    Group { targets: [target], labels }
+    TargetGroup { targets: [target], labels }
 }
 
 fn add_fields(
@@ -110,7 +110,7 @@ fn add_fields(
         ("secure_port_enabled", instance.secure_port.enabled.to_string()),
         ("datacenterinfo_name", data_center.to_owned()),
     ];
-    labels.extend(fields.map(|(name, value)| (format!("{PREFIX}{name}"), value)));
+    labels.extend(fields.map(|(name, value)| (format!("{LABEL_PREFIX}{name}"), value)));
 }
 
 /// Label names match `eureka_sd_configs`, which reads XML, where `_` is escaped as `__` and `:` as `_.003a`.
@@ -118,7 +118,7 @@ fn add_fields(
 fn add_metadata(labels: &mut BTreeMap<String, String>, prefix: &str, metadata: &Metadata) {
     for (name, value) in metadata.iter() {
         let name = element_name(name).replace(|character: char| !character.is_ascii_alphanumeric(), "_");
-        labels.insert(format!("{PREFIX}{prefix}_{name}"), value.to_owned());
+        labels.insert(format!("{LABEL_PREFIX}{prefix}_{name}"), value.to_owned());
     }
 }
 
@@ -141,7 +141,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn metadata_are_labels_and_a_secure_port_alone_is_used() {
+    fn metadata_becomes_labels_and_secure_port_is_the_fallback() {
         let key = key_of("ORDERS", "orders-1");
         let mut instance = plain_instance(&key);
         instance.metadata = Metadata::from_pairs([("prometheus.port", "9090"), ("zone", "a")]);
@@ -149,7 +149,7 @@ mod tests {
         instance.secure_port = Port { number: 8443, enabled: true };
         instance.host_name = "fd00::1".into();
         let registration = Registration { instance: instance.into(), ..plain_registration(&key) };
-        let Group { targets, labels } = group(&key.app, &key.id, &registration);
+        let TargetGroup { targets, labels } = group(&key.app, &key.id, &registration);
         assert_eq!(targets, ["[fd00::1]:8443"]);
         let label = |name: &str| labels.get(name).map(String::as_str);
         assert_eq!(label("__scheme__"), Some("https"));
@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn a_target_has_no_ipv6_zone() {
+    fn target_omits_ipv6_zone() {
         assert_eq!(address("2001:db8::7%eth0", 80), "[2001:db8::7]:80");
     }
 }

@@ -5,25 +5,25 @@ use rs_registry_support::runtime::millis;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use crate::http::admin::dashboard::data;
-use crate::http::answer::{Answer, json as json_answer};
-use crate::http::request::Parameters;
+use crate::http::admin::dashboard::with_nosniff;
+use crate::http::answer::{HttpResponse, json as json_answer};
+use crate::http::request::QueryParameters;
 use crate::http::state::AppState;
 use crate::raft::{ClusterReaders, NodeId};
 use crate::readers::{Interest, ReaderInfo, ReaderQuery};
 
 /// `?behind=INDEX` selects readers that have not received that log index. `?name=NAME` selects readers that
 /// request that application or VIP by name.
-pub async fn list(state: &AppState, query: Option<&str>) -> Answer {
-    let query = match parse(&Parameters::new(query)) {
+pub async fn list(state: &AppState, query: Option<&str>) -> HttpResponse {
+    let query = match parse(&QueryParameters::new(query)) {
         Ok(query) => query,
         Err(error) => return json_answer(StatusCode::BAD_REQUEST, &json!({ "error": error })),
     };
-    let found = state.cluster.peers.readers(&state.readers, query).await;
-    data(json_answer(StatusCode::OK, &found_json(&found, Instant::now())))
+    let cluster_readers = state.cluster.peers.readers(&state.readers, query).await;
+    with_nosniff(json_answer(StatusCode::OK, &readers_json(&cluster_readers, Instant::now())))
 }
 
-fn parse(parameters: &Parameters<'_>) -> Result<ReaderQuery, String> {
+fn parse(parameters: &QueryParameters<'_>) -> Result<ReaderQuery, String> {
     let mut query = ReaderQuery::default();
     for (name, value) in parameters.pairs() {
         match name.as_str() {
@@ -37,19 +37,20 @@ fn parse(parameters: &Parameters<'_>) -> Result<ReaderQuery, String> {
     Ok(query)
 }
 
-fn found_json(found: &ClusterReaders, now: Instant) -> Value {
-    let unanswered = found.unanswered.iter().map(|(id, longest)| {
+fn readers_json(cluster_readers: &ClusterReaders, now: Instant) -> Value {
+    let unanswered = cluster_readers.unresponsive.iter().map(|(id, max_interval)| {
         json!({
             "node_id": id,
-            "longest_interval_ms": longest.map(millis),
-            "older_program": found.older.contains(id),
+            "longest_interval_ms": max_interval.map(millis),
+            "older_program": cluster_readers.older_versions.contains(id),
         })
     });
-    let restarted = found.restarted.iter();
-    let restarted = restarted.map(|(id, left)| json!({"node_id": id, "complete_in_ms": millis(*left)}));
+    let restarted = cluster_readers.restarted.iter();
+    let restarted =
+        restarted.map(|(id, remaining)| json!({"node_id": id, "complete_in_ms": millis(*remaining)}));
     json!({
-        "readers": found.behind.iter().map(|(node, reader)| reader_json(*node, reader, now)).collect::<Vec<_>>(),
-        "total": found.total,
+        "readers": cluster_readers.behind.iter().map(|(node, reader)| reader_json(*node, reader, now)).collect::<Vec<_>>(),
+        "total": cluster_readers.total,
         "unanswered": unanswered.collect::<Vec<_>>(),
         "restarted": restarted.collect::<Vec<_>>(),
     })
@@ -77,7 +78,7 @@ fn reader_json(node: NodeId, reader: &ReaderInfo, now: Instant) -> Value {
         "applications": applications,
         "vips": vips,
         "interval_ms": reader.interval.map(millis),
-        "read_ms_ago": millis(now.duration_since(reader.last)),
+        "read_ms_ago": millis(now.duration_since(reader.last_read)),
         "is_connected": reader.is_connected,
         "index": reader.index,
     })
@@ -88,10 +89,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn wrong_parameters_are_explained() {
-        let parse = |query| parse(&Parameters::new(Some(query)));
-        let wanted = ReaderQuery { behind: Some(7), name: "ORDERS".to_owned(), ..ReaderQuery::default() };
-        assert_eq!(parse("behind=7&name=ORDERS"), Ok(wanted));
+    fn invalid_parameters_produce_helpful_errors() {
+        let parse = |query| parse(&QueryParameters::new(Some(query)));
+        let expected = ReaderQuery { behind: Some(7), name: "ORDERS".to_owned(), ..ReaderQuery::default() };
+        assert_eq!(parse("behind=7&name=ORDERS"), Ok(expected));
         assert_eq!(parse(""), Ok(ReaderQuery::default()));
         assert_eq!(parse("behind=x"), Err("behind must be a log index".to_owned()));
         assert_eq!(parse("app=A"), Err("unknown parameter \"app\"; expected behind or name".to_owned()));

@@ -1,6 +1,6 @@
 //! Self-preservation status: the scopes where it is active, since when and why, and the instances it holds.
 
-use rs_registry_core::registry::{Key, LaneName, Registry, Scope, SelfPreservation};
+use rs_registry_core::registry::{InstanceKey, LaneName, PreservationScope, Registry, SelfPreservation};
 use rs_registry_support::metrics::SelfPreservationScope;
 use rs_registry_support::runtime::millis;
 use serde_json::{Value, json};
@@ -8,64 +8,70 @@ use serde_json::{Value, json};
 use crate::http::state::AppState;
 
 /// Maximum number of instances listed per scope. The total is reported separately.
-const MOST_NAMED: usize = 100;
+const MAX_LISTED_INSTANCES: usize = 100;
 
 /// For `/api/cluster`.
 pub fn state_json(state: &AppState) -> Value {
     let settings = &state.config.self_preservation_settings();
     let now_ms = state.health.now_ms();
-    let in_force: Vec<Value> = state.state_machine.with_registry(|registry| {
-        let in_force = registry.self_preservation();
-        in_force.map(|(scope, in_force)| scope_json(registry, scope, in_force, now_ms)).collect()
+    let active: Vec<Value> = state.state_machine.with_registry(|registry| {
+        let active = registry.self_preservation();
+        active.map(|(scope, active)| scope_json(registry, scope, active, now_ms)).collect()
     });
     json!({
         "enabled": settings.enabled,
         "threshold_percent": settings.threshold_percent,
         "window_ms": millis(settings.window),
-        "longest_hold_ms": millis(settings.longest_hold),
-        "in_force": in_force,
+        "longest_hold_ms": millis(settings.max_hold),
+        "in_force": active,
     })
 }
 
-fn scope_json(registry: &Registry, scope: &Scope, in_force: &SelfPreservation, now_ms: i64) -> Value {
-    let held: Vec<Key> = registry.overdue(scope, now_ms).collect();
-    let named: Vec<Value> = held
+fn scope_json(
+    registry: &Registry,
+    scope: &PreservationScope,
+    active: &SelfPreservation,
+    now_ms: i64,
+) -> Value {
+    let held: Vec<InstanceKey> = registry.overdue(scope, now_ms).collect();
+    let listed: Vec<Value> = held
         .iter()
-        .take(MOST_NAMED)
+        .take(MAX_LISTED_INSTANCES)
         .map(|key| json!({"application": key.app.as_str(), "instance": key.id.as_str()}))
         .collect();
-    let silence = in_force.silence;
+    let overdue = active.stats;
     json!({
         "scope": match scope {
-            Scope::Cluster => "cluster",
-            Scope::Site(_) => "site",
-            Scope::Application(_) => "application",
+            PreservationScope::Cluster => "cluster",
+            PreservationScope::Site(_) => "site",
+            PreservationScope::Application(_) => "application",
         },
         "site": scope.site().map(LaneName::as_str),
         "application": scope.application().map(|app| app.as_str()),
-        "since_ms": in_force.since_ms,
-        "for_ms": now_ms.saturating_sub(in_force.since_ms).max(0),
-        "silent": silence.silent,
-        "leases": silence.leases,
-        "reason": format!("{} of {} leases of {scope} missed heartbeats at the same time", silence.silent, silence.leases),
+        "since_ms": active.since_ms,
+        "for_ms": now_ms.saturating_sub(active.since_ms).max(0),
+        "silent": overdue.overdue,
+        "leases": overdue.leases,
+        "reason": format!("{} of {} leases of {scope} missed heartbeats at the same time", overdue.overdue, overdue.leases),
         "held": held.len(),
-        "held_instances": named,
+        "held_instances": listed,
     })
 }
 
 /// For `/metrics`.
-pub fn in_force(state: &AppState) -> Vec<SelfPreservationScope> {
+pub fn active_scopes(state: &AppState) -> Vec<SelfPreservationScope> {
     let now_ms = state.health.now_ms();
     state.state_machine.with_registry(|registry| {
-        let in_force = registry.self_preservation().map(|(scope, in_force)| SelfPreservationScope {
-            // The metric's only label is `application`, so a site appears as a wildcard application name.
-            application: scope
-                .site()
-                .map(|site| site.application("*"))
-                .or_else(|| scope.application().map(ToString::to_string)),
-            silent: in_force.silence.silent,
-            held: registry.overdue(scope, now_ms).count(),
-        });
-        in_force.collect()
+        let active_scopes =
+            registry.self_preservation().map(|(scope, active_scopes)| SelfPreservationScope {
+                // The metric's only label is `application`, so a site appears as a wildcard application name.
+                application: scope
+                    .site()
+                    .map(|site| site.qualify_app("*"))
+                    .or_else(|| scope.application().map(ToString::to_string)),
+                overdue: active_scopes.stats.overdue,
+                held: registry.overdue(scope, now_ms).count(),
+            });
+        active_scopes.collect()
     })
 }

@@ -11,7 +11,7 @@ use crate::auth::audit::Requester;
 use crate::health::{ActiveAlert, AlertKind, AlertList};
 use crate::http::admin::alerts::{self, DEFAULT_LIMIT, with_monitor};
 use crate::http::admin::applications::as_json;
-use crate::http::answer::Answer;
+use crate::http::answer::HttpResponse;
 use crate::http::request_body;
 use crate::http::state::AppState;
 
@@ -115,7 +115,7 @@ fn kind(ActiveAlert { alert, .. }: &ActiveAlert) -> &'static str {
     }
 }
 
-pub async fn list(state: &AppState) -> Result<Answer, Answer> {
+pub async fn list(state: &AppState) -> Result<HttpResponse, HttpResponse> {
     #[derive(Serialize)]
     struct Response {
         now_ms: i64,
@@ -132,7 +132,7 @@ pub async fn list(state: &AppState) -> Result<Answer, Answer> {
     .await
 }
 
-pub async fn acknowledge(state: &AppState, request: Request<Body>) -> Result<Answer, Answer> {
+pub async fn acknowledge(state: &AppState, request: Request<Body>) -> Result<HttpResponse, HttpResponse> {
     #[derive(Deserialize)]
     #[serde(deny_unknown_fields)]
     struct AcknowledgeRequest {
@@ -140,7 +140,7 @@ pub async fn acknowledge(state: &AppState, request: Request<Body>) -> Result<Ans
         /// `None` withdraws the acknowledgment.
         who: Option<String>,
     }
-    let requester = Requester::of(request.extensions());
+    let requester = Requester::from_extensions(request.extensions());
     let AcknowledgeRequest { key, who } = request_body::json(state, request).await?;
     let update = who
         .map_or(Ok(AlertUpdate::Acknowledge { who: None }), |who| alerts::acknowledgment(&requester, &who))?;

@@ -3,13 +3,13 @@
 use axum::http::StatusCode;
 use axum::http::request::Parts;
 use rs_registry_core::command::Command;
-use rs_registry_core::registry::Outcome;
+use rs_registry_core::registry::CommandOutcome;
 
 use crate::auth::audit::Requester;
-use crate::http::answer::{Answer, empty};
+use crate::http::answer::{HttpResponse, empty};
 use crate::http::error::HttpError;
 use crate::http::request;
-use crate::http::request::{InstancePath, Parameters};
+use crate::http::request::{InstancePath, QueryParameters};
 use crate::http::state::AppState;
 
 pub async fn cancel(
@@ -17,11 +17,11 @@ pub async fn cancel(
     requester: &Requester,
     instance: InstancePath<'_>,
     head: &Parts,
-) -> Result<Answer, HttpError> {
+) -> Result<HttpResponse, HttpError> {
     let command = Command::Cancel { key: instance.key()?, origin: request::origin(&head.headers) };
-    let requester = requester.because(Parameters::new(head.uri.query()).reason()?);
+    let requester = requester.with_reason(QueryParameters::new(head.uri.query()).reason()?);
     Ok(match state.write(&requester, command).await? {
-        Outcome::Done => empty(StatusCode::OK),
+        CommandOutcome::Done => empty(StatusCode::OK),
         _ => empty(StatusCode::NOT_FOUND),
     })
 }

@@ -5,41 +5,41 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use axum::http::{Request, StatusCode, header};
-use rs_registry_core::view::Bulk;
+use rs_registry_core::view::FetchKind;
 
 use crate::auth::audit::Requester;
-use crate::http::answer::{Answer, empty, not_utf8};
+use crate::http::answer::{HttpResponse, empty, not_utf8};
 use crate::http::error::HttpError;
 use crate::http::eureka::read::Resource;
 use crate::http::eureka::{
     cancel, metadata, read, refusals, register, renew, replication, status, status_page,
 };
-use crate::http::request::{self, InstancePath, Parameters};
+use crate::http::request::{self, InstancePath, QueryParameters};
 use crate::http::request_body;
 use crate::http::route_table::EurekaAction;
-use crate::http::routing::Target;
+use crate::http::routing::RouteMatch;
 use crate::http::state::AppState;
 use crate::http::watch::catch_up;
 
-pub async fn answer(
+pub async fn handle(
     state: &Arc<AppState>,
-    target: Target,
+    target: RouteMatch,
     action: EurekaAction,
     request: Request<Body>,
-) -> Answer {
-    act(state, target, action, request).await.unwrap_or_else(Answer::from)
+) -> HttpResponse {
+    dispatch(state, target, action, request).await.unwrap_or_else(HttpResponse::from)
 }
 
-async fn act(
+async fn dispatch(
     state: &Arc<AppState>,
-    target: Target,
+    target: RouteMatch,
     action: EurekaAction,
     request: Request<Body>,
-) -> Result<Answer, HttpError> {
+) -> Result<HttpResponse, HttpError> {
     let (head, body) = request.into_parts();
     let headers = &head.headers;
-    let requester = Requester::of(&head.extensions);
-    let parameters = Parameters::new(head.uri.query());
+    let requester = Requester::from_extensions(&head.extensions);
+    let parameters = QueryParameters::new(head.uri.query());
     let Ok([name, id]) = target.names(head.uri.path()) else {
         return Ok(not_utf8());
     };
@@ -52,16 +52,16 @@ async fn act(
     let path = head.uri.path();
     let (lane, lanes) = (target.options.lane(path), target.options.lanes(path));
     // Writes use the lane-qualified name that the instance is registered under.
-    let written = lane.as_ref().map_or(Cow::Borrowed(&*name), |lane| lane.application(&name).into());
-    let instance = InstancePath { app: &written, id: &id };
+    let qualified_name = lane.as_ref().map_or(Cow::Borrowed(&*name), |lane| lane.qualify_app(&name).into());
+    let instance = InstancePath { app: &qualified_name, id: &id };
     let read = async |resource| {
-        read::consistency(state, &parameters).await?;
+        read::ensure_consistency(state, &parameters).await?;
         catch_up::check(state, headers)?;
         Ok(read::read(state, resource, lanes.as_ref(), headers, format).await)
     };
     match action {
         EurekaAction::Applications | EurekaAction::Delta => {
-            let bulk = if action == EurekaAction::Delta { Bulk::Delta } else { Bulk::Full };
+            let bulk = if action == EurekaAction::Delta { FetchKind::Delta } else { FetchKind::Full };
             let (only, names) = (target.options.applications(path), target.options.registered_names(path));
             read(Resource::Bulk { bulk, only: only.as_deref(), names: names.as_deref() }).await
         }
@@ -71,19 +71,19 @@ async fn act(
         EurekaAction::Vip => read(Resource::Vip { name: &name }).await,
         EurekaAction::SecureVip => read(Resource::SecureVip { name: &name }).await,
         EurekaAction::ServerStatus => {
-            read::consistency(state, &parameters).await?;
+            read::ensure_consistency(state, &parameters).await?;
             Ok(status_page::status(state, format))
         }
         EurekaAction::Register => {
-            register::register(state, &requester, &written, lane.as_ref(), headers, format, body).await
+            register::register(state, &requester, &qualified_name, lane.as_ref(), headers, format, body).await
         }
         EurekaAction::Renew => renew::renew(state, &requester, instance, lane.as_ref(), &head, format).await,
         EurekaAction::Cancel => cancel::cancel(state, &requester, instance, &head).await,
         EurekaAction::SetStatus => Box::pin(status::set(state, &requester, instance, &head)).await,
         EurekaAction::RemoveStatus => status::remove(state, &requester, instance, &head).await,
         EurekaAction::PutMetadata => {
-            let of_lane = lane.map(|lane| lane.metadata(&name)).unwrap_or_default();
-            metadata::put(state, &requester, instance, &of_lane, &parameters).await
+            let lane_metadata = lane.map(|lane| lane.metadata(&name)).unwrap_or_default();
+            metadata::put(state, &requester, instance, &lane_metadata, &parameters).await
         }
         EurekaAction::Replicate => {
             replication::replicate(state, &requester, lane.as_ref(), headers, body).await

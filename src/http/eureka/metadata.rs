@@ -5,12 +5,12 @@ use std::collections::HashSet;
 use axum::http::StatusCode;
 use rs_registry_core::command::Command;
 use rs_registry_core::eureka::check_metadata_names;
-use rs_registry_core::registry::{Metadata, Outcome};
+use rs_registry_core::registry::{CommandOutcome, Metadata};
 
 use crate::auth::audit::Requester;
-use crate::http::answer::{Answer, empty};
+use crate::http::answer::{HttpResponse, empty};
 use crate::http::error::HttpError;
-use crate::http::request::{InstancePath, Parameters};
+use crate::http::request::{InstancePath, QueryParameters};
 use crate::http::state::AppState;
 
 /// `lane_metadata` is set by the instance's lane and cannot be overwritten.
@@ -18,19 +18,19 @@ pub async fn put(
     state: &AppState,
     requester: &Requester,
     instance: InstancePath<'_>,
-    of_lane: &Metadata,
-    parameters: &Parameters<'_>,
-) -> Result<Answer, HttpError> {
+    lane_metadata: &Metadata,
+    parameters: &QueryParameters<'_>,
+) -> Result<HttpResponse, HttpError> {
     let key = instance.key()?;
     // Like Eureka, use the first value of a repeated key. Skip `@class`, which marks empty metadata in JSON.
     let mut names = HashSet::from(["@class".to_owned()]);
     let first = parameters.pairs().filter(|(name, _)| names.insert(name.clone()));
-    let pairs = Metadata::from_pairs(first).merged(of_lane);
+    let pairs = Metadata::from_pairs(first).merged(lane_metadata);
     check_metadata_names(&pairs)?;
     let command = Command::PutMetadata { key, pairs };
     Ok(match state.write(requester, command).await? {
-        Outcome::Done => empty(StatusCode::OK),
-        Outcome::TooLarge => return Err(HttpError::TooLarge),
+        CommandOutcome::Done => empty(StatusCode::OK),
+        CommandOutcome::TooLarge => return Err(HttpError::TooLarge),
         _ => empty(StatusCode::NOT_FOUND),
     })
 }

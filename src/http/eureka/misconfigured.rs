@@ -5,7 +5,7 @@ use std::mem::{Discriminant, discriminant};
 use std::sync::Mutex;
 use std::time::Duration;
 
-use rs_registry_core::eureka::Accepted;
+use rs_registry_core::eureka::ValidatedInstance;
 use rs_registry_core::registry::{AppName, Misconfiguration};
 use rs_registry_support::runtime::lock;
 use tokio::time::Instant;
@@ -19,7 +19,7 @@ const RETENTION: Duration = Duration::from_secs(24 * 3600);
 pub struct MisconfigurationLog(Mutex<VecDeque<(AppName, Discriminant<Misconfiguration>, Instant)>>);
 
 impl MisconfigurationLog {
-    pub fn check(&self, Accepted { key, instance, .. }: &Accepted) {
+    pub fn check(&self, ValidatedInstance { key, instance, .. }: &ValidatedInstance) {
         for problem in Misconfiguration::of(instance).filter(|problem| self.is_new(&key.app, *problem)) {
             tracing::warn!(
                 app = %key.app,

@@ -5,18 +5,18 @@ use std::sync::Arc;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use rs_registry_core::eureka::{WireFormat, accepts_gzip};
 use rs_registry_core::registry::AppName;
-use rs_registry_core::view::{Bulk, Lanes, Layers, Page, View};
-use rs_registry_support::metrics::PageReads;
-use rs_registry_support::runtime::{FEW_INSTANCES, blocking};
+use rs_registry_core::view::{FetchKind, LaneLayers, LaneSelection, Page, View};
+use rs_registry_support::metrics::CacheCounters;
+use rs_registry_support::runtime::{MAX_INLINE_INSTANCES, blocking};
 
-use crate::http::answer::{Answer, empty, not_modified, page};
+use crate::http::answer::{HttpResponse, empty, not_modified, page};
 use crate::http::error::HttpError;
 use crate::http::request;
-use crate::http::request::{InstancePath, Parameters};
+use crate::http::request::{InstancePath, QueryParameters};
 use crate::http::state::AppState;
-use crate::http::tag::{INDEX, is_known};
+use crate::http::tag::{INDEX_HEADER, matches_if_none_match};
 use crate::raft::Freshness;
-use crate::serving::Clients;
+use crate::serving::ClientKind;
 
 const KNOWN_LEADER: HeaderName = HeaderName::from_static("x-registry-known-leader");
 const LAST_CONTACT: HeaderName = HeaderName::from_static("x-registry-last-contact");
@@ -24,10 +24,12 @@ const LAST_CONTACT: HeaderName = HeaderName::from_static("x-registry-last-contac
 /// Waits until this node can satisfy the request's `?consistency=`: `local` (the default) or `linearizable`.
 ///
 /// A node that has never had any data rejects local reads, because clients would trust an empty registry.
-pub async fn consistency(state: &AppState, parameters: &Parameters<'_>) -> Result<(), HttpError> {
+pub async fn ensure_consistency(state: &AppState, parameters: &QueryParameters<'_>) -> Result<(), HttpError> {
     const NAME: &str = "consistency";
     match parameters.first(NAME).as_deref() {
-        None | Some("local") if !state.standing.now().serves(Clients::Read) => Err(HttpError::NothingYet),
+        None | Some("local") if !state.serving.current().serves(ClientKind::Polling) => {
+            Err(HttpError::NoData)
+        }
         None | Some("local") => Ok(()),
         Some("linearizable") => Ok(Box::pin(state.linearizer.wait()).await?),
         Some(_) => Err(HttpError::BadParameter(NAME)),
@@ -40,7 +42,7 @@ pub enum Resource<'p> {
     /// The full registry or the delta, optionally limited to the applications in `only`. `names` lists the
     /// names that those applications may be registered under.
     Bulk {
-        bulk: Bulk,
+        bulk: FetchKind,
         only: Option<&'p [AppName]>,
         names: Option<&'p [AppName]>,
     },
@@ -62,27 +64,27 @@ pub enum Resource<'p> {
 pub async fn read(
     state: &AppState,
     resource: Resource<'_>,
-    lanes: Option<&Lanes>,
+    lanes: Option<&LaneSelection>,
     headers: &HeaderMap,
     format: WireFormat,
-) -> Answer {
+) -> HttpResponse {
     // Load the index before the view, so that the header is never ahead of the body.
     let index = state.state_machine.last_applied();
     let view = state.state_machine.view();
     let pages = &state.metrics.pages;
-    let gzip = accepts_gzip(request::joined(headers, &header::ACCEPT_ENCODING).as_deref());
+    let gzip = accepts_gzip(request::joined_header(headers, &header::ACCEPT_ENCODING).as_deref());
     let found = match resource {
-        Resource::Bulk { bulk: of, only, .. } => {
-            let reads = if of == Bulk::Full { &pages.apps } else { &pages.delta };
+        Resource::Bulk { bulk: kind, only, .. } => {
+            let reads = if kind == FetchKind::Full { &pages.apps } else { &pages.delta };
             Some(match (only, lanes) {
-                (None, None) => bulk(&view, of, format, gzip, reads).await,
-                (Some(only), None) => Box::pin(selected(&view, only, of, format, gzip, reads)).await,
+                (None, None) => bulk(&view, kind, format, gzip, reads).await,
+                (Some(only), None) => Box::pin(selected(&view, only, kind, format, gzip, reads)).await,
                 (only, Some(lanes)) => {
-                    Box::pin(with_lanes(&view, lanes, only, of, format, gzip, reads)).await
+                    Box::pin(with_lanes(&view, lanes, only, kind, format, gzip, reads)).await
                 }
             })
         }
-        _ if let Some(Lanes::Layered(layers)) = lanes => {
+        _ if let Some(LaneSelection::Layered(layers)) = lanes => {
             Box::pin(in_lane(&view, resource, layers, format)).await
         }
         Resource::Application { app } => application(&view, app.to_uppercase(), format, &pages.app).await,
@@ -102,23 +104,29 @@ pub async fn read(
             Some(on_blocking_thread(&view, move |view| view.svip(&name, format)).await)
         }
     };
-    let mut answer = match found {
+    let mut response = match found {
         None => empty(StatusCode::NOT_FOUND),
         Some(found) => {
             let names = if let Resource::Bulk { names, .. } = resource { names } else { None };
-            let tag = entity_tag(view.last_change(names), &found, format, lanes);
-            let is_known = tag.as_ref().is_some_and(|tag| is_known(headers, tag));
-            tagged(if is_known { not_modified() } else { page(found) }, tag)
+            let tag = entity_tag(view.last_modified_index(names), &found, format, lanes);
+            let is_unchanged = tag.as_ref().is_some_and(|tag| matches_if_none_match(headers, tag));
+            with_etag(if is_unchanged { not_modified() } else { page(found) }, tag)
         }
     };
-    describe(state, index, answer.headers_mut());
-    answer
+    add_freshness_headers(state, index, response.headers_mut());
+    response
 }
 
-async fn bulk(view: &Arc<View>, bulk: Bulk, format: WireFormat, gzip: bool, reads: &PageReads) -> Page {
-    let made = view.bulk_if_made(bulk, format, gzip);
-    reads.read(made.is_some());
-    match made {
+async fn bulk(
+    view: &Arc<View>,
+    bulk: FetchKind,
+    format: WireFormat,
+    gzip: bool,
+    reads: &CacheCounters,
+) -> Page {
+    let cached = view.bulk_if_cached(bulk, format, gzip);
+    reads.record(cached.is_some());
+    match cached {
         Some(page) => page,
         None => on_blocking_thread(view, move |view| view.bulk(bulk, format, gzip)).await,
     }
@@ -127,14 +135,14 @@ async fn bulk(view: &Arc<View>, bulk: Bulk, format: WireFormat, gzip: bool, read
 async fn selected(
     view: &Arc<View>,
     only: &[AppName],
-    bulk: Bulk,
+    bulk: FetchKind,
     format: WireFormat,
     gzip: bool,
-    reads: &PageReads,
+    reads: &CacheCounters,
 ) -> Page {
-    let made = view.selected_if_made(only, bulk, format, gzip);
-    reads.read(made.is_some());
-    match made {
+    let cached = view.selected_if_cached(only, bulk, format, gzip);
+    reads.record(cached.is_some());
+    match cached {
         Some(page) => page,
         None => {
             let only: Arc<[AppName]> = only.into();
@@ -145,22 +153,22 @@ async fn selected(
 
 async fn with_lanes(
     view: &Arc<View>,
-    lanes: &Lanes,
+    lanes: &LaneSelection,
     only: Option<&[AppName]>,
-    bulk: Bulk,
+    bulk: FetchKind,
     format: WireFormat,
     gzip: bool,
-    reads: &PageReads,
+    reads: &CacheCounters,
 ) -> Page {
-    let made = only.is_none().then(|| view.bulk_with_if_made(lanes, bulk, format, gzip)).flatten();
-    reads.read(made.is_some());
-    if let Some(page) = made {
+    let cached = only.is_none().then(|| view.bulk_for_lanes_if_cached(lanes, bulk, format, gzip)).flatten();
+    reads.record(cached.is_some());
+    if let Some(page) = cached {
         return page;
     }
     let (lanes, only) = (Arc::new(lanes.clone()), only.map(Arc::<[AppName]>::from));
     on_blocking_thread(view, move |view| match &only {
-        None => view.bulk_with(&lanes, bulk, format, gzip),
-        Some(only) => view.selected_with(&lanes, only, bulk, format, gzip),
+        None => view.bulk_for_lanes(&lanes, bulk, format, gzip),
+        Some(only) => view.selected_for_lanes(&lanes, only, bulk, format, gzip),
     })
     .await
 }
@@ -169,7 +177,7 @@ async fn with_lanes(
 async fn in_lane(
     view: &Arc<View>,
     resource: Resource<'_>,
-    layers: &Layers,
+    layers: &LaneLayers,
     format: WireFormat,
 ) -> Option<Page> {
     let layers = Arc::new(layers.clone());
@@ -177,34 +185,41 @@ async fn in_lane(
         Resource::Bulk { .. } => None,
         Resource::Application { app } => {
             let app = AppName::parse(app).ok()?;
-            on_blocking_thread(view, move |view| view.app_with(&layers, &app, format)).await
+            on_blocking_thread(view, move |view| view.app_for_lanes(&layers, &app, format)).await
         }
         Resource::Instance(InstancePath { app, id }) => {
             let (app, id) = (AppName::parse(app).ok()?, id.to_owned());
-            on_blocking_thread(view, move |view| view.instance_with(&layers, &app, &id, format.full())).await
+            on_blocking_thread(view, move |view| view.instance_for_lanes(&layers, &app, &id, format.full()))
+                .await
         }
         Resource::InstanceById { id } => {
             let id = id.to_owned();
-            on_blocking_thread(view, move |view| view.instance_by_id_with(&layers, &id, format.full())).await
+            on_blocking_thread(view, move |view| view.instance_by_id_for_lanes(&layers, &id, format.full()))
+                .await
         }
         Resource::Vip { name } => {
             let name = name.to_owned();
-            Some(on_blocking_thread(view, move |view| view.vip_with(&layers, &name, format)).await)
+            Some(on_blocking_thread(view, move |view| view.vip_for_lanes(&layers, &name, format)).await)
         }
         Resource::SecureVip { name } => {
             let name = name.to_owned();
-            Some(on_blocking_thread(view, move |view| view.svip_with(&layers, &name, format)).await)
+            Some(on_blocking_thread(view, move |view| view.svip_for_lanes(&layers, &name, format)).await)
         }
     }
 }
 
-async fn application(view: &Arc<View>, app: String, format: WireFormat, reads: &PageReads) -> Option<Page> {
+async fn application(
+    view: &Arc<View>,
+    app: String,
+    format: WireFormat,
+    reads: &CacheCounters,
+) -> Option<Page> {
     let instances = view.application(app.as_str())?.instance_count();
-    let made = view.app_if_made(app.as_str(), format);
-    reads.read(made.is_some());
-    match made {
+    let cached = view.app_if_cached(app.as_str(), format);
+    reads.record(cached.is_some());
+    match cached {
         Some(page) => Some(page),
-        None if instances <= FEW_INSTANCES => view.app(app.as_str(), format),
+        None if instances <= MAX_INLINE_INSTANCES => view.app(app.as_str(), format),
         None => on_blocking_thread(view, move |view| view.app(app.as_str(), format)).await,
     }
 }
@@ -213,10 +228,10 @@ async fn application(view: &Arc<View>, app: String, format: WireFormat, reads: &
 /// worker also handles other requests and Raft heartbeats.
 async fn on_blocking_thread<T: Send + 'static>(
     view: &Arc<View>,
-    make: impl Fn(&View) -> T + Clone + Send + 'static,
+    encode: impl Fn(&View) -> T + Clone + Send + 'static,
 ) -> T {
-    let (shared, making) = (view.clone(), make.clone());
-    blocking(move || making(&shared)).await.unwrap_or_else(|_| make(view))
+    let (shared, encode_task) = (view.clone(), encode.clone());
+    blocking(move || encode_task(&shared)).await.unwrap_or_else(|_| encode(view))
 }
 
 /// The ETag is weak because renewal timestamps can change without changing it.
@@ -224,27 +239,27 @@ fn entity_tag(
     last_change: u64,
     page: &Page,
     format: WireFormat,
-    lanes: Option<&Lanes>,
+    lanes: Option<&LaneSelection>,
 ) -> Option<HeaderValue> {
-    let packed = if page.gzip() { "-gzip" } else { "" };
+    let gzip_suffix = if page.gzip() { "-gzip" } else { "" };
     let lanes = lanes.map(|lanes| format!("-{lanes}")).unwrap_or_default();
-    let tag = ["W/\"", &last_change.to_string(), "-", format.name(), packed, &lanes, "\""].concat();
+    let tag = ["W/\"", &last_change.to_string(), "-", format.name(), gzip_suffix, &lanes, "\""].concat();
     HeaderValue::try_from(tag).ok()
 }
 
-fn tagged(mut answer: Answer, tag: Option<HeaderValue>) -> Answer {
+fn with_etag(mut response: HttpResponse, tag: Option<HeaderValue>) -> HttpResponse {
     if let Some(tag) = tag {
-        answer.headers_mut().insert(header::ETAG, tag);
+        response.headers_mut().insert(header::ETAG, tag);
     }
-    answer
+    response
 }
 
 /// Adds the headers that report how stale this node's response may be.
-fn describe(state: &AppState, index: u64, headers: &mut HeaderMap) {
+fn add_freshness_headers(state: &AppState, index: u64, headers: &mut HeaderMap) {
     let Freshness { last_contact, knows_leader } = state.consensus.freshness();
     let contact_ms = u64::try_from(last_contact.as_millis()).unwrap_or(u64::MAX);
-    let known = if knows_leader { "true" } else { "false" };
-    headers.insert(INDEX, HeaderValue::from(index));
-    headers.insert(KNOWN_LEADER, HeaderValue::from_static(known));
+    let knows_leader_value = if knows_leader { "true" } else { "false" };
+    headers.insert(INDEX_HEADER, HeaderValue::from(index));
+    headers.insert(KNOWN_LEADER, HeaderValue::from_static(knows_leader_value));
     headers.insert(LAST_CONTACT, HeaderValue::from(contact_ms));
 }

@@ -11,12 +11,12 @@ use tokio::time::Instant;
 use crate::auth::audit::Requester;
 
 /// Minimum interval between log lines with the same application and reason.
-const PAUSE: Duration = Duration::from_secs(600);
+const LOG_INTERVAL: Duration = Duration::from_secs(600);
 
 /// Maximum number of log lines per interval.
 const MAX_LINES: usize = 100;
 
-static LOGGED: Mutex<Recent> = Mutex::new(Recent(Vec::new()));
+static LOGGED: Mutex<RecentRejections> = Mutex::new(RecentRejections(Vec::new()));
 
 /// Logs why a registration or replicated change was rejected. `instance` may be empty.
 pub fn log(requester: &Requester, app: &str, instance: &str, reason: &dyn Display) {
@@ -28,17 +28,17 @@ pub fn log(requester: &Requester, app: &str, instance: &str, reason: &dyn Displa
 }
 
 /// Hashes and timestamps of the lines logged within the last [`LOG_INTERVAL`].
-struct Recent(Vec<(u64, Instant)>);
+struct RecentRejections(Vec<(u64, Instant)>);
 
-impl Recent {
+impl RecentRejections {
     fn is_due(&mut self, app: &str, reason: &str) -> bool {
-        self.0.retain(|(_, at)| at.elapsed() < PAUSE);
+        self.0.retain(|(_, at)| at.elapsed() < LOG_INTERVAL);
         let mut hasher = DefaultHasher::new();
         app.hash(&mut hasher);
         // Ignore digits: values such as timestamps differ between retries.
         reason.bytes().filter(|byte| !byte.is_ascii_digit()).for_each(|byte| hasher.write_u8(byte));
         let line = hasher.finish();
-        let is_due = self.0.len() < MAX_LINES && self.0.iter().all(|(known, _)| *known != line);
+        let is_due = self.0.len() < MAX_LINES && self.0.iter().all(|(logged, _)| *logged != line);
         if is_due {
             self.0.push((line, Instant::now()));
         }
@@ -51,22 +51,22 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn each_mistake_of_an_application_is_logged_once_in_ten_minutes() {
-        let mut recent = Recent(Vec::new());
+    async fn repeated_rejection_is_logged_once_per_interval() {
+        let mut recent = RecentRejections(Vec::new());
         assert!(recent.is_due("A", "invalid timestamp 17"));
         assert!(!recent.is_due("A", "invalid timestamp 18"));
         assert!(recent.is_due("A", "Missing hostname"));
         assert!(recent.is_due("B", "invalid timestamp 17"));
-        tokio::time::advance(PAUSE).await;
+        tokio::time::advance(LOG_INTERVAL).await;
         assert!(recent.is_due("A", "invalid timestamp 19"));
     }
 
     #[tokio::test(start_paused = true)]
-    async fn the_lines_are_bounded() {
-        let mut recent = Recent(Vec::new());
+    async fn log_lines_per_interval_are_bounded() {
+        let mut recent = RecentRejections(Vec::new());
         let lines = (0..3 * MAX_LINES).filter(|name| recent.is_due(&format!("A{name}"), "x")).count();
         assert_eq!(lines, MAX_LINES);
-        tokio::time::advance(PAUSE).await;
+        tokio::time::advance(LOG_INTERVAL).await;
         assert!(recent.is_due("B", "x"));
     }
 }

@@ -4,11 +4,11 @@ use axum::body::Body;
 use axum::http::{HeaderMap, StatusCode, header};
 use rs_registry_core::cluster::StorageFormat;
 use rs_registry_core::command::Command;
-use rs_registry_core::eureka::{Accepted, WireFormat, charset, decode_document_in};
+use rs_registry_core::eureka::{ValidatedInstance, WireFormat, charset, decode_document_with_charset};
 use rs_registry_core::registry::{LaneName, MAX_INSTANCE_BYTES, Origin};
 
 use crate::auth::audit::Requester;
-use crate::http::answer::{Answer, empty};
+use crate::http::answer::{HttpResponse, empty};
 use crate::http::error::HttpError;
 use crate::http::eureka::refusals;
 use crate::http::state::AppState;
@@ -23,15 +23,15 @@ pub async fn register(
     headers: &HeaderMap,
     format: WireFormat,
     body: Body,
-) -> Result<Answer, HttpError> {
-    let accepted = accepted(state, app, lane, headers, format, body).await;
-    let accepted = accepted.inspect_err(|error| refusals::log(requester, app, "", error))?;
-    state.misconfigurations.check(&accepted);
+) -> Result<HttpResponse, HttpError> {
+    let registration = parse_registration(state, app, lane, headers, format, body).await;
+    let registration = registration.inspect_err(|error| refusals::log(requester, app, "", error))?;
+    state.misconfigurations.check(&registration);
     let origin = request::origin(headers);
     let command = Command::Register {
-        key: accepted.key,
-        instance: accepted.instance.into(),
-        last_dirty_ms: accepted.last_dirty_ms.or_else(|| default_last_dirty_ms(state, origin)),
+        key: registration.key,
+        instance: registration.instance.into(),
+        last_dirty_ms: registration.last_dirty_ms.or_else(|| default_last_dirty_ms(state, origin)),
         origin,
     };
     state.write(requester, command).await?;
@@ -45,34 +45,39 @@ pub async fn register(
 /// regardless of its timestamp.
 fn default_last_dirty_ms(state: &AppState, origin: Origin) -> Option<i64> {
     let machine = &state.state_machine;
-    let always_wins = origin == Origin::Client && machine.format() >= StorageFormat::TRUSTS_CLIENTS;
+    let always_wins = origin == Origin::Client && machine.format() >= StorageFormat::AUTHORITATIVE_CLIENTS;
     let wall_ms = state.wall_clock.epoch_ms();
     (always_wins && machine.log_clock().ahead_of_ms(wall_ms).is_some()).then_some(wall_ms)
 }
 
-async fn accepted(
+async fn parse_registration(
     state: &AppState,
     app: &str,
     lane: Option<&LaneName>,
     headers: &HeaderMap,
     format: WireFormat,
     body: Body,
-) -> Result<Accepted, HttpError> {
-    let sent = request_body::read(state, headers, body).await?;
-    let content_type = request::joined(headers, &header::CONTENT_TYPE);
-    let document = decode_document_in(sent.format, content_type.as_deref().and_then(charset), &sent.bytes)
-        .map_err(|error| request_body::unreadable(headers, sent.format, error))?;
+) -> Result<ValidatedInstance, HttpError> {
+    let payload = request_body::read(state, headers, body).await?;
+    let content_type = request::joined_header(headers, &header::CONTENT_TYPE);
+    let document = decode_document_with_charset(
+        payload.format,
+        content_type.as_deref().and_then(charset),
+        &payload.bytes,
+    )
+    .map_err(|error| request_body::parse_error(headers, payload.format, error))?;
     let document = match lane {
         Some(lane) => document.in_lane(lane),
         None => document,
     };
-    let accepted =
-        document.into_registration(app).map_err(|refusal| HttpError::Refused { refusal, format })?;
-    if accepted.instance.stored_bytes() > MAX_INSTANCE_BYTES {
+    let registration = document
+        .into_registration(app)
+        .map_err(|rejection| HttpError::InvalidRegistration { rejection, format })?;
+    if registration.instance.stored_bytes() > MAX_INSTANCE_BYTES {
         return Err(HttpError::TooLarge);
     }
     if request::origin(headers) == Origin::Client {
-        ip_address::check(&accepted.instance.ip_addr, &state.config.refused_networks)?;
+        ip_address::check(&registration.instance.ip_addr, &state.config.refused_networks)?;
     }
-    Ok(accepted)
+    Ok(registration)
 }

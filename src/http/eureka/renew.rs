@@ -5,12 +5,12 @@ use axum::http::StatusCode;
 use axum::http::request::Parts;
 use rs_registry_core::command::Command;
 use rs_registry_core::eureka::{WireFormat, instance_document};
-use rs_registry_core::registry::{LaneName, Origin, Outcome, Status};
+use rs_registry_core::registry::{CommandOutcome, LaneName, Origin, Status};
 
 use crate::auth::audit::Requester;
-use crate::http::answer::{Answer, empty, text};
+use crate::http::answer::{HttpResponse, empty, text};
 use crate::http::error::HttpError;
-use crate::http::request::{self, AfterPause, InstancePath, Parameters};
+use crate::http::request::{self, AfterIdle, InstancePath, QueryParameters};
 use crate::http::state::AppState;
 
 pub async fn renew(
@@ -20,9 +20,9 @@ pub async fn renew(
     lane: Option<&LaneName>,
     head: &Parts,
     format: WireFormat,
-) -> Result<Answer, HttpError> {
+) -> Result<HttpResponse, HttpError> {
     let origin = request::origin(&head.headers);
-    let parameters = Parameters::new(head.uri.query());
+    let parameters = QueryParameters::new(head.uri.query());
     let overridden = match origin {
         Origin::Replication => {
             parameters.status("overriddenstatus")?.filter(|status| *status != Status::Unknown)
@@ -30,7 +30,7 @@ pub async fn renew(
         Origin::Client | Origin::Import => None,
     };
     // Eureka ignores this parameter, so an unknown status is not an error.
-    let reported = parameters.first("status").and_then(|word| Status::from_exact(&word));
+    let reported = parameters.first("status").and_then(|value| Status::from_exact(&value));
     let command = Command::Renew {
         key: instance.key()?,
         last_dirty_ms: parameters.last_dirty_ms()?,
@@ -39,23 +39,23 @@ pub async fn renew(
         origin,
     };
     #[cfg(feature = "planted-bugs")]
-    if crate::planted::denies(&command, &state.state_machine) {
+    if crate::planted::rejects_renewal_locally(&command, &state.state_machine) {
         return Ok(empty(StatusCode::NOT_FOUND));
     }
-    let deferrable = origin == Origin::Client && head.extensions.get::<AfterPause>().is_some();
+    let deferrable = origin == Origin::Client && head.extensions.get::<AfterIdle>().is_some();
     let outcome = if deferrable {
         state.write_deferrable(requester, command).await?
     } else {
         state.write(requester, command).await?
     };
     Ok(match outcome {
-        Outcome::Done => empty(StatusCode::OK),
-        Outcome::Conflict(Some(stored)) => {
+        CommandOutcome::Done => empty(StatusCode::OK),
+        CommandOutcome::Conflict(Some(stored)) => {
             let format = format.full();
-            let stored = lane.map_or_else(|| (*stored).clone(), |lane| lane.as_sent(&stored));
+            let stored = lane.map_or_else(|| (*stored).clone(), |lane| lane.original_registration(&stored));
             text(StatusCode::CONFLICT, format.media_type(), instance_document(format, &stored))
         }
-        Outcome::Conflict(None) => empty(StatusCode::CONFLICT),
+        CommandOutcome::Conflict(None) => empty(StatusCode::CONFLICT),
         _ => empty(StatusCode::NOT_FOUND),
     })
 }

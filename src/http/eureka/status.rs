@@ -7,14 +7,14 @@ use axum::http::StatusCode;
 use axum::http::request::Parts;
 use rs_registry_core::cluster::StorageFormat;
 use rs_registry_core::command::Command;
-use rs_registry_core::registry::Outcome;
+use rs_registry_core::registry::CommandOutcome;
 use rs_registry_support::input::parse_duration;
 use rs_registry_support::runtime::millis;
 
 use crate::auth::audit::Requester;
-use crate::http::answer::{Answer, empty};
+use crate::http::answer::{HttpResponse, empty};
 use crate::http::error::HttpError;
-use crate::http::request::{self, InstancePath, Parameters};
+use crate::http::request::{self, InstancePath, QueryParameters};
 use crate::http::state::AppState;
 use crate::http::watch::drain;
 
@@ -25,13 +25,13 @@ pub async fn set(
     requester: &Requester,
     instance: InstancePath<'_>,
     head: &Parts,
-) -> Result<Answer, HttpError> {
-    let parameters = Parameters::new(head.uri.query());
+) -> Result<HttpResponse, HttpError> {
+    let parameters = QueryParameters::new(head.uri.query());
     let (key, status) =
         (instance.key()?, parameters.status("value")?.ok_or(HttpError::BadParameter("value"))?);
-    let requester = requester.because(parameters.reason()?);
-    if drain::is_wanted(&parameters, status)? {
-        return drain::one(state, &requester, key, &parameters).await;
+    let requester = requester.with_reason(parameters.reason()?);
+    if drain::is_requested(&parameters, status)? {
+        return drain::drain_one(state, &requester, key, &parameters).await;
     }
     let (origin, last_dirty_ms) = (request::origin(&head.headers), parameters.last_dirty_ms()?);
     // A standard Eureka request has no `until`. It usually comes from the instance or its shutdown hook, not
@@ -58,21 +58,21 @@ pub async fn remove(
     requester: &Requester,
     instance: InstancePath<'_>,
     head: &Parts,
-) -> Result<Answer, HttpError> {
-    let parameters = Parameters::new(head.uri.query());
+) -> Result<HttpResponse, HttpError> {
+    let parameters = QueryParameters::new(head.uri.query());
     let command = Command::RemoveStatus {
         key: instance.key()?,
         status: parameters.status("value")?,
         last_dirty_ms: parameters.last_dirty_ms()?,
         origin: request::origin(&head.headers),
     };
-    write(state, &requester.because(parameters.reason()?), command).await
+    write(state, &requester.with_reason(parameters.reason()?), command).await
 }
 
-async fn write(state: &AppState, requester: &Requester, command: Command) -> Result<Answer, HttpError> {
+async fn write(state: &AppState, requester: &Requester, command: Command) -> Result<HttpResponse, HttpError> {
     Ok(match state.write(requester, command).await? {
-        Outcome::Done => empty(StatusCode::OK),
-        Outcome::TooManyOverrides => return Err(HttpError::TooManyOverrides),
+        CommandOutcome::Done => empty(StatusCode::OK),
+        CommandOutcome::TooManyOverrides => return Err(HttpError::TooManyOverrides),
         _ => empty(StatusCode::NOT_FOUND),
     })
 }

@@ -4,18 +4,18 @@ use axum::http::StatusCode;
 use rs_registry_core::eureka::WireFormat;
 use serde_json::json;
 
-use crate::http::answer::{Answer, json as json_answer, text};
+use crate::http::answer::{HttpResponse, json as json_answer, text};
 use crate::http::state::AppState;
 
-pub fn status(state: &AppState, format: WireFormat) -> Answer {
+pub fn status(state: &AppState, format: WireFormat) -> HttpResponse {
     let consensus = &state.consensus;
     let status = consensus.status();
-    let described = state.cluster.peers.descriptions();
+    let peer_descriptions = state.cluster.peers.descriptions();
     let replicas: Vec<String> = status
         .nodes
         .keys()
         .filter(|id| **id != consensus.node_id())
-        .filter_map(|id| described.get(id))
+        .filter_map(|id| peer_descriptions.get(id))
         .map(|peer| {
             format!("{}://{}{}/eureka/", state.scheme(), peer.http_addr, &*state.config.http_base_path)
         })

@@ -11,15 +11,15 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue, Request, StatusCode, header
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::auth::audit::Requester;
-use crate::auth::{Authenticator, Principal, RateLimiter, Refusal, Rights, Role, WriteRights};
+use crate::auth::{AuthError, AuthVersion, Authenticator, Principal, RateLimiter, Role, WriteAuthorizer};
 use crate::config::Config;
-use crate::http::answer::{Answer, ask_who, empty, text, with};
+use crate::http::answer::{HttpResponse, empty, text, unauthorized, with_header};
 use crate::http::route_table::EurekaAction;
-use crate::http::routing::{LeadsTo, Target};
-use crate::http::server::client_stream::Client;
+use crate::http::routing::{Destination, RouteMatch};
+use crate::http::server::client_stream::ConnectedClient;
 
 /// Shown when the user cancels the browser's login prompt.
-const WHO_ARE_YOU: &str = "<!doctype html><html lang=\"en\"><title>rs-registry</title>\
+const UNAUTHORIZED_PAGE: &str = "<!doctype html><html lang=\"en\"><title>rs-registry</title>\
  <h1>Authentication required</h1>\
  <p>This registry requires a username and password. Reload the page to sign in.</p>\
  <p>Ask the registry operator for credentials. Users are defined in <code>auth_file</code>.</p>";
@@ -47,47 +47,47 @@ impl AccessControl {
     /// Public routes need no permit.
     pub async fn admit<B>(
         &self,
-        target: &Target,
+        target: &RouteMatch,
         request: &mut Request<B>,
-        client: &Client,
-        write_rights: &WriteRights,
-    ) -> Result<Option<SemaphorePermit<'_>>, Answer> {
+        client: &ConnectedClient,
+        write_permissions: &WriteAuthorizer,
+    ) -> Result<Option<SemaphorePermit<'_>>, HttpResponse> {
         let from = client.from;
-        let Some(needed) = target.role() else {
+        let Some(required_role) = target.role() else {
             return Ok(None);
         };
         if let Some(Err(wait)) = self.rate_limiter.as_ref().map(|limiter| limiter.check(from.ip())) {
             return Err(retry_after(StatusCode::TOO_MANY_REQUESTS, wait));
         }
-        if needed > Role::Read && is_of_another_site(request.headers()) {
+        if required_role > Role::Read && is_cross_site(request.headers()) {
             return Err(empty(StatusCode::FORBIDDEN));
         }
         let Ok(permit) = self.in_flight.try_acquire() else {
             return Err(retry_after(StatusCode::SERVICE_UNAVAILABLE, Duration::ZERO));
         };
-        if target.follows()
+        if target.is_watch()
             && let Some(authenticator) = &self.authenticator
         {
-            request.extensions_mut().insert(authenticator.rights());
+            request.extensions_mut().insert(authenticator.auth_version());
         }
         let principal = self
             .authenticate(request.headers(), from)
             .await
-            .map_err(|refusal| refused(&refusal, request.headers()))?;
-        if let Some(principal) = principal.as_ref().filter(|principal| principal.role < needed) {
+            .map_err(|rejection| rejection_response(&rejection, request.headers()))?;
+        if let Some(principal) = principal.as_ref().filter(|principal| principal.role < required_role) {
             let path = request.uri().path();
             let names = target.names(path).ok().filter(|_| target.application(path).is_some());
             let application = names.map(|[application, _]| application.to_uppercase()).unwrap_or_default();
-            let forbidden = write_rights.refuse_role(principal, from.ip(), needed, application);
+            let forbidden = write_permissions.deny_for_role(principal, from.ip(), required_role, application);
             // Clients parse the body of any renewal response as an instance.
-            let is_renewal = target.leads_to == LeadsTo::Eureka(EurekaAction::Renew);
+            let is_renewal = target.destination == Destination::Eureka(EurekaAction::Renew);
             return Err(if is_renewal {
                 empty(StatusCode::FORBIDDEN)
             } else {
                 text(StatusCode::FORBIDDEN, "text/plain", forbidden.to_string())
             });
         }
-        if target.names_requester() {
+        if target.needs_requester() {
             let connection = client.connection.clone();
             request.extensions_mut().insert(Requester {
                 principal,
@@ -105,15 +105,15 @@ impl AccessControl {
         &self,
         headers: &HeaderMap,
         from: SocketAddr,
-    ) -> Result<Option<Rights>, Refusal> {
+    ) -> Result<Option<AuthVersion>, AuthError> {
         if let Some(Err(wait)) = self.rate_limiter.as_ref().map(|limiter| limiter.check(from.ip())) {
-            return Err(Refusal::TooManyGuesses(wait));
+            return Err(AuthError::RateLimited(wait));
         }
         // Subscribe before verifying credentials so that no later change is missed.
-        let rights = self.authenticator.as_ref().map(Authenticator::rights);
+        let permissions = self.authenticator.as_ref().map(Authenticator::auth_version);
         // Every role has read access.
         self.authenticate(headers, from).await?;
-        Ok(rights)
+        Ok(permissions)
     }
 
     /// Reacquires an in-flight permit after a long poll. Waits instead of failing if the limit is reached.
@@ -125,7 +125,7 @@ impl AccessControl {
         &self,
         headers: &HeaderMap,
         from: SocketAddr,
-    ) -> Result<Option<Arc<Principal>>, Refusal> {
+    ) -> Result<Option<Arc<Principal>>, AuthError> {
         let Some(authenticator) = &self.authenticator else {
             return Ok(None);
         };
@@ -136,7 +136,7 @@ impl AccessControl {
 
 /// Detects cross-site browser requests (CSRF): browsers attach cached credentials to them too. Eureka
 /// clients send neither header.
-fn is_of_another_site(headers: &HeaderMap) -> bool {
+fn is_cross_site(headers: &HeaderMap) -> bool {
     if let Some(site) = headers.get(SEC_FETCH_SITE) {
         return !matches!(site.as_bytes(), b"same-origin" | b"none");
     }
@@ -149,18 +149,18 @@ fn is_of_another_site(headers: &HeaderMap) -> bool {
     from.is_none() || from != to
 }
 
-fn refused(refusal: &Refusal, headers: &HeaderMap) -> Answer {
-    match refusal {
-        Refusal::Unknown => ask_who(headers, WHO_ARE_YOU),
-        Refusal::Busy => retry_after(StatusCode::SERVICE_UNAVAILABLE, Duration::ZERO),
-        Refusal::TooManyGuesses(wait) => retry_after(StatusCode::TOO_MANY_REQUESTS, *wait),
+fn rejection_response(rejection: &AuthError, headers: &HeaderMap) -> HttpResponse {
+    match rejection {
+        AuthError::InvalidCredentials => unauthorized(headers, UNAUTHORIZED_PAGE),
+        AuthError::Busy => retry_after(StatusCode::SERVICE_UNAVAILABLE, Duration::ZERO),
+        AuthError::RateLimited(wait) => retry_after(StatusCode::TOO_MANY_REQUESTS, *wait),
     }
 }
 
 /// Rounds `wait` up to whole seconds, with a minimum of one.
-fn retry_after(status: StatusCode, wait: Duration) -> Answer {
+fn retry_after(status: StatusCode, wait: Duration) -> HttpResponse {
     let seconds = wait.as_secs() + u64::from(wait.subsec_nanos() > 0);
-    with(empty(status), header::RETRY_AFTER, HeaderValue::from(seconds.max(1)))
+    with_header(empty(status), header::RETRY_AFTER, HeaderValue::from(seconds.max(1)))
 }
 
 #[cfg(test)]
@@ -168,16 +168,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn requests_from_pages_of_other_sites_are_recognized() {
-        let is_refused = |sent: &[(&'static str, &'static str)]| {
-            let headers = sent
+    fn detects_cross_site_requests() {
+        let is_rejected = |request_headers: &[(&'static str, &'static str)]| {
+            let headers = request_headers
                 .iter()
                 .map(|(name, value)| (HeaderName::from_static(name), HeaderValue::from_static(value)));
-            is_of_another_site(
-                &headers.chain([(header::HOST, HeaderValue::from_static("n1:8761"))]).collect(),
-            )
+            is_cross_site(&headers.chain([(header::HOST, HeaderValue::from_static("n1:8761"))]).collect())
         };
-        for (sent, refused) in [
+        for (request_headers, expected) in [
             (&[][..], false),
             (&[("sec-fetch-site", "same-origin")], false),
             (&[("sec-fetch-site", "none")], false),
@@ -191,12 +189,12 @@ mod tests {
             (&[("origin", "null")], true),
             (&[("origin", "http://")], true),
         ] {
-            assert_eq!(is_refused(sent), refused, "{sent:?}");
+            assert_eq!(is_rejected(request_headers), expected, "{request_headers:?}");
         }
     }
 
     #[test]
-    fn a_wait_is_rounded_up_to_whole_seconds() {
+    fn retry_after_rounds_up_to_whole_seconds() {
         let seconds =
             |wait| retry_after(StatusCode::TOO_MANY_REQUESTS, wait).headers()[header::RETRY_AFTER].clone();
         assert_eq!(seconds(Duration::ZERO), "1");

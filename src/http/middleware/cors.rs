@@ -2,8 +2,8 @@
 
 use axum::http::{HeaderMap, HeaderValue, Method, Request, StatusCode, header};
 
-use crate::config::{List, Origin};
-use crate::http::answer::{Answer, empty, with};
+use crate::config::{CommaList, CorsOrigin};
+use crate::http::answer::{HttpResponse, empty, with_header};
 
 const READ_METHODS: HeaderValue = HeaderValue::from_static("GET, HEAD");
 const EXPOSED_HEADERS: HeaderValue = HeaderValue::from_static(
@@ -13,63 +13,67 @@ const EXPOSED_HEADERS: HeaderValue = HeaderValue::from_static(
 const MAX_AGE: HeaderValue = HeaderValue::from_static("3600");
 
 pub struct Cors {
-    origins: List<Origin>,
+    origins: CommaList<CorsOrigin>,
 }
 
 /// An origin that is allowed to read the response.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Reader {
+pub struct AllowedOrigin {
     origin: HeaderValue,
     /// Whether the browser may send cached credentials.
     with_credentials: bool,
 }
 
 impl Cors {
-    pub fn new(origins: List<Origin>) -> Self {
+    pub fn new(origins: CommaList<CorsOrigin>) -> Self {
         Self { origins }
     }
 
     /// Returns the request's origin if it is allowed.
-    pub fn reader(&self, headers: &HeaderMap) -> Option<Reader> {
+    pub fn allowed_origin(&self, headers: &HeaderMap) -> Option<AllowedOrigin> {
         let origin = headers.get(header::ORIGIN).filter(|_| !self.origins.is_empty())?;
-        let is_this =
-            |named: &Origin| matches!(named, Origin::Of(name) if name.as_bytes() == origin.as_bytes());
-        if self.origins.iter().any(is_this) {
-            return Some(Reader { origin: origin.clone(), with_credentials: true });
+        let matches_origin = |configured: &CorsOrigin| matches!(configured, CorsOrigin::Exact(name) if name.as_bytes() == origin.as_bytes());
+        if self.origins.iter().any(matches_origin) {
+            return Some(AllowedOrigin { origin: origin.clone(), with_credentials: true });
         }
-        let any = Reader { origin: HeaderValue::from_static("*"), with_credentials: false };
-        self.origins.contains(&Origin::Any).then_some(any)
+        let any = AllowedOrigin { origin: HeaderValue::from_static("*"), with_credentials: false };
+        self.origins.contains(&CorsOrigin::Any).then_some(any)
     }
 
     /// Responds to a preflight request. Browsers send these without credentials.
-    pub fn preflight<B>(&self, request: &Request<B>) -> Option<Answer> {
+    pub fn preflight<B>(&self, request: &Request<B>) -> Option<HttpResponse> {
         let headers = request.headers();
         let is_preflight = request.method() == Method::OPTIONS
             && headers.contains_key(header::ACCESS_CONTROL_REQUEST_METHOD);
-        let reader = if is_preflight { self.reader(headers)? } else { return None };
-        let answer = with(empty(StatusCode::NO_CONTENT), header::ACCESS_CONTROL_ALLOW_METHODS, READ_METHODS);
-        let answer = with(answer, header::ACCESS_CONTROL_MAX_AGE, MAX_AGE);
-        let answer = match headers.get(header::ACCESS_CONTROL_REQUEST_HEADERS) {
-            Some(wanted) => with(answer, header::ACCESS_CONTROL_ALLOW_HEADERS, wanted.clone()),
-            None => answer,
+        let allowed_origin = if is_preflight { self.allowed_origin(headers)? } else { return None };
+        let response =
+            with_header(empty(StatusCode::NO_CONTENT), header::ACCESS_CONTROL_ALLOW_METHODS, READ_METHODS);
+        let response = with_header(response, header::ACCESS_CONTROL_MAX_AGE, MAX_AGE);
+        let response = match headers.get(header::ACCESS_CONTROL_REQUEST_HEADERS) {
+            Some(requested) => with_header(response, header::ACCESS_CONTROL_ALLOW_HEADERS, requested.clone()),
+            None => response,
         };
-        Some(self.readable(answer, Some(reader)))
+        Some(self.add_headers(response, Some(allowed_origin)))
     }
 
     /// Adds the CORS response headers.
-    pub fn readable(&self, mut answer: Answer, reader: Option<Reader>) -> Answer {
-        let headers = answer.headers_mut();
-        if self.origins.iter().any(|origin| *origin != Origin::Any) {
+    pub fn add_headers(
+        &self,
+        mut response: HttpResponse,
+        allowed_origin: Option<AllowedOrigin>,
+    ) -> HttpResponse {
+        let headers = response.headers_mut();
+        if self.origins.iter().any(|origin| *origin != CorsOrigin::Any) {
             headers.append(header::VARY, HeaderValue::from_static("Origin"));
         }
-        if let Some(Reader { origin, with_credentials }) = reader {
+        if let Some(AllowedOrigin { origin, with_credentials }) = allowed_origin {
             headers.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin);
             headers.insert(header::ACCESS_CONTROL_EXPOSE_HEADERS, EXPOSED_HEADERS);
             if with_credentials {
                 headers.insert(header::ACCESS_CONTROL_ALLOW_CREDENTIALS, HeaderValue::from_static("true"));
             }
         }
-        answer
+        response
     }
 }
 
@@ -88,12 +92,12 @@ mod tests {
         headers.iter().fold(request, |request, (name, value)| request.header(*name, *value)).body(()).unwrap()
     }
 
-    fn value<'a>(answer: &'a Answer, name: &str) -> Option<&'a str> {
-        answer.headers().get(name).map(|value| value.to_str().unwrap())
+    fn value<'a>(response: &'a HttpResponse, name: &str) -> Option<&'a str> {
+        response.headers().get(name).map(|value| value.to_str().unwrap())
     }
 
     #[test]
-    fn only_named_origins_may_send_passwords() {
+    fn only_listed_origins_may_send_credentials() {
         for (origins, from, allowed, with_credentials, vary) in [
             ("", PORTAL, None, None, None),
             (PORTAL, PORTAL, Some(PORTAL), Some("true"), Some("Origin")),
@@ -104,30 +108,31 @@ mod tests {
             ("https://portal.example,*", "https://other.example", Some("*"), None, Some("Origin")),
         ] {
             let (cors, request) = (cors(origins), request(Method::GET, &[("origin", from)]));
-            let answer = cors.readable(empty(StatusCode::OK), cors.reader(request.headers()));
-            let seen = ["access-control-allow-origin", "access-control-allow-credentials", "vary"];
-            let seen = seen.map(|name| value(&answer, name));
-            assert_eq!(seen, [allowed, with_credentials, vary], "{from} with cors_origins {origins:?}");
+            let response = cors.add_headers(empty(StatusCode::OK), cors.allowed_origin(request.headers()));
+            let actual = ["access-control-allow-origin", "access-control-allow-credentials", "vary"];
+            let actual = actual.map(|name| value(&response, name));
+            assert_eq!(actual, [allowed, with_credentials, vary], "{from} with cors_origins {origins:?}");
         }
     }
 
     #[test]
-    fn preflight_requests_allow_reading() {
-        let asking = [
+    fn preflight_allows_read_methods() {
+        let preflight_headers = [
             ("origin", PORTAL),
             ("access-control-request-method", "GET"),
             ("access-control-request-headers", "authorization,x-eureka-accept"),
         ];
-        let answer = cors(PORTAL).preflight(&request(Method::OPTIONS, &asking)).expect("preflight");
-        assert_eq!(value(&answer, "access-control-allow-origin"), Some(PORTAL));
-        assert_eq!(value(&answer, "access-control-allow-methods"), Some("GET, HEAD"));
-        assert_eq!(value(&answer, "access-control-allow-headers"), Some("authorization,x-eureka-accept"));
+        let response =
+            cors(PORTAL).preflight(&request(Method::OPTIONS, &preflight_headers)).expect("preflight");
+        assert_eq!(value(&response, "access-control-allow-origin"), Some(PORTAL));
+        assert_eq!(value(&response, "access-control-allow-methods"), Some("GET, HEAD"));
+        assert_eq!(value(&response, "access-control-allow-headers"), Some("authorization,x-eureka-accept"));
         for (origins, method, headers) in [
-            ("", Method::OPTIONS, &asking[..]),
-            ("https://other.example", Method::OPTIONS, &asking[..]),
-            (PORTAL, Method::GET, &asking[..]),
-            (PORTAL, Method::OPTIONS, &asking[..1]),
-            (PORTAL, Method::OPTIONS, &asking[1..]),
+            ("", Method::OPTIONS, &preflight_headers[..]),
+            ("https://other.example", Method::OPTIONS, &preflight_headers[..]),
+            (PORTAL, Method::GET, &preflight_headers[..]),
+            (PORTAL, Method::OPTIONS, &preflight_headers[..1]),
+            (PORTAL, Method::OPTIONS, &preflight_headers[1..]),
         ] {
             let request = request(method, headers);
             assert!(cors(origins).preflight(&request).is_none(), "{request:?}, cors_origins {origins:?}");

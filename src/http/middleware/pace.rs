@@ -7,32 +7,36 @@ use std::time::{Duration, Instant};
 use hyper::Request;
 use hyper::service::Service;
 
-use crate::http::request::AfterPause;
+use crate::http::request::AfterIdle;
 
 /// Equal to the maximum batching delay, so a delayed client keeps at least half of its request rate.
-const PAUSE: Duration = Duration::from_millis(100);
+const IDLE_THRESHOLD: Duration = Duration::from_millis(100);
 
-/// Per-connection service that marks requests with [`AfterPause`].
-pub struct Paced<S> {
+/// Per-connection service that marks requests with [`AfterIdle`].
+pub struct IdleMarker<S> {
     service: S,
-    last: Cell<Option<Instant>>,
+    last_request: Cell<Option<Instant>>,
 }
 
-impl<S> Paced<S> {
+impl<S> IdleMarker<S> {
     pub fn new(service: S) -> Self {
-        Self { service, last: Cell::new(None) }
+        Self { service, last_request: Cell::new(None) }
     }
 }
 
-impl<S: Service<Request<B>>, B> Service<Request<B>> for Paced<S> {
+impl<S: Service<Request<B>>, B> Service<Request<B>> for IdleMarker<S> {
     type Response = S::Response;
     type Error = S::Error;
     type Future = S::Future;
 
     fn call(&self, mut request: Request<B>) -> S::Future {
         let now = Instant::now();
-        if self.last.replace(Some(now)).is_some_and(|last| now.duration_since(last) >= PAUSE) {
-            request.extensions_mut().insert(AfterPause);
+        if self
+            .last_request
+            .replace(Some(now))
+            .is_some_and(|last_request| now.duration_since(last_request) >= IDLE_THRESHOLD)
+        {
+            request.extensions_mut().insert(AfterIdle);
         }
         self.service.call(request)
     }
@@ -53,17 +57,17 @@ mod tests {
         type Future = Ready<Result<bool, Infallible>>;
 
         fn call(&self, request: Request<()>) -> Self::Future {
-            ready(Ok(request.extensions().get::<AfterPause>().is_some()))
+            ready(Ok(request.extensions().get::<AfterIdle>().is_some()))
         }
     }
 
     #[tokio::test]
-    async fn requests_are_marked_that_come_after_a_pause() {
-        let paced = Paced::new(IsMarked);
-        let is_marked = || paced.call(Request::new(()));
+    async fn marks_requests_after_idle_period() {
+        let marker = IdleMarker::new(IsMarked);
+        let is_marked = || marker.call(Request::new(()));
         assert!(!is_marked().await.unwrap(), "the first request is never marked");
         assert!(!is_marked().await.unwrap());
-        paced.last.set(Instant::now().checked_sub(PAUSE));
+        marker.last_request.set(Instant::now().checked_sub(IDLE_THRESHOLD));
         assert!(is_marked().await.unwrap());
         assert!(!is_marked().await.unwrap());
     }

@@ -8,27 +8,27 @@ use hyper::service::Service;
 use hyper::{Method, Request, Uri};
 
 use crate::config::BasePath;
-use crate::http::routing::{LeadsTo, Target, is_eureka};
+use crate::http::routing::{Destination, RouteMatch, is_eureka};
 
 /// Per-connection service that rewrites request paths.
-pub struct PlainPaths<S> {
+pub struct NormalizePath<S> {
     service: S,
     base: BasePath,
 }
 
-impl<S> PlainPaths<S> {
+impl<S> NormalizePath<S> {
     pub fn new(service: S, base: BasePath) -> Self {
         Self { service, base }
     }
 }
 
-impl<S: Service<Request<B>>, B> Service<Request<B>> for PlainPaths<S> {
+impl<S: Service<Request<B>>, B> Service<Request<B>> for NormalizePath<S> {
     type Response = S::Response;
     type Error = S::Error;
     type Future = S::Future;
 
     fn call(&self, mut request: Request<B>) -> S::Future {
-        let path = plain(request.method(), request.uri().path(), &self.base);
+        let path = normalize(request.method(), request.uri().path(), &self.base);
         if let Some(changed) = path.and_then(|path| with_path(request.uri(), &path)) {
             *request.uri_mut() = changed;
         }
@@ -37,42 +37,42 @@ impl<S: Service<Request<B>>, B> Service<Request<B>> for PlainPaths<S> {
 }
 
 /// Returns `None` if the path is already normalized.
-fn plain<'a>(method: &Method, path: &'a str, base: &str) -> Option<Cow<'a, str>> {
-    let below = if base.is_empty() { path } else { below(method, path, base) };
-    let plain = match below {
+fn normalize<'a>(method: &Method, path: &'a str, base: &str) -> Option<Cow<'a, str>> {
+    let stripped = if base.is_empty() { path } else { strip_base(method, path, base) };
+    let normalized = match stripped {
         // The asterisk form addresses the whole server (RFC 9110, 9.3.7).
         "*" => "/".into(),
-        of_eureka if is_eureka(of_eureka) => of_eureka.into(),
+        eureka_path if is_eureka(eureka_path) => eureka_path.into(),
         other => without_empty_segments(other),
     };
-    (plain != path).then_some(plain)
+    (normalized != path).then_some(normalized)
 }
 
 /// Strips the base path, if present.
-fn below<'a>(method: &Method, path: &'a str, base: &str) -> &'a str {
-    let doubled = path.bytes().take_while(|byte| *byte == b'/').count().saturating_sub(1);
-    let path = &path[doubled..];
+fn strip_base<'a>(method: &Method, path: &'a str, base: &str) -> &'a str {
+    let extra_slashes = path.bytes().take_while(|byte| *byte == b'/').count().saturating_sub(1);
+    let path = &path[extra_slashes..];
     match path.strip_prefix(base) {
         // Other methods are redirected to the path with a trailing slash, so that relative links resolve.
         Some("") if method == Method::OPTIONS => "/",
-        Some(rest) if rest.starts_with('/') && !is_route_of_eureka(method, path) => rest,
+        Some(rest) if rest.starts_with('/') && !is_eureka_route(method, path) => rest,
         _ => path,
     }
 }
 
 /// With `/eureka` as the base path, Eureka routes are served both with and without that extra prefix.
-fn is_route_of_eureka(method: &Method, path: &str) -> bool {
-    is_eureka(path) && Target::new(method, path).leads_to != LeadsTo::Nothing
+fn is_eureka_route(method: &Method, path: &str) -> bool {
+    is_eureka(path) && RouteMatch::new(method, path).destination != Destination::NotFound
 }
 
 fn without_empty_segments(path: &str) -> Cow<'_, str> {
-    let is_tidy = path.len() <= 1 || !(path.ends_with('/') || path.contains("//"));
-    if is_tidy {
+    let is_clean = path.len() <= 1 || !(path.ends_with('/') || path.contains("//"));
+    if is_clean {
         return path.into();
     }
     let segments = path.split('/').filter(|segment| !segment.is_empty());
-    let tidy = segments.fold(String::with_capacity(path.len()), |tidy, segment| tidy + "/" + segment);
-    if tidy.is_empty() { "/".into() } else { tidy.into() }
+    let clean = segments.fold(String::with_capacity(path.len()), |clean, segment| clean + "/" + segment);
+    if clean.is_empty() { "/".into() } else { clean.into() }
 }
 
 fn with_path(uri: &Uri, path: &str) -> Option<Uri> {
@@ -90,15 +90,15 @@ mod tests {
     use super::*;
 
     #[track_caller]
-    fn assert_plain(base: &str, path: &str, wanted: &str) {
+    fn assert_normalized(base: &str, path: &str, expected: &str) {
         let uri: Uri = path.parse().expect("valid path");
-        let changed = plain(&Method::GET, uri.path(), base).and_then(|path| with_path(&uri, &path));
-        assert_eq!(changed.unwrap_or(uri), *wanted, "{path} with base path {base:?}");
+        let changed = normalize(&Method::GET, uri.path(), base).and_then(|path| with_path(&uri, &path));
+        assert_eq!(changed.unwrap_or(uri), *expected, "{path} with base path {base:?}");
     }
 
     #[test]
-    fn slashes_too_many_are_left_out() {
-        for (path, wanted) in [
+    fn extra_slashes_are_removed() {
+        for (path, expected) in [
             ("/", "/"),
             ("/readyz", "/readyz"),
             ("/readyz/", "/readyz"),
@@ -109,13 +109,13 @@ mod tests {
             ("/eureka/apps/", "/eureka/apps/"),
             ("/eureka/apps//A/i%2F/", "/eureka/apps//A/i%2F/"),
         ] {
-            assert_plain("", path, wanted);
+            assert_normalized("", path, expected);
         }
     }
 
     #[test]
-    fn everything_is_also_below_the_base_path() {
-        for (path, wanted) in [
+    fn base_path_is_optional() {
+        for (path, expected) in [
             ("/registry/", "/"),
             ("/registry", "/registry"),
             ("/registry/readyz/", "/readyz"),
@@ -128,20 +128,20 @@ mod tests {
             ("/registry//", "/"),
             ("/registry/registry/readyz", "/registry/readyz"),
         ] {
-            assert_plain("/registry", path, wanted);
+            assert_normalized("/registry", path, expected);
         }
     }
 
     #[test]
-    fn a_base_path_of_eurekas_name_hides_nothing() {
-        for (path, wanted) in [
+    fn eureka_base_path_does_not_shadow_eureka_routes() {
+        for (path, expected) in [
             ("/eureka/apps/A", "/eureka/apps/A"),
             ("/eureka/eureka/apps/A", "/eureka/apps/A"),
             ("/eureka/v2/apps", "/eureka/v2/apps"),
             ("/eureka/dashboard/page.js", "/dashboard/page.js"),
             ("/eureka/", "/"),
         ] {
-            assert_plain("/eureka", path, wanted);
+            assert_normalized("/eureka", path, expected);
         }
     }
 }

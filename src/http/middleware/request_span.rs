@@ -5,43 +5,43 @@ use std::time::Duration;
 
 use hyper::header::{HeaderMap, HeaderName};
 use hyper::{Method, Request, StatusCode};
-use rs_registry_support::trace::{AttributeValue, Parent, Span, Traces};
+use rs_registry_support::trace::{AttributeValue, Span, TraceParent, Traces};
 
-use crate::http::routing::Target;
+use crate::http::routing::RouteMatch;
 
 const TRACEPARENT: HeaderName = HeaderName::from_static("traceparent");
 /// Longer application names are truncated.
-const MOST_CHARS: usize = 128;
+const MAX_NAME_CHARS: usize = 128;
 
-pub fn begin<B>(traces: &Traces, target: &Target, request: &Request<B>) -> Option<Span> {
+pub fn begin<B>(traces: &Traces, target: &RouteMatch, request: &Request<B>) -> Option<Span> {
     let mut span = traces.request(target.label.as_str(), || parent(request.headers()))?;
-    span.set("http.request.method", AttributeValue::Text(method(request.method())));
-    span.set("rs_registry.route", AttributeValue::Text(target.label.as_str()));
+    span.set_attribute("http.request.method", AttributeValue::Text(method(request.method())));
+    span.set_attribute("rs_registry.route", AttributeValue::Text(target.label.as_str()));
     if let Some(application) = target.application(request.uri().path()) {
-        let name = application.chars().take(MOST_CHARS).collect();
-        span.set("rs_registry.application", AttributeValue::Owned(name));
+        let name = application.chars().take(MAX_NAME_CHARS).collect();
+        span.set_attribute("rs_registry.application", AttributeValue::Owned(name));
     }
     Some(span)
 }
 
 /// `held` is the time that the request spent long polling.
 pub fn end(mut span: Span, status: StatusCode, held: Duration) {
-    span.set("http.response.status_code", AttributeValue::Number(status.as_u16().into()));
+    span.set_attribute("http.response.status_code", AttributeValue::Number(status.as_u16().into()));
     if let Some(held_ms) = u64::try_from(held.as_millis()).ok().filter(|held_ms| *held_ms > 0) {
-        span.set("rs_registry.held_ms", AttributeValue::Number(held_ms));
+        span.set_attribute("rs_registry.held_ms", AttributeValue::Number(held_ms));
     }
     if status.is_server_error() {
         span.fail("server_error");
     }
 }
 
-fn parent(headers: &HeaderMap) -> Parent {
+fn parent(headers: &HeaderMap) -> TraceParent {
     let text = headers.get(TRACEPARENT).and_then(|value| value.to_str().ok());
-    text.map_or(Parent::None, Parent::parse)
+    text.map_or(TraceParent::None, TraceParent::parse)
 }
 
 /// Maps unknown methods to `_OTHER`, per the OpenTelemetry semantic conventions.
 fn method(method: &Method) -> &'static str {
-    const KNOWN: [&str; 6] = ["GET", "HEAD", "PUT", "POST", "DELETE", "OPTIONS"];
-    KNOWN.into_iter().find(|known| *known == method.as_str()).unwrap_or("_OTHER")
+    const KNOWN_METHODS: [&str; 6] = ["GET", "HEAD", "PUT", "POST", "DELETE", "OPTIONS"];
+    KNOWN_METHODS.into_iter().find(|known| *known == method.as_str()).unwrap_or("_OTHER")
 }

@@ -9,16 +9,16 @@ use serde_json::{Value, json};
 use crate::auth::audit::Requester;
 use crate::auth::{Principal, Role};
 use crate::http::HttpService;
-use crate::http::route_table::{Access, EUREKA, PAGES, Verb};
-use crate::node::leading_node;
+use crate::http::route_table::{EUREKA_ROUTES, NODE_ROUTES, RouteAccess, Verb};
+use crate::node::single_node_leader;
 
 /// How a route treats a user without write permission for the application.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Rule {
-    Refuses,
+enum AuthorizationRule {
+    Denies,
     /// Extends the lease and ignores the rest of the request.
-    Renews,
-    RefusesItems,
+    RenewsOnly,
+    DeniesItems,
     /// Requires the admin role, which is not scoped to applications.
     NeedsAdmin,
     WritesNothing,
@@ -27,28 +27,28 @@ enum Rule {
 }
 
 /// Every route that requires more than the read role.
-const RULES: [(&str, Rule); 21] = [
-    ("POST /eureka/apps/{app}", Rule::Refuses),
-    ("PUT /eureka/apps/{app}/{id}", Rule::Renews),
-    ("PUT /eureka/apps/{app}/{id}/metadata", Rule::Refuses),
-    ("PUT /eureka/apps/{app}/{id}/status", Rule::Refuses),
-    ("DELETE /eureka/apps/{app}/{id}/status", Rule::Refuses),
-    ("POST /api/drains", Rule::Refuses),
-    ("DELETE /api/applications/{app}/gone", Rule::Refuses),
-    ("POST /api/troubles", Rule::NeedsAlert),
-    ("POST /api/alerts/acknowledge", Rule::NeedsAlert),
-    ("POST /api/alerts/unacknowledge", Rule::NeedsAlert),
-    ("POST /api/alerts/silence", Rule::NeedsAlert),
-    ("POST /api/alerts/unsilence", Rule::NeedsAlert),
-    ("DELETE /eureka/apps/{app}/{id}", Rule::Refuses),
-    ("POST /eureka/peerreplication/batch", Rule::RefusesItems),
-    ("PUT /eureka/asg/{name}/status", Rule::WritesNothing),
-    ("POST /api/cluster/members", Rule::NeedsAdmin),
-    ("DELETE /api/cluster/members/{id}", Rule::NeedsAdmin),
-    ("POST /api/cluster/members/{id}/promote", Rule::NeedsAdmin),
-    ("POST /api/cluster/members/{id}/address", Rule::NeedsAdmin),
-    ("POST /api/cluster/transfer-leader", Rule::NeedsAdmin),
-    ("GET /api/backup", Rule::NeedsAdmin),
+const RULES: [(&str, AuthorizationRule); 21] = [
+    ("POST /eureka/apps/{app}", AuthorizationRule::Denies),
+    ("PUT /eureka/apps/{app}/{id}", AuthorizationRule::RenewsOnly),
+    ("PUT /eureka/apps/{app}/{id}/metadata", AuthorizationRule::Denies),
+    ("PUT /eureka/apps/{app}/{id}/status", AuthorizationRule::Denies),
+    ("DELETE /eureka/apps/{app}/{id}/status", AuthorizationRule::Denies),
+    ("POST /api/drains", AuthorizationRule::Denies),
+    ("DELETE /api/applications/{app}/gone", AuthorizationRule::Denies),
+    ("POST /api/troubles", AuthorizationRule::NeedsAlert),
+    ("POST /api/alerts/acknowledge", AuthorizationRule::NeedsAlert),
+    ("POST /api/alerts/unacknowledge", AuthorizationRule::NeedsAlert),
+    ("POST /api/alerts/silence", AuthorizationRule::NeedsAlert),
+    ("POST /api/alerts/unsilence", AuthorizationRule::NeedsAlert),
+    ("DELETE /eureka/apps/{app}/{id}", AuthorizationRule::Denies),
+    ("POST /eureka/peerreplication/batch", AuthorizationRule::DeniesItems),
+    ("PUT /eureka/asg/{name}/status", AuthorizationRule::WritesNothing),
+    ("POST /api/cluster/members", AuthorizationRule::NeedsAdmin),
+    ("DELETE /api/cluster/members/{id}", AuthorizationRule::NeedsAdmin),
+    ("POST /api/cluster/members/{id}/promote", AuthorizationRule::NeedsAdmin),
+    ("POST /api/cluster/members/{id}/address", AuthorizationRule::NeedsAdmin),
+    ("POST /api/cluster/transfer-leader", AuthorizationRule::NeedsAdmin),
+    ("GET /api/backup", AuthorizationRule::NeedsAdmin),
 ];
 
 /// Application names as spelled in a URL, and whether the test user may write them.
@@ -65,24 +65,26 @@ const NAMES: [(&str, bool); 9] = [
 ];
 
 fn user() -> Principal {
-    Principal::limited("orders-team", &["ORDERS", "ORDERS-*"])
+    Principal::scoped("orders-team", &["ORDERS", "ORDERS-*"])
 }
 
-fn unlimited() -> Principal {
-    Principal::of_user("apps", Role::Write)
+fn unrestricted_user() -> Principal {
+    Principal::for_user("apps", Role::Write)
 }
 
 async fn send(
     service: &HttpService,
-    who: Principal,
+    principal: Principal,
     (method, path, body): (Method, String, Value),
 ) -> (StatusCode, Bytes) {
     let body = if body.is_null() { Body::empty() } else { Body::from(body.to_string()) };
     let request =
         Request::builder().method(method).uri(path).header(header::CONTENT_TYPE, "application/json");
     let mut request = request.body(body).expect("valid request");
-    request.extensions_mut().insert(Requester { principal: Some(Arc::new(who)), ..Requester::default() });
-    let (head, body) = service.answer(request).await.into_parts();
+    request
+        .extensions_mut()
+        .insert(Requester { principal: Some(Arc::new(principal)), ..Requester::default() });
+    let (head, body) = service.handle(request).await.into_parts();
     (head.status, body.collect().await.expect("complete body").to_bytes())
 }
 
@@ -95,9 +97,9 @@ fn instance(app: &str, vip: &str, secure_vip: &str) -> Value {
 }
 
 /// Builds a request to `route` for an application name as spelled in a URL.
-fn request(route: &str, spelled: &str) -> (Method, String, Value) {
+fn request(route: &str, raw_name: &str) -> (Method, String, Value) {
     let (method, path) = route.split_once(' ').expect("route has a method and a path");
-    let plain = spelled.split(';').next().unwrap_or_default();
+    let plain = raw_name.split(';').next().unwrap_or_default();
     let app = percent_encoding::percent_decode_str(plain).decode_utf8().expect("UTF-8").into_owned();
     let (query, body) = match route {
         "POST /eureka/apps/{app}" => ("", instance(&app, "", "")),
@@ -111,63 +113,73 @@ fn request(route: &str, spelled: &str) -> (Method, String, Value) {
         "PUT /eureka/asg/{name}/status" => ("?value=DISABLED", Value::Null),
         _ => ("", Value::Null),
     };
-    let path = path.replace("{app}", spelled).replace("{name}", spelled).replace("{id}", "i-1");
+    let path = path.replace("{app}", raw_name).replace("{name}", raw_name).replace("{id}", "i-1");
     (method.parse().expect("valid method"), path + query, body)
 }
 
 #[test]
-fn each_route_that_writes_has_a_rule() {
-    let name = |verb: Verb, prefix: &str, words: &[&str]| {
-        format!("{} {prefix}/{}", verb.as_str().split(',').next().unwrap_or_default(), words.join("/"))
+fn every_write_route_has_a_rule() {
+    let name = |verb: Verb, prefix: &str, segments: &[&str]| {
+        format!("{} {prefix}/{}", verb.as_str().split(',').next().unwrap_or_default(), segments.join("/"))
     };
-    let mut routes: BTreeMap<String, Access> = BTreeMap::new();
-    for path in EUREKA {
-        routes.extend(path.verbs().map(|verb| (name(verb, "/eureka", path.words), path.access)));
+    let mut routes: BTreeMap<String, RouteAccess> = BTreeMap::new();
+    for path in EUREKA_ROUTES {
+        routes.extend(path.verbs().map(|verb| (name(verb, "/eureka", path.segments), path.access)));
     }
-    for path in PAGES {
-        routes.extend(path.verbs().map(|verb| (name(verb, "", path.words), path.access)));
+    for path in NODE_ROUTES {
+        routes.extend(path.verbs().map(|verb| (name(verb, "", path.segments), path.access)));
     }
-    routes.retain(|route, access| !route.starts_with("GET ") || *access == Access::Admin);
+    routes.retain(|route, access| !route.starts_with("GET ") || *access == RouteAccess::Admin);
     for (route, access) in &routes {
         let rule = RULES.iter().find(|(known, _)| known == route).map(|(_, rule)| *rule);
         let rule = rule.unwrap_or_else(|| panic!("add an entry for {route} to RULES"));
-        let needs_admin = matches!(access, Access::Admin | Access::Operations);
-        assert_eq!(rule == Rule::NeedsAdmin, needs_admin, "{route}");
+        let needs_admin = matches!(access, RouteAccess::Admin | RouteAccess::Operations);
+        assert_eq!(rule == AuthorizationRule::NeedsAdmin, needs_admin, "{route}");
     }
     assert_eq!(RULES.len(), routes.len(), "RULES lists a route that no longer exists");
 }
 
 #[tokio::test]
-async fn each_request_that_writes_needs_the_right_for_its_application() {
+async fn writes_require_permission_for_the_application() {
     let dir = tempfile::tempdir().expect("create temp dir");
-    let node = leading_node(dir.path()).await;
+    let node = single_node_leader(dir.path()).await;
     let service = node.http_service();
-    for (spelled, is_allowed) in NAMES {
+    for (raw_name, is_allowed) in NAMES {
         for (route, rule) in RULES {
             // Drains are slow, so run only one.
-            if route == "POST /api/drains" && is_allowed && spelled != "ORDERS" {
+            if route == "POST /api/drains" && is_allowed && raw_name != "ORDERS" {
                 continue;
             }
-            let ask = |who| send(&service, who, request(route, spelled));
+            let send_as = |principal| send(&service, principal, request(route, raw_name));
             let (status, body) = match rule {
-                Rule::Refuses | Rule::Renews | Rule::WritesNothing => ask(user()).await,
-                Rule::RefusesItems | Rule::NeedsAdmin | Rule::NeedsAlert => continue,
+                AuthorizationRule::Denies
+                | AuthorizationRule::RenewsOnly
+                | AuthorizationRule::WritesNothing => send_as(user()).await,
+                AuthorizationRule::DeniesItems
+                | AuthorizationRule::NeedsAdmin
+                | AuthorizationRule::NeedsAlert => continue,
             };
             let body = String::from_utf8_lossy(&body);
             match (rule, is_allowed) {
-                (Rule::Refuses, false) => {
-                    assert_eq!(status, StatusCode::FORBIDDEN, "{route} {spelled}");
-                    let told =
+                (AuthorizationRule::Denies, false) => {
+                    assert_eq!(status, StatusCode::FORBIDDEN, "{route} {raw_name}");
+                    let is_explained =
                         body.starts_with("user orders-team may not ") && body.contains("ORDERS, ORDERS-*");
-                    assert!(told, "{body}");
+                    assert!(is_explained, "{body}");
                     // Repeat as an unrestricted user to set up the state that the next request needs.
-                    let (status, _) = ask(unlimited()).await;
-                    assert!(status.is_success(), "{route} {spelled}: {status}");
+                    let (status, _) = send_as(unrestricted_user()).await;
+                    assert!(status.is_success(), "{route} {raw_name}: {status}");
                 }
-                (Rule::Refuses, true) => assert!(status.is_success(), "{route} {spelled}: {status} {body}"),
+                (AuthorizationRule::Denies, true) => {
+                    assert!(status.is_success(), "{route} {raw_name}: {status} {body}")
+                }
                 // The newer timestamp triggers re-registration only if the renewal is authorized.
-                (Rule::Renews, true) => assert_eq!(status, StatusCode::NOT_FOUND, "{spelled}"),
-                (Rule::Renews, false) => assert_eq!((status, &*body), (StatusCode::OK, ""), "{spelled}"),
+                (AuthorizationRule::RenewsOnly, true) => {
+                    assert_eq!(status, StatusCode::NOT_FOUND, "{raw_name}")
+                }
+                (AuthorizationRule::RenewsOnly, false) => {
+                    assert_eq!((status, &*body), (StatusCode::OK, ""), "{raw_name}")
+                }
                 _ => assert_eq!(status, StatusCode::BAD_REQUEST, "{route}"),
             }
         }
@@ -175,9 +187,9 @@ async fn each_request_that_writes_needs_the_right_for_its_application() {
 }
 
 #[tokio::test]
-async fn a_registration_needs_the_right_for_each_of_its_names() {
+async fn registration_requires_permission_for_every_vip() {
     let dir = tempfile::tempdir().expect("create temp dir");
-    let node = leading_node(dir.path()).await;
+    let node = single_node_leader(dir.path()).await;
     let service = node.http_service();
     for (app, vip, secure_vip, status) in [
         ("ORDERS", "orders", "orders", 204),
@@ -189,34 +201,37 @@ async fn a_registration_needs_the_right_for_each_of_its_names() {
         ("CART", "orders", "orders", 400),
     ] {
         let request = (Method::POST, "/eureka/apps/ORDERS".to_owned(), instance(app, vip, secure_vip));
-        let (answered, body) = send(&service, user(), request).await;
-        assert_eq!(answered, status, "{app} {vip} {secure_vip}: {body:?}");
+        let (actual, body) = send(&service, user(), request).await;
+        assert_eq!(actual, status, "{app} {vip} {secure_vip}: {body:?}");
     }
 }
 
 #[tokio::test]
-async fn a_drain_of_several_is_refused_as_a_whole() {
+async fn multi_instance_drain_is_denied_as_a_whole() {
     let dir = tempfile::tempdir().expect("create temp dir");
-    let node = leading_node(dir.path()).await;
+    let node = single_node_leader(dir.path()).await;
     let service = node.http_service();
     let register = |app| request("POST /eureka/apps/{app}", app);
     for app in ["ORDERS", "CART"] {
-        assert_eq!(send(&service, unlimited(), register(app)).await.0, StatusCode::NO_CONTENT);
+        assert_eq!(send(&service, unrestricted_user(), register(app)).await.0, StatusCode::NO_CONTENT);
     }
     let instances = ["CART", "ORDERS", "BILLING"].map(|app| json!({"app": app, "id": "i-1"}));
     let drain = (Method::POST, "/api/drains".to_owned(), json!({"instances": instances}));
     let (status, body) = send(&service, user(), drain).await;
-    let told = String::from_utf8_lossy(&body);
-    assert!(status == StatusCode::FORBIDDEN && told.contains("may not change BILLING, CART; "), "{told}");
+    let message = String::from_utf8_lossy(&body);
+    assert!(
+        status == StatusCode::FORBIDDEN && message.contains("may not change BILLING, CART; "),
+        "{message}"
+    );
     let read = (Method::GET, "/eureka/apps/ORDERS/i-1".to_owned(), Value::Null);
     let (_, body) = send(&service, user(), read).await;
     assert!(String::from_utf8_lossy(&body).contains("<status>UP</status>"), "{body:?}");
 }
 
 #[tokio::test]
-async fn each_item_of_a_batch_is_refused_by_itself() {
+async fn batch_items_are_authorized_individually() {
     let dir = tempfile::tempdir().expect("create temp dir");
-    let node = leading_node(dir.path()).await;
+    let node = single_node_leader(dir.path()).await;
     let service = node.http_service();
     let item = |app: &str, action: &str| {
         let mut item = json!({"appName": app, "id": "i-1", "action": action, "status": "DOWN"});
@@ -228,17 +243,17 @@ async fn each_item_of_a_batch_is_refused_by_itself() {
     let batch = |items: Vec<Value>| {
         (Method::POST, "/eureka/peerreplication/batch/".to_owned(), json!({"replicationList": items}))
     };
-    send(&service, unlimited(), batch(vec![item("CART", "Register")])).await;
+    send(&service, unrestricted_user(), batch(vec![item("CART", "Register")])).await;
     let actions = ["Register", "StatusUpdate", "Heartbeat", "DeleteStatusOverride", "Cancel"];
     let items = actions.iter().flat_map(|action| ["ORDERS", "CART"].map(|app| item(app, action)));
     let (status, body) = send(&service, user(), batch(items.collect())).await;
     assert_eq!(status, StatusCode::OK);
-    let answer: Value = serde_json::from_slice(&body).expect("JSON");
+    let response: Value = serde_json::from_slice(&body).expect("JSON");
     let codes = |app: usize| -> Vec<u64> {
-        let items = answer["responseList"].as_array().expect("array").iter().skip(app).step_by(2);
+        let items = response["responseList"].as_array().expect("array").iter().skip(app).step_by(2);
         items.map(|item| item["statusCode"].as_u64().expect("numeric status code")).collect()
     };
     assert_eq!((codes(0), codes(1)), (vec![200; 5], vec![403, 403, 200, 403, 403]));
     // Eureka servers reject responses with unknown fields.
-    assert!(!body.windows(8).any(|bytes| bytes == b"\"reason\""), "{answer}");
+    assert!(!body.windows(8).any(|bytes| bytes == b"\"reason\""), "{response}");
 }

@@ -3,7 +3,7 @@ use std::time::Duration;
 
 use rs_registry_core::registry::AppName;
 
-use super::super::route_table::{EUREKA, PAGES};
+use super::super::route_table::{EUREKA_ROUTES, NODE_ROUTES};
 use super::*;
 use crate::config::BasePath;
 
@@ -19,26 +19,28 @@ fn line(path: &str) -> String {
     let mut groups: Vec<(String, Vec<String>)> = Vec::new();
     let mut allow = String::new();
     for method in METHODS {
-        let target = Target::new(&method, path);
-        let leads_to = match target.leads_to {
-            LeadsTo::Eureka(action) => format!("{action:?}"),
-            LeadsTo::Page(page) => format!("{page:?}"),
-            LeadsTo::OtherMethods(methods) => {
+        let target = RouteMatch::new(&method, path);
+        let destination = match target.destination {
+            Destination::Eureka(action) => format!("{action:?}"),
+            Destination::Node(page) => format!("{page:?}"),
+            Destination::MethodNotAllowed(methods) => {
                 allow = format!(" ({})", methods.allow().to_str().unwrap());
                 "-".to_owned()
             }
-            LeadsTo::Nothing => "404".to_owned(),
-            LeadsTo::NotUtf8 | LeadsTo::BadOption(_) => "400".to_owned(),
+            Destination::NotFound => "404".to_owned(),
+            Destination::NotUtf8 | Destination::BadOption(_) => "400".to_owned(),
         };
         let role = target.role().map_or("open", Role::as_str);
-        let found = format!("{role} {} {leads_to}", target.label.as_str());
-        match groups.iter_mut().find(|(known, _)| *known == found) {
+        let description = format!("{role} {} {destination}", target.label.as_str());
+        match groups.iter_mut().find(|(known, _)| *known == description) {
             Some((_, methods)) => methods.push(method.to_string()),
-            None => groups.push((found, vec![method.to_string()])),
+            None => groups.push((description, vec![method.to_string()])),
         }
     }
-    let groups: Vec<String> =
-        groups.into_iter().map(|(found, methods)| format!("{} {found}", methods.join(" "))).collect();
+    let groups: Vec<String> = groups
+        .into_iter()
+        .map(|(description, methods)| format!("{} {description}", methods.join(" ")))
+        .collect();
     format!("{path}{allow}: {}", groups.join("; "))
 }
 
@@ -48,42 +50,42 @@ fn path_of(line: &str) -> &str {
 
 /// Any difference here is visible to clients, permissions or metrics dashboards.
 #[test]
-fn each_request_has_its_role_label_and_handler() {
+fn routes_match_the_fixture() {
     for expected in ROUTES.lines() {
         assert_eq!(line(path_of(expected)), expected);
     }
 }
 
 #[test]
-fn each_route_has_its_line() {
-    let eureka = EUREKA.iter().map(|path| ("/eureka", path.words));
-    let pages = PAGES.iter().map(|path| ("", path.words));
+fn fixture_covers_every_route() {
+    let eureka = EUREKA_ROUTES.iter().map(|path| ("/eureka", path.segments));
+    let pages = NODE_ROUTES.iter().map(|path| ("", path.segments));
     let known: BTreeSet<&str> = ROUTES.lines().map(path_of).collect();
-    for (prefix, words) in eureka.chain(pages) {
-        let words = words.iter().map(|word| match *word {
+    for (prefix, segments) in eureka.chain(pages) {
+        let segments = segments.iter().map(|segment| match *segment {
             "{file}" => "page.js",
             "{app}" => "A",
-            word if word.starts_with('{') => "i",
-            word => word,
+            segment if segment.starts_with('{') => "i",
+            segment => segment,
         });
-        let path = format!("{prefix}/{}", words.collect::<Vec<_>>().join("/"));
+        let path = format!("{prefix}/{}", segments.collect::<Vec<_>>().join("/"));
         assert!(known.contains(path.as_str()), "add to expected_routes.txt: {}", line(&path));
     }
 }
 
 /// Aliases of other servers' endpoints. They are valid base paths, because they resolve to the same handlers.
-const OF_OTHER_SERVERS: [&str; 3] = ["health", "info", "management"];
+const ALIAS_PREFIXES: [&str; 3] = ["health", "info", "management"];
 
 #[test]
-fn no_base_path_hides_a_page() {
-    let is_own = |word: &&&str| !word.contains('.') && !OF_OTHER_SERVERS.contains(word);
-    for first in PAGES.iter().filter_map(|path| path.words.first()).filter(is_own) {
+fn base_path_cannot_shadow_a_route() {
+    let is_reserved = |segment: &&&str| !segment.contains('.') && !ALIAS_PREFIXES.contains(segment);
+    for first in NODE_ROUTES.iter().filter_map(|path| path.segments.first()).filter(is_reserved) {
         assert!(first.parse::<BasePath>().is_err(), "config/base_path.rs allows /{first}");
     }
 }
 
 #[test]
-fn names_are_decoded_each_for_itself() {
+fn path_parameters_are_decoded_separately() {
     for (path, app, id) in [
         ("/eureka/apps/a/host:a:80", "a", "host:a:80"),
         ("/eureka/v2/apps/a/host%3Aa%3A80/", "a", "host:a:80"),
@@ -96,14 +98,14 @@ fn names_are_decoded_each_for_itself() {
         ("/api/instances/a/x;v%2F", "a", "x;v/"),
         ("/api/cluster/members/4/promote", "4", "promote"),
     ] {
-        let target = Target::new(&Method::PUT, path);
+        let target = RouteMatch::new(&Method::PUT, path);
         assert_eq!(target.names(path), Ok([app.into(), id.into()]), "{path}");
     }
 }
 
 #[test]
-fn the_application_is_that_of_the_path() {
-    let application = |path| Target::new(&Method::GET, path).application(path);
+fn application_is_extracted_from_path() {
+    let application = |path| RouteMatch::new(&Method::GET, path).application(path);
     for path in ["/eureka/apps/A", "/eureka/v2/apps/A/i/status", "/v1/apps//A;v=1/i", "/v2/apps/A/i/nothing"]
     {
         assert_eq!(application(path), Some("A"), "{path}");
@@ -114,40 +116,40 @@ fn the_application_is_that_of_the_path() {
 }
 
 #[test]
-fn options_may_stand_after_the_prefix() {
+fn options_are_recognized_only_after_the_prefix() {
     for (path, names) in [
         ("/eureka/hold-900ms/apps/A/i", ["A", "i"]),
         ("/eureka/v2/hold-900ms/only-A+B/apps/A/i/status", ["A", "i"]),
         ("/v2//only-A%20B/hold-900ms;x=1//apps/A/x%2Fy/", ["A", "x/y"]),
         ("/eureka/hold-900ms/instances/i", ["i", ""]),
     ] {
-        let target = Target::new(&Method::GET, path);
+        let target = RouteMatch::new(&Method::GET, path);
         assert_eq!(target.options.hold, Some(Duration::from_millis(900)), "{path}");
         assert_eq!(target.names(path), Ok(names.map(Into::into)), "{path}");
     }
     for path in ["/eureka/apps/hold-900ms", "/eureka/apps/delta", "/hold-900ms/eureka/apps", "/hold-1s/livez"]
     {
-        assert_eq!(Target::new(&Method::GET, path).options, BaseOptions::default(), "{path}");
+        assert_eq!(RouteMatch::new(&Method::GET, path).options, BaseOptions::default(), "{path}");
     }
     for (path, error) in [
-        ("/eureka/hold-900/apps/delta", OptionError::Hold),
-        ("/v1/hold-1s/only-/apps", OptionError::Only),
-        ("/eureka/only-%ff/apps", OptionError::Only),
-        ("/eureka/hold-1s/hold-1s/apps", OptionError::Twice),
+        ("/eureka/hold-900/apps/delta", BaseOptionError::Hold),
+        ("/v1/hold-1s/only-/apps", BaseOptionError::Only),
+        ("/eureka/only-%ff/apps", BaseOptionError::Only),
+        ("/eureka/hold-1s/hold-1s/apps", BaseOptionError::Duplicate),
     ] {
-        assert_eq!(Target::new(&Method::PUT, path).leads_to, LeadsTo::BadOption(error), "{path}");
+        assert_eq!(RouteMatch::new(&Method::PUT, path).destination, Destination::BadOption(error), "{path}");
     }
 }
 
 #[test]
-fn the_applications_of_an_option_are_those_of_the_path() {
+fn only_option_is_parsed_from_path() {
     let path = "/eureka/v2/only-b+A%2F/hold-1s/apps";
-    let applications = Target::new(&Method::GET, path).options.applications(path).expect("only- is set");
+    let applications = RouteMatch::new(&Method::GET, path).options.applications(path).expect("only- is set");
     assert_eq!(applications.iter().map(AppName::as_str).collect::<Vec<_>>(), ["A/", "B"]);
 }
 
 #[test]
-fn a_prefix_has_nothing_below_it() {
+fn is_prefix_requires_no_further_segments() {
     for path in ["/eureka", "/eureka/v2/", "/v1", "/eureka/hold-1s", "/v2/hold-1s/only-A/", "/eureka/hold-1"]
     {
         assert!(is_prefix(path), "{path}");
@@ -158,7 +160,7 @@ fn a_prefix_has_nothing_below_it() {
 }
 
 #[test]
-fn eurekas_paths_are_recognized_by_their_first_word() {
+fn eureka_paths_are_recognized_by_first_segment() {
     for path in ["/eureka", "/eureka/apps", "//eureka//v2/apps", "/v2/apps", "/v1"] {
         assert!(is_eureka(path), "{path}");
     }

@@ -22,20 +22,20 @@ const CLOSED: PollFlags = PollFlags::HUP;
 
 /// A client's address and connection.
 #[derive(Debug, Clone)]
-pub struct Client {
+pub struct ConnectedClient {
     pub from: SocketAddr,
     pub connection: ClientConnection,
 }
 
-pub struct ClientStream(Arc<Socket>);
+pub struct ClientStream(Arc<SharedSocket>);
 
 /// The lock is almost never contended: one task owns the connection, and disconnect checks are brief.
 #[derive(Debug)]
-struct Socket(Mutex<TcpStream>);
+struct SharedSocket(Mutex<TcpStream>);
 
 impl ClientStream {
     pub fn new(stream: TcpStream) -> Self {
-        Self(Arc::new(Socket(Mutex::new(stream))))
+        Self(Arc::new(SharedSocket(Mutex::new(stream))))
     }
 
     pub fn connection(&self) -> ClientConnection {
@@ -43,18 +43,18 @@ impl ClientStream {
     }
 }
 
-impl Socket {
+impl SharedSocket {
     fn lock(&self) -> MutexGuard<'_, TcpStream> {
         lock(&self.0)
     }
 }
 
-impl ClientSocket for Socket {
+impl ClientSocket for SharedSocket {
     /// Polls the kernel directly, because tokio's readiness state can be stale right after a process pause.
     fn is_closed(&self) -> bool {
         let stream = self.lock();
-        let mut asked = [PollFd::new(&*stream, CLOSED)];
-        poll(&mut asked, Some(&Timespec::default())).is_ok_and(|closed| closed > 0)
+        let mut fds = [PollFd::new(&*stream, CLOSED)];
+        poll(&mut fds, Some(&Timespec::default())).is_ok_and(|closed| closed > 0)
     }
 }
 
@@ -105,32 +105,32 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_client_has_gone_though_its_request_is_not_read_yet() {
+    async fn disconnect_is_detected_before_request_is_read() {
         let (mut client, mut server) = connected().await;
         let connection = server.connection();
         client.write_all(b"a request").await.unwrap();
-        assert!(!connection.has_ended());
+        assert!(!connection.is_disconnected());
         drop(client);
-        assert!(connection.has_ended());
+        assert!(connection.is_disconnected());
         let mut request = String::new();
         server.read_to_string(&mut request).await.unwrap();
         assert_eq!(request, "a request");
     }
 
     #[tokio::test]
-    async fn a_client_that_only_stops_sending_counts_as_gone() {
+    async fn half_close_counts_as_disconnect() {
         let (mut client, server) = connected().await;
         let connection = server.connection();
         client.shutdown().await.unwrap();
-        assert!(connection.has_ended());
+        assert!(connection.is_disconnected());
     }
 
     #[tokio::test]
-    async fn a_connection_that_the_server_has_closed_has_ended() {
+    async fn server_close_counts_as_disconnect() {
         let (_client, server) = connected().await;
         let connection = server.connection();
         drop(server);
-        assert!(connection.has_ended());
-        assert!(!ClientConnection::default().has_ended(), "internal writes never disconnect");
+        assert!(connection.is_disconnected());
+        assert!(!ClientConnection::default().is_disconnected(), "internal writes never disconnect");
     }
 }

@@ -14,44 +14,44 @@ use rs_registry_support::runtime::lock;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::Instant;
 
-use crate::http::answer::Answer;
-use crate::http::tag::{INDEX, tagged_index};
+use crate::http::answer::HttpResponse;
+use crate::http::tag::{INDEX_HEADER, etag_index};
 use crate::http::watch::reader_cookie::ReaderCookie;
-use crate::http::watch::version::Version;
-use crate::http::watch::watchers::Progress;
-use crate::readers::Reading;
+use crate::http::watch::version::RegistryVersion;
+use crate::http::watch::watchers::WatchProgress;
+use crate::readers::InFlightRead;
 
 /// What the client will have received after the next flush.
 enum Delivery {
     /// A read response, complete up to its log index.
-    Read(Read),
+    Read(PendingRead),
     /// A watcher's events up to this log index.
-    Events { progress: Progress, index: u64 },
+    Events { progress: WatchProgress, index: u64 },
 }
 
-struct Read {
-    reading: Reading,
+struct PendingRead {
+    reading: InFlightRead,
     index: u64,
 }
 
 /// The delivery on one connection that is waiting for the next flush.
 #[derive(Clone, Default)]
-pub struct Unflushed(Arc<Mutex<Option<Delivery>>>);
+pub struct PendingDelivery(Arc<Mutex<Option<Delivery>>>);
 
 /// Stream wrapper that completes the pending delivery on flush.
-pub struct Flushed<S> {
+pub struct FlushTrackingStream<S> {
     stream: S,
-    unflushed: Unflushed,
+    pending_delivery: PendingDelivery,
 }
 
 /// A response body. `read` is set until the last frame is taken; `progress` is set for watchers.
 pub struct TrackedBody {
     body: Body,
-    read: Option<(Read, Unflushed)>,
-    progress: Option<(Progress, Unflushed)>,
+    read: Option<(PendingRead, PendingDelivery)>,
+    progress: Option<(WatchProgress, PendingDelivery)>,
 }
 
-impl Unflushed {
+impl PendingDelivery {
     fn lock(&self) -> MutexGuard<'_, Option<Delivery>> {
         lock(&self.0)
     }
@@ -60,47 +60,51 @@ impl Unflushed {
     /// reads always refresh the cookie, because the next node needs to know which version the reader has.
     pub fn track(
         &self,
-        mut answer: Answer,
-        reading: Option<Reading>,
+        mut response: HttpResponse,
+        reading: Option<InFlightRead>,
         reads_all: bool,
         cluster: u32,
     ) -> Response<TrackedBody> {
         // A response without an index contains no registry data.
-        let read = reading.zip(index(answer.headers())).map(|(reading, index)| Read { reading, index });
+        let read =
+            reading.zip(index(response.headers())).map(|(reading, index)| PendingRead { reading, index });
         let Some(read) = read else {
-            let progress = answer.extensions_mut().remove().map(|progress| (progress, self.clone()));
-            return answer.map(|body| TrackedBody { body, read: None, progress });
+            let progress = response.extensions_mut().remove().map(|progress| (progress, self.clone()));
+            return response.map(|body| TrackedBody { body, read: None, progress });
         };
-        let known = read.reading.cookie().filter(|_| reads_all);
-        let reader = read.reading.new_cookie().or(known);
+        let existing = read.reading.cookie().filter(|_| reads_all);
+        let reader = read.reading.new_cookie().or(existing);
         let cookie = reader.map(|reader| ReaderCookie {
             reader,
             // A response without an ETag has no version that a later read could regress from.
-            version: Version { index: tagged_index(answer.headers(), &header::ETAG).unwrap_or(0), cluster },
+            version: RegistryVersion {
+                index: etag_index(response.headers(), &header::ETAG).unwrap_or(0),
+                cluster,
+            },
         });
         if let Some(cookie) = cookie.and_then(ReaderCookie::header) {
-            answer.headers_mut().append(header::SET_COOKIE, cookie);
+            response.headers_mut().append(header::SET_COOKIE, cookie);
         }
-        if answer.status() == StatusCode::NOT_MODIFIED || answer.body().is_end_stream() {
+        if response.status() == StatusCode::NOT_MODIFIED || response.body().is_end_stream() {
             // hyper writes the head right after this, before the next flush.
             *self.lock() = Some(Delivery::Read(read));
-            return answer.map(TrackedBody::from);
+            return response.map(TrackedBody::from);
         }
-        answer.map(|body| TrackedBody { body, read: Some((read, self.clone())), progress: None })
+        response.map(|body| TrackedBody { body, read: Some((read, self.clone())), progress: None })
     }
 
-    fn flushed(&self) {
+    fn on_flush(&self) {
         let delivery = self.lock().take();
         match delivery {
             None => {}
-            Some(Delivery::Read(Read { reading, index })) => reading.delivered(index, Instant::now()),
-            Some(Delivery::Events { progress, index }) => progress.sent(index),
+            Some(Delivery::Read(PendingRead { reading, index })) => reading.delivered(index, Instant::now()),
+            Some(Delivery::Events { progress, index }) => progress.mark_sent(index),
         }
     }
 }
 
 fn index(headers: &HeaderMap) -> Option<u64> {
-    headers.get(INDEX)?.to_str().ok()?.parse().ok()
+    headers.get(INDEX_HEADER)?.to_str().ok()?.parse().ok()
 }
 
 impl From<Body> for TrackedBody {
@@ -120,12 +124,12 @@ impl http_body::Body for TrackedBody {
         let polled = Pin::new(&mut self.body).poll_frame(cx);
         // A streaming body only discovers that it has ended on the poll after its last frame.
         let is_taken = matches!(polled, Poll::Pending | Poll::Ready(None)) || self.body.is_end_stream();
-        if let Some((progress, unflushed)) = &self.progress
+        if let Some((progress, pending_delivery)) = &self.progress
             && is_taken
         {
             // hyper has taken all events so far.
             let index = progress.pending();
-            *unflushed.lock() = Some(Delivery::Events { progress: progress.clone(), index });
+            *pending_delivery.lock() = Some(Delivery::Events { progress: progress.clone(), index });
         }
         let frame = ready!(polled);
         let is_last = match &frame {
@@ -133,8 +137,8 @@ impl http_body::Body for TrackedBody {
             Some(Ok(_)) => self.body.is_end_stream(),
             Some(Err(_)) => false,
         };
-        if is_last && let Some((read, unflushed)) = self.read.take() {
-            *unflushed.lock() = Some(Delivery::Read(read));
+        if is_last && let Some((read, pending_delivery)) = self.read.take() {
+            *pending_delivery.lock() = Some(Delivery::Read(read));
         }
         Poll::Ready(frame)
     }
@@ -148,13 +152,13 @@ impl http_body::Body for TrackedBody {
     }
 }
 
-impl<S> Flushed<S> {
-    pub fn new(stream: S, unflushed: Unflushed) -> Self {
-        Self { stream, unflushed }
+impl<S> FlushTrackingStream<S> {
+    pub fn new(stream: S, pending_delivery: PendingDelivery) -> Self {
+        Self { stream, pending_delivery }
     }
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for Flushed<S> {
+impl<S: AsyncRead + Unpin> AsyncRead for FlushTrackingStream<S> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -164,7 +168,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Flushed<S> {
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for Flushed<S> {
+impl<S: AsyncWrite + Unpin> AsyncWrite for FlushTrackingStream<S> {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.stream).poll_write(cx, buf)
     }
@@ -184,7 +188,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Flushed<S> {
     /// hyper calls this only after it has written all buffered data.
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         ready!(Pin::new(&mut self.stream).poll_flush(cx))?;
-        self.unflushed.flushed();
+        self.pending_delivery.on_flush();
         Poll::Ready(Ok(()))
     }
 
@@ -203,20 +207,20 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_watcher_has_a_streamed_answer_once_its_end_is_sent() {
-        let (progress, unflushed) = (Progress::unfollowed(), Unflushed::default());
-        let pieces = ["one", "two"].map(|piece| Ok::<_, Infallible>(Bytes::from(piece)));
-        let mut answer: Answer = Response::new(Body::from_stream(stream::iter(pieces)));
-        answer.extensions_mut().insert(progress.clone());
-        let mut body = unflushed.track(answer, None, false, 0).into_body();
+    async fn watcher_progress_advances_after_final_flush() {
+        let (progress, pending_delivery) = (WatchProgress::untracked(), PendingDelivery::default());
+        let chunks = ["one", "two"].map(|chunk| Ok::<_, Infallible>(Bytes::from(chunk)));
+        let mut response: HttpResponse = Response::new(Body::from_stream(stream::iter(chunks)));
+        response.extensions_mut().insert(progress.clone());
+        let mut body = pending_delivery.track(response, None, false, 0).into_body();
         for _ in 0..2 {
             assert!(body.frame().await.is_some());
-            unflushed.flushed();
+            pending_delivery.on_flush();
         }
-        progress.taken(7);
+        progress.mark_taken(7);
         assert!(body.frame().await.is_none());
         assert_eq!(progress.sent_index(), 0, "the data may still be buffered");
-        unflushed.flushed();
+        pending_delivery.on_flush();
         assert_eq!(progress.sent_index(), 7);
     }
 }

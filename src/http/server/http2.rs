@@ -19,10 +19,10 @@ use tonic::body::Body;
 use tonic::{Code, Status};
 use tower::Service;
 
-use crate::auth::Refusal;
+use crate::auth::AuthError;
 use crate::http::middleware::access_control::AccessControl;
-use crate::http::server::preface::Begun;
-use crate::xds::{Asker, XdsServer, XdsService, method_for_all};
+use crate::http::server::preface::RewindStream;
+use crate::xds::{XdsCaller, XdsServer, XdsService, ads_method_for};
 
 /// Time allowed for the client to send the complete connection preface.
 const PREFACE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -33,13 +33,14 @@ const KEEP_ALIVE: Duration = Duration::from_secs(15);
 const MAX_STREAMS: u32 = 1000;
 /// Per connection, only this many rejections include a body. Later ones are status-only, so a client that
 /// does not read cannot make the node buffer them.
-const MOST_REASONS: usize = 16;
+const MAX_REJECTION_BODIES: usize = 16;
 const MAX_HEAD_BYTES: u32 = 16 * 1024;
 /// Send buffer limit for a client that does not read.
 const MAX_SEND_BYTES: usize = 64 * 1024;
 /// Time allowed for delivering GOAWAY before the connection is dropped.
-const FAREWELL: Duration = Duration::from_millis(100);
-const REFUSAL: &str = "this port serves HTTP/2 only for xDS (gRPC, Envoy): use HTTP/1.1 for other requests\n";
+const GOAWAY_TIMEOUT: Duration = Duration::from_millis(100);
+const NON_XDS_MESSAGE: &str =
+    "this port serves HTTP/2 only for xDS (gRPC, Envoy): use HTTP/1.1 for other requests\n";
 
 /// State shared by all HTTP/2 connections.
 pub struct Http2Port {
@@ -50,11 +51,11 @@ pub struct Http2Port {
 }
 
 /// State shared by all requests on one connection.
-struct Shared {
+struct Http2ConnectionState {
     from: SocketAddr,
     /// Notified when a stream is rejected because the stream limit is reached.
-    full: Notify,
-    reasons: Semaphore,
+    stream_limit_reached: Notify,
+    rejection_bodies: Semaphore,
 }
 
 impl Http2Port {
@@ -70,8 +71,12 @@ impl Http2Port {
     }
 
     /// Serves a connection until it closes.
-    pub async fn serve<S>(self: &Arc<Self>, mut stream: Begun<S>, from: SocketAddr, write_timeout: Duration)
-    where
+    pub async fn serve<S>(
+        self: &Arc<Self>,
+        mut stream: RewindStream<S>,
+        from: SocketAddr,
+        write_timeout: Duration,
+    ) where
         S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
         if !matches!(timeout(PREFACE_TIMEOUT, stream.preface()).await, Ok(Ok(()))) {
@@ -79,69 +84,76 @@ impl Http2Port {
         }
         let mut stream = TimeoutStream::new(stream);
         stream.set_write_timeout(Some(write_timeout));
-        let shared = Arc::new(Shared { from, full: Notify::new(), reasons: Semaphore::new(MOST_REASONS) });
-        let (port, of_connection) = (self.clone(), shared.clone());
+        let shared = Arc::new(Http2ConnectionState {
+            from,
+            stream_limit_reached: Notify::new(),
+            rejection_bodies: Semaphore::new(MAX_REJECTION_BODIES),
+        });
+        let (port, connection_state) = (self.clone(), shared.clone());
         let service = service_fn(move |request| {
-            let (port, shared) = (port.clone(), of_connection.clone());
-            async move { Ok::<_, Infallible>(port.answer(request, &shared).await) }
+            let (port, shared) = (port.clone(), connection_state.clone());
+            async move { Ok::<_, Infallible>(port.handle(request, &shared).await) }
         });
         let connection = self.http.serve_connection(TokioIo::new(Box::pin(stream)), service);
         tokio::pin!(connection);
         // A client does not fail over while its connection is open, even after its stream has ended.
-        let ended = loop {
+        let result = loop {
             tokio::select! {
-                ended = connection.as_mut() => break ended,
+                result = connection.as_mut() => break result,
                 // Existing streams on the connection continue.
-                () = shared.full.notified() => connection.as_mut().graceful_shutdown(),
+                () = shared.stream_limit_reached.notified() => connection.as_mut().graceful_shutdown(),
                 () = self.service.closed() => {
                     connection.as_mut().graceful_shutdown();
-                    break timeout(FAREWELL, connection).await.unwrap_or(Ok(()));
+                    break timeout(GOAWAY_TIMEOUT, connection).await.unwrap_or(Ok(()));
                 }
             }
         };
-        if let Err(error) = ended {
+        if let Err(error) = result {
             tracing::debug!(target: "rs_registry::http::connection::http2", %error, "HTTP/2 connection failed");
         }
     }
 
-    async fn answer(&self, mut request: Request<Incoming>, shared: &Shared) -> Response<Body> {
+    async fn handle(&self, mut request: Request<Incoming>, shared: &Http2ConnectionState) -> Response<Body> {
         let content_type = request.headers().get(header::CONTENT_TYPE).map(|value| value.as_bytes());
         if !content_type.is_some_and(|value| value.starts_with(b"application/grpc")) {
-            let is_explained = shared.reasons.try_acquire().map(SemaphorePermit::forget).is_ok();
-            let reason = if is_explained { Body::new(PlainBody::from(REFUSAL)) } else { Body::empty() };
-            let mut answer = Response::new(reason);
-            *answer.status_mut() = StatusCode::HTTP_VERSION_NOT_SUPPORTED;
-            return answer;
+            let include_body = shared.rejection_bodies.try_acquire().map(SemaphorePermit::forget).is_ok();
+            let reason =
+                if include_body { Body::new(PlainBody::from(NON_XDS_MESSAGE)) } else { Body::empty() };
+            let mut response = Response::new(reason);
+            *response.status_mut() = StatusCode::HTTP_VERSION_NOT_SUPPORTED;
+            return response;
         }
-        let for_all = method_for_all(request.uri().path());
-        let asker = match self.access_control.admit_stream(request.headers(), shared.from).await {
-            Ok(rights) => Asker { address: shared.from.ip(), rights, is_apart: for_all.is_some() },
-            Err(refusal) => return status(&refusal).into_http(),
+        let wildcard_method = ads_method_for(request.uri().path());
+        let caller = match self.access_control.admit_stream(request.headers(), shared.from).await {
+            Ok(permissions) => {
+                XdsCaller { address: shared.from.ip(), permissions, is_non_ads: wildcard_method.is_some() }
+            }
+            Err(rejection) => return status(&rejection).into_http(),
         };
-        if let Some(method) = for_all {
+        if let Some(method) = wildcard_method {
             *request.uri_mut() = Uri::from_static(method);
         }
-        request.extensions_mut().insert(asker);
+        request.extensions_mut().insert(caller);
         match self.server.clone().call(request).await {
-            Ok(answer) => {
-                let status = Status::from_header_map(answer.headers());
+            Ok(response) => {
+                let status = Status::from_header_map(response.headers());
                 if status.is_some_and(|status| status.code() == Code::ResourceExhausted) {
-                    shared.full.notify_one();
+                    shared.stream_limit_reached.notify_one();
                 }
-                answer
+                response
             }
             Err(never) => match never {},
         }
     }
 }
 
-fn status(refusal: &Refusal) -> Status {
-    match refusal {
-        Refusal::Unknown => Status::unauthenticated(
+fn status(rejection: &AuthError) -> Status {
+    match rejection {
+        AuthError::InvalidCredentials => Status::unauthenticated(
             "send the credentials of a user or token with the read role in the authorization metadata",
         ),
-        Refusal::Busy => Status::unavailable("too many concurrent authentication attempts; retry later"),
-        Refusal::TooManyGuesses(wait) => {
+        AuthError::Busy => Status::unavailable("too many concurrent authentication attempts; retry later"),
+        AuthError::RateLimited(wait) => {
             Status::resource_exhausted(format!("too many requests from this address; retry in {wait:?}"))
         }
     }

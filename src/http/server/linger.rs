@@ -12,54 +12,54 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Instant, Sleep, sleep_until};
 
 /// A client that is idle for this long has finished sending, or is waiting for the connection to close.
-const QUIET: Duration = Duration::from_millis(250);
+const IDLE_TIMEOUT: Duration = Duration::from_millis(250);
 /// Maximum time spent draining input.
-const LIMIT: Duration = Duration::from_secs(2);
-const PIECE_BYTES: usize = 16 * 1024;
+const MAX_LINGER: Duration = Duration::from_secs(2);
+const READ_BUFFER_BYTES: usize = 16 * 1024;
 
 /// Stream wrapper whose shutdown completes once the client has stopped sending.
-pub struct Lingering<S> {
+pub struct LingeringStream<S> {
     stream: S,
     /// Set once the write side is shut down.
-    closing: Option<Closing>,
+    closing: Option<LingerState>,
 }
 
-struct Closing {
-    quiet: Pin<Box<Sleep>>,
-    limit: Instant,
+struct LingerState {
+    idle_timer: Pin<Box<Sleep>>,
+    deadline: Instant,
 }
 
-impl<S> Lingering<S> {
+impl<S> LingeringStream<S> {
     pub fn new(stream: S) -> Self {
         Self { stream, closing: None }
     }
 }
 
-impl Closing {
+impl LingerState {
     fn new() -> Self {
         let now = Instant::now();
-        Self { quiet: Box::pin(sleep_until(now + QUIET)), limit: now + LIMIT }
+        Self { idle_timer: Box::pin(sleep_until(now + IDLE_TIMEOUT)), deadline: now + MAX_LINGER }
     }
 
     /// Ready on EOF, after [`IDLE_TIMEOUT`] without input, or after [`MAX_LINGER`].
     fn poll_drained(&mut self, stream: &mut (impl AsyncRead + Unpin), cx: &mut Context<'_>) -> Poll<()> {
-        let mut piece = [0; PIECE_BYTES];
-        while Instant::now() < self.limit {
-            let mut unread = ReadBuf::new(&mut piece);
+        let mut buffer = [0; READ_BUFFER_BYTES];
+        while Instant::now() < self.deadline {
+            let mut unread = ReadBuf::new(&mut buffer);
             match Pin::new(&mut *stream).poll_read(cx, &mut unread) {
                 Poll::Ready(Ok(())) if !unread.filled().is_empty() => {
-                    let quiet_at = (Instant::now() + QUIET).min(self.limit);
-                    self.quiet.as_mut().reset(quiet_at);
+                    let idle_deadline = (Instant::now() + IDLE_TIMEOUT).min(self.deadline);
+                    self.idle_timer.as_mut().reset(idle_deadline);
                 }
                 Poll::Ready(_) => return Poll::Ready(()),
-                Poll::Pending => return self.quiet.as_mut().poll(cx),
+                Poll::Pending => return self.idle_timer.as_mut().poll(cx),
             }
         }
         Poll::Ready(())
     }
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for Lingering<S> {
+impl<S: AsyncRead + Unpin> AsyncRead for LingeringStream<S> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -69,7 +69,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Lingering<S> {
     }
 }
 
-impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Lingering<S> {
+impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for LingeringStream<S> {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.stream).poll_write(cx, buf)
     }
@@ -95,7 +95,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Lingering<S> {
         if this.closing.is_none() {
             ready!(Pin::new(&mut this.stream).poll_shutdown(cx))?;
         }
-        let closing = this.closing.get_or_insert_with(Closing::new);
+        let closing = this.closing.get_or_insert_with(LingerState::new);
         closing.poll_drained(&mut this.stream, cx).map(Ok)
     }
 }

@@ -11,21 +11,21 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use crate::http::server::linger::Lingering;
+use crate::http::server::linger::LingeringStream;
 
 /// Minimum interval between warnings.
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 const HEAD_BYTES: usize = 4096;
-const REFUSAL: &str = "this port requires HTTPS: use https:// in the URL\n";
+const HTTPS_REQUIRED_MESSAGE: &str = "this port requires HTTPS: use https:// in the URL\n";
 
-static HTTPS: Mutex<LogThrottle> = Mutex::new(LogThrottle::new(LOG_INTERVAL));
-static HTTP: Mutex<LogThrottle> = Mutex::new(LogThrottle::new(LOG_INTERVAL));
+static HTTPS_WARNING: Mutex<LogThrottle> = Mutex::new(LogThrottle::new(LOG_INTERVAL));
+static HTTP_WARNING: Mutex<LogThrottle> = Mutex::new(LogThrottle::new(LOG_INTERVAL));
 
 /// Logs a warning if a client starts a TLS handshake on a plaintext port.
 pub fn log_if_tls(first: &[u8], from: SocketAddr) {
     if is_tls(first)
-        && let Some(suppressed) = lock(&HTTPS).due()
+        && let Some(suppressed) = lock(&HTTPS_WARNING).try_acquire()
     {
         tracing::warn!(
             target: "rs_registry::http::connection::other_protocol", %from, untold = suppressed,
@@ -36,7 +36,7 @@ pub fn log_if_tls(first: &[u8], from: SocketAddr) {
 }
 
 /// Whether the client starts with a TLS handshake. Also true for too few bytes, leaving the decision to TLS.
-pub async fn begins_with_tls(stream: &TcpStream) -> bool {
+pub async fn starts_with_tls(stream: &TcpStream) -> bool {
     let mut first = [0; 2];
     match stream.peek(&mut first).await {
         Ok(2) => is_tls(&first),
@@ -45,21 +45,21 @@ pub async fn begins_with_tls(stream: &TcpStream) -> bool {
 }
 
 /// Responds with a plaintext 400, regardless of the request.
-pub async fn refuse(mut stream: TcpStream, from: SocketAddr) {
-    if let Some(suppressed) = lock(&HTTP).due() {
+pub async fn reject_plaintext(mut stream: TcpStream, from: SocketAddr) {
+    if let Some(suppressed) = lock(&HTTP_WARNING).try_acquire() {
         tracing::warn!(target: "rs_registry::http::connection::other_protocol", %from, untold = suppressed, "client sent HTTP to an HTTPS port: use https:// in its URL");
     }
-    let answer = format!(
-        "HTTP/1.1 400 Bad Request\r\ncontent-type: text/plain\r\ncontent-length: {}\r\nconnection: close\r\n\r\n{REFUSAL}",
-        REFUSAL.len()
+    let response = format!(
+        "HTTP/1.1 400 Bad Request\r\ncontent-type: text/plain\r\ncontent-length: {}\r\nconnection: close\r\n\r\n{HTTPS_REQUIRED_MESSAGE}",
+        HTTPS_REQUIRED_MESSAGE.len()
     );
-    let answering = async {
+    let respond = async {
         // Does not block, because `starts_with_tls` has already peeked two bytes. The content is ignored.
         let _length = stream.read(&mut [0; HEAD_BYTES]).await?;
-        stream.write_all(answer.as_bytes()).await?;
-        Lingering::new(stream).shutdown().await
+        stream.write_all(response.as_bytes()).await?;
+        LingeringStream::new(stream).shutdown().await
     };
-    drop(timeout(ANSWER_TIMEOUT, answering).await);
+    drop(timeout(RESPONSE_TIMEOUT, respond).await);
 }
 
 #[cfg(test)]
@@ -78,23 +78,26 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_client_that_speaks_http_gets_an_answer_in_http() {
+    async fn plaintext_client_gets_plaintext_response() {
         let (mut client, server, from) = connection(b"GET / HTTP/1.1\r\n\r\n").await;
-        assert!(!begins_with_tls(&server).await);
-        let refusing = tokio::spawn(refuse(server, from));
-        let mut answer = String::new();
-        client.read_to_string(&mut answer).await.unwrap();
-        assert!(answer.starts_with("HTTP/1.1 400 ") && answer.ends_with(REFUSAL), "{answer}");
+        assert!(!starts_with_tls(&server).await);
+        let server_task = tokio::spawn(reject_plaintext(server, from));
+        let mut response = String::new();
+        client.read_to_string(&mut response).await.unwrap();
+        assert!(
+            response.starts_with("HTTP/1.1 400 ") && response.ends_with(HTTPS_REQUIRED_MESSAGE),
+            "{response}"
+        );
         drop(client);
-        refusing.await.unwrap();
+        server_task.await.unwrap();
     }
 
     #[tokio::test]
     async fn tls_handshakes_are_recognized() {
         let (_client, server, _) = connection(&[22, 3, 1, 2, 0, 1]).await;
-        assert!(begins_with_tls(&server).await);
+        assert!(starts_with_tls(&server).await);
         let (client, server, _) = connection(b"").await;
         drop(client);
-        assert!(begins_with_tls(&server).await);
+        assert!(starts_with_tls(&server).await);
     }
 }

@@ -17,34 +17,37 @@ const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 /// Stream wrapper that gives up its inner stream if the first read is an HTTP/2 preface.
 pub struct MaybeHttp1<S> {
     stream: Option<S>,
-    is_first: bool,
-    http2: Http2<S>,
+    is_first_read: bool,
+    http2: Http2Handoff<S>,
 }
 
 /// Receives the stream of an HTTP/2 client. Boxed because every connection has this slot and few use it.
-pub struct Http2<S>(Arc<Mutex<Option<Box<Begun<S>>>>>);
+pub struct Http2Handoff<S>(Arc<Mutex<Option<Box<RewindStream<S>>>>>);
 
 /// A stream that replays already consumed bytes before reading more.
-pub struct Begun<S> {
+pub struct RewindStream<S> {
     read: Vec<u8>,
     stream: S,
 }
 
 impl<S> MaybeHttp1<S> {
-    pub fn new(stream: S) -> (Self, Http2<S>) {
+    pub fn new(stream: S) -> (Self, Http2Handoff<S>) {
         let shared = Arc::new(Mutex::new(None));
-        (Self { stream: Some(stream), is_first: true, http2: Http2(shared.clone()) }, Http2(shared))
+        (
+            Self { stream: Some(stream), is_first_read: true, http2: Http2Handoff(shared.clone()) },
+            Http2Handoff(shared),
+        )
     }
 }
 
-impl<S> Http2<S> {
+impl<S> Http2Handoff<S> {
     /// Returns the stream if the client uses HTTP/2.
-    pub fn take(&self) -> Option<Begun<S>> {
-        lock(&self.0).take().map(|begun| *begun)
+    pub fn take(&self) -> Option<RewindStream<S>> {
+        lock(&self.0).take().map(|rewound| *rewound)
     }
 }
 
-impl<S: AsyncRead + Unpin> Begun<S> {
+impl<S: AsyncRead + Unpin> RewindStream<S> {
     /// Waits for the complete preface and validates it without consuming it.
     pub async fn preface(&mut self) -> io::Result<()> {
         let mut rest = [0; PREFACE.len()];
@@ -58,7 +61,7 @@ impl<S: AsyncRead + Unpin> Begun<S> {
     }
 }
 
-fn taken() -> io::Error {
+fn handoff_error() -> io::Error {
     io::Error::other("connection handed over to the HTTP/2 server")
 }
 
@@ -69,34 +72,34 @@ impl<S: AsyncRead + Unpin> AsyncRead for MaybeHttp1<S> {
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         let this = &mut *self;
-        let Some(stream) = &mut this.stream else { return Poll::Ready(Err(taken())) };
-        if !this.is_first {
+        let Some(stream) = &mut this.stream else { return Poll::Ready(Err(handoff_error())) };
+        if !this.is_first_read {
             return Pin::new(stream).poll_read(cx, buf);
         }
         let before = buf.filled().len();
         ready!(Pin::new(stream).poll_read(cx, buf))?;
-        this.is_first = false;
+        this.is_first_read = false;
         let read = &buf.filled()[before..];
         if !is_http2(read) {
             return Poll::Ready(Ok(()));
         }
-        let begun = this.stream.take().map(|stream| Box::new(Begun { read: read.to_vec(), stream }));
-        *lock(&this.http2.0) = begun;
+        let rewound = this.stream.take().map(|stream| Box::new(RewindStream { read: read.to_vec(), stream }));
+        *lock(&this.http2.0) = rewound;
         buf.set_filled(before);
-        Poll::Ready(Err(taken()))
+        Poll::Ready(Err(handoff_error()))
     }
 }
 
 fn is_http2(read: &[u8]) -> bool {
     // Assumes that at least the first three bytes arrive in one read.
-    read.len() >= 3 && read.iter().zip(PREFACE).all(|(read, wanted)| read == wanted)
+    read.len() >= 3 && read.iter().zip(PREFACE).all(|(read, expected)| read == expected)
 }
 
 impl<S: AsyncWrite + Unpin> AsyncWrite for MaybeHttp1<S> {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
         match &mut self.stream {
             Some(stream) => Pin::new(stream).poll_write(cx, buf),
-            None => Poll::Ready(Err(taken())),
+            None => Poll::Ready(Err(handoff_error())),
         }
     }
 
@@ -107,7 +110,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for MaybeHttp1<S> {
     ) -> Poll<io::Result<usize>> {
         match &mut self.stream {
             Some(stream) => Pin::new(stream).poll_write_vectored(cx, bufs),
-            None => Poll::Ready(Err(taken())),
+            None => Poll::Ready(Err(handoff_error())),
         }
     }
 
@@ -124,7 +127,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for MaybeHttp1<S> {
     }
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for Begun<S> {
+impl<S: AsyncRead + Unpin> AsyncRead for RewindStream<S> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -143,7 +146,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Begun<S> {
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for Begun<S> {
+impl<S: AsyncWrite + Unpin> AsyncWrite for RewindStream<S> {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.stream).poll_write(cx, buf)
     }
@@ -176,7 +179,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_client_of_http_1_is_served_as_ever() {
+    async fn http1_stream_passes_through() {
         let (mut client, server) = duplex(1024);
         let (mut stream, http2) = MaybeHttp1::new(server);
         for sent in ["PUT /", "PRI * HTTP/2.0\r\n"] {
@@ -191,36 +194,36 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_stream_of_a_client_of_http_2_is_taken_back_with_all_bytes() {
+    async fn http2_stream_is_handed_over_without_data_loss() {
         let (mut client, server) = duplex(1024);
         let (mut stream, http2) = MaybeHttp1::new(server);
         let sent = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\nsettings";
         client.write_all(sent).await.unwrap();
         assert!(stream.read(&mut [0; 100]).await.is_err());
         assert!(stream.write(b"400").await.is_err());
-        let mut begun = http2.take().expect("stream was handed over");
+        let mut rewound = http2.take().expect("stream was handed over");
         client.write_all(b"more").await.unwrap();
         let mut read = vec![0; sent.len() + 4];
-        begun.read_exact(&mut read).await.unwrap();
+        rewound.read_exact(&mut read).await.unwrap();
         assert_eq!(read, [&sent[..], b"more"].concat());
     }
 
     #[tokio::test]
-    async fn the_preface_may_come_in_pieces() {
-        for (rest, is_whole) in
+    async fn preface_may_be_fragmented() {
+        for (rest, is_valid) in
             [(&PREFACE[4..], true), (b"* HTTP/2.0\r\n\r\nXX\r\n\r\n", false), (b"*", false)]
         {
             let (mut client, server) = duplex(1024);
             let (mut stream, http2) = MaybeHttp1::new(server);
             client.write_all(&PREFACE[..4]).await.unwrap();
             stream.read(&mut [0; 100]).await.unwrap_err();
-            let mut begun = http2.take().expect("stream was handed over");
+            let mut rewound = http2.take().expect("stream was handed over");
             client.write_all(rest).await.unwrap();
             drop(client);
-            assert_eq!(begun.preface().await.is_ok(), is_whole);
-            if is_whole {
+            assert_eq!(rewound.preface().await.is_ok(), is_valid);
+            if is_valid {
                 let mut read = Vec::new();
-                begun.read_to_end(&mut read).await.unwrap();
+                rewound.read_to_end(&mut read).await.unwrap();
                 assert_eq!(read, PREFACE);
             }
         }

@@ -10,30 +10,32 @@ use tokio::time::{Instant, sleep};
 
 use crate::http::error::HttpError;
 use crate::http::state::AppState;
-use crate::http::tag::tagged_index;
+use crate::http::tag::etag_index;
 use crate::http::watch::reader_cookie::ReaderCookie;
 
 /// Maximum catch-up wait. A healthy node lags by only milliseconds.
-const LONGEST: Duration = Duration::from_millis(500);
-const FIRST_PAUSE: Duration = Duration::from_millis(1);
+const MAX_WAIT: Duration = Duration::from_millis(500);
+const INITIAL_BACKOFF: Duration = Duration::from_millis(1);
 
 /// Returns the log index that the client has read, if this node has not applied it yet.
-pub fn missing(state: &AppState, headers: &HeaderMap) -> Option<u64> {
-    let tagged = tagged_index(headers, &header::IF_NONE_MATCH);
-    tagged.or_else(|| by_cookie(state, headers)).filter(|index| *index > state.state_machine.last_applied())
+pub fn unapplied_index(state: &AppState, headers: &HeaderMap) -> Option<u64> {
+    let from_etag = etag_index(headers, &header::IF_NONE_MATCH);
+    from_etag
+        .or_else(|| cookie_index(state, headers))
+        .filter(|index| *index > state.state_machine.last_applied())
 }
 
 /// Returns the log index in the client's cookie. Cookies from another cluster are ignored, because indexes
 /// restart when a cluster is bootstrapped again.
-fn by_cookie(state: &AppState, headers: &HeaderMap) -> Option<u64> {
-    let version = ReaderCookie::sent(headers)?.version;
-    (version.cluster == state.state_machine.cluster_mark()).then_some(version.index)
+fn cookie_index(state: &AppState, headers: &HeaderMap) -> Option<u64> {
+    let version = ReaderCookie::from_headers(headers)?.version;
+    (version.cluster == state.state_machine.cluster_tag()).then_some(version.index)
 }
 
 /// Waits up to `max_wait` for this node to apply `index`. Returns whether it did.
-pub async fn wait(state: &AppState, index: u64, longest: Duration) -> bool {
-    let deadline = Instant::now() + longest.min(LONGEST);
-    let mut pause = FIRST_PAUSE;
+pub async fn wait(state: &AppState, index: u64, max_wait: Duration) -> bool {
+    let deadline = Instant::now() + max_wait.min(MAX_WAIT);
+    let mut backoff = INITIAL_BACKOFF;
     // Poll with backoff instead of watching the index: after a node failure thousands of clients can wait
     // here, and every entry would wake all of them.
     while state.state_machine.last_applied() < index {
@@ -41,8 +43,8 @@ pub async fn wait(state: &AppState, index: u64, longest: Duration) -> bool {
         if now >= deadline || !state.consensus.knows_leader() {
             return false;
         }
-        sleep(pause.min(deadline - now)).await;
-        pause *= 2;
+        sleep(backoff.min(deadline - now)).await;
+        backoff *= 2;
     }
     true
 }
@@ -52,6 +54,7 @@ pub async fn wait(state: &AppState, index: u64, longest: Duration) -> bool {
 /// ETags are ignored because they do not identify the cluster. The lag check is needed because a cookie can
 /// be ahead of the whole cluster after a recovery that lost entries.
 pub fn check(state: &AppState, headers: &HeaderMap) -> Result<(), HttpError> {
-    let is_behind = by_cookie(state, headers).is_some_and(|index| index > state.state_machine.last_applied());
-    if is_behind && state.consensus.lags() { Err(HttpError::Behind) } else { Ok(()) }
+    let is_behind =
+        cookie_index(state, headers).is_some_and(|index| index > state.state_machine.last_applied());
+    if is_behind && state.consensus.is_lagging() { Err(HttpError::BehindClient) } else { Ok(()) }
 }

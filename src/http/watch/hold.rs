@@ -9,145 +9,146 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::http::{HeaderMap, header};
-pub use client::LastSent;
-use client::{Awaited, Client};
+pub use client::LastSentIndex;
+use client::{ClientPosition, WaitCondition};
 use prometheus_client::metrics::gauge::Gauge;
 use rs_registry_core::eureka::accepts_gzip;
 use rs_registry_core::registry::AppName;
-use rs_registry_core::view::Bulk;
+use rs_registry_core::view::FetchKind;
 use rs_registry_support::metrics::GaugeGuard;
 use rs_registry_support::runtime::blocking;
 use tokio::time::{Instant, sleep_until};
 
-use crate::changes::{Listener, Topic};
-use crate::http::request::{self, joined};
+use crate::changes::{ChangeListener, ChangeTopic};
+use crate::http::request::{self, joined_header};
 use crate::http::route_table::EurekaAction;
-use crate::http::routing::{LeadsTo, Target};
+use crate::http::routing::{Destination, RouteMatch};
 use crate::http::state::AppState;
-use crate::http::watch::held_requests::{Form, HeldRequests};
-use crate::serving::Clients;
+use crate::http::watch::held_requests::{DeltaEncoding, LongPolls};
+use crate::serving::ClientKind;
 
 /// Why a long poll ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum End {
+enum LongPollOutcome {
     /// There was nothing to wait for.
-    AtOnce,
+    Immediate,
     Change,
-    TimeOut,
+    TimedOut,
     /// The node stopped serving long polls.
     Released,
     /// The long poll limit was reached.
-    Refused,
+    Rejected,
 }
 
 /// A long poll for the delta.
-pub struct Hold {
-    longest: Duration,
+pub struct LongPoll {
+    max_wait: Duration,
     /// The applications that the client reads; `None` for all.
     names: Option<Vec<AppName>>,
     reads_lanes: bool,
-    client: Client,
-    form: Form,
+    client: ClientPosition,
+    encoding: DeltaEncoding,
 }
 
-impl Hold {
+impl LongPoll {
     /// Returns `None` unless the request is a delta read with a `hold-` option.
     pub fn new(
-        target: &Target,
+        target: &RouteMatch,
         path: &str,
         headers: &HeaderMap,
-        connection: &LastSent,
-        is_known: bool,
+        connection: &LastSentIndex,
+        is_recent_reader: bool,
         cluster: u32,
     ) -> Option<Self> {
-        let longest =
-            target.options.hold.filter(|_| target.leads_to == LeadsTo::Eureka(EurekaAction::Delta))?;
-        let gzip = accepts_gzip(joined(headers, &header::ACCEPT_ENCODING).as_deref());
-        let form = Form { format: request::format(headers).ok()?, gzip };
+        let max_wait =
+            target.options.hold.filter(|_| target.destination == Destination::Eureka(EurekaAction::Delta))?;
+        let gzip = accepts_gzip(joined_header(headers, &header::ACCEPT_ENCODING).as_deref());
+        let encoding = DeltaEncoding { format: request::format(headers).ok()?, gzip };
         let names = target.options.registered_names(path);
         let reads_lanes = target.options.lanes(path).is_some();
-        let client = Client::new(headers, connection, is_known, cluster);
-        Some(Self { longest, names, reads_lanes, client, form })
+        let client = ClientPosition::new(headers, connection, is_recent_reader, cluster);
+        Some(Self { max_wait, names, reads_lanes, client, encoding })
     }
 
     /// The maximum time from request to response.
-    pub fn longest(&self) -> Duration {
-        self.longest
+    pub fn max_wait(&self) -> Duration {
+        self.max_wait
     }
 
     /// Waits for a change that the client has not seen, or for the timeout, of which `waited` has already
     /// elapsed.
     pub async fn wait(self, state: &AppState, waited: Duration) {
-        let Self { longest, names, reads_lanes, client, form } = self;
-        let (held, holds, machine) = (&state.following.held, &state.metrics.holds, &state.state_machine);
+        let Self { max_wait, names, reads_lanes, client, encoding } = self;
+        let (long_polls, holds, machine) =
+            (&state.subscriptions.long_polls, &state.metrics.long_polls, &state.state_machine);
         let changes = machine.changes();
         // Subscribe before the first check, so that no change is missed.
-        let topics: Vec<Topic> = names.iter().flatten().cloned().map(Topic::App).collect();
-        let listener = changes.listen(&topics);
+        let topics: Vec<ChangeTopic> = names.iter().flatten().cloned().map(ChangeTopic::App).collect();
+        let listener = changes.subscribe(&topics);
         let reads_baseline = names.is_none() && !reads_lanes;
         let newest = || {
             let view = machine.view();
             if reads_baseline {
-                view.newest_change_outside_lanes()
+                view.latest_non_lane_delta_index()
             } else {
-                view.newest_change(names.as_deref())
+                view.latest_delta_index(names.as_deref())
             }
         };
-        let end = match client.awaits(newest(), changes.quiet(), longest) {
-            Awaited::Nothing => End::AtOnce,
-            Awaited::ChangeAfter(index) => {
+        let outcome = match client.wait_condition(newest(), changes.time_since_last_change(), max_wait) {
+            WaitCondition::Nothing => LongPollOutcome::Immediate,
+            WaitCondition::ChangeAfter(index) => {
                 // Filtered pages are built per client, so only the baseline delta is pre-encoded.
                 if reads_baseline {
-                    held.prepare(form);
+                    long_polls.prepare(encoding);
                 }
-                let waiting = Waiting { held, listener, count: &holds.held };
-                let closed = (state.standing.now().serves(Clients::Stay))
-                    .then(|| state.standing.until_closed_to(Clients::Stay));
-                waiting.until(|| newest() > index, longest.saturating_sub(waited), closed).await
+                let waiter = LongPollWaiter { long_polls, listener, count: &holds.held };
+                let closed = (state.serving.current().serves(ClientKind::Streaming))
+                    .then(|| state.serving.until_not_serving(ClientKind::Streaming));
+                waiter.until(|| newest() > index, max_wait.saturating_sub(waited), closed).await
             }
         };
-        let count = match end {
-            End::AtOnce => &holds.at_once,
-            End::Change => &holds.change,
-            End::TimeOut => &holds.time_out,
-            End::Released => &holds.released,
-            End::Refused => &holds.refused,
+        let count = match outcome {
+            LongPollOutcome::Immediate => &holds.immediate,
+            LongPollOutcome::Change => &holds.change,
+            LongPollOutcome::TimedOut => &holds.timeout,
+            LongPollOutcome::Released => &holds.released,
+            LongPollOutcome::Rejected => &holds.rejected,
         };
         count.inc();
     }
 }
 
 /// A long poll that is waiting for a change.
-struct Waiting<'h> {
-    held: &'h HeldRequests,
-    listener: Listener,
+struct LongPollWaiter<'h> {
+    long_polls: &'h LongPolls,
+    listener: ChangeListener,
     /// Incremented while waiting.
     count: &'h Gauge,
 }
 
-impl Waiting<'_> {
+impl LongPollWaiter<'_> {
     /// Waits until `has_change` is true, `max_wait` elapses or `closed` resolves. Pass `None` for `closed` if
     /// the node has already stopped serving long polls.
     async fn until(
         &self,
-        is_there: impl Fn() -> bool,
-        longest: Duration,
+        has_change: impl Fn() -> bool,
+        max_wait: Duration,
         closed: Option<impl Future<Output = ()>>,
-    ) -> End {
-        let deadline = Instant::now() + longest;
-        let Some(closed) = closed.filter(|_| !is_there()) else {
-            return End::AtOnce;
+    ) -> LongPollOutcome {
+        let deadline = Instant::now() + max_wait;
+        let Some(closed) = closed.filter(|_| !has_change()) else {
+            return LongPollOutcome::Immediate;
         };
-        let Ok(_place) = self.held.places.try_acquire() else {
-            return End::Refused;
+        let Ok(_permit) = self.long_polls.permits.try_acquire() else {
+            return LongPollOutcome::Rejected;
         };
         let _count = GaugeGuard::new(self.count);
         tokio::pin!(closed);
         loop {
             tokio::select! {
-                _ = self.listener.changed() => if is_there() { return End::Change },
-                () = &mut closed => return End::Released,
-                () = sleep_until(deadline) => return End::TimeOut,
+                _ = self.listener.changed() => if has_change() { return LongPollOutcome::Change },
+                () = &mut closed => return LongPollOutcome::Released,
+                () = sleep_until(deadline) => return LongPollOutcome::TimedOut,
             }
         }
     }
@@ -155,14 +156,16 @@ impl Waiting<'_> {
 
 /// Encodes the delta once, before all waiting long polls request it concurrently.
 pub async fn encode_awaited_delta(state: Arc<AppState>) {
-    let awaited = state.following.held.take_awaited();
+    let awaited = state.subscriptions.long_polls.take_awaited();
     if !awaited.is_empty() {
         let view = state.state_machine.view();
-        let encoding = blocking(move || {
-            awaited.iter().for_each(|form| drop(view.bulk(Bulk::Delta, form.format, form.gzip)));
+        let task = blocking(move || {
+            awaited
+                .iter()
+                .for_each(|encoding| drop(view.bulk(FetchKind::Delta, encoding.format, encoding.gzip)));
         });
         // On failure, the first reader encodes it instead.
-        drop(encoding.await);
+        drop(task.await);
     }
 }
 

@@ -5,7 +5,7 @@
 
 use axum::http::{HeaderMap, HeaderValue, header};
 
-use crate::http::watch::version::Version;
+use crate::http::watch::version::RegistryVersion;
 use crate::readers::ReaderId;
 
 const NAME: &str = "rs-registry";
@@ -14,12 +14,12 @@ const NAME: &str = "rs-registry";
 pub struct ReaderCookie {
     pub reader: ReaderId,
     /// The version that the client has, assuming that it processed the response.
-    pub version: Version,
+    pub version: RegistryVersion,
 }
 
 impl ReaderCookie {
     /// Extracts the cookie from a request. A malformed cookie is ignored.
-    pub fn sent(headers: &HeaderMap) -> Option<Self> {
+    pub fn from_headers(headers: &HeaderMap) -> Option<Self> {
         let cookies = headers.get_all(header::COOKIE).iter().filter_map(|value| value.to_str().ok());
         let pairs = cookies.flat_map(|cookies| cookies.split(';')).filter_map(|pair| pair.split_once('='));
         pairs.filter(|(name, _)| name.trim() == NAME).find_map(|(_, value)| Self::parse(value))
@@ -28,7 +28,7 @@ impl ReaderCookie {
     fn parse(value: &str) -> Option<Self> {
         let (reader, version) = value.trim().trim_matches('"').split_once('.')?;
         let reader = ReaderId::from_u64(u64::from_str_radix(reader, 16).ok()?);
-        Some(Self { reader, version: Version::parse(version)? })
+        Some(Self { reader, version: RegistryVersion::parse(version)? })
     }
 
     /// The value of a `Set-Cookie` header.
@@ -42,22 +42,22 @@ impl ReaderCookie {
 mod tests {
     use super::*;
 
-    fn sent(cookies: &[&'static str]) -> Option<ReaderCookie> {
+    fn from_headers(cookies: &[&'static str]) -> Option<ReaderCookie> {
         let cookies = cookies.iter().map(|value| (header::COOKIE, HeaderValue::from_static(value)));
-        ReaderCookie::sent(&cookies.collect())
+        ReaderCookie::from_headers(&cookies.collect())
     }
 
     #[test]
-    fn a_cookie_comes_back_as_it_was_set() {
-        let version = Version { index: 17, cluster: 0x9f };
+    fn cookie_round_trips() {
+        let version = RegistryVersion { index: 17, cluster: 0x9f };
         let cookie = ReaderCookie { reader: ReaderId::from_u64(0xabc), version };
         assert_eq!(cookie.header().unwrap(), "rs-registry=abc.17.9f; Path=/");
-        assert_eq!(sent(&["rs-registry=abc.17.9f"]), Some(cookie));
-        assert_eq!(sent(&["JSESSIONID=1", "a=b; rs-registry=\"abc.17.9f\"; c"]), Some(cookie));
+        assert_eq!(from_headers(&["rs-registry=abc.17.9f"]), Some(cookie));
+        assert_eq!(from_headers(&["JSESSIONID=1", "a=b; rs-registry=\"abc.17.9f\"; c"]), Some(cookie));
     }
 
     #[test]
-    fn a_malformed_cookie_counts_as_none() {
+    fn malformed_cookie_is_ignored() {
         for value in [
             "",
             "rs-registry",
@@ -68,8 +68,8 @@ mod tests {
             "rs-registry=1.1",
             "b=1.1.1",
         ] {
-            assert_eq!(sent(&[value]), None, "{value}");
+            assert_eq!(from_headers(&[value]), None, "{value}");
         }
-        assert_eq!(sent(&[]), None);
+        assert_eq!(from_headers(&[]), None);
     }
 }

@@ -5,19 +5,19 @@ use std::net::IpAddr;
 use axum::http::{HeaderMap, HeaderName, Method, Request, header};
 use percent_encoding::percent_decode_str;
 use rs_registry_core::registry::AppName;
-use rs_registry_core::view::Lanes;
+use rs_registry_core::view::LaneSelection;
 use tokio::time::Instant;
 
 use crate::http::route_table::EurekaAction;
-use crate::http::routing::{LeadsTo, Target};
+use crate::http::routing::{Destination, RouteMatch};
 use crate::http::watch::reader_cookie::ReaderCookie;
-use crate::readers::{Interest, Keeps, Readers, Reading, Requester, is_tool};
+use crate::readers::{CacheBehavior, InFlightRead, Interest, ReadRequester, ReaderTracker, is_tool};
 
 /// The Netflix client sends its own address in this header, which identifies it behind a proxy.
 const IDENTITY: HeaderName = HeaderName::from_static("discoveryidentity-id");
 /// `User-Agent` prefix of the rs-registry CLI. The CLI never calls instances, so it is not a reader;
 /// otherwise a script that drains instances in sequence would wait for itself.
-const COMMANDS: &str = "rs-registry/";
+const CLI_AGENT_PREFIX: &str = "rs-registry/";
 
 /// The sender of a long-lived request.
 #[derive(Debug, Clone)]
@@ -30,17 +30,17 @@ impl ReaderIdentity {
     /// Returns `None` for the rs-registry CLI.
     pub fn of<B>(request: &Request<B>, from: IpAddr) -> Option<Self> {
         let headers = request.headers();
-        (!is_command(headers)).then(|| Self { address: from, agent: agent(headers).into() })
+        (!is_cli(headers)).then(|| Self { address: from, agent: agent(headers).into() })
     }
 
-    pub fn requester(&self) -> Requester<'_> {
-        Requester { address: self.address, agent: &self.agent, cookie: None }
+    pub fn requester(&self) -> ReadRequester<'_> {
+        ReadRequester { address: self.address, agent: &self.agent, cookie: None }
     }
 }
 
-fn is_command(headers: &HeaderMap) -> bool {
+fn is_cli(headers: &HeaderMap) -> bool {
     let agent = headers.get(header::USER_AGENT);
-    agent.is_some_and(|agent| agent.as_bytes().starts_with(COMMANDS.as_bytes()))
+    agent.is_some_and(|agent| agent.as_bytes().starts_with(CLI_AGENT_PREFIX.as_bytes()))
 }
 
 fn agent(headers: &HeaderMap) -> &str {
@@ -50,8 +50,13 @@ fn agent(headers: &HeaderMap) -> &str {
 
 /// Records that a client is reading one or more applications. Single-instance lookups are not tracked,
 /// because clients do not cache them for routing.
-pub fn begin<B>(readers: &Readers, target: &Target, request: &Request<B>, from: IpAddr) -> Option<Reading> {
-    let LeadsTo::Eureka(action) = target.leads_to else {
+pub fn begin<B>(
+    readers: &ReaderTracker,
+    target: &RouteMatch,
+    request: &Request<B>,
+    from: IpAddr,
+) -> Option<InFlightRead> {
+    let Destination::Eureka(action) = target.destination else {
         return None;
     };
     if request.method() != Method::GET {
@@ -70,32 +75,32 @@ pub fn begin<B>(readers: &Readers, target: &Target, request: &Request<B>, from: 
         _ => return None,
     };
     let headers = request.headers();
-    if is_command(headers) {
+    if is_cli(headers) {
         return None;
     }
-    let who = Requester {
+    let requester = ReadRequester {
         address: from,
         agent: agent(headers),
-        cookie: ReaderCookie::sent(headers).map(|cookie| cookie.reader),
+        cookie: ReaderCookie::from_headers(headers).map(|cookie| cookie.reader),
     };
-    Some(readers.begin(who, interest, keeps(target, action, headers), Instant::now()))
+    Some(readers.begin(requester, interest, cache_behavior(target, action, headers), Instant::now()))
 }
 
 /// The interest of a client that reads lanes. It covers every lane-qualified name of an application, so that
 /// drains in a lane wait for this client.
 fn interest_in_lanes<'p>(
-    target: &Target,
+    target: &RouteMatch,
     action: EurekaAction,
     path: &'p str,
-    lanes: &Lanes,
+    lanes: &LaneSelection,
 ) -> Option<Interest<'p>> {
     let [name, _] = target.names(path).ok()?;
     let names = match (action, lanes) {
         (EurekaAction::Applications | EurekaAction::Delta, _) => target.options.registered_names(path),
-        (EurekaAction::Application, Lanes::Layered(layers)) => {
+        (EurekaAction::Application, LaneSelection::Layered(layers)) => {
             Some(layers.names_of(&[AppName::parse(&name).ok()?]))
         }
-        (EurekaAction::Application, Lanes::Listed) => return Some(Interest::Applications(name)),
+        (EurekaAction::Application, LaneSelection::All) => return Some(Interest::Applications(name)),
         (EurekaAction::Vip | EurekaAction::SecureVip, _) => return Some(Interest::Vip(name)),
         _ => return None,
     };
@@ -103,18 +108,18 @@ fn interest_in_lanes<'p>(
     Some(names.map_or(Interest::Everything, |names| Interest::Applications(joined(names).into())))
 }
 
-fn keeps(target: &Target, action: EurekaAction, headers: &HeaderMap) -> Keeps {
+fn cache_behavior(target: &RouteMatch, action: EurekaAction, headers: &HeaderMap) -> CacheBehavior {
     let user_agent = headers.get(header::USER_AGENT).and_then(|agent| agent.to_str().ok());
     if headers.contains_key(IDENTITY) {
         // Only Eureka clients send this header.
-        Keeps::List
+        CacheBehavior::Caches
     } else if user_agent.is_some_and(is_tool) {
         // A tool that long polls is waiting for changes, so it may be caching the registry.
-        if target.options.hold.is_some() { Keeps::Unknown } else { Keeps::Nothing }
+        if target.options.hold.is_some() { CacheBehavior::Unknown } else { CacheBehavior::NoCache }
     } else if action == EurekaAction::Delta || headers.contains_key(header::IF_NONE_MATCH) {
-        Keeps::List
+        CacheBehavior::Caches
     } else {
-        Keeps::Unknown
+        CacheBehavior::Unknown
     }
 }
 
@@ -129,9 +134,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn commands_of_this_program_are_no_readers() {
-        let readers = Readers::new(|| Arc::new(View::default()), false);
-        let target = Target::new(&Method::GET, "/eureka/apps");
+    fn cli_is_not_tracked_as_reader() {
+        let readers = ReaderTracker::new(|| Arc::new(View::default()), false);
+        let target = RouteMatch::new(&Method::GET, "/eureka/apps");
         let is_reader = |agent: &str| {
             let request = Request::get("/eureka/apps").header(header::USER_AGENT, agent).body(()).unwrap();
             begin(&readers, &target, &request, Ipv4Addr::LOCALHOST.into()).is_some()
@@ -141,22 +146,25 @@ mod tests {
     }
 
     #[test]
-    fn a_request_shows_whether_its_client_keeps_a_list() {
-        let keeps = |path: &str, agent: &'static str, more: &[(HeaderName, &'static str)]| {
-            let target = Target::new(&Method::GET, path);
-            let LeadsTo::Eureka(action) = target.leads_to else { panic!("{path}") };
-            let mut headers: HeaderMap =
-                more.iter().map(|(name, value)| (name.clone(), HeaderValue::from_static(value))).collect();
-            headers.insert(header::USER_AGENT, HeaderValue::from_static(agent));
-            super::keeps(&target, action, &headers)
-        };
+    fn caching_is_inferred_from_request() {
+        let cache_behavior =
+            |path: &str, agent: &'static str, extra_headers: &[(HeaderName, &'static str)]| {
+                let target = RouteMatch::new(&Method::GET, path);
+                let Destination::Eureka(action) = target.destination else { panic!("{path}") };
+                let mut headers: HeaderMap = extra_headers
+                    .iter()
+                    .map(|(name, value)| (name.clone(), HeaderValue::from_static(value)))
+                    .collect();
+                headers.insert(header::USER_AGENT, HeaderValue::from_static(agent));
+                super::cache_behavior(&target, action, &headers)
+            };
         let (curl, python) = ("curl/8.5.0", "python-httpx/0.28.1");
         let tag = [(header::IF_NONE_MATCH, "W/\"7-1\"")];
-        assert_eq!(keeps("/eureka/apps", python, &[]), Keeps::Unknown);
-        assert_eq!(keeps("/eureka/apps/delta", python, &[]), Keeps::List);
-        assert_eq!(keeps("/eureka/apps/ORDERS", python, &tag), Keeps::List);
-        assert_eq!(keeps("/eureka/apps/delta", curl, &tag), Keeps::Nothing);
-        assert_eq!(keeps("/eureka/hold-4s/apps/delta", curl, &[]), Keeps::Unknown);
-        assert_eq!(keeps("/eureka/apps", curl, &[(IDENTITY, "10.0.0.7")]), Keeps::List);
+        assert_eq!(cache_behavior("/eureka/apps", python, &[]), CacheBehavior::Unknown);
+        assert_eq!(cache_behavior("/eureka/apps/delta", python, &[]), CacheBehavior::Caches);
+        assert_eq!(cache_behavior("/eureka/apps/ORDERS", python, &tag), CacheBehavior::Caches);
+        assert_eq!(cache_behavior("/eureka/apps/delta", curl, &tag), CacheBehavior::NoCache);
+        assert_eq!(cache_behavior("/eureka/hold-4s/apps/delta", curl, &[]), CacheBehavior::Unknown);
+        assert_eq!(cache_behavior("/eureka/apps", curl, &[(IDENTITY, "10.0.0.7")]), CacheBehavior::Caches);
     }
 }

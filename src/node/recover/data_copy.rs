@@ -7,30 +7,30 @@ use std::path::{Path, PathBuf};
 use rs_registry_support::dir_lock::sync_dir;
 
 /// The entries that a node needs in order to start. Everything else is derived from them.
-const NEEDED: [&str; 3] = ["MARKER", "log", "snapshot"];
+const REQUIRED_ENTRIES: [&str; 3] = ["MARKER", "log", "snapshot"];
 
 /// Durably copies the data to the subdirectory `name`. The copy is renamed into position when complete, so
 /// an existing one is reused.
-pub fn keep(dir: &Path, name: &str) -> io::Result<PathBuf> {
-    let kept = dir.join(name);
-    if kept.exists() {
-        return Ok(kept);
+pub fn create_backup(dir: &Path, name: &str) -> io::Result<PathBuf> {
+    let backup_dir = dir.join(name);
+    if backup_dir.exists() {
+        return Ok(backup_dir);
     }
-    let copying = dir.join(format!("{name}.incomplete"));
-    if copying.exists() {
-        fs::remove_dir_all(&copying)?;
+    let temp_dir = dir.join(format!("{name}.incomplete"));
+    if temp_dir.exists() {
+        fs::remove_dir_all(&temp_dir)?;
     }
-    fs::create_dir(&copying)?;
-    for needed in NEEDED {
-        copy(&dir.join(needed), &copying.join(needed))?;
+    fs::create_dir(&temp_dir)?;
+    for entry in REQUIRED_ENTRIES {
+        copy_recursively(&dir.join(entry), &temp_dir.join(entry))?;
     }
-    sync_dir(&copying)?;
-    fs::rename(&copying, &kept)?;
+    sync_dir(&temp_dir)?;
+    fs::rename(&temp_dir, &backup_dir)?;
     sync_dir(dir)?;
-    Ok(kept)
+    Ok(backup_dir)
 }
 
-fn copy(from: &Path, to: &Path) -> io::Result<()> {
+fn copy_recursively(from: &Path, to: &Path) -> io::Result<()> {
     if !from.is_dir() {
         fs::copy(from, to)?;
         return File::open(to)?.sync_all();
@@ -38,7 +38,7 @@ fn copy(from: &Path, to: &Path) -> io::Result<()> {
     fs::create_dir(to)?;
     for entry in fs::read_dir(from)? {
         let entry = entry?;
-        copy(&entry.path(), &to.join(entry.file_name()))?;
+        copy_recursively(&entry.path(), &to.join(entry.file_name()))?;
     }
     sync_dir(to)
 }

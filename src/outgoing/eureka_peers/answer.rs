@@ -2,8 +2,8 @@
 
 use hyper::StatusCode;
 use rs_registry_core::eureka::{BatchAction, ItemResponse, decode_batch_response};
-use rs_registry_core::registry::Key;
-use rs_registry_support::http_client::{Answer, HttpClientError};
+use rs_registry_core::registry::InstanceKey;
+use rs_registry_support::http_client::{ClientResponse, HttpClientError};
 
 /// The result of sending a batch.
 #[derive(Debug, PartialEq, Eq)]
@@ -13,35 +13,36 @@ pub enum BatchResult {
     /// The batch must be retried: the peer is unreachable or busy, or it rejected our credentials.
     Retry(String),
     /// The peer rejected the contents of the batch.
-    Refused(String),
+    Rejected(String),
 }
 
 /// An item of a batch that has been sent.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SentItem {
-    pub key: Key,
+    pub key: InstanceKey,
     pub action: BatchAction,
     /// Whether the batch also contains a registration for this instance.
     pub is_registered: bool,
 }
 
 impl BatchResult {
-    pub fn of(answered: Result<Answer, HttpClientError>, sent: usize) -> Self {
-        let answer = match answered {
-            Ok(answer) => answer,
-            Err(error) => return Self::Retry(with_causes(&error)),
+    pub fn from_response(result: Result<ClientResponse, HttpClientError>, item_count: usize) -> Self {
+        let response = match result {
+            Ok(response) => response,
+            Err(error) => return Self::Retry(format_error_chain(&error)),
         };
-        match answer.status {
-            status if status.is_success() => match decode_batch_response(&answer.body) {
-                Ok(responses) if responses.len() == sent => Self::Accepted(responses),
+        match response.status {
+            status if status.is_success() => match decode_batch_response(&response.body) {
+                Ok(responses) if responses.len() == item_count => Self::Accepted(responses),
                 _ => Self::Accepted(Vec::new()),
             },
             StatusCode::SERVICE_UNAVAILABLE => Self::Retry("peer is busy (503)".to_owned()),
-            StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => {
-                Self::Retry(format!("authentication failed ({}): check the user and password", answer.status))
-            }
+            StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => Self::Retry(format!(
+                "authentication failed ({}): check the user and password",
+                response.status
+            )),
             StatusCode::NOT_FOUND | StatusCode::METHOD_NOT_ALLOWED => {
-                Self::Retry(format!("no Eureka server at this URL ({})", answer.status))
+                Self::Retry(format!("no Eureka server at this URL ({})", response.status))
             }
             status if status.is_redirection() => {
                 Self::Retry(format!("peer returned a redirect ({status}): configure the target URL instead"))
@@ -50,38 +51,38 @@ impl BatchResult {
             | StatusCode::GATEWAY_TIMEOUT
             | StatusCode::REQUEST_TIMEOUT
             | StatusCode::TOO_MANY_REQUESTS => {
-                Self::Retry(format!("peer is temporarily unavailable ({})", answer.status))
+                Self::Retry(format!("peer is temporarily unavailable ({})", response.status))
             }
-            status => Self::Refused(format!("peer rejected the batch ({status})")),
+            status => Self::Rejected(format!("peer rejected the batch ({status})")),
         }
     }
 }
 
 /// The follow-up that an item's response requires.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Reaction<'a> {
-    Nothing,
+pub enum FollowUp<'a> {
+    None,
     /// Register the instance: the peer does not have it, or has an older version.
     Register,
     /// Adopt the peer's newer version of the instance.
     Adopt(&'a ItemResponse),
     /// The item failed and is not retried.
-    Refused(String),
+    Rejected(String),
 }
 
 /// Mirrors how Eureka servers handle each other's replication responses.
-pub fn reaction<'a>(sent: &SentItem, response: &'a ItemResponse) -> Reaction<'a> {
+pub fn follow_up<'a>(sent: &SentItem, response: &'a ItemResponse) -> FollowUp<'a> {
     match (sent.action, response.status_code) {
-        (_, 200..=299) | (BatchAction::Cancel, 404) => Reaction::Nothing,
-        (_, 404) if sent.is_registered => Reaction::Nothing,
-        (_, 404) => Reaction::Register,
-        (BatchAction::Heartbeat, _) if response.entity.is_some() => Reaction::Adopt(response),
-        (action, status) => Reaction::Refused(format!("{action:?} of {} failed: {status}", sent.key)),
+        (_, 200..=299) | (BatchAction::Cancel, 404) => FollowUp::None,
+        (_, 404) if sent.is_registered => FollowUp::None,
+        (_, 404) => FollowUp::Register,
+        (BatchAction::Heartbeat, _) if response.entity.is_some() => FollowUp::Adopt(response),
+        (action, status) => FollowUp::Rejected(format!("{action:?} of {} failed: {status}", sent.key)),
     }
 }
 
 /// Formats an error and its source chain on one line.
-fn with_causes(error: &HttpClientError) -> String {
+fn format_error_chain(error: &HttpClientError) -> String {
     let mut text = error.to_string();
     let mut cause = std::error::Error::source(error);
     while let Some(error) = cause {
@@ -101,8 +102,12 @@ mod tests {
 
     fn result_of(status: u16, body: &'static str) -> BatchResult {
         let status = StatusCode::from_u16(status).unwrap();
-        BatchResult::of(
-            Ok(Answer { status, headers: HeaderMap::new(), body: Bytes::from_static(body.as_bytes()) }),
+        BatchResult::from_response(
+            Ok(ClientResponse {
+                status,
+                headers: HeaderMap::new(),
+                body: Bytes::from_static(body.as_bytes()),
+            }),
             1,
         )
     }
@@ -116,39 +121,40 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_is_accepted_retried_or_refused() {
+    fn classifies_batch_as_accepted_retryable_or_rejected() {
         assert_eq!(
             result_of(200, r#"{"responseList":[{"statusCode":404}]}"#),
             BatchResult::Accepted(vec![response(404)])
         );
-        for odd in [r#"{"responseList":[]}"#, "", "<html>"] {
-            assert_eq!(result_of(200, odd), BatchResult::Accepted(Vec::new()), "{odd}");
+        for unparsable in [r#"{"responseList":[]}"#, "", "<html>"] {
+            assert_eq!(result_of(200, unparsable), BatchResult::Accepted(Vec::new()), "{unparsable}");
         }
-        for again in [301, 401, 403, 404, 405, 408, 429, 502, 503, 504] {
-            assert!(matches!(result_of(again, ""), BatchResult::Retry(_)), "{again}");
+        for retryable in [301, 401, 403, 404, 405, 408, 429, 502, 503, 504] {
+            assert!(matches!(result_of(retryable, ""), BatchResult::Retry(_)), "{retryable}");
         }
-        for refused in [400, 406, 413, 415, 500] {
-            assert!(matches!(result_of(refused, ""), BatchResult::Refused(_)), "{refused}");
+        for rejected in [400, 406, 413, 415, 500] {
+            assert!(matches!(result_of(rejected, ""), BatchResult::Rejected(_)), "{rejected}");
         }
     }
 
     #[test]
-    fn an_instance_is_registered_at_a_server_that_does_not_know_it() {
+    fn not_found_triggers_registration() {
         for action in [BatchAction::Heartbeat, BatchAction::StatusUpdate, BatchAction::DeleteStatusOverride] {
-            assert_eq!(reaction(&sent(action), &response(404)), Reaction::Register);
+            assert_eq!(follow_up(&sent(action), &response(404)), FollowUp::Register);
             let with_document = SentItem { is_registered: true, ..sent(action) };
-            assert_eq!(reaction(&with_document, &response(404)), Reaction::Nothing);
+            assert_eq!(follow_up(&with_document, &response(404)), FollowUp::None);
         }
-        assert_eq!(reaction(&sent(BatchAction::Cancel), &response(404)), Reaction::Nothing);
-        assert_eq!(reaction(&sent(BatchAction::Heartbeat), &response(200)), Reaction::Nothing);
+        assert_eq!(follow_up(&sent(BatchAction::Cancel), &response(404)), FollowUp::None);
+        assert_eq!(follow_up(&sent(BatchAction::Heartbeat), &response(200)), FollowUp::None);
     }
 
     #[test]
-    fn a_newer_version_is_adopted() {
-        let entity = Some(Box::new(rs_registry_core::eureka::Document::default())).map(|document| *document);
+    fn newer_version_is_adopted() {
+        let entity =
+            Some(Box::new(rs_registry_core::eureka::InstanceDocument::default())).map(|document| *document);
         let newer = ItemResponse { status_code: 409, entity, reason: None };
-        assert_eq!(reaction(&sent(BatchAction::Heartbeat), &newer), Reaction::Adopt(&newer));
-        assert!(matches!(reaction(&sent(BatchAction::Heartbeat), &response(409)), Reaction::Refused(_)));
-        assert!(matches!(reaction(&sent(BatchAction::Register), &response(500)), Reaction::Refused(_)));
+        assert_eq!(follow_up(&sent(BatchAction::Heartbeat), &newer), FollowUp::Adopt(&newer));
+        assert!(matches!(follow_up(&sent(BatchAction::Heartbeat), &response(409)), FollowUp::Rejected(_)));
+        assert!(matches!(follow_up(&sent(BatchAction::Register), &response(500)), FollowUp::Rejected(_)));
     }
 }

@@ -21,7 +21,7 @@ use std::{fs, io};
 use rs_registry_support::http_client::{HttpClient, HttpClientError, ServerUrl, ServerUrlError};
 use rs_registry_support::input;
 use rs_registry_support::runtime::lock;
-use status::{Health, Queue};
+use status::{EurekaPeerHealth, QueueStatus};
 pub use status::{PeerCounts, PeerStatus};
 
 use crate::config;
@@ -50,8 +50,8 @@ pub struct EurekaPeer {
     name: Box<str>,
     client: HttpClient,
     /// `None` unless this node is the leader.
-    queue: Mutex<Option<Queue>>,
-    health: Mutex<Health>,
+    queue: Mutex<Option<QueueStatus>>,
+    health: Mutex<EurekaPeerHealth>,
 }
 
 impl EurekaPeers {
@@ -79,28 +79,29 @@ impl EurekaPeer {
         let name: Box<str> = urls.first().map(ToString::to_string).unwrap_or_default().into();
         let peer = || name.clone();
         if let Some(file) = &configured.password_file {
-            let unread = |source| EurekaPeersError::PasswordFile { peer: peer(), file: file.clone(), source };
-            let contents = fs::read(file).map_err(&unread)?;
-            let password = input::decode(&contents).map_err(|cause| unread(io::Error::other(cause)))?;
-            let unusable = |source| EurekaPeersError::Password { peer: peer(), source };
+            let read_error =
+                |source| EurekaPeersError::PasswordFile { peer: peer(), file: file.clone(), source };
+            let contents = fs::read(file).map_err(&read_error)?;
+            let password = input::decode(&contents).map_err(|cause| read_error(io::Error::other(cause)))?;
+            let password_error = |source| EurekaPeersError::Password { peer: peer(), source };
             let password = password.trim_end_matches(['\r', '\n']);
             urls = urls
                 .into_iter()
                 .map(|url| url.with_password(password))
                 .collect::<Result<_, _>>()
-                .map_err(unusable)?;
+                .map_err(password_error)?;
         }
         let client = HttpClient::new(configured.ca_file.as_deref(), sender::CONNECT_TIMEOUT)
-            .and_then(|client| client.prepare(&urls).map(|()| client))
+            .and_then(|client| client.preload_roots(&urls).map(|()| client))
             .map_err(|source| EurekaPeersError::Client { peer: peer(), source: Box::new(source) })?;
         Ok(Self { name, urls, client, queue: Mutex::default(), health: Mutex::default() })
     }
 
-    fn queue(&self) -> MutexGuard<'_, Option<Queue>> {
+    fn queue(&self) -> MutexGuard<'_, Option<QueueStatus>> {
         lock(&self.queue)
     }
 
-    fn health(&self) -> MutexGuard<'_, Health> {
+    fn health(&self) -> MutexGuard<'_, EurekaPeerHealth> {
         lock(&self.health)
     }
 }

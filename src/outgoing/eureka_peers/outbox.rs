@@ -6,7 +6,7 @@
 use std::collections::{HashMap, VecDeque};
 
 use foldhash::fast::RandomState;
-use rs_registry_core::registry::Key;
+use rs_registry_core::registry::InstanceKey;
 use tokio::time::Instant;
 
 use super::client_action::ClientAction;
@@ -20,14 +20,14 @@ pub enum StatusAction {
 
 /// The pending actions for one instance. Fields are in send order.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Pending {
+pub struct PendingActions {
     pub cancelled: bool,
     pub status: Option<StatusAction>,
     pub registered: bool,
     pub renewed: bool,
 }
 
-impl Pending {
+impl PendingActions {
     fn of(action: ClientAction) -> Self {
         let none = Self::default();
         match action {
@@ -39,7 +39,7 @@ impl Pending {
         }
     }
 
-    fn and(self, later: Self) -> Self {
+    fn merge(self, later: Self) -> Self {
         // A cancellation supersedes all earlier actions.
         if later.cancelled {
             return later;
@@ -60,29 +60,29 @@ impl Pending {
 
 /// An instance with its pending actions.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Entry {
-    pub key: Key,
-    pub pending: Pending,
+pub struct OutboxEntry {
+    pub key: InstanceKey,
+    pub pending: PendingActions,
     since: Instant,
     /// `since` in log time (epoch milliseconds), for [`Outbox::progress_ms`].
     since_ms: i64,
     /// The peer may never have seen this instance, so even a renewal counts as a change.
-    is_first: bool,
+    is_initial_sync: bool,
 }
 
-impl Entry {
+impl OutboxEntry {
     fn is_change(&self) -> bool {
-        self.is_first || self.pending.is_change()
+        self.is_initial_sync || self.pending.is_change()
     }
 }
 
 #[derive(Debug, Default)]
 pub struct Outbox {
-    entries: HashMap<Key, Entry, RandomState>,
+    entries: HashMap<InstanceKey, OutboxEntry, RandomState>,
     /// Send queue for changes, in log order.
-    changes: VecDeque<Key>,
+    changes: VecDeque<InstanceKey>,
     /// Send queue for renewals. A renewal that was later upgraded to a change is in both queues.
-    renewals: VecDeque<Key>,
+    renewals: VecDeque<InstanceKey>,
     /// Log time of the most recently recorded change.
     last_ms: i64,
 }
@@ -94,55 +94,56 @@ impl Outbox {
     }
 
     /// Records a client action that happened at log time `at_ms`.
-    pub fn note(&mut self, key: &Key, action: ClientAction, at_ms: i64) {
-        self.add(key, Pending::of(action), at_ms, false);
+    pub fn record(&mut self, key: &InstanceKey, action: ClientAction, at_ms: i64) {
+        self.add(key, PendingActions::of(action), at_ms, false);
     }
 
     /// Enqueues an instance that the peer may never have seen.
-    pub fn introduce(&mut self, key: &Key) {
-        self.add(key, Pending::of(ClientAction::Renewed), i64::MIN, true);
+    pub fn enqueue_initial_sync(&mut self, key: &InstanceKey) {
+        self.add(key, PendingActions::of(ClientAction::Renewed), i64::MIN, true);
     }
 
     /// Enqueues a full registration of the instance.
-    pub fn register(&mut self, key: &Key) {
-        self.note(key, ClientAction::Registered, self.last_ms);
+    pub fn register(&mut self, key: &InstanceKey) {
+        self.record(key, ClientAction::Registered, self.last_ms);
     }
 
-    fn add(&mut self, key: &Key, pending: Pending, since_ms: i64, is_first: bool) {
-        let noted = Entry { key: key.clone(), pending, since: Instant::now(), since_ms, is_first };
-        if noted.is_change() {
+    fn add(&mut self, key: &InstanceKey, pending: PendingActions, since_ms: i64, is_initial_sync: bool) {
+        let incoming =
+            OutboxEntry { key: key.clone(), pending, since: Instant::now(), since_ms, is_initial_sync };
+        if incoming.is_change() {
             self.last_ms = self.last_ms.max(since_ms);
         }
         let entry = match self.entries.remove(key) {
-            None => noted,
-            Some(waiting) => {
-                let pending = waiting.pending.and(pending);
-                let is_first = waiting.is_first || is_first;
-                if waiting.is_change() || !noted.is_change() {
-                    self.entries.insert(key.clone(), Entry { pending, is_first, ..waiting });
+            None => incoming,
+            Some(queued) => {
+                let pending = queued.pending.merge(pending);
+                let is_initial_sync = queued.is_initial_sync || is_initial_sync;
+                if queued.is_change() || !incoming.is_change() {
+                    self.entries.insert(key.clone(), OutboxEntry { pending, is_initial_sync, ..queued });
                     return;
                 }
                 // Use the new timestamps: the queued renewal must not make the change appear older.
-                Entry { pending, is_first, ..noted }
+                OutboxEntry { pending, is_initial_sync, ..incoming }
             }
         };
-        let order = if entry.is_change() { &mut self.changes } else { &mut self.renewals };
-        order.push_back(key.clone());
+        let queue = if entry.is_change() { &mut self.changes } else { &mut self.renewals };
+        queue.push_back(key.clone());
         self.entries.insert(key.clone(), entry);
     }
 
     /// Dequeues up to `limit` entries. Changes go first, but up to half of the batch is reserved for
     /// renewals.
-    pub fn take(&mut self, most: usize) -> Vec<Entry> {
-        let is_renewal = |key: &Key| self.entries.get(key).is_some_and(|entry| !entry.is_change());
-        let renewals = self.renewals.iter().filter(|key| is_renewal(key)).take(most / 2).count();
+    pub fn take(&mut self, limit: usize) -> Vec<OutboxEntry> {
+        let is_renewal = |key: &InstanceKey| self.entries.get(key).is_some_and(|entry| !entry.is_change());
+        let renewals = self.renewals.iter().filter(|key| is_renewal(key)).take(limit / 2).count();
         let mut taken = Vec::new();
-        while taken.len() < most - renewals
+        while taken.len() < limit - renewals
             && let Some(key) = self.changes.pop_front()
         {
             taken.extend(self.entries.remove(&key));
         }
-        while taken.len() < most
+        while taken.len() < limit
             && let Some(key) = self.renewals.pop_front()
         {
             if self.entries.get(&key).is_some_and(|entry| !entry.is_change()) {
@@ -153,17 +154,17 @@ impl Outbox {
     }
 
     /// Returns undelivered entries to the front of the queue. Must be called before recording anything else.
-    pub fn put_back(&mut self, entries: Vec<Entry>) {
+    pub fn requeue(&mut self, entries: Vec<OutboxEntry>) {
         for entry in entries.into_iter().rev() {
-            let order = if entry.is_change() { &mut self.changes } else { &mut self.renewals };
-            order.push_front(entry.key.clone());
+            let queue = if entry.is_change() { &mut self.changes } else { &mut self.renewals };
+            queue.push_front(entry.key.clone());
             self.entries.insert(entry.key.clone(), entry);
         }
     }
 
     /// Drops entries queued before log time `before_ms` whose instances no longer exist.
-    pub fn forget(&mut self, before_ms: i64, is_there: impl Fn(&Key) -> bool) {
-        self.entries.retain(|key, entry| entry.since_ms >= before_ms || is_there(key));
+    pub fn prune(&mut self, before_ms: i64, exists: impl Fn(&InstanceKey) -> bool) {
+        self.entries.retain(|key, entry| entry.since_ms >= before_ms || exists(key));
         self.changes.retain(|key| self.entries.contains_key(key));
         self.renewals.retain(|key| self.entries.contains_key(key));
     }
@@ -188,7 +189,7 @@ impl Outbox {
     }
 
     /// The queue is in log order, so its first change is the oldest.
-    fn first_change(&self) -> Option<&Entry> {
+    fn first_change(&self) -> Option<&OutboxEntry> {
         self.changes.front().and_then(|key| self.entries.get(key))
     }
 }

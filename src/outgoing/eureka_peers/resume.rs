@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use rs_registry_core::registry::{DELTA_RETENTION_MS, Key, LaneApp, Registration, Registry};
+use rs_registry_core::registry::{DELTA_RETENTION_MS, InstanceKey, LaneApp, Registration, Registry};
 use rs_registry_core::view::View;
 
 use super::client_action::ClientAction;
@@ -11,27 +11,28 @@ use super::outbox::Outbox;
 
 /// A point-in-time snapshot of the registry. It shares the view instead of copying it, to keep the lock
 /// short.
-pub struct Resume {
+pub struct BacklogSnapshot {
     now_ms: i64,
     /// Log time up to which the peer has received everything. `None` for a new peer.
     received_ms: Option<i64>,
     /// Instances that clients deregistered since then. Older deregistrations do not matter: those leases have
     /// expired on the peer by now.
-    cancelled: Vec<(i64, Key)>,
+    cancelled: Vec<(i64, InstanceKey)>,
     view: Arc<View>,
 }
 
-impl Resume {
+impl BacklogSnapshot {
     /// `view` must be consistent with `registry`.
     pub fn after(received_ms: Option<i64>, registry: &Registry, view: Arc<View>) -> Self {
         let now_ms = registry.now_ms();
         let since_ms = received_ms.unwrap_or_else(|| now_ms.saturating_sub(DELTA_RETENTION_MS));
         let recent = registry.delta().entries().filter(|(_, entry)| entry.at_ms > since_ms);
         let cancelled = recent.filter_map(|(_, entry)| {
-            let is_sent = |last: &&Arc<Registration>| {
-                last.lease.owner.is_client() && LaneApp::of(&entry.key.app, &last.instance).is_none()
+            let is_replicated = |last: &&Arc<Registration>| {
+                last.lease.owner.is_client()
+                    && LaneApp::from_instance(&entry.key.app, &last.instance).is_none()
             };
-            let last = entry.deleted.as_ref().filter(is_sent);
+            let last = entry.deleted.as_ref().filter(is_replicated);
             last.map(|_| (entry.at_ms, entry.key.clone()))
         });
         Self { now_ms, received_ms, cancelled: cancelled.collect(), view }
@@ -44,8 +45,8 @@ impl Resume {
 
     /// Builds the backlog. The exact actions are unknown, so it includes every action that could have
     /// occurred.
-    pub fn outbox(self) -> Outbox {
-        let mut outbox = Outbox::up_to_date_at(self.now_ms);
+    pub fn into_outbox(self) -> Outbox {
+        let mut into_outbox = Outbox::up_to_date_at(self.now_ms);
         let since_ms = self.received_ms.unwrap_or(self.now_ms.saturating_sub(DELTA_RETENTION_MS));
         let mut missing = self.cancelled;
         for app in self.view.applications().filter(|app| app.lane().is_none()) {
@@ -54,9 +55,9 @@ impl Resume {
                 if !registration.lease.owner.is_client() {
                     continue;
                 }
-                let key = Key { app: app.name().clone(), id: id.clone() };
+                let key = InstanceKey { app: app.name().clone(), id: id.clone() };
                 if self.received_ms.is_none() {
-                    outbox.introduce(&key);
+                    into_outbox.enqueue_initial_sync(&key);
                 }
                 if registration.last_updated_ms > since_ms {
                     missing.push((registration.last_updated_ms, key));
@@ -65,15 +66,15 @@ impl Resume {
         }
         missing.sort_by_key(|(at_ms, _)| *at_ms);
         for (at_ms, key) in missing {
-            let held = self.view.application(&key.app).and_then(|app| app.instance(key.id.as_str()));
-            let actions = match held.map(|held| held.registration().overridden) {
+            let current = self.view.application(&key.app).and_then(|app| app.instance(key.id.as_str()));
+            let actions = match current.map(|current| current.registration().overridden) {
                 None => &[ClientAction::Cancelled][..],
                 Some(Some(_)) => &[ClientAction::StatusSet, ClientAction::Registered],
                 // An override may have been removed in the meantime.
                 Some(None) => &[ClientAction::StatusRemoved, ClientAction::Registered],
             };
-            actions.iter().for_each(|action| outbox.note(&key, *action, at_ms));
+            actions.iter().for_each(|action| into_outbox.record(&key, *action, at_ms));
         }
-        outbox
+        into_outbox
     }
 }

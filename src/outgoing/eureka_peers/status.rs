@@ -7,7 +7,7 @@ use tokio::time::Instant;
 use super::EurekaPeer;
 
 #[derive(Debug, Default)]
-pub struct Health {
+pub struct EurekaPeerHealth {
     is_reachable: Option<bool>,
     last_error: Option<(String, Instant)>,
     counts: PeerCounts,
@@ -15,7 +15,7 @@ pub struct Health {
 
 /// The leader's backlog of unsent changes and renewals.
 #[derive(Debug, Clone, Copy)]
-pub struct Queue {
+pub struct QueueStatus {
     /// Number of instances with pending changes or renewals.
     pub length: usize,
     /// When the oldest pending change was enqueued.
@@ -32,7 +32,7 @@ pub struct PeerCounts {
     /// Changes and renewals in the accepted batches.
     pub items: u64,
     /// Items that the peer rejected or could not parse.
-    pub refused: u64,
+    pub rejected: u64,
     /// Batches that needed a retry, for example after a timeout.
     pub failed: u64,
     /// Instances for which the peer's newer version was adopted.
@@ -45,7 +45,7 @@ pub struct PeerStatus {
     /// The peer's URL, without credentials.
     pub url: String,
     /// Whether this node replicates to the peer. Only the leader does.
-    pub is_sent_from_here: bool,
+    pub is_replicating: bool,
     /// Whether the peer responded to the last batch. `None` before the first batch.
     pub is_reachable: Option<bool>,
     /// Number of instances with pending changes or renewals.
@@ -57,12 +57,12 @@ pub struct PeerStatus {
     pub counts: PeerCounts,
 }
 
-impl Health {
-    pub fn count(&mut self, count: impl FnOnce(&mut PeerCounts)) {
-        count(&mut self.counts);
+impl EurekaPeerHealth {
+    pub fn update_counts(&mut self, update: impl FnOnce(&mut PeerCounts)) {
+        update(&mut self.counts);
     }
 
-    pub fn note_error(&mut self, error: String, now: Instant) {
+    pub fn record_error(&mut self, error: String, now: Instant) {
         self.last_error = Some((error, now));
     }
 
@@ -76,13 +76,13 @@ impl EurekaPeer {
     pub(super) fn status(&self) -> PeerStatus {
         let now = Instant::now();
         let queue = *self.queue();
-        let is_sent_from_here = queue.is_some();
+        let is_replicating = queue.is_some();
         let health = self.health();
         let ago = |since: Instant| now.saturating_duration_since(since);
         PeerStatus {
             url: self.name.to_string(),
-            is_sent_from_here,
-            is_reachable: health.is_reachable.filter(|_| is_sent_from_here),
+            is_replicating,
+            is_reachable: health.is_reachable.filter(|_| is_replicating),
             queue: queue.map_or(0, |queue| queue.length),
             lag: queue.and_then(|queue| queue.oldest_change).map_or(Duration::ZERO, ago),
             last_error: health.last_error.clone().map(|(error, since)| (error, ago(since))),

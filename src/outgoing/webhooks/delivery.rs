@@ -6,23 +6,23 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use super::answer::{LONGEST_WAIT, Refusal, RefusalKind};
-use super::message::{Event, fitting};
+use super::answer::{DeliveryFailure, DeliveryFailureKind, MAX_RETRY_AFTER};
+use super::message::{WebhookEvent, batch_len};
 
-const FIRST_PAUSE: Duration = Duration::from_secs(1);
-const LONGEST_PAUSE: Duration = Duration::from_secs(30);
+const INITIAL_BACKOFF: Duration = Duration::from_secs(1);
+const MAX_BACKOFF: Duration = Duration::from_secs(30);
 /// Events that are still undelivered after this time are dropped, so that later ones can proceed.
-/// `Retry-After` extends it by up to [`LONGEST_WAIT`].
-const GIVE_UP_AFTER: Duration = Duration::from_secs(180);
+/// `Retry-After` extends it by up to [`MAX_RETRY_AFTER`].
+const DELIVERY_TIMEOUT: Duration = Duration::from_secs(180);
 /// Attempts before dropping events that an otherwise healthy receiver rejects.
-const FEW_TRIES: u32 = 3;
+const MAX_REJECTED_ATTEMPTS: u32 = 3;
 
 /// The outcome of delivering a list of events.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Delivered {
-    All,
+pub enum DeliveryOutcome {
+    Complete,
     /// Some events were dropped.
-    NotAll,
+    Incomplete,
     /// The receiver returned 404, and the events were dropped.
     NotFound,
     /// The receiver returned 410 and must not be called again.
@@ -30,116 +30,121 @@ pub enum Delivered {
 }
 
 /// Sends webhook requests, and reports their outcomes to logs and metrics.
-pub trait Sender {
-    fn send(&self, events: &[Event]) -> impl Future<Output = Result<(), Refusal>> + Send;
+pub trait WebhookSender {
+    fn send(&self, events: &[WebhookEvent]) -> impl Future<Output = Result<(), DeliveryFailure>> + Send;
 
     /// Called after each failed attempt. `attempts` starts at 1.
-    fn refused(&self, refusal: &Refusal, tries: u32);
+    fn on_failure(&self, failure: &DeliveryFailure, attempts: u32);
 
     /// Called when delivery succeeds after an earlier failure.
-    fn recovered(&self);
+    fn on_recovered(&self);
 
     /// Called when events are dropped and will not be retried.
-    fn given_up(&self, events: usize, reason: &str);
+    fn on_dropped(&self, events: usize, reason: &str);
 }
 
 /// Delivers events in order. Dropped events are replaced by a `missed` event.
-pub async fn deliver_all(mut events: Vec<Event>, sender: &impl Sender) -> Delivered {
-    let mut delivered = Delivered::All;
-    while let Some(last) = events.get(fitting(&events) - 1) {
+pub async fn deliver_all(mut events: Vec<WebhookEvent>, sender: &impl WebhookSender) -> DeliveryOutcome {
+    let mut outcome = DeliveryOutcome::Complete;
+    while let Some(last) = events.get(batch_len(&events) - 1) {
         let at_ms = last.at_ms;
-        let rest = events.split_off(fitting(&events));
-        let is_notice = events.iter().all(Event::is_missed);
+        let rest = events.split_off(batch_len(&events));
+        let is_notice = events.iter().all(WebhookEvent::is_missed);
         match deliver(events, sender).await {
-            Delivered::All => events = rest,
+            DeliveryOutcome::Complete => events = rest,
             // Do not replace a dropped `missed` event with another, or this would loop forever.
-            Delivered::NotAll if is_notice => (events, delivered) = (rest, Delivered::NotAll),
-            Delivered::NotAll => events = [vec![Event::missed(at_ms)], rest].concat(),
-            Delivered::NotFound => {
-                if !rest.is_empty() {
-                    sender.given_up(rest.len(), "webhook URL not found");
-                }
-                return Delivered::NotFound;
+            DeliveryOutcome::Incomplete if is_notice => {
+                (events, outcome) = (rest, DeliveryOutcome::Incomplete)
             }
-            Delivered::Gone => return Delivered::Gone,
+            DeliveryOutcome::Incomplete => events = [vec![WebhookEvent::missed(at_ms)], rest].concat(),
+            DeliveryOutcome::NotFound => {
+                if !rest.is_empty() {
+                    sender.on_dropped(rest.len(), "webhook URL not found");
+                }
+                return DeliveryOutcome::NotFound;
+            }
+            DeliveryOutcome::Gone => return DeliveryOutcome::Gone,
         }
     }
-    delivered
+    outcome
 }
 
 /// Delivers one batch, with retries.
-async fn deliver(events: Vec<Event>, sender: &impl Sender) -> Delivered {
-    let (begin, mut pause, mut tries) = (Instant::now(), FIRST_PAUSE, 0);
-    let mut wanted_time = Duration::ZERO;
+async fn deliver(events: Vec<WebhookEvent>, sender: &impl WebhookSender) -> DeliveryOutcome {
+    let (started_at, mut backoff, mut attempts) = (Instant::now(), INITIAL_BACKOFF, 0);
+    let mut total_retry_after = Duration::ZERO;
     let mut groups = vec![events];
-    let mut accepts_others = false;
+    let mut accepted_others = false;
     loop {
-        let Round { left, accepts_some, refusal } = round(groups, sender).await;
-        let Some(refusal) = refusal else {
-            if tries > 0 {
-                sender.recovered();
+        let RoundResult { remaining, accepted_any, failure } = send_round(groups, sender).await;
+        let Some(failure) = failure else {
+            if attempts > 0 {
+                sender.on_recovered();
             }
-            return Delivered::All;
+            return DeliveryOutcome::Complete;
         };
-        groups = left;
-        accepts_others |= accepts_some;
-        tries += 1;
-        sender.refused(&refusal, tries);
-        let (is_about_these, wait) = match refusal.kind {
-            RefusalKind::Gone => return Delivered::Gone,
-            RefusalKind::NotFound => {
-                sender.given_up(groups.iter().map(Vec::len).sum(), &refusal.reason);
-                return Delivered::NotFound;
+        groups = remaining;
+        accepted_others |= accepted_any;
+        attempts += 1;
+        sender.on_failure(&failure, attempts);
+        let (is_event_specific, wait) = match failure.kind {
+            DeliveryFailureKind::Gone => return DeliveryOutcome::Gone,
+            DeliveryFailureKind::NotFound => {
+                sender.on_dropped(groups.iter().map(Vec::len).sum(), &failure.reason);
+                return DeliveryOutcome::NotFound;
             }
-            RefusalKind::Busy(wait) => (false, wait),
-            RefusalKind::Body => (true, Duration::ZERO),
-            RefusalKind::Other => (accepts_others, Duration::ZERO),
+            DeliveryFailureKind::Busy(wait) => (false, wait),
+            DeliveryFailureKind::BadPayload => (true, Duration::ZERO),
+            DeliveryFailureKind::Other => (accepted_others, Duration::ZERO),
         };
-        let patience = GIVE_UP_AFTER + wanted_time.min(LONGEST_WAIT);
-        if (is_about_these && tries >= FEW_TRIES) || begin.elapsed() >= patience {
-            sender.given_up(groups.iter().map(Vec::len).sum(), &refusal.reason);
-            return Delivered::NotAll;
+        let timeout = DELIVERY_TIMEOUT + total_retry_after.min(MAX_RETRY_AFTER);
+        if (is_event_specific && attempts >= MAX_REJECTED_ATTEMPTS) || started_at.elapsed() >= timeout {
+            sender.on_dropped(groups.iter().map(Vec::len).sum(), &failure.reason);
+            return DeliveryOutcome::Incomplete;
         }
-        let is_busy = matches!(refusal.kind, RefusalKind::Busy(_));
-        if refusal.kind == RefusalKind::Body || (tries >= FEW_TRIES && !is_busy) {
-            groups = groups.into_iter().flat_map(by_application).collect();
+        let is_busy = matches!(failure.kind, DeliveryFailureKind::Busy(_));
+        if failure.kind == DeliveryFailureKind::BadPayload || (attempts >= MAX_REJECTED_ATTEMPTS && !is_busy)
+        {
+            groups = groups.into_iter().flat_map(group_by_application).collect();
         }
         // Jitter keeps multiple clusters from retrying a recovering receiver in lockstep.
-        sleep(wait.max(pause.mul_f64(rand::random_range(0.75..1.25)))).await;
-        wanted_time += wait;
-        pause = (pause * 2).min(LONGEST_PAUSE);
+        sleep(wait.max(backoff.mul_f64(rand::random_range(0.75..1.25)))).await;
+        total_retry_after += wait;
+        backoff = (backoff * 2).min(MAX_BACKOFF);
     }
 }
 
 /// The result of sending each group once.
-struct Round {
+struct RoundResult {
     /// The groups that still need to be delivered.
-    left: Vec<Vec<Event>>,
-    accepts_some: bool,
+    remaining: Vec<Vec<WebhookEvent>>,
+    accepted_any: bool,
     /// The last failure in this round.
-    refusal: Option<Refusal>,
+    failure: Option<DeliveryFailure>,
 }
 
-async fn round(groups: Vec<Vec<Event>>, sender: &impl Sender) -> Round {
-    let (before, mut left, mut last) = (groups.len(), Vec::new(), None);
+async fn send_round(groups: Vec<Vec<WebhookEvent>>, sender: &impl WebhookSender) -> RoundResult {
+    let (before, mut remaining, mut last) = (groups.len(), Vec::new(), None);
     let mut groups = groups.into_iter();
     for group in groups.by_ref() {
-        let Err(refusal) = sender.send(&group).await else { continue };
-        left.push(group);
-        let is_over =
-            matches!(refusal.kind, RefusalKind::Busy(_) | RefusalKind::NotFound | RefusalKind::Gone);
-        last = Some(refusal);
-        if is_over {
+        let Err(failure) = sender.send(&group).await else { continue };
+        remaining.push(group);
+        let should_stop = matches!(
+            failure.kind,
+            DeliveryFailureKind::Busy(_) | DeliveryFailureKind::NotFound | DeliveryFailureKind::Gone
+        );
+        last = Some(failure);
+        if should_stop {
             break;
         }
     }
-    left.extend(groups);
-    Round { accepts_some: left.len() < before, left, refusal: last }
+    remaining.extend(groups);
+    RoundResult { accepted_any: remaining.len() < before, remaining, failure: last }
 }
 
 /// Groups events by application, preserving their order.
-fn by_application(events: Vec<Event>) -> Vec<Vec<Event>> {
-    let mut groups: Vec<Vec<Event>> = Vec::new();
+fn group_by_application(events: Vec<WebhookEvent>) -> Vec<Vec<WebhookEvent>> {
+    let mut groups: Vec<Vec<WebhookEvent>> = Vec::new();
     for event in events {
         match groups.iter_mut().find(|group| group[0].application == event.application) {
             Some(group) => group.push(event),
@@ -156,17 +161,17 @@ mod tests {
     use super::*;
 
     /// A fake receiver that responds as `handler` decides and records what it accepted.
-    struct Receiver<J> {
-        judge: J,
+    struct FakeReceiver<J> {
+        handler: J,
         accepted: Mutex<Vec<String>>,
         requests: Mutex<Vec<(Duration, usize)>>,
-        begin: Instant,
+        started_at: Instant,
     }
 
-    impl<J: Fn(&[Event], Duration) -> Result<(), RefusalKind> + Sync> Receiver<J> {
-        fn new(judge: J) -> Self {
+    impl<J: Fn(&[WebhookEvent], Duration) -> Result<(), DeliveryFailureKind> + Sync> FakeReceiver<J> {
+        fn new(handler: J) -> Self {
             let (accepted, requests) = Default::default();
-            Self { judge, accepted, requests, begin: Instant::now() }
+            Self { handler, accepted, requests, started_at: Instant::now() }
         }
 
         fn accepted(&self) -> Vec<String> {
@@ -174,78 +179,96 @@ mod tests {
         }
     }
 
-    impl<J: Fn(&[Event], Duration) -> Result<(), RefusalKind> + Sync> Sender for Receiver<J> {
-        async fn send(&self, events: &[Event]) -> Result<(), Refusal> {
-            let at = self.begin.elapsed();
+    impl<J: Fn(&[WebhookEvent], Duration) -> Result<(), DeliveryFailureKind> + Sync> WebhookSender
+        for FakeReceiver<J>
+    {
+        async fn send(&self, events: &[WebhookEvent]) -> Result<(), DeliveryFailure> {
+            let at = self.started_at.elapsed();
             self.requests.lock().unwrap().push((at, events.len()));
-            (self.judge)(events, at).map_err(|kind| Refusal { kind, reason: String::new() })?;
+            (self.handler)(events, at).map_err(|kind| DeliveryFailure { kind, reason: String::new() })?;
             self.accepted.lock().unwrap().extend(events.iter().map(|event| event.id.clone()));
             Ok(())
         }
 
-        fn refused(&self, _: &Refusal, _: u32) {}
-        fn recovered(&self) {}
-        fn given_up(&self, _: usize, _: &str) {}
+        fn on_failure(&self, _: &DeliveryFailure, _: u32) {}
+        fn on_recovered(&self) {}
+        fn on_dropped(&self, _: usize, _: &str) {}
     }
 
-    fn event(application: &str, id: &str) -> Event {
-        Event { id: id.to_owned(), application: Some(application.to_owned()), ..Event::missed(7) }
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn what_is_refused_of_one_application_holds_up_no_other() {
-        for kind in [RefusalKind::Body, RefusalKind::Other] {
-            let is_bad = |event: &Event| event.application.as_deref() == Some("BAD");
-            let receiver = Receiver::new(
-                |events: &[Event], _| if events.iter().any(is_bad) { Err(kind) } else { Ok(()) },
-            );
-            let events = vec![event("A", "a1"), event("BAD", "b1"), event("C", "c1"), event("A", "a2")];
-            assert_eq!(deliver_all(events, &receiver).await, Delivered::All);
-            assert_eq!(receiver.accepted(), ["a1", "a2", "c1", "missed-7"]);
-            assert!(receiver.begin.elapsed() < Duration::from_secs(30), "{:?}", receiver.begin.elapsed());
+    fn event(application: &str, id: &str) -> WebhookEvent {
+        WebhookEvent {
+            id: id.to_owned(),
+            application: Some(application.to_owned()),
+            ..WebhookEvent::missed(7)
         }
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_receiver_is_asked_again_when_it_says_so() {
+    async fn rejected_application_does_not_block_others() {
+        for kind in [DeliveryFailureKind::BadPayload, DeliveryFailureKind::Other] {
+            let is_bad = |event: &WebhookEvent| event.application.as_deref() == Some("BAD");
+            let receiver = FakeReceiver::new(
+                |events: &[WebhookEvent], _| if events.iter().any(is_bad) { Err(kind) } else { Ok(()) },
+            );
+            let events = vec![event("A", "a1"), event("BAD", "b1"), event("C", "c1"), event("A", "a2")];
+            assert_eq!(deliver_all(events, &receiver).await, DeliveryOutcome::Complete);
+            assert_eq!(receiver.accepted(), ["a1", "a2", "c1", "missed-7"]);
+            assert!(
+                receiver.started_at.elapsed() < Duration::from_secs(30),
+                "{:?}",
+                receiver.started_at.elapsed()
+            );
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn honors_retry_after() {
         let ready = Duration::from_secs(240);
-        let receiver = Receiver::new(
-            |_: &[Event], at| {
-                if at < ready { Err(RefusalKind::Busy(ready - at)) } else { Ok(()) }
-            },
-        );
-        assert_eq!(deliver_all(vec![event("A", "a1")], &receiver).await, Delivered::All);
+        let receiver =
+            FakeReceiver::new(
+                |_: &[WebhookEvent], at| {
+                    if at < ready { Err(DeliveryFailureKind::Busy(ready - at)) } else { Ok(()) }
+                },
+            );
+        assert_eq!(deliver_all(vec![event("A", "a1")], &receiver).await, DeliveryOutcome::Complete);
         let requests = receiver.requests.lock().unwrap().clone();
         assert_eq!(requests, [(Duration::ZERO, 1), (ready, 1)]);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_receiver_that_always_asks_for_more_time_is_given_up() {
-        for (wait_s, longest_s, most_requests) in [(0, 300, 30), (60, 900, 40), (600, 1900, 6)] {
+    async fn gives_up_on_permanently_busy_receiver() {
+        for (wait_s, max_elapsed_s, max_requests) in [(0, 300, 30), (60, 900, 40), (600, 1900, 6)] {
             let wait = Duration::from_secs(wait_s);
-            let receiver = Receiver::new(|_: &[Event], _| Err(RefusalKind::Busy(wait)));
-            let delivered = deliver(vec![event("A", "a1")], &receiver).await;
-            assert_eq!(delivered, Delivered::NotAll);
-            assert!(receiver.begin.elapsed() < Duration::from_secs(longest_s), "{wait_s}");
-            assert!(receiver.requests.lock().unwrap().len() < most_requests, "{wait_s}");
+            let receiver = FakeReceiver::new(|_: &[WebhookEvent], _| Err(DeliveryFailureKind::Busy(wait)));
+            let outcome = deliver(vec![event("A", "a1")], &receiver).await;
+            assert_eq!(outcome, DeliveryOutcome::Incomplete);
+            assert!(receiver.started_at.elapsed() < Duration::from_secs(max_elapsed_s), "{wait_s}");
+            assert!(receiver.requests.lock().unwrap().len() < max_requests, "{wait_s}");
         }
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_receiver_that_was_away_learns_that_it_lacks_events() {
-        let back = GIVE_UP_AFTER + Duration::from_secs(60);
+    async fn receiver_gets_missed_event_after_an_outage() {
+        let recovers_at = DELIVERY_TIMEOUT + Duration::from_secs(60);
         let receiver =
-            Receiver::new(|_: &[Event], at| if at < back { Err(RefusalKind::Other) } else { Ok(()) });
+            FakeReceiver::new(
+                |_: &[WebhookEvent], at| {
+                    if at < recovers_at { Err(DeliveryFailureKind::Other) } else { Ok(()) }
+                },
+            );
         let events = (0..150).map(|number| event("A", &number.to_string())).collect();
-        assert_eq!(deliver_all(events, &receiver).await, Delivered::All);
+        assert_eq!(deliver_all(events, &receiver).await, DeliveryOutcome::Complete);
         let accepted = receiver.accepted();
         assert_eq!((accepted.len(), &*accepted[0], &*accepted[1]), (51, "missed-7", "100"));
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_receiver_that_is_gone_is_asked_once() {
-        let receiver = Receiver::new(|_: &[Event], _| Err(RefusalKind::Gone));
-        assert_eq!(deliver_all(vec![event("A", "a1"), event("B", "b1")], &receiver).await, Delivered::Gone);
+    async fn status_410_is_not_retried() {
+        let receiver = FakeReceiver::new(|_: &[WebhookEvent], _| Err(DeliveryFailureKind::Gone));
+        assert_eq!(
+            deliver_all(vec![event("A", "a1"), event("B", "b1")], &receiver).await,
+            DeliveryOutcome::Gone
+        );
         assert_eq!(receiver.requests.lock().unwrap().len(), 1);
     }
 }

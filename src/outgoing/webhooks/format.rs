@@ -3,18 +3,18 @@
 use rs_registry_support::http_client::ServerUrl;
 use serde_json::json;
 
-use super::message::{Event, body, text};
+use super::message::{WebhookEvent, body, text};
 use crate::config::WebhookFormat;
 
 /// Stays below Discord's message size limit, which is also plenty for other chat services.
 const MAX_TEXT_CHARS: usize = 1900;
-const DISCORD: [&str; 2] = ["discord.com", "discordapp.com"];
-const GOOGLE_CHAT: &str = "chat.googleapis.com";
+const DISCORD_DOMAINS: [&str; 2] = ["discord.com", "discordapp.com"];
+const GOOGLE_CHAT_DOMAIN: &str = "chat.googleapis.com";
 /// Domains that host Microsoft Teams workflows.
-const TEAMS: [&str; 3] = ["logic.azure.com", "api.powerplatform.com", "webhook.office.com"];
+const TEAMS_DOMAINS: [&str; 3] = ["logic.azure.com", "api.powerplatform.com", "webhook.office.com"];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Format {
+pub enum PayloadFormat {
     Events,
     /// Slack, Google Chat, Mattermost and others.
     Text,
@@ -22,25 +22,25 @@ pub enum Format {
     Teams,
 }
 
-impl Format {
-    pub fn of(wanted: WebhookFormat, url: &ServerUrl) -> Self {
+impl PayloadFormat {
+    pub fn resolve(configured: WebhookFormat, url: &ServerUrl) -> Self {
         let (host, _) = url.host_and_port();
         let host = host.to_ascii_lowercase();
-        let is_at = |domain: &str| {
+        let is_in_domain = |domain: &str| {
             host.strip_suffix(domain).is_some_and(|rest| rest.is_empty() || rest.ends_with('.'))
         };
-        let by_host = |other| {
-            if DISCORD.into_iter().any(is_at) {
+        let by_host = |fallback| {
+            if DISCORD_DOMAINS.into_iter().any(is_in_domain) {
                 Self::Discord
-            } else if TEAMS.into_iter().any(is_at) {
+            } else if TEAMS_DOMAINS.into_iter().any(is_in_domain) {
                 Self::Teams
-            } else if is_at(GOOGLE_CHAT) {
+            } else if is_in_domain(GOOGLE_CHAT_DOMAIN) {
                 Self::Text
             } else {
-                other
+                fallback
             }
         };
-        match wanted {
+        match configured {
             WebhookFormat::Auto => by_host(Self::Events),
             WebhookFormat::Text => by_host(Self::Text),
             WebhookFormat::Events => Self::Events,
@@ -50,18 +50,18 @@ impl Format {
     }
 
     /// Renders the request body for these events.
-    pub fn body(self, cluster_name: &str, events: &[Event]) -> String {
-        let text = || shortened(&text(events));
+    pub fn body(self, cluster_name: &str, events: &[WebhookEvent]) -> String {
+        let text = || truncate(&text(events));
         match self {
             Self::Events => body(cluster_name, events),
             Self::Text => json!({"text": text()}).to_string(),
             Self::Discord => json!({"content": text(), "allowed_mentions": {"parse": []}}).to_string(),
-            Self::Teams => card(&text()),
+            Self::Teams => adaptive_card(&text()),
         }
     }
 }
 
-fn card(text: &str) -> String {
+fn adaptive_card(text: &str) -> String {
     let lines = text.lines().map(|line| json!({"type": "TextBlock", "text": line, "wrap": true}));
     let content = json!({
         "$schema": "http://adaptivecards.io/schemas/adaptive-card.json",
@@ -73,7 +73,7 @@ fn card(text: &str) -> String {
     json!({"type": "message", "attachments": [attachment]}).to_string()
 }
 
-fn shortened(text: &str) -> String {
+fn truncate(text: &str) -> String {
     match text.char_indices().nth(MAX_TEXT_CHARS) {
         Some((end, _)) => format!("{}…", &text[..end]),
         None => text.to_owned(),
@@ -87,26 +87,29 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_receiver_gets_what_it_takes() {
-        let format = |wanted, url: &str| Format::of(wanted, &url.parse().expect("valid URL"));
-        for (wanted, url, expected) in [
-            (WebhookFormat::Auto, "https://inventory.example", Format::Events),
-            (WebhookFormat::Text, "https://chat.example", Format::Text),
-            (WebhookFormat::Auto, "https://chat.googleapis.com/v1", Format::Text),
-            (WebhookFormat::Text, "https://discord.com/api", Format::Discord),
-            (WebhookFormat::Auto, "https://prod-1.westeurope.logic.azure.com", Format::Teams),
-            (WebhookFormat::Auto, "https://notdiscord.com", Format::Events),
-            (WebhookFormat::Events, "https://discord.com", Format::Events),
+    fn format_is_detected_from_host_and_rendered() {
+        let format =
+            |configured, url: &str| PayloadFormat::resolve(configured, &url.parse().expect("valid URL"));
+        for (configured, url, expected) in [
+            (WebhookFormat::Auto, "https://inventory.example", PayloadFormat::Events),
+            (WebhookFormat::Text, "https://chat.example", PayloadFormat::Text),
+            (WebhookFormat::Auto, "https://chat.googleapis.com/v1", PayloadFormat::Text),
+            (WebhookFormat::Text, "https://discord.com/api", PayloadFormat::Discord),
+            (WebhookFormat::Auto, "https://prod-1.westeurope.logic.azure.com", PayloadFormat::Teams),
+            (WebhookFormat::Auto, "https://notdiscord.com", PayloadFormat::Events),
+            (WebhookFormat::Events, "https://discord.com", PayloadFormat::Events),
         ] {
-            assert_eq!(format(wanted, url), expected, "{url}");
+            assert_eq!(format(configured, url), expected, "{url}");
         }
-        let events = vec![Event::missed(5); 2];
-        let of = |format: Format| serde_json::from_str::<Value>(&format.body("shop", &events)).expect("JSON");
-        let text = of(Format::Events)["text"].clone();
-        assert_eq!(of(Format::Text), json!({"text": text}), "Google Chat rejects unknown fields");
-        assert_eq!(of(Format::Discord)["content"], text);
-        let lines = &of(Format::Teams)["attachments"][0]["content"]["body"];
+        let events = vec![WebhookEvent::missed(5); 2];
+        let render = |format: PayloadFormat| {
+            serde_json::from_str::<Value>(&format.body("shop", &events)).expect("JSON")
+        };
+        let text = render(PayloadFormat::Events)["text"].clone();
+        assert_eq!(render(PayloadFormat::Text), json!({"text": text}), "Google Chat rejects unknown fields");
+        assert_eq!(render(PayloadFormat::Discord)["content"], text);
+        let lines = &render(PayloadFormat::Teams)["attachments"][0]["content"]["body"];
         assert_eq!(lines.as_array().map(Vec::len), Some(2));
-        assert_eq!(shortened(&"ö".repeat(5000)).chars().count(), MAX_TEXT_CHARS + 1);
+        assert_eq!(truncate(&"ö".repeat(5000)).chars().count(), MAX_TEXT_CHARS + 1);
     }
 }

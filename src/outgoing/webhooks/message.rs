@@ -1,44 +1,45 @@
 //! Webhook events, each with human-readable text for chat services and structured JSON data.
 
 use rs_registry_core::registry::{
-    AlertEvent, AlertTransition, Key, Notification, Registration, Scope, SelfPreservation, Severity, Silence,
+    AlertEvent, AlertTransition, InstanceKey, Notification, OverdueStats, PreservationScope, Registration,
+    SelfPreservation, Severity,
 };
 use serde_json::{Value, json};
 
-use crate::changes::{Recorded, What};
+use crate::changes::{ChangeKind, ChangeRecord};
 use crate::config::WebhookEvents;
-use crate::dashboard::at_change;
+use crate::dashboard::detail_at_change;
 
 /// Maximum lines in the text summary. Chat services do not display more.
-const MOST_LINES: usize = 20;
+const MAX_TEXT_LINES: usize = 20;
 /// Limits per request. A single event may exceed the size limit.
-const MOST_EVENTS: usize = 100;
-const MOST_BYTES: usize = 512 * 1024;
+const MAX_BATCH_EVENTS: usize = 100;
+const MAX_BATCH_BYTES: usize = 512 * 1024;
 /// ID prefix of `missed` events.
-const MISSED: &str = "missed-";
+const MISSED_ID_PREFIX: &str = "missed-";
 
 /// Which events a webhook gets, and in how much detail.
 #[derive(Debug, Clone, Copy)]
-pub struct Subscription {
+pub struct WebhookSubscription {
     pub events: WebhookEvents,
     pub include_secrets: bool,
 }
 
-impl Subscription {
+impl WebhookSubscription {
     pub fn is_for_alerts(self) -> bool {
         matches!(self.events, WebhookEvents::Alerts | WebhookEvents::Troubles)
     }
 }
 
 #[cfg(test)]
-impl From<WebhookEvents> for Subscription {
+impl From<WebhookEvents> for WebhookSubscription {
     fn from(events: WebhookEvents) -> Self {
         Self { events, include_secrets: false }
     }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Event {
+pub struct WebhookEvent {
     pub id: String,
     /// Log time, in epoch milliseconds.
     pub at_ms: i64,
@@ -50,7 +51,7 @@ pub struct Event {
     pub(super) json: String,
 }
 
-impl Event {
+impl WebhookEvent {
     fn new(name: &str, id: &str, at_ms: i64, text: String, mut data: Value) -> Self {
         data["event"] = name.into();
         data["id"] = id.into();
@@ -64,32 +65,32 @@ impl Event {
     /// Creates the event that notifies a receiver that some changes were not delivered.
     pub fn missed(at_ms: i64) -> Self {
         let text = "Some changes could not be delivered: fetch the full registry again".to_owned();
-        Self::new("missed", &format!("{MISSED}{at_ms}"), at_ms, text, json!({}))
+        Self::new("missed", &format!("{MISSED_ID_PREFIX}{at_ms}"), at_ms, text, json!({}))
     }
 
     pub fn is_missed(&self) -> bool {
-        self.id.starts_with(MISSED)
+        self.id.starts_with(MISSED_ID_PREFIX)
     }
 
     /// Returns the events for an instance change. `before` is the previous registration, if known.
-    pub fn of_instance(
+    pub fn from_instance_change(
         id: &str,
         at_ms: i64,
-        key: &Key,
+        key: &InstanceKey,
         before: Option<&Registration>,
         after: Option<&Registration>,
         outage: Option<usize>,
-        wanted: Subscription,
+        subscription: WebhookSubscription,
     ) -> Vec<Self> {
         let mut events = Vec::new();
-        if wanted.events == WebhookEvents::All {
-            let text = in_words(key, before, after);
+        if subscription.events == WebhookEvents::All {
+            let text = describe_change(key, before, after);
             events.push(match after {
                 Some(after) => {
-                    let instance = if wanted.include_secrets {
-                        at_change(key, after)
+                    let instance = if subscription.include_secrets {
+                        detail_at_change(key, after)
                     } else {
-                        at_change(key, &after.redacted())
+                        detail_at_change(key, &after.redacted())
                     };
                     Self::new("put", id, at_ms, text, json!({"instance": instance}))
                 }
@@ -99,42 +100,53 @@ impl Event {
                 }
             });
         }
-        events.extend(outage.map(|left| {
-            let app = plain(key.app.as_str());
-            let text = match left {
+        events.extend(outage.map(|remaining| {
+            let app = escape_for_chat(key.app.as_str());
+            let text = match remaining {
                 0 => format!("{app} has no instance left"),
                 1 => format!("{app} has no instance left that is UP; one is registered"),
-                left => format!("{app} has no instance left that is UP; {left} are registered"),
+                remaining => format!("{app} has no instance left that is UP; {remaining} are registered"),
             };
-            let data = json!({"app": key.app.as_str(), "instances_left": left});
+            let data = json!({"app": key.app.as_str(), "instances_left": remaining});
             Self::new("outage", &format!("{id}-outage"), at_ms, text, data)
         }));
         events
     }
 
     /// Returns the events for a change that match the subscription.
-    pub fn of(recorded: &Recorded, wanted: Subscription) -> Vec<Self> {
-        if matches!(recorded.what, What::Alert(_)) != wanted.is_for_alerts() {
+    pub fn from_change(recorded: &ChangeRecord, subscription: WebhookSubscription) -> Vec<Self> {
+        if matches!(recorded.kind, ChangeKind::Alert(_)) != subscription.is_for_alerts() {
             return Vec::new();
         }
         let (id, at_ms) = (recorded.id().to_string(), recorded.at_ms);
-        match &recorded.what {
-            What::Instance { key, before, after, outage, .. } => {
-                Self::of_instance(&id, at_ms, key, before.as_deref(), after.as_deref(), *outage, wanted)
+        match &recorded.kind {
+            ChangeKind::Instance { key, before, after, outage, .. } => Self::from_instance_change(
+                &id,
+                at_ms,
+                key,
+                before.as_deref(),
+                after.as_deref(),
+                *outage,
+                subscription,
+            ),
+            ChangeKind::SelfPreservation { scope, active } => {
+                vec![Self::self_preservation(&id, at_ms, scope, active.as_ref())]
             }
-            What::SelfPreservation { scope, in_force } => {
-                vec![Self::self_preservation(&id, at_ms, scope, in_force.as_ref())]
-            }
-            What::Alert(event) => {
-                event.iter().filter_map(|event| Self::alert(&id, at_ms, event, wanted)).collect()
+            ChangeKind::Alert(event) => {
+                event.iter().filter_map(|event| Self::alert(&id, at_ms, event, subscription)).collect()
             }
         }
     }
 
-    pub fn alert(id: &str, at_ms: i64, event: &AlertEvent, wanted: Subscription) -> Option<Self> {
+    pub fn alert(
+        id: &str,
+        at_ms: i64,
+        event: &AlertEvent,
+        subscription: WebhookSubscription,
+    ) -> Option<Self> {
         let AlertEvent { key, transition, notification } = event;
         let Notification { kind, severity, labels, since_ms, summary, description, next_step } = notification;
-        let text = plain(
+        let text = escape_for_chat(
             match transition {
                 AlertTransition::Started => {
                     format!("{}: {summary}. {description} {next_step}", capitalized(*severity))
@@ -148,12 +160,12 @@ impl Event {
             .trim_end(),
         );
         let app = notification.application();
-        if wanted.events == WebhookEvents::Troubles {
+        if subscription.events == WebhookEvents::Troubles {
             // The `trouble` event can only express firing or resolved.
-            let is_over = *transition == AlertTransition::Resolved;
+            let is_resolved = *transition == AlertTransition::Resolved;
             let is_firing = *transition != AlertTransition::Dropped && *severity > Severity::Info;
-            return (is_over || is_firing)
-                .then(|| Self::new("trouble", id, at_ms, text, json!({"app": app, "is_over": is_over})));
+            return (is_resolved || is_firing)
+                .then(|| Self::new("trouble", id, at_ms, text, json!({"app": app, "is_over": is_resolved})));
         }
         let data = json!({
             "app": app, "state": transition, "key": key, "kind": kind, "severity": severity, "labels": labels,
@@ -166,30 +178,30 @@ impl Event {
     pub fn self_preservation(
         id: &str,
         at_ms: i64,
-        scope: &Scope,
-        in_force: Option<&SelfPreservation>,
+        scope: &PreservationScope,
+        active: Option<&SelfPreservation>,
     ) -> Self {
-        let place = plain(&scope.to_string());
-        let text = match in_force {
-            Some(SelfPreservation { silence, .. }) => {
-                let Silence { silent, leases } = silence;
+        let scope_name = escape_for_chat(&scope.to_string());
+        let text = match active {
+            Some(SelfPreservation { stats: silence, .. }) => {
+                let OverdueStats { overdue: silent, leases } = silence;
                 format!(
-                    "Self-preservation began in {place}: {silent} of {leases} leases missed heartbeats at the same time"
+                    "Self-preservation began in {scope_name}: {silent} of {leases} leases missed heartbeats at the same time"
                 )
             }
-            None => format!("Self-preservation ended in {place}"),
+            None => format!("Self-preservation ended in {scope_name}"),
         };
         let data = json!({
             "app": scope.application().map(|app| app.as_str()),
             "site": scope.site().map(|site| site.as_str()),
-            "in_force": in_force.is_some(),
+            "in_force": active.is_some(),
         });
         Self::new("self_preservation", id, at_ms, text, data)
     }
 }
 
-fn in_words(key: &Key, before: Option<&Registration>, after: Option<&Registration>) -> String {
-    let name = plain(&format!("{}/{}", key.app, key.id));
+fn describe_change(key: &InstanceKey, before: Option<&Registration>, after: Option<&Registration>) -> String {
+    let name = escape_for_chat(&format!("{}/{}", key.app, key.id));
     match (before, after) {
         (_, None) => format!("{name} has left"),
         (None, Some(after)) => format!("{name} is {}", after.status),
@@ -209,7 +221,7 @@ fn capitalized(severity: Severity) -> &'static str {
 }
 
 /// Sanitizes client-supplied text for chat services: a single line, without mentions or Markdown.
-fn plain(text: &str) -> String {
+fn escape_for_chat(text: &str) -> String {
     let characters: Vec<char> = text.chars().collect();
     // An underscore inside a word is not markup, and Slack would show its backslash.
     let is_inside_word = |at: usize| {
@@ -234,18 +246,18 @@ fn plain(text: &str) -> String {
 }
 
 /// Returns how many leading events fit in one request. Always at least 1.
-pub fn fitting(events: &[Event]) -> usize {
+pub fn batch_len(events: &[WebhookEvent]) -> usize {
     let mut bytes = 0;
-    let fits = |event: &&Event| {
+    let fits = |event: &&WebhookEvent| {
         bytes += event.json.len();
-        bytes <= MOST_BYTES
+        bytes <= MAX_BATCH_BYTES
     };
-    events.iter().take(MOST_EVENTS).take_while(fits).count().max(1)
+    events.iter().take(MAX_BATCH_EVENTS).take_while(fits).count().max(1)
 }
 
 /// Returns the request ID that receivers use for deduplication. It covers the first and last event, so a
 /// longer batch with the same first event, such as one from a new leader, gets a different ID.
-pub fn request_id(events: &[Event]) -> String {
+pub fn request_id(events: &[WebhookEvent]) -> String {
     match events {
         [] => String::new(),
         [only] => only.id.clone(),
@@ -254,18 +266,18 @@ pub fn request_id(events: &[Event]) -> String {
 }
 
 /// Returns the human-readable summary, one line per event.
-pub fn text(events: &[Event]) -> String {
-    let mut lines: Vec<&str> = events.iter().take(MOST_LINES).map(|event| event.text.as_str()).collect();
-    let more = events.len().saturating_sub(MOST_LINES);
+pub fn text(events: &[WebhookEvent]) -> String {
+    let mut lines: Vec<&str> = events.iter().take(MAX_TEXT_LINES).map(|event| event.text.as_str()).collect();
+    let more = events.len().saturating_sub(MAX_TEXT_LINES);
     let more = format!("… and {more} more");
-    if events.len() > MOST_LINES {
+    if events.len() > MAX_TEXT_LINES {
         lines.push(&more);
     }
     lines.join("\n")
 }
 
 /// Renders the request body in the `events` format.
-pub fn body(cluster_name: &str, events: &[Event]) -> String {
+pub fn body(cluster_name: &str, events: &[WebhookEvent]) -> String {
     let (text, cluster) = (json!(text(events)), json!(cluster_name));
     let events: Vec<&str> = events.iter().map(|event| event.json.as_str()).collect();
     format!("{{\"text\":{text},\"cluster\":{cluster},\"events\":[{}]}}", events.join(","))
@@ -279,12 +291,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn events_are_told_in_words() {
+    fn events_have_human_readable_text() {
         let key = key_of("ORDERS", "orders-1");
         let up = plain_registration(&key);
         let down = Registration { status: Status::Down, ..up.clone() };
-        let texts = |before, after, outage, wanted| {
-            let events = Event::of_instance("7-1", 5, &key, before, after, outage, wanted);
+        let texts = |before, after, outage, subscription| {
+            let events =
+                WebhookEvent::from_instance_change("7-1", 5, &key, before, after, outage, subscription);
             events.into_iter().map(|event| event.text).collect::<Vec<_>>()
         };
         let (all, outages) = (WebhookEvents::All.into(), WebhookEvents::Outages.into());
@@ -294,14 +307,14 @@ mod tests {
             texts(Some(&up), Some(&down), Some(1), outages),
             ["ORDERS has no instance left that is UP; one is registered"]
         );
-        let gone = ["ORDERS/orders-1 has left", "ORDERS has no instance left"];
-        assert_eq!(texts(Some(&up), None, Some(0), all), gone);
+        let removed = ["ORDERS/orders-1 has left", "ORDERS has no instance left"];
+        assert_eq!(texts(Some(&up), None, Some(0), all), removed);
     }
 
     #[test]
-    fn a_body_has_the_instance_and_a_short_text() {
+    fn body_includes_instance_and_truncated_text() {
         let key = key_of("ORDERS", "orders-1");
-        let one = Event::of_instance(
+        let one = WebhookEvent::from_instance_change(
             "7-1",
             5,
             &key,
@@ -310,7 +323,7 @@ mod tests {
             None,
             WebhookEvents::All.into(),
         );
-        let many: Vec<Event> = one.iter().cycle().take(MOST_LINES + 2).cloned().collect();
+        let many: Vec<WebhookEvent> = one.iter().cycle().take(MAX_TEXT_LINES + 2).cloned().collect();
         let body: Value = serde_json::from_str(&body("shop", &many)).expect("JSON");
         assert_eq!(body["events"][0]["instance"]["document"]["instance"]["instanceId"], "orders-1");
         assert_eq!(body["events"][0]["id"], "7-1");
@@ -324,37 +337,56 @@ mod tests {
         registration.instance =
             registration.instance.with_metadata(&Metadata::from_pairs([("user.password", "hunter2")]));
         for include_secrets in [false, true] {
-            let subscription = Subscription { events: WebhookEvents::All, include_secrets };
-            let events = Event::of_instance("7-1", 5, &key, None, Some(&registration), None, subscription);
+            let subscription = WebhookSubscription { events: WebhookEvents::All, include_secrets };
+            let events = WebhookEvent::from_instance_change(
+                "7-1",
+                5,
+                &key,
+                None,
+                Some(&registration),
+                None,
+                subscription,
+            );
             assert_eq!(body("shop", &events).contains("hunter2"), include_secrets);
         }
     }
 
     #[test]
-    fn names_have_no_markup_for_chats() {
+    fn names_are_escaped_for_chat() {
         let key = key_of("<B>", "<!channel>\n@all");
-        let events = Event::of_instance("7-1", 5, &key, None, None, Some(0), WebhookEvents::All.into());
+        let events = WebhookEvent::from_instance_change(
+            "7-1",
+            5,
+            &key,
+            None,
+            None,
+            Some(0),
+            WebhookEvents::All.into(),
+        );
         let texts: Vec<&str> = events.iter().map(|event| event.text.as_str()).collect();
         assert_eq!(texts, ["‹B›/‹!channel› ＠all has left", "‹B› has no instance left"]);
         let body: Value = serde_json::from_str(&body("shop", &events)).expect("JSON");
         assert_eq!(body["events"][0]["instance_id"], "<!channel>\n@all", "JSON fields are not escaped");
-        assert_eq!(plain("[pay](http://x) *a* _b_ my_app"), r"\[pay\](http://x) \*a\* \_b\_ my_app");
+        assert_eq!(
+            escape_for_chat("[pay](http://x) *a* _b_ my_app"),
+            r"\[pay\](http://x) \*a\* \_b\_ my_app"
+        );
     }
 
     #[test]
-    fn requests_are_bounded_and_known_by_what_they_have() {
-        let event = |id: usize, bytes| Event {
+    fn batches_are_bounded_and_identified_by_their_events() {
+        let event = |id: usize, bytes| WebhookEvent {
             id: id.to_string(),
             at_ms: 0,
             application: None,
             text: String::new(),
             json: " ".repeat(bytes),
         };
-        let small: Vec<Event> = (0..MOST_EVENTS + 5).map(|id| event(id, 10)).collect();
-        assert_eq!(fitting(&small), MOST_EVENTS);
-        let large: Vec<Event> = (0..5).map(|id| event(id, MOST_BYTES / 2)).collect();
-        assert_eq!(fitting(&large), 2);
-        assert_eq!(fitting(&[event(0, MOST_BYTES + 1)]), 1);
+        let small: Vec<WebhookEvent> = (0..MAX_BATCH_EVENTS + 5).map(|id| event(id, 10)).collect();
+        assert_eq!(batch_len(&small), MAX_BATCH_EVENTS);
+        let large: Vec<WebhookEvent> = (0..5).map(|id| event(id, MAX_BATCH_BYTES / 2)).collect();
+        assert_eq!(batch_len(&large), 2);
+        assert_eq!(batch_len(&[event(0, MAX_BATCH_BYTES + 1)]), 1);
         assert_eq!((request_id(&small[..1]), request_id(&small[..3])), ("0".to_owned(), "0_2".to_owned()));
     }
 }

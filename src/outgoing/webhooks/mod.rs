@@ -15,20 +15,20 @@ use std::sync::atomic::AtomicI64;
 use std::time::Duration;
 use std::{fs, io, slice};
 
-use format::Format;
-use message::Subscription;
-use rs_registry_core::registry::WEBHOOK_PROGRESS;
+use format::PayloadFormat;
+use message::WebhookSubscription;
+use rs_registry_core::registry::WEBHOOK_PROGRESS_PREFIX;
 use rs_registry_support::http_client::{HttpClient, HttpClientError, ServerUrl, ServerUrlError};
 use rs_registry_support::input::{self, NamePattern};
 use rs_registry_support::metrics::{Metrics, WebhookCounts};
-use signature::{SecretError, Secrets};
+use signature::{SecretError, SigningSecrets};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::config;
 
 /// Progress advances continuously and each checkpoint costs a log entry, so it is stored only this often. A
 /// new leader may redeliver up to this much.
-const PROGRESS_STEP: Duration = Duration::from_secs(10);
+const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(10);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A webhook is misconfigured. Messages identify it by server only, because the path may be secret.
@@ -55,11 +55,11 @@ pub struct Webhook {
     /// The key under which its progress is stored in the replicated state.
     progress_key: Box<str>,
     url: ServerUrl,
-    rest_of_url: String,
-    subscription: Subscription,
+    path_and_query: String,
+    subscription: WebhookSubscription,
     applications: Arc<[NamePattern]>,
-    format: Format,
-    secrets: Option<Secrets>,
+    format: PayloadFormat,
+    secrets: Option<SigningSecrets>,
     client: HttpClient,
     counts: WebhookCounts,
     /// Used to publish node warnings.
@@ -101,34 +101,34 @@ impl Webhook {
         let webhook = || name.clone();
         let mut url = configured.url.clone();
         if let Some(file) = &configured.token_file {
-            let token = read(file, &name)?;
+            let token = read_text_file(file, &name)?;
             url = url
                 .with_token(token.trim())
                 .map_err(|source| WebhooksError::Token { webhook: webhook(), source })?;
         }
         let secrets = configured.secret_file.as_deref().map(|file| {
-            let secrets = read(file, &name)?.parse();
+            let secrets = read_text_file(file, &name)?.parse();
             secrets.map_err(|source| WebhooksError::Secret { webhook: webhook(), source })
         });
         let client = HttpClient::new(configured.ca_file.as_deref(), CONNECT_TIMEOUT)
-            .and_then(|client| client.prepare(slice::from_ref(&url)).map(|()| client))
+            .and_then(|client| client.preload_roots(slice::from_ref(&url)).map(|()| client))
             .map_err(|source| WebhooksError::Client { webhook: webhook(), source: Box::new(source) })?;
         // Hash the URL: it may contain a secret, and the replicated state is displayed and backed up.
-        let hash = xxh3_64(format!("{}{}", configured.url, configured.rest_of_url).as_bytes());
+        let hash = xxh3_64(format!("{}{}", configured.url, configured.url_suffix).as_bytes());
         Ok(Self {
-            progress_key: format!("{WEBHOOK_PROGRESS}{} {hash:016x}", configured.name()).into(),
+            progress_key: format!("{WEBHOOK_PROGRESS_PREFIX}{} {hash:016x}", configured.name()).into(),
             counts: metrics.webhook(&name),
             metrics: metrics.clone(),
             name,
             cluster_name: cluster_name.to_owned(),
             url,
-            rest_of_url: configured.rest_of_url.clone(),
-            subscription: Subscription {
+            path_and_query: configured.url_suffix.clone(),
+            subscription: WebhookSubscription {
                 events: configured.events,
                 include_secrets: configured.include_secrets,
             },
             applications: configured.applications.iter().cloned().collect(),
-            format: Format::of(configured.format, &configured.url),
+            format: PayloadFormat::resolve(configured.format, &configured.url),
             secrets: secrets.transpose()?,
             client,
             delivered_ms: AtomicI64::new(i64::MIN),
@@ -136,9 +136,10 @@ impl Webhook {
     }
 }
 
-fn read(file: &Path, webhook: &str) -> Result<String, WebhooksError> {
-    let unread = |source| WebhooksError::File { webhook: webhook.to_owned(), file: file.to_owned(), source };
-    let contents = fs::read(file).map_err(unread)?;
-    let text = input::decode(&contents).map_err(|cause| unread(io::Error::other(cause)))?;
+fn read_text_file(file: &Path, webhook: &str) -> Result<String, WebhooksError> {
+    let read_error =
+        |source| WebhooksError::File { webhook: webhook.to_owned(), file: file.to_owned(), source };
+    let contents = fs::read(file).map_err(read_error)?;
+    let text = input::decode(&contents).map_err(|cause| read_error(io::Error::other(cause)))?;
     Ok(text.to_string())
 }

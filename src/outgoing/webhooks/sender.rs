@@ -8,32 +8,32 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use hyper::Method;
 use hyper::header::{HeaderName, HeaderValue, USER_AGENT};
-use rs_registry_support::http_client::Request;
+use rs_registry_support::http_client::ClientRequest;
 use rs_registry_support::input::NamePattern;
 use rs_registry_support::metrics::WarningKind;
 use rs_registry_support::runtime::WallClock;
 use tokio::time::timeout;
 
-use super::answer::{Refusal, RefusalKind, accepted};
-use super::delivery::{Delivered, Sender, deliver_all};
-use super::message::{Event, request_id};
-use super::resume::{Resume, first_progress};
-use super::{PROGRESS_STEP, Webhook};
-use crate::changes::Outdated;
-use crate::outgoing::{Receiver, off_thread};
+use super::answer::{DeliveryFailure, DeliveryFailureKind, check_response};
+use super::delivery::{DeliveryOutcome, WebhookSender, deliver_all};
+use super::message::{WebhookEvent, request_id};
+use super::resume::{ResumePoint, initial_progress};
+use super::{CHECKPOINT_INTERVAL, Webhook};
+use crate::changes::PositionOutOfRange;
+use crate::outgoing::{ChangeSink, run_blocking};
 use crate::raft::propose::Proposer;
 use crate::state_machine::StateMachine;
 
 /// The Standard Webhooks specification recommends at least 15 s.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(20);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(20);
 /// Only the status and headers matter. If the body exceeds this size, the connection is closed.
-const MAX_ANSWER_BYTES: usize = 64 * 1024;
+const MAX_RESPONSE_BYTES: usize = 64 * 1024;
 
-const ID: HeaderName = HeaderName::from_static("webhook-id");
-const TIMESTAMP: HeaderName = HeaderName::from_static("webhook-timestamp");
-const SIGNATURE: HeaderName = HeaderName::from_static("webhook-signature");
+const ID_HEADER: HeaderName = HeaderName::from_static("webhook-id");
+const TIMESTAMP_HEADER: HeaderName = HeaderName::from_static("webhook-timestamp");
+const SIGNATURE_HEADER: HeaderName = HeaderName::from_static("webhook-signature");
 
-impl Receiver for Webhook {
+impl ChangeSink for Webhook {
     fn kind(&self) -> &'static str {
         "webhook"
     }
@@ -46,14 +46,14 @@ impl Receiver for Webhook {
         Some(self.delivered_ms.load(Ordering::Relaxed)).filter(|ms| *ms > 0)
     }
 
-    fn progress_step_ms(&self) -> i64 {
-        PROGRESS_STEP.as_millis() as i64
+    fn checkpoint_step_ms(&self) -> i64 {
+        CHECKPOINT_INTERVAL.as_millis() as i64
     }
 
-    fn send<'s>(&'s self, machine: &'s StateMachine, _: &'s Proposer) -> BoxFuture<'s, ()> {
+    fn run<'s>(&'s self, machine: &'s StateMachine, _: &'s Proposer) -> BoxFuture<'s, ()> {
         Box::pin(async move {
-            let _silence = TakesWarningBack(self);
-            self.follow(machine).await;
+            let _guard = ClearWarningOnDrop(self);
+            self.deliver_changes(machine).await;
             tracing::warn!(
                 webhook = self.name,
                 "the webhook answers 410 Gone, and this node sends it nothing more: remove it from the configuration"
@@ -64,111 +64,118 @@ impl Receiver for Webhook {
 }
 
 /// Clears this node's webhook warning on drop, because the next leader takes over delivery and reporting.
-struct TakesWarningBack<'w>(&'w Webhook);
+struct ClearWarningOnDrop<'w>(&'w Webhook);
 
-impl Drop for TakesWarningBack<'_> {
+impl Drop for ClearWarningOnDrop<'_> {
     fn drop(&mut self) {
-        self.0.warn(None);
+        self.0.set_warning(None);
     }
 }
 
 impl Webhook {
     /// Sets or clears this node's warning about the webhook.
-    fn warn(&self, warning: Option<String>) {
+    fn set_warning(&self, warning: Option<String>) {
         self.metrics.warnings.set(WarningKind::Webhook, &self.name, warning);
     }
 
     /// Delivers changes until the receiver returns 410 Gone.
-    async fn follow(&self, machine: &StateMachine) {
+    async fn deliver_changes(&self, machine: &StateMachine) {
         let changes = machine.changes();
-        let listener = changes.listen(&[]);
+        let listener = changes.subscribe(&[]);
         let resume = machine.with_registry(|registry| {
-            let known_ms = registry.peer_progress().get(&self.progress_key).copied();
-            let delivered_ms = known_ms.unwrap_or_else(|| first_progress(registry, changes));
+            let stored_ms = registry.peer_progress().get(&self.progress_key).copied();
+            let delivered_ms = stored_ms.unwrap_or_else(|| initial_progress(registry, changes));
             self.delivered_ms.store(delivered_ms, Ordering::Relaxed);
-            Resume::after(delivered_ms, registry, machine.view(), changes)
+            ResumePoint::after(delivered_ms, registry, machine.view(), changes)
         });
         let mut position = resume.position;
-        let (history, wanted, applications) = (changes.clone(), self.subscription, self.applications.clone());
-        let missed = move || Self::wanted(resume.missed(&history, wanted), &applications).collect();
-        let mut delivered = deliver_all(off_thread(missed).await, self).await;
-        while delivered != Delivered::Gone {
+        let (feed, subscription, applications) =
+            (changes.clone(), self.subscription, self.applications.clone());
+        let missed =
+            move || Self::filter_events(resume.missed_events(&feed, subscription), &applications).collect();
+        let mut outcome = deliver_all(run_blocking(missed).await, self).await;
+        while outcome != DeliveryOutcome::Gone {
             // Read the time before the feed, so that the feed includes every change up to it.
             let now_ms = machine.with_registry(|registry| registry.now_ms());
-            let part = match changes.after(position, &[]) {
-                Ok(part) => part,
-                Err(Outdated) => {
+            let page = match changes.after(position, &[]) {
+                Ok(page) => page,
+                Err(PositionOutOfRange) => {
                     // Take the position before sending. The receiver then refetches the registry, which
                     // includes everything up to that position.
-                    position = changes.since();
+                    position = changes.start();
                     self.counts.missed.inc();
-                    delivered = deliver_all(vec![Event::missed(now_ms)], self).await;
+                    outcome = deliver_all(vec![WebhookEvent::missed(now_ms)], self).await;
                     continue;
                 }
             };
-            let last_ms = part.changes.last().map(|recorded| recorded.at_ms).filter(|_| !part.is_last);
-            let (changes, applications) = (part.changes, self.applications.clone());
+            let last_ms = page.changes.last().map(|recorded| recorded.at_ms).filter(|_| !page.is_last);
+            let (changes, applications) = (page.changes, self.applications.clone());
             let events = move || {
-                let events = changes.iter().flat_map(|it| Event::of(it, wanted)).collect();
-                Self::wanted(events, &applications).collect()
+                let events =
+                    changes.iter().flat_map(|it| WebhookEvent::from_change(it, subscription)).collect();
+                Self::filter_events(events, &applications).collect()
             };
-            let mut events: Vec<Event> = off_thread(events).await;
+            let mut events: Vec<WebhookEvent> = run_blocking(events).await;
             if !events.is_empty() {
-                if delivered == Delivered::NotFound {
-                    events.insert(0, Event::missed(now_ms));
+                if outcome == DeliveryOutcome::NotFound {
+                    events.insert(0, WebhookEvent::missed(now_ms));
                 }
-                delivered = deliver_all(events, self).await;
+                outcome = deliver_all(events, self).await;
             }
-            position = part.position;
+            position = page.position;
             // Subtract one because further changes may share this timestamp.
             self.delivered_ms.store(last_ms.unwrap_or(now_ms) - 1, Ordering::Relaxed);
-            if part.is_last {
+            if page.is_last {
                 // Wake up periodically so that progress also advances while idle.
-                drop(timeout(PROGRESS_STEP, listener.changed()).await);
+                drop(timeout(CHECKPOINT_INTERVAL, listener.changed()).await);
             }
         }
     }
 
     /// Keeps the events that match the webhook's application patterns, and those without an application.
-    fn wanted(events: Vec<Event>, applications: &[NamePattern]) -> impl Iterator<Item = Event> {
-        let is_wanted = |event: &Event| match &event.application {
+    fn filter_events(
+        events: Vec<WebhookEvent>,
+        applications: &[NamePattern],
+    ) -> impl Iterator<Item = WebhookEvent> {
+        let is_match = |event: &WebhookEvent| match &event.application {
             Some(application) if !applications.is_empty() => {
                 applications.iter().any(|pattern| pattern.matches(application))
             }
             _ => true,
         };
-        events.into_iter().filter(is_wanted)
+        events.into_iter().filter(is_match)
     }
 }
 
-impl Sender for Webhook {
-    async fn send(&self, events: &[Event]) -> Result<(), Refusal> {
-        let failed = |reason| Refusal { kind: RefusalKind::Other, reason };
+impl WebhookSender for Webhook {
+    async fn send(&self, events: &[WebhookEvent]) -> Result<(), DeliveryFailure> {
+        let failed = |reason| DeliveryFailure { kind: DeliveryFailureKind::Other, reason };
         let (id, body) = (request_id(events), Bytes::from(self.format.body(&self.cluster_name, events)));
         let timestamp = WallClock::system().epoch_ms() / 1000;
-        let mut request = Request::new(Method::POST, &self.url, self.rest_of_url.clone())
-            .with_header(ID, HeaderValue::try_from(&id).map_err(|error| failed(error.to_string()))?)
+        let mut request = ClientRequest::new(Method::POST, &self.url, self.path_and_query.clone())
+            .with_header(ID_HEADER, HeaderValue::try_from(&id).map_err(|error| failed(error.to_string()))?)
             .header(USER_AGENT, concat!("rs-registry/", env!("CARGO_PKG_VERSION")))
-            .with_header(TIMESTAMP, timestamp.into());
+            .with_header(TIMESTAMP_HEADER, timestamp.into());
         if let Some(secrets) = &self.secrets {
             let signatures = HeaderValue::try_from(secrets.sign(&id, timestamp, &body));
-            request = request.with_header(SIGNATURE, signatures.map_err(|error| failed(error.to_string()))?);
+            request =
+                request.with_header(SIGNATURE_HEADER, signatures.map_err(|error| failed(error.to_string()))?);
         }
         let request = request.body("application/json", body);
-        let answer = self.client.status(request, ANSWER_TIMEOUT, MAX_ANSWER_BYTES).await;
-        accepted(&answer.map_err(|error| failed(error.to_string()))?)?;
+        let response = self.client.status(request, RESPONSE_TIMEOUT, MAX_RESPONSE_BYTES).await;
+        check_response(&response.map_err(|error| failed(error.to_string()))?)?;
         self.counts.events.inc_by(events.len() as u64);
-        self.warn(None);
+        self.set_warning(None);
         Ok(())
     }
 
-    fn refused(&self, refusal: &Refusal, tries: u32) {
+    fn on_failure(&self, failure: &DeliveryFailure, attempts: u32) {
         self.counts.failures.inc();
         let name = &self.name;
-        self.warn(Some(format!("the webhook {name} does not accept events: {}", refusal.reason)));
-        if tries == 1 {
-            let Refusal { kind, reason } = refusal;
-            let wait_s = if let RefusalKind::Busy(wait) = kind { Some(wait.as_secs()) } else { None };
+        self.set_warning(Some(format!("the webhook {name} does not accept events: {}", failure.reason)));
+        if attempts == 1 {
+            let DeliveryFailure { kind, reason } = failure;
+            let wait_s = if let DeliveryFailureKind::Busy(wait) = kind { Some(wait.as_secs()) } else { None };
             tracing::warn!(
                 webhook = self.name,
                 reason,
@@ -178,11 +185,11 @@ impl Sender for Webhook {
         }
     }
 
-    fn recovered(&self) {
+    fn on_recovered(&self) {
         tracing::info!(webhook = self.name, "the webhook accepts events again");
     }
 
-    fn given_up(&self, events: usize, reason: &str) {
+    fn on_dropped(&self, events: usize, reason: &str) {
         self.counts.missed.inc_by(events as u64);
         tracing::warn!(webhook = self.name, reason, events, "events were not sent to the webhook in time");
     }

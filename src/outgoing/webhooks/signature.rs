@@ -7,42 +7,44 @@ use base64::prelude::BASE64_STANDARD;
 use ring::hmac;
 
 /// Shorter secrets could be brute-forced.
-const LEAST_BYTES: usize = 16;
-const MOST_SECRETS: usize = 2;
+const MIN_SECRET_BYTES: usize = 16;
+const MAX_SECRETS: usize = 2;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum SecretError {
     #[error("not valid base64; generate one with: echo whsec_$(openssl rand -base64 32)")]
     NotBase64,
-    #[error("shorter than {LEAST_BYTES} bytes; generate one with: echo whsec_$(openssl rand -base64 32)")]
+    #[error(
+        "shorter than {MIN_SECRET_BYTES} bytes; generate one with: echo whsec_$(openssl rand -base64 32)"
+    )]
     TooShort,
     #[error(
-        "more than {MOST_SECRETS} secrets in the file; keep the new one and, during rotation, the old one"
+        "more than {MAX_SECRETS} secrets in the file; keep the new one and, during rotation, the old one"
     )]
     TooMany,
 }
 
 /// The signing keys. Two keys allow rotating the secret one receiver at a time.
-pub struct Secrets(Vec<Secret>);
+pub struct SigningSecrets(Vec<SigningSecret>);
 
-struct Secret(hmac::Key);
+struct SigningSecret(hmac::Key);
 
 /// Parses one secret per line.
-impl FromStr for Secrets {
+impl FromStr for SigningSecrets {
     type Err = SecretError;
 
     fn from_str(text: &str) -> Result<Self, SecretError> {
         let lines = text.lines().filter(|line| !line.trim().is_empty());
-        let secrets = lines.map(str::parse).collect::<Result<Vec<Secret>, _>>()?;
+        let secrets = lines.map(str::parse).collect::<Result<Vec<SigningSecret>, _>>()?;
         match secrets.len() {
             0 => Err(SecretError::TooShort),
-            1..=MOST_SECRETS => Ok(Self(secrets)),
+            1..=MAX_SECRETS => Ok(Self(secrets)),
             _ => Err(SecretError::TooMany),
         }
     }
 }
 
-impl Secrets {
+impl SigningSecrets {
     /// Returns the `webhook-signature` header value. A receiver accepts the request if any signature
     /// verifies.
     pub fn sign(&self, id: &str, timestamp: i64, body: &[u8]) -> String {
@@ -51,21 +53,21 @@ impl Secrets {
     }
 }
 
-impl FromStr for Secret {
+impl FromStr for SigningSecret {
     type Err = SecretError;
 
     fn from_str(text: &str) -> Result<Self, SecretError> {
         let text = text.trim();
         let encoded = text.strip_prefix("whsec_").unwrap_or(text);
         let bytes = BASE64_STANDARD.decode(encoded).map_err(|_| SecretError::NotBase64)?;
-        if bytes.len() < LEAST_BYTES {
+        if bytes.len() < MIN_SECRET_BYTES {
             return Err(SecretError::TooShort);
         }
         Ok(Self(hmac::Key::new(hmac::HMAC_SHA256, &bytes)))
     }
 }
 
-impl Secret {
+impl SigningSecret {
     fn sign(&self, id: &str, timestamp: i64, body: &[u8]) -> String {
         let mut signing = hmac::Context::with_key(&self.0);
         signing.update(format!("{id}.{timestamp}.").as_bytes());
@@ -80,10 +82,10 @@ mod tests {
 
     /// Test vector from the Standard Webhooks reference libraries.
     #[test]
-    fn a_signature_is_that_of_the_standard() {
+    fn signature_matches_standard_webhooks_test_vector() {
         let secret = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw\n";
         let signatures = |text: &str| {
-            let secrets: Secrets = text.parse().expect("secrets");
+            let secrets: SigningSecrets = text.parse().expect("secrets");
             secrets.sign("msg_p5jXN8AQM9LWM0D4loKWxJek", 1_614_265_330, br#"{"test": 2432232314}"#)
         };
         let expected = "v1,g0hM9SsE+OTPJTGt/tmIKtSyZlE3uFJELVlNIOLJ1OE=";
@@ -94,10 +96,10 @@ mod tests {
     }
 
     #[test]
-    fn a_bad_secret_is_refused() {
-        let refused = |text: &str| text.parse::<Secrets>().err();
-        assert_eq!(refused("secret!"), Some(SecretError::NotBase64));
-        assert_eq!([refused("whsec_c2VjcmV0"), refused("\n")], [Some(SecretError::TooShort); 2]);
-        assert_eq!(refused(&format!("{}\n", "QUJD".repeat(8)).repeat(3)), Some(SecretError::TooMany));
+    fn invalid_secret_is_rejected() {
+        let parse_error = |text: &str| text.parse::<SigningSecrets>().err();
+        assert_eq!(parse_error("secret!"), Some(SecretError::NotBase64));
+        assert_eq!([parse_error("whsec_c2VjcmV0"), parse_error("\n")], [Some(SecretError::TooShort); 2]);
+        assert_eq!(parse_error(&format!("{}\n", "QUJD".repeat(8)).repeat(3)), Some(SecretError::TooMany));
     }
 }

@@ -12,10 +12,13 @@ use rs_registry_core::encoding::DecodeError;
 use tokio::time::Instant;
 use tonic::{Code, Request};
 
-use super::judging::{Answer, LeaderKnows, LogEnd, Own, Verdict, is_in_use, judge, remembering_cluster};
+use super::judging::{
+    AdmissionDecision, LeaderProgress, LocalLogState, PeerLogState, ProbeResult, decide_admission,
+    intact_peers_cluster_id, is_in_use,
+};
 use crate::raft::consensus::{AdmissionState, Consensus, Leader};
 use crate::raft::incoming::{IncomingError, stopped};
-use crate::raft::obstacles::ObstacleKind;
+use crate::raft::obstacles::BlockerKind;
 use crate::raft::peers::Peers;
 use crate::raft::rpc::peer;
 use crate::raft::transport::PeerConnection;
@@ -24,148 +27,156 @@ use crate::raft::types::{
     stored_membership_from_message, stored_membership_to_message,
 };
 
-const ANSWER_TIMEOUT: Duration = Duration::from_millis(500);
-const ASK_AGAIN: Duration = Duration::from_millis(50);
+const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
+const PROBE_INTERVAL: Duration = Duration::from_millis(50);
 /// Retry interval for a node that has lost state, which may wait for hours.
-const ASK_AGAIN_FORGOTTEN: Duration = Duration::from_millis(500);
+const LOST_STATE_PROBE_INTERVAL: Duration = Duration::from_millis(500);
 /// How long a node with a log waits for unresponsive peers, one of which may be the leader.
-const LEADER_PATIENCE: Duration = Duration::from_millis(500);
+const LEADER_PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long a node defers to peers with a longer log. Bounded because they may have stopped since the probe.
-const ELECTION_PATIENCE: Duration = Duration::from_secs(3);
+const CAMPAIGN_DEFER_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long initial members wait for each other. An unresponsive one may hold an existing cluster's data.
-const FOUNDER_PATIENCE: Duration = Duration::from_secs(5);
+const BOOTSTRAP_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Start {
+pub enum AdmissionOutcome {
     /// The node has a log or will receive it from its peers.
-    GoesOn,
+    Proceed,
     /// Neither this node nor any known peer has a log, so they may bootstrap a cluster.
-    MayFound,
+    MayBootstrap,
 }
 
 /// Checks whether this node still has everything it acknowledged, and admits it as soon as that is safe.
 /// Call on every start, after [`Consensus::close_admission`].
-pub async fn ask_for_admission(consensus: &Consensus, peers: &Peers, may_found: bool) -> Start {
-    let begin = Instant::now();
-    let mut has_forgotten = false;
+pub async fn await_admission(consensus: &Consensus, peers: &Peers, may_bootstrap: bool) -> AdmissionOutcome {
+    let started_at = Instant::now();
+    let mut has_lost_state = false;
     loop {
         consensus.update_peers(peers);
-        let Ok((last_log, _)) = consensus.log_end().await else {
-            return Start::GoesOn;
+        let Ok((last_log, _)) = consensus.last_log_id_and_term().await else {
+            return AdmissionOutcome::Proceed;
         };
         let in_use = is_in_use(last_log);
-        let patience = if in_use { LEADER_PATIENCE } else { FOUNDER_PATIENCE };
-        let own = || Own {
+        let probe_timeout = if in_use { LEADER_PROBE_TIMEOUT } else { BOOTSTRAP_TIMEOUT };
+        let local_state = || LocalLogState {
             id: consensus.node_id(),
             last_log,
-            has_forgotten,
-            is_patience_over: begin.elapsed() >= patience,
+            has_lost_state,
+            has_timed_out: started_at.elapsed() >= probe_timeout,
         };
-        let (verdict, cluster) = peers.ask_for_verdict(consensus.node_id(), own).await;
-        match verdict {
-            Verdict::Admit { least_log, forgotten_term } => {
-                if !in_use || has_forgotten {
+        let (decision, cluster) = peers.probe_and_decide(consensus.node_id(), local_state).await;
+        match decision {
+            AdmissionDecision::Admit { min_log_id, lost_vote_term } => {
+                if !in_use || has_lost_state {
                     consensus.identity().expect_cluster(cluster);
                 }
-                consensus.open_admission(least_log, forgotten_term);
-                consensus.stand_once_complete().await;
-                return Start::GoesOn;
+                consensus.open_admission(min_log_id, lost_vote_term);
+                consensus.enable_campaign_when_caught_up().await;
+                return AdmissionOutcome::Proceed;
             }
-            Verdict::AdmitWithoutLeader { least_log } => {
-                consensus.open_admission(least_log, 0);
-                drop(tokio::time::timeout(ELECTION_PATIENCE, consensus.stand_once_complete()).await);
-                consensus.admission.clear_least_log();
-                consensus.stand_once_complete().await;
-                return Start::GoesOn;
+            AdmissionDecision::AdmitWithoutLeader { min_log_id } => {
+                consensus.open_admission(min_log_id, 0);
+                drop(
+                    tokio::time::timeout(CAMPAIGN_DEFER_TIMEOUT, consensus.enable_campaign_when_caught_up())
+                        .await,
+                );
+                consensus.admission.clear_min_log_id();
+                consensus.enable_campaign_when_caught_up().await;
+                return AdmissionOutcome::Proceed;
             }
-            Verdict::NoVoter { membership } => {
+            AdmissionDecision::NotVoter { membership } => {
                 consensus.open_admission(None, 0);
-                consensus.stand_once_complete().await;
-                if may_found {
+                consensus.enable_campaign_when_caught_up().await;
+                if may_bootstrap {
                     consensus.wait_for_membership(&membership).await;
                 }
-                return Start::GoesOn;
+                return AdmissionOutcome::Proceed;
             }
-            Verdict::NoCluster { silent } if may_found => {
+            AdmissionDecision::NoCluster { unreachable: silent } if may_bootstrap => {
                 if !silent.is_empty() {
                     tracing::warn!(?silent, "bootstrapping cluster without a response from some nodes");
                 }
                 consensus.open_admission(None, 0);
-                consensus.stand_once_complete().await;
-                return Start::MayFound;
+                consensus.enable_campaign_when_caught_up().await;
+                return AdmissionOutcome::MayBootstrap;
             }
-            Verdict::Forgotten { missing } => {
-                has_forgotten = true;
+            AdmissionDecision::LostState { missing } => {
+                has_lost_state = true;
                 // The configuration may list only the initial members.
-                let asked = peers.connections();
-                if missing.iter().any(|id| !asked.contains_key(id)) && peers.add_unknown_members().await {
+                let connections = peers.connections();
+                if missing.iter().any(|id| !connections.contains_key(id)) && peers.add_unknown_members().await
+                {
                     continue;
                 }
-                consensus.note_forgotten(&missing, in_use);
+                consensus.report_lost_state(&missing, in_use);
             }
-            Verdict::NoCluster { .. } | Verdict::AskAgain => {}
+            AdmissionDecision::NoCluster { .. } | AdmissionDecision::Retry => {}
         }
-        tokio::time::sleep(if has_forgotten { ASK_AGAIN_FORGOTTEN } else { ASK_AGAIN }).await;
+        tokio::time::sleep(if has_lost_state { LOST_STATE_PROBE_INTERVAL } else { PROBE_INTERVAL }).await;
     }
 }
 
 impl Peers {
     /// Probes all peers concurrently, and returns as soon as the responses suffice to admit the node.
-    async fn ask_for_verdict(&self, id: NodeId, own: impl Fn() -> Own) -> (Verdict, Option<ClusterId>) {
+    async fn probe_and_decide(
+        &self,
+        id: NodeId,
+        local_state: impl Fn() -> LocalLogState,
+    ) -> (AdmissionDecision, Option<ClusterId>) {
         let connections = self.connections();
-        let mut answers: BTreeMap<NodeId, Answer> =
-            connections.keys().map(|peer| (*peer, Answer::Silent { failed_at_once: false })).collect();
-        let mut asked: FuturesUnordered<_> = connections
+        let mut responses: BTreeMap<NodeId, ProbeResult> =
+            connections.keys().map(|peer| (*peer, ProbeResult::Unreachable { failed_fast: false })).collect();
+        let mut probes: FuturesUnordered<_> = connections
             .into_iter()
-            .map(|(peer, connection)| async move { (peer, ask(id, &connection).await) })
+            .map(|(peer, connection)| async move { (peer, probe_peer(id, &connection).await) })
             .collect();
-        while let Some((peer, answer)) = asked.next().await {
-            answers.insert(peer, answer);
-            let verdict = judge(&own(), &answers);
-            if matches!(verdict, Verdict::Admit { .. }) {
-                return (verdict, remembering_cluster(&answers));
+        while let Some((peer, result)) = probes.next().await {
+            responses.insert(peer, result);
+            let decision = decide_admission(&local_state(), &responses);
+            if matches!(decision, AdmissionDecision::Admit { .. }) {
+                return (decision, intact_peers_cluster_id(&responses));
             }
         }
-        (judge(&own(), &answers), remembering_cluster(&answers))
+        (decide_admission(&local_state(), &responses), intact_peers_cluster_id(&responses))
     }
 }
 
-async fn ask(id: NodeId, connection: &PeerConnection) -> Answer {
-    let asking = async {
+async fn probe_peer(id: NodeId, connection: &PeerConnection) -> ProbeResult {
+    let probe = async {
         let Ok(mut client) = connection.client().await else {
-            return Answer::Silent { failed_at_once: true };
+            return ProbeResult::Unreachable { failed_fast: true };
         };
         match client.describe_log(Request::new(peer::DescribeLogRequest { node_id: id })).await {
-            Ok(response) => log_end_from_message(response.into_inner())
-                .map_or_else(|error| Answer::Refused(error.to_string()), Answer::Answered),
-            Err(status) if status.code() == Code::Unimplemented => Answer::OlderProgram,
+            Ok(response) => peer_log_state_from_message(response.into_inner())
+                .map_or_else(|error| ProbeResult::Rejected(error.to_string()), ProbeResult::Responded),
+            Err(status) if status.code() == Code::Unimplemented => ProbeResult::OlderVersion,
             Err(status) if status.code() == Code::FailedPrecondition => {
-                Answer::Refused(status.message().to_owned())
+                ProbeResult::Rejected(status.message().to_owned())
             }
-            Err(_) => Answer::Silent { failed_at_once: true },
+            Err(_) => ProbeResult::Unreachable { failed_fast: true },
         }
     };
-    let answer = tokio::time::timeout(ANSWER_TIMEOUT, asking).await;
-    let answer = answer.unwrap_or(Answer::Silent { failed_at_once: false });
-    if matches!(answer, Answer::Silent { .. }) {
+    let result = tokio::time::timeout(PROBE_TIMEOUT, probe).await;
+    let result = result.unwrap_or(ProbeResult::Unreachable { failed_fast: false });
+    if matches!(result, ProbeResult::Unreachable { .. }) {
         connection.reset();
     }
-    answer
+    result
 }
 
-fn log_end_from_message(message: peer::DescribeLogResponse) -> Result<LogEnd, DecodeError> {
+fn peer_log_state_from_message(message: peer::DescribeLogResponse) -> Result<PeerLogState, DecodeError> {
     let log_id = |message: &Option<rs_registry_core::encoding::message::LogId>| {
         message.as_ref().map(log_id_from_message)
     };
-    Ok(LogEnd {
+    Ok(PeerLogState {
         last_log: log_id(&message.last_log_id),
         term: message.term,
-        has_forgotten: message.has_forgotten,
+        has_lost_state: message.has_forgotten,
         membership: stored_membership_from_message(message.membership)?,
         cluster: ClusterId::from_bytes(&message.cluster_id),
-        leads: message.leads.then(|| LeaderKnows {
+        leader_progress: message.leads.then(|| LeaderProgress {
             committed: log_id(&message.committed),
-            confirmed: log_id(&message.confirmed),
+            acknowledged: log_id(&message.confirmed),
         }),
     })
 }
@@ -174,32 +185,32 @@ impl Consensus {
     /// Stops this node from voting and accepting log entries until it is admitted.
     pub fn close_admission(&self) {
         self.raft.runtime_config().elect(false);
-        self.admission.set(AdmissionState::Asking);
+        self.admission.set(AdmissionState::Probing);
     }
 
-    fn open_admission(&self, least_log: Option<RaftLogId>, forgotten_term: u64) {
-        self.admission.admit(least_log, forgotten_term);
-        self.obstacles().clear(ObstacleKind::Forgotten);
+    fn open_admission(&self, min_log_id: Option<RaftLogId>, lost_vote_term: u64) {
+        self.admission.admit(min_log_id, lost_vote_term);
+        self.blockers().clear(BlockerKind::LostState);
     }
 
     /// Re-enables campaigning once the log has reached the minimum log ID.
-    async fn stand_once_complete(&self) {
-        const LOOK: Duration = Duration::from_millis(50);
-        while let Some(least_log) = self.admission.least_log() {
-            match self.log_end().await {
-                Ok((last_log, _)) if last_log < Some(least_log) => tokio::time::sleep(LOOK).await,
-                _ => self.admission.clear_least_log(),
+    async fn enable_campaign_when_caught_up(&self) {
+        const POLL_INTERVAL: Duration = Duration::from_millis(50);
+        while let Some(min_log_id) = self.admission.min_log_id() {
+            match self.last_log_id_and_term().await {
+                Ok((last_log, _)) if last_log < Some(min_log_id) => tokio::time::sleep(POLL_INTERVAL).await,
+                _ => self.admission.clear_min_log_id(),
             }
         }
         self.raft.runtime_config().elect(true);
     }
 
-    fn note_forgotten(&self, missing: &[NodeId], in_use: bool) {
-        self.admission.set(AdmissionState::Forgotten);
+    fn report_lost_state(&self, missing: &[NodeId], in_use: bool) {
+        self.admission.set(AdmissionState::LostState);
         let disk = if in_use { "is missing acknowledged entries" } else { "is empty" };
         let missing: Vec<String> = missing.iter().map(NodeId::to_string).collect();
-        self.obstacles().set(
-            ObstacleKind::Forgotten,
+        self.blockers().set(
+            BlockerKind::LostState,
             format!(
                 "this node's data directory {disk}; it rejoins automatically once a majority of the voters, \
                  not counting itself, responds: start node {}; if their data is permanently lost, see \
@@ -211,11 +222,11 @@ impl Consensus {
 
     /// Reports a readiness blocker that explains how to add this node, until it is a member.
     async fn wait_for_membership(&self, membership: &RaftStoredMembership) {
-        const LOOK: Duration = Duration::from_secs(1);
+        const POLL_INTERVAL: Duration = Duration::from_secs(1);
         let members = membership.nodes().map(|(id, node)| format!("{id}={node}")).collect::<Vec<_>>();
         let id = self.node_id();
-        self.obstacles().set(
-            ObstacleKind::NotTakenIn,
+        self.blockers().set(
+            BlockerKind::NotMember,
             format!(
                 "a cluster already exists with members {}, and this node is not one of them; \
                  initial_cluster does not change the membership: add this node with \
@@ -224,13 +235,13 @@ impl Consensus {
             ),
         );
         while !self.status().nodes.contains_key(&id) {
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
-        self.obstacles().clear(ObstacleKind::NotTakenIn);
+        self.blockers().clear(BlockerKind::NotMember);
     }
 
     /// Returns the last log ID and the term of this node's vote.
-    async fn log_end(&self) -> Result<(Option<RaftLogId>, u64), IncomingError> {
+    async fn last_log_id_and_term(&self) -> Result<(Option<RaftLogId>, u64), IncomingError> {
         let end =
             |state: &RaftState<TypeConfig>| (state.log_ids.last().copied(), state.vote_ref().leader_id.term);
         self.raft.with_raft_state(end).await.map_err(stopped)
@@ -241,21 +252,21 @@ impl Consensus {
         &self,
         request: peer::DescribeLogRequest,
     ) -> Result<peer::DescribeLogResponse, IncomingError> {
-        let (last_log, term) = self.log_end().await?;
+        let (last_log, term) = self.last_log_id_and_term().await?;
         // A leader that has lost its quorum still has valid match indexes.
-        let leads = self.leader() == Leader::ThisNode;
+        let is_leader = self.leader() == Leader::ThisNode;
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
-        let confirmed = metrics.replication.as_ref().and_then(|matched| matched.get(&request.node_id));
-        let confirmed = confirmed.and_then(Option::as_ref).filter(|_| leads);
+        let acknowledged = metrics.replication.as_ref().and_then(|matched| matched.get(&request.node_id));
+        let acknowledged = acknowledged.and_then(Option::as_ref).filter(|_| is_leader);
         Ok(peer::DescribeLogResponse {
             last_log_id: last_log.as_ref().map(log_id_to_message),
             term,
-            has_forgotten: self.admission.has_forgotten(),
+            has_forgotten: self.admission.has_lost_state(),
             membership: Some(stored_membership_to_message(&metrics.membership_config)),
-            leads,
-            committed: metrics.cluster_committed.as_ref().filter(|_| leads).map(log_id_to_message),
-            confirmed: confirmed.map(log_id_to_message),
+            leads: is_leader,
+            committed: metrics.cluster_committed.as_ref().filter(|_| is_leader).map(log_id_to_message),
+            confirmed: acknowledged.map(log_id_to_message),
             cluster_id: self.identity().id().map(|id| id.to_bytes().to_vec().into()).unwrap_or_default(),
         })
     }

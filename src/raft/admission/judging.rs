@@ -8,65 +8,65 @@ use crate::raft::types::{NodeId, RaftLogId, RaftStoredMembership, log_id};
 
 /// A peer's description of its log.
 #[derive(Debug, Clone, Default, PartialEq)]
-pub struct LogEnd {
+pub struct PeerLogState {
     pub last_log: Option<RaftLogId>,
     pub term: u64,
     /// The peer has lost acknowledged state too, so its log does not count.
-    pub has_forgotten: bool,
+    pub has_lost_state: bool,
     pub membership: RaftStoredMembership,
     /// `None` if the peer does not know its cluster ID.
     pub cluster: Option<ClusterId>,
     /// Set only by a leader.
-    pub leads: Option<LeaderKnows>,
+    pub leader_progress: Option<LeaderProgress>,
 }
 
 /// The leader's replication progress for the probing node.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct LeaderKnows {
+pub struct LeaderProgress {
     pub committed: Option<RaftLogId>,
     /// The last entry that the probing node had acknowledged.
-    pub confirmed: Option<RaftLogId>,
+    pub acknowledged: Option<RaftLogId>,
 }
 
 #[derive(Debug, Clone, PartialEq)]
-pub enum Answer {
-    Answered(LogEnd),
+pub enum ProbeResult {
+    Responded(PeerLogState),
     /// The peer runs an older version without the `DescribeLog` RPC.
-    OlderProgram,
+    OlderVersion,
     /// A different node, or one from another cluster, rejected the probe with this reason.
-    Refused(String),
-    Silent {
+    Rejected(String),
+    Unreachable {
         /// True if the attempt failed immediately (for example, connection refused); false after a timeout.
-        failed_at_once: bool,
+        failed_fast: bool,
     },
 }
 
 #[derive(Debug, Clone, Copy)]
-pub struct Own {
+pub struct LocalLogState {
     pub id: NodeId,
     pub last_log: Option<RaftLogId>,
     /// An earlier decision was [`AdmissionDecision::LostState`].
-    pub has_forgotten: bool,
+    pub has_lost_state: bool,
     /// Whether the wait for unresponsive peers has timed out.
-    pub is_patience_over: bool,
+    pub has_timed_out: bool,
 }
 
 #[derive(Debug, Clone, PartialEq)]
-pub enum Verdict {
+pub enum AdmissionDecision {
     /// The node participates, but votes only for candidates whose log reaches `min_log_id`, and only in
     /// terms after `lost_vote_term`.
-    Admit { least_log: Option<RaftLogId>, forgotten_term: u64 },
+    Admit { min_log_id: Option<RaftLogId>, lost_vote_term: u64 },
     /// Like `Admit`, but the entries up to `min_log_id` may be uncommitted, so the limit applies only for
     /// the duration of an election.
-    AdmitWithoutLeader { least_log: Option<RaftLogId> },
+    AdmitWithoutLeader { min_log_id: Option<RaftLogId> },
     /// A cluster exists and the node is not one of its voters. An operator may add it.
-    NoVoter { membership: RaftStoredMembership },
+    NotVoter { membership: RaftStoredMembership },
     /// No cluster exists yet.
-    NoCluster { silent: Vec<NodeId> },
+    NoCluster { unreachable: Vec<NodeId> },
     /// A peer may still respond.
-    AskAgain,
+    Retry,
     /// The node has lost acknowledged state and needs responses from more of the `missing` voters.
-    Forgotten { missing: Vec<NodeId> },
+    LostState { missing: Vec<NodeId> },
 }
 
 /// Whether a log has more than the bootstrap entry, which every initial member writes.
@@ -74,85 +74,101 @@ pub fn is_in_use(last_log: Option<RaftLogId>) -> bool {
     last_log > Some(log_id(0, 0))
 }
 
-pub fn judge(own: &Own, answers: &BTreeMap<NodeId, Answer>) -> Verdict {
-    let answered = || {
-        answers.iter().filter_map(|(id, answer)| match answer {
-            Answer::Answered(end) => Some((*id, end)),
+pub fn decide_admission(local: &LocalLogState, results: &BTreeMap<NodeId, ProbeResult>) -> AdmissionDecision {
+    let responders = || {
+        results.iter().filter_map(|(id, result)| match result {
+            ProbeResult::Responded(state) => Some((*id, state)),
             _ => None,
         })
     };
-    if is_in_use(own.last_log) && !own.has_forgotten {
-        let leader = answered().filter(|(_, end)| end.leads.is_some()).max_by_key(|(_, end)| end.term);
-        let Some(knows) = leader.and_then(|(_, end)| end.leads) else {
-            let is_late = |answer: &Answer| *answer == Answer::Silent { failed_at_once: false };
-            if !own.is_patience_over && answers.values().any(is_late) {
-                return Verdict::AskAgain;
+    if is_in_use(local.last_log) && !local.has_lost_state {
+        let leader = responders()
+            .filter(|(_, state)| state.leader_progress.is_some())
+            .max_by_key(|(_, state)| state.term);
+        let Some(progress) = leader.and_then(|(_, state)| state.leader_progress) else {
+            let timed_out = |result: &ProbeResult| *result == ProbeResult::Unreachable { failed_fast: false };
+            if !local.has_timed_out && results.values().any(timed_out) {
+                return AdmissionDecision::Retry;
             }
             // Only a leader tracks what this node acknowledged. The longest log is the best approximation.
-            let longest =
-                answered().filter(|(_, end)| !end.has_forgotten).filter_map(|(_, end)| end.last_log).max();
-            return Verdict::AdmitWithoutLeader {
-                least_log: longest.filter(|log| Some(*log) > own.last_log),
+            let longest_log = responders()
+                .filter(|(_, state)| !state.has_lost_state)
+                .filter_map(|(_, state)| state.last_log)
+                .max();
+            return AdmissionDecision::AdmitWithoutLeader {
+                min_log_id: longest_log.filter(|log| Some(*log) > local.last_log),
             };
         };
-        if knows.confirmed <= own.last_log {
+        if progress.acknowledged <= local.last_log {
             // Every later leader has all committed entries, so this limit excludes no valid candidate.
-            let least_log = knows.committed.filter(|committed| Some(*committed) > own.last_log);
-            return Verdict::Admit { least_log, forgotten_term: 0 };
+            let min_log_id = progress.committed.filter(|committed| Some(*committed) > local.last_log);
+            return AdmissionDecision::Admit { min_log_id, lost_vote_term: 0 };
         }
     }
-    let remembering: BTreeMap<NodeId, &LogEnd> =
-        answered().filter(|(_, end)| is_in_use(end.last_log) && !end.has_forgotten).collect();
-    let newest = remembering.values().max_by_key(|end| *end.membership.log_id());
+    let intact_peers: BTreeMap<NodeId, &PeerLogState> =
+        responders().filter(|(_, state)| is_in_use(state.last_log) && !state.has_lost_state).collect();
+    let newest = intact_peers.values().max_by_key(|state| *state.membership.log_id());
     let Some(newest) = newest else {
-        if own.has_forgotten {
+        if local.has_lost_state {
             // An earlier probe found a cluster, so never bootstrap.
-            return Verdict::Forgotten { missing: answers.keys().copied().collect() };
+            return AdmissionDecision::LostState { missing: results.keys().copied().collect() };
         }
-        return without_cluster(own, answers);
+        return decide_without_cluster(local, results);
     };
-    let (membership, cluster) = (newest.membership.clone(), remembering_cluster(answers));
+    let (membership, cluster) = (newest.membership.clone(), intact_peers_cluster_id(results));
     // A node from another cluster may be listening on a member's address.
-    let is_other = |end: &LogEnd| cluster.is_some() && end.cluster.is_some() && end.cluster != cluster;
-    let remembering: BTreeMap<NodeId, &LogEnd> =
-        remembering.into_iter().filter(|(_, end)| !is_other(end)).collect();
-    if !membership.voter_ids().any(|id| id == own.id) {
-        return Verdict::NoVoter { membership };
+    let is_other_cluster =
+        |state: &PeerLogState| cluster.is_some() && state.cluster.is_some() && state.cluster != cluster;
+    let intact_peers: BTreeMap<NodeId, &PeerLogState> =
+        intact_peers.into_iter().filter(|(_, state)| !is_other_cluster(state)).collect();
+    if !membership.voter_ids().any(|id| id == local.id) {
+        return AdmissionDecision::NotVoter { membership };
     }
-    let enough = |voters: &BTreeSet<NodeId>| {
-        let others = voters.iter().filter(|id| **id != own.id);
-        let (all, there) = (others.clone().count(), others.filter(|id| remembering.contains_key(id)).count());
-        there > voters.len() / 2 || there == all
+    let has_quorum_without_self = |voters: &BTreeSet<NodeId>| {
+        let others = voters.iter().filter(|id| **id != local.id);
+        let (all, responding) =
+            (others.clone().count(), others.filter(|id| intact_peers.contains_key(id)).count());
+        responding > voters.len() / 2 || responding == all
     };
-    if membership.membership().get_joint_config().iter().all(enough) {
-        return Verdict::Admit {
-            least_log: remembering.values().filter_map(|end| end.last_log).max(),
-            forgotten_term: remembering.values().map(|end| end.term).max().unwrap_or(0),
+    if membership.membership().get_joint_config().iter().all(has_quorum_without_self) {
+        return AdmissionDecision::Admit {
+            min_log_id: intact_peers.values().filter_map(|state| state.last_log).max(),
+            lost_vote_term: intact_peers.values().map(|state| state.term).max().unwrap_or(0),
         };
     }
     // Older versions admit such a node without these checks.
-    if answers.values().any(|answer| *answer == Answer::OlderProgram) {
-        return Verdict::Admit { least_log: None, forgotten_term: 0 };
+    if results.values().any(|result| *result == ProbeResult::OlderVersion) {
+        return AdmissionDecision::Admit { min_log_id: None, lost_vote_term: 0 };
     }
-    let missing = membership.voter_ids().filter(|id| *id != own.id && !remembering.contains_key(id));
-    Verdict::Forgotten { missing: missing.collect() }
+    let missing = membership.voter_ids().filter(|id| *id != local.id && !intact_peers.contains_key(id));
+    AdmissionDecision::LostState { missing: missing.collect() }
 }
 
 /// Returns the cluster ID reported by the intact peer with the latest membership.
-pub fn remembering_cluster(answers: &BTreeMap<NodeId, Answer>) -> Option<ClusterId> {
-    let ends = answers.values().filter_map(|answer| match answer {
-        Answer::Answered(end) if is_in_use(end.last_log) && !end.has_forgotten => Some((end, end.cluster?)),
+pub fn intact_peers_cluster_id(results: &BTreeMap<NodeId, ProbeResult>) -> Option<ClusterId> {
+    let states = results.values().filter_map(|result| match result {
+        ProbeResult::Responded(state) if is_in_use(state.last_log) && !state.has_lost_state => {
+            Some((state, state.cluster?))
+        }
         _ => None,
     });
-    ends.max_by_key(|(end, _)| *end.membership.log_id()).map(|(_, cluster)| cluster)
+    states.max_by_key(|(state, _)| *state.membership.log_id()).map(|(_, cluster)| cluster)
 }
 
 /// The decision when no node has a log.
-fn without_cluster(own: &Own, answers: &BTreeMap<NodeId, Answer>) -> Verdict {
-    let is_silent = |answer: &Answer| matches!(answer, Answer::Silent { .. } | Answer::Refused(_));
-    let silent: Vec<NodeId> =
-        answers.iter().filter(|(_, answer)| is_silent(answer)).map(|(id, _)| *id).collect();
-    if silent.is_empty() || own.is_patience_over { Verdict::NoCluster { silent } } else { Verdict::AskAgain }
+fn decide_without_cluster(
+    local: &LocalLogState,
+    results: &BTreeMap<NodeId, ProbeResult>,
+) -> AdmissionDecision {
+    let is_unreachable =
+        |result: &ProbeResult| matches!(result, ProbeResult::Unreachable { .. } | ProbeResult::Rejected(_));
+    let unreachable: Vec<NodeId> =
+        results.iter().filter(|(_, result)| is_unreachable(result)).map(|(id, _)| *id).collect();
+    if unreachable.is_empty() || local.has_timed_out {
+        AdmissionDecision::NoCluster { unreachable }
+    } else {
+        AdmissionDecision::Retry
+    }
 }
 
 #[cfg(test)]

@@ -13,4 +13,4 @@
 mod asking;
 mod judging;
 
-pub use asking::{Start, ask_for_admission};
+pub use asking::{AdmissionOutcome, await_admission};

@@ -5,28 +5,28 @@ use std::pin::Pin;
 
 use tokio::sync::{Mutex, mpsc, oneshot};
 
-const MAX_WAITING: usize = 16;
+const MAX_PENDING_CHANGES: usize = 16;
 
-type Change = Pin<Box<dyn Future<Output = ()> + Send>>;
+type ChangeFuture = Pin<Box<dyn Future<Output = ()> + Send>>;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum QueueError {
+pub enum ChangeQueueError {
     #[error("too many pending membership changes; retry when they have completed")]
     Full,
     #[error("the node is shutting down")]
-    Stopping,
+    ShuttingDown,
 }
 
 pub struct ChangeQueue {
-    sender: mpsc::Sender<Change>,
+    sender: mpsc::Sender<ChangeFuture>,
     /// Locked only by the task that executes the changes.
-    waiting: Mutex<mpsc::Receiver<Change>>,
+    receiver: Mutex<mpsc::Receiver<ChangeFuture>>,
 }
 
 impl Default for ChangeQueue {
     fn default() -> Self {
-        let (sender, waiting) = mpsc::channel(MAX_WAITING);
-        Self { sender, waiting: Mutex::new(waiting) }
+        let (sender, receiver) = mpsc::channel(MAX_PENDING_CHANGES);
+        Self { sender, receiver: Mutex::new(receiver) }
     }
 }
 
@@ -35,16 +35,16 @@ impl ChangeQueue {
     pub async fn run<T: Send + 'static>(
         &self,
         change: impl Future<Output = T> + Send + 'static,
-    ) -> Result<T, QueueError> {
-        let (done, answer) = oneshot::channel();
-        let change = Box::pin(async move { drop(done.send(change.await)) });
-        self.sender.try_send(change).map_err(|_| QueueError::Full)?;
-        answer.await.map_err(|_| QueueError::Stopping)
+    ) -> Result<T, ChangeQueueError> {
+        let (result_tx, result_rx) = oneshot::channel();
+        let change = Box::pin(async move { drop(result_tx.send(change.await)) });
+        self.sender.try_send(change).map_err(|_| ChangeQueueError::Full)?;
+        result_rx.await.map_err(|_| ChangeQueueError::ShuttingDown)
     }
 
     /// Waits for the next change, which the caller must run. Cancel safe.
-    pub async fn next(&self) -> Change {
-        match self.waiting.lock().await.recv().await {
+    pub async fn next(&self) -> ChangeFuture {
+        match self.receiver.lock().await.recv().await {
             Some(change) => change,
             None => std::future::pending().await,
         }
@@ -64,23 +64,23 @@ mod tests {
 
     const STEP: Duration = Duration::from_secs(1);
 
-    async fn make_changes(queue: Arc<ChangeQueue>) {
+    async fn run_changes(queue: Arc<ChangeQueue>) {
         loop {
             queue.next().await.await;
         }
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_change_is_made_to_its_end_when_nobody_waits_for_it() {
+    async fn change_completes_after_caller_is_dropped() {
         let queue = Arc::new(ChangeQueue::default());
         let steps = Arc::new(AtomicU32::new(0));
-        let made = steps.clone();
+        let completed = steps.clone();
         let change = async move {
-            made.fetch_add(1, Ordering::Relaxed);
+            completed.fetch_add(1, Ordering::Relaxed);
             sleep(STEP).await;
-            made.fetch_add(1, Ordering::Relaxed);
+            completed.fetch_add(1, Ordering::Relaxed);
         };
-        tokio::spawn(make_changes(queue.clone()));
+        tokio::spawn(run_changes(queue.clone()));
         assert!(tokio::time::timeout(STEP / 2, queue.run(change)).await.is_err(), "client disconnects");
         assert_eq!(steps.load(Ordering::Relaxed), 1, "change should be half done");
         let seen = steps.clone();
@@ -89,12 +89,12 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn more_changes_than_can_wait_are_refused() {
+    async fn full_queue_rejects_changes() {
         let queue = ChangeQueue::default();
-        for _ in 0..MAX_WAITING {
+        for _ in 0..MAX_PENDING_CHANGES {
             assert_eq!(queue.run(async {}).now_or_never(), None, "change should be pending");
         }
-        let refused = queue.run(async {}).now_or_never();
-        assert!(matches!(refused, Some(Err(QueueError::Full))), "{refused:?}");
+        let rejected = queue.run(async {}).now_or_never();
+        assert!(matches!(rejected, Some(Err(ChangeQueueError::Full))), "{rejected:?}");
     }
 }

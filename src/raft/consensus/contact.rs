@@ -10,72 +10,72 @@ use tokio::time::Instant;
 /// Lock-free because every request reads it and every append writes it. It is harmless if the timestamp and
 /// the commit index come from different appends.
 #[derive(Debug)]
-pub struct Contact {
+pub struct LeaderContact {
     start: Instant,
-    heard_ms: AtomicU64,
+    leader_contact_ms: AtomicU64,
     /// Last quorum acknowledgment while this node was leader; 0 if never.
-    led_ms: AtomicU64,
+    quorum_ack_ms: AtomicU64,
     leader_commit: AtomicU64,
     caught_up: AtomicBool,
     /// Notified when a leader's append stream closes.
-    broken_off: Notify,
+    stream_closed: Notify,
 }
 
 /// Signals on drop that a leader's append stream has closed.
-pub struct Listening(pub Arc<Contact>);
+pub struct AppendStreamGuard(pub Arc<LeaderContact>);
 
-impl Drop for Listening {
+impl Drop for AppendStreamGuard {
     fn drop(&mut self) {
-        self.0.broken_off.notify_one();
+        self.0.stream_closed.notify_one();
     }
 }
 
 const NEVER: u64 = u64::MAX;
 
-impl Default for Contact {
+impl Default for LeaderContact {
     fn default() -> Self {
         Self {
             start: Instant::now(),
-            heard_ms: AtomicU64::new(NEVER),
-            led_ms: AtomicU64::new(0),
+            leader_contact_ms: AtomicU64::new(NEVER),
+            quorum_ack_ms: AtomicU64::new(0),
             leader_commit: AtomicU64::new(0),
             caught_up: AtomicBool::new(false),
-            broken_off: Notify::new(),
+            stream_closed: Notify::new(),
         }
     }
 }
 
-impl Contact {
+impl LeaderContact {
     /// Records a message from the leader. `leader_commit` is 0 if the leader does not know its commit index
     /// yet; `applied` is this node's applied index.
-    pub fn heard(&self, leader_commit: u64, applied: u64) {
+    pub fn record_leader_message(&self, leader_commit: u64, applied: u64) {
         // Compare with the previous message: entries committed since then may still be in flight.
         if self.leader_commit() > 0 && applied >= self.leader_commit() {
             self.caught_up.store(true, Ordering::Relaxed);
         }
-        self.heard_ms.store(self.now_ms(), Ordering::Relaxed);
+        self.leader_contact_ms.store(self.now_ms(), Ordering::Relaxed);
         self.leader_commit.fetch_max(leader_commit, Ordering::Relaxed);
     }
 
     /// Resolves once a leader's append stream has closed since the last call.
-    pub async fn broken_off(&self) {
-        self.broken_off.notified().await;
+    pub async fn stream_closed(&self) {
+        self.stream_closed.notified().await;
     }
 
     /// Records that a quorum acknowledged this leader `quorum_ago`. Call regularly while leading: after the
     /// node steps down, its last contact is taken from the last call.
-    pub fn led(&self, quorum_ago: Duration) {
+    pub fn record_quorum_ack(&self, quorum_ago: Duration) {
         let ago_ms = u64::try_from(quorum_ago.as_millis()).unwrap_or(u64::MAX);
-        self.led_ms.fetch_max(self.now_ms().saturating_sub(ago_ms), Ordering::Relaxed);
+        self.quorum_ack_ms.fetch_max(self.now_ms().saturating_sub(ago_ms), Ordering::Relaxed);
     }
 
     /// Time since the last contact with a leader or quorum, or since startup if there was none.
-    pub fn silence(&self) -> Duration {
-        let heard_ms = match self.heard_ms.load(Ordering::Relaxed) {
+    pub fn since_last_contact(&self) -> Duration {
+        let leader_contact_ms = match self.leader_contact_ms.load(Ordering::Relaxed) {
             NEVER => 0,
-            heard_ms => heard_ms,
+            leader_contact_ms => leader_contact_ms,
         };
-        let last_ms = heard_ms.max(self.led_ms.load(Ordering::Relaxed));
+        let last_ms = leader_contact_ms.max(self.quorum_ack_ms.load(Ordering::Relaxed));
         self.start.elapsed().saturating_sub(Duration::from_millis(last_ms))
     }
 
@@ -84,8 +84,8 @@ impl Contact {
     }
 
     /// Whether this node has heard from a leader since startup.
-    pub fn has_heard(&self) -> bool {
-        self.heard_ms.load(Ordering::Relaxed) != NEVER
+    pub fn has_heard_from_leader(&self) -> bool {
+        self.leader_contact_ms.load(Ordering::Relaxed) != NEVER
     }
 
     /// Whether this node has, at any point since startup, applied every entry it knew to be committed.
@@ -103,24 +103,31 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_node_has_caught_up_once_it_has_what_its_leader_had_committed() {
-        let contact = Contact::default();
+    fn caught_up_after_applying_previous_leader_commit() {
+        let contact = LeaderContact::default();
         for (leader_commit, applied, has_caught_up) in
             [(0, 0, false), (0, 0, false), (9, 0, false), (9, 8, false), (12, 9, true), (20, 9, true)]
         {
-            contact.heard(leader_commit, applied);
+            contact.record_leader_message(leader_commit, applied);
             assert_eq!(contact.has_caught_up(), has_caught_up, "{applied} of {leader_commit}");
         }
     }
 
     #[test]
-    fn a_former_leader_counts_its_silence_from_when_it_led() {
-        let contact = Contact { start: Instant::now() - Duration::from_secs(60), ..Contact::default() };
-        assert!(contact.silence() >= Duration::from_secs(60));
-        contact.led(Duration::from_secs(10));
-        let silence = contact.silence();
-        assert!(silence >= Duration::from_secs(10) && silence < Duration::from_secs(60), "{silence:?}");
-        contact.led(Duration::from_secs(20));
-        assert!(contact.silence() < Duration::from_secs(20), "older acknowledgments must be ignored");
+    fn deposed_leader_measures_contact_from_last_quorum_ack() {
+        let contact =
+            LeaderContact { start: Instant::now() - Duration::from_secs(60), ..LeaderContact::default() };
+        assert!(contact.since_last_contact() >= Duration::from_secs(60));
+        contact.record_quorum_ack(Duration::from_secs(10));
+        let since_last_contact = contact.since_last_contact();
+        assert!(
+            since_last_contact >= Duration::from_secs(10) && since_last_contact < Duration::from_secs(60),
+            "{since_last_contact:?}"
+        );
+        contact.record_quorum_ack(Duration::from_secs(20));
+        assert!(
+            contact.since_last_contact() < Duration::from_secs(20),
+            "older acknowledgments must be ignored"
+        );
     }
 }

@@ -7,7 +7,7 @@ use crate::storage::fix_hint;
 #[derive(Debug, thiserror::Error)]
 pub enum ConsensusError {
     #[error("invalid Raft configuration: {0}")]
-    Settings(String),
+    InvalidConfig(String),
     #[error(
         "the Raft log is corrupt or does not reach back to the snapshot or stored state: {0}; restart this \
          node with an empty data directory to recover its data from its peers"
@@ -30,5 +30,5 @@ pub enum RestoreError {
         "this node has no usable state, its log starts after index {0}, and no peer provided a usable \
          snapshot within 30 s; start the other nodes first"
     )]
-    NobodyGave(u64),
+    NoPeerSnapshot(u64),
 }

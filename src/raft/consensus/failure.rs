@@ -11,11 +11,11 @@ use crate::storage::DiskPart;
 impl Consensus {
     /// The failure that keeps this node out of the cluster until it is restarted, if any.
     pub fn failure(&self) -> Option<String> {
-        self.lasting_failure().or_else(|| self.raft_failure())
+        self.persistent_failure().or_else(|| self.raft_failure())
     }
 
     /// A failure that a restart alone does not repair.
-    fn lasting_failure(&self) -> Option<String> {
+    fn persistent_failure(&self) -> Option<String> {
         self.log_failures.reason(DiskPart::Log).or_else(|| self.diverged.get().map(ToString::to_string))
     }
 
@@ -23,14 +23,14 @@ impl Consensus {
     fn raft_failure(&self) -> Option<String> {
         let metrics = self.raft.metrics();
         let fatal = metrics.borrow_watched().running_state.as_ref().err().map(ToString::to_string);
-        let fatal = fatal.or_else(|| self.panics.any().then(|| "a Raft task panicked".to_owned()));
-        let fatal = fatal.or_else(|| self.has_raft_ended().then(|| "unknown cause".to_owned()));
+        let fatal = fatal.or_else(|| self.panics.has_panicked().then(|| "a Raft task panicked".to_owned()));
+        let fatal = fatal.or_else(|| self.has_raft_exited().then(|| "unknown cause".to_owned()));
         fatal.map(|reason| format!("Raft has stopped on this node: {reason}"))
     }
 
     /// Whether Raft has exited, cleanly or not. After a panic its metrics still show the last state, and the
     /// only sign is the closed channel.
-    pub(super) fn has_raft_ended(&self) -> bool {
+    pub(super) fn has_raft_exited(&self) -> bool {
         let mut changes = self.raft.server_metrics();
         drop(changes.borrow_and_update());
         changes.changed().now_or_never().is_some_and(|changed| changed.is_err())
@@ -39,7 +39,7 @@ impl Consensus {
     /// The reason this process needs a restart, if any. An unwritable log or a diverged history does not
     /// count: the next start would fail the same way, and meanwhile the node can still serve reads.
     pub fn needs_restart(&self) -> Option<String> {
-        if self.lasting_failure().is_some() { None } else { self.raft_failure() }
+        if self.persistent_failure().is_some() { None } else { self.raft_failure() }
     }
 
     /// The write failure in this part of the data directory, if any.
@@ -50,12 +50,12 @@ impl Consensus {
 
     /// Set once this node has received a storage format that it cannot read. It cannot participate after
     /// that.
-    pub fn outdated(&self) -> Option<&FormatError> {
-        self.outdated.get()
+    pub fn unsupported_format(&self) -> Option<&FormatError> {
+        self.unsupported_format.get()
     }
 
-    pub(in crate::raft) fn note_outdated(&self, error: &FormatError) {
-        if self.outdated.set(error.clone()).is_ok() {
+    pub(in crate::raft) fn record_unsupported_format(&self, error: &FormatError) {
+        if self.unsupported_format.set(error.clone()).is_ok() {
             tracing::error!("{error}");
         }
     }

@@ -13,9 +13,9 @@ use crate::raft::types::{NodeId, TypeConfig};
 use crate::state_machine::LogPosition;
 
 /// How often [`Consensus::wait_applied`] checks whether Raft has stopped.
-const FAILURE_LOOK: Duration = Duration::from_millis(100);
+const FAILURE_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Maximum lag, in entries, at which a follower counts as caught up.
-pub const CAUGHT_UP_ENTRIES: u64 = 1000;
+pub const MAX_CAUGHT_UP_LAG: u64 = 1000;
 
 /// How stale this node's state may be.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -38,22 +38,23 @@ impl Consensus {
     pub fn freshness(&self) -> Freshness {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
-        let last_contact = self.last_contact_by(&metrics);
-        let has_leader = self.leader_by(&metrics) != Leader::Unknown;
-        Freshness { last_contact, knows_leader: has_leader && last_contact <= self.leader_silence }
+        let last_contact = self.last_contact_from(&metrics);
+        let has_leader = self.leader_from_metrics(&metrics) != Leader::Unknown;
+        Freshness { last_contact, knows_leader: has_leader && last_contact <= self.leader_contact_timeout }
     }
 
-    fn last_contact_by(&self, metrics: &RaftMetrics<TypeConfig>) -> Duration {
-        let is_alone = |voters: &BTreeSet<NodeId>| voters.iter().eq([&self.node_id]);
-        let alone = || metrics.membership_config.membership().get_joint_config().iter().all(is_alone);
+    fn last_contact_from(&self, metrics: &RaftMetrics<TypeConfig>) -> Duration {
+        let is_only_self = |voters: &BTreeSet<NodeId>| voters.iter().eq([&self.node_id]);
+        let is_sole_voter =
+            || metrics.membership_config.membership().get_joint_config().iter().all(is_only_self);
         match (metrics.state, &metrics.last_quorum_acked) {
-            (ServerState::Leader, _) if alone() => Duration::ZERO,
+            (ServerState::Leader, _) if is_sole_voter() => Duration::ZERO,
             (ServerState::Leader, Some(acked)) => {
                 let ago = acked.elapsed();
-                self.contact.led(ago);
+                self.contact.record_quorum_ack(ago);
                 ago
             }
-            _ => self.contact.silence(),
+            _ => self.contact.since_last_contact(),
         }
     }
 
@@ -61,23 +62,23 @@ impl Consensus {
     /// has not fallen far behind since.
     pub fn caught_up(&self) -> bool {
         let applied = self.machine.last_applied();
-        let leads = self.leader() == Leader::ThisNode;
-        let (member, applied_in_term) = {
+        let is_leader = self.leader() == Leader::ThisNode;
+        let (is_member, applied_in_term) = {
             let metrics = self.raft.metrics();
             let metrics = metrics.borrow_watched();
-            let member = metrics.membership_config.membership().get_node(&self.node_id).is_some();
+            let is_member = metrics.membership_config.membership().get_node(&self.node_id).is_some();
             let applied_term = metrics.last_applied.map(|applied| applied.committed_leader_id().term);
-            (member, applied_term == Some(metrics.current_term))
+            (is_member, applied_term == Some(metrics.current_term))
         };
         // A leader that has applied an entry of its own term has applied all entries of earlier terms.
-        let leads = leads && applied_in_term;
-        member
-            && (leads || self.contact.has_caught_up())
-            && applied + CAUGHT_UP_ENTRIES >= self.contact.leader_commit()
+        let is_leader = is_leader && applied_in_term;
+        is_member
+            && (is_leader || self.contact.has_caught_up())
+            && applied + MAX_CAUGHT_UP_LAG >= self.contact.leader_commit()
     }
 
     /// Whether this node is in contact with the leader but behind its commit index.
-    pub fn lags(&self) -> bool {
+    pub fn is_lagging(&self) -> bool {
         self.knows_leader() && self.machine.last_applied() < self.contact.leader_commit()
     }
 
@@ -89,14 +90,14 @@ impl Consensus {
     /// Whether this node has [caught up](Self::caught_up) since startup. Stays true if it falls behind again.
     pub fn was_caught_up(&self) -> bool {
         if !self.was_caught_up.load(Ordering::Relaxed) && self.caught_up() {
-            self.remember_caught_up();
+            self.mark_caught_up();
         }
         self.was_caught_up.load(Ordering::Relaxed)
     }
 
     /// Latches [`Consensus::was_caught_up`]. Call as soon as this node has applied a commit index observed
     /// since startup, so that it serves that state even if its disk fails right afterward.
-    pub(super) fn remember_caught_up(&self) {
+    pub(super) fn mark_caught_up(&self) {
         if !self.was_caught_up.load(Ordering::Relaxed) {
             self.was_caught_up.store(true, Ordering::Relaxed);
         }
@@ -104,32 +105,37 @@ impl Consensus {
 
     /// Waits for [`Consensus::was_caught_up`]. This latches the flag even if the node loses the cluster or
     /// its disk before the first read.
-    pub async fn until_caught_up(&self) {
-        const LOOK: Duration = Duration::from_millis(100);
+    pub async fn wait_until_caught_up(&self) {
+        const POLL_INTERVAL: Duration = Duration::from_millis(100);
         while !self.was_caught_up() {
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
     /// Waits until this node has applied the committed `index`. Returns false if the deadline passes or the
     /// node fails first.
-    pub async fn reached(&self, index: u64, deadline: Instant) -> bool {
+    pub async fn wait_applied(&self, index: u64, deadline: Instant) -> bool {
         let mut applied = self.machine().applied_index();
         while self.failure().is_none() && Instant::now() < deadline {
-            let look = deadline.min(Instant::now() + FAILURE_LOOK);
-            let reached = applied.wait_for(|applied| *applied >= index);
-            if let Ok(reached) = tokio::time::timeout_at(look, reached).await {
-                if reached.is_ok() {
-                    self.remember_caught_up();
+            let next_poll = deadline.min(Instant::now() + FAILURE_POLL_INTERVAL);
+            let result = applied.wait_for(|applied| *applied >= index);
+            if let Ok(result) = tokio::time::timeout_at(next_poll, result).await {
+                if result.is_ok() {
+                    self.mark_caught_up();
                 }
-                return reached.is_ok();
+                return result.is_ok();
             }
         }
         false
     }
 
     /// Like [`Self::wait_applied`], but also informs Raft that `leader` has committed the entry.
-    pub async fn reached_committed(&self, leader: NodeId, position: LogPosition, deadline: Instant) -> bool {
+    pub async fn commit_and_wait_applied(
+        &self,
+        leader: NodeId,
+        position: LogPosition,
+        deadline: Instant,
+    ) -> bool {
         let learned = async {
             // An error means that Raft stopped or the leader changed. The other branch handles both.
             drop(self.learn_committed(leader, position).await);
@@ -138,7 +144,7 @@ impl Consensus {
         tokio::select! {
             biased;
             () = learned => false,
-            reached = self.reached(position.index, deadline) => reached,
+            is_applied = self.wait_applied(position.index, deadline) => is_applied,
         }
     }
 }

@@ -12,7 +12,7 @@ use crate::raft::types::{NodeId, TypeConfig};
 use crate::storage::DiskPart;
 
 /// Fallback poll interval: a failure of this node's log does not trigger a Raft metrics update.
-const LOOK: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The leader, as far as this node knows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -24,17 +24,17 @@ pub enum Leader {
 
 impl Consensus {
     pub fn leader(&self) -> Leader {
-        self.leader_by(&self.raft.metrics().borrow_watched())
+        self.leader_from_metrics(&self.raft.metrics().borrow_watched())
     }
 
-    pub(super) fn leader_by(&self, metrics: &RaftMetrics<TypeConfig>) -> Leader {
+    pub(super) fn leader_from_metrics(&self, metrics: &RaftMetrics<TypeConfig>) -> Leader {
         match metrics.running_state {
-            Ok(()) => self.leader_of(metrics.state, metrics.current_leader),
+            Ok(()) => self.leader_from_state(metrics.state, metrics.current_leader),
             Err(_) => Leader::Unknown,
         }
     }
 
-    fn leader_of(&self, state: ServerState, leader: Option<NodeId>) -> Leader {
+    fn leader_from_state(&self, state: ServerState, leader: Option<NodeId>) -> Leader {
         match leader {
             _ if self.log_failures.reason(DiskPart::Log).is_some() => Leader::Unknown,
             Some(id) if id == self.node_id() && state == ServerState::Leader => Leader::ThisNode,
@@ -44,24 +44,24 @@ impl Consensus {
     }
 
     /// Waits until the leader satisfies `is_expected`. Cancel safe.
-    pub async fn until_leader(&self, is_expected: impl Fn(Leader) -> bool) {
+    pub async fn wait_until_leader(&self, is_expected: impl Fn(Leader) -> bool) {
         let mut changes = self.raft.server_metrics();
         loop {
             let leader = {
-                let now = changes.borrow_and_update();
+                let current = changes.borrow_and_update();
                 // The last metrics are stale once Raft has exited.
-                if self.has_raft_ended() {
+                if self.has_raft_exited() {
                     Leader::Unknown
                 } else {
-                    self.leader_of(now.state, now.current_leader)
+                    self.leader_from_state(current.state, current.current_leader)
                 }
             };
             if is_expected(leader) {
                 return;
             }
             // A closed channel returns immediately, so sleep to avoid spinning.
-            if let Ok(Err(_)) = timeout(LOOK, changes.changed()).await {
-                tokio::time::sleep(LOOK).await;
+            if let Ok(Err(_)) = timeout(POLL_INTERVAL, changes.changed()).await {
+                tokio::time::sleep(POLL_INTERVAL).await;
             }
         }
     }
@@ -70,10 +70,10 @@ impl Consensus {
     /// dropped.
     pub async fn while_leading<F: Future<Output = ()>>(&self, work: impl Fn() -> F) {
         loop {
-            self.until_leader(|leader| leader == Leader::ThisNode).await;
+            self.wait_until_leader(|leader| leader == Leader::ThisNode).await;
             tokio::select! {
                 () = work() => {}
-                () = self.until_leader(|leader| leader != Leader::ThisNode) => {}
+                () = self.wait_until_leader(|leader| leader != Leader::ThisNode) => {}
             }
         }
     }

@@ -24,28 +24,28 @@ use std::time::Duration;
 pub use admission::NotAdmitted;
 pub(super) use admission::{Admission, AdmissionState};
 use change_queue::ChangeQueue;
-pub(super) use change_queue::QueueError;
-use contact::Contact;
-pub(super) use contact::Listening;
+pub(super) use change_queue::ChangeQueueError;
+pub(super) use contact::AppendStreamGuard;
+use contact::LeaderContact;
 pub use errors::{ConsensusError, RestoreError};
-pub(super) use freshness::CAUGHT_UP_ENTRIES;
 pub use freshness::Freshness;
+pub(super) use freshness::MAX_CAUGHT_UP_LAG;
 pub use history::DivergedHistory;
 pub use leader::Leader;
 use openraft::Raft;
 use openraft::errors::{InitializeError, RaftError};
 use openraft::storage::RaftLogReader;
-use rs_registry_core::cluster::{FormatError, StorageFormats};
+use rs_registry_core::cluster::{FormatError, StorageFormatRange};
 use rs_registry_support::metrics::Metrics;
 use rs_registry_support::runtime::blocking;
-pub use status::{Role, Status};
-pub use write::{WriteError, Written};
+pub use status::{RaftStatus, Role};
+pub use write::{CommittedBatch, WriteError};
 
-use super::identity::Identity;
+use super::identity::ClusterIdentity;
 use super::log::NodeLog;
-use super::obstacles::Obstacles;
-use super::panics::Panics;
-use super::transport::{AddressBook, Connector, LogRetention, NetworkFactory};
+use super::obstacles::ReadinessBlockers;
+use super::panics::PanicMonitor;
+use super::transport::{AddressBook, LogRetention, NetworkFactory, PeerConnector};
 use super::types::{Node, NodeId, RaftEntry, TypeConfig};
 use crate::config::Config;
 use crate::state_machine::StateMachine;
@@ -54,36 +54,36 @@ use crate::storage::DiskFailures;
 pub(super) type RaftHandle = Raft<TypeConfig, StateMachine>;
 
 /// Consecutive missed heartbeats after which a node counts as unresponsive (one second by default).
-const SILENT_HEARTBEATS: u32 = 10;
+const MAX_MISSED_HEARTBEATS: u32 = 10;
 
 /// Shared handle to the local Raft node.
 #[derive(Clone)]
 pub struct Consensus {
     pub(super) raft: RaftHandle,
-    pub(super) contact: Arc<Contact>,
+    pub(super) contact: Arc<LeaderContact>,
     /// Serializes membership changes.
-    pub(super) changes: Arc<ChangeQueue>,
+    pub(super) change_queue: Arc<ChangeQueue>,
     pub(super) addresses: AddressBook,
     machine: StateMachine,
     pub(super) log_bytes: Arc<dyn Fn() -> u64 + Send + Sync>,
     pub(super) log_retention: LogRetention,
     pub(super) log_failures: DiskFailures,
-    pub(super) panics: Panics,
-    pub(super) formats: StorageFormats,
+    pub(super) panics: PanicMonitor,
+    pub(super) formats: StorageFormatRange,
     /// Set once a peer has sent a storage format that this version cannot read.
-    outdated: Arc<OnceLock<FormatError>>,
+    unsupported_format: Arc<OnceLock<FormatError>>,
     diverged: Arc<OnceLock<DivergedHistory>>,
-    obstacles: Obstacles,
+    blockers: ReadinessBlockers,
     pub(super) admission: Admission,
     /// Whether this node had registry state at startup.
     had_state: bool,
     was_caught_up: Arc<AtomicBool>,
-    identity: Identity,
+    identity: ClusterIdentity,
     node_id: NodeId,
     /// After this long without contact, the leader counts as unknown.
-    leader_silence: Duration,
-    /// See [`Status::silent_after`].
-    silent_after: Duration,
+    leader_contact_timeout: Duration,
+    /// See [`RaftStatus::unresponsive_after`].
+    unresponsive_after: Duration,
 }
 
 impl Consensus {
@@ -93,21 +93,22 @@ impl Consensus {
     /// [`ConsensusError`] if the configuration is inconsistent or the log does not match the state.
     pub async fn start(
         config: &Config,
-        identity: Identity,
+        identity: ClusterIdentity,
         log: impl NodeLog,
         machine: StateMachine,
-        connector: Arc<dyn Connector>,
+        connector: Arc<dyn PeerConnector>,
     ) -> Result<Self, ConsensusError> {
-        let settings = settings::of(config).map_err(|error| ConsensusError::Settings(error.to_string()))?;
+        let settings = settings::openraft_config(config)
+            .map_err(|error| ConsensusError::InvalidConfig(error.to_string()))?;
         if machine.last_applied() > log.last_index() {
             // Raft is about to purge the log up to the applied index, and the stored state is not synced.
-            let (header, snapshot) = machine.captured();
+            let (header, snapshot) = machine.capture_snapshot();
             let snapshots = machine.snapshots().clone();
-            let writing = blocking(move || snapshots.write(&header, &snapshot).map(drop));
-            let written = writing.await.map_err(|error| ConsensusError::Start(error.to_string()))?;
+            let write_task = blocking(move || snapshots.write(&header, &snapshot).map(drop));
+            let written = write_task.await.map_err(|error| ConsensusError::Start(error.to_string()))?;
             written.map_err(|error| ConsensusError::Start(error.to_string()))?;
         }
-        identity.note_proposed(&unapplied(&log, &machine).await?);
+        identity.record_proposed_id(&unapplied_entries(&log, &machine).await?);
         let had_state = machine.last_applied() > 0;
         let metrics = machine.metrics().clone();
         let addresses = AddressBook::default();
@@ -120,28 +121,28 @@ impl Consensus {
             retention: log_retention.clone(),
         };
         let raft = Raft::new(config.node_id, Arc::new(settings), network, log.clone(), machine.clone());
-        let panics = Panics::default();
+        let panics = PanicMonitor::default();
         Ok(Self {
             raft: panics.watch(raft).await.map_err(|error| ConsensusError::Storage(error.to_string()))?,
             contact: Arc::default(),
-            changes: Arc::default(),
+            change_queue: Arc::default(),
             addresses,
             machine,
             log_retention,
             log_failures: log.failures(),
             panics,
             formats: config.formats,
-            outdated: Arc::default(),
+            unsupported_format: Arc::default(),
             diverged: Arc::default(),
-            obstacles: Obstacles::default(),
+            blockers: ReadinessBlockers::default(),
             admission: Admission::default(),
             had_state,
             was_caught_up: Arc::default(),
             identity,
             log_bytes: Arc::new(move || log.disk_bytes()),
             node_id: config.node_id,
-            leader_silence: Duration::from_millis(config.election_timeout_max_ms * 3 / 2),
-            silent_after: Duration::from_millis(config.heartbeat_interval_ms) * SILENT_HEARTBEATS,
+            leader_contact_timeout: Duration::from_millis(config.election_timeout_max_ms * 3 / 2),
+            unresponsive_after: Duration::from_millis(config.heartbeat_interval_ms) * MAX_MISSED_HEARTBEATS,
         })
     }
 
@@ -165,13 +166,13 @@ impl Consensus {
         &self.machine
     }
 
-    pub fn identity(&self) -> &Identity {
+    pub fn identity(&self) -> &ClusterIdentity {
         &self.identity
     }
 
     /// This node's readiness blockers. Any component that detects one registers it here.
-    pub fn obstacles(&self) -> &Obstacles {
-        &self.obstacles
+    pub fn blockers(&self) -> &ReadinessBlockers {
+        &self.blockers
     }
 
     pub fn addresses(&self) -> &AddressBook {
@@ -183,7 +184,7 @@ impl Consensus {
     }
 
     /// The storage formats that this version can read.
-    pub fn formats(&self) -> StorageFormats {
+    pub fn formats(&self) -> StorageFormatRange {
         self.formats
     }
 
@@ -196,8 +197,11 @@ impl Consensus {
 }
 
 /// Returns the unapplied entries if the state has no cluster ID, because one of them may set it.
-async fn unapplied(log: &impl NodeLog, machine: &StateMachine) -> Result<Vec<RaftEntry>, ConsensusError> {
-    if machine.cluster_ids().borrow().present().is_some() {
+async fn unapplied_entries(
+    log: &impl NodeLog,
+    machine: &StateMachine,
+) -> Result<Vec<RaftEntry>, ConsensusError> {
+    if machine.cluster_ids().borrow().current().is_some() {
         return Ok(Vec::new());
     }
     let entries = log.clone().get_log_reader().await.try_get_log_entries(machine.last_applied() + 1..).await;

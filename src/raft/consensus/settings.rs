@@ -4,10 +4,10 @@ use openraft::SnapshotPolicy;
 
 use crate::config::Config;
 
-pub fn of(config: &Config) -> Result<openraft::Config, openraft::ConfigError> {
+pub fn openraft_config(config: &Config) -> Result<openraft::Config, openraft::ConfigError> {
     let settings = openraft::Config {
         cluster_name: config.cluster_name.clone(),
-        // Openraft checks five times in each interval whether an election is due. `Consensus::keep_heartbeat`
+        // Openraft checks five times in each interval whether an election is due. `Consensus::run_heartbeats`
         // sends the heartbeats themselves.
         heartbeat_interval: config.heartbeat_interval_ms,
         enable_heartbeat: false,

@@ -34,7 +34,7 @@ impl Role {
 
 /// This node's view of the cluster. All fields are captured at the same instant.
 #[derive(Debug, Clone)]
-pub struct Status {
+pub struct RaftStatus {
     pub node_id: NodeId,
     pub role: Role,
     pub term: u64,
@@ -50,29 +50,30 @@ pub struct Status {
     /// Each node's match index. Set only on the leader.
     pub matched: BTreeMap<NodeId, u64>,
     /// Time since each node last responded; `None` if it never did. Set only on the leader.
-    pub answered: BTreeMap<NodeId, Option<Duration>>,
+    pub last_ack: BTreeMap<NodeId, Option<Duration>>,
     /// A node that has not responded to the leader for this long counts as unresponsive.
-    pub silent_after: Duration,
+    pub unresponsive_after: Duration,
     pub last_contact: Duration,
 }
 
-impl Status {
+impl RaftStatus {
     /// Whether the node is the leader or has recently responded to it. Always false on a non-leader.
-    pub fn answers(&self, id: NodeId) -> bool {
-        let ago = self.answered.get(&id).copied().flatten();
-        self.role == Role::Leader && (id == self.node_id || ago.is_some_and(|ago| ago < self.silent_after))
+    pub fn is_responsive(&self, id: NodeId) -> bool {
+        let ago = self.last_ack.get(&id).copied().flatten();
+        self.role == Role::Leader
+            && (id == self.node_id || ago.is_some_and(|ago| ago < self.unresponsive_after))
     }
 }
 
 impl Consensus {
-    pub fn status(&self) -> Status {
+    pub fn status(&self) -> RaftStatus {
         let last_contact = self.last_contact();
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         let membership = metrics.membership_config.membership();
         let matched = metrics.replication.iter().flatten();
-        let answered = metrics.heartbeat.iter().flatten();
-        Status {
+        let last_ack = metrics.heartbeat.iter().flatten();
+        RaftStatus {
             node_id: self.node_id,
             role: if self.log_failures.reason(DiskPart::Log).is_some() {
                 Role::Stopped
@@ -90,8 +91,8 @@ impl Consensus {
             learners: membership.learner_ids().collect(),
             nodes: membership.nodes().map(|(id, node)| (*id, node.clone())).collect(),
             matched: matched.map(|(id, log_id)| (*id, log_id.index().unwrap_or(0))).collect(),
-            answered: answered.map(|(id, at)| (*id, at.as_ref().map(|at| at.elapsed()))).collect(),
-            silent_after: self.silent_after,
+            last_ack: last_ack.map(|(id, at)| (*id, at.as_ref().map(|at| at.elapsed()))).collect(),
+            unresponsive_after: self.unresponsive_after,
             last_contact,
         }
     }

@@ -3,7 +3,7 @@
 use openraft::ReadPolicy;
 use openraft::errors::{ClientWriteError, RaftError};
 use rs_registry_core::encoding::EncodedBatch;
-use rs_registry_core::registry::Outcome;
+use rs_registry_core::registry::CommandOutcome;
 
 use super::Consensus;
 use crate::raft::types::position;
@@ -11,11 +11,11 @@ use crate::state_machine::LogPosition;
 
 /// The result of a committed batch.
 #[derive(Debug)]
-pub struct Written {
+pub struct CommittedBatch {
     pub log_index: u64,
     /// The entry's term; 0 if unknown.
     pub term: u64,
-    pub outcomes: Vec<Outcome>,
+    pub outcomes: Vec<CommandOutcome>,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -33,12 +33,12 @@ impl Consensus {
     ///
     /// # Errors
     /// The [`WriteError`] variant determines whether a retry is safe.
-    pub async fn write(&self, batch: EncodedBatch) -> Result<Written, WriteError> {
+    pub async fn write(&self, batch: EncodedBatch) -> Result<CommittedBatch, WriteError> {
         match self.raft.client_write(batch).await {
-            Ok(written) => {
-                self.remember_caught_up();
-                let LogPosition { term, index } = position(&written.log_id);
-                Ok(Written { log_index: index, term, outcomes: written.data })
+            Ok(response) => {
+                self.mark_caught_up();
+                let LogPosition { term, index } = position(&response.log_id);
+                Ok(CommittedBatch { log_index: index, term, outcomes: response.data })
             }
             Err(RaftError::APIError(ClientWriteError::ForwardToLeader(_))) => Err(WriteError::NotLeader),
             Err(RaftError::APIError(ClientWriteError::LogEntryDiscarded(_))) => Err(WriteError::Unknown),

@@ -6,4 +6,4 @@
 mod causes;
 mod readiness;
 
-pub use causes::{keep_obstacles_logged, obstacles};
+pub use causes::{log_readiness_blockers, readiness_blockers};

@@ -4,7 +4,7 @@ use openraft::async_runtime::watch::WatchReceiver;
 use rs_registry_support::metrics::{Warning, WarningKind};
 
 use crate::raft::consensus::Consensus;
-use crate::raft::obstacles::ObstacleKind;
+use crate::raft::obstacles::BlockerKind;
 use crate::raft::peers::{NodeReport, Peers};
 use crate::storage::DiskPart;
 
@@ -14,7 +14,7 @@ impl Consensus {
         let metrics = self.raft.metrics();
         let membership_index =
             metrics.borrow_watched().membership_config.log_id().as_ref().map(|id| id.index);
-        let reached = peers.answers().into_iter().filter(|(_, (_, answer))| answer.is_reached());
+        let reachable = peers.poll_results().into_iter().filter(|(_, (_, result))| result.is_reachable());
         let warnings = self.warnings();
         let applied = self.machine().applied_state();
         NodeReport {
@@ -24,11 +24,11 @@ impl Consensus {
             committed_index: status.committed_index,
             applied_index: applied.index,
             state_hash: Some(applied.hash_hex()),
-            not_ready: self.why_not_recovered(),
+            not_ready: self.not_recovered_reason(),
             membership_index: membership_index.unwrap_or(0),
             members: status.nodes.into_iter().map(|(id, node)| (id, node.peer_addr)).collect(),
             voters: status.voters,
-            reached: reached.map(|(id, _)| id).collect(),
+            reached: reachable.map(|(id, _)| id).collect(),
             duplicate_ids: peers.duplicate_ids(),
             warning_sources: warnings.iter().map(|it| (it.kind, it.subject.clone())).collect(),
             warnings: warnings.into_iter().map(|it| it.text).collect(),
@@ -49,33 +49,33 @@ impl Consensus {
 
     /// The reason this node is not ready or is still recovering lost state, if any. No other member should be
     /// stopped while this is set.
-    pub fn why_not_recovered(&self) -> Option<String> {
-        self.why_not_ready().or_else(|| self.obstacles().get(ObstacleKind::Forgotten))
+    pub fn not_recovered_reason(&self) -> Option<String> {
+        self.not_ready_reason().or_else(|| self.blockers().get(BlockerKind::LostState))
     }
 
-    pub fn why_not_ready(&self) -> Option<String> {
+    pub fn not_ready_reason(&self) -> Option<String> {
         self.local_fault().or_else(|| self.missing_leader()).or_else(|| self.catch_up_pending())
     }
 
     /// Like [`Self::not_ready_reason`], except that a node without a leader counts as ready.
-    pub fn why_not_ready_ignoring_quorum(&self) -> Option<String> {
+    pub fn not_ready_reason_ignoring_quorum(&self) -> Option<String> {
         self.local_fault().or_else(|| self.catch_up_pending().filter(|_| self.knows_leader()))
     }
 
     fn local_fault(&self) -> Option<String> {
-        if let Some(stopping) = self.obstacles().get(ObstacleKind::Stopping) {
+        if let Some(stopping) = self.blockers().get(BlockerKind::ShuttingDown) {
             return Some(stopping);
         }
         if let Some(failure) = self.failure() {
             return Some(failure);
         }
-        self.outdated().map(ToString::to_string)
+        self.unsupported_format().map(ToString::to_string)
     }
 
     fn missing_leader(&self) -> Option<String> {
         (!self.knows_leader()).then(|| {
-            let silence_ms = self.last_contact().as_millis();
-            format!("no leader known; last contact with a quorum {silence_ms} ms ago")
+            let last_contact_ms = self.last_contact().as_millis();
+            format!("no leader known; last contact with a quorum {last_contact_ms} ms ago")
         })
     }
 

@@ -15,15 +15,15 @@ use crate::raft::transport::PeerConnection;
 use crate::raft::types::{NodeId, RaftVote};
 
 /// An exiting process closes its sockets one by one, so its address is probed more than once.
-const TRIES: u32 = 5;
-const BETWEEN_TRIES: Duration = Duration::from_millis(10);
+const PROBE_ATTEMPTS: u32 = 5;
+const PROBE_INTERVAL: Duration = Duration::from_millis(10);
 
-async fn has_ended(connection: &PeerConnection) -> bool {
-    for _ in 0..TRIES {
-        if connection.is_refused().await {
+async fn has_exited(connection: &PeerConnection) -> bool {
+    for _ in 0..PROBE_ATTEMPTS {
+        if connection.is_connection_refused().await {
             return true;
         }
-        tokio::time::sleep(BETWEEN_TRIES).await;
+        tokio::time::sleep(PROBE_INTERVAL).await;
     }
     false
 }
@@ -31,19 +31,19 @@ async fn has_ended(connection: &PeerConnection) -> bool {
 impl Consensus {
     /// Campaigns once the leader's process has exited. Followers campaign `stagger` apart to avoid a split
     /// vote. Runs until dropped.
-    pub async fn replace_dead_leader(&self, peers: &Peers, turn: Duration) {
+    pub async fn replace_dead_leader(&self, peers: &Peers, stagger: Duration) {
         loop {
-            self.contact.broken_off().await;
+            self.contact.stream_closed().await;
             let (vote, leader) = (self.current_vote(), self.leader());
             let Leader::Other(leader) = leader else { continue };
-            let Some(place) = self.place_after(leader).filter(|_| self.admission.may_stand()) else {
+            let Some(rank) = self.campaign_rank(leader).filter(|_| self.admission.may_campaign()) else {
                 continue;
             };
             let Some(connection) = peers.connection(leader) else { continue };
-            if !has_ended(&connection).await {
+            if !has_exited(&connection).await {
                 continue;
             }
-            tokio::time::sleep(turn * place).await;
+            tokio::time::sleep(stagger * rank).await;
             if self.current_vote() == vote {
                 tracing::info!(leader, "leader refuses connections; starting election");
                 // Act on the leader's behalf, so that peers vote even though they heard from it recently.
@@ -58,12 +58,12 @@ impl Consensus {
     }
 
     /// This node's position among the voters other than `leader`; `None` if it is not a voter.
-    fn place_after(&self, leader: NodeId) -> Option<u32> {
+    fn campaign_rank(&self, leader: NodeId) -> Option<u32> {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         let voters = metrics.membership_config.membership().voter_ids();
         let mut others: Vec<NodeId> = voters.filter(|id| *id != leader).collect();
         others.sort_unstable();
-        others.iter().position(|id| *id == self.node_id()).map(|place| place as u32)
+        others.iter().position(|id| *id == self.node_id()).map(|rank| rank as u32)
     }
 }

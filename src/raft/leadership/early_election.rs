@@ -13,18 +13,19 @@ use rand::RngExt;
 use tokio::time::Instant;
 
 use crate::raft::consensus::Consensus;
-use crate::raft::runtime::Runtime;
+use crate::raft::runtime::RaftRuntime;
 
 impl Consensus {
     /// Campaigns a few times within the minimum election timeout, after which Raft takes over. The delays
     /// are randomized to avoid split votes.
-    pub async fn stand_early(&self, shortest: Duration) {
-        self.admission.admitted().await;
+    pub async fn campaign_early(&self, min_election_timeout: Duration) {
+        self.admission.wait_until_admitted().await;
         let (start, term) = (Instant::now(), self.status().term);
         loop {
-            let pause = Runtime::thread_rng().random_range(shortest / 8..shortest / 2);
-            tokio::time::sleep(pause).await;
-            if start.elapsed() >= shortest || !self.is_idle_voter(term) {
+            let delay =
+                RaftRuntime::thread_rng().random_range(min_election_timeout / 8..min_election_timeout / 2);
+            tokio::time::sleep(delay).await;
+            if start.elapsed() >= min_election_timeout || !self.is_idle_voter(term) {
                 return;
             }
             if self.raft.trigger().elect(true).await.is_err() {
@@ -38,8 +39,8 @@ impl Consensus {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         metrics.state == ServerState::Follower
-            && self.admission.may_stand()
-            && !self.contact.has_heard()
+            && self.admission.may_campaign()
+            && !self.contact.has_heard_from_leader()
             && metrics.current_term == term
             && metrics.membership_config.membership().voter_ids().any(|id| id == self.node_id())
     }

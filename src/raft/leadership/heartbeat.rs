@@ -11,7 +11,7 @@ use crate::raft::consensus::Consensus;
 impl Consensus {
     /// Sends a heartbeat every `interval` while this node is leader, unless all followers have recently
     /// acknowledged another message. Runs until dropped.
-    pub async fn keep_heartbeat(&self, interval: Duration) {
+    pub async fn run_heartbeats(&self, interval: Duration) {
         self.while_leading(|| self.send_heartbeats(interval)).await;
     }
 
@@ -21,7 +21,7 @@ impl Consensus {
         let mut last_beat = None;
         loop {
             let now = ticks.tick().await;
-            if self.all_answered_other_than(last_beat, interval) {
+            if self.all_followers_acked_recently(last_beat, interval) {
                 continue;
             }
             last_beat = Some(now);
@@ -33,7 +33,7 @@ impl Consensus {
     }
 
     /// Whether every follower has recently acknowledged a message other than the last heartbeat.
-    fn all_answered_other_than(&self, last_beat: Option<Instant>, interval: Duration) -> bool {
+    fn all_followers_acked_recently(&self, last_beat: Option<Instant>, interval: Duration) -> bool {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         let Some(sent) = &metrics.heartbeat else {
@@ -59,7 +59,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_sent_since_the_last_heartbeat_replaces_heartbeat_for_the_next() {
+    fn recent_traffic_suppresses_next_heartbeat() {
         const INTERVAL: Duration = Duration::from_millis(50);
         let replaces_heartbeat = |age_ms, beat_age_ms: Option<u64>| {
             let ms = Duration::from_millis;

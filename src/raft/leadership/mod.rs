@@ -8,4 +8,4 @@ mod roles;
 mod transfer;
 mod withdraw;
 
-pub use roles::follow_roles;
+pub use roles::watch_role_changes;

@@ -7,7 +7,7 @@ use crate::raft::types::NodeId;
 
 impl Consensus {
     /// Transfers leadership to the most up-to-date follower before shutdown. Gives up after `timeout`.
-    pub async fn transfer_leadership(&self, patience: Duration) {
+    pub async fn transfer_leadership(&self, timeout: Duration) {
         if self.leader() != Leader::ThisNode || !self.knows_leader() {
             return;
         }
@@ -19,7 +19,7 @@ impl Consensus {
         };
         tracing::info!(successor, "transferring leadership before shutdown");
         // Any new leader will do for a shutdown.
-        if let Err(reason) = self.transfer_to(successor, patience).await {
+        if let Err(reason) = self.transfer_to(successor, timeout).await {
             tracing::warn!(successor, "{reason}");
         }
     }
@@ -37,19 +37,19 @@ impl Consensus {
         if let Err(error) = self.raft.trigger().transfer_leader(successor).await {
             return Err(format!("cannot transfer leadership: {error}"));
         }
-        let elected = tokio::time::timeout(timeout, self.leader_other_than(self.node_id())).await;
+        let elected = tokio::time::timeout(timeout, self.wait_for_new_leader(self.node_id())).await;
         elected.map_err(|_| "the successor did not take over in time; an election will follow".to_owned())
     }
 
     /// Waits until this node knows of a leader other than `previous`, and returns it.
-    pub(in crate::raft) async fn leader_other_than(&self, previous: NodeId) -> NodeId {
+    pub(in crate::raft) async fn wait_for_new_leader(&self, previous: NodeId) -> NodeId {
         let new_leader = |leader| match leader {
             Leader::ThisNode => Some(self.node_id()).filter(|id| *id != previous),
             Leader::Other(id) => Some(id).filter(|id| *id != previous),
             Leader::Unknown => None,
         };
         loop {
-            self.until_leader(|leader| new_leader(leader).is_some()).await;
+            self.wait_until_leader(|leader| new_leader(leader).is_some()).await;
             if let Some(id) = new_leader(self.leader()) {
                 return id;
             }

@@ -15,7 +15,7 @@ pub enum LogError {
          restart this node with an empty data_dir to recover its data from its peers",
         file.display()
     )]
-    Damaged { file: PathBuf, offset: u64, reason: String },
+    Corrupt { file: PathBuf, offset: u64, reason: String },
     #[error(
         "cannot {action} Raft log path {}: {cause}; {}, then restart this node",
         path.display(), fix_hint(cause)

@@ -12,82 +12,82 @@ use super::LogError;
 pub struct LogFile {
     pub path: PathBuf,
     /// The log offset of the file's first byte.
-    pub begin: u64,
+    pub start_offset: u64,
 }
 
 /// Lists the segment files in log order.
 pub fn log_files(dir: &Path) -> Result<Vec<LogFile>, LogError> {
     let mut files = Vec::new();
-    for entry in fs::read_dir(dir).map_err(|cause| failed("list", dir, cause))? {
-        let entry = entry.map_err(|cause| failed("list", dir, cause))?;
-        if let Some(begin) = entry.file_name().to_str().and_then(begin_of) {
-            files.push(LogFile { path: entry.path(), begin });
+    for entry in fs::read_dir(dir).map_err(|cause| io_error("list", dir, cause))? {
+        let entry = entry.map_err(|cause| io_error("list", dir, cause))?;
+        if let Some(start_offset) = entry.file_name().to_str().and_then(parse_start_offset) {
+            files.push(LogFile { path: entry.path(), start_offset });
         }
     }
-    files.sort_by_key(|file| file.begin);
+    files.sort_by_key(|file| file.start_offset);
     Ok(files)
 }
 
-pub fn failed(action: &'static str, path: &Path, cause: io::Error) -> LogError {
+pub fn io_error(action: &'static str, path: &Path, cause: io::Error) -> LogError {
     LogError::Io { action, path: path.to_owned(), cause }
 }
 
 /// Twenty digits in groups of three, so that names sort in log order: `r-00_000_000_000_001_200_000.wal`.
-pub fn file_name(begin: u64) -> String {
-    let digits = format!("{begin:020}");
+pub fn file_name(start_offset: u64) -> String {
+    let digits = format!("{start_offset:020}");
     let (first, rest) = digits.split_at(2);
     let groups: Vec<&str> = (0..6).map(|group| &rest[group * 3..group * 3 + 3]).collect();
     format!("r-{first}_{}.wal", groups.join("_"))
 }
 
-fn begin_of(name: &str) -> Option<u64> {
-    let begin = name.strip_prefix("r-")?.strip_suffix(".wal")?.replace('_', "").parse().ok()?;
-    (file_name(begin) == name).then_some(begin)
+fn parse_start_offset(name: &str) -> Option<u64> {
+    let start_offset = name.strip_prefix("r-")?.strip_suffix(".wal")?.replace('_', "").parse().ok()?;
+    (file_name(start_offset) == name).then_some(start_offset)
 }
 
 /// A segment's start offset and file handle.
-type OpenFile = (u64, Arc<File>);
+type OpenSegment = (u64, Arc<File>);
 
 /// Shared handles to the segment files, in log order.
 ///
 /// They stay open so that entries remain readable when the process runs out of file descriptors.
 #[derive(Debug, Clone, Default)]
-pub struct OpenFiles(Arc<Mutex<Vec<OpenFile>>>);
+pub struct OpenSegments(Arc<Mutex<Vec<OpenSegment>>>);
 
-impl OpenFiles {
+impl OpenSegments {
     pub fn open(files: &[LogFile]) -> Result<Self, LogError> {
         let open = |file: &LogFile| {
             let opened = OpenOptions::new().read(true).write(true).open(&file.path);
-            let opened = opened.map_err(|cause| failed("open", &file.path, cause))?;
-            Ok((file.begin, Arc::new(opened)))
+            let opened = opened.map_err(|cause| io_error("open", &file.path, cause))?;
+            Ok((file.start_offset, Arc::new(opened)))
         };
         let opened = files.iter().map(open).collect::<Result<_, LogError>>()?;
         Ok(Self(Arc::new(Mutex::new(opened))))
     }
 
-    pub fn add(&self, begin: u64, file: Arc<File>) {
-        lock(&self.0).push((begin, file));
+    pub fn add(&self, start_offset: u64, file: Arc<File>) {
+        lock(&self.0).push((start_offset, file));
     }
 
-    pub fn last(&self) -> Option<OpenFile> {
+    pub fn last(&self) -> Option<OpenSegment> {
         lock(&self.0).last().cloned()
     }
 
     /// The log offset of the first segment.
-    pub fn begin(&self) -> Option<u64> {
-        lock(&self.0).first().map(|(begin, _)| *begin)
+    pub fn start_offset(&self) -> Option<u64> {
+        lock(&self.0).first().map(|(start_offset, _)| *start_offset)
     }
 
     /// Removes the segments that end at or before `offset`, and returns their start offsets.
-    pub fn take_before(&self, at: u64) -> Vec<u64> {
+    pub fn take_before(&self, offset: u64) -> Vec<u64> {
         let mut files = lock(&self.0);
-        let gone = files.iter().skip(1).take_while(|(next, _)| *next <= at).count();
-        files.drain(..gone).map(|(begin, _)| begin).collect()
+        let count = files.iter().skip(1).take_while(|(next, _)| *next <= offset).count();
+        files.drain(..count).map(|(start_offset, _)| start_offset).collect()
     }
 
     /// Returns the segment that contains log offset `offset`.
-    pub fn with(&self, at: u64) -> Option<OpenFile> {
-        lock(&self.0).iter().rev().find(|(begin, _)| *begin <= at).cloned()
+    pub fn containing(&self, offset: u64) -> Option<OpenSegment> {
+        lock(&self.0).iter().rev().find(|(start_offset, _)| *start_offset <= offset).cloned()
     }
 }
 
@@ -96,16 +96,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_say_where_a_file_begins() {
+    fn file_names_encode_start_offset() {
         assert_eq!(file_name(1_200_000), "r-00_000_000_000_001_200_000.wal");
         assert_eq!(file_name(u64::MAX), "r-18_446_744_073_709_551_615.wal");
-        for begin in [0, 1_200_000, u64::MAX] {
-            assert_eq!(begin_of(&file_name(begin)), Some(begin));
+        for start_offset in [0, 1_200_000, u64::MAX] {
+            assert_eq!(parse_start_offset(&file_name(start_offset)), Some(start_offset));
         }
         for other in
             ["r-1.wal", "LOCK", "r-00_000_000_000_001_200_000.wal~", "r-0_0000_000_000_001_200_000.wal"]
         {
-            assert_eq!(begin_of(other), None, "{other}");
+            assert_eq!(parse_start_offset(other), None, "{other}");
         }
     }
 }

@@ -11,7 +11,7 @@ use std::sync::Arc;
 /// Otherwise every sync would also wait for the file system's journal.
 const ZEROS: &[u8] = &[0; 256 << 10];
 
-pub struct LastFile {
+pub struct ActiveSegment {
     /// The cursor stays at the end of the records: this is the only writer, and readers use `pread`.
     file: Arc<File>,
     /// File offset of the next record.
@@ -20,9 +20,9 @@ pub struct LastFile {
     zeros_end: u64,
 }
 
-impl LastFile {
+impl ActiveSegment {
     /// Resumes appending at `records_end`, which must be the file's length.
-    pub fn going_on(file: Arc<File>, records_end: u64) -> io::Result<Self> {
+    pub fn resume(file: Arc<File>, records_end: u64) -> io::Result<Self> {
         (&*file).seek(SeekFrom::Start(records_end))?;
         Ok(Self { file, records_end, zeros_end: records_end })
     }

@@ -28,7 +28,7 @@ const PURGE_UPTO: u32 = 4;
 const STATE: u32 = 5;
 
 #[derive(Debug, Clone, PartialEq)]
-pub enum Record {
+pub enum LogRecord {
     Vote(StoredVote),
     Append(RaftLogId, message::Entry),
     Commit(RaftLogId),
@@ -37,7 +37,7 @@ pub enum Record {
     PurgeUpto(RaftLogId),
     /// A checkpoint of everything but the entries. Each segment starts with one, so earlier ones can be
     /// deleted.
-    State(LogState),
+    State(StoredLogState),
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -48,7 +48,7 @@ pub struct StoredVote {
 }
 
 #[derive(Debug, Clone, Default, PartialEq)]
-pub struct LogState {
+pub struct StoredLogState {
     pub vote: Option<StoredVote>,
     /// The last entry, even if it has been purged.
     pub last: Option<RaftLogId>,
@@ -56,33 +56,33 @@ pub struct LogState {
     pub purged: Option<RaftLogId>,
 }
 
-impl Record {
+impl LogRecord {
     pub fn encode(&self, out: &mut Vec<u8>) {
-        let begin = out.len();
+        let start = out.len();
         match self {
             Self::Vote(vote) => {
-                put_number(VOTE, out);
+                put_u32(VOTE, out);
                 put_vote(vote, out);
             }
             Self::Append(log_id, entry) => {
-                put_number(APPEND, out);
+                put_u32(APPEND, out);
                 put_log_id(log_id, out);
                 put_message(entry, out);
             }
             Self::Commit(log_id) => {
-                put_number(COMMIT, out);
+                put_u32(COMMIT, out);
                 put_log_id(log_id, out);
             }
             Self::TruncateAfter(log_id) => {
-                put_number(TRUNCATE_AFTER, out);
+                put_u32(TRUNCATE_AFTER, out);
                 put_option(log_id.as_ref(), put_log_id, out);
             }
             Self::PurgeUpto(log_id) => {
-                put_number(PURGE_UPTO, out);
+                put_u32(PURGE_UPTO, out);
                 put_log_id(log_id, out);
             }
-            Self::State(LogState { vote, last, committed, purged }) => {
-                put_number(STATE, out);
+            Self::State(StoredLogState { vote, last, committed, purged }) => {
+                put_u32(STATE, out);
                 out.push(STATE_VERSION);
                 put_option(vote.as_ref(), put_vote, out);
                 for log_id in [last, committed, purged] {
@@ -92,7 +92,7 @@ impl Record {
                 out.push(0);
             }
         }
-        let checksum = u64::from(crc32fast::hash(&out[begin..]));
+        let checksum = u64::from(crc32fast::hash(&out[start..]));
         out.extend_from_slice(&checksum.to_be_bytes());
     }
 
@@ -101,8 +101,8 @@ impl Record {
     /// # Errors
     /// `UnexpectedEof` if the record is incomplete, `InvalidData` if it is corrupt.
     pub fn decode(bytes: &mut &[u8]) -> io::Result<Self> {
-        let begin = *bytes;
-        let record = match take_number(bytes)? {
+        let start = *bytes;
+        let record = match take_u32(bytes)? {
             VOTE => Self::Vote(take_vote(bytes)?),
             APPEND => Self::Append(take_log_id(bytes)?, take_message(bytes)?),
             COMMIT => Self::Commit(take_log_id(bytes)?),
@@ -111,14 +111,14 @@ impl Record {
             STATE => Self::State(take_state(bytes)?),
             kind => return Err(invalid(format!("unknown record kind {kind}"))),
         };
-        let content = &begin[..begin.len() - bytes.len()];
+        let content = &start[..start.len() - bytes.len()];
         if u64::from_be_bytes(take(bytes)?) != u64::from(crc32fast::hash(content)) {
             return Err(invalid("checksum mismatch"));
         }
         Ok(record)
     }
 
-    pub fn of_entry(entry: &RaftEntry, synced_bytes: u64) -> Self {
+    pub fn from_entry(entry: &RaftEntry, synced_bytes: u64) -> Self {
         Self::Append(entry.log_id, message::Entry { log_id: None, synced_bytes, ..entry_to_message(entry) })
     }
 
@@ -133,7 +133,7 @@ impl Record {
     }
 }
 
-fn put_number(number: u32, out: &mut Vec<u8>) {
+fn put_u32(number: u32, out: &mut Vec<u8>) {
     out.extend_from_slice(&number.to_be_bytes());
 }
 
@@ -156,8 +156,8 @@ fn put_option<T>(value: Option<&T>, put: impl Fn(&T, &mut Vec<u8>), out: &mut Ve
 
 fn put_message(message: &impl Message, out: &mut Vec<u8>) {
     let length = u32::try_from(message.encoded_len()).expect("a record is far smaller than 4 GiB");
-    put_number(length, out);
-    put_number(crc32fast::hash(&length.to_be_bytes()), out);
+    put_u32(length, out);
+    put_u32(crc32fast::hash(&length.to_be_bytes()), out);
     message.encode_raw(out);
 }
 
@@ -167,7 +167,7 @@ fn take<const N: usize>(bytes: &mut &[u8]) -> io::Result<[u8; N]> {
     Ok(taken)
 }
 
-fn take_number(bytes: &mut &[u8]) -> io::Result<u32> {
+fn take_u32(bytes: &mut &[u8]) -> io::Result<u32> {
     take(bytes).map(u32::from_be_bytes)
 }
 
@@ -192,12 +192,12 @@ fn take_option<T>(
     }
 }
 
-fn take_state(bytes: &mut &[u8]) -> io::Result<LogState> {
+fn take_state(bytes: &mut &[u8]) -> io::Result<StoredLogState> {
     let [version] = take(bytes)?;
     if version != STATE_VERSION {
         return Err(invalid(format!("unsupported state version {version}")));
     }
-    let state = LogState {
+    let state = StoredLogState {
         vote: take_option(bytes, take_vote)?,
         last: take_option(bytes, take_log_id)?,
         committed: take_option(bytes, take_log_id)?,
@@ -208,7 +208,7 @@ fn take_state(bytes: &mut &[u8]) -> io::Result<LogState> {
 }
 
 fn take_message<M: Message + Default>(bytes: &mut &[u8]) -> io::Result<M> {
-    let (length, checksum) = (take_number(bytes)?, take_number(bytes)?);
+    let (length, checksum) = (take_u32(bytes)?, take_u32(bytes)?);
     if crc32fast::hash(&length.to_be_bytes()) != checksum {
         return Err(malformed(bytes, "corrupt record length"));
     }
@@ -239,7 +239,7 @@ mod tests {
     use super::*;
 
     /// Records written by the first release, plus one of each remaining kind.
-    const WRITTEN: [&str; 9] = [
+    const GOLDEN_RECORDS: [&str; 9] = [
         "000000000000000426291b0508011001000000008c2910f0",
         "00000000000000082f9f572e080110011801206c000000006aacea47",
         "000000010000000000000001000000000000000100000003b84d8ea620880100000000626b150d",
@@ -258,11 +258,11 @@ mod tests {
     }
 
     #[test]
-    fn records_have_the_form_that_released_programs_read_and_write() {
-        for hex in WRITTEN {
+    fn encoding_matches_released_versions() {
+        for hex in GOLDEN_RECORDS {
             let written = bytes(hex);
             let mut rest = &written[..];
-            let record = Record::decode(&mut rest).unwrap();
+            let record = LogRecord::decode(&mut rest).unwrap();
             assert_eq!(rest, [0; 0]);
             let mut encoded = Vec::new();
             record.encode(&mut encoded);
@@ -271,14 +271,14 @@ mod tests {
     }
 
     #[test]
-    fn a_state_has_all_its_parts() {
+    fn state_record_round_trips() {
         let mut written = Vec::new();
         let vote = StoredVote { vote: RaftVote::new(2, 3), synced_bytes: 4 };
         let ids = [log_id(5, 6), log_id(7, 8), log_id(9, 10)].map(Some);
         let [last, committed, purged] = ids;
-        let state = Record::State(LogState { vote: Some(vote), last, committed, purged });
+        let state = LogRecord::State(StoredLogState { vote: Some(vote), last, committed, purged });
         state.encode(&mut written);
-        assert_eq!(Record::decode(&mut &written[..]).unwrap(), state);
+        assert_eq!(LogRecord::decode(&mut &written[..]).unwrap(), state);
         // Check the version and the first log ID after the vote.
         assert_eq!(written[4], 1);
         assert!(written.windows(17).any(|part| part[0] == 1 && part[8] == 5 && part[16] == 6));

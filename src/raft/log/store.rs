@@ -10,17 +10,17 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
 use openraft::{EntryPayload, LogIdOptionExt, OptionalSend};
-use rs_registry_core::cluster::{StorageFormat, StorageFormats};
+use rs_registry_core::cluster::{StorageFormat, StorageFormatRange};
 use rs_registry_core::encoding::message;
 use rs_registry_support::metrics::Metrics;
 use rs_registry_support::runtime::lock;
 use rs_registry_support::trace::{self, Traces};
 use tokio::sync::oneshot;
 
-use super::contents::{Contents, size};
-use super::files::{LogFile, OpenFiles, failed, log_files};
-use super::record::{Record, StoredVote};
-use super::writer::{Answer, Waiting, Writer};
+use super::contents::{LogContents, entry_size};
+use super::files::{LogFile, OpenSegments, io_error, log_files};
+use super::record::{LogRecord, StoredVote};
+use super::writer::{LogWriter, PendingWrites, SyncReply};
 use super::{LogError, torn_end};
 use crate::raft::types::{RaftEntry, RaftLogId, RaftVote, TypeConfig, entry_from_message, log_id_to_message};
 use crate::storage::{DiskFailures, DiskPart};
@@ -30,7 +30,7 @@ pub const LOG_FILE_BYTES: usize = 1 << 20;
 /// Maximum size of the entries in one append; a larger entry is sent alone. Appends are pipelined, so this
 /// does not limit throughput. It is small (0.5 s at 1 Mbit/s) because openraft finds the end of a follower's
 /// log by binary search, and every probe is a full append that the follower may discard.
-const APPEND_BYTES: usize = 64 << 10;
+const MAX_APPEND_BYTES: usize = 64 << 10;
 
 /// Raft log storage plus the queries that the node itself needs. Clones share the same log.
 pub trait NodeLog: RaftLogStorage<TypeConfig> + Clone {
@@ -47,32 +47,32 @@ pub trait NodeLog: RaftLogStorage<TypeConfig> + Clone {
 /// Shared handle to the on-disk log.
 #[derive(Clone)]
 pub struct LogStore {
-    shared: Arc<Shared>,
-    formats: StorageFormats,
+    shared: Arc<LogStoreInner>,
+    formats: StorageFormatRange,
     traces: Traces,
 }
 
-struct Shared {
-    log: Mutex<Log>,
-    writer: Writer,
+struct LogStoreInner {
+    log: Mutex<BufferedLog>,
+    writer: LogWriter,
     dir: PathBuf,
     failures: DiskFailures,
 }
 
 /// The logical log, including records that are not written yet.
-struct Log {
-    contents: Contents,
+struct BufferedLog {
+    contents: LogContents,
     end: u64,
     /// Log offset at which the active segment starts or is due to start; `None` before the first segment.
-    file_begin: Option<u64>,
+    segment_start: Option<u64>,
     /// Segment size at which the log rotates.
     file_bytes: u64,
 }
 
 /// A cached entry, or its location on disk.
-enum Found {
-    Recent(RaftEntry),
-    InFile { file: Arc<File>, at: u64, bytes: u32 },
+enum EntrySource {
+    Cached(RaftEntry),
+    InFile { file: Arc<File>, offset: u64, bytes: u32 },
 }
 
 impl LogStore {
@@ -85,17 +85,18 @@ impl LogStore {
     pub fn open(
         dir: &Path,
         file_bytes: usize,
-        formats: StorageFormats,
+        formats: StorageFormatRange,
         metrics: &Metrics,
     ) -> Result<Self, LogError> {
-        fs::create_dir_all(dir).map_err(|cause| failed("create", dir, cause))?;
-        torn_end::cut_off(dir)?;
+        fs::create_dir_all(dir).map_err(|cause| io_error("create", dir, cause))?;
+        torn_end::truncate_torn_tail(dir)?;
         let files = log_files(dir)?;
-        let log = Log::read(dir, &files, file_bytes as u64)?;
+        let log = BufferedLog::read(dir, &files, file_bytes as u64)?;
         let failures = DiskFailures::default();
         let sync_seconds = metrics.log_sync_seconds.clone();
-        let writer = Writer::start(dir, OpenFiles::open(&files)?, log.end, failures.clone(), sync_seconds)?;
-        let shared = Shared { log: Mutex::new(log), writer, dir: dir.to_owned(), failures };
+        let writer =
+            LogWriter::start(dir, OpenSegments::open(&files)?, log.end, failures.clone(), sync_seconds)?;
+        let shared = LogStoreInner { log: Mutex::new(log), writer, dir: dir.to_owned(), failures };
         let opened = Self { shared: Arc::new(shared), formats, traces: metrics.traces.clone() };
         opened.check_format(dir)?;
         Ok(opened)
@@ -104,10 +105,10 @@ impl LogStore {
     fn check_format(&self, dir: &Path) -> Result<(), LogError> {
         let last = self.log().contents.indexes().last();
         let Some(last) = last else { return Ok(()) };
-        let unreadable = |cause| LogError::Open { dir: dir.to_owned(), cause };
-        for found in self.find(last, last + 1, usize::MAX) {
-            if let Found::InFile { file, at, bytes } = found {
-                let entry = read(&file, at, bytes).map_err(unreadable)?;
+        let open_error = |cause| LogError::Open { dir: dir.to_owned(), cause };
+        for source in self.locate(last, last + 1, usize::MAX) {
+            if let EntrySource::InFile { file, offset, bytes } = source {
+                let entry = read(&file, offset, bytes).map_err(open_error)?;
                 let checked = self.formats.check("its last entry", StorageFormat::from_stored(entry.format));
                 checked.map_err(|cause| LogError::Format { dir: dir.to_owned(), cause })?;
             }
@@ -120,30 +121,33 @@ impl LogStore {
         self.log().contents.state().vote.is_some()
     }
 
-    fn log(&self) -> MutexGuard<'_, Log> {
+    fn log(&self) -> MutexGuard<'_, BufferedLog> {
         lock(&self.shared.log)
     }
 
     /// Buffers records for the next sync. Fails if any earlier write has failed.
-    fn add(&self, add: impl FnOnce(&mut Log, &mut Waiting) -> io::Result<()>) -> io::Result<()> {
+    fn add(
+        &self,
+        add: impl FnOnce(&mut BufferedLog, &mut PendingWrites) -> io::Result<()>,
+    ) -> io::Result<()> {
         let failures = &self.shared.failures;
         if let Some(reason) = failures.reason(DiskPart::Log) {
             return Err(io::Error::other(reason));
         }
         let mut log = self.log();
-        let added = self.shared.writer.add(|waiting| add(&mut log, waiting));
+        let added = self.shared.writer.add(|pending| add(&mut log, pending));
         added.inspect_err(|error| failures.report(DiskPart::Log, &self.shared.dir, error))
     }
 
     /// Appends a record and waits until it is durable.
-    async fn write(&self, record: &Record) -> io::Result<()> {
-        self.add(|log, waiting| log.add(record, waiting))?;
-        self.synced().await
+    async fn write(&self, record: &LogRecord) -> io::Result<()> {
+        self.add(|log, pending| log.add(record, pending))?;
+        self.sync().await
     }
 
-    async fn synced(&self) -> io::Result<()> {
-        let (answer, done) = oneshot::channel();
-        self.shared.writer.sync(Answer::Task(answer), Vec::new());
+    async fn sync(&self) -> io::Result<()> {
+        let (done_tx, done) = oneshot::channel();
+        self.shared.writer.sync(SyncReply::Task(done_tx), Vec::new());
         done.await.map_err(|_| io::Error::other("the log writer has stopped"))?
     }
 
@@ -153,102 +157,106 @@ impl LogStore {
             return None;
         };
         let span = self.traces.child("append to log", batch.span())?;
-        self.traces.appended(entry.log_id.index, batch.span());
+        self.traces.record_append(entry.log_id.index, batch.span());
         Some(span)
     }
 
     /// Reads the entries in `from..to`, up to `max_bytes` but at least one.
     fn entries(&self, from: u64, to: u64, max_bytes: usize) -> io::Result<Vec<RaftEntry>> {
-        let entry = |found| match found {
-            Found::Recent(entry) => Ok(entry),
-            Found::InFile { file, at, bytes } => {
-                entry_from_message(read(&file, at, bytes)?, self.formats).map_err(io::Error::other)
+        let entry = |source| match source {
+            EntrySource::Cached(entry) => Ok(entry),
+            EntrySource::InFile { file, offset, bytes } => {
+                entry_from_message(read(&file, offset, bytes)?, self.formats).map_err(io::Error::other)
             }
         };
-        self.find(from, to, max_bytes).into_iter().map(entry).collect()
+        self.locate(from, to, max_bytes).into_iter().map(entry).collect()
     }
 
-    fn find(&self, from: u64, to: u64, max_bytes: usize) -> Vec<Found> {
+    fn locate(&self, from: u64, to: u64, max_bytes: usize) -> Vec<EntrySource> {
         let log = self.log();
-        let there = log.contents.indexes();
-        let (mut found, mut total) = (Vec::new(), 0);
-        for index in from.max(there.start)..to.min(there.end) {
-            let recent = log.contents.recent(index);
-            let place = log.contents.place(index);
-            total += recent.map_or(place.bytes as usize, size);
-            if total > max_bytes && !found.is_empty() {
+        let available = log.contents.indexes();
+        let (mut sources, mut total) = (Vec::new(), 0);
+        for index in from.max(available.start)..to.min(available.end) {
+            let cached = log.contents.cached(index);
+            let location = log.contents.location(index);
+            total += cached.map_or(location.bytes as usize, entry_size);
+            if total > max_bytes && !sources.is_empty() {
                 break;
             }
             // The lock keeps the segment from being purged; after that, the handle keeps it readable.
-            let in_file = || self.shared.writer.files.with(place.at);
-            found.extend(match recent {
-                Some(entry) => Some(Found::Recent(entry.clone())),
-                None => in_file().map(|(begin, file)| Found::InFile {
+            let in_file = || self.shared.writer.files.containing(location.offset);
+            sources.extend(match cached {
+                Some(entry) => Some(EntrySource::Cached(entry.clone())),
+                None => in_file().map(|(start, file)| EntrySource::InFile {
                     file,
-                    at: place.at - begin,
-                    bytes: place.bytes,
+                    offset: location.offset - start,
+                    bytes: location.bytes,
                 }),
             });
         }
-        found
+        sources
     }
 }
 
-fn read(file: &File, at: u64, bytes: u32) -> io::Result<message::Entry> {
+fn read(file: &File, offset: u64, bytes: u32) -> io::Result<message::Entry> {
     let mut record = vec![0; bytes as usize];
-    file.read_exact_at(&mut record, at)?;
-    match Record::decode(&mut &record[..])? {
-        Record::Append(log_id, entry) => {
+    file.read_exact_at(&mut record, offset)?;
+    match LogRecord::decode(&mut &record[..])? {
+        LogRecord::Append(log_id, entry) => {
             Ok(message::Entry { log_id: Some(log_id_to_message(&log_id)), synced_bytes: 0, ..entry })
         }
         _ => Err(io::Error::other("unexpected record kind in the log: expected an entry")),
     }
 }
 
-impl Log {
+impl BufferedLog {
     /// Replays all segments. The torn tail must already have been truncated.
     fn read(dir: &Path, files: &[LogFile], file_bytes: u64) -> Result<Self, LogError> {
-        let file_begin = files.last().map(|file| file.begin);
-        let end = files.first().map_or(0, |file| file.begin);
-        let mut log = Self { contents: Contents::default(), end, file_begin, file_bytes };
+        let segment_start = files.last().map(|file| file.start_offset);
+        let end = files.first().map_or(0, |file| file.start_offset);
+        let mut log = Self { contents: LogContents::default(), end, segment_start, file_bytes };
         for (file, next) in files.iter().zip(files.iter().skip(1).map(Some).chain([None])) {
-            let bytes = fs::read(&file.path).map_err(|cause| failed("read", &file.path, cause))?;
+            let bytes = fs::read(&file.path).map_err(|cause| io_error("read", &file.path, cause))?;
             let mut rest = &bytes[..];
             while !rest.is_empty() {
-                let at = bytes.len() - rest.len();
-                let record = Record::decode(&mut rest).map_err(|reason| file.damaged(at, &reason))?;
-                let length = (bytes.len() - rest.len() - at) as u32;
-                let taken = log.contents.take(&record, file.begin + at as u64, length);
-                taken.map_err(|cause| LogError::Open {
+                let offset = bytes.len() - rest.len();
+                let record =
+                    LogRecord::decode(&mut rest).map_err(|reason| file.corruption_error(offset, &reason))?;
+                let length = (bytes.len() - rest.len() - offset) as u32;
+                let applied = log.contents.apply(&record, file.start_offset + offset as u64, length);
+                applied.map_err(|cause| LogError::Open {
                     dir: dir.to_owned(),
                     cause: io::Error::other(cause),
                 })?;
             }
-            log.end = file.begin + bytes.len() as u64;
-            if let Some(next) = next.filter(|next| next.begin != log.end) {
-                let reason = format!("the next file starts {} bytes after this one", next.begin - file.begin);
-                return Err(file.damaged(bytes.len(), &io::Error::other(reason)));
+            log.end = file.start_offset + bytes.len() as u64;
+            if let Some(next) = next.filter(|next| next.start_offset != log.end) {
+                let reason = format!(
+                    "the next file starts {} bytes after this one",
+                    next.start_offset - file.start_offset
+                );
+                return Err(file.corruption_error(bytes.len(), &io::Error::other(reason)));
             }
         }
         Ok(log)
     }
 
     /// Buffers a record, rotating to a new segment if the active one is full.
-    fn add(&mut self, record: &Record, waiting: &mut Waiting) -> io::Result<()> {
+    fn add(&mut self, record: &LogRecord, pending: &mut PendingWrites) -> io::Result<()> {
         self.contents.check(record).map_err(io::Error::other)?;
-        if self.file_begin.is_none_or(|begin| self.end - begin >= self.file_bytes) {
-            waiting.begins.push((waiting.bytes.len(), self.end));
-            self.file_begin = Some(self.end);
-            self.put(&Record::State(self.contents.state().clone()), waiting)?;
+        if self.segment_start.is_none_or(|start| self.end - start >= self.file_bytes) {
+            pending.rotations.push((pending.bytes.len(), self.end));
+            self.segment_start = Some(self.end);
+            self.put(&LogRecord::State(self.contents.state().clone()), pending)?;
         }
-        self.put(record, waiting)
+        self.put(record, pending)
     }
 
-    fn put(&mut self, record: &Record, waiting: &mut Waiting) -> io::Result<()> {
-        let begin = waiting.bytes.len();
-        record.encode(&mut waiting.bytes);
-        let length = waiting.bytes.len() - begin;
-        self.contents.take(record, self.end, length as u32).map_err(io::Error::other)?;
+    fn put(&mut self, record: &LogRecord, pending: &mut PendingWrites) -> io::Result<()> {
+        let start = pending.bytes.len();
+        record.encode(&mut pending.bytes);
+        let length = pending.bytes.len() - start;
+        self.contents.apply(record, self.end, length as u32).map_err(io::Error::other)?;
         self.end += length as u64;
         Ok(())
     }
@@ -261,7 +269,7 @@ impl NodeLog for LogStore {
 
     fn disk_bytes(&self) -> u64 {
         let end = self.log().end;
-        self.shared.writer.files.begin().map_or(0, |begin| end - begin)
+        self.shared.writer.files.start_offset().map_or(0, |start| end - start)
     }
 
     fn failures(&self) -> DiskFailures {
@@ -288,7 +296,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<RaftEntry>, io::Error> {
-        self.entries(start, end, APPEND_BYTES)
+        self.entries(start, end, MAX_APPEND_BYTES)
     }
 
     async fn read_vote(&mut self) -> Result<Option<RaftVote>, io::Error> {
@@ -311,7 +319,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
     async fn save_vote(&mut self, vote: &RaftVote) -> Result<(), io::Error> {
         let synced_bytes = self.shared.writer.synced();
-        self.write(&Record::Vote(StoredVote { vote: *vote, synced_bytes })).await
+        self.write(&LogRecord::Vote(StoredVote { vote: *vote, synced_bytes })).await
     }
 
     /// Not written or synced until the next append: with a stale commit index, a restart merely reapplies
@@ -320,12 +328,12 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         let Some(committed) = committed else {
             return Ok(());
         };
-        self.add(|log, waiting| {
+        self.add(|log, pending| {
             let state = log.contents.state();
             if Some(committed) > state.last || Some(committed) <= state.committed {
                 return Ok(());
             }
-            log.add(&Record::Commit(committed), waiting)
+            log.add(&LogRecord::Commit(committed), pending)
         })
     }
 
@@ -339,17 +347,17 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         I::IntoIter: OptionalSend,
     {
         let writer = &self.shared.writer;
-        writer.has_room().await;
+        writer.wait_for_capacity().await;
         let mut spans = Vec::new();
-        self.add(|log, waiting| {
+        self.add(|log, pending| {
             for entry in entries {
                 spans.extend(self.span(&entry));
-                log.add(&Record::of_entry(&entry, writer.synced()), waiting)?;
-                log.contents.remember(entry, writer.written());
+                log.add(&LogRecord::from_entry(&entry, writer.synced()), pending)?;
+                log.contents.cache_entry(entry, writer.written());
             }
             Ok(())
         })?;
-        writer.sync(Answer::Raft(callback), spans);
+        writer.sync(SyncReply::Raft(callback), spans);
         Ok(())
     }
 
@@ -357,18 +365,18 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         if last_log_id.next_index() >= self.log().contents.state().last.next_index() {
             return Ok(());
         }
-        self.write(&Record::TruncateAfter(last_log_id)).await
+        self.write(&LogRecord::TruncateAfter(last_log_id)).await
     }
 
     async fn purge(&mut self, log_id: RaftLogId) -> Result<(), io::Error> {
-        self.add(|log, waiting| {
+        self.add(|log, pending| {
             if Some(log_id) > log.contents.state().purged {
-                log.add(&Record::PurgeUpto(log_id), waiting)?;
-                waiting.purged_before = log.contents.begin().unwrap_or(log.end);
+                log.add(&LogRecord::PurgeUpto(log_id), pending)?;
+                pending.purged_before = log.contents.start_offset().unwrap_or(log.end);
             }
             Ok(())
         })?;
-        self.synced().await
+        self.sync().await
     }
 }
 

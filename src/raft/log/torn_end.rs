@@ -13,8 +13,8 @@ use std::path::Path;
 use rs_registry_support::dir_lock::sync_dir;
 
 use super::LogError;
-use super::files::{LogFile, failed, log_files};
-use super::record::Record;
+use super::files::{LogFile, io_error, log_files};
+use super::record::LogRecord;
 
 /// Sector writes are atomic.
 const SECTOR_BYTES: usize = 512;
@@ -24,9 +24,9 @@ const KIND_BYTES: usize = 4;
 const CHECKSUM_BYTES: usize = 4;
 
 /// The first unreadable record of a segment.
-struct Damage {
+struct UnreadableRecord {
     /// File offset of the record.
-    at: usize,
+    offset: usize,
     /// File offset at which decoding stopped.
     read_to: usize,
     reason: io::Error,
@@ -35,72 +35,74 @@ struct Damage {
 /// Truncates the log at the first torn record, syncs the remainder, and returns the log's end offset.
 ///
 /// # Errors
-/// [`LogError::Damaged`] if a synced record in the last segment is corrupt. The log is left unchanged.
-pub fn cut_off(dir: &Path) -> Result<u64, LogError> {
+/// [`LogError::Corrupt`] if a synced record in the last segment is corrupt. The log is left unchanged.
+pub fn truncate_torn_tail(dir: &Path) -> Result<u64, LogError> {
     let mut files = log_files(dir)?;
     let mut end = 0;
     while let Some(last) = files.last() {
-        let kept = last.cut_off()?;
-        end = last.begin + kept;
-        if kept > 0 {
+        let valid_len = last.truncate_torn_tail()?;
+        end = last.start_offset + valid_len;
+        if valid_len > 0 {
             break;
         }
         // A segment is synced before the next one is written to. This one is empty, so the previous segment
         // may have a torn tail too.
-        fs::remove_file(&last.path).map_err(|cause| failed("remove", &last.path, cause))?;
+        fs::remove_file(&last.path).map_err(|cause| io_error("remove", &last.path, cause))?;
         files.pop();
     }
     for file in &files {
         // The previous process may have exited between write and sync, and this one acts on what it reads.
         let synced = File::open(&file.path).and_then(|file| file.sync_data());
-        synced.map_err(|cause| failed("sync", &file.path, cause))?;
+        synced.map_err(|cause| io_error("sync", &file.path, cause))?;
     }
-    sync_dir(dir).map_err(|cause| failed("sync", dir, cause))?;
+    sync_dir(dir).map_err(|cause| io_error("sync", dir, cause))?;
     Ok(end)
 }
 
 impl LogFile {
     /// Truncates a torn tail and returns the remaining length.
-    fn cut_off(&self) -> Result<u64, LogError> {
-        let bytes = fs::read(&self.path).map_err(|cause| failed("read", &self.path, cause))?;
+    fn truncate_torn_tail(&self) -> Result<u64, LogError> {
+        let bytes = fs::read(&self.path).map_err(|cause| io_error("read", &self.path, cause))?;
         let written_end = bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
         // The last record may end in zeros, but its checksum is not all zeros.
         let records_end = bytes.len().min(written_end + CHECKSUM_BYTES - 1);
         let records = &bytes[..records_end];
-        let kept = match first_unreadable(records) {
+        let valid_len = match first_unreadable(records) {
             None => records.len(),
-            Some(damage) if is_zeros(&records[damage.at..]) => damage.at,
-            Some(damage) if self.is_torn(&records[..written_end.max(damage.read_to)], &damage) => {
+            Some(unreadable) if is_zeros(&records[unreadable.offset..]) => unreadable.offset,
+            Some(unreadable)
+                if self.is_torn(&records[..written_end.max(unreadable.read_to)], &unreadable) =>
+            {
                 tracing::warn!(
                     file = %self.path.display(),
-                    offset = damage.at,
-                    bytes = written_end - damage.at,
+                    offset = unreadable.offset,
+                    bytes = written_end - unreadable.offset,
                     "truncating torn write at the end of the log"
                 );
-                damage.at
+                unreadable.offset
             }
-            Some(damage) => return Err(self.damaged(damage.at, &damage.reason)),
+            Some(unreadable) => return Err(self.corruption_error(unreadable.offset, &unreadable.reason)),
         };
-        if kept < bytes.len() {
-            let cut = OpenOptions::new().write(true).open(&self.path).and_then(|file| {
-                file.set_len(kept as u64)?;
+        if valid_len < bytes.len() {
+            let truncated = OpenOptions::new().write(true).open(&self.path).and_then(|file| {
+                file.set_len(valid_len as u64)?;
                 file.sync_all()
             });
-            cut.map_err(|cause| failed("truncate", &self.path, cause))?;
+            truncated.map_err(|cause| io_error("truncate", &self.path, cause))?;
         }
-        Ok(kept as u64)
+        Ok(valid_len as u64)
     }
 
     /// Whether a torn write, rather than corruption, can explain these bytes.
-    fn is_torn(&self, bytes: &[u8], damage: &Damage) -> bool {
-        let unfinished = damage.reason.kind() == ErrorKind::UnexpectedEof;
-        (unfinished || has_unwritten_sector(bytes, damage.at))
-            && !was_synced_beyond(&bytes[damage.at..], self.begin + damage.at as u64)
+    fn is_torn(&self, bytes: &[u8], unreadable: &UnreadableRecord) -> bool {
+        let is_incomplete = unreadable.reason.kind() == ErrorKind::UnexpectedEof;
+        (is_incomplete || has_unwritten_sector(bytes, unreadable.offset))
+            && !was_synced_beyond(&bytes[unreadable.offset..], self.start_offset + unreadable.offset as u64)
     }
 
     /// The error for a synced but unreadable record at file offset `offset`.
-    pub fn damaged(&self, at: usize, reason: &io::Error) -> LogError {
-        LogError::Damaged { file: self.path.clone(), offset: at as u64, reason: reason.to_string() }
+    pub fn corruption_error(&self, offset: usize, reason: &io::Error) -> LogError {
+        LogError::Corrupt { file: self.path.clone(), offset: offset as u64, reason: reason.to_string() }
     }
 }
 
@@ -108,35 +110,35 @@ fn is_zeros(bytes: &[u8]) -> bool {
     bytes.iter().all(|byte| *byte == 0)
 }
 
-fn first_unreadable(bytes: &[u8]) -> Option<Damage> {
+fn first_unreadable(bytes: &[u8]) -> Option<UnreadableRecord> {
     let mut rest = bytes;
     while !rest.is_empty() {
-        let at = bytes.len() - rest.len();
-        if let Err(reason) = Record::decode(&mut rest) {
-            return Some(Damage { at, read_to: bytes.len() - rest.len(), reason });
+        let offset = bytes.len() - rest.len();
+        if let Err(reason) = LogRecord::decode(&mut rest) {
+            return Some(UnreadableRecord { offset, read_to: bytes.len() - rest.len(), reason });
         }
     }
     None
 }
 
 #[cfg(test)]
-pub fn is_whole(bytes: &[u8]) -> bool {
+pub fn decodes_completely(bytes: &[u8]) -> bool {
     first_unreadable(bytes).is_none()
 }
 
 /// Whether an all-zero sector follows `offset`. A written sector has a nonzero byte at least in a record's
 /// kind, unless it holds fewer bytes than that.
-fn has_unwritten_sector(bytes: &[u8], at: usize) -> bool {
-    let first_end = bytes.len().min((at / SECTOR_BYTES + 1) * SECTOR_BYTES);
-    let (first, others) = (&bytes[at..first_end], bytes[first_end..].chunks(SECTOR_BYTES));
+fn has_unwritten_sector(bytes: &[u8], offset: usize) -> bool {
+    let first_end = bytes.len().min((offset / SECTOR_BYTES + 1) * SECTOR_BYTES);
+    let (first, others) = (&bytes[offset..first_end], bytes[first_end..].chunks(SECTOR_BYTES));
     (first.len() >= KIND_BYTES && is_zeros(first)) || others.into_iter().any(is_zeros)
 }
 
 /// Whether any later record in `bytes`, which start at log offset `offset`, shows that the log was synced
 /// past that offset.
 fn was_synced_beyond(bytes: &[u8], offset: u64) -> bool {
-    (1..bytes.len().saturating_sub(KIND_BYTES)).any(|at| {
-        bytes[at..].starts_with(&[0; KIND_BYTES - 1])
-            && Record::decode(&mut &bytes[at..]).is_ok_and(|record| record.synced_bytes() > offset)
+    (1..bytes.len().saturating_sub(KIND_BYTES)).any(|start| {
+        bytes[start..].starts_with(&[0; KIND_BYTES - 1])
+            && LogRecord::decode(&mut &bytes[start..]).is_ok_and(|record| record.synced_bytes() > offset)
     })
 }

@@ -19,66 +19,66 @@ use rs_registry_support::runtime::lock;
 use rs_registry_support::trace::Span;
 use tokio::sync::{Notify, oneshot};
 
-use super::files::{OpenFiles, file_name, log_files};
-use super::last_file::LastFile;
+use super::files::{OpenSegments, file_name, log_files};
+use super::last_file::ActiveSegment;
 use super::{LogError, files};
 use crate::raft::types::TypeConfig;
-use crate::storage::{DiskFailures, DiskPart, OutOfFiles};
+use crate::storage::{DiskFailures, DiskPart, FdExhaustion};
 
 /// Appends block while this many bytes are waiting to be written.
-const MOST_WAITING_BYTES: usize = 32 << 20;
+const MAX_PENDING_BYTES: usize = 32 << 20;
 /// Buffer capacity retained between writes.
-const KEPT_BYTES: usize = 64 << 10;
+const RETAINED_BUFFER_BYTES: usize = 64 << 10;
 
 #[derive(Default)]
-pub struct Waiting {
+pub struct PendingWrites {
     /// Encoded records that follow the written ones.
     pub bytes: Vec<u8>,
     /// Rotation points as (position in `bytes`, log offset). Each points at a state record.
-    pub begins: Vec<(usize, u64)>,
+    pub rotations: Vec<(usize, u64)>,
     /// Everything before this log offset is purged.
     pub purged_before: u64,
-    waiters: Vec<Waiter>,
+    waiters: Vec<SyncWaiter>,
 }
 
 /// A caller waiting for all previously added records to become durable.
-struct Waiter {
+struct SyncWaiter {
     since: Instant,
-    answer: Answer,
+    reply: SyncReply,
     /// Trace spans that end with the write.
     spans: Vec<Span>,
 }
 
-pub enum Answer {
+pub enum SyncReply {
     Raft(IOFlushed<TypeConfig>),
     Task(oneshot::Sender<io::Result<()>>),
 }
 
-impl Waiter {
-    fn answer(mut self, result: io::Result<()>) {
+impl SyncWaiter {
+    fn reply(mut self, result: io::Result<()>) {
         if result.is_err() {
             self.spans.iter_mut().for_each(|span| span.fail("disk"));
         }
         drop(self.spans);
-        match self.answer {
-            Answer::Raft(flushed) => flushed.io_completed(result),
+        match self.reply {
+            SyncReply::Raft(flushed) => flushed.io_completed(result),
             // The receiver may have been dropped.
-            Answer::Task(task) => drop(task.send(result)),
+            SyncReply::Task(task) => drop(task.send(result)),
         }
     }
 }
 
 /// Handle to the writer thread. Dropping it flushes the pending records and joins the thread.
-pub struct Writer {
-    queue: Arc<Queue>,
-    pub files: OpenFiles,
-    progress: Arc<Progress>,
+pub struct LogWriter {
+    queue: Arc<WriteQueue>,
+    pub files: OpenSegments,
+    progress: Arc<WriteProgress>,
     thread: Option<JoinHandle<()>>,
 }
 
 #[derive(Default)]
-struct Queue {
-    waiting: Mutex<(Waiting, bool)>,
+struct WriteQueue {
+    pending: Mutex<(PendingWrites, bool)>,
     changed: Condvar,
     /// Notified when the thread has taken the pending records.
     taken: Notify,
@@ -86,26 +86,26 @@ struct Queue {
 
 /// The log offsets up to which data is written and synced.
 #[derive(Default)]
-struct Progress {
+struct WriteProgress {
     written: AtomicU64,
     synced: AtomicU64,
 }
 
-impl Writer {
+impl LogWriter {
     /// Starts the writer thread on `files`, which must be durable up to log offset `end`.
     pub fn start(
         dir: &Path,
-        files: OpenFiles,
+        files: OpenSegments,
         end: u64,
         failures: DiskFailures,
         sync_seconds: Histogram,
     ) -> Result<Self, LogError> {
-        let open_dir = File::open(dir).map_err(|cause| files::failed("open", dir, cause))?;
-        let last = files.last().map(|(begin, file)| LastFile::going_on(file, end - begin)).transpose();
-        let progress = Arc::new(Progress { written: AtomicU64::new(end), synced: AtomicU64::new(end) });
-        let queue = Arc::new(Queue::default());
-        let disk = Disk {
-            last: last.map_err(|cause| files::failed("read", dir, cause))?,
+        let open_dir = File::open(dir).map_err(|cause| files::io_error("open", dir, cause))?;
+        let last = files.last().map(|(start, file)| ActiveSegment::resume(file, end - start)).transpose();
+        let progress = Arc::new(WriteProgress { written: AtomicU64::new(end), synced: AtomicU64::new(end) });
+        let queue = Arc::new(WriteQueue::default());
+        let disk = WriterThread {
+            last: last.map_err(|cause| files::io_error("read", dir, cause))?,
             dir: dir.to_owned(),
             open_dir,
             files: files.clone(),
@@ -120,11 +120,11 @@ impl Writer {
     }
 
     /// Applies backpressure: the disk may stall while the leader keeps sending.
-    pub async fn has_room(&self) {
+    pub async fn wait_for_capacity(&self) {
         loop {
             // Register before checking, so that no wakeup is lost.
             let taken = self.queue.taken.notified();
-            if self.add(|waiting| waiting.bytes.len()) < MOST_WAITING_BYTES {
+            if self.add(|pending| pending.bytes.len()) < MAX_PENDING_BYTES {
                 return;
             }
             taken.await;
@@ -132,13 +132,13 @@ impl Writer {
     }
 
     /// Adds to the pending records, which the next [`Self::sync`] writes.
-    pub fn add<T>(&self, add: impl FnOnce(&mut Waiting) -> T) -> T {
-        add(&mut lock(&self.queue.waiting).0)
+    pub fn add<T>(&self, add: impl FnOnce(&mut PendingWrites) -> T) -> T {
+        add(&mut lock(&self.queue.pending).0)
     }
 
     /// Requests that all added records be written and synced.
-    pub fn sync(&self, answer: Answer, spans: Vec<Span>) {
-        lock(&self.queue.waiting).0.waiters.push(Waiter { since: Instant::now(), answer, spans });
+    pub fn sync(&self, reply: SyncReply, spans: Vec<Span>) {
+        lock(&self.queue.pending).0.waiters.push(SyncWaiter { since: Instant::now(), reply, spans });
         self.queue.changed.notify_one();
     }
 
@@ -153,9 +153,9 @@ impl Writer {
     }
 }
 
-impl Drop for Writer {
+impl Drop for LogWriter {
     fn drop(&mut self) {
-        lock(&self.queue.waiting).1 = true;
+        lock(&self.queue.pending).1 = true;
         self.queue.changed.notify_one();
         if let Some(thread) = self.thread.take() {
             // The thread has already reported any panic to its waiters.
@@ -164,80 +164,81 @@ impl Drop for Writer {
     }
 }
 
-impl Queue {
+impl WriteQueue {
     /// Blocks until there is work, and takes it. The flag is true once the queue is closed.
-    fn next(&self, emptied: Waiting) -> (Waiting, bool) {
-        let is_idle = |(waiting, is_closed): &mut (Waiting, bool)| waiting.waiters.is_empty() && !*is_closed;
-        let waiting = self.changed.wait_while(lock(&self.waiting), is_idle);
-        let mut waiting = waiting.unwrap_or_else(PoisonError::into_inner);
-        (std::mem::replace(&mut waiting.0, emptied), waiting.1)
+    fn next(&self, spare: PendingWrites) -> (PendingWrites, bool) {
+        let is_idle =
+            |(pending, is_closed): &mut (PendingWrites, bool)| pending.waiters.is_empty() && !*is_closed;
+        let pending = self.changed.wait_while(lock(&self.pending), is_idle);
+        let mut pending = pending.unwrap_or_else(PoisonError::into_inner);
+        (std::mem::replace(&mut pending.0, spare), pending.1)
     }
 }
 
-struct Disk {
+struct WriterThread {
     dir: PathBuf,
     /// Held open so that the directory can be synced when the process is out of file descriptors.
     open_dir: File,
-    files: OpenFiles,
-    last: Option<LastFile>,
-    progress: Arc<Progress>,
+    files: OpenSegments,
+    last: Option<ActiveSegment>,
+    progress: Arc<WriteProgress>,
     failures: DiskFailures,
     sync_seconds: Histogram,
 }
 
-impl Disk {
-    fn run(mut self, queue: &Queue) {
-        let mut emptied = Waiting::default();
+impl WriterThread {
+    fn run(mut self, queue: &WriteQueue) {
+        let mut spare = PendingWrites::default();
         loop {
-            let (mut waiting, is_closed) = queue.next(emptied);
+            let (mut pending, is_closed) = queue.next(spare);
             queue.taken.notify_waiters();
-            self.handle(&mut waiting, is_closed);
+            self.handle(&mut pending, is_closed);
             if is_closed {
                 return;
             }
             // Reuse the buffer, but shrink it after a burst.
-            waiting.bytes.clear();
-            waiting.bytes.shrink_to(KEPT_BYTES);
-            waiting.begins.clear();
-            emptied = waiting;
+            pending.bytes.clear();
+            pending.bytes.shrink_to(RETAINED_BUFFER_BYTES);
+            pending.rotations.clear();
+            spare = pending;
         }
     }
 
-    fn handle(&mut self, waiting: &mut Waiting, is_closed: bool) {
-        let waiters = std::mem::take(&mut waiting.waiters);
+    fn handle(&mut self, pending: &mut PendingWrites, is_closed: bool) {
+        let waiters = std::mem::take(&mut pending.waiters);
         if let Some(reason) = self.failures.reason(DiskPart::Log) {
             return waiters
                 .into_iter()
-                .for_each(|waiter| waiter.answer(Err(io::Error::other(reason.clone()))));
+                .for_each(|waiter| waiter.reply(Err(io::Error::other(reason.clone()))));
         }
-        let written = catch_unwind(AssertUnwindSafe(|| self.write(waiting)))
+        let written = catch_unwind(AssertUnwindSafe(|| self.write(pending)))
             .unwrap_or_else(|_| Err(io::Error::other("the log writer panicked")));
         if let Err(error) = written {
             self.fail(&error);
             for waiter in waiters {
-                waiter.answer(Err(io::Error::new(error.kind(), error.to_string())));
+                waiter.reply(Err(io::Error::new(error.kind(), error.to_string())));
             }
             return;
         }
         for waiter in waiters {
             self.sync_seconds.observe(waiter.since.elapsed());
-            waiter.answer(Ok(()));
+            waiter.reply(Ok(()));
         }
-        let tidied = self.remove_before(waiting.purged_before);
-        let closed = if is_closed { self.last.as_mut().map_or(Ok(()), LastFile::close) } else { Ok(()) };
-        if let Err(error) = tidied.and(closed) {
+        let removed = self.remove_before(pending.purged_before);
+        let closed = if is_closed { self.last.as_mut().map_or(Ok(()), ActiveSegment::close) } else { Ok(()) };
+        if let Err(error) = removed.and(closed) {
             self.fail(&error);
         }
     }
 
-    fn write(&mut self, waiting: &Waiting) -> io::Result<()> {
-        let mut begin = 0;
-        for (next, at) in &waiting.begins {
-            self.append(&waiting.bytes[begin..*next])?;
-            self.begin_file(*at)?;
-            begin = *next;
+    fn write(&mut self, pending: &PendingWrites) -> io::Result<()> {
+        let mut start = 0;
+        for (next, offset) in &pending.rotations {
+            self.append(&pending.bytes[start..*next])?;
+            self.rotate(*offset)?;
+            start = *next;
         }
-        self.append(&waiting.bytes[begin..])?;
+        self.append(&pending.bytes[start..])?;
         if let Some(last) = &self.last {
             last.sync()?;
             self.progress.synced.store(self.progress.written.load(Ordering::Acquire), Ordering::Release);
@@ -254,10 +255,10 @@ impl Disk {
     }
 
     /// Starts a new segment. If no file descriptor is available, the current segment keeps growing.
-    fn begin_file(&mut self, at: u64) -> io::Result<()> {
-        let path = self.dir.join(file_name(at));
+    fn rotate(&mut self, offset: u64) -> io::Result<()> {
+        let path = self.dir.join(file_name(offset));
         let file = match OpenOptions::new().read(true).write(true).create_new(true).open(path) {
-            Err(error) if self.last.is_some() && OutOfFiles::from_error(&error).is_some() => return Ok(()),
+            Err(error) if self.last.is_some() && FdExhaustion::from_error(&error).is_some() => return Ok(()),
             opened => Arc::new(opened?),
         };
         // Only the last segment may have a torn tail.
@@ -266,37 +267,36 @@ impl Disk {
             last.close()?;
         }
         self.open_dir.sync_all()?;
-        self.files.add(at, file.clone());
-        self.last = Some(LastFile::going_on(file, 0)?);
+        self.files.add(offset, file.clone());
+        self.last = Some(ActiveSegment::resume(file, 0)?);
         Ok(())
     }
 
     /// Deletes fully purged segments.
     fn remove_before(&self, purged_before: u64) -> io::Result<()> {
-        let gone = self.files.take_before(purged_before);
-        for begin in &gone {
-            std::fs::remove_file(self.dir.join(file_name(*begin)))?;
+        let purged = self.files.take_before(purged_before);
+        for start in &purged {
+            std::fs::remove_file(self.dir.join(file_name(*start)))?;
         }
-        if gone.is_empty() { Ok(()) } else { self.open_dir.sync_all() }
+        if purged.is_empty() { Ok(()) } else { self.open_dir.sync_all() }
     }
 
     fn fail(&self, error: &io::Error) {
-        if let Err(error) = cut_off_from(&self.dir, self.progress.synced.load(Ordering::Acquire)) {
+        if let Err(error) = truncate_from(&self.dir, self.progress.synced.load(Ordering::Acquire)) {
             tracing::error!(%error, "failed to truncate unsynced log records; they may not be durable");
         }
         self.failures.report(DiskPart::Log, &self.dir, error);
     }
 }
 
-fn cut_off_from(dir: &Path, end: u64) -> Result<(), LogError> {
+fn truncate_from(dir: &Path, end: u64) -> Result<(), LogError> {
     // Newest first: a gap between segments would look like corruption.
     for file in log_files(dir)?.iter().rev() {
-        let kept = end.saturating_sub(file.begin);
-        let cut = OpenOptions::new()
-            .write(true)
-            .open(&file.path)
-            .and_then(|open| if open.metadata()?.len() > kept { open.set_len(kept) } else { Ok(()) });
-        cut.map_err(|cause| files::failed("truncate", &file.path, cause))?;
+        let retained_len = end.saturating_sub(file.start_offset);
+        let truncated = OpenOptions::new().write(true).open(&file.path).and_then(|open| {
+            if open.metadata()?.len() > retained_len { open.set_len(retained_len) } else { Ok(()) }
+        });
+        truncated.map_err(|cause| files::io_error("truncate", &file.path, cause))?;
     }
     Ok(())
 }

@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use super::message::{MembershipChange, MembershipError};
 use crate::raft::consensus::Consensus;
-use crate::raft::obstacles::ObstacleKind;
+use crate::raft::obstacles::BlockerKind;
 use crate::raft::peers::{NodeReport, Peers};
 use crate::raft::types::NodeId;
 
-const ASK_AGAIN: Duration = Duration::from_millis(500);
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// Generous because the leader processes earlier membership changes first.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Requests that the leader add this node, retrying until it is a member. `initial` lists the nodes in
 /// `initial_cluster`. Call on every start, after admission. Returns immediately if the node has been a member
@@ -23,40 +23,40 @@ pub async fn auto_join(
     initial: impl IntoIterator<Item = NodeId>,
 ) {
     let node_id = consensus.node_id();
-    let before: BTreeSet<NodeId> = initial.into_iter().filter(|id| *id < node_id).collect();
+    let lower_ids: BTreeSet<NodeId> = initial.into_iter().filter(|id| *id < node_id).collect();
     if !consensus.status().nodes.is_empty() {
         return;
     }
     let change = MembershipChange::AddLearner { node_id, peer_addr: peer_addr.to_owned() };
     while !consensus.status().nodes.contains_key(&node_id) {
         peers.add_unknown_members().await;
-        let refusal = match leader_to_ask(peers.newest_report().as_ref(), &before) {
-            Ok(Some(leader)) => match peers.change_membership(leader, &change, ANSWER_TIMEOUT).await {
-                Err(MembershipError::Refused(reason)) => Some(reason),
+        let rejection = match join_target(peers.latest_report().as_ref(), &lower_ids) {
+            Ok(Some(leader)) => match peers.change_membership(leader, &change, REQUEST_TIMEOUT).await {
+                Err(MembershipError::Rejected(reason)) => Some(reason),
                 // Retry if there is no leader or the outcome is unknown.
                 Ok(_) | Err(_) => None,
             },
             Ok(None) => None,
             Err(reason) => Some(reason),
         };
-        if let Some(reason) = refusal {
-            consensus.obstacles().set(
-                ObstacleKind::CannotJoin,
+        if let Some(reason) = rejection {
+            consensus.blockers().set(
+                BlockerKind::CannotJoin,
                 format!("node {node_id} cannot auto-join the cluster yet: {reason}"),
             );
         }
-        tokio::time::sleep(ASK_AGAIN).await;
+        tokio::time::sleep(RETRY_INTERVAL).await;
     }
-    consensus.obstacles().clear(ObstacleKind::CannotJoin);
+    consensus.blockers().clear(BlockerKind::CannotJoin);
 }
 
 /// Returns the leader, if any. Nodes must join in ID order, so this fails until all `lower_ids` are members.
-fn leader_to_ask(newest: Option<&NodeReport>, before: &BTreeSet<NodeId>) -> Result<Option<NodeId>, String> {
-    let Some(newest) = newest else {
+fn join_target(latest: Option<&NodeReport>, lower_ids: &BTreeSet<NodeId>) -> Result<Option<NodeId>, String> {
+    let Some(latest) = latest else {
         return Ok(None);
     };
-    match before.iter().find(|id| !newest.members.contains_key(id)) {
-        None => Ok(newest.leader_id),
+    match lower_ids.iter().find(|id| !latest.members.contains_key(id)) {
+        None => Ok(latest.leader_id),
         Some(id) => Err(format!(
             "node {id}, also listed in initial_cluster, is not a member yet, and nodes join in ID order; \
              start node {id}, or remove it from initial_cluster"
@@ -71,14 +71,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nodes_join_in_the_order_of_their_ids() {
+    fn nodes_join_in_id_order() {
         let members = [1, 2, 3].map(|id| (id, format!("node{id}:9761")));
-        let newest =
+        let latest =
             NodeReport { leader_id: Some(2), members: BTreeMap::from(members), ..NodeReport::default() };
-        assert_eq!(leader_to_ask(Some(&newest), &BTreeSet::from([1, 2, 3])), Ok(Some(2)));
+        assert_eq!(join_target(Some(&latest), &BTreeSet::from([1, 2, 3])), Ok(Some(2)));
         let reason =
-            leader_to_ask(Some(&newest), &BTreeSet::from([1, 2, 3, 4])).expect_err("node 4 must join first");
+            join_target(Some(&latest), &BTreeSet::from([1, 2, 3, 4])).expect_err("node 4 must join first");
         assert!(reason.starts_with("node 4,"), "{reason}");
-        assert_eq!(leader_to_ask(None, &BTreeSet::from([1])), Ok(None));
+        assert_eq!(join_target(None, &BTreeSet::from([1])), Ok(None));
     }
 }

@@ -10,7 +10,7 @@ use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
 use tokio::time::Instant;
 
 use super::message::{MembershipChange, MembershipError};
-use super::rules::{Step, step};
+use super::rules::{MembershipAction, plan_change};
 use crate::raft::consensus::{Consensus, Leader};
 use crate::raft::peers::Peers;
 use crate::raft::types::{Node, NodeId, TypeConfig};
@@ -20,10 +20,10 @@ pub(super) const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a change waits for a leader, and how often it checks for one.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(2);
-const LEADER_CHECK: Duration = Duration::from_millis(50);
+const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// How long a new node may take to respond, and how often it is probed.
-const START_TIMEOUT: Duration = Duration::from_secs(3);
-const ASK_AGAIN: Duration = Duration::from_millis(250);
+const NODE_START_TIMEOUT: Duration = Duration::from_secs(3);
+const PROBE_INTERVAL: Duration = Duration::from_millis(250);
 
 impl Consensus {
     /// Executes a change on the leader, forwarding it if necessary, and returns a summary for the operator.
@@ -42,12 +42,12 @@ impl Consensus {
         match self.leader() {
             Leader::ThisNode => self.change_membership_as_leader(peers, change).await,
             Leader::Other(leader) => {
-                let done = peers.change_membership(leader, change, CHANGE_TIMEOUT * 2).await?;
+                let summary = peers.change_membership(leader, change, CHANGE_TIMEOUT * 2).await?;
                 match *change {
                     MembershipChange::TransferLeader { to } if to != Some(leader) => {
                         self.verify_forwarded_transfer(leader, to).await
                     }
-                    _ => Ok(done),
+                    _ => Ok(summary),
                 }
             }
             Leader::Unknown => Err(MembershipError::NoLeader),
@@ -61,8 +61,9 @@ impl Consensus {
         change: &MembershipChange,
     ) -> Result<String, MembershipError> {
         let (consensus, peers, change) = (self.clone(), peers.clone(), change.clone());
-        let changing = self.changes.run(async move { consensus.make_change(&peers, &change).await });
-        match tokio::time::timeout(CHANGE_TIMEOUT * 2, changing).await {
+        let pending_change =
+            self.change_queue.run(async move { consensus.execute_change(&peers, &change).await });
+        match tokio::time::timeout(CHANGE_TIMEOUT * 2, pending_change).await {
             Ok(changed) => changed?,
             Err(_) => Err(MembershipError::Unknown("timed out behind earlier changes".to_owned())),
         }
@@ -72,54 +73,58 @@ impl Consensus {
     async fn wait_for_leader(&self) -> bool {
         let deadline = Instant::now() + LEADER_TIMEOUT;
         while !self.knows_leader() && Instant::now() < deadline {
-            tokio::time::sleep(LEADER_CHECK).await;
+            tokio::time::sleep(LEADER_POLL_INTERVAL).await;
         }
         self.knows_leader()
     }
 
-    async fn make_change(&self, peers: &Peers, change: &MembershipChange) -> Result<String, MembershipError> {
+    async fn execute_change(
+        &self,
+        peers: &Peers,
+        change: &MembershipChange,
+    ) -> Result<String, MembershipError> {
         if self.leader() != Leader::ThisNode || !self.wait_for_leader().await {
             return Err(MembershipError::NoLeader);
         }
-        let step = step(&self.status(), change).map_err(MembershipError::Refused)?;
-        let done = match step {
-            Step::Nothing(reason) => return self.verify_no_op(change).await.map(|()| reason),
-            Step::TransferTo(successor) => {
+        let step = plan_change(&self.status(), change).map_err(MembershipError::Rejected)?;
+        let summary = match step {
+            MembershipAction::NoOp(reason) => return self.verify_no_op(change).await.map(|()| reason),
+            MembershipAction::TransferTo(successor) => {
                 let elected = self.transfer_to(successor, TRANSFER_TIMEOUT).await;
-                let is_named = matches!(change, MembershipChange::TransferLeader { to: Some(_) });
+                let has_explicit_target = matches!(change, MembershipChange::TransferLeader { to: Some(_) });
                 return transfer_result(
-                    is_named.then_some(successor),
+                    has_explicit_target.then_some(successor),
                     elected.map_err(MembershipError::Unknown)?,
                 );
             }
-            Step::AddLearner(node_id, peer_addr) => {
-                self.check_node_answers(peers, node_id, &peer_addr, "start it with --join first").await?;
+            MembershipAction::AddLearner(node_id, peer_addr) => {
+                self.check_node_reachable(peers, node_id, &peer_addr, "start it with --join first").await?;
                 let node = Node { peer_addr: peer_addr.clone() };
-                committed(self.raft.add_learner(node_id, node, false)).await?;
+                await_commit(self.raft.add_learner(node_id, node, false)).await?;
                 format!("node {node_id} at {peer_addr} was added as a learner and is catching up")
             }
-            Step::SetAddress(node_id, peer_addr) => {
-                self.check_node_answers(peers, node_id, &peer_addr, "start it with this --peer-addr first")
+            MembershipAction::SetAddress(node_id, peer_addr) => {
+                self.check_node_reachable(peers, node_id, &peer_addr, "start it with this --peer-addr first")
                     .await?;
                 let node = Node { peer_addr: peer_addr.clone() };
                 let changes = ChangeMembers::SetNodes(BTreeMap::from([(node_id, node)]));
-                committed(self.raft.change_membership(changes, false)).await?;
+                await_commit(self.raft.change_membership(changes, false)).await?;
                 format!("the peer address of node {node_id} is now {peer_addr}")
             }
-            Step::AddVoter(node_id) => {
+            MembershipAction::AddVoter(node_id) => {
                 let changes = ChangeMembers::AddVoterIds(BTreeSet::from([node_id]));
-                self.commit_in_steps(changes).await?;
+                self.commit_joint_change(changes).await?;
                 format!("node {node_id} is now a voter")
             }
-            Step::RemoveVoter(node_id) => {
+            MembershipAction::RemoveVoter(node_id) => {
                 self.remove(node_id, ChangeMembers::RemoveVoters(BTreeSet::from([node_id]))).await?
             }
-            Step::RemoveLearner(node_id) => {
+            MembershipAction::RemoveLearner(node_id) => {
                 self.remove(node_id, ChangeMembers::RemoveNodes(BTreeSet::from([node_id]))).await?
             }
         };
-        tracing::info!(?change, "membership changed: {done}");
-        Ok(done)
+        tracing::info!(?change, "membership changed: {summary}");
+        Ok(summary)
     }
 
     async fn remove(
@@ -127,13 +132,13 @@ impl Consensus {
         node_id: NodeId,
         changes: ChangeMembers<NodeId, Node>,
     ) -> Result<String, MembershipError> {
-        self.commit_in_steps(changes).await?;
+        self.commit_joint_change(changes).await?;
         Ok(format!("node {node_id} was removed; stop it and never reuse its ID"))
     }
 
     /// Commits a change that may need two log entries (joint consensus).
-    async fn commit_in_steps(&self, changes: ChangeMembers<NodeId, Node>) -> Result<(), MembershipError> {
-        match committed(self.raft.change_membership(changes, false)).await {
+    async fn commit_joint_change(&self, changes: ChangeMembers<NodeId, Node>) -> Result<(), MembershipError> {
+        match await_commit(self.raft.change_membership(changes, false)).await {
             // The first entry may be committed already, and the next leader then completes the change.
             Err(MembershipError::NoLeader) => {
                 Err(MembershipError::Unknown("this node lost leadership during the change".to_owned()))
@@ -152,13 +157,15 @@ impl Consensus {
         }
         let deadline = Instant::now() + LEADER_TIMEOUT;
         while !self.is_membership_final() && Instant::now() < deadline {
-            tokio::time::sleep(LEADER_CHECK).await;
+            tokio::time::sleep(LEADER_POLL_INTERVAL).await;
         }
         // The membership may have been rolled back in the meantime.
-        if self.is_membership_final() && matches!(step(&self.status(), change), Ok(Step::Nothing(_))) {
+        if self.is_membership_final()
+            && matches!(plan_change(&self.status(), change), Ok(MembershipAction::NoOp(_)))
+        {
             return Ok(());
         }
-        Err(MembershipError::Refused(
+        Err(MembershipError::Rejected(
             "an earlier membership change is still in progress; try again".to_owned(),
         ))
     }
@@ -171,24 +178,24 @@ impl Consensus {
     }
 
     /// Checks that the node is reachable at `peer_addr`. Retries briefly, because it may have just started.
-    async fn check_node_answers(
+    async fn check_node_reachable(
         &self,
         peers: &Peers,
         node_id: NodeId,
         peer_addr: &str,
         remedy: &str,
     ) -> Result<(), MembershipError> {
-        let deadline = Instant::now() + START_TIMEOUT;
+        let deadline = Instant::now() + NODE_START_TIMEOUT;
         loop {
             match peers.describe_at(node_id, peer_addr).await {
                 Ok(description) => {
                     let checked = description.formats.check("the cluster", self.machine().format());
                     return checked
-                        .map_err(|error| MembershipError::Refused(format!("node {node_id}: {error}")));
+                        .map_err(|error| MembershipError::Rejected(format!("node {node_id}: {error}")));
                 }
-                Err(_) if Instant::now() < deadline => tokio::time::sleep(ASK_AGAIN).await,
+                Err(_) if Instant::now() < deadline => tokio::time::sleep(PROBE_INTERVAL).await,
                 Err(error) => {
-                    return Err(MembershipError::Refused(format!(
+                    return Err(MembershipError::Rejected(format!(
                         "node {node_id} of this cluster is unreachable at {peer_addr} ({error}); {remedy}"
                     )));
                 }
@@ -203,7 +210,7 @@ impl Consensus {
         previous: NodeId,
         requested: Option<NodeId>,
     ) -> Result<String, MembershipError> {
-        match tokio::time::timeout(TRANSFER_TIMEOUT, self.leader_other_than(previous)).await {
+        match tokio::time::timeout(TRANSFER_TIMEOUT, self.wait_for_new_leader(previous)).await {
             Ok(elected) => transfer_result(requested, elected),
             Err(_) => Err(MembershipError::Unknown("this node has not heard from a new leader".to_owned())),
         }
@@ -213,7 +220,7 @@ impl Consensus {
 /// Without a `requested` node, any new leader is a success.
 fn transfer_result(requested: Option<NodeId>, elected: NodeId) -> Result<String, MembershipError> {
     match requested {
-        Some(requested) if requested != elected => Err(MembershipError::Refused(format!(
+        Some(requested) if requested != elected => Err(MembershipError::Rejected(format!(
             "leadership transfer to node {requested} failed: node {elected} won the election. Check node \
              {requested} with `rs-registry cluster status`, then try again"
         ))),
@@ -222,20 +229,20 @@ fn transfer_result(requested: Option<NodeId>, elected: NodeId) -> Result<String,
 }
 
 /// Waits for a change to commit.
-pub async fn committed<T, F>(changing: F) -> Result<(), MembershipError>
+pub async fn await_commit<T, F>(pending_change: F) -> Result<(), MembershipError>
 where
     F: Future<Output = Result<T, ChangeError>>,
 {
-    use MembershipError::{NoLeader, Refused, Unknown};
-    let changed = tokio::time::timeout(CHANGE_TIMEOUT, changing).await;
+    use MembershipError::{NoLeader, Rejected, Unknown};
+    let changed = tokio::time::timeout(CHANGE_TIMEOUT, pending_change).await;
     match changed {
         Ok(Ok(_)) => Ok(()),
         Ok(Err(RaftError::APIError(ClientWriteError::ForwardToLeader(_)))) => Err(NoLeader),
         Ok(Err(RaftError::APIError(ClientWriteError::ChangeMembershipError(error)))) => Err(match error {
             ChangeMembershipError::InProgress(_) => {
-                Refused("another membership change is in progress; retry when it completes".to_owned())
+                Rejected("another membership change is in progress; retry when it completes".to_owned())
             }
-            error => Refused(error.to_string()),
+            error => Rejected(error.to_string()),
         }),
         Ok(Err(error)) => Err(Unknown(error.to_string())),
         Err(_) => Err(Unknown("timed out waiting for the commit".to_owned())),

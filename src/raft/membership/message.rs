@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tonic::Request;
 
-use crate::raft::consensus::QueueError;
+use crate::raft::consensus::ChangeQueueError;
 use crate::raft::peers::Peers;
 use crate::raft::rpc::peer;
 use crate::raft::rpc::peer::membership_change::Change;
@@ -31,18 +31,18 @@ pub enum MembershipChange {
 pub enum MembershipError {
     /// The change did not happen. After a failed transfer, a node other than the requested one is leader.
     #[error("{0}")]
-    Refused(String),
+    Rejected(String),
     #[error("no leader with a quorum; nothing was changed, try again")]
     NoLeader,
     #[error("the change may or may not have been applied ({0}); check the cluster status")]
     Unknown(String),
 }
 
-impl From<QueueError> for MembershipError {
-    fn from(error: QueueError) -> Self {
+impl From<ChangeQueueError> for MembershipError {
+    fn from(error: ChangeQueueError) -> Self {
         match error {
-            QueueError::Full => MembershipError::Refused(error.to_string()),
-            QueueError::Stopping => MembershipError::Unknown(error.to_string()),
+            ChangeQueueError::Full => MembershipError::Rejected(error.to_string()),
+            ChangeQueueError::ShuttingDown => MembershipError::Unknown(error.to_string()),
         }
     }
 }
@@ -113,8 +113,8 @@ impl MembershipChange {
 impl From<Result<String, MembershipError>> for peer::MembershipResponse {
     fn from(outcome: Result<String, MembershipError>) -> Self {
         let result = match outcome {
-            Ok(done) => Answer::Done(done),
-            Err(MembershipError::Refused(reason)) => Answer::Refused(reason),
+            Ok(summary) => Answer::Done(summary),
+            Err(MembershipError::Rejected(reason)) => Answer::Refused(reason),
             Err(MembershipError::NoLeader) => Answer::NoLeader(true),
             Err(MembershipError::Unknown(reason)) => Answer::Unknown(reason),
         };
@@ -125,8 +125,8 @@ impl From<Result<String, MembershipError>> for peer::MembershipResponse {
 impl From<peer::MembershipResponse> for Result<String, MembershipError> {
     fn from(response: peer::MembershipResponse) -> Self {
         match response.result {
-            Some(Answer::Done(done)) => Ok(done),
-            Some(Answer::Refused(reason)) => Err(MembershipError::Refused(reason)),
+            Some(Answer::Done(summary)) => Ok(summary),
+            Some(Answer::Refused(reason)) => Err(MembershipError::Rejected(reason)),
             Some(Answer::NoLeader(_)) => Err(MembershipError::NoLeader),
             Some(Answer::Unknown(reason)) => Err(MembershipError::Unknown(reason)),
             None => Err(MembershipError::Unknown("cannot decode the leader's response".to_owned())),
@@ -139,7 +139,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn changes_and_results_arrive_as_they_were_sent() {
+    fn changes_and_results_round_trip() {
         for change in [
             MembershipChange::AddLearner { node_id: 4, peer_addr: "d:1".to_owned() },
             MembershipChange::Promote { node_id: 4 },
@@ -153,13 +153,13 @@ mod tests {
         assert_eq!(MembershipChange::from_message(peer::MembershipChange { change: None }), None);
         for outcome in [
             Ok("done".to_owned()),
-            Err(MembershipError::Refused("no".to_owned())),
+            Err(MembershipError::Rejected("no".to_owned())),
             Err(MembershipError::NoLeader),
             Err(MembershipError::Unknown("late".to_owned())),
         ] {
-            let back: Result<String, MembershipError> =
+            let decoded: Result<String, MembershipError> =
                 peer::MembershipResponse::from(outcome.clone()).into();
-            assert_eq!(back, outcome);
+            assert_eq!(decoded, outcome);
         }
     }
 }

@@ -15,7 +15,7 @@ mod unfinished;
 
 pub use auto_join::auto_join;
 pub use message::{MembershipChange, MembershipError};
-pub use peer_list::keep_peers_current;
+pub use peer_list::sync_peers_with_membership;
 pub use replace::replace_lost_node;
 pub use two_voters::{voter_count_warning, warn_about_two_voters};
 pub use unfinished::VoterChange;

@@ -10,22 +10,22 @@ use crate::raft::consensus::Consensus;
 use crate::raft::peers::Peers;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-const RETRY_AFTER: Duration = Duration::from_secs(5);
+const RETRY_DELAY: Duration = Duration::from_secs(5);
 
 impl Consensus {
     /// Requests that the leader record this node's configured address, unless the node is also reachable at
     /// the address in the membership. Runs until dropped.
-    pub async fn keep_own_address(&self, peers: &Arc<Peers>, own: &str) {
-        let mut seen = None;
+    pub async fn reconcile_peer_address(&self, peers: &Arc<Peers>, own: &str) {
+        let mut verified = None;
         let mut last_reason = String::new();
         loop {
             tokio::time::sleep(CHECK_INTERVAL).await;
             let known = self.addresses.get(self.node_id()).filter(|known| known != own);
-            if known == seen {
+            if known == verified {
                 continue;
             }
             let Some(known) = known else {
-                seen = None;
+                verified = None;
                 continue;
             };
             if peers.describe_at(self.node_id(), &known).await.is_ok() {
@@ -34,11 +34,11 @@ impl Consensus {
                     own,
                     "node is reachable at a membership address that differs from its peer_addr"
                 );
-                seen = Some(known);
+                verified = Some(known);
                 continue;
             }
-            match self.ask_for_address(peers, own).await {
-                Ok(done) => tracing::info!(known, "{done}"),
+            match self.request_address_change(peers, own).await {
+                Ok(summary) => tracing::info!(known, "{summary}"),
                 Err(error) => {
                     let reason = error.to_string();
                     if reason != last_reason {
@@ -50,14 +50,14 @@ impl Consensus {
                         );
                         last_reason = reason;
                     }
-                    tokio::time::sleep(RETRY_AFTER).await;
+                    tokio::time::sleep(RETRY_DELAY).await;
                 }
             }
         }
     }
 
     /// Sends the change to the leader. Tries every peer if the leader is unknown because it cannot reach us.
-    async fn ask_for_address(&self, peers: &Arc<Peers>, own: &str) -> Result<String, MembershipError> {
+    async fn request_address_change(&self, peers: &Arc<Peers>, own: &str) -> Result<String, MembershipError> {
         let change = MembershipChange::SetAddress { node_id: self.node_id(), peer_addr: own.to_owned() };
         if self.knows_leader() {
             return self.change_membership(peers, &change).await;

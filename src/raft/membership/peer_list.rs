@@ -10,7 +10,7 @@ use crate::raft::peers::{NodeReport, Peers};
 use crate::raft::types::NodeId;
 
 /// Updates the peers on every membership change. Runs until dropped or until Raft stops.
-pub async fn keep_peers_current(consensus: Consensus, peers: Arc<Peers>) {
+pub async fn sync_peers_with_membership(consensus: Consensus, peers: Arc<Peers>) {
     let mut changes = consensus.raft.server_metrics();
     loop {
         drop(changes.borrow_and_update());
@@ -27,8 +27,8 @@ impl Consensus {
         let members = self.status().nodes;
         if members.contains_key(&self.node_id()) {
             let members = members.into_iter().map(|(id, node)| (id, node.peer_addr)).collect();
-            let reached_at = self.addresses.set_members(members).into_iter();
-            peers.set(reached_at.filter(|(id, _)| *id != self.node_id()));
+            let addresses = self.addresses.set_members(members).into_iter();
+            peers.set(addresses.filter(|(id, _)| *id != self.node_id()));
         }
     }
 }
@@ -36,24 +36,24 @@ impl Consensus {
 impl Peers {
     /// Polls all peers and adds any members that are not peers yet. Returns whether any were added.
     pub(in crate::raft) async fn add_unknown_members(&self) -> bool {
-        self.ask_all().await;
+        self.poll_all().await;
         let connections = self.connections();
-        let own = self.introduction().node_id;
-        let members = self.newest_report().map(|newest| newest.members).unwrap_or_default();
-        let is_new = |id: &NodeId| *id != own && !connections.contains_key(id);
+        let local_id = self.describe_request().node_id;
+        let members = self.latest_report().map(|latest| latest.members).unwrap_or_default();
+        let is_new = |id: &NodeId| *id != local_id && !connections.contains_key(id);
         let new: BTreeMap<NodeId, String> = members.into_iter().filter(|(id, _)| is_new(id)).collect();
         let found_any = !new.is_empty();
         if found_any {
-            let known = connections.into_iter().map(|(id, connection)| (id, connection.addr().to_owned()));
-            self.set(known.chain(new));
+            let existing = connections.into_iter().map(|(id, connection)| (id, connection.addr().to_owned()));
+            self.set(existing.chain(new));
         }
         found_any
     }
 
     /// The report with the latest membership; `None` if no reachable peer knows the members.
-    pub fn newest_report(&self) -> Option<NodeReport> {
-        let answers = self.answers();
-        let reports = answers.values().filter_map(|(_, answer)| answer.report());
+    pub fn latest_report(&self) -> Option<NodeReport> {
+        let results = self.poll_results();
+        let reports = results.values().filter_map(|(_, result)| result.report());
         let with_members = reports.filter(|report| !report.members.is_empty());
         with_members.max_by_key(|report| (report.membership_index, report.term)).cloned()
     }

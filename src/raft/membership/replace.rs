@@ -5,31 +5,31 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use openraft::ChangeMembers;
-use rs_registry_core::cluster::StorageFormats;
+use rs_registry_core::cluster::StorageFormatRange;
 use tonic::Request;
 
-use super::change::committed;
+use super::change::await_commit;
 use super::message::MembershipError;
-use crate::raft::consensus::{CAUGHT_UP_ENTRIES, Consensus, Leader, Role, Status};
-use crate::raft::obstacles::ObstacleKind;
+use crate::raft::consensus::{Consensus, Leader, MAX_CAUGHT_UP_LAG, RaftStatus, Role};
+use crate::raft::obstacles::BlockerKind;
 use crate::raft::peers::Peers;
 use crate::raft::rpc::peer;
 use crate::raft::rpc::peer::join_response::Result as Answer;
 use crate::raft::types::{Node, NodeId};
 
-const ASK_AGAIN: Duration = Duration::from_millis(500);
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// A node may be replaced only after it has not responded to the leader for this long.
 const LOST_AFTER: Duration = Duration::from_secs(3);
 
 /// The leader's next step for the new node.
 #[derive(Debug, PartialEq, Eq)]
-enum Step {
+enum ReplacementStep {
     AddLearner,
     Wait(String),
     ChangeVoters,
     Joined,
-    Refuse(String),
+    Reject(String),
 }
 
 /// Sends join requests to each peer in turn until this node has replaced voter `replaces`. Call on every
@@ -46,23 +46,23 @@ pub async fn replace_lost_node(consensus: &Consensus, peers: &Peers, peer_addr: 
     let mut last_reason = "no response from a leader yet".to_owned();
     loop {
         if has_joined(&consensus.status(), consensus.node_id(), replaces) {
-            consensus.obstacles().clear(ObstacleKind::CannotJoin);
+            consensus.blockers().clear(BlockerKind::CannotJoin);
             return;
         }
         // Suppresses the diagnosis that advises operators to add the node manually.
-        consensus.obstacles().set_unlogged(
-            ObstacleKind::CannotJoin,
+        consensus.blockers().set_unlogged(
+            BlockerKind::CannotJoin,
             format!("node {} has not replaced node {replaces} yet: {last_reason}", request.node_id),
         );
         for (id, connection) in peers.connections() {
-            let asking = async {
+            let call = async {
                 let mut client = connection.client().await.ok()?;
                 client.join(Request::new(request.clone())).await.ok()?.into_inner().result
             };
-            let answer = tokio::time::timeout(ANSWER_TIMEOUT, asking).await;
-            match answer.ok().flatten() {
+            let result = tokio::time::timeout(REQUEST_TIMEOUT, call).await;
+            match result.ok().flatten() {
                 Some(Answer::Joined(_)) => {
-                    consensus.obstacles().clear(ObstacleKind::CannotJoin);
+                    consensus.blockers().clear(BlockerKind::CannotJoin);
                     return tracing::info!(replaces, "this node is now a voter");
                 }
                 // Keep retrying: an operator may fix the cause.
@@ -78,48 +78,49 @@ pub async fn replace_lost_node(consensus: &Consensus, peers: &Peers, peer_addr: 
                 None => connection.reset(),
             }
         }
-        tokio::time::sleep(ASK_AGAIN).await;
+        tokio::time::sleep(RETRY_INTERVAL).await;
     }
 }
 
 impl Consensus {
     /// Handles a join request on the leader by advancing the replacement one step.
-    pub async fn help_replace(&self, request: peer::JoinRequest) -> peer::JoinResponse {
-        let answer = match self.leader() {
+    pub async fn handle_join(&self, request: peer::JoinRequest) -> peer::JoinResponse {
+        let result = match self.leader() {
             Leader::ThisNode if self.knows_leader() => {
                 let consensus = self.clone();
-                let taken = self.changes.run(async move { consensus.take_step(request).await }).await;
-                taken.unwrap_or_else(|error| Answer::NotYet(MembershipError::from(error).to_string()))
+                let outcome =
+                    self.change_queue.run(async move { consensus.advance_replacement(request).await }).await;
+                outcome.unwrap_or_else(|error| Answer::NotYet(MembershipError::from(error).to_string()))
             }
             _ => Answer::NotLeader(true),
         };
-        peer::JoinResponse { result: Some(answer) }
+        peer::JoinResponse { result: Some(result) }
     }
 
-    async fn take_step(&self, request: peer::JoinRequest) -> Answer {
+    async fn advance_replacement(&self, request: peer::JoinRequest) -> Answer {
         let peer::JoinRequest { node_id, peer_addr, replaces, oldest_format, newest_format } = request;
-        let formats = StorageFormats::from_stored(oldest_format, newest_format);
+        let formats = StorageFormatRange::from_stored(oldest_format, newest_format);
         if let Err(error) = formats.check("the cluster", self.machine().format()) {
             return Answer::Refused(error.to_string());
         }
         let changed = match next_step(&self.status(), node_id, &peer_addr, replaces) {
-            Step::Joined => return Answer::Joined(true),
-            Step::Refuse(reason) => {
+            ReplacementStep::Joined => return Answer::Joined(true),
+            ReplacementStep::Reject(reason) => {
                 tracing::debug!(node_id, replaces, "rejected join request: {reason}");
                 return Answer::Refused(reason);
             }
-            Step::Wait(reason) => return Answer::NotYet(reason),
-            Step::AddLearner => {
+            ReplacementStep::Wait(reason) => return Answer::NotYet(reason),
+            ReplacementStep::AddLearner => {
                 tracing::info!(node_id, replaces, peer_addr, "adding replacement node as a learner");
-                committed(self.raft.add_learner(node_id, Node { peer_addr }, false)).await
+                await_commit(self.raft.add_learner(node_id, Node { peer_addr }, false)).await
             }
-            Step::ChangeVoters => {
+            ReplacementStep::ChangeVoters => {
                 tracing::info!(node_id, replaces, "promoting replacement node and removing lost node");
                 let changes = ChangeMembers::Batch(vec![
                     ChangeMembers::AddVoterIds(BTreeSet::from([node_id])),
                     ChangeMembers::RemoveVoters(BTreeSet::from([replaces])),
                 ]);
-                committed(self.raft.change_membership(changes, false)).await
+                await_commit(self.raft.change_membership(changes, false)).await
             }
         };
         match changed {
@@ -131,25 +132,28 @@ impl Consensus {
 }
 
 /// While both nodes are voters the joint change is incomplete; the leader that started it may have failed.
-fn has_joined(status: &Status, node_id: NodeId, replaces: NodeId) -> bool {
+fn has_joined(status: &RaftStatus, node_id: NodeId, replaces: NodeId) -> bool {
     status.voters.contains(&node_id) && !status.voters.contains(&replaces)
 }
 
-fn next_step(status: &Status, node_id: NodeId, peer_addr: &str, replaces: NodeId) -> Step {
+fn next_step(status: &RaftStatus, node_id: NodeId, peer_addr: &str, replaces: NodeId) -> ReplacementStep {
     if status.role != Role::Leader {
-        return Step::Wait("leader change in progress".to_owned());
+        return ReplacementStep::Wait("leader change in progress".to_owned());
     }
     match status.nodes.get(&node_id) {
         Some(node) if node.peer_addr != peer_addr => {
-            return Step::Refuse(format!("node {node_id} is already a member at {}", node.peer_addr));
+            return ReplacementStep::Reject(format!(
+                "node {node_id} is already a member at {}",
+                node.peer_addr
+            ));
         }
-        Some(_) if has_joined(status, node_id, replaces) => return Step::Joined,
-        Some(_) if status.voters.contains(&node_id) => return Step::ChangeVoters,
+        Some(_) if has_joined(status, node_id, replaces) => return ReplacementStep::Joined,
+        Some(_) if status.voters.contains(&node_id) => return ReplacementStep::ChangeVoters,
         Some(_) => {}
         None => {
             let highest = status.nodes.keys().max().copied().unwrap_or(0);
             if node_id <= highest {
-                return Step::Refuse(format!(
+                return ReplacementStep::Reject(format!(
                     "node ID {node_id} may have been used before and cannot be reused; choose one above \
                      {highest}"
                 ));
@@ -157,20 +161,22 @@ fn next_step(status: &Status, node_id: NodeId, peer_addr: &str, replaces: NodeId
         }
     }
     if !status.voters.contains(&replaces) {
-        return Step::Refuse(format!("cannot replace node {replaces}: it is not a voter"));
+        return ReplacementStep::Reject(format!("cannot replace node {replaces}: it is not a voter"));
     }
-    let answered = status.answered.get(&replaces).copied().flatten();
-    if status.leader_id == Some(replaces) || answered.is_some_and(|ago| ago < LOST_AFTER) {
-        return Step::Refuse(format!("node {replaces} is still responding; stop it permanently first"));
+    let last_ack = status.last_ack.get(&replaces).copied().flatten();
+    if status.leader_id == Some(replaces) || last_ack.is_some_and(|ago| ago < LOST_AFTER) {
+        return ReplacementStep::Reject(format!(
+            "node {replaces} is still responding; stop it permanently first"
+        ));
     }
     if !status.nodes.contains_key(&node_id) {
-        return Step::AddLearner;
+        return ReplacementStep::AddLearner;
     }
     let matched = status.matched.get(&node_id).copied().unwrap_or(0);
-    if matched + CAUGHT_UP_ENTRIES >= status.last_log_index {
-        Step::ChangeVoters
+    if matched + MAX_CAUGHT_UP_LAG >= status.last_log_index {
+        ReplacementStep::ChangeVoters
     } else {
-        Step::Wait("catching up with the leader".to_owned())
+        ReplacementStep::Wait("catching up with the leader".to_owned())
     }
 }
 
@@ -183,9 +189,9 @@ mod tests {
     const ADDR: &str = "d:1";
 
     /// Node 1 is leader, node 2 is responsive, node 3 is lost, and the last index is 5,000.
-    fn status() -> Status {
+    fn status() -> RaftStatus {
         let node = |addr: &str| Node { peer_addr: addr.to_owned() };
-        Status {
+        RaftStatus {
             node_id: 1,
             role: Role::Leader,
             term: 4,
@@ -199,16 +205,16 @@ mod tests {
             learners: BTreeSet::new(),
             nodes: BTreeMap::from([(1, node("a:1")), (2, node("b:1")), (3, node("c:1"))]),
             matched: BTreeMap::from([(2, 5000), (3, 200)]),
-            answered: BTreeMap::from([
+            last_ack: BTreeMap::from([
                 (2, Some(Duration::from_millis(20))),
                 (3, Some(Duration::from_secs(60))),
             ]),
-            silent_after: Duration::from_secs(1),
+            unresponsive_after: Duration::from_secs(1),
             last_contact: Duration::ZERO,
         }
     }
 
-    fn with_learner(matched: u64) -> Status {
+    fn with_learner(matched: u64) -> RaftStatus {
         let mut status = status();
         status.nodes.insert(4, Node { peer_addr: ADDR.to_owned() });
         status.learners.insert(4);
@@ -216,48 +222,48 @@ mod tests {
         status
     }
 
-    fn refusal(status: &Status, node_id: NodeId, replaces: NodeId) -> String {
+    fn rejection(status: &RaftStatus, node_id: NodeId, replaces: NodeId) -> String {
         match next_step(status, node_id, ADDR, replaces) {
-            Step::Refuse(reason) => reason,
+            ReplacementStep::Reject(reason) => reason,
             other => panic!("{other:?}"),
         }
     }
 
     #[test]
     fn a_new_node_catches_up_before_it_votes() {
-        assert_eq!(next_step(&status(), 4, ADDR, 3), Step::AddLearner);
-        assert!(matches!(next_step(&with_learner(0), 4, ADDR, 3), Step::Wait(_)));
-        assert_eq!(next_step(&with_learner(4500), 4, ADDR, 3), Step::ChangeVoters);
+        assert_eq!(next_step(&status(), 4, ADDR, 3), ReplacementStep::AddLearner);
+        assert!(matches!(next_step(&with_learner(0), 4, ADDR, 3), ReplacementStep::Wait(_)));
+        assert_eq!(next_step(&with_learner(4500), 4, ADDR, 3), ReplacementStep::ChangeVoters);
         let mut joined = with_learner(5000);
         joined.voters = BTreeSet::from([1, 2, 4]);
-        assert_eq!(next_step(&joined, 4, ADDR, 3), Step::Joined);
+        assert_eq!(next_step(&joined, 4, ADDR, 3), ReplacementStep::Joined);
     }
 
     #[test]
-    fn a_change_that_a_leader_left_half_done_is_brought_to_its_end() {
+    fn interrupted_joint_change_is_completed() {
         let mut joint = with_learner(5000);
         joint.voters.insert(4);
-        assert_eq!(next_step(&joint, 4, ADDR, 3), Step::ChangeVoters);
+        assert_eq!(next_step(&joint, 4, ADDR, 3), ReplacementStep::ChangeVoters);
         // The change completes even if the lost node has come back.
-        joint.answered.insert(3, Some(Duration::ZERO));
-        assert_eq!(next_step(&joint, 4, ADDR, 3), Step::ChangeVoters);
+        joint.last_ack.insert(3, Some(Duration::ZERO));
+        assert_eq!(next_step(&joint, 4, ADDR, 3), ReplacementStep::ChangeVoters);
     }
 
     #[test]
-    fn who_answers_is_not_replaced() {
-        assert!(refusal(&status(), 4, 2).contains("still responding"));
-        assert!(refusal(&status(), 4, 1).contains("still responding"));
+    fn responsive_node_is_not_replaced() {
+        assert!(rejection(&status(), 4, 2).contains("still responding"));
+        assert!(rejection(&status(), 4, 1).contains("still responding"));
         let mut never = status();
-        never.answered.insert(3, None);
-        assert_eq!(next_step(&never, 4, ADDR, 3), Step::AddLearner);
+        never.last_ack.insert(3, None);
+        assert_eq!(next_step(&never, 4, ADDR, 3), ReplacementStep::AddLearner);
     }
 
     #[test]
-    fn ids_are_never_used_again() {
+    fn node_ids_are_never_reused() {
         let mut gap = status();
         gap.nodes.insert(7, Node::default());
-        assert!(refusal(&gap, 4, 3).contains("above 7"));
-        assert!(refusal(&status(), 3, 2).contains("is already a member"));
-        assert!(refusal(&status(), 4, 9).contains("not a voter"));
+        assert!(rejection(&gap, 4, 3).contains("above 7"));
+        assert!(rejection(&status(), 3, 2).contains("is already a member"));
+        assert!(rejection(&status(), 4, 9).contains("not a voter"));
     }
 }

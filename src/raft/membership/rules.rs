@@ -3,14 +3,14 @@
 use std::collections::BTreeSet;
 
 use super::message::MembershipChange;
-use crate::raft::consensus::{CAUGHT_UP_ENTRIES, Status};
+use crate::raft::consensus::{MAX_CAUGHT_UP_LAG, RaftStatus};
 use crate::raft::types::NodeId;
 
 /// The action that implements a membership change.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Step {
+pub enum MembershipAction {
     /// The membership is already as requested. Holds the message for the operator.
-    Nothing(String),
+    NoOp(String),
     AddLearner(NodeId, String),
     AddVoter(NodeId),
     RemoveVoter(NodeId),
@@ -20,7 +20,7 @@ pub enum Step {
 }
 
 /// Returns the action for a change, or the reason for rejecting it.
-pub fn step(status: &Status, change: &MembershipChange) -> Result<Step, String> {
+pub fn plan_change(status: &RaftStatus, change: &MembershipChange) -> Result<MembershipAction, String> {
     match change {
         MembershipChange::AddLearner { node_id, peer_addr } => add_learner(status, *node_id, peer_addr),
         MembershipChange::Promote { node_id } => promote(status, *node_id),
@@ -30,10 +30,10 @@ pub fn step(status: &Status, change: &MembershipChange) -> Result<Step, String> 
     }
 }
 
-fn add_learner(status: &Status, node_id: NodeId, peer_addr: &str) -> Result<Step, String> {
+fn add_learner(status: &RaftStatus, node_id: NodeId, peer_addr: &str) -> Result<MembershipAction, String> {
     if let Some(node) = status.nodes.get(&node_id) {
         if node.peer_addr == peer_addr {
-            return Ok(Step::Nothing(format!("node {node_id} is already a member")));
+            return Ok(MembershipAction::NoOp(format!("node {node_id} is already a member")));
         }
         return Err(format!("node {node_id} is already a member at {}", node.peer_addr));
     }
@@ -44,39 +44,39 @@ fn add_learner(status: &Status, node_id: NodeId, peer_addr: &str) -> Result<Step
             "node ID {node_id} may have been used before and cannot be reused; choose one above {highest}"
         ));
     }
-    Ok(Step::AddLearner(node_id, peer_addr.to_owned()))
+    Ok(MembershipAction::AddLearner(node_id, peer_addr.to_owned()))
 }
 
-fn promote(status: &Status, node_id: NodeId) -> Result<Step, String> {
+fn promote(status: &RaftStatus, node_id: NodeId) -> Result<MembershipAction, String> {
     if status.voters.contains(&node_id) {
-        return Ok(Step::Nothing(format!("node {node_id} is already a voter")));
+        return Ok(MembershipAction::NoOp(format!("node {node_id} is already a voter")));
     }
     if !status.nodes.contains_key(&node_id) {
         return Err(format!("node {node_id} is not a member; add it as a learner first"));
     }
-    if !status.answers(node_id) {
+    if !status.is_responsive(node_id) {
         return Err(format!("node {node_id} is not responding; promoting it would reduce fault tolerance"));
     }
     let lag = status.last_log_index.saturating_sub(status.matched.get(&node_id).copied().unwrap_or(0));
-    if lag > CAUGHT_UP_ENTRIES {
+    if lag > MAX_CAUGHT_UP_LAG {
         return Err(format!("node {node_id} is {lag} log entries behind; wait until it has caught up"));
     }
     let mut voters = status.voters.clone();
     voters.insert(node_id);
     check_quorum(status, &voters)?;
-    Ok(Step::AddVoter(node_id))
+    Ok(MembershipAction::AddVoter(node_id))
 }
 
-fn remove(status: &Status, node_id: NodeId) -> Result<Step, String> {
+fn remove(status: &RaftStatus, node_id: NodeId) -> Result<MembershipAction, String> {
     if !status.nodes.contains_key(&node_id) {
         let members: Vec<String> = status.nodes.keys().map(NodeId::to_string).collect();
-        return Ok(Step::Nothing(format!(
+        return Ok(MembershipAction::NoOp(format!(
             "node {node_id} is not a member; current members: {}",
             members.join(", ")
         )));
     }
     if !status.voters.contains(&node_id) {
-        return Ok(Step::RemoveLearner(node_id));
+        return Ok(MembershipAction::RemoveLearner(node_id));
     }
     let mut voters = status.voters.clone();
     voters.remove(&node_id);
@@ -87,61 +87,65 @@ fn remove(status: &Status, node_id: NodeId) -> Result<Step, String> {
     if node_id == status.node_id {
         return Err(format!("node {node_id} is the leader; run transfer-leader first"));
     }
-    Ok(Step::RemoveVoter(node_id))
+    Ok(MembershipAction::RemoveVoter(node_id))
 }
 
-fn set_address(status: &Status, node_id: NodeId, peer_addr: &str) -> Result<Step, String> {
+fn set_address(status: &RaftStatus, node_id: NodeId, peer_addr: &str) -> Result<MembershipAction, String> {
     match status.nodes.get(&node_id) {
         None => return Err(format!("node {node_id} is not a member; add it as a learner first")),
         Some(node) if node.peer_addr == peer_addr => {
-            return Ok(Step::Nothing(format!("node {node_id} already has peer address {peer_addr}")));
+            return Ok(MembershipAction::NoOp(format!(
+                "node {node_id} already has peer address {peer_addr}"
+            )));
         }
         Some(_) => {}
     }
     check_address_is_free(status, peer_addr)?;
-    Ok(Step::SetAddress(node_id, peer_addr.to_owned()))
+    Ok(MembershipAction::SetAddress(node_id, peer_addr.to_owned()))
 }
 
-fn check_address_is_free(status: &Status, peer_addr: &str) -> Result<(), String> {
+fn check_address_is_free(status: &RaftStatus, peer_addr: &str) -> Result<(), String> {
     match status.nodes.iter().find(|(_, node)| node.peer_addr == peer_addr) {
         Some((other, _)) => Err(format!("address {peer_addr} is already used by node {other}")),
         None => Ok(()),
     }
 }
 
-fn transfer(status: &Status, to: Option<NodeId>) -> Result<Step, String> {
+fn transfer(status: &RaftStatus, to: Option<NodeId>) -> Result<MembershipAction, String> {
     let can_lead = |node_id: NodeId| {
         let matched = status.matched.get(&node_id).copied().unwrap_or(0);
-        status.answers(node_id) && matched + CAUGHT_UP_ENTRIES >= status.last_log_index
+        status.is_responsive(node_id) && matched + MAX_CAUGHT_UP_LAG >= status.last_log_index
     };
     match to {
-        Some(to) if to == status.node_id => Ok(Step::Nothing(format!("node {to} is already the leader"))),
+        Some(to) if to == status.node_id => {
+            Ok(MembershipAction::NoOp(format!("node {to} is already the leader")))
+        }
         Some(to) if !status.voters.contains(&to) => Err(format!("node {to} is not a voter")),
         Some(to) if !can_lead(to) => Err(format!("node {to} is not responding or has not caught up")),
-        Some(to) => Ok(Step::TransferTo(to)),
+        Some(to) => Ok(MembershipAction::TransferTo(to)),
         None => {
             let others = status.voters.iter().copied().filter(|id| *id != status.node_id && can_lead(*id));
-            let furthest = others.max_by_key(|id| status.matched.get(id).copied());
-            furthest
-                .map(Step::TransferTo)
+            let most_up_to_date = others.max_by_key(|id| status.matched.get(id).copied());
+            most_up_to_date
+                .map(MembershipAction::TransferTo)
                 .ok_or_else(|| "no other voter is responding and caught up".to_owned())
         }
     }
 }
 
 /// Checks that a quorum of `voters` is currently responsive.
-fn check_quorum(status: &Status, voters: &BTreeSet<NodeId>) -> Result<(), String> {
-    let silent: Vec<String> =
-        voters.iter().filter(|id| !status.answers(**id)).map(NodeId::to_string).collect();
-    let (answering, quorum) = (voters.len() - silent.len(), voters.len() / 2 + 1);
-    if answering >= quorum {
+fn check_quorum(status: &RaftStatus, voters: &BTreeSet<NodeId>) -> Result<(), String> {
+    let unresponsive: Vec<String> =
+        voters.iter().filter(|id| !status.is_responsive(**id)).map(NodeId::to_string).collect();
+    let (responsive, quorum) = (voters.len() - unresponsive.len(), voters.len() / 2 + 1);
+    if responsive >= quorum {
         return Ok(());
     }
     Err(format!(
-        "the change would leave {answering} of {} voters responding, but a quorum is {quorum}; bring back or \
+        "the change would leave {responsive} of {} voters responding, but a quorum is {quorum}; bring back or \
          replace node {} first",
         voters.len(),
-        silent.join(", ")
+        unresponsive.join(", ")
     ))
 }
 

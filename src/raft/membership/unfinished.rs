@@ -8,7 +8,7 @@ use openraft::async_runtime::watch::WatchReceiver;
 use openraft::{ChangeMembers, ServerState};
 use tokio::time::timeout;
 
-use super::change::committed;
+use super::change::await_commit;
 use crate::raft::consensus::Consensus;
 use crate::raft::types::{Node, NodeId, RaftMembership};
 
@@ -24,14 +24,14 @@ pub struct VoterChange {
 
 /// Updates that have yet to be written to the membership.
 #[derive(Debug, Default, PartialEq, Eq)]
-struct Unfinished {
+struct PendingMembership {
     change: Option<VoterChange>,
     /// Address overrides that an operator set while there was no leader.
-    moved: BTreeMap<NodeId, String>,
+    new_addresses: BTreeMap<NodeId, String>,
 }
 
 impl VoterChange {
-    fn of(membership: &RaftMembership) -> Option<Self> {
+    fn from_membership(membership: &RaftMembership) -> Option<Self> {
         match membership.get_joint_config().as_slice() {
             [from, .., to] => Some(Self { from: from.clone(), to: to.clone() }),
             _ => None,
@@ -42,38 +42,38 @@ impl VoterChange {
 impl Consensus {
     /// The voter change in progress, if any.
     pub fn voter_change(&self) -> Option<VoterChange> {
-        VoterChange::of(self.raft.metrics().borrow_watched().membership_config.membership())
+        VoterChange::from_membership(self.raft.metrics().borrow_watched().membership_config.membership())
     }
 
     /// Executes queued membership changes one at a time, and completes those of a previous leader. Runs until
     /// dropped.
-    pub async fn keep_changing_members(&self) {
+    pub async fn run_membership_changes(&self) {
         loop {
             tokio::select! {
                 biased;
-                change = self.changes.next() => change.await,
-                unfinished = self.find_unfinished() => self.finish(unfinished).await,
+                change = self.change_queue.next() => change.await,
+                pending = self.wait_for_pending() => self.complete_pending(pending).await,
             }
         }
     }
 
     /// Waits until this node is leader and an update is pending. Call only while no change is executing.
-    async fn find_unfinished(&self) -> Unfinished {
+    async fn wait_for_pending(&self) -> PendingMembership {
         let mut changes = self.raft.server_metrics();
         loop {
-            let (leads, unfinished) = {
-                let now = changes.borrow_and_update();
-                let membership = now.membership_config.membership();
-                let unfinished = Unfinished {
-                    change: VoterChange::of(membership),
-                    moved: self
+            let (is_leader, pending) = {
+                let metrics = changes.borrow_and_update();
+                let membership = metrics.membership_config.membership();
+                let pending = PendingMembership {
+                    change: VoterChange::from_membership(membership),
+                    new_addresses: self
                         .addresses
                         .unwritten(membership.nodes().map(|(id, node)| (*id, &*node.peer_addr))),
                 };
-                (now.state == ServerState::Leader, unfinished)
+                (metrics.state == ServerState::Leader, pending)
             };
-            if leads && unfinished != Unfinished::default() {
-                return unfinished;
+            if is_leader && pending != PendingMembership::default() {
+                return pending;
             }
             // Address overrides do not trigger a metrics update, so also poll.
             if let Ok(Err(_)) = timeout(CHECK_INTERVAL, changes.changed()).await {
@@ -83,14 +83,15 @@ impl Consensus {
         }
     }
 
-    async fn finish(&self, unfinished: Unfinished) {
-        let moved = unfinished.moved.iter().map(|(id, addr)| (*id, Node { peer_addr: addr.clone() }));
+    async fn complete_pending(&self, pending: PendingMembership) {
+        let new_addresses =
+            pending.new_addresses.iter().map(|(id, addr)| (*id, Node { peer_addr: addr.clone() }));
         // Any membership entry leaves joint consensus, even one that changes no node.
-        let changes = ChangeMembers::SetNodes(moved.collect());
-        match committed(self.raft.change_membership(changes, false)).await {
-            Ok(()) => tracing::info!(undone = ?unfinished, "completed pending membership change"),
+        let changes = ChangeMembers::SetNodes(new_addresses.collect());
+        match await_commit(self.raft.change_membership(changes, false)).await {
+            Ok(()) => tracing::info!(undone = ?pending, "completed pending membership change"),
             Err(error) => {
-                tracing::debug!(%error, undone = ?unfinished, "pending membership change failed; retrying");
+                tracing::debug!(%error, undone = ?pending, "pending membership change failed; retrying");
                 tokio::time::sleep(CHECK_INTERVAL).await;
             }
         }

@@ -10,7 +10,7 @@ pub use recipient::RecipientCheck;
 use rs_registry_core::cluster::StorageFormat;
 use rs_registry_core::encoding::{EncodedCommands, encode_outcome};
 use rs_registry_support::runtime::blocking;
-use rs_registry_support::trace::Parent;
+use rs_registry_support::trace::TraceParent;
 use tokio::time::Instant;
 use tonic::{Request, Response, Status, Streaming};
 
@@ -19,21 +19,21 @@ use crate::raft::peer::peer_server::{Peer, PeerServer};
 use crate::raft::peer::{self};
 use crate::raft::propose::{ProposeError, Proposer};
 use crate::raft::{
-    Arrivals, CallClock, Consensus, Forwarded, IncomingError, MAX_MESSAGE_BYTES, MembershipChange, Peers,
-    ReceivedBytes, Sender, answer_for_readers,
+    Consensus, ForwardedBatch, IncomingError, LateBatchDetector, MAX_MESSAGE_BYTES, MembershipChange, Peers,
+    ReceivedBytes, SenderIdentity, StreamClock, handle_readers_request,
 };
-use crate::readers::Readers;
-use crate::state_machine::{CHECKPOINT_FORM, Checkpoint, StateMachine};
+use crate::readers::ReaderTracker;
+use crate::state_machine::{Checkpoint, STATE_HASH_VERSION, StateMachine};
 
 /// Maximum number of batches from one follower that are proposed concurrently. Followers stay well below it.
-const MAX_FORWARDED: usize = 16;
+const MAX_CONCURRENT_FORWARDS: usize = 16;
 
 pub struct PeerService {
     consensus: Consensus,
     machine: StateMachine,
     proposer: Proposer,
     peers: Arc<Peers>,
-    readers: Arc<Readers>,
+    readers: Arc<ReaderTracker>,
     http_addr: String,
 }
 
@@ -43,7 +43,7 @@ impl PeerService {
         machine: StateMachine,
         proposer: Proposer,
         peers: Arc<Peers>,
-        readers: Arc<Readers>,
+        readers: Arc<ReaderTracker>,
         http_addr: String,
     ) -> Self {
         Self { consensus, machine, proposer, peers, readers, http_addr }
@@ -52,8 +52,8 @@ impl PeerService {
     /// Requires the sender to know the cluster ID. Guards RPCs that change the log or elect a leader.
     fn check_cluster<T>(&self, request: &Request<T>) -> Result<(), Status> {
         match self.consensus.identity().check(request.metadata()) {
-            Ok(Sender::SameCluster) => Ok(()),
-            Ok(Sender::Unidentified) => Err(Status::failed_precondition(format!(
+            Ok(SenderIdentity::SameCluster) => Ok(()),
+            Ok(SenderIdentity::Unidentified) => Err(Status::failed_precondition(format!(
                 "this node belongs to cluster {}, but the request does not carry that cluster ID",
                 self.consensus.identity()
             ))),
@@ -71,10 +71,10 @@ impl PeerService {
 fn to_status(error: IncomingError) -> Status {
     match error {
         IncomingError::Malformed(_) => Status::invalid_argument(error.to_string()),
-        IncomingError::BrokenOff(_) => Status::aborted(error.to_string()),
+        IncomingError::Interrupted(_) => Status::aborted(error.to_string()),
         IncomingError::CorruptSnapshot(_) => Status::data_loss(error.to_string()),
         IncomingError::Disk(_)
-        | IncomingError::NotYet
+        | IncomingError::SnapshotPending
         | IncomingError::Untrusted(_)
         | IncomingError::Diverged(_)
         | IncomingError::Stopped(_)
@@ -82,7 +82,7 @@ fn to_status(error: IncomingError) -> Status {
     }
 }
 
-type Answer<T> = Result<Response<T>, Status>;
+type RpcResult<T> = Result<Response<T>, Status>;
 
 #[tonic::async_trait]
 impl Peer for PeerService {
@@ -91,7 +91,7 @@ impl Peer for PeerService {
     type ForwardStreamStream = BoxStream<'static, Result<peer::ForwardResponse, Status>>;
     type FetchSnapshotStream = BoxStream<'static, Result<peer::SnapshotChunk, Status>>;
 
-    async fn append(&self, request: Request<peer::AppendRequest>) -> Answer<peer::AppendResponse> {
+    async fn append(&self, request: Request<peer::AppendRequest>) -> RpcResult<peer::AppendResponse> {
         self.check_cluster(&request)?;
         self.consensus.append(request.into_inner()).await.map(Response::new).map_err(to_status)
     }
@@ -99,27 +99,27 @@ impl Peer for PeerService {
     async fn append_stream(
         &self,
         request: Request<Streaming<peer::AppendRequest>>,
-    ) -> Answer<Self::AppendStreamStream> {
+    ) -> RpcResult<Self::AppendStreamStream> {
         self.check_cluster(&request)?;
-        let answers = self.consensus.append_stream(request.into_inner()).await.map_err(to_status)?;
-        Ok(Response::new(answers.map(|answer| answer.map_err(to_status)).boxed()))
+        let responses = self.consensus.append_stream(request.into_inner()).await.map_err(to_status)?;
+        Ok(Response::new(responses.map(|response| response.map_err(to_status)).boxed()))
     }
 
     async fn watch_progress(
         &self,
         request: Request<Streaming<peer::WatchProgressRequest>>,
-    ) -> Answer<Self::WatchProgressStream> {
+    ) -> RpcResult<Self::WatchProgressStream> {
         let received = request.extensions().get::<ReceivedBytes>().cloned();
         let received = received.ok_or_else(|| Status::internal("the connection is not metered"))?;
         Ok(Response::new(received.reports().map(Ok).boxed()))
     }
 
-    async fn vote(&self, request: Request<peer::VoteRequest>) -> Answer<peer::VoteResponse> {
+    async fn vote(&self, request: Request<peer::VoteRequest>) -> RpcResult<peer::VoteResponse> {
         self.check_cluster(&request)?;
         self.consensus.vote(request.into_inner()).await.map(Response::new).map_err(to_status)
     }
 
-    async fn pre_vote(&self, request: Request<peer::VoteRequest>) -> Answer<peer::VoteResponse> {
+    async fn pre_vote(&self, request: Request<peer::VoteRequest>) -> RpcResult<peer::VoteResponse> {
         self.check_cluster(&request)?;
         self.consensus.pre_vote(request.into_inner()).await.map(Response::new).map_err(to_status)
     }
@@ -127,7 +127,7 @@ impl Peer for PeerService {
     async fn install_snapshot(
         &self,
         request: Request<Streaming<peer::SnapshotChunk>>,
-    ) -> Answer<peer::InstallSnapshotResponse> {
+    ) -> RpcResult<peer::InstallSnapshotResponse> {
         self.check_cluster(&request)?;
         let installed = self.consensus.install_snapshot(request.into_inner(), &self.peers).await;
         installed.map(Response::new).map_err(to_status)
@@ -136,7 +136,7 @@ impl Peer for PeerService {
     async fn fetch_snapshot(
         &self,
         request: Request<peer::FetchSnapshotRequest>,
-    ) -> Answer<Self::FetchSnapshotStream> {
+    ) -> RpcResult<Self::FetchSnapshotStream> {
         let peer::FetchSnapshotRequest { least_index } = request.into_inner();
         let chunks = self.consensus.offer_snapshot(least_index).await.map_err(to_status)?;
         Ok(Response::new(chunks.map(Ok as fn(_) -> _).boxed()))
@@ -145,7 +145,7 @@ impl Peer for PeerService {
     async fn transfer_leader(
         &self,
         request: Request<peer::TransferLeaderRequest>,
-    ) -> Answer<peer::TransferLeaderResponse> {
+    ) -> RpcResult<peer::TransferLeaderResponse> {
         self.check_cluster(&request)?;
         self.consensus.transfer_leader(request.into_inner()).await.map(Response::new).map_err(to_status)
     }
@@ -153,13 +153,13 @@ impl Peer for PeerService {
     async fn forward_stream(
         &self,
         request: Request<Streaming<peer::ForwardRequest>>,
-    ) -> Answer<Self::ForwardStreamStream> {
+    ) -> RpcResult<Self::ForwardStreamStream> {
         let (proposer, formats) = (self.proposer.clone(), self.consensus.formats());
-        let mut arrivals = Arrivals::new(CallClock::start());
-        let answers = request.into_inner().map(move |request| {
+        let mut late_batches = LateBatchDetector::new(StreamClock::start());
+        let responses = request.into_inner().map(move |request| {
             let proposer = proposer.clone();
-            let looked_at_ms = request.as_ref().ok().and_then(|request| request.looked_at_ms);
-            let is_late = looked_at_ms.is_some_and(|looked_at_ms| arrivals.is_late(looked_at_ms));
+            let checked_at_ms = request.as_ref().ok().and_then(|request| request.looked_at_ms);
+            let is_late = checked_at_ms.is_some_and(|checked_at_ms| late_batches.is_late(checked_at_ms));
             async move {
                 let peer::ForwardRequest { commands, count, id, format, deferrable, trace_parent, .. } =
                     request?;
@@ -168,33 +168,33 @@ impl Peer for PeerService {
                     return Ok(peer::ForwardResponse { result: Some(ForwardResult::NotLeader(true)), id });
                 }
                 let format = StorageFormat::from_stored(format);
-                let commands = EncodedCommands::forwarded(&commands, count, format, formats)
+                let commands = EncodedCommands::from_forwarded(&commands, count, format, formats)
                     .map_err(|error| Status::invalid_argument(error.to_string()))?;
-                let span = match Parent::parse(&trace_parent) {
-                    Parent::Traced(span) => Some(span),
-                    Parent::NotTraced | Parent::None => None,
+                let span = match TraceParent::parse(&trace_parent) {
+                    TraceParent::Sampled(span) => Some(span),
+                    TraceParent::NotSampled | TraceParent::None => None,
                 };
-                let request = Forwarded { commands, format, deferrable, span };
+                let request = ForwardedBatch { commands, format, deferrable, span };
                 let result = Some(propose(&proposer, request).await);
                 Ok(peer::ForwardResponse { result, id })
             }
         });
-        Ok(Response::new(answers.buffer_unordered(MAX_FORWARDED).boxed()))
+        Ok(Response::new(responses.buffer_unordered(MAX_CONCURRENT_FORWARDS).boxed()))
     }
 
-    async fn read_index(&self, _: Request<peer::ReadIndexRequest>) -> Answer<peer::ReadIndexResponse> {
+    async fn read_index(&self, _: Request<peer::ReadIndexRequest>) -> RpcResult<peer::ReadIndexResponse> {
         let log_index = self.consensus.read_index().await;
         Ok(Response::new(peer::ReadIndexResponse { log_index }))
     }
 
-    async fn join(&self, request: Request<peer::JoinRequest>) -> Answer<peer::JoinResponse> {
-        Ok(Response::new(self.consensus.help_replace(request.into_inner()).await))
+    async fn join(&self, request: Request<peer::JoinRequest>) -> RpcResult<peer::JoinResponse> {
+        Ok(Response::new(self.consensus.handle_join(request.into_inner()).await))
     }
 
     async fn change_membership(
         &self,
         request: Request<peer::MembershipChange>,
-    ) -> Answer<peer::MembershipResponse> {
+    ) -> RpcResult<peer::MembershipResponse> {
         let change = MembershipChange::from_message(request.into_inner())
             .ok_or_else(|| Status::unimplemented("membership change not supported by this version"))?;
         let changed = self.consensus.change_membership_as_leader(&self.peers, &change).await;
@@ -204,12 +204,12 @@ impl Peer for PeerService {
     async fn describe_log(
         &self,
         request: Request<peer::DescribeLogRequest>,
-    ) -> Answer<peer::DescribeLogResponse> {
+    ) -> RpcResult<peer::DescribeLogResponse> {
         self.consensus.describe_log(request.into_inner()).await.map(Response::new).map_err(to_status)
     }
 
-    async fn describe(&self, request: Request<peer::DescribeRequest>) -> Answer<peer::DescribeResponse> {
-        self.peers.note_asker(request.get_ref());
+    async fn describe(&self, request: Request<peer::DescribeRequest>) -> RpcResult<peer::DescribeResponse> {
+        self.peers.record_caller(request.get_ref());
         let hashes = self.machine.state_hashes();
         let (checkpoints, unconfirmed_checkpoints) = hashes
             .checkpoints
@@ -219,40 +219,40 @@ impl Peer for PeerService {
         let formats = self.consensus.formats();
         let readers = self.readers.clone();
         // Takes tens of milliseconds with 100,000 readers.
-        let longest_interval = blocking(move || readers.longest_interval(Instant::now())).await;
-        let longest_interval = longest_interval.unwrap_or_default();
+        let max_poll_interval = blocking(move || readers.max_interval(Instant::now())).await;
+        let max_poll_interval = max_poll_interval.unwrap_or_default();
         Ok(Response::new(peer::DescribeResponse {
             node_id: self.consensus.node_id(),
             http_addr: self.http_addr.clone(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
-            checkpoint_form: CHECKPOINT_FORM,
+            checkpoint_form: STATE_HASH_VERSION,
             oldest_format: formats.oldest().to_stored(),
             newest_format: formats.newest().to_stored(),
             checkpoints,
             unconfirmed_checkpoints,
             standing: Some(self.consensus.report(&self.peers).into()),
-            longest_interval_ms: u64::try_from(longest_interval.as_millis()).ok(),
+            longest_interval_ms: u64::try_from(max_poll_interval.as_millis()).ok(),
         }))
     }
 
-    async fn readers(&self, request: Request<peer::ReadersRequest>) -> Answer<peer::ReadersResponse> {
+    async fn readers(&self, request: Request<peer::ReadersRequest>) -> RpcResult<peer::ReadersResponse> {
         let (readers, request) = (self.readers.clone(), request.into_inner());
-        let answer = blocking(move || answer_for_readers(&readers, request)).await;
-        answer.map(Response::new).map_err(|error| Status::internal(error.to_string()))
+        let response = blocking(move || handle_readers_request(&readers, request)).await;
+        response.map(Response::new).map_err(|error| Status::internal(error.to_string()))
     }
 }
 
-async fn propose(proposer: &Proposer, request: Forwarded) -> ForwardResult {
+async fn propose(proposer: &Proposer, request: ForwardedBatch) -> ForwardResult {
     match proposer.propose_forwarded(request).await {
         Ok(written) => ForwardResult::Decided(peer::Decided {
             log_index: written.log_index,
             term: written.term,
             outcomes: written.outcomes.iter().map(encode_outcome).collect(),
         }),
-        Err(ProposeError::NotLeader | ProposeError::NoQuorum | ProposeError::ClientGone) => {
+        Err(ProposeError::NotLeader | ProposeError::NoQuorum | ProposeError::ClientDisconnected) => {
             ForwardResult::NotLeader(true)
         }
-        Err(ProposeError::Overloaded | ProposeError::TooNew) => ForwardResult::Overloaded(true),
+        Err(ProposeError::Overloaded | ProposeError::UnsupportedFormat) => ForwardResult::Overloaded(true),
         Err(ProposeError::Unknown | ProposeError::Stopped) => ForwardResult::Unknown(true),
     }
 }

@@ -4,32 +4,36 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use rs_registry_support::logging::TextThrottle;
+use rs_registry_support::logging::DistinctLogThrottle;
 use rs_registry_support::runtime::lock;
 use tonic::metadata::MetadataMap;
 use tonic::service::Interceptor;
 use tonic::{Request, Status};
 
-use crate::raft::{Identity, NodeId, TO_HEADER};
+use crate::raft::{ClusterIdentity, NodeId, RECIPIENT_HEADER};
 
 /// Minimum interval between identical log lines: several senders may each retry many times per second.
-const LOG_AGAIN: Duration = Duration::from_secs(60);
+const LOG_THROTTLE_INTERVAL: Duration = Duration::from_secs(60);
 
 #[derive(Clone)]
 pub struct RecipientCheck {
-    identity: Identity,
+    identity: ClusterIdentity,
     node_id: NodeId,
-    logged: Arc<Mutex<TextThrottle>>,
+    log_throttle: Arc<Mutex<DistinctLogThrottle>>,
 }
 
 impl RecipientCheck {
-    pub fn new(identity: Identity, node_id: NodeId) -> Self {
-        Self { identity, node_id, logged: Arc::new(Mutex::new(TextThrottle::new(LOG_AGAIN))) }
+    pub fn new(identity: ClusterIdentity, node_id: NodeId) -> Self {
+        Self {
+            identity,
+            node_id,
+            log_throttle: Arc::new(Mutex::new(DistinctLogThrottle::new(LOG_THROTTLE_INTERVAL))),
+        }
     }
 
     /// The error names both this node and the intended recipient.
     fn check(&self, headers: &MetadataMap) -> Result<(), String> {
-        let to = headers.get(TO_HEADER).and_then(|to| to.to_str().ok()).unwrap_or("?");
+        let to = headers.get(RECIPIENT_HEADER).and_then(|to| to.to_str().ok()).unwrap_or("?");
         let checked = self.identity.check(headers);
         if to.parse() == Ok(self.node_id) && checked.is_ok() {
             return Ok(());
@@ -41,10 +45,10 @@ impl RecipientCheck {
         Err(format!("this is node {} of cluster {this}, not node {to} of cluster {other}", self.node_id))
     }
 
-    fn log(&self, refusal: &str) {
-        if lock(&self.logged).is_due(refusal) {
+    fn log(&self, rejection: &str) {
+        if lock(&self.log_throttle).should_log(rejection) {
             tracing::warn!(
-                target: "rs_registry::peer::recipient", "rejected peer request addressed to another node: {refusal}; check both peer addresses"
+                target: "rs_registry::peer::recipient", "rejected peer request addressed to another node: {rejection}; check both peer addresses"
             );
         }
     }
@@ -54,9 +58,9 @@ impl Interceptor for RecipientCheck {
     fn call(&mut self, request: Request<()>) -> Result<Request<()>, Status> {
         match self.check(request.metadata()) {
             Ok(()) => Ok(request),
-            Err(refusal) => {
-                self.log(&refusal);
-                Err(Status::failed_precondition(refusal))
+            Err(rejection) => {
+                self.log(&rejection);
+                Err(Status::failed_precondition(rejection))
             }
         }
     }

@@ -11,80 +11,80 @@ use crate::raft::rpc::peer::DescribeRequest;
 use crate::raft::types::NodeId;
 
 /// Peers poll every few seconds, so one that has not called for this long is not running.
-const ASKS_WITHIN: Duration = Duration::from_secs(15);
+const CALLER_TTL: Duration = Duration::from_secs(15);
 
 #[derive(Debug, Default)]
-pub struct Askers(Mutex<BTreeMap<NodeId, Asker>>);
+pub struct DescribeCallers(Mutex<BTreeMap<NodeId, DescribeCaller>>);
 
 /// The process or processes that call with one node ID.
 #[derive(Debug)]
-struct Asker {
+struct DescribeCaller {
     /// The random incarnation number of the latest caller.
     run: u64,
-    former_run: Option<u64>,
+    previous_run: Option<u64>,
     peer_addr: String,
-    at: Instant,
+    last_seen: Instant,
     /// When two processes were last seen using this ID.
     duplicate_at: Option<Instant>,
 }
 
-impl Askers {
-    fn note(&self, request: &DescribeRequest, own_id: NodeId, now: Instant) {
+impl DescribeCallers {
+    fn record(&self, request: &DescribeRequest, local_id: NodeId, now: Instant) {
         let DescribeRequest { node_id, run, ref peer_addr } = *request;
-        let mut askers = lock(&self.0);
-        let asker = askers.entry(node_id).or_insert_with(|| Asker {
+        let mut callers = lock(&self.0);
+        let caller = callers.entry(node_id).or_insert_with(|| DescribeCaller {
             run,
-            former_run: None,
+            previous_run: None,
             peer_addr: peer_addr.clone(),
-            at: now,
+            last_seen: now,
             duplicate_at: None,
         });
-        asker.at = now;
+        caller.last_seen = now;
         // A restarted node never reuses its previous incarnation number.
-        if node_id == own_id || asker.former_run == Some(run) {
-            asker.duplicate_at = Some(now);
+        if node_id == local_id || caller.previous_run == Some(run) {
+            caller.duplicate_at = Some(now);
         }
-        if asker.run != run {
-            asker.former_run = Some(std::mem::replace(&mut asker.run, run));
-            asker.peer_addr.clone_from(peer_addr);
+        if caller.run != run {
+            caller.previous_run = Some(std::mem::replace(&mut caller.run, run));
+            caller.peer_addr.clone_from(peer_addr);
         }
     }
 
     /// The node IDs in use by two processes.
     fn duplicate_ids(&self, now: Instant) -> BTreeSet<NodeId> {
-        let is_recent = |at: Instant| now.duration_since(at) < ASKS_WITHIN;
-        let askers = lock(&self.0);
-        let duplicates = askers.iter().filter(|(_, asker)| asker.duplicate_at.is_some_and(is_recent));
+        let is_recent = |last_seen: Instant| now.duration_since(last_seen) < CALLER_TTL;
+        let callers = lock(&self.0);
+        let duplicates = callers.iter().filter(|(_, caller)| caller.duplicate_at.is_some_and(is_recent));
         duplicates.map(|(id, _)| *id).collect()
     }
 
     /// Each recent caller's configured peer address.
     fn addresses(&self, now: Instant) -> BTreeMap<NodeId, String> {
-        let askers = lock(&self.0);
-        let recent = askers.iter().filter(|(_, asker)| now.duration_since(asker.at) < ASKS_WITHIN);
-        recent.map(|(id, asker)| (*id, asker.peer_addr.clone())).collect()
+        let callers = lock(&self.0);
+        let recent = callers.iter().filter(|(_, caller)| now.duration_since(caller.last_seen) < CALLER_TTL);
+        recent.map(|(id, caller)| (*id, caller.peer_addr.clone())).collect()
     }
 }
 
 impl Peers {
     /// Records the caller of a `Describe` RPC.
-    pub fn note_asker(&self, request: &DescribeRequest) {
-        let own_id = self.introduction().node_id;
-        let is_known = |id| self.connections().contains_key(&id) || own_id == id;
+    pub fn record_caller(&self, request: &DescribeRequest) {
+        let local_id = self.describe_request().node_id;
+        let is_known = |id| self.connections().contains_key(&id) || local_id == id;
         // Older versions send no ID.
         if request.node_id != 0 && is_known(request.node_id) {
-            self.askers.note(request, own_id, Instant::now());
+            self.callers.record(request, local_id, Instant::now());
         }
     }
 
     /// The node IDs that this node has seen two processes use.
     pub(in crate::raft) fn duplicate_ids(&self) -> BTreeSet<NodeId> {
-        self.askers.duplicate_ids(Instant::now())
+        self.callers.duplicate_ids(Instant::now())
     }
 
     /// Each recent caller's configured peer address.
-    pub(in crate::raft) fn asker_addresses(&self) -> BTreeMap<NodeId, String> {
-        self.askers.addresses(Instant::now())
+    pub(in crate::raft) fn caller_addresses(&self) -> BTreeMap<NodeId, String> {
+        self.callers.addresses(Instant::now())
     }
 }
 
@@ -92,24 +92,24 @@ impl Peers {
 mod tests {
     use super::*;
 
-    fn ask(askers: &Askers, node_id: NodeId, run: u64, now: Instant) {
-        const OWN_ID: NodeId = 1;
-        askers.note(&DescribeRequest { node_id, run, peer_addr: format!("h{run}:1") }, OWN_ID, now);
+    fn call(callers: &DescribeCallers, node_id: NodeId, run: u64, now: Instant) {
+        const LOCAL_ID: NodeId = 1;
+        callers.record(&DescribeRequest { node_id, run, peer_addr: format!("h{run}:1") }, LOCAL_ID, now);
     }
 
     #[test]
-    fn an_id_is_used_twice_when_a_former_process_asks_again() {
-        let (askers, now) = (Askers::default(), Instant::now());
-        ask(&askers, 2, 10, now);
-        ask(&askers, 2, 11, now);
-        ask(&askers, 2, 11, now);
-        assert!(askers.duplicate_ids(now).is_empty(), "a restart is not a duplicate");
-        assert_eq!(askers.addresses(now), BTreeMap::from([(2, "h11:1".to_owned())]));
-        ask(&askers, 2, 10, now);
-        assert_eq!(askers.duplicate_ids(now), BTreeSet::from([2]));
-        assert!(askers.duplicate_ids(now + ASKS_WITHIN).is_empty(), "duplicates must expire");
-        assert!(askers.addresses(now + ASKS_WITHIN).is_empty());
-        ask(&askers, 1, 12, now);
-        assert_eq!(askers.duplicate_ids(now), BTreeSet::from([1, 2]), "ID 1 belongs to this node");
+    fn detects_duplicate_id_when_previous_process_calls_again() {
+        let (callers, now) = (DescribeCallers::default(), Instant::now());
+        call(&callers, 2, 10, now);
+        call(&callers, 2, 11, now);
+        call(&callers, 2, 11, now);
+        assert!(callers.duplicate_ids(now).is_empty(), "a restart is not a duplicate");
+        assert_eq!(callers.addresses(now), BTreeMap::from([(2, "h11:1".to_owned())]));
+        call(&callers, 2, 10, now);
+        assert_eq!(callers.duplicate_ids(now), BTreeSet::from([2]));
+        assert!(callers.duplicate_ids(now + CALLER_TTL).is_empty(), "duplicates must expire");
+        assert!(callers.addresses(now + CALLER_TTL).is_empty());
+        call(&callers, 1, 12, now);
+        assert_eq!(callers.duplicate_ids(now), BTreeSet::from([1, 2]), "ID 1 belongs to this node");
     }
 }

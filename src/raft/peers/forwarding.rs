@@ -7,9 +7,9 @@ use tokio::time::Instant;
 use tonic::Request;
 
 use super::{Peers, lock};
-use crate::raft::consensus::Written;
+use crate::raft::consensus::CommittedBatch;
 use crate::raft::rpc::peer;
-use crate::raft::transport::{ForwardStream, Forwarded, NotSent};
+use crate::raft::transport::{ForwardStream, ForwardedBatch, NotSent};
 use crate::raft::types::NodeId;
 
 #[derive(Debug, thiserror::Error)]
@@ -31,10 +31,10 @@ impl Peers {
     pub async fn forward(
         &self,
         leader: NodeId,
-        forwarded: Forwarded,
-        looked_at: Instant,
+        forwarded: ForwardedBatch,
+        checked_at: Instant,
         timeout: Duration,
-    ) -> Result<Written, ForwardError> {
+    ) -> Result<CommittedBatch, ForwardError> {
         use peer::forward_response::Result as Answer;
         let not_proposed = |_| ForwardError::NotProposed(leader);
         let unknown = |reason: &str| ForwardError::Unknown { node: leader, reason: reason.to_owned() };
@@ -43,8 +43,9 @@ impl Peers {
             self.reconnect(leader);
             return Err(ForwardError::NotProposed(leader));
         };
-        let answer = opened.and_then(|stream| stream.send(forwarded, looked_at)).map_err(not_proposed)?;
-        let response = match tokio::time::timeout_at(deadline, answer).await {
+        let response_rx =
+            opened.and_then(|stream| stream.send(forwarded, checked_at)).map_err(not_proposed)?;
+        let response = match tokio::time::timeout_at(deadline, response_rx).await {
             Ok(Ok(response)) => response,
             Ok(Err(_)) => return Err(unknown("connection lost")),
             Err(_) => {
@@ -56,7 +57,7 @@ impl Peers {
             Some(Answer::Decided(decided)) => {
                 let outcomes = decided.outcomes.into_iter().map(decode_outcome).collect::<Result<_, _>>();
                 let outcomes = outcomes.map_err(|error| unknown(&error.to_string()))?;
-                Ok(Written { log_index: decided.log_index, term: decided.term, outcomes })
+                Ok(CommittedBatch { log_index: decided.log_index, term: decided.term, outcomes })
             }
             Some(Answer::NotLeader(_)) => {
                 // If clock drift made the batch look late, a new stream resynchronizes the clocks.
@@ -70,7 +71,7 @@ impl Peers {
 
     /// Returns the open forwarding stream to `leader`, or opens one.
     async fn forward_stream(&self, leader: NodeId) -> Result<ForwardStream, NotSent> {
-        let open = lock(&self.forward_streams).get(&leader).filter(|stream| !stream.has_ended()).cloned();
+        let open = lock(&self.forward_streams).get(&leader).filter(|stream| !stream.is_closed()).cloned();
         if let Some(open) = open {
             return Ok(open);
         }

@@ -11,40 +11,40 @@ mod report;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
-use askers::Askers;
+use askers::DescribeCallers;
 pub use description::PeerDescription;
 pub use forwarding::ForwardError;
-use intervals::LongestInterval;
-pub use polling::PeerAnswer;
-pub use readers::{ClusterReaders, FAILOVER_TIME, USUAL_INTERVAL, answer_for_readers};
+use intervals::MaxPollInterval;
+pub use polling::PeerPollResult;
+pub use readers::{ClusterReaders, DEFAULT_POLL_INTERVAL, FAILOVER_TIME, handle_readers_request};
 pub use report::NodeReport;
 use rs_registry_support::runtime::lock;
 
-use super::identity::Identity;
+use super::identity::ClusterIdentity;
 use super::rpc::peer::DescribeRequest;
-use super::transport::{Connector, ForwardStream, PeerConnection};
+use super::transport::{ForwardStream, PeerConnection, PeerConnector};
 use super::types::NodeId;
 
 pub struct Peers {
-    identity: Identity,
-    connector: Arc<dyn Connector>,
+    identity: ClusterIdentity,
+    connector: Arc<dyn PeerConnector>,
     connections: Mutex<BTreeMap<NodeId, PeerConnection>>,
     forward_streams: Mutex<BTreeMap<NodeId, ForwardStream>>,
     descriptions: Mutex<BTreeMap<NodeId, PeerDescription>>,
-    longest_intervals: Mutex<BTreeMap<NodeId, LongestInterval>>,
+    max_poll_intervals: Mutex<BTreeMap<NodeId, MaxPollInterval>>,
     /// Identifies this node in `Describe` requests.
-    introduction: Mutex<DescribeRequest>,
-    answers: Mutex<BTreeMap<NodeId, PeerAnswer>>,
-    askers: Askers,
+    describe_request: Mutex<DescribeRequest>,
+    poll_results: Mutex<BTreeMap<NodeId, PeerPollResult>>,
+    callers: DescribeCallers,
 }
 
 impl Peers {
     /// `addresses` are the other nodes' peer addresses. A node is skipped if its address or the cluster name
     /// cannot be encoded in a request, because it could never be reached.
     pub fn new(
-        identity: &Identity,
+        identity: &ClusterIdentity,
         addresses: impl IntoIterator<Item = (NodeId, String)>,
-        connector: &Arc<dyn Connector>,
+        connector: &Arc<dyn PeerConnector>,
     ) -> Self {
         let peers = Self {
             identity: identity.clone(),
@@ -52,10 +52,10 @@ impl Peers {
             connections: Mutex::default(),
             forward_streams: Mutex::default(),
             descriptions: Mutex::default(),
-            longest_intervals: Mutex::default(),
-            introduction: Mutex::default(),
-            answers: Mutex::default(),
-            askers: Askers::default(),
+            max_poll_intervals: Mutex::default(),
+            describe_request: Mutex::default(),
+            poll_results: Mutex::default(),
+            callers: DescribeCallers::default(),
         };
         peers.set(addresses);
         peers
@@ -64,18 +64,18 @@ impl Peers {
     /// Replaces the peer set, reusing connections whose address is unchanged.
     pub fn set(&self, addresses: impl IntoIterator<Item = (NodeId, String)>) {
         let mut connections = lock(&self.connections);
-        let mut former = std::mem::take(&mut *connections);
+        let mut previous = std::mem::take(&mut *connections);
         for (id, addr) in addresses {
-            let kept = former.remove(&id).filter(|connection| connection.addr() == addr);
-            if kept.is_none() {
+            let reused = previous.remove(&id).filter(|connection| connection.addr() == addr);
+            if reused.is_none() {
                 lock(&self.forward_streams).remove(&id);
             }
-            let connection =
-                kept.or_else(|| PeerConnection::new(&self.identity, id, &addr, self.connector.clone()).ok());
+            let connection = reused
+                .or_else(|| PeerConnection::new(&self.identity, id, &addr, self.connector.clone()).ok());
             connections.extend(connection.map(|connection| (id, connection)));
         }
         lock(&self.descriptions).retain(|id, _| connections.contains_key(id));
-        lock(&self.longest_intervals).retain(|id, _| connections.contains_key(id));
+        lock(&self.max_poll_intervals).retain(|id, _| connections.contains_key(id));
         lock(&self.forward_streams).retain(|id, _| connections.contains_key(id));
     }
 

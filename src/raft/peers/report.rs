@@ -110,7 +110,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_report_arrives_as_it_was_sent() {
+    fn report_round_trips() {
         let report = NodeReport {
             leader_id: Some(3),
             term: 4,

@@ -5,18 +5,18 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout_at};
 
-use super::{Proposal, Request};
+use super::{Proposal, ProposalRequest};
 
-const BATCH_COMMANDS: u32 = 4096;
+const MAX_BATCH_COMMANDS: u32 = 4096;
 /// Maximum batch size in bytes. A single proposal that exceeds it forms its own batch.
-const BATCH_BYTES: usize = 1 << 20;
+const MAX_BATCH_BYTES: usize = 1 << 20;
 /// A batch with this many commands is sent immediately: a larger one would barely lower the cost per command.
-pub(super) const LARGE_BATCH: u32 = 256;
+pub(super) const LARGE_BATCH_COMMANDS: u32 = 256;
 /// If fewer commands than this are expected, lingering adds more latency than it saves in CPU time.
-pub(super) const LEAST_TO_GATHER: u32 = 16;
+pub(super) const MIN_LINGER_COMMANDS: u32 = 16;
 /// Maximum time to linger for more commands after a batch, roughly a client's turnaround time. Subject to
 /// the timer's millisecond granularity.
-pub(super) const LONGEST_WAIT: Duration = Duration::from_millis(1);
+pub(super) const MAX_LINGER: Duration = Duration::from_millis(1);
 
 pub struct BatchQueue {
     proposals: mpsc::Receiver<Proposal>,
@@ -33,9 +33,9 @@ pub struct BatchQueue {
     /// Number of commands in the previous batch.
     last_commands: u32,
     /// An urgent batch lingers until it has this many commands.
-    wanted_commands: u32,
+    target_commands: u32,
     /// Deadline for an urgent batch to stop lingering.
-    gather_until: Option<Instant>,
+    linger_deadline: Option<Instant>,
 }
 
 impl BatchQueue {
@@ -49,8 +49,8 @@ impl BatchQueue {
             send_at: None,
             leftover: None,
             last_commands: 0,
-            wanted_commands: 0,
-            gather_until: None,
+            target_commands: 0,
+            linger_deadline: None,
         }
     }
 
@@ -66,16 +66,16 @@ impl BatchQueue {
     /// response, and a small batch costs as much as a large one.
     ///
     /// This method is cancel safe.
-    pub async fn batch_due(&mut self, until_flush: impl Fn() -> Duration, gathers: bool) -> bool {
+    pub async fn batch_due(&mut self, until_flush: impl Fn() -> Duration, linger: bool) -> bool {
         if self.batch.is_empty() {
-            self.gather_until = gathers.then(|| Instant::now() + LONGEST_WAIT);
-            let expected = if gathers { self.fill(&until_flush) + self.last_commands } else { 0 };
-            self.wanted_commands = if expected < LEAST_TO_GATHER { 0 } else { expected / 2 };
+            self.linger_deadline = linger.then(|| Instant::now() + MAX_LINGER);
+            let expected = if linger { self.fill(&until_flush) + self.last_commands } else { 0 };
+            self.target_commands = if expected < MIN_LINGER_COMMANDS { 0 } else { expected / 2 };
         }
         loop {
-            let is_large = self.leftover.is_some() || self.commands >= LARGE_BATCH;
-            let is_gathered = self.is_urgent && self.commands >= self.wanted_commands;
-            if !self.batch.is_empty() && (is_large || is_gathered) {
+            let is_large = self.leftover.is_some() || self.commands >= LARGE_BATCH_COMMANDS;
+            let reached_target = self.is_urgent && self.commands >= self.target_commands;
+            if !self.batch.is_empty() && (is_large || reached_target) {
                 return true;
             }
             let proposal = match (self.leftover.take(), self.send_at) {
@@ -118,16 +118,16 @@ impl BatchQueue {
 
     /// Adds a proposal to the batch, or saves it for the next one if it does not fit.
     fn add(&mut self, proposal: Proposal, until_flush: impl Fn() -> Duration) {
-        let Request { commands, deferrable, .. } = &proposal.request;
+        let ProposalRequest { commands, deferrable, .. } = &proposal.request;
         let (commands, bytes) = (self.commands + commands.count(), self.bytes + commands.len());
-        if !self.batch.is_empty() && (commands > BATCH_COMMANDS || bytes > BATCH_BYTES) {
+        if !self.batch.is_empty() && (commands > MAX_BATCH_COMMANDS || bytes > MAX_BATCH_BYTES) {
             self.leftover = Some(proposal);
             return;
         }
         let send_at = if *deferrable {
             self.send_at.is_none().then(|| Instant::now() + until_flush())
         } else {
-            self.gather_until
+            self.linger_deadline
         };
         self.send_at = self.send_at.into_iter().chain(send_at).min();
         self.is_urgent |= !deferrable;

@@ -7,25 +7,25 @@ use tokio::time::Instant;
 
 use super::batch_queue::BatchQueue;
 use super::flush_schedule::FlushSchedule;
-use super::route::Route;
+use super::route::BatchRouter;
 
 /// Number of yields before a batch is sent. Clients served by the previous batch send again at about the same
 /// time, and yielding lets their requests be read. A yield is nearly free if there are none.
-const YIELDS_TO_GATHER: usize = 10;
+const YIELDS_BEFORE_SEND: usize = 10;
 
 /// Batches and submits the proposals of a [`Proposer`](super::Proposer).
 pub struct Batcher {
     pub(super) queue: BatchQueue,
     pub(super) flush_schedule: FlushSchedule,
-    pub(super) route: Route,
-    pub(super) undecided_since: watch::Sender<Option<Instant>>,
+    pub(super) route: BatchRouter,
+    pub(super) stalled_since: watch::Sender<Option<Instant>>,
 }
 
 impl Batcher {
     /// Runs until every [`Proposer`](super::Proposer) is dropped and all in-flight batches have completed.
     pub async fn run(self) {
-        let Batcher { mut queue, flush_schedule, route, undecided_since } = self;
-        let until_flush = || flush_schedule.next(route.leads());
+        let Batcher { mut queue, flush_schedule, route, stalled_since } = self;
+        let until_flush = || flush_schedule.until_next_flush(route.is_leader());
         let mut in_flight = FuturesUnordered::new();
         let mut closed = false;
         while !closed || !in_flight.is_empty() {
@@ -33,29 +33,29 @@ impl Batcher {
                 biased;
                 Some(decided) = in_flight.next() => {
                     if decided || (in_flight.is_empty() && queue.is_empty()) {
-                        undecided_since.send_replace((!in_flight.is_empty()).then(Instant::now));
+                        stalled_since.send_replace((!in_flight.is_empty()).then(Instant::now));
                     }
                 }
-                is_due = queue.batch_due(until_flush, route.leads()), if !closed && in_flight.len() < route.batches_at_once() => {
+                is_due = queue.batch_due(until_flush, route.is_leader()), if !closed && in_flight.len() < route.max_in_flight() => {
                     if !is_due {
                         closed = true;
                         continue;
                     }
-                    undecided_since.send_if_modified(|since| {
+                    stalled_since.send_if_modified(|since| {
                         let was_none = since.is_none();
                         since.get_or_insert_with(Instant::now);
                         was_none
                     });
-                    gather().await;
-                    in_flight.push(route.decide(queue.take_batch()));
+                    yield_to_pending_requests().await;
+                    in_flight.push(route.submit(queue.take_batch()));
                 }
             }
         }
     }
 }
 
-async fn gather() {
-    for _ in 0..YIELDS_TO_GATHER {
+async fn yield_to_pending_requests() {
+    for _ in 0..YIELDS_BEFORE_SEND {
         tokio::task::yield_now().await;
     }
 }

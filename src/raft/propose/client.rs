@@ -22,7 +22,7 @@ impl ClientConnection {
     }
 
     /// Whether the client has disconnected. If so, its write must be dropped unless it is already in flight.
-    pub fn has_ended(&self) -> bool {
+    pub fn is_disconnected(&self) -> bool {
         self.0.as_ref().is_some_and(|socket| socket.upgrade().is_none_or(|socket| socket.is_closed()))
     }
 }

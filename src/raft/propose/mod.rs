@@ -23,25 +23,25 @@ use batch_queue::BatchQueue;
 pub use batcher::Batcher;
 pub use client::{ClientConnection, ClientSocket};
 use flush_schedule::FlushSchedule;
-use retry::Retry;
-use route::Route;
+use retry::RetryAction;
+use route::BatchRouter;
 use rs_registry_core::cluster::StorageFormat;
 use rs_registry_core::command::Command;
 use rs_registry_core::encoding::EncodedCommands;
-use rs_registry_core::registry::{Author, Origin, Outcome};
+use rs_registry_core::registry::{Author, CommandOutcome, Origin};
 use rs_registry_support::metrics::{FailedProposals, GaugeGuard, Metrics};
 use rs_registry_support::runtime::WallClock;
 use rs_registry_support::trace::TraceContext;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 
-use crate::raft::{Consensus, Forwarded, Peers, Written};
+use crate::raft::{CommittedBatch, Consensus, ForwardedBatch, Peers};
 use crate::state_machine::StateMachine;
 
 /// Maximum number of queued proposals. Further proposals are rejected.
-const QUEUE: usize = 16_384;
+const QUEUE_CAPACITY: usize = 16_384;
 /// How long to wait for a format upgrade that a forwarding follower may have applied just before the leader.
-const FORMAT_PATIENCE: Duration = Duration::from_secs(1);
+const FORMAT_UPGRADE_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
@@ -56,52 +56,52 @@ pub enum ProposeError {
     #[error("Raft has stopped on this node; check its logs")]
     Stopped,
     #[error("a node runs an older version that does not support this write; upgrade every node first")]
-    TooNew,
+    UnsupportedFormat,
     #[error("the client disconnected; nothing was written")]
-    ClientGone,
+    ClientDisconnected,
 }
 
 /// The result of a committed command.
 #[derive(Debug)]
-pub struct Decided {
+pub struct CommittedCommand {
     /// Index of the log entry, shared by all commands in the batch.
     pub log_index: u64,
-    pub outcome: Outcome,
+    pub outcome: CommandOutcome,
 }
 
 impl ProposeError {
-    fn reason(self) -> &'static str {
+    fn as_label(self) -> &'static str {
         match self {
             ProposeError::Overloaded => "overloaded",
             ProposeError::NotLeader => "not_leader",
             ProposeError::NoQuorum => "no_quorum",
             ProposeError::Unknown => "unknown",
             ProposeError::Stopped => "stopped",
-            ProposeError::TooNew => "too_new",
-            ProposeError::ClientGone => "client_gone",
+            ProposeError::UnsupportedFormat => "too_new",
+            ProposeError::ClientDisconnected => "client_gone",
         }
     }
 
     fn count(self, failed: &FailedProposals) {
         let counter = match self {
             // Counted at the point of detection, because the request future is usually dropped by now.
-            ProposeError::ClientGone => return,
+            ProposeError::ClientDisconnected => return,
             ProposeError::Overloaded => &failed.overloaded,
             ProposeError::NotLeader => &failed.not_leader,
             ProposeError::NoQuorum => &failed.no_quorum,
             ProposeError::Unknown => &failed.unknown,
             ProposeError::Stopped => &failed.stopped,
-            ProposeError::TooNew => &failed.too_new,
+            ProposeError::UnsupportedFormat => &failed.too_new,
         };
         counter.inc();
     }
 }
 
-type Answer = Result<Written, ProposeError>;
+type ProposeResult = Result<CommittedBatch, ProposeError>;
 
 /// Who submitted a proposal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Source {
+enum ProposalSource {
     Client,
     /// A replicating Eureka server. It has a shorter timeout than clients and retries on its own.
     EurekaServer,
@@ -111,7 +111,7 @@ enum Source {
     Lessor,
 }
 
-impl Source {
+impl ProposalSource {
     fn may_be_forwarded(self) -> bool {
         matches!(self, Self::Client | Self::EurekaServer)
     }
@@ -125,12 +125,12 @@ impl Source {
 }
 
 /// The commands submitted by one caller.
-struct Request {
+struct ProposalRequest {
     commands: EncodedCommands,
-    retry: Retry,
+    retry: RetryAction,
     /// Whether an earlier attempt had an unknown outcome.
     may_be_written: bool,
-    source: Source,
+    source: ProposalSource,
     client: ClientConnection,
     /// Whether the commands may wait up to 100 ms to share a batch with others.
     deferrable: bool,
@@ -139,26 +139,26 @@ struct Request {
 }
 
 struct Proposal {
-    request: Request,
+    request: ProposalRequest,
     /// When the caller stops waiting.
     deadline: Instant,
-    reply: oneshot::Sender<Answer>,
+    reply: oneshot::Sender<ProposeResult>,
 }
 
 impl Proposal {
     /// Whether the caller has stopped waiting or its client has disconnected.
     fn is_abandoned(&self) -> bool {
         #[cfg(feature = "planted-bugs")]
-        if crate::planted::is_planted(crate::planted::Bug::WritesForNobody) {
+        if crate::planted::is_injected(crate::planted::InjectedBug::ProposesAbandonedWrites) {
             return false;
         }
-        self.reply.is_closed() || self.request.client.has_ended()
+        self.reply.is_closed() || self.request.client.is_disconnected()
     }
 }
 
 /// How long callers wait for a proposal to complete.
 #[derive(Debug, Clone, Copy)]
-pub struct Timeouts {
+pub struct ProposalTimeouts {
     pub write: Duration,
     /// Timeout for commands replicated from a Eureka server.
     pub replication: Duration,
@@ -166,7 +166,9 @@ pub struct Timeouts {
 
 fn encode_all(commands: &[Command], author: &Author, format: StorageFormat) -> EncodedCommands {
     let mut encoded = EncodedCommands::default();
-    commands.iter().for_each(|command| encoded.join(&EncodedCommands::signed(command, author, format)));
+    commands
+        .iter()
+        .for_each(|command| encoded.append(&EncodedCommands::with_author(command, author, format)));
     encoded
 }
 
@@ -174,8 +176,8 @@ fn encode_all(commands: &[Command], author: &Author, format: StorageFormat) -> E
 #[derive(Clone)]
 pub struct Proposer {
     queue: mpsc::Sender<Proposal>,
-    timeouts: Timeouts,
-    undecided_since: watch::Receiver<Option<Instant>>,
+    timeouts: ProposalTimeouts,
+    stalled_since: watch::Receiver<Option<Instant>>,
     machine: StateMachine,
     /// The cluster's current storage format.
     format: watch::Receiver<StorageFormat>,
@@ -189,21 +191,21 @@ impl Proposer {
         machine: StateMachine,
         peers: Arc<Peers>,
         wall_clock: WallClock,
-        timeouts: Timeouts,
+        timeouts: ProposalTimeouts,
     ) -> (Self, Batcher) {
-        let (queue, proposals) = mpsc::channel(QUEUE);
+        let (queue, proposals) = mpsc::channel(QUEUE_CAPACITY);
         let metrics = machine.metrics().clone();
-        let format = machine.format_raised();
+        let format = machine.watch_format();
         let flush_schedule = FlushSchedule::new(wall_clock.clone(), timeouts.write);
-        let route = Route { consensus, machine: machine.clone(), peers, wall_clock };
-        let (undecided_since, undecided) = watch::channel(None);
-        let batcher = Batcher { queue: BatchQueue::new(proposals), flush_schedule, route, undecided_since };
-        (Self { queue, timeouts, undecided_since: undecided, machine, format, metrics }, batcher)
+        let route = BatchRouter { consensus, machine: machine.clone(), peers, wall_clock };
+        let (stalled_since, stalled_rx) = watch::channel(None);
+        let batcher = Batcher { queue: BatchQueue::new(proposals), flush_schedule, route, stalled_since };
+        (Self { queue, timeouts, stalled_since: stalled_rx, machine, format, metrics }, batcher)
     }
 
     /// How long proposals have been pending on this node without any being committed.
-    pub fn undecided_for(&self) -> Duration {
-        self.undecided_since.borrow().map_or(Duration::ZERO, |since| since.elapsed())
+    pub fn stalled_for(&self) -> Duration {
+        self.stalled_since.borrow().map_or(Duration::ZERO, |since| since.elapsed())
     }
 
     /// Proposes a client's command, unless the client disconnects first. An error does not always mean that
@@ -213,8 +215,8 @@ impl Proposer {
         command: &Command,
         author: &Author,
         client: &ClientConnection,
-    ) -> Result<Decided, ProposeError> {
-        self.propose_one(command, author, Source::of(command), client, false).await
+    ) -> Result<CommittedCommand, ProposeError> {
+        self.propose_one(command, author, ProposalSource::of(command), client, false).await
     }
 
     /// Like [`Self::propose`], but the command may wait up to 100 ms to share a batch, which is cheaper.
@@ -222,30 +224,30 @@ impl Proposer {
         &self,
         command: &Command,
         client: &ClientConnection,
-    ) -> Result<Decided, ProposeError> {
-        self.propose_one(command, &Author::default(), Source::Client, client, true).await
+    ) -> Result<CommittedCommand, ProposeError> {
+        self.propose_one(command, &Author::default(), ProposalSource::Client, client, true).await
     }
 
     /// Proposes an internal command. Fails instead of forwarding if this node is not the leader.
-    pub async fn propose_as_leader(&self, command: &Command) -> Result<Outcome, ProposeError> {
+    pub async fn propose_as_leader(&self, command: &Command) -> Result<CommandOutcome, ProposeError> {
         let (author, client) = (Author::default(), ClientConnection::default());
-        Ok(self.propose_one(command, &author, Source::Lessor, &client, false).await?.outcome)
+        Ok(self.propose_one(command, &author, ProposalSource::Lessor, &client, false).await?.outcome)
     }
 
     async fn propose_one(
         &self,
         command: &Command,
         author: &Author,
-        source: Source,
+        source: ProposalSource,
         client: &ClientConnection,
         deferrable: bool,
-    ) -> Result<Decided, ProposeError> {
-        let retry = Retry::of(command, author, &self.machine);
-        let commands = EncodedCommands::signed(command, author, self.machine.format());
-        let request = Request { retry, deferrable, ..self.request(commands, source, client) };
+    ) -> Result<CommittedCommand, ProposeError> {
+        let retry = RetryAction::of(command, author, &self.machine);
+        let commands = EncodedCommands::with_author(command, author, self.machine.format());
+        let request = ProposalRequest { retry, deferrable, ..self.request(commands, source, client) };
         let written = self.submit(request).await?;
         let outcome = written.outcomes.into_iter().next().ok_or(ProposeError::Unknown)?;
-        Ok(Decided { log_index: written.log_index, outcome })
+        Ok(CommittedCommand { log_index: written.log_index, outcome })
     }
 
     /// Proposes several commands in one batch. Outcomes are returned in command order.
@@ -254,36 +256,41 @@ impl Proposer {
         commands: &[Command],
         author: &Author,
         client: &ClientConnection,
-    ) -> Answer {
+    ) -> ProposeResult {
         let encoded = encode_all(commands, author, self.machine.format());
         if encoded.is_empty() {
-            return Ok(Written { log_index: 0, term: 0, outcomes: Vec::new() });
+            return Ok(CommittedBatch { log_index: 0, term: 0, outcomes: Vec::new() });
         }
-        let source = commands.first().map_or(Source::Client, Source::of);
+        let source = commands.first().map_or(ProposalSource::Client, ProposalSource::of);
         self.submit(self.request(encoded, source, client)).await
     }
 
     /// Proposes several internal commands in one batch. Fails if this node is not the leader.
-    pub async fn propose_all_as_leader(&self, commands: &[Command]) -> Answer {
+    pub async fn propose_all_as_leader(&self, commands: &[Command]) -> ProposeResult {
         let encoded = encode_all(commands, &Author::default(), self.machine.format());
-        self.submit(self.request(encoded, Source::Lessor, &ClientConnection::default())).await
+        self.submit(self.request(encoded, ProposalSource::Lessor, &ClientConnection::default())).await
     }
 
     /// Proposes commands forwarded by a follower. Fails if this node is not the leader.
     ///
     /// # Errors
     /// Every error except `Unknown` and `Stopped` guarantees that nothing was proposed.
-    pub async fn propose_forwarded(&self, forwarded: Forwarded) -> Answer {
-        let Forwarded { commands, deferrable, span, .. } = forwarded;
-        let request = self.request(commands, Source::Peer, &ClientConnection::default());
-        self.submit(Request { deferrable, span, ..request }).await
+    pub async fn propose_forwarded(&self, forwarded: ForwardedBatch) -> ProposeResult {
+        let ForwardedBatch { commands, deferrable, span, .. } = forwarded;
+        let request = self.request(commands, ProposalSource::Peer, &ClientConnection::default());
+        self.submit(ProposalRequest { deferrable, span, ..request }).await
     }
 
     /// Builds a request that is neither deferred nor retried.
-    fn request(&self, commands: EncodedCommands, source: Source, client: &ClientConnection) -> Request {
-        Request {
+    fn request(
+        &self,
+        commands: EncodedCommands,
+        source: ProposalSource,
+        client: &ClientConnection,
+    ) -> ProposalRequest {
+        ProposalRequest {
             commands,
-            retry: Retry::Never,
+            retry: RetryAction::Never,
             may_be_written: false,
             source,
             client: client.clone(),
@@ -292,34 +299,34 @@ impl Proposer {
         }
     }
 
-    async fn submit(&self, request: Request) -> Answer {
+    async fn submit(&self, request: ProposalRequest) -> ProposeResult {
         let _pending = GaugeGuard::new(&self.metrics.proposals.pending);
-        let answer = self.decided(request).await;
-        if let Err(error) = &answer {
+        let result = self.enqueue_and_wait(request).await;
+        if let Err(error) = &result {
             error.count(&self.metrics.proposals.failed);
         }
-        answer
+        result
     }
 
     /// Whether the cluster's storage format supports these commands.
-    async fn is_readable(&self, request: &Request) -> bool {
-        let needed = request.commands.needed_format();
+    async fn is_format_supported(&self, request: &ProposalRequest) -> bool {
+        let needed = request.commands.required_format();
         let mut format = self.format.clone();
         if needed <= Some(*format.borrow()) {
             return true;
         }
-        let is_raised = format.wait_for(|format| needed <= Some(*format));
-        request.source == Source::Peer
-            && matches!(tokio::time::timeout(FORMAT_PATIENCE, is_raised).await, Ok(Ok(_)))
+        let upgraded = format.wait_for(|format| needed <= Some(*format));
+        request.source == ProposalSource::Peer
+            && matches!(tokio::time::timeout(FORMAT_UPGRADE_TIMEOUT, upgraded).await, Ok(Ok(_)))
     }
 
-    async fn decided(&self, request: Request) -> Answer {
-        if !self.is_readable(&request).await {
-            return Err(ProposeError::TooNew);
+    async fn enqueue_and_wait(&self, request: ProposalRequest) -> ProposeResult {
+        if !self.is_format_supported(&request).await {
+            return Err(ProposeError::UnsupportedFormat);
         }
-        let (reply, answer) = oneshot::channel();
+        let (reply, result) = oneshot::channel();
         let timeout = match request.source {
-            Source::EurekaServer => self.timeouts.replication,
+            ProposalSource::EurekaServer => self.timeouts.replication,
             _ => self.timeouts.write,
         };
         let deadline = Instant::now() + timeout;
@@ -328,8 +335,8 @@ impl Proposer {
             mpsc::error::TrySendError::Closed(_) => ProposeError::Stopped,
         })?;
         // Enforce the deadline here: if the leader hangs, the batch waits until its latest deadline.
-        match tokio::time::timeout_at(deadline, answer).await {
-            Ok(Ok(answer)) => answer,
+        match tokio::time::timeout_at(deadline, result).await {
+            Ok(Ok(result)) => result,
             Ok(Err(_)) | Err(_) => Err(ProposeError::Unknown),
         }
     }

@@ -3,7 +3,7 @@
 use std::io::{self, Write};
 
 use rs_registry_core::encoding::message::{BackupHead, StateHeader};
-use rs_registry_core::registry::Snapshot;
+use rs_registry_core::registry::RegistrySnapshot;
 
 use crate::raft::consensus::Consensus;
 use crate::storage::write_backup;
@@ -12,14 +12,14 @@ use crate::storage::write_backup;
 pub struct CapturedState {
     head: BackupHead,
     header: StateHeader,
-    snapshot: Snapshot,
+    snapshot: RegistrySnapshot,
 }
 
 impl Consensus {
     /// Captures the applied state; `None` before the first entry. This blocks the apply loop, so it does as
     /// little work as possible.
-    pub fn capture(&self, cluster: &str, taken_ms: i64) -> Option<CapturedState> {
-        let (header, snapshot) = self.machine().captured();
+    pub fn capture_backup(&self, cluster: &str, taken_ms: i64) -> Option<CapturedState> {
+        let (header, snapshot) = self.machine().capture_snapshot();
         header.applied?;
         let head = BackupHead {
             cluster: cluster.to_owned(),

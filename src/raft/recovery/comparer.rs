@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use rs_registry_support::runtime::blocking;
 use tokio::sync::watch;
 
-use super::comparison::{Comparison, Replicas, check_source, compare};
+use super::comparison::{ReplicaHashes, StateComparison, check_source, compare};
 use crate::raft::consensus::Consensus;
 use crate::raft::incoming::UntrustedSnapshot;
 use crate::raft::peers::Peers;
@@ -17,14 +17,14 @@ use crate::storage::Provenance;
 const LOG_TARGET: &str = "rs_registry::raft::recovery::comparison";
 
 /// This node's current hashes, and those that its peers last reported.
-fn replicas(consensus: &Consensus, peers: &Peers) -> Replicas {
+fn replicas(consensus: &Consensus, peers: &Peers) -> ReplicaHashes {
     let reported = peers.descriptions().into_iter().map(|(id, peer)| (id, peer.state_hashes));
     let own = (consensus.node_id(), consensus.machine().state_hashes());
-    Replicas { hashes: reported.chain([own]).collect(), voters: consensus.status().voters }
+    ReplicaHashes { hashes: reported.chain([own]).collect(), voters: consensus.status().voters }
 }
 
 /// Compares this node's state with what its peers last reported.
-pub fn compare_with_peers(consensus: &Consensus, peers: &Peers) -> Comparison {
+pub fn compare_with_peers(consensus: &Consensus, peers: &Peers) -> StateComparison {
     let disputes = consensus.machine().provenance().get().disputes;
     compare(consensus.node_id(), &replicas(consensus, peers), &disputes)
 }
@@ -42,22 +42,22 @@ pub(super) fn check_snapshot_source(
 /// Runs the comparison after each poll of the peers.
 pub struct Comparer {
     consensus: Consensus,
-    latest: watch::Sender<Comparison>,
+    latest: watch::Sender<StateComparison>,
     /// For each differing node, the log index up to which that was logged.
     logged: BTreeMap<NodeId, u64>,
 }
 
 impl Comparer {
     /// Returns a comparer, and a receiver of its results.
-    pub fn new(consensus: Consensus) -> (Self, watch::Receiver<Comparison>) {
-        let (latest, results) = watch::channel(Comparison::default());
+    pub fn new(consensus: Consensus) -> (Self, watch::Receiver<StateComparison>) {
+        let (latest, results) = watch::channel(StateComparison::default());
         (Self { consensus, latest, logged: BTreeMap::new() }, results)
     }
 
     /// Runs until it is dropped.
     pub async fn run(mut self, peers: &Peers) {
         loop {
-            peers.ask_all().await;
+            peers.poll_all().await;
             let before = self.consensus.machine().provenance().get();
             let mut comparison = compare_with_peers(&self.consensus, peers);
             // A comparison at the applied index lasts only until the next entry; the reported index must not decrease.
@@ -69,7 +69,7 @@ impl Comparer {
         }
     }
 
-    async fn persist(&self, before: Provenance, comparison: Comparison) {
+    async fn persist(&self, before: Provenance, comparison: StateComparison) {
         let machine = self.consensus.machine();
         let file = machine.provenance().clone();
         let updating = blocking(move || {
@@ -88,7 +88,7 @@ impl Comparer {
         }
     }
 
-    fn report(&mut self, comparison: &Comparison) {
+    fn report(&mut self, comparison: &StateComparison) {
         self.logged.retain(|peer, _| comparison.differing.contains_key(peer));
         if comparison.deviation.is_some() {
             return;

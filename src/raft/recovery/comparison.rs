@@ -12,24 +12,24 @@ use crate::raft::types::NodeId;
 use crate::state_machine::{Checkpoint, StateHashes};
 
 /// Nodes whose state differs, each with the first log index known to differ.
-pub type Differences = BTreeMap<NodeId, u64>;
+pub type StateDifferences = BTreeMap<NodeId, u64>;
 
 /// One node's view of every replica, including itself.
-pub struct Replicas {
+pub struct ReplicaHashes {
     pub hashes: BTreeMap<NodeId, StateHashes>,
     pub voters: BTreeSet<NodeId>,
 }
 
 /// One node's state compared with the voters'.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Comparison {
+pub struct StateComparison {
     /// The last log index at which the state was compared with another node's; 0 if there is none yet.
     pub index: u64,
-    pub differing: Differences,
+    pub differing: StateDifferences,
     /// The differences that no majority has settled.
-    pub disputes: Differences,
+    pub disputes: StateDifferences,
     /// Set if a majority of the voters are witnesses of a different state.
-    pub deviation: Option<Deviation>,
+    pub deviation: Option<StateDeviation>,
     /// The last log index at which a majority of the voters witnessed this state, or all voters had it.
     pub confirmed_at: Option<u64>,
 }
@@ -40,33 +40,33 @@ pub struct Comparison {
      {others:016x} on {}. This node has corrupt memory or storage, or runs an incompatible version. It exits \
      so that no client reads the corrupt state, and rebuilds the state on the next start. If this recurs, \
      start it with an empty data directory or replace the machine",
-    nodes(majority)
+    format_nodes(majority)
 )]
-pub struct Deviation {
+pub struct StateDeviation {
     pub index: u64,
     pub own: u64,
     pub others: u64,
     pub majority: BTreeSet<NodeId>,
 }
 
-fn nodes(ids: &BTreeSet<NodeId>) -> String {
+fn format_nodes(ids: &BTreeSet<NodeId>) -> String {
     let ids: Vec<String> = ids.iter().map(NodeId::to_string).collect();
     format!("nodes {}", ids.join(" and "))
 }
 
-impl Replicas {
+impl ReplicaHashes {
     /// The voters that have a checkpoint at `index`.
-    fn at(&self, index: u64) -> impl Iterator<Item = (NodeId, Checkpoint)> {
+    fn checkpoints_at(&self, index: u64) -> impl Iterator<Item = (NodeId, Checkpoint)> {
         self.voters.iter().filter_map(move |id| Some((*id, self.hashes.get(id)?.at(index)?)))
     }
 
     /// The hash that a majority of the voters witness at the position of `local`, and those voters.
-    fn majority(&self, own: Checkpoint) -> Option<(u64, BTreeSet<NodeId>)> {
+    fn majority(&self, local: Checkpoint) -> Option<(u64, BTreeSet<NodeId>)> {
         let mut witnesses: BTreeMap<u64, BTreeSet<NodeId>> = BTreeMap::new();
-        for (id, checkpoint) in self.at(own.index) {
+        for (id, checkpoint) in self.checkpoints_at(local.index) {
             // A different term means a different log. Rebuilding the state cannot repair that, and the node
             // detects it from the leader's appends.
-            if self.hashes[&id].is_independent_at(own.index) && !checkpoint.has_other_term_than(own) {
+            if self.hashes[&id].is_independent_at(local.index) && !checkpoint.has_conflicting_term(local) {
                 witnesses.entry(checkpoint.hash).or_default().insert(id);
             }
         }
@@ -75,22 +75,23 @@ impl Replicas {
 
     /// Unanimity confirms even copies: no voter is left with a different state that could be the correct one.
     /// Without this rule, a cluster that grew from one node would never have a majority of witnesses.
-    fn is_unanimous(&self, own: Checkpoint) -> bool {
-        self.at(own.index).filter(|(_, other)| other.hash == own.hash).count() == self.voters.len()
+    fn is_unanimous(&self, local: Checkpoint) -> bool {
+        self.checkpoints_at(local.index).filter(|(_, other)| other.hash == local.hash).count()
+            == self.voters.len()
     }
 }
 
 /// Compares the state of node `this` with the voters'. `disputes` are those from the previous comparison:
 /// they remain until later hashes agree or a majority confirms this node, even if the checkpoints no longer
 /// overlap.
-pub fn compare(this: NodeId, replicas: &Replicas, disputes: &Differences) -> Comparison {
-    let mut comparison = Comparison { differing: disputes.clone(), ..Comparison::default() };
+pub fn compare(this: NodeId, replicas: &ReplicaHashes, disputes: &StateDifferences) -> StateComparison {
+    let mut comparison = StateComparison { differing: disputes.clone(), ..StateComparison::default() };
     comparison.differing.retain(|id, _| replicas.voters.contains(id));
-    for own in replicas.hashes.get(&this).map_or(&[][..], |hashes| &hashes.checkpoints).iter().copied() {
-        let index = own.index;
-        for (id, other) in replicas.at(index).filter(|(id, _)| *id != this) {
+    for local in replicas.hashes.get(&this).map_or(&[][..], |hashes| &hashes.checkpoints).iter().copied() {
+        let index = local.index;
+        for (id, other) in replicas.checkpoints_at(index).filter(|(id, _)| *id != this) {
             comparison.index = index;
-            if other.hash != own.hash {
+            if other.hash != local.hash {
                 comparison.differing.entry(id).or_insert(index);
             } else if comparison.differing.get(&id).is_some_and(|since| *since <= index) {
                 comparison.differing.remove(&id);
@@ -99,11 +100,16 @@ pub fn compare(this: NodeId, replicas: &Replicas, disputes: &Differences) -> Com
         if comparison.index != index {
             continue;
         }
-        match replicas.majority(own) {
-            Some((others, majority)) if others != own.hash => {
-                comparison.deviation.get_or_insert(Deviation { index, own: own.hash, others, majority });
+        match replicas.majority(local) {
+            Some((others, majority)) if others != local.hash => {
+                comparison.deviation.get_or_insert(StateDeviation {
+                    index,
+                    own: local.hash,
+                    others,
+                    majority,
+                });
             }
-            None if !replicas.is_unanimous(own) => {}
+            None if !replicas.is_unanimous(local) => {}
             Some(_) | None => comparison.confirmed_at = Some(index),
         }
     }
@@ -116,16 +122,16 @@ pub fn compare(this: NodeId, replicas: &Replicas, disputes: &Differences) -> Com
 pub fn check_source(
     this: NodeId,
     sender: NodeId,
-    replicas: &Replicas,
-    disputes: &Differences,
+    replicas: &ReplicaHashes,
+    disputes: &StateDifferences,
 ) -> Result<(), UntrustedSnapshot> {
-    let of_sender = compare(sender, replicas, &Differences::new());
-    if of_sender.deviation.is_some() {
+    let sender_comparison = compare(sender, replicas, &StateDifferences::new());
+    if sender_comparison.deviation.is_some() {
         return Err(UntrustedSnapshot::Outvoted);
     }
     let is_witness = |id| replicas.hashes.get(&id).is_some_and(|hashes| hashes.independent_from.is_some());
     let disputes = compare(this, replicas, disputes).disputes;
-    let is_unsettled = disputes.values().any(|since| of_sender.confirmed_at < Some(*since));
+    let is_unsettled = disputes.values().any(|since| sender_comparison.confirmed_at < Some(*since));
     // This node may hold the only correct state, and a sender that is a copy may be a copy of the disputed
     // one.
     if is_witness(this) && is_unsettled && (disputes.contains_key(&sender) || !is_witness(sender)) {

@@ -11,7 +11,7 @@ mod stopped_node;
 
 pub use backup::CapturedState;
 pub use comparer::{Comparer, compare_with_peers};
-pub use comparison::{Comparison, Deviation};
+pub use comparison::{StateComparison, StateDeviation};
 pub use restore::{last_entry_ms, restore};
-pub use seed::{SeedError, Seeded, seed};
-pub use stopped_node::{OnDisk, StoppedData};
+pub use seed::{SeedError, SeededCluster, seed};
+pub use stopped_node::{OfflineStatus, OfflineStorage};

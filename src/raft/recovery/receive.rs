@@ -87,11 +87,11 @@ impl Consensus {
             IncomingError::Disk(error) => {
                 machine.failures().report(DiskPart::Snapshot, machine.snapshots().dir(), error);
             }
-            IncomingError::Malformed(error @ DecodeError::Format(_)) => self.log_unreadable(error),
+            IncomingError::Malformed(error @ DecodeError::Format(_)) => self.log_decode_error(error),
             error => tracing::warn!(%error, "rejected a snapshot from the leader"),
         }
         let delay = match error {
-            IncomingError::BrokenOff(_) | IncomingError::NotAdmitted(_) => return,
+            IncomingError::Interrupted(_) | IncomingError::NotAdmitted(_) => return,
             IncomingError::CorruptSnapshot(_) => CORRUPT_REJECTION_DELAY,
             _ => REJECTION_DELAY,
         };
@@ -112,8 +112,8 @@ where
     let mut next = async || match tokio::time::timeout(CHUNK_TIMEOUT, chunks.next()).await {
         Ok(None) => Ok(None),
         Ok(Some(Ok(chunk))) => Ok(Some(chunk.part.ok_or(DecodeError::Missing("a part"))?)),
-        Ok(Some(Err(error))) => Err(IncomingError::BrokenOff(error.to_string())),
-        Err(_) => Err(IncomingError::BrokenOff(format!("no data for {CHUNK_TIMEOUT:?}"))),
+        Ok(Some(Err(error))) => Err(IncomingError::Interrupted(error.to_string())),
+        Err(_) => Err(IncomingError::Interrupted(format!("no data for {CHUNK_TIMEOUT:?}"))),
     };
     let Some(Part::Head(head)) = next().await? else {
         return Err(DecodeError::Missing("the head of the snapshot").into());

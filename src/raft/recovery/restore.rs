@@ -15,7 +15,7 @@ use crate::raft::incoming::{IncomingError, stopped};
 use crate::raft::log::NodeLog;
 use crate::raft::peers::Peers;
 use crate::raft::rpc::peer;
-use crate::raft::snapshot::verified;
+use crate::raft::snapshot::verify_for_transfer;
 use crate::raft::transport::{PeerConnection, download_snapshot, snapshot_chunks};
 use crate::raft::types::{RaftLogId, log_id_at, log_id_to_message, position, stored_membership_to_message};
 use crate::state_machine::{LoadedSnapshot, StateMachine};
@@ -35,11 +35,14 @@ pub async fn restore(
 ) -> Result<(), RestoreError> {
     let purged = log.get_log_state().await.map_err(RestoreError::Log)?.last_purged_log_id;
     let committed = log.read_committed().await.map_err(RestoreError::Log)?.max(purged);
-    let begin = purged.index().unwrap_or(0);
-    if machine.last_applied() < begin && !peers.connections().is_empty() {
-        tracing::warn!(log_begins_after = begin, "local state is lost; fetching a snapshot from peers");
-        let snapshot = peers.fetch_snapshot(begin, committed, machine.snapshots()).await;
-        let snapshot = snapshot.ok_or(RestoreError::NobodyGave(begin))?;
+    let purged_index = purged.index().unwrap_or(0);
+    if machine.last_applied() < purged_index && !peers.connections().is_empty() {
+        tracing::warn!(
+            log_begins_after = purged_index,
+            "local state is lost; fetching a snapshot from peers"
+        );
+        let snapshot = peers.fetch_snapshot(purged_index, committed, machine.snapshots()).await;
+        let snapshot = snapshot.ok_or(RestoreError::NoPeerSnapshot(purged_index))?;
         machine.mark_copied(&snapshot).await.map_err(RestoreError::Snapshot)?;
         machine.install(snapshot).await.map_err(RestoreError::Snapshot)?;
     }
@@ -89,17 +92,19 @@ impl Consensus {
     /// corrupt, this starts building one and the peer must retry.
     pub async fn offer_snapshot(
         &self,
-        least_index: u64,
+        min_index: u64,
     ) -> Result<impl Stream<Item = peer::SnapshotChunk> + use<>, IncomingError> {
         let current = self.machine().clone().get_current_snapshot().await?;
-        let Some(snapshot) = current.filter(|current| current.meta.last_log_id.index() >= Some(least_index))
+        let Some(snapshot) = current.filter(|current| current.meta.last_log_id.index() >= Some(min_index))
         else {
-            let asked = self.raft.trigger().snapshot().await;
-            return Err(asked.map_or_else(stopped, |()| IncomingError::NotYet));
+            let triggered = self.raft.trigger().snapshot().await;
+            return Err(triggered.map_or_else(stopped, |()| IncomingError::SnapshotPending));
         };
         // A peer that fetches a snapshot cannot report that it is corrupt, so check the records as well.
         let check = |file: &SnapshotFile| Ok(file.read()?.1.verify_hash()?);
-        let file = verified(snapshot.snapshot, check).await.map_err(|_| IncomingError::NotYet)?;
+        let file = verify_for_transfer(snapshot.snapshot, check)
+            .await
+            .map_err(|_| IncomingError::SnapshotPending)?;
         let head = peer::SnapshotHead {
             vote: None,
             last_log_id: snapshot.meta.last_log_id.as_ref().map(log_id_to_message),
@@ -115,21 +120,21 @@ impl Peers {
     /// the first peer that has one.
     async fn fetch_snapshot(
         &self,
-        least_index: u64,
+        min_index: u64,
         committed: Option<RaftLogId>,
-        into: &SnapshotDir,
+        snapshot_dir: &SnapshotDir,
     ) -> Option<LoadedSnapshot> {
-        let fits = |snapshot: &LoadedSnapshot| {
+        let is_usable = |snapshot: &LoadedSnapshot| {
             snapshot.position().is_some_and(|end| {
-                end.index >= least_index
+                end.index >= min_index
                     && committed.is_none_or(|committed| !end.contradicts(position(&committed)))
             })
         };
         let deadline = Instant::now() + OFFER_TIMEOUT;
         while Instant::now() < deadline {
             for (peer, connection) in self.connections() {
-                match fetch_from(&connection, least_index, into).await {
-                    Ok(snapshot) if fits(&snapshot) => return Some(snapshot),
+                match fetch_from(&connection, min_index, snapshot_dir).await {
+                    Ok(snapshot) if is_usable(&snapshot) => return Some(snapshot),
                     Ok(_) => tracing::warn!(
                         peer,
                         "rejected a snapshot that conflicts with this node's committed log"
@@ -150,10 +155,10 @@ impl Peers {
 
 async fn fetch_from(
     connection: &PeerConnection,
-    least_index: u64,
-    into: &SnapshotDir,
+    min_index: u64,
+    snapshot_dir: &SnapshotDir,
 ) -> Result<LoadedSnapshot, IncomingError> {
-    let chunks = download_snapshot(connection, least_index).await;
-    let chunks = chunks.map_err(|status| IncomingError::BrokenOff(status.message().to_owned()))?;
-    Ok(receive_snapshot(chunks, into).await?.1)
+    let chunks = download_snapshot(connection, min_index).await;
+    let chunks = chunks.map_err(|status| IncomingError::Interrupted(status.message().to_owned()))?;
+    Ok(receive_snapshot(chunks, snapshot_dir).await?.1)
 }

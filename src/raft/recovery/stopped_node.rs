@@ -22,14 +22,14 @@ use crate::state_machine::StateMachine;
 const TERM_GAP: u64 = 1_000_000;
 
 /// The log and state of a stopped node.
-pub struct StoppedData {
+pub struct OfflineStorage {
     log: LogStore,
     machine: StateMachine,
 }
 
 /// A stopped node's last log position and latest membership.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct OnDisk {
+pub struct OfflineStatus {
     pub term: u64,
     pub index: u64,
     pub voters: BTreeSet<NodeId>,
@@ -37,18 +37,18 @@ pub struct OnDisk {
     pub members: BTreeMap<NodeId, String>,
 }
 
-impl StoppedData {
+impl OfflineStorage {
     pub fn new(log: LogStore, machine: StateMachine) -> Self {
         Self { log, machine }
     }
 
-    pub async fn on_disk(&mut self) -> io::Result<OnDisk> {
+    pub async fn status(&mut self) -> io::Result<OfflineStatus> {
         let (applied, _) = RaftStateMachine::applied_state(&mut self.machine).await?;
-        let last = self.last_in_log().await?.max(applied);
+        let last = self.last_log_id().await?.max(applied);
         let mut storage = StorageHelper::new(&mut self.log, &mut self.machine);
         let membership = storage.get_membership().await.map_err(io::Error::other)?;
         let membership = membership.effective().membership();
-        Ok(OnDisk {
+        Ok(OfflineStatus {
             term: last.map_or(0, |last| last.committed_leader_id().term),
             index: last.map_or(0, |last| last.index),
             voters: membership.voter_ids().collect(),
@@ -58,9 +58,9 @@ impl StoppedData {
 
     /// Appends a membership entry that makes this node the only member. On the next start it elects itself,
     /// which commits its whole log. Safe to retry after an I/O error.
-    pub async fn make_only_member(&mut self, node_id: NodeId, peer_addr: &str) -> io::Result<()> {
+    pub async fn force_single_member(&mut self, node_id: NodeId, peer_addr: &str) -> io::Result<()> {
         self.fill_gap().await?;
-        let last = self.last_in_log().await?;
+        let last = self.last_log_id().await?;
         let voted_term = self.log.read_vote().await?.map_or(0, |vote| vote.leader_id.term);
         let term = voted_term.max(last.map_or(0, |last| last.committed_leader_id().term)) + TERM_GAP;
         let nodes = BTreeMap::from([(node_id, Node { peer_addr: peer_addr.to_owned() })]);
@@ -74,7 +74,7 @@ impl StoppedData {
             log_id: log_id(term, last.map_or(0, |last| last.index + 1)),
             payload: EntryPayload::Membership(membership),
         };
-        let entries = [entry].into_iter().chain(self.new_id(term, last).await?);
+        let entries = [entry].into_iter().chain(self.new_cluster_id_entry(term, last).await?);
         let (flushed, done) = TypeConfig::oneshot();
         self.log.append(entries.collect::<Vec<_>>(), IOFlushed::signal(flushed)).await?;
         done.await.map_err(|_| io::Error::other("the log writer has stopped"))?
@@ -82,15 +82,19 @@ impl StoppedData {
 
     /// Builds an entry that replaces the cluster ID, if there is one. Lost nodes that return are then
     /// rejected as members of another cluster.
-    async fn new_id(&mut self, term: u64, last: Option<RaftLogId>) -> io::Result<Option<RaftEntry>> {
-        let mut former = self.machine.cluster_ids().borrow().present();
-        if former.is_none() {
+    async fn new_cluster_id_entry(
+        &mut self,
+        term: u64,
+        last: Option<RaftLogId>,
+    ) -> io::Result<Option<RaftEntry>> {
+        let mut previous = self.machine.cluster_ids().borrow().current();
+        if previous.is_none() {
             let unapplied = self.log.try_get_log_entries(self.machine.last_applied() + 1..).await?;
-            former = proposed_id(&unapplied);
+            previous = proposed_id(&unapplied);
         }
-        Ok(former.map(|former| {
-            let command = Command::SetClusterId { id: new_cluster_id(), replaces: Some(former) };
-            let batch = EncodedCommands::one(&command).stamped(0, self.machine.format());
+        Ok(previous.map(|previous| {
+            let command = Command::SetClusterId { id: new_cluster_id(), replaces: Some(previous) };
+            let batch = EncodedCommands::single(&command).into_batch(0, self.machine.format());
             let index = last.map_or(1, |last| last.index + 2);
             RaftEntry { log_id: log_id(term, index), payload: EntryPayload::Normal(batch) }
         }))
@@ -100,10 +104,10 @@ impl StoppedData {
     /// start does. The log and snapshot then suffice to start the node.
     pub async fn fill_gap(&mut self) -> io::Result<()> {
         let (applied, _) = RaftStateMachine::applied_state(&mut self.machine).await?;
-        if applied <= self.last_in_log().await? {
+        if applied <= self.last_log_id().await? {
             return Ok(());
         }
-        let (header, snapshot) = self.machine.captured();
+        let (header, snapshot) = self.machine.capture_snapshot();
         let snapshots = self.machine.snapshots().clone();
         blocking(move || snapshots.write(&header, &snapshot).map(drop)).await??;
         match applied {
@@ -112,7 +116,7 @@ impl StoppedData {
         }
     }
 
-    async fn last_in_log(&mut self) -> io::Result<Option<RaftLogId>> {
+    async fn last_log_id(&mut self) -> io::Result<Option<RaftLogId>> {
         Ok(self.log.get_log_state().await?.last_log_id)
     }
 }

@@ -11,18 +11,21 @@ use crate::raft::types::{RaftLogId, TypeConfig};
 
 /// The error names the first two entries that are not consecutive.
 pub fn check_consecutive(request: &AppendEntriesRequest<TypeConfig>) -> Result<(), DecodeError> {
-    let mut before = request.prev_log_id;
+    let mut previous = request.prev_log_id;
     for entry in &request.entries {
         let log_id = entry.log_id;
-        if log_id.index != before.next_index() || Some(log_id) <= before {
-            return Err(DecodeError::Gap { before: described(before), next: described(Some(log_id)) });
+        if log_id.index != previous.next_index() || Some(log_id) <= previous {
+            return Err(DecodeError::Gap {
+                before: describe_log_id(previous),
+                next: describe_log_id(Some(log_id)),
+            });
         }
-        before = Some(log_id);
+        previous = Some(log_id);
     }
     Ok(())
 }
 
-fn described(log_id: Option<RaftLogId>) -> String {
+fn describe_log_id(log_id: Option<RaftLogId>) -> String {
     log_id.map_or("the beginning of the log".to_owned(), |log_id| {
         format!("entry {} of term {}", log_id.index, log_id.committed_leader_id().term)
     })
@@ -49,7 +52,7 @@ mod tests {
     }
 
     #[test]
-    fn entries_follow_each_other_and_the_one_before() {
+    fn entries_must_be_consecutive_from_prev_log_id() {
         for (prev, entries) in [
             (None, vec![]),
             (None, vec![(0, 0), (1, 1)]),

@@ -8,7 +8,7 @@ use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, TransferLeaderError, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
-use rs_registry_core::cluster::StorageFormats;
+use rs_registry_core::cluster::StorageFormatRange;
 use rs_registry_core::encoding::{DecodeError, message};
 
 use super::types::{
@@ -26,45 +26,45 @@ pub mod peer {
 
 type Vote = VoteOf<TypeConfig>;
 
-fn ids(log_id: &Option<RaftLogId>) -> Option<message::LogId> {
+fn encode_log_id(log_id: &Option<RaftLogId>) -> Option<message::LogId> {
     log_id.as_ref().map(log_id_to_message)
 }
 
-fn ids_back(log_id: &Option<message::LogId>) -> Option<RaftLogId> {
+fn decode_log_id(log_id: &Option<message::LogId>) -> Option<RaftLogId> {
     log_id.as_ref().map(log_id_from_message)
 }
 
 pub fn append_to_message(request: &AppendEntriesRequest<TypeConfig>) -> peer::AppendRequest {
     peer::AppendRequest {
         vote: Some(vote_to_message(&request.vote)),
-        prev: ids(&request.prev_log_id),
+        prev: encode_log_id(&request.prev_log_id),
         entries: request.entries.iter().map(entry_to_message).collect(),
-        leader_commit: ids(&request.leader_commit),
+        leader_commit: encode_log_id(&request.leader_commit),
     }
 }
 
 /// Also rejects an append whose entries are not consecutive.
 pub fn append_from_message(
     request: peer::AppendRequest,
-    formats: StorageFormats,
+    formats: StorageFormatRange,
 ) -> Result<AppendEntriesRequest<TypeConfig>, DecodeError> {
     let entries = request.entries.into_iter().map(|entry| entry_from_message(entry, formats));
     let request = AppendEntriesRequest {
         vote: vote_from_message(request.vote)?,
-        prev_log_id: ids_back(&request.prev),
+        prev_log_id: decode_log_id(&request.prev),
         entries: entries.collect::<Result<_, _>>()?,
-        leader_commit: ids_back(&request.leader_commit),
+        leader_commit: decode_log_id(&request.leader_commit),
     };
     check_consecutive(&request)?;
     Ok(request)
 }
 
-pub fn appended_to_message(response: &AppendEntriesResponse<TypeConfig>) -> peer::AppendResponse {
+pub fn append_response_to_message(response: &AppendEntriesResponse<TypeConfig>) -> peer::AppendResponse {
     use peer::append_response::{Matched, Result};
     let result = match response {
         AppendEntriesResponse::Success => Result::Success(true),
         AppendEntriesResponse::PartialSuccess(matched) => {
-            Result::PartialSuccess(Matched { log_id: ids(matched) })
+            Result::PartialSuccess(Matched { log_id: encode_log_id(matched) })
         }
         AppendEntriesResponse::Conflict => Result::Conflict(true),
         AppendEntriesResponse::HigherVote(vote) => Result::HigherVote(vote_to_message(vote)),
@@ -72,13 +72,15 @@ pub fn appended_to_message(response: &AppendEntriesResponse<TypeConfig>) -> peer
     peer::AppendResponse { result: Some(result) }
 }
 
-pub fn appended_from_message(
+pub fn append_response_from_message(
     response: peer::AppendResponse,
 ) -> Result<AppendEntriesResponse<TypeConfig>, DecodeError> {
     use peer::append_response::Result;
     Ok(match response.result.ok_or(DecodeError::Missing("a result"))? {
         Result::Success(_) => AppendEntriesResponse::Success,
-        Result::PartialSuccess(matched) => AppendEntriesResponse::PartialSuccess(ids_back(&matched.log_id)),
+        Result::PartialSuccess(matched) => {
+            AppendEntriesResponse::PartialSuccess(decode_log_id(&matched.log_id))
+        }
         Result::Conflict(_) => AppendEntriesResponse::Conflict,
         Result::HigherVote(vote) => AppendEntriesResponse::HigherVote(vote_from_message(Some(vote))?),
     })
@@ -87,28 +89,30 @@ pub fn appended_from_message(
 pub fn vote_request_to_message(request: &VoteRequest<TypeConfig>) -> peer::VoteRequest {
     peer::VoteRequest {
         vote: Some(vote_to_message(&request.vote)),
-        last_log_id: ids(&request.last_log_id),
+        last_log_id: encode_log_id(&request.last_log_id),
         leadership_transfer: request.leadership_transfer,
     }
 }
 
 pub fn vote_request_from_message(request: peer::VoteRequest) -> Result<VoteRequest<TypeConfig>, DecodeError> {
-    let mut vote = VoteRequest::new(vote_from_message(request.vote)?, ids_back(&request.last_log_id));
+    let mut vote = VoteRequest::new(vote_from_message(request.vote)?, decode_log_id(&request.last_log_id));
     vote.leadership_transfer = request.leadership_transfer;
     Ok(vote)
 }
 
-pub fn voted_to_message(response: &VoteResponse<TypeConfig>) -> peer::VoteResponse {
+pub fn vote_response_to_message(response: &VoteResponse<TypeConfig>) -> peer::VoteResponse {
     peer::VoteResponse {
         vote: Some(vote_to_message(&response.vote)),
         granted: response.vote_granted,
-        last_log_id: ids(&response.last_log_id),
+        last_log_id: encode_log_id(&response.last_log_id),
     }
 }
 
-pub fn voted_from_message(response: peer::VoteResponse) -> Result<VoteResponse<TypeConfig>, DecodeError> {
+pub fn vote_response_from_message(
+    response: peer::VoteResponse,
+) -> Result<VoteResponse<TypeConfig>, DecodeError> {
     let vote: Vote = vote_from_message(response.vote)?;
-    Ok(VoteResponse::new(vote, ids_back(&response.last_log_id), response.granted))
+    Ok(VoteResponse::new(vote, decode_log_id(&response.last_log_id), response.granted))
 }
 
 pub fn transfer_to_message(request: &TransferLeaderRequest<TypeConfig>) -> peer::TransferLeaderRequest {
@@ -123,24 +127,27 @@ pub fn transfer_from_message(
     request: peer::TransferLeaderRequest,
 ) -> Result<TransferLeaderRequest<TypeConfig>, DecodeError> {
     let from = vote_from_message(request.from)?;
-    Ok(TransferLeaderRequest::new(from, request.to, ids_back(&request.last_log_id)))
+    Ok(TransferLeaderRequest::new(from, request.to, decode_log_id(&request.last_log_id)))
 }
 
-pub fn transferred_to_message(response: &TransferLeaderResponse<TypeConfig>) -> peer::TransferLeaderResponse {
+pub fn transfer_response_to_message(
+    response: &TransferLeaderResponse<TypeConfig>,
+) -> peer::TransferLeaderResponse {
     use peer::transfer_leader_response::{LogNotFlushed, Refusal, VoteChanged};
     let refusal = response.as_ref().err().map(|error| match error {
         TransferLeaderError::VoteChanged { expected, actual } => Refusal::VoteChanged(VoteChanged {
             expected: Some(vote_to_message(expected)),
             actual: Some(vote_to_message(actual)),
         }),
-        TransferLeaderError::LogNotFlushed { expected, actual } => {
-            Refusal::LogNotFlushed(LogNotFlushed { expected: ids(expected), actual: ids(actual) })
-        }
+        TransferLeaderError::LogNotFlushed { expected, actual } => Refusal::LogNotFlushed(LogNotFlushed {
+            expected: encode_log_id(expected),
+            actual: encode_log_id(actual),
+        }),
     });
     peer::TransferLeaderResponse { refusal }
 }
 
-pub fn transferred_from_message(
+pub fn transfer_response_from_message(
     response: peer::TransferLeaderResponse,
 ) -> Result<TransferLeaderResponse<TypeConfig>, DecodeError> {
     use peer::transfer_leader_response::Refusal;
@@ -151,8 +158,8 @@ pub fn transferred_from_message(
             actual: vote_from_message(changed.actual)?,
         }),
         Some(Refusal::LogNotFlushed(behind)) => Err(TransferLeaderError::LogNotFlushed {
-            expected: ids_back(&behind.expected),
-            actual: ids_back(&behind.actual),
+            expected: decode_log_id(&behind.expected),
+            actual: decode_log_id(&behind.actual),
         }),
     })
 }

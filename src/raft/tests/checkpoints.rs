@@ -1,15 +1,15 @@
 //! Checkpoints depend only on the log, whether a node keeps running, restarts or installs a snapshot.
 
 use rs_registry_core::command::Command;
-use rs_registry_core::registry::arbitrary::{Act, START_MS, key_of, plain_instance};
+use rs_registry_core::registry::arbitrary::{START_MS, TestOp, key_of, plain_instance};
 use rs_registry_core::registry::{Origin, Status};
 
 use super::*;
-use crate::state_machine::checkpoints::{Checkpoint, EVERY_ENTRIES};
-use crate::state_machine::state::State;
+use crate::state_machine::checkpoints::{CHECKPOINT_INTERVAL, Checkpoint};
+use crate::state_machine::state::MachineState;
 
-const EVERY: usize = EVERY_ENTRIES as usize;
-const ENTRIES: usize = 3 * EVERY + 32;
+const INTERVAL: usize = CHECKPOINT_INTERVAL as usize;
+const ENTRIES: usize = 3 * INTERVAL + 32;
 
 fn many_entries() -> Vec<RaftEntry> {
     let command = |at: usize| {
@@ -38,8 +38,10 @@ fn many_entries() -> Vec<RaftEntry> {
             _ => Command::Expire { leases: vec![(key, u64::MAX)] },
         }
     };
-    let entry =
-        |at: usize| Entry { stamped_ms: START_MS + 997 * at as i64, acts: vec![Act::Command(command(at))] };
+    let entry = |at: usize| TestEntry {
+        stamped_ms: START_MS + 997 * at as i64,
+        ops: vec![TestOp::Command(command(at))],
+    };
     raft_entries(&(0..ENTRIES).map(entry).collect::<Vec<_>>())
 }
 
@@ -51,19 +53,19 @@ async fn checkpoints_after(entries: &[RaftEntry]) -> Vec<Checkpoint> {
 }
 
 #[tokio::test]
-async fn all_ways_to_an_index_give_the_same_checkpoints() {
+async fn checkpoints_survive_restart_and_snapshot() {
     let entries = many_entries();
     let all = checkpoints_after(&entries).await;
     assert_eq!(
         all.iter().map(|checkpoint| checkpoint.index).collect::<Vec<_>>(),
-        [1, 2, 3].map(|at| at * EVERY_ENTRIES)
+        [1, 2, 3].map(|at| at * CHECKPOINT_INTERVAL)
     );
     let starts = [
-        (EVERY / 2, &all[..]),
-        (EVERY - 1, &all[..]),
-        (EVERY, &all[..]),
-        (EVERY + 44, &all[1..]),
-        (2 * EVERY, &all[1..]),
+        (INTERVAL / 2, &all[..]),
+        (INTERVAL - 1, &all[..]),
+        (INTERVAL, &all[..]),
+        (INTERVAL + 44, &all[1..]),
+        (2 * INTERVAL, &all[1..]),
     ];
     for (until, common) in starts {
         for by_snapshot in [false, true] {
@@ -73,7 +75,7 @@ async fn all_ways_to_an_index_give_the_same_checkpoints() {
             if by_snapshot {
                 write_snapshot(&mut first).await;
             } else {
-                first.store_durably().unwrap();
+                first.flush_durably().unwrap();
             }
             drop(first);
             let mut second = machine(dir.path());
@@ -88,26 +90,28 @@ async fn all_ways_to_an_index_give_the_same_checkpoints() {
 #[tokio::test]
 async fn an_installed_snapshot_replaces_the_checkpoints() {
     let entries = many_entries();
-    let (of_another, of_this) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let mut another = machine(of_another.path());
-    apply(&mut another, &entries[..2 * EVERY]).await;
-    let sent = another.get_snapshot_builder().await.build_snapshot().await.unwrap();
-    let mut this = machine(of_this.path());
-    apply(&mut this, &entries[..EVERY + 44]).await;
-    assert_eq!(this.checkpoints().len(), 1);
-    this.install_snapshot(&sent.meta, sent.snapshot).await.unwrap();
-    assert_eq!(this.checkpoints(), another.checkpoints()[1..]);
+    let (sender_dir, receiver_dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let mut sender = machine(sender_dir.path());
+    apply(&mut sender, &entries[..2 * INTERVAL]).await;
+    let sent = sender.get_snapshot_builder().await.build_snapshot().await.unwrap();
+    let mut receiver = machine(receiver_dir.path());
+    apply(&mut receiver, &entries[..INTERVAL + 44]).await;
+    assert_eq!(receiver.checkpoints().len(), 1);
+    receiver.install_snapshot(&sent.meta, sent.snapshot).await.unwrap();
+    assert_eq!(receiver.checkpoints(), sender.checkpoints()[1..]);
 }
 
 #[tokio::test]
-async fn every_part_of_the_state_counts() {
+async fn checkpoint_hash_covers_all_state() {
     let entries = many_entries();
     let dir = tempfile::tempdir().unwrap();
     let mut machine = machine(dir.path());
-    apply(&mut machine, &entries[..EVERY]).await;
-    let (header, snapshot) = machine.captured();
-    let of = |header, snapshot| State::from_stored((header, snapshot)).unwrap().checkpoints.to_vec()[0].hash;
-    let expected = of(header.clone(), snapshot.clone());
+    apply(&mut machine, &entries[..INTERVAL]).await;
+    let (header, snapshot) = machine.capture_snapshot();
+    let hash_of = |header, snapshot| {
+        MachineState::from_stored((header, snapshot)).unwrap().checkpoints.to_vec()[0].hash
+    };
+    let expected = hash_of(header.clone(), snapshot.clone());
     assert_eq!(machine.checkpoints()[0].hash, expected);
 
     let mut other_term = header.clone();
@@ -117,7 +121,7 @@ async fn every_part_of_the_state_counts() {
     let mut other_membership = header.clone();
     other_membership.membership.as_mut().unwrap().log_id = other_membership.applied;
     for other in [other_term, other_visible, other_membership] {
-        assert_ne!(of(other.clone(), snapshot.clone()), expected, "{other:?}");
+        assert_ne!(hash_of(other.clone(), snapshot.clone()), expected, "{other:?}");
     }
 
     let key = key_of("APP", "a");
@@ -138,18 +142,22 @@ async fn every_part_of_the_state_counts() {
         },
         Command::Cancel { key: key.clone(), origin: Origin::Client },
     ];
-    let with = |change: &dyn Fn(&mut Registry)| {
+    let hash_after = |change: &dyn Fn(&mut Registry)| {
         let mut registry = Registry::from_snapshot(snapshot.clone()).unwrap();
         change(&mut registry);
-        of(header.clone(), registry.snapshot())
+        hash_of(header.clone(), registry.snapshot())
     };
-    assert_eq!(with(&|_| {}), expected);
+    assert_eq!(hash_after(&|_| {}), expected);
     for command in commands {
         assert_ne!(
-            with(&|registry| drop(command.clone().apply(registry, &mut Vec::new()))),
+            hash_after(&|registry| drop(command.clone().apply(registry, &mut Vec::new()))),
             expected,
             "{command:?}"
         );
     }
-    assert_ne!(with(&|registry| registry.advance(header.now_ms + 1, &mut Vec::new())), expected, "log time");
+    assert_ne!(
+        hash_after(&|registry| registry.advance_time(header.now_ms + 1, &mut Vec::new())),
+        expected,
+        "log time"
+    );
 }

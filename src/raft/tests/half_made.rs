@@ -6,25 +6,25 @@ use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
 use super::*;
-use crate::config::{Config, Flags};
-use crate::raft::identity::Identity;
-use crate::raft::transport::{Connector, TcpConnector};
+use crate::config::{Config, ConfigFlags};
+use crate::raft::identity::ClusterIdentity;
+use crate::raft::transport::{PeerConnector, TcpConnector};
 use crate::raft::types::{Node, RaftMembership};
 use crate::raft::{Consensus, Leader, MembershipChange, MembershipError, Peers, Resolver, VoterChange};
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const TEST_TIMEOUT: Duration = Duration::from_secs(20);
 
-async fn until(consensus: &Consensus, is: impl Fn(Option<VoterChange>) -> bool) {
-    let looking = async {
-        while consensus.leader() != Leader::ThisNode || !is(consensus.voter_change()) {
+async fn wait_for_voter_change(consensus: &Consensus, predicate: impl Fn(Option<VoterChange>) -> bool) {
+    let poll = async {
+        while consensus.leader() != Leader::ThisNode || !predicate(consensus.voter_change()) {
             sleep(Duration::from_millis(10)).await;
         }
     };
-    timeout(PATIENCE, looking).await.unwrap();
+    timeout(TEST_TIMEOUT, poll).await.unwrap();
 }
 
 #[tokio::test]
-async fn the_next_leader_finishes_it() {
+async fn next_leader_completes_joint_change() {
     let dir = tempfile::tempdir().unwrap();
     let flags = [
         ("node_id", "1"),
@@ -33,33 +33,36 @@ async fn the_next_leader_finishes_it() {
         ("peer_addr", "127.0.0.1:9761"),
         ("initial_cluster", "1=127.0.0.1:9761"),
     ];
-    let config = Config::load(&Flags::from_pairs(flags), None, []).unwrap();
+    let config = Config::load(&ConfigFlags::from_pairs(flags), None, []).unwrap();
     // Both configurations contain only this node, so no other votes are needed.
-    let alone = BTreeSet::from([1]);
+    let voters = BTreeSet::from([1]);
     let nodes = BTreeMap::from([(1, Node { peer_addr: config.peer_addr.to_string() })]);
-    let half_made = RaftMembership::new(vec![alone.clone(), alone.clone()], nodes).unwrap();
+    let joint_config = RaftMembership::new(vec![voters.clone(), voters.clone()], nodes).unwrap();
     let mut log = log(dir.path());
-    append(&mut log, &[RaftEntry { log_id: log_id(0, 0), payload: EntryPayload::Membership(half_made) }])
+    append(&mut log, &[RaftEntry { log_id: log_id(0, 0), payload: EntryPayload::Membership(joint_config) }])
         .await;
 
-    let connector: Arc<dyn Connector> = Arc::new(TcpConnector(Resolver::system()));
+    let connector: Arc<dyn PeerConnector> = Arc::new(TcpConnector(Resolver::system()));
     let machine = machine(dir.path());
-    let identity = Identity::new(&config.cluster_name, &machine);
+    let identity = ClusterIdentity::new(&config.cluster_name, &machine);
     let peers = Arc::new(Peers::new(&identity, [], &connector));
     let consensus = Consensus::start(&config, identity, log, machine, connector).await.unwrap();
-    until(&consensus, |change| change == Some(VoterChange { from: alone.clone(), to: alone.clone() })).await;
+    wait_for_voter_change(&consensus, |change| {
+        change == Some(VoterChange { from: voters.clone(), to: voters.clone() })
+    })
+    .await;
 
     // The runtime has one thread, so the request is queued before the spawned task can complete the joint
     // configuration.
     let promote = MembershipChange::Promote { node_id: 1 };
-    let changing = consensus.clone();
-    let changing = tokio::spawn(async move { changing.keep_changing_members().await });
+    let change_task = consensus.clone();
+    let change_task = tokio::spawn(async move { change_task.run_membership_changes().await });
     let premature = consensus.change_membership_as_leader(&peers, &promote).await;
-    assert!(matches!(premature, Err(MembershipError::Refused(_))), "{premature:?}");
+    assert!(matches!(premature, Err(MembershipError::Rejected(_))), "{premature:?}");
 
-    until(&consensus, |change| change.is_none()).await;
+    wait_for_voter_change(&consensus, |change| change.is_none()).await;
     let result = consensus.change_membership_as_leader(&peers, &promote).await;
     assert_eq!(result.as_deref(), Ok("node 1 is already a voter"));
-    changing.abort();
+    change_task.abort();
     consensus.shutdown().await;
 }

@@ -13,7 +13,7 @@ fn assert_near_start(time_ms: i64) {
 
 async fn machine_at_start(dir: &Path) -> StateMachine {
     let mut machine = machine(dir);
-    apply(&mut machine, &raft_entries(&[Entry { stamped_ms: START_MS, acts: Vec::new() }])).await;
+    apply(&mut machine, &raft_entries(&[TestEntry { stamped_ms: START_MS, ops: Vec::new() }])).await;
     machine
 }
 

@@ -18,20 +18,20 @@ use futures_util::stream;
 use openraft::EntryPayload;
 use openraft::storage::{RaftLogReader, RaftLogStorage, RaftSnapshotBuilder, RaftStateMachine};
 use openraft::type_config::TypeConfigExt;
-use rs_registry_core::cluster::StorageFormats;
-use rs_registry_core::registry::arbitrary::Entry;
-use rs_registry_core::registry::{Change, Registry, Snapshot};
+use rs_registry_core::cluster::StorageFormatRange;
+use rs_registry_core::registry::arbitrary::TestEntry;
+use rs_registry_core::registry::{Change, Registry, RegistrySnapshot};
 use rs_registry_core::view::View;
 use rs_registry_support::metrics::Metrics;
 
 use super::log::{LOG_FILE_BYTES, LogStore};
 use super::types::{RaftEntry, TypeConfig, log_id};
-use crate::state_machine::{Observer, StateMachine};
+use crate::state_machine::{StateMachine, StateObserver};
 use crate::storage::{SnapshotDir, StateStore};
 
-struct Unobserved;
+struct NoopObserver;
 
-impl Observer for Unobserved {
+impl StateObserver for NoopObserver {
     fn applied(&self, _: &[Change]) {}
     fn replaced(&self, _: &Registry) {}
 }
@@ -39,11 +39,11 @@ impl Observer for Unobserved {
 /// Opens the store, retrying because sled's threads may hold its lock briefly after it is dropped.
 fn store(dir: &Path) -> StateStore {
     const ATTEMPTS: usize = 10_000;
-    let pause = std::time::Duration::from_millis(1);
+    let delay = std::time::Duration::from_millis(1);
     for _ in 1..ATTEMPTS {
-        match StateStore::open(&dir.join("state"), StorageFormats::THIS) {
+        match StateStore::open(&dir.join("state"), StorageFormatRange::SUPPORTED) {
             Ok(store) => return store,
-            Err(error) if error.to_string().contains("could not acquire lock") => std::thread::sleep(pause),
+            Err(error) if error.to_string().contains("could not acquire lock") => std::thread::sleep(delay),
             Err(error) => panic!("{error}"),
         }
     }
@@ -51,23 +51,24 @@ fn store(dir: &Path) -> StateStore {
 }
 
 fn machine(dir: &Path) -> StateMachine {
-    let snapshots = SnapshotDir::open(&dir.join("snapshot"), StorageFormats::THIS).unwrap();
+    let snapshots = SnapshotDir::open(&dir.join("snapshot"), StorageFormatRange::SUPPORTED).unwrap();
     let store = store(dir);
     let stored = store.load().ok().flatten();
-    StateMachine::open(store, stored, snapshots, Arc::new(Unobserved), Arc::default()).unwrap()
+    StateMachine::open(store, stored, snapshots, Arc::new(NoopObserver), Arc::default()).unwrap()
 }
 
 fn log(dir: &Path) -> LogStore {
-    LogStore::open(&dir.join("log"), LOG_FILE_BYTES, StorageFormats::THIS, &Metrics::default()).unwrap()
+    LogStore::open(&dir.join("log"), LOG_FILE_BYTES, StorageFormatRange::SUPPORTED, &Metrics::default())
+        .unwrap()
 }
 
 /// Encodes the entries as Raft entries, starting at index 1.
-fn raft_entries(entries: &[Entry]) -> Vec<RaftEntry> {
+fn raft_entries(entries: &[TestEntry]) -> Vec<RaftEntry> {
     let mut registry = Registry::default();
-    let raft_entry = |(index, entry): (u64, &Entry)| {
+    let raft_entry = |(index, entry): (u64, &TestEntry)| {
         let batch = entry.encode(&registry);
         let (stamped_ms, commands) = batch.decode().unwrap();
-        registry.advance(stamped_ms, &mut Vec::new());
+        registry.advance_time(stamped_ms, &mut Vec::new());
         for command in commands {
             command.apply(&mut registry, &mut Vec::new());
         }
@@ -100,17 +101,17 @@ async fn write_snapshot(machine: &mut StateMachine) {
 
 /// A state machine's in-memory state, for comparison.
 #[derive(Debug, PartialEq)]
-struct Known {
+struct MachineState {
     applied_index: u64,
     visible_index: u64,
-    registry: Snapshot,
+    registry: RegistrySnapshot,
     statuses: String,
     delta_entries: usize,
 }
 
-fn known(machine: &StateMachine) -> Known {
+fn state_of(machine: &StateMachine) -> MachineState {
     let view: Arc<View> = machine.view();
-    Known {
+    MachineState {
         applied_index: machine.last_applied(),
         visible_index: view.index(),
         registry: machine.with_registry(Registry::snapshot),
@@ -120,11 +121,11 @@ fn known(machine: &StateMachine) -> Known {
 }
 
 /// The state of a fresh state machine after applying `entries`.
-async fn expected(entries: &[RaftEntry]) -> Known {
+async fn expected(entries: &[RaftEntry]) -> MachineState {
     let dir = tempfile::tempdir().unwrap();
     let mut machine = machine(dir.path());
     apply(&mut machine, entries).await;
-    known(&machine)
+    state_of(&machine)
 }
 
 fn block_on<F: Future>(work: F) -> F::Output {

@@ -133,6 +133,6 @@ async fn every_recording_contains_all_commands_of_its_format() {
 
 #[test]
 fn only_the_format_under_development_lacks_a_recording() {
-    let newest = StorageFormats::THIS.newest().number();
+    let newest = StorageFormatRange::SUPPORTED.newest().number();
     assert!(newest <= NEWEST_RECORDED_FORMAT + 1, "record format {} with its released binary", newest - 1);
 }

@@ -1,8 +1,8 @@
 //! Reconciles the log with a state that came from a snapshot.
 
 use super::*;
-use crate::raft::identity::Identity;
-use crate::raft::transport::{Connector, TcpConnector};
+use crate::raft::identity::ClusterIdentity;
+use crate::raft::transport::{PeerConnector, TcpConnector};
 use crate::raft::{NodeLog, Peers, Resolver, restore};
 use crate::state_machine::{EntryContent, LogPosition};
 
@@ -18,8 +18,8 @@ async fn last_index_after_start(applied: LogPosition) -> u64 {
     log.save_committed(Some(log_id(1, 3))).await.unwrap();
     log.purge(log_id(1, 2)).await.unwrap();
     machine.apply_entry(applied, EntryContent::Blank).unwrap();
-    let connector: Arc<dyn Connector> = Arc::new(TcpConnector(Resolver::system()));
-    restore(&mut log, &machine, &Peers::new(&Identity::named("test"), [], &connector)).await.unwrap();
+    let connector: Arc<dyn PeerConnector> = Arc::new(TcpConnector(Resolver::system()));
+    restore(&mut log, &machine, &Peers::new(&ClusterIdentity::named("test"), [], &connector)).await.unwrap();
     log.last_index()
 }
 

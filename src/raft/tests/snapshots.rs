@@ -28,7 +28,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(16))]
 
     #[test]
-    fn a_machine_that_installs_a_snapshot_is_the_one_that_wrote_it(
+    fn installed_snapshot_reproduces_sender_state(
         entries in entries(16),
         before in 0..16_usize,
     ) {
@@ -41,28 +41,28 @@ proptest! {
 
             let mut follower = machine(follower_dir.path());
             apply(&mut follower, &entries[..before.min(entries.len())]).await;
-            follower.store().unwrap();
+            follower.flush().unwrap();
             let sent = current(&mut leader).await;
             let file = received(&sent.snapshot, &follower);
             follower.install_snapshot(&sent.meta, SnapshotData::Local(file)).await.unwrap();
-            assert_eq!(known(&follower), known(&leader));
-            let follows = RaftStateMachine::applied_state(&mut follower).await.unwrap();
-            assert_eq!(follows, RaftStateMachine::applied_state(&mut leader).await.unwrap());
+            assert_eq!(state_of(&follower), state_of(&leader));
+            let follower_state = RaftStateMachine::applied_state(&mut follower).await.unwrap();
+            assert_eq!(follower_state, RaftStateMachine::applied_state(&mut leader).await.unwrap());
             assert_eq!(current(&mut follower).await.meta, sent.meta);
 
             drop(follower);
             let follower = machine(follower_dir.path());
-            assert_eq!(known(&follower), known(&leader));
-            follower.store().unwrap();
+            assert_eq!(state_of(&follower), state_of(&leader));
+            follower.flush().unwrap();
             drop(follower);
             std::fs::remove_file(follower_dir.path().join("snapshot/current")).unwrap();
-            assert_eq!(known(&machine(follower_dir.path())), known(&leader));
+            assert_eq!(state_of(&machine(follower_dir.path())), state_of(&leader));
         });
     }
 }
 
 #[test]
-fn a_snapshot_that_is_not_as_announced_changes_nothing() {
+fn mismatched_or_truncated_snapshot_is_rejected() {
     block_on(async {
         let entries = raft_entries(&arbitrary_entries());
         let (leader_dir, follower_dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
@@ -73,25 +73,25 @@ fn a_snapshot_that_is_not_as_announced_changes_nothing() {
 
         let mut follower = machine(follower_dir.path());
         apply(&mut follower, &entries[..1]).await;
-        let before = known(&follower);
+        let before = state_of(&follower);
         let mut meta = sent.meta.clone();
         meta.last_log_id = Some(log_id(1, 1000));
         let file = received(&sent.snapshot, &follower);
         follower.install_snapshot(&meta, SnapshotData::Local(file)).await.unwrap_err();
-        assert_eq!(known(&follower), before);
+        assert_eq!(state_of(&follower), before);
         assert!(follower.get_current_snapshot().await.unwrap().is_none());
 
-        let damaged = received(&sent.snapshot, &follower);
-        let length = damaged.size_bytes().unwrap();
-        damaged.file().set_len(length - 1).unwrap();
-        follower.install_snapshot(&sent.meta, SnapshotData::Local(damaged)).await.unwrap_err();
-        assert_eq!(known(&follower), before);
+        let corrupt = received(&sent.snapshot, &follower);
+        let length = corrupt.size_bytes().unwrap();
+        corrupt.file().set_len(length - 1).unwrap();
+        follower.install_snapshot(&sent.meta, SnapshotData::Local(corrupt)).await.unwrap_err();
+        assert_eq!(state_of(&follower), before);
         assert!(follower.get_current_snapshot().await.unwrap().is_none());
     });
 }
 
 #[test]
-fn a_state_that_changed_in_memory_does_not_replace_the_snapshot() {
+fn corrupt_memory_does_not_replace_the_snapshot() {
     block_on(async {
         let entries = raft_entries(&arbitrary_entries());
         let dir = tempfile::tempdir().unwrap();
@@ -112,7 +112,7 @@ fn a_state_that_changed_in_memory_does_not_replace_the_snapshot() {
 }
 
 /// A small, deterministic set of entries.
-fn arbitrary_entries() -> Vec<Entry> {
+fn arbitrary_entries() -> Vec<TestEntry> {
     use proptest::strategy::ValueTree;
     use proptest::test_runner::TestRunner;
     let tree = proptest::collection::vec(entries(4), 4).new_tree(&mut TestRunner::deterministic());

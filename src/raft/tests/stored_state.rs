@@ -8,19 +8,19 @@ use super::*;
 use crate::storage::{InstanceUpdate, StateUpdate};
 
 #[derive(Debug, Clone, Copy, PartialEq)]
-enum Then {
-    GoOn,
+enum AfterApply {
+    Continue,
     Store,
     StoreAndReopen,
     Snapshot,
 }
 
-fn then() -> impl Strategy<Value = Then> {
+fn action() -> impl Strategy<Value = AfterApply> {
     prop_oneof![
-        3 => Just(Then::GoOn),
-        3 => Just(Then::Store),
-        2 => Just(Then::StoreAndReopen),
-        1 => Just(Then::Snapshot),
+        3 => Just(AfterApply::Continue),
+        3 => Just(AfterApply::Store),
+        2 => Just(AfterApply::StoreAndReopen),
+        1 => Just(AfterApply::Snapshot),
     ]
 }
 
@@ -29,25 +29,25 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(48))]
 
     #[test]
-    fn what_is_stored_now_and_then_is_the_registry_at_every_start(
+    fn stored_state_matches_registry_after_reopen(
         entries in entries(16),
-        thens in proptest::collection::vec(then(), 16),
+        actions in proptest::collection::vec(action(), 16),
     ) {
         block_on(async {
             let dir = tempfile::tempdir().unwrap();
             let raft_entries = raft_entries(&entries);
             let mut machine = machine(dir.path());
-            for (at, (entry, then)) in raft_entries.iter().zip(thens).enumerate() {
+            for (at, (entry, action)) in raft_entries.iter().zip(actions).enumerate() {
                 apply(&mut machine, std::slice::from_ref(entry)).await;
-                match then {
-                    Then::GoOn => {}
-                    Then::Store => machine.store().unwrap(),
-                    Then::Snapshot => write_snapshot(&mut machine).await,
-                    Then::StoreAndReopen => {
-                        machine.store_durably().unwrap();
+                match action {
+                    AfterApply::Continue => {}
+                    AfterApply::Store => machine.flush().unwrap(),
+                    AfterApply::Snapshot => write_snapshot(&mut machine).await,
+                    AfterApply::StoreAndReopen => {
+                        machine.flush_durably().unwrap();
                         drop(machine);
                         machine = super::machine(dir.path());
-                        assert_eq!(known(&machine), expected(&raft_entries[..=at]).await);
+                        assert_eq!(state_of(&machine), expected(&raft_entries[..=at]).await);
                     }
                 }
             }
@@ -56,22 +56,22 @@ proptest! {
 
     /// Simulates a crash at any point. The log holds everything that was not stored.
     #[test]
-    fn a_machine_that_stopped_anywhere_is_whole_again_with_the_log(
+    fn log_replay_recovers_from_crash_at_any_point(
         entries in entries(16),
-        thens in proptest::collection::vec(then(), 16),
+        actions in proptest::collection::vec(action(), 16),
     ) {
         block_on(async {
             let dir = tempfile::tempdir().unwrap();
             let raft_entries = raft_entries(&entries);
             let (mut log, mut machine) = (log(dir.path()), machine(dir.path()));
             append(&mut log, &raft_entries).await;
-            for (index, (entry, then)) in (1..).zip(raft_entries.iter().zip(thens)) {
+            for (index, (entry, action)) in (1..).zip(raft_entries.iter().zip(actions)) {
                 apply(&mut machine, std::slice::from_ref(entry)).await;
-                match then {
-                    Then::GoOn => {}
-                    Then::Store => machine.store().unwrap(),
-                    Then::Snapshot => write_snapshot(&mut machine).await,
-                    Then::StoreAndReopen => {
+                match action {
+                    AfterApply::Continue => {}
+                    AfterApply::Store => machine.flush().unwrap(),
+                    AfterApply::Snapshot => write_snapshot(&mut machine).await,
+                    AfterApply::StoreAndReopen => {
                         drop(machine);
                         machine = super::machine(dir.path());
                         replay(&mut log, &mut machine, index).await;
@@ -81,7 +81,7 @@ proptest! {
             drop(machine);
             let mut machine = super::machine(dir.path());
             replay(&mut log, &mut machine, raft_entries.len()).await;
-            assert_eq!(known(&machine), expected(&raft_entries).await);
+            assert_eq!(state_of(&machine), expected(&raft_entries).await);
         });
     }
 }
@@ -89,16 +89,16 @@ proptest! {
 /// Entries that register, renew, override and deregister. Each one changes the state.
 fn some_entries() -> Vec<RaftEntry> {
     use rs_registry_core::command::Command;
-    use rs_registry_core::registry::arbitrary::{Act, START_MS, key_of, plain_instance};
+    use rs_registry_core::registry::arbitrary::{START_MS, TestOp, key_of, plain_instance};
     use rs_registry_core::registry::{Origin, Status};
     let (a, b) = (key_of("APP", "a"), key_of("APP", "b"));
-    let register = |key: &rs_registry_core::registry::Key| Command::Register {
+    let register = |key: &rs_registry_core::registry::InstanceKey| Command::Register {
         key: key.clone(),
         instance: plain_instance(key).into(),
         last_dirty_ms: None,
         origin: Origin::Client,
     };
-    let renew = |key: &rs_registry_core::registry::Key| Command::Renew {
+    let renew = |key: &rs_registry_core::registry::InstanceKey| Command::Renew {
         key: key.clone(),
         last_dirty_ms: None,
         overridden: None,
@@ -120,11 +120,11 @@ fn some_entries() -> Vec<RaftEntry> {
         renew(&b),
         Command::Cancel { key: b.clone(), origin: Origin::Client },
     ];
-    let entries: Vec<Entry> = (0..)
+    let entries: Vec<TestEntry> = (0..)
         .zip(commands)
-        .map(|(second, command)| Entry {
+        .map(|(second, command)| TestEntry {
             stamped_ms: START_MS + second * 1000,
-            acts: vec![Act::Command(command)],
+            ops: vec![TestOp::Command(command)],
         })
         .collect();
     raft_entries(&entries)
@@ -132,7 +132,7 @@ fn some_entries() -> Vec<RaftEntry> {
 
 /// Creates a data directory with a log of all entries, a snapshot of the first `in_snapshot` (if nonzero),
 /// and a stored state of the first `stored`.
-async fn written(entries: &[RaftEntry], in_snapshot: usize, stored: usize) -> tempfile::TempDir {
+async fn prepare_data_dir(entries: &[RaftEntry], in_snapshot: usize, stored: usize) -> tempfile::TempDir {
     let dir = tempfile::tempdir().unwrap();
     append(&mut log(dir.path()), entries).await;
     let snapshot_only = tempfile::tempdir().unwrap();
@@ -143,7 +143,7 @@ async fn written(entries: &[RaftEntry], in_snapshot: usize, stored: usize) -> te
     }
     let mut machine = machine(dir.path());
     apply(&mut machine, &entries[..stored]).await;
-    machine.store().unwrap();
+    machine.flush().unwrap();
     if in_snapshot > 0 {
         let (from, to) = (snapshot_only.path(), dir.path());
         std::fs::copy(from.join("snapshot/current"), to.join("snapshot/current")).unwrap();
@@ -152,70 +152,71 @@ async fn written(entries: &[RaftEntry], in_snapshot: usize, stored: usize) -> te
 }
 
 #[tokio::test]
-async fn the_newer_of_the_snapshot_and_the_stored_state_is_taken_up() {
+async fn loads_newer_of_snapshot_and_stored_state() {
     let entries = some_entries();
-    for (in_snapshot, stored, taken) in [(0, 4, 4), (2, 5, 5), (4, 4, 4), (5, 2, 5)] {
-        let dir = written(&entries, in_snapshot, stored).await;
+    for (in_snapshot, stored, loaded) in [(0, 4, 4), (2, 5, 5), (4, 4, 4), (5, 2, 5)] {
+        let dir = prepare_data_dir(&entries, in_snapshot, stored).await;
         let mut machine = machine(dir.path());
-        assert_eq!(known(&machine), expected(&entries[..taken]).await, "{in_snapshot}, {stored}");
+        assert_eq!(state_of(&machine), expected(&entries[..loaded]).await, "{in_snapshot}, {stored}");
         replay(&mut log(dir.path()), &mut machine, entries.len()).await;
-        assert_eq!(known(&machine), expected(&entries).await);
+        assert_eq!(state_of(&machine), expected(&entries).await);
         // A state loaded from the snapshot is stored in full.
-        machine.store().unwrap();
+        machine.flush().unwrap();
         drop(machine);
         if in_snapshot > 0 {
             std::fs::remove_file(dir.path().join("snapshot/current")).unwrap();
         }
-        assert_eq!(known(&super::machine(dir.path())), expected(&entries).await);
+        assert_eq!(state_of(&super::machine(dir.path())), expected(&entries).await);
     }
 }
 
 #[tokio::test]
-async fn a_stored_state_that_is_not_whole_is_passed_over() {
+async fn corrupt_stored_state_is_ignored() {
     let entries = some_entries();
     for in_snapshot in [0, 2] {
         let stale = stored_records(&entries[..1]).await;
-        let whole = stored_records(&entries[..4]).await;
-        let mut damages: Vec<StateUpdate> = Vec::new();
-        for (key, registration) in &whole.1.registrations {
-            damages.push(StateUpdate {
+        let intact = stored_records(&entries[..4]).await;
+        let mut corruptions: Vec<StateUpdate> = Vec::new();
+        for (key, registration) in &intact.1.registrations {
+            corruptions.push(StateUpdate {
                 instances: vec![InstanceUpdate::Removed(key.clone())],
-                ..update(&whole)
+                ..noop_update(&intact)
             });
             let mut other = (**registration).clone();
             other.lease.renewed_ms += 1;
             let lease = InstanceUpdate::Lease(key.clone(), Arc::new(other));
-            damages.push(StateUpdate { instances: vec![lease], ..update(&whole) });
+            corruptions.push(StateUpdate { instances: vec![lease], ..noop_update(&intact) });
         }
-        for (seq, entry) in &whole.1.delta {
-            damages.push(StateUpdate { delta_dropped: vec![*seq], ..update(&whole) });
-            damages.push(StateUpdate { delta_added: vec![(seq + 100, entry.clone())], ..update(&whole) });
+        for (seq, entry) in &intact.1.delta {
+            corruptions.push(StateUpdate { delta_dropped: vec![*seq], ..noop_update(&intact) });
+            corruptions
+                .push(StateUpdate { delta_added: vec![(seq + 100, entry.clone())], ..noop_update(&intact) });
         }
-        let (key, former) = stale.1.registrations[0].clone();
-        let document = InstanceUpdate::Document(key, former);
-        damages.push(StateUpdate { instances: vec![document], ..update(&whole) });
-        damages.push(StateUpdate { header: stale.0, ..StateUpdate::default() });
+        let (key, previous) = stale.1.registrations[0].clone();
+        let document = InstanceUpdate::Document(key, previous);
+        corruptions.push(StateUpdate { instances: vec![document], ..noop_update(&intact) });
+        corruptions.push(StateUpdate { header: stale.0, ..StateUpdate::default() });
 
-        for damage in damages {
-            let dir = written(&entries, in_snapshot, 4).await;
-            store(dir.path()).write(&damage).unwrap();
+        for corruption in corruptions {
+            let dir = prepare_data_dir(&entries, in_snapshot, 4).await;
+            store(dir.path()).write(&corruption).unwrap();
             let mut machine = machine(dir.path());
-            assert_eq!(known(&machine), expected(&entries[..in_snapshot]).await, "{damage:?}");
+            assert_eq!(state_of(&machine), expected(&entries[..in_snapshot]).await, "{corruption:?}");
             replay(&mut log(dir.path()), &mut machine, entries.len()).await;
-            assert_eq!(known(&machine), expected(&entries).await);
-            machine.store().unwrap();
+            assert_eq!(state_of(&machine), expected(&entries).await);
+            machine.flush().unwrap();
             drop(machine);
-            assert_eq!(known(&super::machine(dir.path())), expected(&entries).await);
+            assert_eq!(state_of(&super::machine(dir.path())), expected(&entries).await);
         }
     }
 }
 
 async fn stored_records(entries: &[RaftEntry]) -> crate::storage::StoredState {
-    let dir = written(entries, 0, entries.len()).await;
+    let dir = prepare_data_dir(entries, 0, entries.len()).await;
     store(dir.path()).load().unwrap().unwrap()
 }
 
 /// A no-op update.
-fn update(stored: &crate::storage::StoredState) -> StateUpdate {
+fn noop_update(stored: &crate::storage::StoredState) -> StateUpdate {
     StateUpdate { header: stored.0.clone(), ..StateUpdate::default() }
 }

@@ -6,9 +6,9 @@ use tempfile::TempDir;
 
 use super::*;
 
-struct InTempDirs;
+struct TempDirStoreBuilder;
 
-impl StoreBuilder<TypeConfig, LogStore, StateMachine, TempDir> for InTempDirs {
+impl StoreBuilder<TypeConfig, LogStore, StateMachine, TempDir> for TempDirStoreBuilder {
     async fn build(&self) -> Result<(TempDir, LogStore, StateMachine), StorageError<TypeConfig>> {
         let dir = tempfile::tempdir().unwrap();
         let (log, machine) = (log(dir.path()), machine(dir.path()));
@@ -17,6 +17,6 @@ impl StoreBuilder<TypeConfig, LogStore, StateMachine, TempDir> for InTempDirs {
 }
 
 #[tokio::test]
-async fn openrafts_suite_passes_on_the_stores_that_nodes_use() {
-    Suite::test_all(InTempDirs).await.unwrap();
+async fn storage_passes_openraft_suite() {
+    Suite::test_all(TempDirStoreBuilder).await.unwrap();
 }

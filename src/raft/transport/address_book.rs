@@ -10,16 +10,16 @@ use crate::raft::types::NodeId;
 
 /// Shared handle to the members' addresses.
 #[derive(Debug, Clone, Default)]
-pub struct AddressBook(Arc<RwLock<Known>>);
+pub struct AddressBook(Arc<RwLock<AddressBookInner>>);
 
 #[derive(Debug, Default)]
-struct Known {
+struct AddressBookInner {
     /// Addresses from the latest membership.
     members: BTreeMap<NodeId, String>,
     changes: BTreeMap<NodeId, AddressChange>,
 }
 
-impl Known {
+impl AddressBookInner {
     /// Drops overrides that no longer apply to the membership.
     fn drop_written(&mut self) {
         let Self { members, changes } = self;
@@ -44,28 +44,28 @@ impl AddressChange {
 impl AddressBook {
     /// Sets the overrides that are not in the membership yet.
     pub fn set_changes(&self, changes: BTreeMap<NodeId, AddressChange>) {
-        let mut known = self.write();
-        known.changes = changes;
-        if !known.members.is_empty() {
-            known.drop_written();
+        let mut inner = self.write();
+        inner.changes = changes;
+        if !inner.members.is_empty() {
+            inner.drop_written();
         }
     }
 
     /// Updates from the latest membership, and returns each member's effective address.
     pub fn set_members(&self, members: BTreeMap<NodeId, String>) -> BTreeMap<NodeId, String> {
-        let mut known = self.write();
-        known.members = members;
-        known.drop_written();
-        let members = known.members.iter();
+        let mut inner = self.write();
+        inner.members = members;
+        inner.drop_written();
+        let members = inner.members.iter();
         members
-            .map(|(id, addr)| (*id, known.changes.get(id).map_or(addr, |change| &change.to).clone()))
+            .map(|(id, addr)| (*id, inner.changes.get(id).map_or(addr, |change| &change.to).clone()))
             .collect()
     }
 
     /// The effective address of a node, if known.
     pub fn get(&self, id: NodeId) -> Option<String> {
-        let known = self.read();
-        known.changes.get(&id).map(|change| &change.to).or(known.members.get(&id)).cloned()
+        let inner = self.read();
+        inner.changes.get(&id).map(|change| &change.to).or(inner.members.get(&id)).cloned()
     }
 
     /// The overrides that have yet to be written to this membership.
@@ -73,9 +73,9 @@ impl AddressBook {
         &self,
         members: impl Iterator<Item = (NodeId, &'a str)>,
     ) -> BTreeMap<NodeId, String> {
-        let known = self.read();
+        let inner = self.read();
         let unwritten = members.filter_map(|(id, addr)| {
-            let change = known.changes.get(&id).filter(|change| change.applies_to(Some(addr)))?;
+            let change = inner.changes.get(&id).filter(|change| change.applies_to(Some(addr)))?;
             Some((id, change.to.clone()))
         });
         unwritten.collect()
@@ -86,11 +86,11 @@ impl AddressBook {
         self.read().changes.is_empty()
     }
 
-    fn read(&self) -> RwLockReadGuard<'_, Known> {
+    fn read(&self) -> RwLockReadGuard<'_, AddressBookInner> {
         self.0.read().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn write(&self) -> RwLockWriteGuard<'_, Known> {
+    fn write(&self) -> RwLockWriteGuard<'_, AddressBookInner> {
         self.0.write().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_address_counts_until_the_membership_has_it() {
+    fn override_applies_until_written_to_membership() {
         let addresses = AddressBook::default();
         assert_eq!(addresses.get(1), None);
         assert_eq!(addresses.set_members(members(["a:1", "b:1"])), members(["a:1", "b:1"]));

@@ -21,7 +21,7 @@ use super::connection::PeerConnection;
 use super::progress::ProgressWatch;
 use super::retention::LogRetention;
 use super::revocable::{RevokeOnDrop, revocable};
-use super::rpc_error::{RpcError, broken, malformed};
+use super::rpc_error::{RpcError, malformed, network_error};
 use super::superseded::without_superseded;
 use crate::raft::rpc;
 use crate::raft::rpc::peer;
@@ -39,31 +39,36 @@ pub enum StreamKind {
 
 /// Appends awaiting a response, oldest first. Responses arrive in request order.
 #[derive(Default)]
-struct Sent {
-    queue: Mutex<VecDeque<SentAppend>>,
+struct InflightAppends {
+    queue: Mutex<VecDeque<InflightAppend>>,
     /// Set when Raft produces an invalid request, after which nothing more is sent.
-    refused: OnceLock<String>,
+    invalid_request: OnceLock<String>,
 }
 
-struct SentAppend {
-    at: Instant,
+struct InflightAppend {
+    sent_at: Instant,
     /// The part of the message that no progress report has accounted for yet.
     unreported_bytes: u64,
     prev: Option<RaftLogId>,
     last: Option<RaftLogId>,
 }
 
-impl Sent {
+impl InflightAppends {
     /// Encodes a request and records it as in flight; `None` if it must not be sent.
     fn message(&self, request: &AppendEntriesRequest<TypeConfig>) -> Option<peer::AppendRequest> {
         if let Err(error) = rpc::check_consecutive(request) {
-            drop(self.refused.set(error.to_string()));
+            drop(self.invalid_request.set(error.to_string()));
             return None;
         }
         let message = rpc::append_to_message(request);
-        let (at, prev) = (Instant::now(), request.prev_log_id);
+        let (sent_at, prev) = (Instant::now(), request.prev_log_id);
         let last = request.entries.last().map_or(prev, |entry| Some(entry.log_id));
-        self.queue().push_back(SentAppend { at, unreported_bytes: message.encoded_len() as u64, prev, last });
+        self.queue().push_back(InflightAppend {
+            sent_at,
+            unreported_bytes: message.encoded_len() as u64,
+            prev,
+            last,
+        });
         Some(message)
     }
 
@@ -82,15 +87,15 @@ impl Sent {
     }
 
     fn oldest_is_older_than(&self, timeout: Duration) -> bool {
-        self.queue().front().is_some_and(|oldest| oldest.at.elapsed() > timeout)
+        self.queue().front().is_some_and(|oldest| oldest.sent_at.elapsed() > timeout)
     }
 
-    fn queue(&self) -> MutexGuard<'_, VecDeque<SentAppend>> {
+    fn queue(&self) -> MutexGuard<'_, VecDeque<InflightAppend>> {
         lock(&self.queue)
     }
 
-    fn refused(&self) -> Option<RpcError> {
-        self.refused.get().map(|reason| broken(reason))
+    fn invalid_request(&self) -> Option<RpcError> {
+        self.invalid_request.get().map(|reason| network_error(reason))
     }
 }
 
@@ -107,14 +112,14 @@ pub async fn append_stream<S>(
 where
     S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + 'static,
 {
-    let sent = Arc::new(Sent::default());
-    let noted = sent.clone();
-    let messages = without_superseded(requests).scan((), move |(), request| ready(noted.message(&request)));
+    let inflight = Arc::new(InflightAppends::default());
+    let tracker = inflight.clone();
+    let messages = without_superseded(requests).scan((), move |(), request| ready(tracker.message(&request)));
     let (messages, requests) = revocable(messages);
     let mut client = connection.client().await.map_err(|error| RpcError::from(Unreachable::new(&error)))?;
     let progress = matches!(kind, StreamKind::Replication(_)).then(|| ProgressWatch::start(client.clone()));
     let opening = tokio::time::timeout(timeout, client.append_stream(Request::new(messages)));
-    let answers = match opening.await {
+    let responses = match opening.await {
         Ok(Ok(opened)) => opened.into_inner(),
         Ok(Err(status)) => {
             connection.reset();
@@ -125,9 +130,9 @@ where
             return Err(NetworkError::from_string("request timed out").into());
         }
     };
-    let open = Some(Answers {
-        answers,
-        sent,
+    let open = Some(AppendResponses {
+        responses,
+        inflight,
         timeout,
         kind,
         progress,
@@ -139,20 +144,20 @@ where
         let mut open = open?;
         match open.next().await? {
             Ok(Ok(flushed)) => Some((Ok(Ok(flushed)), Some(open))),
-            ends => {
-                if ends.is_err() {
+            terminal => {
+                if terminal.is_err() {
                     open.connection.reset();
                 }
-                Some((ends, None))
+                Some((terminal, None))
             }
         }
     });
     Ok(results.boxed())
 }
 
-struct Answers {
-    answers: Streaming<peer::AppendResponse>,
-    sent: Arc<Sent>,
+struct AppendResponses {
+    responses: Streaming<peer::AppendResponse>,
+    inflight: Arc<InflightAppends>,
     timeout: Duration,
     kind: StreamKind,
     progress: Option<ProgressWatch>,
@@ -162,36 +167,38 @@ struct Answers {
     _requests: RevokeOnDrop<peer::AppendRequest>,
 }
 
-impl Answers {
+impl AppendResponses {
     async fn next(&mut self) -> Option<Result<StreamAppendResult<TypeConfig>, RpcError>> {
         loop {
             if self.blocks_forced_purge() {
-                return Some(Err(broken("the follower is too far behind for the log size limit")));
+                return Some(Err(network_error("the follower is too far behind for the log size limit")));
             }
-            let answer = match tokio::time::timeout(CHECK_INTERVAL, self.next_message()).await {
-                Ok(Ok(Some(answer))) => answer,
-                Ok(Ok(None)) if self.sent.queue().is_empty() => return self.sent.refused().map(Err),
-                Ok(Ok(None)) => return Some(Err(broken("the peer closed the append stream"))),
+            let message = match tokio::time::timeout(CHECK_INTERVAL, self.next_message()).await {
+                Ok(Ok(Some(message))) => message,
+                Ok(Ok(None)) if self.inflight.queue().is_empty() => {
+                    return self.inflight.invalid_request().map(Err);
+                }
+                Ok(Ok(None)) => return Some(Err(network_error("the peer closed the append stream"))),
                 Ok(Err(status)) => return Some(Err(Unreachable::new(&status).into())),
                 Err(_) if self.is_stalled() => {
-                    return Some(Err(broken("request timed out")));
+                    return Some(Err(network_error("request timed out")));
                 }
-                Err(_) if self.sent.queue().is_empty() && self.sent.refused().is_some() => {
-                    return self.sent.refused().map(Err);
+                Err(_) if self.inflight.queue().is_empty() && self.inflight.invalid_request().is_some() => {
+                    return self.inflight.invalid_request().map(Err);
                 }
                 Err(_) => continue,
             };
-            let Some(SentAppend { at, prev, last, .. }) = self.sent.queue().pop_front() else {
-                return Some(Err(broken("received a response with no append in flight")));
+            let Some(InflightAppend { sent_at, prev, last, .. }) = self.inflight.queue().pop_front() else {
+                return Some(Err(network_error("received a response with no append in flight")));
             };
             self.last_progress = Instant::now();
             if let StreamKind::Heartbeat(seconds) = &self.kind {
-                seconds.observe(at.elapsed());
+                seconds.observe(sent_at.elapsed());
             }
-            return Some(match rpc::appended_from_message(answer) {
+            return Some(match rpc::append_response_from_message(message) {
                 // A conflict is impossible when there is no previous entry.
                 Ok(AppendEntriesResponse::Conflict) if prev.is_none() => {
-                    Err(broken("the peer rejected an append at the start of the log"))
+                    Err(network_error("the peer rejected an append at the start of the log"))
                 }
                 Ok(response) => Ok(response.into_stream_result(prev, last)),
                 Err(error) => Err(malformed(error)),
@@ -202,14 +209,14 @@ impl Answers {
     /// Waits for the next response, and records progress reports in the meantime. Cancel safe.
     async fn next_message(&mut self) -> Result<Option<peer::AppendResponse>, tonic::Status> {
         let Some(progress) = &mut self.progress else {
-            return self.answers.message().await;
+            return self.responses.message().await;
         };
         loop {
             tokio::select! {
                 biased;
-                message = self.answers.message() => return message,
+                message = self.responses.message() => return message,
                 bytes = progress.next() => {
-                    if self.sent.record_received(bytes) {
+                    if self.inflight.record_received(bytes) {
                         self.last_progress = Instant::now();
                     }
                 }
@@ -218,12 +225,12 @@ impl Answers {
     }
 
     fn is_stalled(&self) -> bool {
-        self.sent.oldest_is_older_than(self.timeout) && self.last_progress.elapsed() > self.timeout
+        self.inflight.oldest_is_older_than(self.timeout) && self.last_progress.elapsed() > self.timeout
     }
 
     fn blocks_forced_purge(&self) -> bool {
         let StreamKind::Replication(retention) = &self.kind else { return false };
-        retention.forced_purge().is_some_and(|index| self.sent.awaits_entry(index))
+        retention.forced_purge().is_some_and(|index| self.inflight.awaits_entry(index))
     }
 }
 
@@ -245,8 +252,8 @@ mod tests {
     use tonic::transport::{Channel, Endpoint};
 
     use super::*;
-    use crate::raft::identity::Identity;
-    use crate::raft::transport::Connector;
+    use crate::raft::identity::ClusterIdentity;
+    use crate::raft::transport::PeerConnector;
     use crate::raft::types::{RaftEntry, log_id};
 
     /// A request with `entries` entries after index `prev`.
@@ -262,13 +269,13 @@ mod tests {
 
     /// A peer that accepts every call but never reads or responds.
     #[derive(Debug, Clone)]
-    struct Stalled;
+    struct StalledPeer;
 
-    struct Unread {
+    struct PendingBody {
         _request: http::Request<Body>,
     }
 
-    impl http_body::Body for Unread {
+    impl http_body::Body for PendingBody {
         type Data = bytes::Bytes;
         type Error = Infallible;
 
@@ -280,11 +287,11 @@ mod tests {
         }
     }
 
-    impl NamedService for Stalled {
+    impl NamedService for StalledPeer {
         const NAME: &'static str = "rs_registry.peer.v1.Peer";
     }
 
-    impl Service<http::Request<Body>> for Stalled {
+    impl Service<http::Request<Body>> for StalledPeer {
         type Response = http::Response<Body>;
         type Error = Infallible;
         type Future = Ready<Result<Self::Response, Infallible>>;
@@ -294,7 +301,7 @@ mod tests {
         }
 
         fn call(&mut self, request: http::Request<Body>) -> Self::Future {
-            let mut response = http::Response::new(Body::new(Unread { _request: request }));
+            let mut response = http::Response::new(Body::new(PendingBody { _request: request }));
             let grpc = http::HeaderValue::from_static("application/grpc");
             response.headers_mut().insert(http::header::CONTENT_TYPE, grpc);
             ready(Ok(response))
@@ -302,20 +309,20 @@ mod tests {
     }
 
     #[tonic::async_trait]
-    impl Connector for Stalled {
+    impl PeerConnector for StalledPeer {
         async fn connect(&self, endpoint: Endpoint) -> Result<Channel, tonic::transport::Error> {
             let connect = |_| async {
-                let (here, there) = tokio::io::duplex(1 << 16);
-                let incoming = stream::iter([Ok::<_, io::Error>(there)]).chain(stream::pending());
-                tokio::spawn(Server::builder().add_service(Stalled).serve_with_incoming(incoming));
-                Ok::<_, io::Error>(TokioIo::new(here))
+                let (client_io, server_io) = tokio::io::duplex(1 << 16);
+                let incoming = stream::iter([Ok::<_, io::Error>(server_io)]).chain(stream::pending());
+                tokio::spawn(Server::builder().add_service(StalledPeer).serve_with_incoming(incoming));
+                Ok::<_, io::Error>(TokioIo::new(client_io))
             };
             endpoint.connect_with_connector(tower::service_fn(connect)).await
         }
     }
 
     fn connection() -> PeerConnection {
-        PeerConnection::new(&Identity::named("test"), 2, "peer.test:1", Arc::new(Stalled)).unwrap()
+        PeerConnection::new(&ClusterIdentity::named("test"), 2, "peer.test:1", Arc::new(StalledPeer)).unwrap()
     }
 
     fn replication() -> StreamKind {
@@ -338,36 +345,36 @@ mod tests {
 
     #[test]
     fn reports_are_progress_only_until_the_oldest_append_has_arrived() {
-        let sent = Sent::default();
-        assert!(!sent.record_received(1000));
-        let bytes = sent.message(&request(1, 500, 1)).unwrap().encoded_len() as u64;
-        sent.message(&request(501, 500, 1)).unwrap();
-        assert!(sent.record_received(bytes - 1));
-        assert!(sent.record_received(1000));
-        assert!(!sent.record_received(1000), "the peer has the append and is not responding");
+        let inflight = InflightAppends::default();
+        assert!(!inflight.record_received(1000));
+        let bytes = inflight.message(&request(1, 500, 1)).unwrap().encoded_len() as u64;
+        inflight.message(&request(501, 500, 1)).unwrap();
+        assert!(inflight.record_received(bytes - 1));
+        assert!(inflight.record_received(1000));
+        assert!(!inflight.record_received(1000), "the peer has the append and is not responding");
     }
 
     /// Raft's next call reads from the same source, so the abandoned call must stop reading it.
     #[tokio::test(start_paused = true)]
-    async fn requests_are_gone_as_soon_as_no_answer_has_come_in_time() {
-        const PATIENCE: Duration = Duration::from_secs(2);
+    async fn request_stream_is_dropped_on_timeout() {
+        const TIMEOUT: Duration = Duration::from_secs(2);
         let (sender, mut requests) = mpsc::unbounded_channel();
         let requests = stream::poll_fn(move |context| requests.poll_recv(context));
-        let mut answers = append_stream(&connection(), requests, PATIENCE, replication()).await.unwrap();
+        let mut responses = append_stream(&connection(), requests, TIMEOUT, replication()).await.unwrap();
         sender.send(request(1, 1, 1)).unwrap();
-        assert!(answers.next().await.is_some_and(|answer| answer.is_err()));
+        assert!(responses.next().await.is_some_and(|result| result.is_err()));
         assert!(sender.is_closed());
-        assert!(answers.next().await.is_none());
+        assert!(responses.next().await.is_none());
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_request_with_a_gap_is_not_sent_but_an_error() {
+    async fn request_with_gap_fails_without_being_sent() {
         let mut gap = request(1, 2, 1);
         gap.entries.remove(0);
         let requests = stream::iter([gap]);
-        let mut answers =
+        let mut responses =
             append_stream(&connection(), requests, Duration::from_secs(2), replication()).await.unwrap();
-        let error = answers.next().await.unwrap().unwrap_err().to_string();
+        let error = responses.next().await.unwrap().unwrap_err().to_string();
         assert!(error.contains("entry 3 of term 1 does not follow entry 1 of term 1"), "{error}");
     }
 }

@@ -12,35 +12,35 @@ use tonic::service::interceptor::InterceptedService;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Status};
 
-use super::connector::{CONNECT_TIMEOUT, Connector};
-use crate::raft::identity::{CLUSTER_HEADER, CLUSTER_ID_HEADER, Identity, TO_HEADER};
+use super::connector::{CONNECT_TIMEOUT, PeerConnector};
+use crate::raft::identity::{CLUSTER_HEADER, CLUSTER_ID_HEADER, ClusterIdentity, RECIPIENT_HEADER};
 use crate::raft::rpc::MAX_MESSAGE_BYTES;
 use crate::raft::rpc::peer::peer_client::PeerClient;
 use crate::raft::types::NodeId;
 
 const STREAM_WINDOW_BYTES: u32 = 4 << 20;
 const CONNECTION_WINDOW_BYTES: u32 = 8 << 20;
-const KEEP_ALIVE: Duration = Duration::from_secs(5);
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(5);
 
-pub type Client = PeerClient<InterceptedService<Channel, Headers>>;
+pub type PeerRpcClient = PeerClient<InterceptedService<Channel, IdentityHeaders>>;
 
 /// Adds the headers that identify the target cluster and node.
 #[derive(Debug, Clone)]
-pub struct Headers {
+pub struct IdentityHeaders {
     name: MetadataValue<Ascii>,
-    identity: Identity,
+    identity: ClusterIdentity,
     to: MetadataValue<Ascii>,
 }
 
-impl Interceptor for Headers {
+impl Interceptor for IdentityHeaders {
     fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
         let headers = request.metadata_mut();
         headers.insert(CLUSTER_HEADER, self.name.clone());
-        let ids = self.identity.sent_ids().and_then(|ids| MetadataValue::try_from(ids).ok());
+        let ids = self.identity.id_header_value().and_then(|ids| MetadataValue::try_from(ids).ok());
         if let Some(ids) = ids {
             headers.insert(CLUSTER_ID_HEADER, ids);
         }
-        headers.insert(TO_HEADER, self.to.clone());
+        headers.insert(RECIPIENT_HEADER, self.to.clone());
         Ok(request)
     }
 }
@@ -56,8 +56,8 @@ pub struct ConnectError {
 #[derive(Debug, Clone)]
 pub struct PeerConnection {
     addr: Arc<str>,
-    headers: Headers,
-    connector: Arc<dyn Connector>,
+    headers: IdentityHeaders,
+    connector: Arc<dyn PeerConnector>,
     stream_window_bytes: u32,
     channel: Arc<Mutex<Option<Channel>>>,
 }
@@ -65,14 +65,14 @@ pub struct PeerConnection {
 impl PeerConnection {
     /// Fails if the cluster name is not a valid header value.
     pub fn new(
-        identity: &Identity,
+        identity: &ClusterIdentity,
         to: NodeId,
         addr: &str,
-        connector: Arc<dyn Connector>,
+        connector: Arc<dyn PeerConnector>,
     ) -> Result<Self, ConnectError> {
         let name = MetadataValue::try_from(identity.name())
             .map_err(|error| ConnectError { addr: addr.to_owned(), reason: error.to_string() })?;
-        let headers = Headers { name, identity: identity.clone(), to: MetadataValue::from(to) };
+        let headers = IdentityHeaders { name, identity: identity.clone(), to: MetadataValue::from(to) };
         let stream_window_bytes = STREAM_WINDOW_BYTES;
         Ok(Self { addr: addr.into(), headers, connector, stream_window_bytes, channel: Arc::default() })
     }
@@ -87,7 +87,7 @@ impl PeerConnection {
     }
 
     /// Returns a client, connecting first if necessary. On error, nothing has been sent.
-    pub async fn client(&self) -> Result<Client, ConnectError> {
+    pub async fn client(&self) -> Result<PeerRpcClient, ConnectError> {
         let open = self.lock().clone();
         let channel = match open {
             Some(channel) => channel,
@@ -108,7 +108,7 @@ impl PeerConnection {
     }
 
     /// Whether a connection attempt fails with "connection refused".
-    pub async fn is_refused(&self) -> bool {
+    pub async fn is_connection_refused(&self) -> bool {
         let Ok(endpoint) = self.endpoint() else { return false };
         let connected = self.connector.connect(endpoint).await;
         let mut cause: Option<&dyn Error> = connected.as_ref().err().map(|error| error as &dyn Error);
@@ -124,10 +124,10 @@ impl PeerConnection {
     }
 
     async fn connect(&self) -> Result<Channel, ConnectError> {
-        let failed =
+        let connect_error =
             |error: &dyn Error| ConnectError { addr: self.addr.to_string(), reason: root_cause(error) };
-        let endpoint = self.endpoint().map_err(|error| failed(&error))?;
-        self.connector.connect(endpoint).await.map_err(|error| failed(&error))
+        let endpoint = self.endpoint().map_err(|error| connect_error(&error))?;
+        self.connector.connect(endpoint).await.map_err(|error| connect_error(&error))
     }
 
     fn endpoint(&self) -> Result<Endpoint, tonic::transport::Error> {
@@ -135,8 +135,8 @@ impl PeerConnection {
         Ok(endpoint
             .connect_timeout(CONNECT_TIMEOUT)
             .tcp_nodelay(true)
-            .http2_keep_alive_interval(KEEP_ALIVE)
-            .keep_alive_timeout(KEEP_ALIVE)
+            .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
+            .keep_alive_timeout(KEEP_ALIVE_INTERVAL)
             .initial_stream_window_size(self.stream_window_bytes)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES))
     }

@@ -13,7 +13,7 @@ pub const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Opens a node's outgoing peer connections.
 #[tonic::async_trait]
-pub trait Connector: Debug + Send + Sync + 'static {
+pub trait PeerConnector: Debug + Send + Sync + 'static {
     /// Connects within the endpoint's connect timeout. On error, nothing has been sent.
     async fn connect(&self, endpoint: Endpoint) -> Result<Channel, Error>;
 }
@@ -36,7 +36,7 @@ pub struct TcpConnector(pub Resolver);
 
 #[cfg(test)]
 #[tonic::async_trait]
-impl Connector for TcpConnector {
+impl PeerConnector for TcpConnector {
     async fn connect(&self, endpoint: Endpoint) -> Result<Channel, Error> {
         endpoint.connect_with_connector(self.0.connector()).await
     }

@@ -15,15 +15,15 @@ use tokio::time::Instant;
 use tonic::{Request, Streaming};
 
 use super::connection::PeerConnection;
-use super::transit::CallClock;
+use super::transit::StreamClock;
 use crate::raft::rpc::peer;
 
 /// Exceeds the number of batches that a node ever has in flight.
-const MAX_UNSENT: usize = 64;
+const SEND_QUEUE_CAPACITY: usize = 64;
 
 /// A batch for the leader to propose.
 #[derive(Debug)]
-pub struct Forwarded {
+pub struct ForwardedBatch {
     pub commands: EncodedCommands,
     pub format: StorageFormat,
     /// Whether the leader may delay the commands briefly to batch them with others.
@@ -40,50 +40,50 @@ pub struct NotSent;
 #[derive(Debug, Clone)]
 pub struct ForwardStream {
     requests: mpsc::Sender<peer::ForwardRequest>,
-    unanswered: Arc<Unanswered>,
-    clock: CallClock,
+    pending: Arc<PendingForwards>,
+    clock: StreamClock,
 }
 
 #[derive(Debug)]
-struct Unanswered {
+struct PendingForwards {
     next_id: AtomicU64,
     /// `None` once the stream has closed.
-    waiting: Mutex<Option<Waiting>>,
+    senders: Mutex<Option<ResponseSenders>>,
 }
 
-type Waiting = HashMap<u64, oneshot::Sender<peer::ForwardResponse>>;
+type ResponseSenders = HashMap<u64, oneshot::Sender<peer::ForwardResponse>>;
 
 impl ForwardStream {
     /// Fails if the peer is unreachable or rejects the stream.
     pub async fn open(connection: &PeerConnection) -> Result<Self, NotSent> {
-        let (requests, mut sent) = mpsc::channel(MAX_UNSENT);
-        let outgoing = stream::poll_fn(move |context| sent.poll_recv(context));
+        let (requests, mut request_rx) = mpsc::channel(SEND_QUEUE_CAPACITY);
+        let outgoing = stream::poll_fn(move |context| request_rx.poll_recv(context));
         let mut client = connection.client().await.map_err(|_| NotSent)?;
         let Ok(opened) = client.forward_stream(Request::new(outgoing)).await else {
             connection.reset();
             return Err(NotSent);
         };
-        let waiting = Mutex::new(Some(HashMap::new()));
-        let unanswered = Arc::new(Unanswered { next_id: AtomicU64::new(0), waiting });
-        tokio::spawn(hand_out(opened.into_inner(), unanswered.clone()));
-        Ok(Self { requests, unanswered, clock: CallClock::start() })
+        let senders = Mutex::new(Some(HashMap::new()));
+        let pending = Arc::new(PendingForwards { next_id: AtomicU64::new(0), senders });
+        tokio::spawn(dispatch_responses(opened.into_inner(), pending.clone()));
+        Ok(Self { requests, pending, clock: StreamClock::start() })
     }
 
-    pub fn has_ended(&self) -> bool {
-        self.unanswered.waiting().is_none()
+    pub fn is_closed(&self) -> bool {
+        self.pending.senders().is_none()
     }
 
     /// Sends a batch whose clients were last known to be connected at `checked_at`. The receiver fails if the
     /// stream closes before the response arrives.
     pub fn send(
         &self,
-        forwarded: Forwarded,
-        looked_at: Instant,
+        batch: ForwardedBatch,
+        checked_at: Instant,
     ) -> Result<oneshot::Receiver<peer::ForwardResponse>, NotSent> {
-        let id = self.unanswered.next_id.fetch_add(1, Ordering::Relaxed);
-        let (answer, answered) = oneshot::channel();
-        self.unanswered.waiting().as_mut().ok_or(NotSent)?.insert(id, answer);
-        let Forwarded { commands, format, deferrable, span } = forwarded;
+        let id = self.pending.next_id.fetch_add(1, Ordering::Relaxed);
+        let (response_tx, response_rx) = oneshot::channel();
+        self.pending.senders().as_mut().ok_or(NotSent)?.insert(id, response_tx);
+        let ForwardedBatch { commands, format, deferrable, span } = batch;
         let request = peer::ForwardRequest {
             id,
             count: commands.count(),
@@ -91,33 +91,33 @@ impl ForwardStream {
             format: format.to_stored(),
             deferrable,
             trace_parent: span.map(|span| span.to_string()).unwrap_or_default(),
-            looked_at_ms: Some(self.clock.at(looked_at)),
+            looked_at_ms: Some(self.clock.millis_at(checked_at)),
         };
         if self.requests.try_send(request).is_err() {
-            self.unanswered.take(id);
+            self.pending.take(id);
             return Err(NotSent);
         }
-        Ok(answered)
+        Ok(response_rx)
     }
 }
 
-impl Unanswered {
-    fn waiting(&self) -> MutexGuard<'_, Option<Waiting>> {
-        lock(&self.waiting)
+impl PendingForwards {
+    fn senders(&self) -> MutexGuard<'_, Option<ResponseSenders>> {
+        lock(&self.senders)
     }
 
     fn take(&self, id: u64) -> Option<oneshot::Sender<peer::ForwardResponse>> {
-        self.waiting().as_mut()?.remove(&id)
+        self.senders().as_mut()?.remove(&id)
     }
 }
 
 /// Routes each response to its waiting task until the stream closes.
-async fn hand_out(mut answers: Streaming<peer::ForwardResponse>, unanswered: Arc<Unanswered>) {
-    while let Ok(Some(answer)) = answers.message().await {
-        if let Some(waiting) = unanswered.take(answer.id) {
+async fn dispatch_responses(mut responses: Streaming<peer::ForwardResponse>, pending: Arc<PendingForwards>) {
+    while let Ok(Some(response)) = responses.message().await {
+        if let Some(sender) = pending.take(response.id) {
             // The receiver may have been dropped.
-            drop(waiting.send(answer));
+            drop(sender.send(response));
         }
     }
-    unanswered.waiting().take();
+    pending.senders().take();
 }

@@ -26,14 +26,14 @@ mod transit;
 pub use address_book::{AddressBook, AddressChange};
 pub(super) use connection::{PeerConnection, root_cause};
 pub(super) use connector::CONNECT_TIMEOUT;
-pub use connector::Connector;
+pub use connector::PeerConnector;
 #[cfg(test)]
 pub(super) use connector::TcpConnector;
 pub(super) use download::download_snapshot;
-pub use forward_stream::Forwarded;
+pub use forward_stream::ForwardedBatch;
 pub(super) use forward_stream::{ForwardStream, NotSent};
 pub(super) use outgoing::{NetworkFactory, snapshot_chunks};
 pub use progress::{MeteredConnection, ReceivedBytes};
 pub use resolver::Resolver;
 pub(super) use retention::LogRetention;
-pub use transit::{Arrivals, CallClock};
+pub use transit::{LateBatchDetector, StreamClock};

@@ -25,15 +25,15 @@ use tonic::{Code, Request, Response, Status};
 
 use super::address_book::AddressBook;
 use super::append_stream::{StreamKind, append_stream};
-use super::connection::{Client, ConnectError, PeerConnection};
-use super::connector::Connector;
+use super::connection::{ConnectError, PeerConnection, PeerRpcClient};
+use super::connector::PeerConnector;
 use super::progress::ProgressWatch;
 use super::retention::LogRetention;
 use super::rpc_error::{RpcError, malformed};
-use crate::raft::identity::Identity;
+use crate::raft::identity::ClusterIdentity;
 use crate::raft::rpc;
 use crate::raft::rpc::peer;
-use crate::raft::snapshot::{RaftSnapshot, SnapshotData, verified};
+use crate::raft::snapshot::{RaftSnapshot, SnapshotData, verify_for_transfer};
 use crate::raft::types::{
     Node, NodeId, TypeConfig, log_id_to_message, stored_membership_to_message, vote_from_message,
     vote_to_message,
@@ -44,7 +44,7 @@ type AppendStream<'s> =
     BoxFuture<'s, Result<BoxStream<'s, Result<StreamAppendResult<TypeConfig>, RpcError>>, RpcError>>;
 
 /// Backoff for an unreachable peer. Short, so that a recovered peer rejoins quickly.
-const RETRY_AFTER: Duration = Duration::from_millis(100);
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// A peer responds only once the append is on its disk, which may be briefly slow. Resending sooner would add
 /// to its load.
 const APPEND_TIMEOUT: Duration = Duration::from_secs(2);
@@ -56,9 +56,9 @@ const SNAPSHOT_STALL_TIMEOUT: Duration = Duration::from_secs(600);
 /// Creates this node's network clients.
 #[derive(Debug, Clone)]
 pub struct NetworkFactory {
-    pub identity: Identity,
+    pub identity: ClusterIdentity,
     pub addresses: AddressBook,
-    pub connector: Arc<dyn Connector>,
+    pub connector: Arc<dyn PeerConnector>,
     pub metrics: Arc<Metrics>,
     pub retention: LogRetention,
 }
@@ -96,12 +96,12 @@ pub struct Network {
 /// Whether the last heartbeat reached the peer. Logs each change.
 struct Reachability {
     target: NodeId,
-    reached: AtomicBool,
+    is_reachable: AtomicBool,
 }
 
 impl Reachability {
-    fn note(&self, error: Option<&RpcError>) {
-        if self.reached.swap(error.is_none(), Ordering::Relaxed) == error.is_none() {
+    fn record(&self, error: Option<&RpcError>) {
+        if self.is_reachable.swap(error.is_none(), Ordering::Relaxed) == error.is_none() {
             return;
         }
         match error {
@@ -116,7 +116,7 @@ impl Network {
         let connection = factory.connection(target, &node.peer_addr);
         let round_trip_seconds = factory.metrics.round_trip_seconds(target);
         let reachability =
-            heartbeats.then(|| Arc::new(Reachability { target, reached: AtomicBool::new(true) }));
+            heartbeats.then(|| Arc::new(Reachability { target, is_reachable: AtomicBool::new(true) }));
         Self {
             factory: factory.clone(),
             target,
@@ -142,7 +142,7 @@ impl Network {
         &mut self,
         message: M,
         timeout: Duration,
-        call: impl FnOnce(Client, Request<M>) -> F,
+        call: impl FnOnce(PeerRpcClient, Request<M>) -> F,
     ) -> Result<A, RpcError>
     where
         F: Future<Output = Result<Response<A>, Status>>,
@@ -151,12 +151,12 @@ impl Network {
         let mut request = Request::new(message);
         // Give the peer a longer deadline, so that only this node decides when the call has timed out.
         request.set_timeout(timeout * 2);
-        let calling = async {
+        let attempt = async {
             let client =
                 connection.client().await.map_err(|error| RpcError::from(Unreachable::new(&error)))?;
             call(client, request).await.map_err(|status| RpcError::from(Unreachable::new(&status)))
         };
-        let Ok(result) = tokio::time::timeout(timeout, calling).await else {
+        let Ok(result) = tokio::time::timeout(timeout, attempt).await else {
             connection.reset();
             return Err(NetworkError::from_string("request timed out").into());
         };
@@ -209,9 +209,9 @@ impl RaftNetworkV2<TypeConfig> for Network {
     ) -> Result<AppendEntriesResponse<TypeConfig>, RpcError> {
         rpc::check_consecutive(&request).map_err(malformed)?;
         let message = rpc::append_to_message(&request);
-        let answer = self
+        let response = self
             .call(message, APPEND_TIMEOUT, |mut client, request| async move { client.append(request).await });
-        rpc::appended_from_message(answer.await?).map_err(malformed)
+        rpc::append_response_from_message(response.await?).map_err(malformed)
     }
 
     fn stream_append<'s, S>(&'s mut self, requests: S, _option: RPCOption) -> AppendStream<'s>
@@ -229,14 +229,14 @@ impl RaftNetworkV2<TypeConfig> for Network {
                 if opened.is_err() {
                     // Raft applies its own backoff only when its next request is read, which needs a
                     // connection.
-                    tokio::time::sleep(RETRY_AFTER).await;
+                    tokio::time::sleep(RETRY_DELAY).await;
                 }
                 return opened;
             };
             let opened =
                 append_stream(connection, requests, APPEND_TIMEOUT, StreamKind::Heartbeat(seconds)).await;
-            let results = opened.inspect_err(|error| reachability.note(Some(error)))?;
-            Ok(results.inspect(move |result| reachability.note(result.as_ref().err())).boxed())
+            let results = opened.inspect_err(|error| reachability.record(Some(error)))?;
+            Ok(results.inspect(move |result| reachability.record(result.as_ref().err())).boxed())
         })
     }
 
@@ -246,13 +246,13 @@ impl RaftNetworkV2<TypeConfig> for Network {
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
         let message = rpc::vote_request_to_message(&request);
-        let answer =
+        let response =
             self.call(
                 message,
                 option.soft_ttl(),
                 |mut client, request| async move { client.vote(request).await },
             );
-        rpc::voted_from_message(answer.await?).map_err(malformed)
+        rpc::vote_response_from_message(response.await?).map_err(malformed)
     }
 
     async fn pre_vote(
@@ -261,10 +261,10 @@ impl RaftNetworkV2<TypeConfig> for Network {
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
         let message = rpc::vote_request_to_message(&request);
-        let answer = self.call(message, option.soft_ttl(), |mut client, request| async move {
+        let response = self.call(message, option.soft_ttl(), |mut client, request| async move {
             client.pre_vote(request).await
         });
-        rpc::voted_from_message(answer.await?).map_err(malformed)
+        rpc::vote_response_from_message(response.await?).map_err(malformed)
     }
 
     async fn full_snapshot(
@@ -277,7 +277,7 @@ impl RaftNetworkV2<TypeConfig> for Network {
         let _pin = self.factory.retention.pin_after(snapshot.meta.last_log_id.map_or(0, |last| last.index));
         // Connect first, so that retries to an unreachable peer do not read the whole file each time.
         self.connection()?.client().await.map_err(|error| Unreachable::new(&error))?;
-        let file = verified(snapshot.snapshot, SnapshotFile::verify).await;
+        let file = verify_for_transfer(snapshot.snapshot, SnapshotFile::verify).await;
         let file = file.map_err(|error| Unreachable::new(&error))?;
         let head = peer::SnapshotHead {
             vote: Some(vote_to_message(&vote)),
@@ -286,13 +286,13 @@ impl RaftNetworkV2<TypeConfig> for Network {
             format: file.header().map_err(|error| NetworkError::new(&error))?.format,
         };
         let chunks = snapshot_chunks(head, &file).await.map_err(|error| NetworkError::new(&error))?;
-        let sending = self.send_snapshot(chunks, &file);
-        let answer = tokio::select! {
+        let transfer = self.send_snapshot(chunks, &file);
+        let response = tokio::select! {
             biased;
-            answer = sending => answer?,
+            response = transfer => response?,
             closed = cancel => return Err(closed.into()),
         };
-        let vote = vote_from_message(answer.vote).map_err(malformed)?;
+        let vote = vote_from_message(response.vote).map_err(malformed)?;
         Ok(SnapshotResponse::new(vote))
     }
 
@@ -302,14 +302,14 @@ impl RaftNetworkV2<TypeConfig> for Network {
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RpcError> {
         let message = rpc::transfer_to_message(&request);
-        let answer = self.call(message, option.soft_ttl(), |mut client, request| async move {
+        let response = self.call(message, option.soft_ttl(), |mut client, request| async move {
             client.transfer_leader(request).await
         });
-        rpc::transferred_from_message(answer.await?).map_err(malformed)
+        rpc::transfer_response_from_message(response.await?).map_err(malformed)
     }
 
     fn backoff(&self) -> Option<Backoff> {
-        Some(Backoff::new(std::iter::repeat(RETRY_AFTER)))
+        Some(Backoff::new(std::iter::repeat(RETRY_DELAY)))
     }
 }
 
@@ -323,8 +323,8 @@ pub async fn snapshot_chunks(
     let file = Arc::new(snapshot.file().try_clone()?);
     (&*file).rewind()?;
     let data = stream::unfold(file, |file| async move {
-        let reading = file.clone();
-        match blocking(move || read_chunk(&reading)).await.flatten() {
+        let reader = file.clone();
+        match blocking(move || read_chunk(&reader)).await.flatten() {
             Ok(chunk) if chunk.is_empty() => None,
             Ok(chunk) => Some((peer::SnapshotChunk { part: Some(Part::Data(chunk)) }, file)),
             Err(error) => {
@@ -355,10 +355,10 @@ mod tests {
 
     /// Refuses every connection.
     #[derive(Debug)]
-    struct Refused;
+    struct RefusingConnector;
 
     #[tonic::async_trait]
-    impl Connector for Refused {
+    impl PeerConnector for RefusingConnector {
         async fn connect(&self, endpoint: Endpoint) -> Result<Channel, tonic::transport::Error> {
             let refuse = |_| async { Err::<TokioIo<DuplexStream>, _>(io::Error::other("refused")) };
             endpoint.connect_with_connector(tower::service_fn(refuse)).await
@@ -366,23 +366,23 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_peer_that_is_gone_is_left_alone_between_two_tries() {
-        const TRIES: u32 = 20;
-        let (identity, connector) = (Identity::named("test"), Arc::new(Refused));
+    async fn backs_off_between_attempts_to_unreachable_peer() {
+        const ATTEMPTS: u32 = 20;
+        let (identity, connector) = (ClusterIdentity::named("test"), Arc::new(RefusingConnector));
         let (addresses, metrics) = (AddressBook::default(), Arc::default());
         let retention = LogRetention::default();
         let mut factory = NetworkFactory { identity, addresses, connector, metrics, retention };
         let node = Node { peer_addr: "peer.test:1".to_owned() };
         let option = RPCOption::new(Duration::from_millis(100));
-        let took = async |mut network: Network| {
+        let time_attempts = async |mut network: Network| {
             let start = Instant::now();
-            for _ in 0..TRIES {
+            for _ in 0..ATTEMPTS {
                 assert!(network.stream_append(stream::pending(), option.clone()).await.is_err());
             }
             start.elapsed()
         };
-        assert!(took(factory.new_client(2, &node).await).await >= RETRY_AFTER * TRIES);
+        assert!(time_attempts(factory.new_client(2, &node).await).await >= RETRY_DELAY * ATTEMPTS);
         let heartbeats = factory.new_heartbeat_client(2, &node).await;
-        assert_eq!(took(heartbeats).await, Duration::ZERO, "heartbeats must not back off");
+        assert_eq!(time_attempts(heartbeats).await, Duration::ZERO, "heartbeats must not back off");
     }
 }

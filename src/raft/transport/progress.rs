@@ -19,7 +19,7 @@ use futures_util::{FutureExt, StreamExt};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tonic::transport::server::Connected;
 
-use super::connection::Client;
+use super::connection::PeerRpcClient;
 use crate::raft::rpc::peer;
 
 /// Well below the append timeout and the keep-alive interval.
@@ -117,7 +117,7 @@ pub struct ProgressWatch(BoxStream<'static, u64>);
 
 impl ProgressWatch {
     /// Must precede the transfer, or the request queues behind its data. Does not wait for the peer.
-    pub fn start(mut client: Client) -> Self {
+    pub fn start(mut client: PeerRpcClient) -> Self {
         let call = async move { client.watch_progress(stream::empty()).await.ok() };
         let reports = stream::once(call).filter_map(ready).flat_map(tonic::Response::into_inner);
         let bytes = reports.scan((), |(), report| ready(report.ok().map(|report| report.bytes)));

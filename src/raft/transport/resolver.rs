@@ -18,25 +18,25 @@ use tokio::time::timeout;
 use tower::Service;
 
 /// How long a connection waits for a name that has no cached addresses.
-const PATIENCE: Duration = Duration::from_secs(5);
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 
-type LookUp = dyn Fn(&str) -> io::Result<Vec<SocketAddr>> + Send + Sync;
-type Pending = watch::Receiver<Option<Result<Vec<SocketAddr>, String>>>;
+type LookupFn = dyn Fn(&str) -> io::Result<Vec<SocketAddr>> + Send + Sync;
+type PendingLookup = watch::Receiver<Option<Result<Vec<SocketAddr>, String>>>;
 
 /// Runs at most one lookup per name at a time: a lookup cannot be canceled, and blocks a thread while DNS is
 /// unresponsive. Clones share the cache.
 #[derive(Clone)]
 pub struct Resolver {
-    look_up: Arc<LookUp>,
-    known: Arc<Mutex<HashMap<String, Known>>>,
+    lookup: Arc<LookupFn>,
+    cache: Arc<Mutex<HashMap<String, CacheEntry>>>,
 }
 
 #[derive(Default)]
-struct Known {
+struct CacheEntry {
     /// The result of the last successful lookup.
-    last: Vec<SocketAddr>,
+    cached: Vec<SocketAddr>,
     /// The lookup in flight.
-    pending: Option<Pending>,
+    pending: Option<PendingLookup>,
 }
 
 impl Resolver {
@@ -45,64 +45,64 @@ impl Resolver {
         Self::new(|name| (name, 0).to_socket_addrs().map(Iterator::collect))
     }
 
-    fn new(look_up: impl Fn(&str) -> io::Result<Vec<SocketAddr>> + Send + Sync + 'static) -> Self {
-        Self { look_up: Arc::new(look_up), known: Arc::default() }
+    fn new(lookup: impl Fn(&str) -> io::Result<Vec<SocketAddr>> + Send + Sync + 'static) -> Self {
+        Self { lookup: Arc::new(lookup), cache: Arc::default() }
     }
 
     /// Returns the cached addresses, or waits for a lookup if there are none. Always refreshes the cache for
     /// the next connection.
     async fn addresses(&self, name: &str) -> io::Result<Vec<SocketAddr>> {
-        let (pending, last) = self.begin(name);
+        let (pending, cached) = self.start_lookup(name);
         // DNS is slow or fails more often than addresses change. A stale address is harmless: any other node
         // rejects the request.
-        if !last.is_empty() {
-            return Ok(last);
+        if !cached.is_empty() {
+            return Ok(cached);
         }
-        match timeout(PATIENCE, looked_up(pending)).await {
-            Ok(found) => found,
+        match timeout(LOOKUP_TIMEOUT, await_lookup(pending)).await {
+            Ok(resolved) => resolved,
             Err(_) => Err(io::Error::other(format!("DNS lookup of {name} timed out"))),
         }
     }
 
     /// Joins or starts a lookup of `name`, and also returns its cached addresses.
-    fn begin(&self, name: &str) -> (Pending, Vec<SocketAddr>) {
-        let mut known = self.known();
-        let known = known.entry(name.to_owned()).or_default();
-        let pending = known.pending.get_or_insert_with(|| self.look_up(name)).clone();
-        (pending, known.last.clone())
+    fn start_lookup(&self, name: &str) -> (PendingLookup, Vec<SocketAddr>) {
+        let mut cache = self.cache();
+        let cache = cache.entry(name.to_owned()).or_default();
+        let pending = cache.pending.get_or_insert_with(|| self.lookup(name)).clone();
+        (pending, cache.cached.clone())
     }
 
-    fn look_up(&self, name: &str) -> Pending {
+    fn lookup(&self, name: &str) -> PendingLookup {
         let (result, pending) = watch::channel(None);
         let (resolver, name) = (self.clone(), name.to_owned());
         tokio::spawn(async move {
-            let (look_up, wanted) = (resolver.look_up.clone(), name.clone());
-            let found = blocking(move || look_up(&wanted)).await.flatten();
-            resolver.keep(name, &found);
-            result.send_replace(Some(found.map_err(|error| error.to_string())));
+            let (lookup, host) = (resolver.lookup.clone(), name.clone());
+            let resolved = blocking(move || lookup(&host)).await.flatten();
+            resolver.store_result(name, &resolved);
+            result.send_replace(Some(resolved.map_err(|error| error.to_string())));
         });
         pending
     }
 
-    fn keep(&self, name: String, found: &io::Result<Vec<SocketAddr>>) {
-        let mut known = self.known();
-        let last = match (found, known.remove(&name)) {
+    fn store_result(&self, name: String, resolved: &io::Result<Vec<SocketAddr>>) {
+        let mut cache = self.cache();
+        let cached = match (resolved, cache.remove(&name)) {
             (Ok(addresses), _) => addresses.clone(),
-            (Err(_), known) => known.map(|known| known.last).unwrap_or_default(),
+            (Err(_), cache) => cache.map(|cache| cache.cached).unwrap_or_default(),
         };
-        if !last.is_empty() {
-            known.insert(name, Known { last, pending: None });
+        if !cached.is_empty() {
+            cache.insert(name, CacheEntry { cached, pending: None });
         }
     }
 
-    fn known(&self) -> MutexGuard<'_, HashMap<String, Known>> {
-        lock(&self.known)
+    fn cache(&self) -> MutexGuard<'_, HashMap<String, CacheEntry>> {
+        lock(&self.cache)
     }
 }
 
-async fn looked_up(mut pending: Pending) -> io::Result<Vec<SocketAddr>> {
-    let found = pending.wait_for(Option::is_some).await.map_err(io::Error::other)?;
-    match &*found {
+async fn await_lookup(mut pending: PendingLookup) -> io::Result<Vec<SocketAddr>> {
+    let resolved = pending.wait_for(Option::is_some).await.map_err(io::Error::other)?;
+    match &*resolved {
         Some(Ok(addresses)) => Ok(addresses.clone()),
         Some(Err(reason)) => Err(io::Error::other(reason.clone())),
         None => Err(io::Error::other("DNS lookup returned no result")),
@@ -139,7 +139,7 @@ mod tests {
     use tokio::net::TcpListener;
 
     use super::*;
-    use crate::raft::identity::Identity;
+    use crate::raft::identity::ClusterIdentity;
     use crate::raft::rpc::peer::DescribeRequest;
     use crate::raft::transport::{PeerConnection, TcpConnector};
 
@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_lost_connection_is_made_anew_to_where_the_name_leads_by_then() {
+    async fn reconnect_uses_newly_resolved_address() {
         let before = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let port = before.local_addr().unwrap().port();
         let after = TcpListener::bind(("127.0.0.2", port)).await.unwrap();
@@ -157,7 +157,8 @@ mod tests {
         let resolver = Resolver::new(move |_| Ok(seen.lock().unwrap().clone()));
         let connector = Arc::new(TcpConnector(resolver));
         let connection =
-            PeerConnection::new(&Identity::named("test"), 1, &format!("peer:{port}"), connector).unwrap();
+            PeerConnection::new(&ClusterIdentity::named("test"), 1, &format!("peer:{port}"), connector)
+                .unwrap();
 
         let (client, accepted) = tokio::join!(connection.client(), before.accept());
         let mut client = client.unwrap();
@@ -176,41 +177,41 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn silent_name_servers_hold_one_thread_and_nobody_who_knows_an_address() {
-        let (answer, answers) = mpsc::channel::<io::Result<Vec<SocketAddr>>>();
-        let (asked, answers) = (Arc::new(AtomicUsize::new(0)), Mutex::new(answers));
-        let counted = asked.clone();
+    async fn slow_dns_uses_one_lookup_and_does_not_block_cached_names() {
+        let (result_tx, result_rx) = mpsc::channel::<io::Result<Vec<SocketAddr>>>();
+        let (lookups, result_rx) = (Arc::new(AtomicUsize::new(0)), Mutex::new(result_rx));
+        let counter = lookups.clone();
         let resolver = Resolver::new(move |_| {
-            counted.fetch_add(1, Ordering::SeqCst);
-            answers.lock().unwrap().recv().unwrap()
+            counter.fetch_add(1, Ordering::SeqCst);
+            result_rx.lock().unwrap().recv().unwrap()
         });
 
         let (one, other) = (resolver.addresses("peer"), resolver.addresses("peer"));
-        answer.send(Ok(addresses("10.0.0.1"))).unwrap();
+        result_tx.send(Ok(addresses("10.0.0.1"))).unwrap();
         let (one, other) = tokio::join!(one, other);
         assert_eq!((one.unwrap(), other.unwrap()), (addresses("10.0.0.1"), addresses("10.0.0.1")));
-        assert_eq!(asked.load(Ordering::SeqCst), 1);
+        assert_eq!(lookups.load(Ordering::SeqCst), 1);
 
         for _ in 0..2 {
-            let at_once = resolver.addresses("peer").now_or_never().expect("must not wait for DNS");
-            assert_eq!(at_once.unwrap(), addresses("10.0.0.1"));
+            let immediate = resolver.addresses("peer").now_or_never().expect("must not wait for DNS");
+            assert_eq!(immediate.unwrap(), addresses("10.0.0.1"));
         }
-        let (pending, _) = resolver.begin("peer");
-        answer.send(Ok(addresses("10.0.0.2"))).unwrap();
-        assert_eq!(looked_up(pending).await.unwrap(), addresses("10.0.0.2"));
-        assert_eq!(asked.load(Ordering::SeqCst), 2);
+        let (pending, _) = resolver.start_lookup("peer");
+        result_tx.send(Ok(addresses("10.0.0.2"))).unwrap();
+        assert_eq!(await_lookup(pending).await.unwrap(), addresses("10.0.0.2"));
+        assert_eq!(lookups.load(Ordering::SeqCst), 2);
 
-        let (pending, _) = resolver.begin("peer");
-        answer.send(Err(io::Error::other("no such name"))).unwrap();
-        assert_eq!(looked_up(pending).await.unwrap_err().to_string(), "no such name");
+        let (pending, _) = resolver.start_lookup("peer");
+        result_tx.send(Err(io::Error::other("no such name"))).unwrap();
+        assert_eq!(await_lookup(pending).await.unwrap_err().to_string(), "no such name");
         assert_eq!(resolver.addresses("peer").now_or_never().unwrap().unwrap(), addresses("10.0.0.2"));
-        answer.send(Ok(addresses("10.0.0.2"))).unwrap();
+        result_tx.send(Ok(addresses("10.0.0.2"))).unwrap();
     }
 
     #[tokio::test]
-    async fn a_name_that_never_had_an_address_is_an_error_and_is_not_kept() {
+    async fn failed_first_lookup_is_an_error_and_not_cached() {
         let resolver = Resolver::new(|_| Err(io::Error::other("no such name")));
         assert_eq!(resolver.addresses("peer").await.unwrap_err().to_string(), "no such name");
-        assert!(resolver.known().is_empty());
+        assert!(resolver.cache().is_empty());
     }
 }

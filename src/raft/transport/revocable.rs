@@ -12,23 +12,23 @@ use futures_util::stream::BoxStream;
 use futures_util::{Stream, StreamExt};
 
 /// Yields items until the stream ends or is revoked; the reader cannot distinguish the two.
-pub struct Revocable<T>(Arc<Mutex<Source<T>>>);
+pub struct Revocable<T>(Arc<Mutex<RevocableSource<T>>>);
 
 /// Revokes and drops the stream when dropped.
-pub struct RevokeOnDrop<T>(Arc<Mutex<Source<T>>>);
+pub struct RevokeOnDrop<T>(Arc<Mutex<RevocableSource<T>>>);
 
-struct Source<T> {
+struct RevocableSource<T> {
     stream: Option<BoxStream<'static, T>>,
     /// The waker of a pending reader, woken on revocation.
     reader: Option<Waker>,
 }
 
 pub fn revocable<T>(stream: impl Stream<Item = T> + Send + 'static) -> (Revocable<T>, RevokeOnDrop<T>) {
-    let source = Arc::new(Mutex::new(Source { stream: Some(stream.boxed()), reader: None }));
+    let source = Arc::new(Mutex::new(RevocableSource { stream: Some(stream.boxed()), reader: None }));
     (Revocable(source.clone()), RevokeOnDrop(source))
 }
 
-fn lock<T>(source: &Mutex<Source<T>>) -> MutexGuard<'_, Source<T>> {
+fn lock<T>(source: &Mutex<RevocableSource<T>>) -> MutexGuard<'_, RevocableSource<T>> {
     rs_registry_support::runtime::lock(source)
 }
 
@@ -74,9 +74,9 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_stream_that_is_taken_back_is_dropped_and_its_reader_is_woken() {
+    async fn revoking_drops_stream_and_wakes_reader() {
         let (held, dropped) = oneshot::channel::<()>();
-        let (mut read, kept) = revocable(stream::iter([1]).chain(stream::pending().map(move |item| {
+        let (mut read, guard) = revocable(stream::iter([1]).chain(stream::pending().map(move |item| {
             let _ = &held;
             item
         })));
@@ -84,15 +84,15 @@ mod tests {
 
         let reader = tokio::spawn(async move { (read.next().await, read.next().await) });
         tokio::task::yield_now().await;
-        drop(kept);
+        drop(guard);
         assert!(dropped.await.is_err(), "the source must be dropped while the reader is alive");
         assert_eq!(timeout(Duration::from_secs(60), reader).await.unwrap().unwrap(), (None, None));
     }
 
     #[tokio::test]
-    async fn a_stream_that_is_not_taken_back_ends_by_itself() {
-        let (read, kept) = revocable(stream::iter([1, 2]));
+    async fn unrevoked_stream_ends_normally() {
+        let (read, guard) = revocable(stream::iter([1, 2]));
         assert_eq!(read.collect::<Vec<_>>().await, [1, 2]);
-        drop(kept);
+        drop(guard);
     }
 }

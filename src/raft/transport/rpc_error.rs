@@ -11,6 +11,6 @@ pub fn malformed(error: DecodeError) -> RpcError {
     NetworkError::new(&error).into()
 }
 
-pub fn broken(reason: &str) -> RpcError {
+pub fn network_error(reason: &str) -> RpcError {
     NetworkError::from_string(reason).into()
 }

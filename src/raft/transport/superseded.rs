@@ -12,7 +12,7 @@ use tokio::time::{Instant, timeout_at};
 use crate::raft::types::{RaftEntry, TypeConfig};
 
 /// Maximum delay of an empty append. Under load, the next entries arrive sooner.
-const RENEWALS_WAIT: Duration = Duration::from_millis(20);
+const MAX_RENEWAL_COMMIT_DELAY: Duration = Duration::from_millis(20);
 
 /// Drops an empty append if another append follows it.
 pub fn without_superseded<S>(
@@ -21,44 +21,47 @@ pub fn without_superseded<S>(
 where
     S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + 'static,
 {
-    stream::unfold((Box::pin(requests.fuse()), Known::default()), |(mut requests, mut known)| async move {
-        let mut request = requests.next().await?;
-        let until = Instant::now() + RENEWALS_WAIT;
-        while request.entries.is_empty() {
-            let next = if known.lacks_only_renewals(&request) {
-                timeout_at(until, requests.next()).await.ok().flatten()
-            } else {
-                requests.next().now_or_never().flatten()
-            };
-            let Some(next) = next else { break };
-            request = next;
-        }
-        known.note(&request);
-        Some((request, (requests, known)))
-    })
+    stream::unfold(
+        (Box::pin(requests.fuse()), FollowerProgress::default()),
+        |(mut requests, mut progress)| async move {
+            let mut request = requests.next().await?;
+            let deadline = Instant::now() + MAX_RENEWAL_COMMIT_DELAY;
+            while request.entries.is_empty() {
+                let next = if progress.commits_only_renewals(&request) {
+                    timeout_at(deadline, requests.next()).await.ok().flatten()
+                } else {
+                    requests.next().now_or_never().flatten()
+                };
+                let Some(next) = next else { break };
+                request = next;
+            }
+            progress.record(&request);
+            Some((request, (requests, progress)))
+        },
+    )
 }
 
 /// What the follower has been sent on this stream.
 #[derive(Default)]
-struct Known {
+struct FollowerProgress {
     /// The highest commit index sent.
     committed: u64,
     /// Index of the last entry that may contain more than renewals. `None`, meaning any, before the first
     /// request.
-    last_other: Option<u64>,
+    last_non_renewal: Option<u64>,
 }
 
-impl Known {
+impl FollowerProgress {
     /// Whether the append advances the commit index, and only over renewals.
-    fn lacks_only_renewals(&self, request: &AppendEntriesRequest<TypeConfig>) -> bool {
-        commit(request) > self.committed && self.last_other.is_some_and(|last| last <= self.committed)
+    fn commits_only_renewals(&self, request: &AppendEntriesRequest<TypeConfig>) -> bool {
+        commit(request) > self.committed && self.last_non_renewal.is_some_and(|last| last <= self.committed)
     }
 
-    fn note(&mut self, request: &AppendEntriesRequest<TypeConfig>) {
-        let before = request.prev_log_id.map_or(0, |prev| prev.index);
-        let others = request.entries.iter().filter(|entry| !only_renews(entry));
-        let last = others.map(|entry| entry.log_id.index).last();
-        self.last_other = last.or(self.last_other).or(Some(before));
+    fn record(&mut self, request: &AppendEntriesRequest<TypeConfig>) {
+        let prev_index = request.prev_log_id.map_or(0, |prev| prev.index);
+        let non_renewals = request.entries.iter().filter(|entry| !only_renews(entry));
+        let last = non_renewals.map(|entry| entry.log_id.index).last();
+        self.last_non_renewal = last.or(self.last_non_renewal).or(Some(prev_index));
         self.committed = self.committed.max(commit(request));
     }
 }
@@ -68,7 +71,7 @@ fn commit(request: &AppendEntriesRequest<TypeConfig>) -> u64 {
 }
 
 fn only_renews(entry: &RaftEntry) -> bool {
-    matches!(&entry.payload, EntryPayload::Normal(batch) if batch.only_renews())
+    matches!(&entry.payload, EntryPayload::Normal(batch) if batch.is_renewals_only())
 }
 
 #[cfg(test)]
@@ -105,11 +108,11 @@ mod tests {
     fn renewal(prev: u64, commit: u64) -> Request {
         let (key, origin) = (key_of("A", "a"), Origin::Client);
         let renew = Command::Renew { key, last_dirty_ms: None, overridden: None, reported: None, origin };
-        let batch = EncodedCommands::one(&renew).stamped(1, StorageFormat::FIRST);
+        let batch = EncodedCommands::single(&renew).into_batch(1, StorageFormat::FIRST);
         request(prev, [EntryPayload::Normal(batch)], commit)
     }
 
-    fn none(prev: u64, commit: u64) -> Request {
+    fn empty_append(prev: u64, commit: u64) -> Request {
         request(prev, [], commit)
     }
 
@@ -124,10 +127,17 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_commit_is_sent_with_the_entries_that_follow_it_at_once() {
+    async fn commit_is_piggybacked_on_queued_entries() {
         let (sender, mut sent) = open();
         let start = Instant::now();
-        for request in [blank(1, 1), none(2, 2), none(2, 2), blank(2, 2), blank(3, 2), none(4, 4)] {
+        for request in [
+            blank(1, 1),
+            empty_append(2, 2),
+            empty_append(2, 2),
+            blank(2, 2),
+            blank(3, 2),
+            empty_append(4, 4),
+        ] {
             sender.send(request).unwrap();
         }
         let mut next = async || entries_and_commit(&sent.next().await.unwrap());
@@ -135,7 +145,7 @@ mod tests {
         assert_eq!(next().await, (1, 2), "empty appends are superseded");
         assert_eq!(next().await, (1, 2), "appends with entries are not superseded");
         assert_eq!(next().await, (0, 4), "the last append is not superseded");
-        sender.send(none(4, 5)).unwrap();
+        sender.send(empty_append(4, 5)).unwrap();
         drop(sender);
         assert_eq!(next().await, (0, 5));
         assert_eq!(start.elapsed(), Duration::ZERO);
@@ -143,7 +153,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn the_commit_of_renewals_alone_waits_for_the_next_entries() {
+    async fn renewal_only_commit_waits_for_next_entries() {
         let (sender, mut sent) = open();
         let mut next = async |request| {
             let start = Instant::now();
@@ -152,17 +162,17 @@ mod tests {
             (entries_and_commit(&sent), start.elapsed())
         };
         assert_eq!(next(renewal(1, 0)).await, ((1, 0), Duration::ZERO));
-        assert_eq!(next(none(2, 2)).await, ((0, 2), Duration::ZERO), "entry 1 may not be a renewal");
+        assert_eq!(next(empty_append(2, 2)).await, ((0, 2), Duration::ZERO), "entry 1 may not be a renewal");
         assert_eq!(next(renewal(2, 2)).await, ((1, 2), Duration::ZERO));
-        assert_eq!(next(none(3, 3)).await, ((0, 3), RENEWALS_WAIT));
-        assert_eq!(next(none(3, 3)).await, ((0, 3), Duration::ZERO), "the commit index is unchanged");
+        assert_eq!(next(empty_append(3, 3)).await, ((0, 3), MAX_RENEWAL_COMMIT_DELAY));
+        assert_eq!(next(empty_append(3, 3)).await, ((0, 3), Duration::ZERO), "the commit index is unchanged");
         assert_eq!(next(blank(3, 3)).await, ((1, 3), Duration::ZERO));
         assert_eq!(next(renewal(4, 3)).await, ((1, 3), Duration::ZERO));
-        assert_eq!(next(none(5, 5)).await, ((0, 5), Duration::ZERO), "entry 4 is not a renewal");
+        assert_eq!(next(empty_append(5, 5)).await, ((0, 5), Duration::ZERO), "entry 4 is not a renewal");
         sender.send(renewal(5, 5)).unwrap();
-        sender.send(none(6, 6)).unwrap();
+        sender.send(empty_append(6, 6)).unwrap();
         let later = async {
-            tokio::time::sleep(RENEWALS_WAIT / 2).await;
+            tokio::time::sleep(MAX_RENEWAL_COMMIT_DELAY / 2).await;
             sender.send(renewal(6, 6)).unwrap();
         };
         let ((first, second), ()) = tokio::join!(async { (sent.next().await, sent.next().await) }, later);

@@ -4,14 +4,14 @@ use std::io::Write;
 
 use proptest::prelude::*;
 use rs_registry_core::encoding::{
-    encode_cluster_ids, encode_known_trouble, encode_peer_progress, encode_self_preservation,
+    encode_cluster_ids, encode_legacy_alert, encode_peer_progress, encode_self_preservation,
 };
 use rs_registry_core::registry::Origin;
-use rs_registry_core::registry::arbitrary::{Entry, entries, key_of, plain_instance};
+use rs_registry_core::registry::arbitrary::{TestEntry, entries, key_of, plain_instance};
 
 use super::*;
 
-fn of(registry: &Registry) -> (BackupHead, StateHeader, Snapshot) {
+fn backup_parts(registry: &Registry) -> (BackupHead, StateHeader, RegistrySnapshot) {
     let head = BackupHead { cluster: "old".to_owned(), term: 7, ..BackupHead::default() };
     let header = StateHeader {
         now_ms: registry.now_ms(),
@@ -23,32 +23,32 @@ fn of(registry: &Registry) -> (BackupHead, StateHeader, Snapshot) {
         peer_progress: encode_peer_progress(registry.peer_progress()),
         format: registry.format().to_stored(),
         cluster_ids: encode_cluster_ids(registry.cluster_ids()),
-        kept_overrides: registry.kept_overrides().len() as u64,
-        turnovers: registry.turnovers().len() as u64,
+        kept_overrides: registry.operator_overrides().len() as u64,
+        turnovers: registry.churn_by_app().len() as u64,
         health_records: registry.stored_health().record_count() as u64,
-        known_troubles: registry.known_troubles().map(encode_known_trouble).collect(),
+        known_troubles: registry.legacy_alerts().map(encode_legacy_alert).collect(),
         ..StateHeader::default()
     };
     (head, header, registry.snapshot())
 }
 
-fn bytes_of(registry: &Registry) -> Vec<u8> {
-    let (head, header, snapshot) = of(registry);
+fn encode_backup(registry: &Registry) -> Vec<u8> {
+    let (head, header, snapshot) = backup_parts(registry);
     let mut bytes = Vec::new();
     write_backup(&mut bytes, &head, &header, &snapshot).unwrap();
     bytes
 }
 
-fn small() -> Vec<u8> {
+fn small_backup() -> Vec<u8> {
     let mut registry = Registry::default();
-    registry.advance(1_700_000_000_000, &mut Vec::new());
+    registry.advance_time(1_700_000_000_000, &mut Vec::new());
     for id in ["a", "b"] {
         let key = key_of("APP", id);
         let instance = plain_instance(&key).into();
         registry.register(key, instance, None, Origin::Client, &mut Vec::new());
     }
     registry.cancel(&key_of("APP", "b"), Origin::Client, &mut Vec::new());
-    bytes_of(&registry)
+    encode_backup(&registry)
 }
 
 fn read(bytes: &[u8]) -> Result<Backup, BackupError> {
@@ -61,54 +61,54 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(32))]
 
     #[test]
-    fn a_backup_comes_back_as_it_was_written(entries in entries(20)) {
+    fn backup_round_trips(entries in entries(20)) {
         let mut registry = Registry::default();
-        entries.iter().for_each(|entry: &Entry| drop(entry.apply(&mut registry)));
-        let bytes = bytes_of(&registry);
-        let Backup { head, header, snapshot, bytes: length, .. } = read(&bytes).unwrap();
-        prop_assert_eq!((head, header, snapshot), of(&registry));
+        entries.iter().for_each(|entry: &TestEntry| drop(entry.apply(&mut registry)));
+        let bytes = encode_backup(&registry);
+        let Backup { metadata: head, header, snapshot, bytes: length, .. } = read(&bytes).unwrap();
+        prop_assert_eq!((head, header, snapshot), backup_parts(&registry));
         prop_assert_eq!(length, bytes.len() as u64);
     }
 }
 
 /// Uses a small backup so that every byte can be tested.
 #[test]
-fn a_backup_with_any_byte_changed_is_refused() {
-    let whole = small();
-    read(&whole).unwrap();
-    for at in 0..whole.len() {
+fn rejects_backup_with_any_corrupt_byte() {
+    let intact = small_backup();
+    read(&intact).unwrap();
+    for offset in 0..intact.len() {
         for flipped in [0x01, 0x80] {
-            let mut damaged = whole.clone();
-            damaged[at] ^= flipped;
-            assert!(read(&damaged).is_err(), "byte {at} of {}", whole.len());
+            let mut corrupt = intact.clone();
+            corrupt[offset] ^= flipped;
+            assert!(read(&corrupt).is_err(), "byte {offset} of {}", intact.len());
         }
     }
 }
 
 #[test]
-fn a_backup_of_another_length_is_refused() {
-    let whole = small();
-    for length in 0..whole.len() {
-        assert!(read(&whole[..length]).is_err(), "{length} of {} bytes", whole.len());
+fn rejects_truncated_or_extended_backup() {
+    let intact = small_backup();
+    for length in 0..intact.len() {
+        assert!(read(&intact[..length]).is_err(), "{length} of {} bytes", intact.len());
     }
-    let longer = [&whole[..], &[0]].concat();
+    let longer = [&intact[..], &[0]].concat();
     assert!(matches!(read(&longer), Err(BackupError::Checksum { .. })));
 }
 
 #[test]
-fn each_kind_of_bad_file_has_its_own_error() {
-    assert!(matches!(read(b""), Err(BackupError::Foreign)));
-    assert!(matches!(read(b"#!/bin/sh\n"), Err(BackupError::Foreign)));
-    assert!(matches!(read(MAGIC), Err(BackupError::CutShort)));
-    let mut newer = small();
+fn invalid_files_have_distinct_errors() {
+    assert!(matches!(read(b""), Err(BackupError::NotABackup)));
+    assert!(matches!(read(b"#!/bin/sh\n"), Err(BackupError::NotABackup)));
+    assert!(matches!(read(MAGIC), Err(BackupError::Truncated)));
+    let mut newer = small_backup();
     newer[MAGIC.len() + 3] = 2;
     assert!(matches!(read(&newer), Err(BackupError::NewerFormat(2))));
 }
 
 /// The reported checksum must match the output of `sha256sum`.
 #[test]
-fn the_checksum_is_that_of_the_file() {
-    let whole = small();
-    let expected = hexadecimal(ring::digest::digest(&SHA256, &whole).as_ref());
-    assert_eq!(read(&whole).unwrap().sha256, expected);
+fn reported_checksum_covers_the_whole_file() {
+    let intact = small_backup();
+    let expected = to_hex(ring::digest::digest(&SHA256, &intact).as_ref());
+    assert_eq!(read(&intact).unwrap().sha256, expected);
 }

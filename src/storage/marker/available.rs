@@ -3,20 +3,24 @@
 use std::fs::{OpenOptions, TryLockError};
 use std::path::Path;
 
-use rs_registry_core::cluster::StorageFormats;
-use rs_registry_support::dir_lock::{DirError, LOCK_NAME, names_nothing, read_pid};
+use rs_registry_core::cluster::StorageFormatRange;
+use rs_registry_support::dir_lock::{DirError, LOCK_FILE_NAME, is_empty_path, read_pid};
 
-use super::{Marker, MarkerError, refuse_foreign};
+use super::{Marker, MarkerError, reject_unknown_files};
 
 /// A dry run of [`claim`](super::claim) that returns the same errors.
-pub fn check_available(dir: &Path, expected: &Marker, formats: StorageFormats) -> Result<(), MarkerError> {
+pub fn check_available(
+    dir: &Path,
+    expected: &Marker,
+    formats: StorageFormatRange,
+) -> Result<(), MarkerError> {
     if dir.exists() {
         match Marker::read(dir, formats)? {
-            Some(found) => drop(found.check(dir, expected)?),
-            None => refuse_foreign(dir, &[])?,
+            Some(existing) => drop(existing.check(dir, expected)?),
+            None => reject_unknown_files(dir, &[])?,
         }
         // A missing lock file means that the lock is free. The write test below catches permission problems.
-        let lock = OpenOptions::new().read(true).write(true).open(dir.join(LOCK_NAME));
+        let lock = OpenOptions::new().read(true).write(true).open(dir.join(LOCK_FILE_NAME));
         if let Ok(mut file) = lock
             && matches!(file.try_lock(), Err(TryLockError::WouldBlock))
         {
@@ -24,7 +28,7 @@ pub fn check_available(dir: &Path, expected: &Marker, formats: StorageFormats) -
         }
     }
     let parent =
-        dir.ancestors().find(|dir| names_nothing(dir) || dir.exists()).filter(|dir| !names_nothing(dir));
+        dir.ancestors().find(|dir| is_empty_path(dir) || dir.exists()).filter(|dir| !is_empty_path(dir));
     let parent = parent.unwrap_or(Path::new("."));
     // The temporary file is anonymous and disappears when closed.
     tempfile::tempfile_in(parent).map(drop).map_err(|cause| MarkerError::Io {

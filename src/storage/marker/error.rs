@@ -18,26 +18,26 @@ pub enum MarkerError {
         "data directory {} is not empty and has no {MARKER_NAME} file; use an empty data_dir",
         dir.display()
     )]
-    Foreign { dir: PathBuf },
+    NotEmpty { dir: PathBuf },
     #[error("{} is not a data directory: it has no {MARKER_NAME} file", dir.display())]
-    Unmarked { dir: PathBuf },
+    MissingMarker { dir: PathBuf },
     #[error("{} is corrupt: {problem}; restore it, or restart with an empty data_dir", path.display())]
-    Damaged { path: PathBuf, problem: String },
+    Corrupt { path: PathBuf, problem: String },
     #[error(
         "data directory {} belongs to node {found}, not node {expected}; set node_id to {found} or use another data_dir",
         dir.display()
     )]
-    OtherNode { dir: PathBuf, found: u64, expected: u64 },
+    NodeMismatch { dir: PathBuf, found: u64, expected: u64 },
     #[error(
         "data directory {} already belongs to node {node_id} of cluster {cluster_id:?}; use an empty data_dir",
         dir.display()
     )]
-    Taken { dir: PathBuf, node_id: u64, cluster_id: String },
+    AlreadyInitialized { dir: PathBuf, node_id: u64, cluster_id: String },
     #[error(
         "data directory {} belongs to cluster {found:?}, not {expected:?}; set cluster_name to {found:?} or use another data_dir",
         dir.display()
     )]
-    OtherCluster { dir: PathBuf, found: String, expected: String },
+    ClusterMismatch { dir: PathBuf, found: String, expected: String },
     #[error("data directory {}: {cause}", dir.display())]
     Format { dir: PathBuf, cause: FormatError },
 }

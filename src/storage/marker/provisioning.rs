@@ -7,14 +7,14 @@ use std::fs::{self, File};
 use std::io;
 use std::path::Path;
 
-use rs_registry_core::cluster::StorageFormats;
+use rs_registry_core::cluster::StorageFormatRange;
 use rs_registry_support::dir_lock::{DirLock, create_dir, sync_dir};
 
-use super::{Marker, MarkerError, refuse_foreign};
+use super::{Marker, MarkerError, reject_unknown_files};
 
-const FILLING_NAME: &str = "FILLING";
+const IN_PROGRESS_FILE: &str = "FILLING";
 /// The subdirectories that provisioning populates.
-const FILLED: [&str; 2] = ["log", "snapshot"];
+const PROVISIONED_DIRS: [&str; 2] = ["log", "snapshot"];
 
 /// A locked directory that is being populated and does not belong to a node yet.
 pub struct Provisioning<'a> {
@@ -26,10 +26,10 @@ pub struct Provisioning<'a> {
 /// rejected directory is left unmodified.
 pub fn provision(dir: &Path) -> Result<Provisioning<'_>, MarkerError> {
     create_dir(dir)?;
-    refuse_used(dir)?;
+    ensure_unused(dir)?;
     let lock = DirLock::acquire(dir)?;
     // Check again: another process may have populated the directory before we took the lock.
-    refuse_used(dir)?;
+    ensure_unused(dir)?;
     let provisioning = Provisioning { dir, _lock: lock };
     provisioning.begin().map_err(|cause| MarkerError::Io {
         action: "cannot write to",
@@ -42,9 +42,9 @@ pub fn provision(dir: &Path) -> Result<Provisioning<'_>, MarkerError> {
 impl Provisioning<'_> {
     /// Removes the files of an earlier attempt. Writes `FILLING` first in case this one is interrupted too.
     fn begin(&self) -> io::Result<()> {
-        File::create(self.dir.join(FILLING_NAME))?.sync_all()?;
+        File::create(self.dir.join(IN_PROGRESS_FILE))?.sync_all()?;
         sync_dir(self.dir)?;
-        for name in FILLED {
+        for name in PROVISIONED_DIRS {
             match fs::remove_dir_all(self.dir.join(name)) {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
                 _ => {}
@@ -58,19 +58,20 @@ impl Provisioning<'_> {
         let failed = |cause| MarkerError::Io { action: "cannot finalize", path: self.dir.into(), cause };
         sync_dir(self.dir).map_err(failed)?;
         marker.write(self.dir)?;
-        fs::remove_file(self.dir.join(FILLING_NAME)).and_then(|()| sync_dir(self.dir)).map_err(failed)
+        fs::remove_file(self.dir.join(IN_PROGRESS_FILE)).and_then(|()| sync_dir(self.dir)).map_err(failed)
     }
 }
 
-fn refuse_used(dir: &Path) -> Result<(), MarkerError> {
-    if let Some(Marker { node_id, cluster_id, .. }) = Marker::read(dir, StorageFormats::THIS)? {
-        return Err(MarkerError::Taken { dir: dir.to_owned(), node_id, cluster_id });
+fn ensure_unused(dir: &Path) -> Result<(), MarkerError> {
+    if let Some(Marker { node_id, cluster_id, .. }) = Marker::read(dir, StorageFormatRange::SUPPORTED)? {
+        return Err(MarkerError::AlreadyInitialized { dir: dir.to_owned(), node_id, cluster_id });
     }
     let unreadable =
         |cause| MarkerError::Io { action: "cannot read data directory", path: dir.to_owned(), cause };
-    let is_interrupted = dir.join(FILLING_NAME).try_exists().map_err(unreadable)?;
-    let ours: &[&str] = if is_interrupted { &[FILLING_NAME, FILLED[0], FILLED[1]] } else { &[] };
-    refuse_foreign(dir, ours)
+    let is_interrupted = dir.join(IN_PROGRESS_FILE).try_exists().map_err(unreadable)?;
+    let allowed: &[&str] =
+        if is_interrupted { &[IN_PROGRESS_FILE, PROVISIONED_DIRS[0], PROVISIONED_DIRS[1]] } else { &[] };
+    reject_unknown_files(dir, allowed)
 }
 
 #[cfg(test)]
@@ -85,48 +86,48 @@ mod tests {
     }
 
     #[test]
-    fn a_filled_directory_is_the_nodes_and_is_not_filled_again() {
+    fn provisioned_dir_can_be_claimed_but_not_reprovisioned() {
         let dir = dir();
-        let ours = Marker::new("new", 3);
+        let marker = Marker::new("new", 3);
         let provisioning = provision(dir.path()).expect("empty");
         fs::create_dir(dir.path().join("log")).expect("create dir");
         assert!(matches!(provision(dir.path()), Err(MarkerError::Dir(DirError::InUse { .. }))));
-        provisioning.finish(&ours).expect("marked");
-        assert!(!dir.path().join(FILLING_NAME).exists());
-        claim(dir.path(), &ours, StorageFormats::THIS).expect("ours");
+        provisioning.finish(&marker).expect("marked");
+        assert!(!dir.path().join(IN_PROGRESS_FILE).exists());
+        claim(dir.path(), &marker, StorageFormatRange::SUPPORTED).expect("ours");
         let error = provision(dir.path()).err().expect("taken");
-        assert!(matches!(error, MarkerError::Taken { node_id: 3, .. }), "{error}");
+        assert!(matches!(error, MarkerError::AlreadyInitialized { node_id: 3, .. }), "{error}");
         assert!(dir.path().join("log").exists());
     }
 
     /// Wherever an attempt is interrupted, no node accepts its leftovers and the next attempt starts clean.
     #[test]
-    fn what_was_interrupted_is_no_nodes_and_is_begun_anew() {
-        for left in [&[][..], &["log"], &["log", "snapshot"]] {
+    fn interrupted_attempt_is_unclaimable_and_restarts_clean() {
+        for leftover in [&[][..], &["log"], &["log", "snapshot"]] {
             let dir = dir();
             drop(provision(dir.path()).expect("empty"));
-            for name in left {
+            for name in leftover {
                 fs::create_dir(dir.path().join(name)).expect("create dir");
                 fs::write(dir.path().join(name).join("half"), name).expect("write file");
             }
-            let ours = Marker::new("new", 3);
-            let error = claim(dir.path(), &ours, StorageFormats::THIS).expect_err("unfinished");
-            assert!(matches!(error, MarkerError::Foreign { .. }), "{error}");
+            let marker = Marker::new("new", 3);
+            let error = claim(dir.path(), &marker, StorageFormatRange::SUPPORTED).expect_err("unfinished");
+            assert!(matches!(error, MarkerError::NotEmpty { .. }), "{error}");
             let provisioning = provision(dir.path()).expect("restart provisioning");
-            assert!(left.iter().all(|name| !dir.path().join(name).exists()), "{left:?}");
-            provisioning.finish(&ours).expect("marked");
-            claim(dir.path(), &ours, StorageFormats::THIS).expect("ours");
+            assert!(leftover.iter().all(|name| !dir.path().join(name).exists()), "{leftover:?}");
+            provisioning.finish(&marker).expect("marked");
+            claim(dir.path(), &marker, StorageFormatRange::SUPPORTED).expect("ours");
         }
     }
 
     #[test]
-    fn what_is_not_ours_is_left_as_it_is() {
-        for left in ["log", FILLING_NAME] {
+    fn foreign_files_are_left_unmodified() {
+        for leftover in ["log", IN_PROGRESS_FILE] {
             let dir = dir();
-            fs::create_dir(dir.path().join(left)).expect("create dir");
+            fs::create_dir(dir.path().join(leftover)).expect("create dir");
             fs::write(dir.path().join("thesis.tex"), "").expect("write file");
             let error = provision(dir.path()).err().expect("foreign");
-            assert!(matches!(error, MarkerError::Foreign { .. }), "{error}");
+            assert!(matches!(error, MarkerError::NotEmpty { .. }), "{error}");
             assert_eq!(fs::read_dir(dir.path()).expect("read dir").count(), 2);
         }
     }

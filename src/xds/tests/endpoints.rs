@@ -7,7 +7,7 @@ use super::message::lb_endpoint::HealthStatus;
 use super::message::{ClusterLoadAssignment, LbEndpoint, LocalityLbEndpoints};
 use super::*;
 
-fn assignment(view: &View, client: &Client, name: &str) -> ClusterLoadAssignment {
+fn assignment(view: &View, client: &XdsClient, name: &str) -> ClusterLoadAssignment {
     let encoded = resource(view, client, &ResourceType::Endpoints, name).expect("every name has endpoints");
     ClusterLoadAssignment::decode(encoded.as_slice()).unwrap()
 }
@@ -23,52 +23,68 @@ fn zone(locality: &LocalityLbEndpoints) -> &str {
 }
 
 /// Formats each endpoint as `address port zone priority`.
-fn found(samples: &[Sample], client: &Client) -> Vec<String> {
+fn endpoint_lines(samples: &[XdsTestInstance], client: &XdsClient) -> Vec<String> {
     let localities = assignment(&view(samples), client, "a").endpoints;
-    let of = |locality: &LocalityLbEndpoints| {
-        let of_locality = format!("{} {}", zone(locality), locality.priority);
-        let lines = locality.lb_endpoints.iter().map(|it| format!("{} {of_locality}", address(it)));
+    let format_locality = |locality: &LocalityLbEndpoints| {
+        let suffix = format!("{} {}", zone(locality), locality.priority);
+        let lines = locality.lb_endpoints.iter().map(|it| format!("{} {suffix}", address(it)));
         lines.collect::<Vec<_>>()
     };
-    localities.iter().flat_map(of).collect()
+    localities.iter().flat_map(format_locality).collect()
 }
 
 #[test]
-fn the_own_zone_comes_first_as_long_as_it_has_instances() {
-    let near = Sample::new("1", "10.0.0.1").with("zone", "a");
-    let far =
-        [Sample::new("2", "10.0.0.2").with("zone", "b"), Sample::new("3", "10.0.0.3").with("zone", "c")];
-    let all = [&[near.clone()][..], &far].concat();
-    assert_eq!(found(&all, &client("A", true)), ["10.0.0.1 80 a 0", "10.0.0.2 80 b 1", "10.0.0.3 80 c 1"]);
-    assert_eq!(found(&all, &client("", true)), ["10.0.0.1 80 a 0", "10.0.0.2 80 b 0", "10.0.0.3 80 c 0"]);
-    let drained = [&[near.status(Status::OutOfService)][..], &far].concat();
-    assert_eq!(found(&drained, &client("a", true)), ["10.0.0.2 80 b 0", "10.0.0.3 80 c 0"]);
+fn local_zone_has_priority_while_it_has_instances() {
+    let local = XdsTestInstance::new("1", "10.0.0.1").with("zone", "a");
+    let remote = [
+        XdsTestInstance::new("2", "10.0.0.2").with("zone", "b"),
+        XdsTestInstance::new("3", "10.0.0.3").with("zone", "c"),
+    ];
+    let all = [&[local.clone()][..], &remote].concat();
+    assert_eq!(
+        endpoint_lines(&all, &client("A", true)),
+        ["10.0.0.1 80 a 0", "10.0.0.2 80 b 1", "10.0.0.3 80 c 1"]
+    );
+    assert_eq!(
+        endpoint_lines(&all, &client("", true)),
+        ["10.0.0.1 80 a 0", "10.0.0.2 80 b 0", "10.0.0.3 80 c 0"]
+    );
+    let drained = [&[local.status(Status::OutOfService)][..], &remote].concat();
+    assert_eq!(endpoint_lines(&drained, &client("a", true)), ["10.0.0.2 80 b 0", "10.0.0.3 80 c 0"]);
 }
 
 #[test]
-fn of_two_instances_with_one_address_the_newer_one_is_kept() {
-    let old = Sample { registered_ms: 1, ..Sample::new("2", "10.0.0.1") }.with("zone", "old");
-    let new = Sample { registered_ms: 2, ..Sample::new("1", "10.0.0.1") }.with("zone", "new");
-    assert_eq!(found(&[old.clone(), new.clone()], &client("", true)), ["10.0.0.1 80 new 0"]);
-    assert_eq!(found(&[old, new.status(Status::Starting)], &client("", true)), ["10.0.0.1 80 old 0"]);
+fn newer_instance_wins_on_duplicate_address() {
+    let old =
+        XdsTestInstance { registered_ms: 1, ..XdsTestInstance::new("2", "10.0.0.1") }.with("zone", "old");
+    let new =
+        XdsTestInstance { registered_ms: 2, ..XdsTestInstance::new("1", "10.0.0.1") }.with("zone", "new");
+    assert_eq!(endpoint_lines(&[old.clone(), new.clone()], &client("", true)), ["10.0.0.1 80 new 0"]);
+    assert_eq!(
+        endpoint_lines(&[old, new.status(Status::Starting)], &client("", true)),
+        ["10.0.0.1 80 old 0"]
+    );
 }
 
 #[test]
-fn grpc_programs_call_the_port_for_grpc() {
+fn grpc_clients_get_the_grpc_port() {
     for name in ["gRPC_port", "gRPC.port"] {
-        let sample = [Sample::new("1", "10.0.0.1").with(name, " 9090 ")];
-        assert_eq!(found(&sample, &client("", true)), ["10.0.0.1 9090  0"]);
-        assert_eq!(found(&sample, &client("", false)), ["10.0.0.1 80  0"]);
+        let sample = [XdsTestInstance::new("1", "10.0.0.1").with(name, " 9090 ")];
+        assert_eq!(endpoint_lines(&sample, &client("", true)), ["10.0.0.1 9090  0"]);
+        assert_eq!(endpoint_lines(&sample, &client("", false)), ["10.0.0.1 80  0"]);
     }
 }
 
 #[test]
-fn an_envoy_calls_the_port_for_grpc_under_a_name_of_its_own() {
-    let samples = [Sample::new("1", "10.0.0.1").with("gRPC_port", "9090"), Sample::new("2", "10.0.0.2")];
+fn envoy_gets_the_grpc_port_as_a_separate_cluster() {
+    let samples = [
+        XdsTestInstance::new("1", "10.0.0.1").with("gRPC_port", "9090"),
+        XdsTestInstance::new("2", "10.0.0.2"),
+    ];
     let view = view(&samples);
     let addresses = |name| {
-        let found = assignment(&view, &client("", false), name).endpoints;
-        found.iter().flat_map(|it| &it.lb_endpoints).map(address).collect::<Vec<_>>()
+        let localities = assignment(&view, &client("", false), name).endpoints;
+        localities.iter().flat_map(|it| &it.lb_endpoints).map(address).collect::<Vec<_>>()
     };
     assert_eq!(addresses("A:grpc"), ["10.0.0.1 9090"]);
     assert_eq!(addresses("A"), ["10.0.0.1 80", "10.0.0.2 80"]);
@@ -76,32 +92,36 @@ fn an_envoy_calls_the_port_for_grpc_under_a_name_of_its_own() {
 }
 
 #[test]
-fn an_instance_with_the_weight_0_is_not_there() {
-    let samples = [Sample::new("1", "10.0.0.1").with("weight", "0"), Sample::new("2", "10.0.0.2")];
+fn zero_weight_instance_is_omitted() {
+    let samples =
+        [XdsTestInstance::new("1", "10.0.0.1").with("weight", "0"), XdsTestInstance::new("2", "10.0.0.2")];
     for is_grpc in [true, false] {
-        assert_eq!(found(&samples, &client("", is_grpc)), ["10.0.0.2 80  0"]);
+        assert_eq!(endpoint_lines(&samples, &client("", is_grpc)), ["10.0.0.2 80  0"]);
     }
 }
 
 #[test]
-fn routes_may_choose_endpoints_by_their_metadata() {
-    let sample = Sample::new("1", "10.0.0.1").with("version", "2").with("zone", "a");
+fn envoy_gets_metadata_for_subset_routing() {
+    let sample = XdsTestInstance::new("1", "10.0.0.1").with("version", "2").with("zone", "a");
     let view = view(&[sample.with("user.password", "secret").with("empty", "")]);
     let metadata = |is_grpc| {
         let endpoint = assignment(&view, &client("", is_grpc), "a").endpoints[0].lb_endpoints[0].clone();
         endpoint.metadata.map(|metadata| metadata.filter_metadata)
     };
-    let found = metadata(false).expect("metadata");
+    let namespaces = metadata(false).expect("metadata");
     let texts =
-        found["envoy.lb"].fields.iter().map(|(name, text)| (name.as_str(), text.string_value.as_str()));
+        namespaces["envoy.lb"].fields.iter().map(|(name, text)| (name.as_str(), text.string_value.as_str()));
     assert_eq!(texts.collect::<Vec<_>>(), [("version", "2"), ("zone", "a")]);
-    assert_eq!((found.len(), metadata(true)), (1, None));
+    assert_eq!((namespaces.len(), metadata(true)), (1, None));
 }
 
 #[test]
-fn instances_are_found_by_application_and_then_by_vip_address() {
-    let view = view(&[Sample::new("1", "10.0.0.1"), Sample { app: "B", ..Sample::new("1", "10.0.0.2") }]);
-    for (name, wanted) in [
+fn names_resolve_by_application_then_by_vip() {
+    let view = view(&[
+        XdsTestInstance::new("1", "10.0.0.1"),
+        XdsTestInstance { app: "B", ..XdsTestInstance::new("1", "10.0.0.2") },
+    ]);
+    for (name, expected) in [
         ("A", Some("10.0.0.1 80")),
         ("a", Some("10.0.0.1 80")),
         ("B-Vip", Some("10.0.0.2 80")),
@@ -110,31 +130,32 @@ fn instances_are_found_by_application_and_then_by_vip_address() {
     ] {
         let assignment = assignment(&view, &client("", true), name);
         assert_eq!(assignment.cluster_name, name, "should echo the requested name");
-        let found = assignment.endpoints.iter().flat_map(|it| &it.lb_endpoints).map(address);
-        assert_eq!(found.collect::<Vec<_>>(), wanted.into_iter().collect::<Vec<_>>(), "{name}");
+        let addresses = assignment.endpoints.iter().flat_map(|it| &it.lb_endpoints).map(address);
+        assert_eq!(addresses.collect::<Vec<_>>(), expected.into_iter().collect::<Vec<_>>(), "{name}");
     }
 }
 
 #[test]
-fn a_draining_instance_does_not_hide_a_healthy_one_at_the_same_address() {
-    let draining = Sample { status: Status::OutOfService, ..Sample::new("2", "10.0.0.1") };
-    let assignment = assignment(&view(&[Sample::new("1", "10.0.0.1"), draining]), &client("", true), "A");
-    let found = assignment.endpoints.iter().flat_map(|it| &it.lb_endpoints).map(address);
-    assert_eq!(found.collect::<Vec<_>>(), ["10.0.0.1 80"]);
+fn draining_instance_does_not_hide_a_healthy_one_at_the_same_address() {
+    let draining = XdsTestInstance { status: Status::OutOfService, ..XdsTestInstance::new("2", "10.0.0.1") };
+    let assignment =
+        assignment(&view(&[XdsTestInstance::new("1", "10.0.0.1"), draining]), &client("", true), "A");
+    let addresses = assignment.endpoints.iter().flat_map(|it| &it.lb_endpoints).map(address);
+    assert_eq!(addresses.collect::<Vec<_>>(), ["10.0.0.1 80"]);
 }
 
 #[test]
-fn what_is_left_out_is_counted() {
+fn skipped_instances_are_counted() {
     let samples = [
-        Sample::new("1", "host.local"),
-        Sample { port: 0, ..Sample::new("2", "10.0.0.2") },
-        Sample::new("3", "10.0.0.3"),
-        Sample::new("4", "10.0.0.3"),
+        XdsTestInstance::new("1", "host.local"),
+        XdsTestInstance { port: 0, ..XdsTestInstance::new("2", "10.0.0.2") },
+        XdsTestInstance::new("3", "10.0.0.3"),
+        XdsTestInstance::new("4", "10.0.0.3"),
     ];
     let metrics = Arc::new(XdsMetrics::default());
-    let catalog = Catalog::new(metrics.clone());
-    let (view, client) = (view(&samples), Client::default());
-    let source = Source { catalog: &catalog, view: &view, client: &client, changed_since: &|_| None };
+    let catalog = ResourceCatalog::new(metrics.clone());
+    let (view, client) = (view(&samples), XdsClient::default());
+    let source = ResourceSource { catalog: &catalog, view: &view, client: &client, changed_since: &|_| None };
     for _ in 0..2 {
         source.resource(&ResourceType::Endpoints, "A", true).expect("endpoints");
         let counts = [&metrics.without_address, &metrics.without_port, &metrics.replaced].map(|it| it.get());
@@ -145,18 +166,18 @@ fn what_is_left_out_is_counted() {
 proptest! {
     /// A client that rejects one endpoint loses all endpoints of the cluster.
     #[test]
-    fn every_client_accepts_the_endpoints(
+    fn endpoints_pass_every_clients_validation(
         samples in prop::collection::vec(sample(), 0..12),
-        zone_of_client in prop::sample::select(vec!["", "a", "b"]),
+        client_zone in prop::sample::select(vec!["", "a", "b"]),
         is_grpc: bool,
     ) {
-        let (view, client) = (view(&samples), client(zone_of_client, is_grpc));
+        let (view, client) = (view(&samples), client(client_zone, is_grpc));
         for name in NAMES {
             let localities = assignment(&view, &client, name).endpoints;
-            let mut places = BTreeSet::new();
+            let mut zones = BTreeSet::new();
             let mut addresses = BTreeSet::new();
             for locality in &localities {
-                prop_assert!(places.insert(zone(locality)), "duplicate zone");
+                prop_assert!(zones.insert(zone(locality)), "duplicate zone");
                 prop_assert!(locality.priority <= 1);
                 let healthy = locality.lb_endpoints.iter().filter(|it| it.health_status() == HealthStatus::Healthy);
                 let weight = locality.load_balancing_weight.as_ref().map(|weight| weight.value as usize);
@@ -176,8 +197,8 @@ proptest! {
             prop_assert!(weights.sum::<u64>() <= u64::from(u32::MAX));
             let has_priority = |priority| localities.iter().any(|it| it.priority == priority);
             prop_assert!(localities.is_empty() || has_priority(0), "priorities must start at 0");
-            if !zone_of_client.is_empty() && localities.iter().any(|it| zone(it) == zone_of_client) {
-                prop_assert!(localities.iter().all(|it| (it.priority == 0) == (zone(it) == zone_of_client)));
+            if !client_zone.is_empty() && localities.iter().any(|it| zone(it) == client_zone) {
+                prop_assert!(localities.iter().all(|it| (it.priority == 0) == (zone(it) == client_zone)));
             }
         }
     }

@@ -15,11 +15,11 @@ use proptest::sample::select;
 use resource_type::ResourceType;
 use rs_registry_core::registry::arbitrary::{key_of, plain_instance, plain_registration};
 use rs_registry_core::registry::{
-    AppName, Cause, Change, Lease, Metadata, Origin, Port, Registration, Status,
+    AppName, Change, ChangeCause, Lease, Metadata, Origin, Port, Registration, Status,
 };
 use rs_registry_core::view::View;
 
-use super::scope::Scope;
+use super::scope::WatchScope;
 use super::*;
 
 /// Three applications, a VIP address and an unregistered name.
@@ -27,7 +27,7 @@ const NAMES: [&str; 5] = ["A", "B", "C", "a-vip", "nobody"];
 
 /// A test instance with the fields that affect endpoints.
 #[derive(Debug, Clone)]
-struct Sample {
+struct XdsTestInstance {
     app: &'static str,
     id: &'static str,
     address: &'static str,
@@ -37,7 +37,7 @@ struct Sample {
     registered_ms: i64,
 }
 
-impl Sample {
+impl XdsTestInstance {
     fn new(id: &'static str, address: &'static str) -> Self {
         Self { app: "A", id, address, port: 80, status: Status::Up, metadata: Vec::new(), registered_ms: 1 }
     }
@@ -70,36 +70,36 @@ impl Sample {
         Change::Put {
             key: key_of(self.app, self.id),
             registration: Arc::new(self.registration()),
-            former: None,
-            cause: Cause::Registered(Origin::Client),
+            previous: None,
+            cause: ChangeCause::Registered(Origin::Client),
         }
     }
 
     fn removed(&self) -> Change {
-        let former = Arc::new(self.registration());
-        Change::Removed { key: key_of(self.app, self.id), former, cause: Cause::Expired }
+        let previous = Arc::new(self.registration());
+        Change::Removed { key: key_of(self.app, self.id), previous, cause: ChangeCause::Expired }
     }
 }
 
-fn view(samples: &[Sample]) -> View {
-    View::default().update(&samples.iter().map(Sample::put).collect::<Vec<_>>(), 1)
+fn view(samples: &[XdsTestInstance]) -> View {
+    View::default().update(&samples.iter().map(XdsTestInstance::put).collect::<Vec<_>>(), 1)
 }
 
-fn client(zone: &str, is_grpc: bool) -> Client {
-    Client { zone: zone.into(), is_grpc, ..Client::default() }
+fn client(zone: &str, is_grpc: bool) -> XdsClient {
+    XdsClient { zone: zone.into(), is_grpc, ..XdsClient::default() }
 }
 
-fn sample() -> impl Strategy<Value = Sample> {
+fn sample() -> impl Strategy<Value = XdsTestInstance> {
     let names = (select(vec!["A", "B", "C"]), select(vec!["1", "2", "3", "4"]));
     let address = select(vec!["10.0.0.1", "10.0.0.2", "::1", "::ffff:10.0.0.1", "host.local", "0.0.0.0"]);
     let status = prop_oneof![4 => Just(Status::Up), 1 => select(Status::ALL.to_vec())];
     let zone = select(vec!["", "a", "b", "c"]);
     let weight = select(vec!["", "0", "3", "-1", "1e99", "NaN", "2.5"]);
-    let more = (select(vec!["", "", "least_request"]), select(vec!["", "", "81"]));
-    (names, address, select(vec![80, 81, 0]), status, zone, (weight, more), 0..3_i64).prop_map(
+    let extras = (select(vec!["", "", "least_request"]), select(vec!["", "", "81"]));
+    (names, address, select(vec![80, 81, 0]), status, zone, (weight, extras), 0..3_i64).prop_map(
         |((app, id), address, port, status, zone, (weight, (lb, grpc_port)), registered_ms)| {
             let metadata = vec![("zone", zone), ("weight", weight), ("lb", lb), ("gRPC_port", grpc_port)];
-            Sample { app, id, address, port, status, metadata, registered_ms }
+            XdsTestInstance { app, id, address, port, status, metadata, registered_ms }
         },
     )
 }
@@ -109,17 +109,17 @@ fn change() -> impl Strategy<Value = Change> {
 }
 
 /// A registry's view and recent changes, as a stream sees them.
-struct Registered {
+struct FakeRegistry {
     view: View,
     changed: Vec<(u64, AppName)>,
 }
 
-impl Registered {
-    fn change(&mut self, change: &Change) {
-        let (Change::Put { key, .. } | Change::Removed { key, .. }) = change else { panic!("{change:?}") };
+impl FakeRegistry {
+    fn apply(&mut self, apply: &Change) {
+        let (Change::Put { key, .. } | Change::Removed { key, .. }) = apply else { panic!("{apply:?}") };
         let index = self.view.index() + 1;
         self.changed.push((index, key.app.clone()));
-        self.view = self.view.update(std::slice::from_ref(change), index);
+        self.view = self.view.update(std::slice::from_ref(apply), index);
     }
 
     /// Returns `None` for every fourth index, to simulate a truncated change feed.
@@ -130,16 +130,17 @@ impl Registered {
 }
 
 /// Returns the encoded resource that an up-to-date client should have.
-fn resource(view: &View, client: &Client, resource_type: &ResourceType, name: &str) -> Option<Vec<u8>> {
-    let catalog = Catalog::default();
-    let source = Source { catalog: &catalog, view, client, changed_since: &|_| None };
+fn resource(view: &View, client: &XdsClient, resource_type: &ResourceType, name: &str) -> Option<Vec<u8>> {
+    let catalog = ResourceCatalog::default();
+    let source = ResourceSource { catalog: &catalog, view, client, changed_since: &|_| None };
     source.resource(resource_type, name, true).map(|resource| resource.value.to_vec())
 }
 
 /// Returns the clusters that a wildcard client should have.
-fn clusters(view: &View, client: &Client) -> BTreeMap<String, Vec<u8>> {
-    let source = Source { catalog: &Catalog::default(), view, client, changed_since: &|_| None };
+fn clusters(view: &View, client: &XdsClient) -> BTreeMap<String, Vec<u8>> {
+    let source =
+        ResourceSource { catalog: &ResourceCatalog::default(), view, client, changed_since: &|_| None };
     let cluster = |name: &str| resource(view, client, &ResourceType::Clusters, name).expect("a cluster");
-    let names = source.names(&ResourceType::Clusters, None);
+    let names = source.wildcard_names(&ResourceType::Clusters, None);
     names.map(|name| (name.to_string(), cluster(&name))).collect()
 }

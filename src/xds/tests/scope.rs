@@ -1,26 +1,31 @@
 use super::message::DiscoveryRequest;
 use super::*;
-use crate::changes::Topic;
+use crate::changes::ChangeTopic;
 use crate::readers::Interest;
 
 /// Returns the scope of an EDS subscription to `names`. An empty list is a wildcard subscription.
-fn scope(view: &View, names: &[&str]) -> Scope {
+fn scope(view: &View, names: &[&str]) -> WatchScope {
     let mut state = StateOfTheWorld::default();
     let resource_names = names.iter().map(|name| (*name).to_owned()).collect();
     let type_url = ResourceType::Endpoints.url().to_owned();
-    state.take(DiscoveryRequest { type_url, resource_names, ..DiscoveryRequest::default() }).unwrap();
-    Scope::of(state.subscriptions(), view)
+    state
+        .handle_request(DiscoveryRequest { type_url, resource_names, ..DiscoveryRequest::default() })
+        .unwrap();
+    WatchScope::of(state.subscriptions(), view)
 }
 
 #[test]
-fn a_stream_is_woken_by_what_it_names_alone() {
-    let samples = [Sample::new("1", "10.0.0.1"), Sample { app: "B", ..Sample::new("1", "10.0.0.2") }];
+fn stream_watches_only_its_subscribed_names() {
+    let samples = [
+        XdsTestInstance::new("1", "10.0.0.1"),
+        XdsTestInstance { app: "B", ..XdsTestInstance::new("1", "10.0.0.2") },
+    ];
     let view = view(&samples);
     let woken_by = |names: &[&str]| {
         let scope = scope(&view, names);
-        let name = |topic: Topic| match topic {
-            Topic::App(name) => name.to_string(),
-            Topic::Vip(name) => format!("VIP {name}"),
+        let name = |topic: ChangeTopic| match topic {
+            ChangeTopic::App(name) => name.to_string(),
+            ChangeTopic::Vip(name) => format!("VIP {name}"),
         };
         scope.topics().into_iter().map(name).collect::<Vec<_>>().join(", ")
     };
@@ -33,8 +38,11 @@ fn a_stream_is_woken_by_what_it_names_alone() {
 }
 
 #[test]
-fn a_client_is_listed_with_the_applications_that_it_may_call() {
-    let view = view(&[Sample::new("1", "10.0.0.1"), Sample { app: "B", ..Sample::new("1", "10.0.0.2") }]);
+fn interest_lists_the_subscribed_applications() {
+    let view = view(&[
+        XdsTestInstance::new("1", "10.0.0.1"),
+        XdsTestInstance { app: "B", ..XdsTestInstance::new("1", "10.0.0.2") },
+    ]);
     let interest = |names: &[&str]| scope(&view, names).interest();
     assert_eq!(interest(&["a"]), Interest::Applications("A".into()));
     assert_eq!(interest(&["a-vip"]), Interest::Vip("a-vip".into()));
@@ -44,9 +52,11 @@ fn a_client_is_listed_with_the_applications_that_it_may_call() {
 }
 
 #[test]
-fn only_changes_of_what_it_names_concern_a_stream() {
-    let (one, other) =
-        (Sample::new("1", "10.0.0.1"), Sample { app: "A:GRPC", ..Sample::new("1", "10.0.0.2") });
+fn last_change_ignores_unrelated_applications() {
+    let (one, other) = (
+        XdsTestInstance::new("1", "10.0.0.1"),
+        XdsTestInstance { app: "A:GRPC", ..XdsTestInstance::new("1", "10.0.0.2") },
+    );
     let before = view(&[one.clone(), other.clone()]);
     let after = before.update(&[other.put()], 2);
     for name in ["a", "A:grpc", "a-vip", "nobody"] {
@@ -60,17 +70,20 @@ fn only_changes_of_what_it_names_concern_a_stream() {
 
 /// Otherwise a client that still has the removed instances would count as up to date.
 #[test]
-fn a_name_that_stands_for_others_has_changed() {
-    let (one, other) = (Sample::new("1", "10.0.0.1"), Sample { app: "B", ..Sample::new("1", "10.0.0.2") });
+fn changed_name_resolution_counts_as_a_change() {
+    let (one, other) = (
+        XdsTestInstance::new("1", "10.0.0.1"),
+        XdsTestInstance { app: "B", ..XdsTestInstance::new("1", "10.0.0.2") },
+    );
     let before = view(&[one.clone(), other.clone()]);
     let after = before.update(&[one.removed()], 5);
     let later = after.update(&[other.put()], 7);
     for name in ["a", "a-vip"] {
-        let former = scope(&before, &[name]);
-        assert_eq!(former.last_change(&after), u64::MAX, "{name}: the change is not yet processed");
-        let present = scope(&after, &[name]).after(&former);
-        assert_eq!(present.last_change(&after), 5, "{name}");
-        let same = scope(&later, &[name]).after(&present);
-        assert_eq!((same.last_change(&later), &same), (5, &present), "{name}");
+        let previous = scope(&before, &[name]);
+        assert_eq!(previous.last_change(&after), u64::MAX, "{name}: the change is not yet processed");
+        let current = scope(&after, &[name]).inherit_from(&previous);
+        assert_eq!(current.last_change(&after), 5, "{name}");
+        let same = scope(&later, &[name]).inherit_from(&current);
+        assert_eq!((same.last_change(&later), &same), (5, &current), "{name}");
     }
 }

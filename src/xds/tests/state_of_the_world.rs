@@ -3,92 +3,95 @@ use std::collections::VecDeque;
 use prost::Message;
 
 use super::message::{ClusterLoadAssignment, DiscoveryRequest, DiscoveryResponse, RpcStatus};
-use super::strict_client::{Peer, Unwanted};
+use super::strict_client::{StrictClient, UnsubscribedBehavior};
 use super::*;
 
 static TYPES: [ResourceType; 2] = [ResourceType::Clusters, ResourceType::Endpoints];
 
 /// A step in the simulation of a stream.
 #[derive(Debug, Clone)]
-enum Event {
+enum SotwStep {
     Change(Change),
     /// The client replaces its subscription for one type.
-    Names(usize, Vec<&'static str>),
+    SetNames(usize, Vec<&'static str>),
     /// Delivers the next queued request or response.
     RequestArrives,
     ResponseArrives,
 }
 
-fn event() -> impl Strategy<Value = Event> {
+fn event() -> impl Strategy<Value = SotwStep> {
     let names = prop::sample::subsequence(NAMES.to_vec(), 0..=NAMES.len());
     prop_oneof![
-        3 => change().prop_map(Event::Change),
-        2 => (0..TYPES.len(), names).prop_map(|(of, names)| Event::Names(of, names)),
-        4 => Just(Event::RequestArrives),
-        4 => Just(Event::ResponseArrives),
+        3 => change().prop_map(SotwStep::Change),
+        2 => (0..TYPES.len(), names).prop_map(|(type_index, names)| SotwStep::SetNames(type_index, names)),
+        4 => Just(SotwStep::RequestArrives),
+        4 => Just(SotwStep::ResponseArrives),
     ]
 }
 
 /// A stream, its client and the messages in flight between them.
-struct Run {
-    registered: Registered,
-    client: Client,
-    catalog: Catalog,
+struct SotwHarness {
+    registry: FakeRegistry,
+    client: XdsClient,
+    catalog: ResourceCatalog,
     state: StateOfTheWorld,
     responses: VecDeque<DiscoveryResponse>,
-    peer: Peer,
+    peer: StrictClient,
     /// How often the client fully unsubscribed from a type. Each time may leave an extra response in flight.
-    drops: usize,
+    unsubscribes: usize,
 }
 
-impl Run {
+impl SotwHarness {
     fn new(view: View) -> Self {
-        let (responses, peer) = (VecDeque::new(), Peer::default());
-        let (catalog, state) = (Catalog::default(), StateOfTheWorld::default());
-        let registered = Registered { view, changed: Vec::new() };
-        Self { registered, client: client("a", false), catalog, state, responses, peer, drops: 0 }
+        let (responses, peer) = (VecDeque::new(), StrictClient::default());
+        let (catalog, state) = (ResourceCatalog::default(), StateOfTheWorld::default());
+        let registry = FakeRegistry { view, changed: Vec::new() };
+        Self { registry, client: client("a", false), catalog, state, responses, peer, unsubscribes: 0 }
     }
 
     fn send(&mut self) {
-        let source = Source {
+        let source = ResourceSource {
             catalog: &self.catalog,
-            view: &self.registered.view,
+            view: &self.registry.view,
             client: &self.client,
-            changed_since: &|index| self.registered.changed_since(index),
+            changed_since: &|index| self.registry.changed_since(index),
         };
-        while let Some(response) = self.state.next(&source) {
+        while let Some(response) = self.state.next_response(&source) {
             self.responses.push_back(response);
-            let most = TYPES.len() + self.drops;
-            assert!(self.responses.len() <= most, "multiple responses of one type in flight");
+            let max_in_flight = TYPES.len() + self.unsubscribes;
+            assert!(self.responses.len() <= max_in_flight, "multiple responses of one type in flight");
         }
     }
 
-    fn step(&mut self, event: Event) {
+    fn step(&mut self, event: SotwStep) {
         match event {
-            Event::Change(change) => self.registered.change(&change),
+            SotwStep::Change(change) => self.registry.apply(&change),
             // An initial empty list would be a wildcard subscription.
-            Event::Names(of, names) if names.is_empty() && !self.peer.names.contains_key(&TYPES[of]) => {}
-            Event::Names(of, names) => {
-                self.drops += usize::from(names.is_empty());
-                if let Some(has) = self.peer.has.get_mut(&TYPES[of]) {
-                    has.retain(|name, _| names.contains(&name.as_str()));
+            SotwStep::SetNames(type_index, names)
+                if names.is_empty() && !self.peer.names.contains_key(&TYPES[type_index]) => {}
+            SotwStep::SetNames(type_index, names) => {
+                self.unsubscribes += usize::from(names.is_empty());
+                if let Some(resources) = self.peer.resources.get_mut(&TYPES[type_index]) {
+                    resources.retain(|name, _| names.contains(&name.as_str()));
                 }
-                if TYPES[of] == ResourceType::Endpoints {
+                if TYPES[type_index] == ResourceType::Endpoints {
                     self.peer.warming.retain(|name| names.contains(&name.as_str()));
                 }
                 let names = names.into_iter().map(str::to_owned).collect();
-                self.peer.names.insert(TYPES[of].clone(), names);
-                self.peer.ask(&TYPES[of], None);
-                if self.peer.unwanted == Unwanted::Forgets && self.peer.names[&TYPES[of]].is_empty() {
-                    self.peer.nonces.remove(&TYPES[of]);
+                self.peer.names.insert(TYPES[type_index].clone(), names);
+                self.peer.send_request(&TYPES[type_index], None);
+                if self.peer.behavior == UnsubscribedBehavior::DiscardsNonce
+                    && self.peer.names[&TYPES[type_index]].is_empty()
+                {
+                    self.peer.nonces.remove(&TYPES[type_index]);
                 }
             }
-            Event::RequestArrives => {
+            SotwStep::RequestArrives => {
                 if let Some(request) = self.peer.requests.pop_front() {
-                    self.state.take(request).unwrap();
+                    self.state.handle_request(request).unwrap();
                 }
             }
-            Event::ResponseArrives => {
+            SotwStep::ResponseArrives => {
                 if let Some(response) = self.responses.pop_front() {
                     self.peer.receive(response);
                 }
@@ -103,8 +106,8 @@ impl Run {
             if self.peer.requests.is_empty() && self.responses.is_empty() {
                 return;
             }
-            self.step(Event::RequestArrives);
-            self.step(Event::ResponseArrives);
+            self.step(SotwStep::RequestArrives);
+            self.step(SotwStep::ResponseArrives);
         }
         panic!("stream did not converge");
     }
@@ -120,205 +123,216 @@ fn request(resource_type: &ResourceType, names: &[&str], nonce: &str) -> Discove
 }
 
 #[test]
-fn everything_is_answered_at_once_also_by_an_empty_registry() {
-    let other = ResourceType::of("type.googleapis.com/envoy.config.route.v3.RouteConfiguration");
+fn first_request_gets_immediate_response_even_if_registry_is_empty() {
+    let other = ResourceType::from_url("type.googleapis.com/envoy.config.route.v3.RouteConfiguration");
     for resource_type in [ResourceType::Clusters, ResourceType::Endpoints, ResourceType::Listeners, other] {
         for names in [&[][..], &["nobody"]] {
-            let mut run = Run::new(View::default());
-            run.state.take(request(&resource_type, names, "")).unwrap();
-            run.send();
-            let answer = run.responses.pop_front().expect("first request should get a response");
+            let mut harness = SotwHarness::new(View::default());
+            harness.state.handle_request(request(&resource_type, names, "")).unwrap();
+            harness.send();
+            let response = harness.responses.pop_front().expect("first request should get a response");
             let has_endpoints = resource_type == ResourceType::Endpoints && !names.is_empty();
-            assert_eq!(answer.resources.len(), usize::from(has_endpoints), "{resource_type:?}");
-            run.state.take(request(&resource_type, names, &answer.nonce)).unwrap();
-            run.send();
-            assert!(run.responses.is_empty(), "an ACK should not trigger a response");
+            assert_eq!(response.resources.len(), usize::from(has_endpoints), "{resource_type:?}");
+            harness.state.handle_request(request(&resource_type, names, &response.nonce)).unwrap();
+            harness.send();
+            assert!(harness.responses.is_empty(), "an ACK should not trigger a response");
         }
     }
 }
 
 #[test]
-fn a_client_without_names_gets_every_application_but_no_listener() {
-    let mut run = Run::new(view(&[Sample::new("1", "10.0.0.1")]));
+fn wildcard_subscription_gets_all_clusters_but_no_listeners() {
+    let mut harness = SotwHarness::new(view(&[XdsTestInstance::new("1", "10.0.0.1")]));
     for (resource_type, count) in [(ResourceType::Clusters, 1), (ResourceType::Listeners, 0)] {
-        run.state.take(request(&resource_type, &[], "")).unwrap();
-        run.send();
-        assert_eq!(run.responses.pop_front().map(|answer| answer.resources.len()), Some(count));
+        harness.state.handle_request(request(&resource_type, &[], "")).unwrap();
+        harness.send();
+        assert_eq!(harness.responses.pop_front().map(|response| response.resources.len()), Some(count));
     }
     // After an explicit name, an empty list unsubscribes instead of acting as a wildcard.
-    run.state.take(request(&ResourceType::Clusters, &["A"], "1")).unwrap();
-    run.state.take(request(&ResourceType::Clusters, &[], "1")).unwrap();
-    run.step(Event::Change(Sample { app: "B", ..Sample::new("1", "10.0.0.2") }.put()));
-    assert!(run.responses.is_empty());
+    harness.state.handle_request(request(&ResourceType::Clusters, &["A"], "1")).unwrap();
+    harness.state.handle_request(request(&ResourceType::Clusters, &[], "1")).unwrap();
+    harness
+        .step(SotwStep::Change(XdsTestInstance { app: "B", ..XdsTestInstance::new("1", "10.0.0.2") }.put()));
+    assert!(harness.responses.is_empty());
 }
 
 #[test]
-fn a_refused_response_is_not_sent_again() {
-    let mut run = Run::new(view(&[Sample::new("1", "10.0.0.1")]));
-    run.state.take(request(&ResourceType::Endpoints, &["A"], "")).unwrap();
-    run.send();
-    assert_eq!(run.responses.len(), 1);
+fn nacked_response_is_not_resent() {
+    let mut harness = SotwHarness::new(view(&[XdsTestInstance::new("1", "10.0.0.1")]));
+    harness.state.handle_request(request(&ResourceType::Endpoints, &["A"], "")).unwrap();
+    harness.send();
+    assert_eq!(harness.responses.len(), 1);
     let error_detail = Some(RpcStatus { code: 3, message: "why".to_owned() });
-    let refused = DiscoveryRequest { error_detail, ..request(&ResourceType::Endpoints, &["A"], "1") };
+    let rejected = DiscoveryRequest { error_detail, ..request(&ResourceType::Endpoints, &["A"], "1") };
     assert_eq!(
-        run.state.take(refused.clone()).unwrap().map(|refusal| refusal.reason),
+        harness.state.handle_request(rejected.clone()).unwrap().map(|rejection| rejection.reason),
         Some("why".to_owned())
     );
-    assert_eq!(run.state.take(refused).unwrap(), None, "a duplicate NACK should be ignored");
-    run.send();
-    assert_eq!(run.responses.len(), 1);
-    let refused = |run: &Run| {
-        let refused = run.state.subscriptions().refused();
-        refused.map(|(index, names)| (index, names.into_iter().collect::<Vec<_>>().join(" ")))
+    assert_eq!(harness.state.handle_request(rejected).unwrap(), None, "a duplicate NACK should be ignored");
+    harness.send();
+    assert_eq!(harness.responses.len(), 1);
+    let rejected = |harness: &SotwHarness| {
+        let rejected = harness.state.subscriptions().rejected();
+        rejected.map(|(index, names)| (index, names.into_iter().collect::<Vec<_>>().join(" ")))
     };
-    assert_eq!(refused(&run), Some((0, "A".to_owned())), "A should be recorded as rejected");
-    run.step(Event::Change(Sample::new("2", "10.0.0.2").put()));
-    assert_eq!(run.responses.len(), 2);
-    run.state.take(request(&ResourceType::Endpoints, &["A"], "2")).unwrap();
-    run.send();
-    let index = run.registered.view.index();
-    assert_eq!((refused(&run), run.state.subscriptions().delivered()), (None, Some(index)));
+    assert_eq!(rejected(&harness), Some((0, "A".to_owned())), "A should be recorded as rejected");
+    harness.step(SotwStep::Change(XdsTestInstance::new("2", "10.0.0.2").put()));
+    assert_eq!(harness.responses.len(), 2);
+    harness.state.handle_request(request(&ResourceType::Endpoints, &["A"], "2")).unwrap();
+    harness.send();
+    let index = harness.registry.view.index();
+    assert_eq!((rejected(&harness), harness.state.subscriptions().acked_index()), (None, Some(index)));
 }
 
 #[test]
-fn endpoints_are_repeated_for_clusters_that_have_changed() {
-    let (one, other) = (Sample::new("1", "10.0.0.1"), Sample { app: "B", ..Sample::new("1", "10.0.0.2") });
-    let mut run = Run::new(view(&[one.clone(), other.clone()]));
-    run.step(Event::Names(0, vec!["A", "B", "C"]));
-    run.step(Event::Names(1, vec!["A", "B", "C"]));
-    run.settle();
+fn endpoints_are_resent_for_changed_clusters() {
+    let (one, other) = (
+        XdsTestInstance::new("1", "10.0.0.1"),
+        XdsTestInstance { app: "B", ..XdsTestInstance::new("1", "10.0.0.2") },
+    );
+    let mut harness = SotwHarness::new(view(&[one.clone(), other.clone()]));
+    harness.step(SotwStep::SetNames(0, vec!["A", "B", "C"]));
+    harness.step(SotwStep::SetNames(1, vec!["A", "B", "C"]));
+    harness.settle();
     let mut names_after = |change: Change| {
-        run.step(Event::Change(change));
+        harness.step(SotwStep::Change(change));
         let mut names = Vec::new();
-        while !run.responses.is_empty() || !run.peer.requests.is_empty() {
-            let endpoints = run.responses.iter().filter(|it| it.type_url == ResourceType::Endpoints.url());
+        while !harness.responses.is_empty() || !harness.peer.requests.is_empty() {
+            let endpoints =
+                harness.responses.iter().filter(|it| it.type_url == ResourceType::Endpoints.url());
             let endpoints = endpoints.flat_map(|response| &response.resources);
             names.extend(endpoints.map(|it| ClusterLoadAssignment::decode(&*it.value).unwrap().cluster_name));
-            run.responses.drain(..).for_each(|response| run.peer.receive(response));
-            run.step(Event::RequestArrives);
+            harness.responses.drain(..).for_each(|response| harness.peer.receive(response));
+            harness.step(SotwStep::RequestArrives);
         }
         names
     };
-    let again = names_after(one.clone().with("lb", "least_request").put());
-    assert!(!again.is_empty() && again.iter().all(|name| name == "A"), "should resend only A: {again:?}");
+    let resent = names_after(one.clone().with("lb", "least_request").put());
+    assert!(!resent.is_empty() && resent.iter().all(|name| name == "A"), "should resend only A: {resent:?}");
     assert_eq!(names_after(other.removed()), ["B"]);
-    assert_eq!(names_after(Sample::new("2", "10.0.0.3").put()), ["A"]);
+    assert_eq!(names_after(XdsTestInstance::new("2", "10.0.0.3").put()), ["A"]);
 }
 
 #[test]
-fn what_a_client_has_accepted_counts_although_there_are_newer_changes() {
-    let mut run = Run::new(view(&[Sample::new("1", "10.0.0.1")]));
-    run.state.take(request(&ResourceType::Endpoints, &["A"], "")).unwrap();
-    run.send();
-    run.step(Event::Change(Sample::new("2", "10.0.0.2").put()));
-    run.state.take(request(&ResourceType::Endpoints, &["A"], "1")).unwrap();
-    run.send();
-    assert_eq!((run.responses.len(), run.state.subscriptions().delivered()), (2, Some(1)));
+fn ack_advances_progress_despite_newer_changes() {
+    let mut harness = SotwHarness::new(view(&[XdsTestInstance::new("1", "10.0.0.1")]));
+    harness.state.handle_request(request(&ResourceType::Endpoints, &["A"], "")).unwrap();
+    harness.send();
+    harness.step(SotwStep::Change(XdsTestInstance::new("2", "10.0.0.2").put()));
+    harness.state.handle_request(request(&ResourceType::Endpoints, &["A"], "1")).unwrap();
+    harness.send();
+    assert_eq!((harness.responses.len(), harness.state.subscriptions().acked_index()), (2, Some(1)));
 }
 
 /// A service loses its last instance. The client unsubscribes from the endpoints when the cluster is removed,
 /// while the endpoints response is already in flight.
 #[test]
-fn a_client_that_wants_no_endpoints_any_more_is_not_waited_for() {
-    for unwanted in [Unwanted::Answers, Unwanted::Notes, Unwanted::Ignores, Unwanted::Forgets] {
-        let sample = Sample::new("1", "10.0.0.1");
-        let mut run = Run::new(view(std::slice::from_ref(&sample)));
-        run.peer.unwanted = unwanted;
-        run.step(Event::Names(0, vec!["A"]));
-        run.step(Event::Names(1, vec!["A"]));
-        run.settle();
-        run.step(Event::Change(sample.removed()));
-        assert_eq!(run.responses.len(), TYPES.len());
-        run.step(Event::ResponseArrives);
-        run.step(Event::Names(1, vec![]));
-        run.settle();
-        let delivered = run.state.subscriptions().delivered();
-        assert_eq!(delivered, Some(run.registered.view.index()), "{unwanted:?}");
+fn unsubscribed_client_does_not_block_progress() {
+    for behavior in [
+        UnsubscribedBehavior::Acks,
+        UnsubscribedBehavior::StoresNonce,
+        UnsubscribedBehavior::Ignores,
+        UnsubscribedBehavior::DiscardsNonce,
+    ] {
+        let sample = XdsTestInstance::new("1", "10.0.0.1");
+        let mut harness = SotwHarness::new(view(std::slice::from_ref(&sample)));
+        harness.peer.behavior = behavior;
+        harness.step(SotwStep::SetNames(0, vec!["A"]));
+        harness.step(SotwStep::SetNames(1, vec!["A"]));
+        harness.settle();
+        harness.step(SotwStep::Change(sample.removed()));
+        assert_eq!(harness.responses.len(), TYPES.len());
+        harness.step(SotwStep::ResponseArrives);
+        harness.step(SotwStep::SetNames(1, vec![]));
+        harness.settle();
+        let delivered = harness.state.subscriptions().acked_index();
+        assert_eq!(delivered, Some(harness.registry.view.index()), "{behavior:?}");
 
-        run.step(Event::Change(sample.put()));
-        run.settle();
-        run.step(Event::Names(1, vec!["A"]));
-        run.settle();
-        assert!(run.peer.has[&ResourceType::Endpoints].contains_key("A"), "{unwanted:?}");
+        harness.step(SotwStep::Change(sample.put()));
+        harness.settle();
+        harness.step(SotwStep::SetNames(1, vec!["A"]));
+        harness.settle();
+        assert!(harness.peer.resources[&ResourceType::Endpoints].contains_key("A"), "{behavior:?}");
     }
 }
 
 #[test]
-fn a_stream_has_room_for_the_names_that_people_use() {
+fn subscription_limits_allow_realistic_sizes_and_reject_larger_ones() {
     let names = |count: usize, length: usize| (0..count).map(|n| format!("{n:0length$}")).collect();
-    let take = |requests: [Vec<String>; 3]| {
+    let submit = |requests: [Vec<String>; 3]| {
         let mut state = StateOfTheWorld::default();
         let types = [ResourceType::Clusters, ResourceType::Endpoints, ResourceType::Listeners];
         types.iter().zip(requests).try_for_each(|(resource_type, resource_names)| {
             let request = DiscoveryRequest { resource_names, ..request(resource_type, &[], "") };
-            state.take(request).map(drop).map_err(|error| error.to_string())
+            state.handle_request(request).map(drop).map_err(|error| error.to_string())
         })
     };
-    assert_eq!(take([names(100_000, 50), names(100_000, 50), names(10, 1024)]), Ok(()));
-    for (too_much, reason) in [
+    assert_eq!(submit([names(100_000, 50), names(100_000, 50), names(10, 1024)]), Ok(()));
+    for (oversized, reason) in [
         ([names(100_001, 1), names(0, 0), names(0, 0)], "100000 names"),
         ([names(1, 1025), names(0, 0), names(0, 0)], "1024 bytes"),
         ([names(20_000, 1000), names(20_000, 1000), names(0, 0)], "32 MiB"),
     ] {
-        let refusal = take(too_much).expect_err(reason);
-        assert!(refusal.contains(reason), "{refusal}");
+        let rejection = submit(oversized).expect_err(reason);
+        assert!(rejection.contains(reason), "{rejection}");
     }
-    let url = ResourceType::of(&"x".repeat(1025));
-    assert!(StateOfTheWorld::default().take(request(&url, &[], "")).is_err());
+    let url = ResourceType::from_url(&"x".repeat(1025));
+    assert!(StateOfTheWorld::default().handle_request(request(&url, &[], "")).is_err());
 }
 
 #[test]
-fn a_client_that_refuses_one_application_has_the_others() {
-    let sample = |app| Sample { app, ..Sample::new("1", "10.0.0.1") };
-    let mut run = Run::new(view(&["A", "B", "C"].map(sample)));
-    run.step(Event::Names(1, vec!["A", "B", "C"]));
-    run.settle();
-    run.step(Event::Change(Sample { app: "B", ..Sample::new("2", "10.0.0.2") }.put()));
-    run.settle();
-    assert_eq!(run.state.subscriptions().delivered(), Some(2));
-    assert_eq!(run.state.subscriptions().refused(), Some((0, ["C"].into())));
+fn rejecting_one_application_does_not_block_others() {
+    let sample = |app| XdsTestInstance { app, ..XdsTestInstance::new("1", "10.0.0.1") };
+    let mut harness = SotwHarness::new(view(&["A", "B", "C"].map(sample)));
+    harness.step(SotwStep::SetNames(1, vec!["A", "B", "C"]));
+    harness.settle();
+    harness
+        .step(SotwStep::Change(XdsTestInstance { app: "B", ..XdsTestInstance::new("2", "10.0.0.2") }.put()));
+    harness.settle();
+    assert_eq!(harness.state.subscriptions().acked_index(), Some(2));
+    assert_eq!(harness.state.subscriptions().rejected(), Some((0, ["C"].into())));
 }
 
 proptest! {
     #![proptest_config(ProptestConfig { cases: 500, ..ProptestConfig::default() })]
 
     #[test]
-    fn a_client_of_everything_ends_with_all_applications(events in prop::collection::vec(event(), 1..60)) {
-        let mut run = Run::new(View::default());
-        run.peer.ask(&ResourceType::Clusters, None);
-        let of_everybody = |event: &Event| !matches!(event, Event::Names(..));
-        events.into_iter().filter(of_everybody).for_each(|event| run.step(event));
-        run.settle();
-        let has = run.peer.has.remove(&ResourceType::Clusters).unwrap_or_default();
-        prop_assert_eq!(has, clusters(&run.registered.view, &run.client));
+    fn wildcard_client_converges_to_all_applications(events in prop::collection::vec(event(), 1..60)) {
+        let mut harness = SotwHarness::new(View::default());
+        harness.peer.send_request(&ResourceType::Clusters, None);
+        let applies_to_wildcard = |event: &SotwStep| !matches!(event, SotwStep::SetNames(..));
+        events.into_iter().filter(applies_to_wildcard).for_each(|event| harness.step(event));
+        harness.settle();
+        let resources = harness.peer.resources.remove(&ResourceType::Clusters).unwrap_or_default();
+        prop_assert_eq!(resources, clusters(&harness.registry.view, &harness.client));
     }
 
     /// Under any interleaving, the client converges to the registry state and every updated cluster finishes
     /// warming. Rejecting one resource does not affect the others.
     #[test]
-    fn a_client_ends_with_what_is_registered(
+    fn client_converges_to_registry_state(
         events in prop::collection::vec(event(), 1..60),
-        unwanted in select(vec![Unwanted::Answers, Unwanted::Notes, Unwanted::Ignores, Unwanted::Forgets]),
+        behavior in select(vec![UnsubscribedBehavior::Acks, UnsubscribedBehavior::StoresNonce, UnsubscribedBehavior::Ignores, UnsubscribedBehavior::DiscardsNonce]),
     ) {
-        let mut run = Run::new(View::default());
-        run.peer.unwanted = unwanted;
-        events.into_iter().for_each(|event| run.step(event));
-        run.settle();
-        prop_assert!(run.peer.warming.is_empty(), "no endpoints for {:?}", run.peer.warming);
+        let mut harness = SotwHarness::new(View::default());
+        harness.peer.behavior = behavior;
+        events.into_iter().for_each(|event| harness.step(event));
+        harness.settle();
+        prop_assert!(harness.peer.warming.is_empty(), "no endpoints for {:?}", harness.peer.warming);
         for resource_type in &TYPES {
-            for name in run.peer.names.get(resource_type).into_iter().flatten() {
-                let is_refused = *resource_type == ResourceType::Endpoints && name == "C";
-                let has = run.peer.has.get(resource_type).and_then(|has| has.get(name)).cloned();
-                let wanted = resource(&run.registered.view, &run.client, resource_type, name);
-                prop_assert_eq!(has, wanted.filter(|_| !is_refused), "{} of {:?}", name, resource_type);
+            for name in harness.peer.names.get(resource_type).into_iter().flatten() {
+                let is_rejected = *resource_type == ResourceType::Endpoints && name == "C";
+                let resources = harness.peer.resources.get(resource_type).and_then(|resources| resources.get(name)).cloned();
+                let expected = resource(&harness.registry.view, &harness.client, resource_type, name);
+                prop_assert_eq!(resources, expected.filter(|_| !is_rejected), "{} of {:?}", name, resource_type);
             }
         }
-        let subscriptions = run.state.subscriptions();
-        if !run.peer.names.is_empty() {
-            prop_assert_eq!(subscriptions.delivered(), Some(run.registered.view.index()));
+        let subscriptions = harness.state.subscriptions();
+        if !harness.peer.names.is_empty() {
+            prop_assert_eq!(subscriptions.acked_index(), Some(harness.registry.view.index()));
         }
-        let names = run.peer.names.get(&ResourceType::Endpoints);
-        let refused = names.into_iter().flatten().filter(|name| *name == "C").map(String::as_str);
-        prop_assert_eq!(subscriptions.refused().unwrap_or_default().1, refused.collect());
+        let names = harness.peer.names.get(&ResourceType::Endpoints);
+        let rejected = names.into_iter().flatten().filter(|name| *name == "C").map(String::as_str);
+        prop_assert_eq!(subscriptions.rejected().unwrap_or_default().1, rejected.collect());
     }
 }

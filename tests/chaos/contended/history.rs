@@ -13,7 +13,7 @@ use crate::linearizability::Operation;
 
 /// An operation and the client that issued it.
 #[derive(Debug, Clone, Serialize)]
-pub struct Done {
+pub struct HistoryEntry {
     pub client: u64,
     pub node: u64,
     pub instance: String,
@@ -23,21 +23,21 @@ pub struct Done {
 
 pub struct History {
     start: Instant,
-    kept: Mutex<Kept>,
+    state: Mutex<HistoryState>,
 }
 
-struct Kept {
+struct HistoryState {
     file: File,
-    unjudged: Vec<Done>,
-    odd: Vec<String>,
+    unchecked: Vec<HistoryEntry>,
+    invalid_responses: Vec<String>,
 }
 
 impl History {
     /// Creates a history that writes one JSON line per operation to `path`.
     pub fn create(path: &Path) -> Self {
         let file = File::create(path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
-        let kept = Kept { file, unjudged: Vec::new(), odd: Vec::new() };
-        Self { start: Instant::now(), kept: Mutex::new(kept) }
+        let state = HistoryState { file, unchecked: Vec::new(), invalid_responses: Vec::new() };
+        Self { start: Instant::now(), state: Mutex::new(state) }
     }
 
     /// Monotonic time since the history was created.
@@ -45,35 +45,39 @@ impl History {
         self.start.elapsed()
     }
 
-    pub fn add(&self, done: Done) {
-        let line = serde_json::to_string(&done).expect("serialize the entry");
-        let mut kept = self.kept();
-        writeln!(kept.file, "{line}").expect("write the history file");
-        kept.unjudged.push(done);
+    pub fn add(&self, entry: HistoryEntry) {
+        let line = serde_json::to_string(&entry).expect("serialize the entry");
+        let mut state = self.state();
+        writeln!(state.file, "{line}").expect("write the history file");
+        state.unchecked.push(entry);
     }
 
     /// Records a response that is never valid for its request.
-    pub fn odd(&self, what: &str) {
-        let line_with_time = format!("{:.3} s: {what}", self.now().as_secs_f64());
-        self.kept().odd.push(line_with_time);
+    pub fn record_invalid_response(&self, description: &str) {
+        let line_with_time = format!("{:.3} s: {description}", self.now().as_secs_f64());
+        self.state().invalid_responses.push(line_with_time);
     }
 
     /// Drains the operations recorded since the last call, grouped by instance and sorted by invocation time.
     ///
     /// # Panics
     /// If an invalid response was recorded.
-    pub fn take(&self) -> BTreeMap<String, Vec<Done>> {
-        let mut kept = self.kept();
-        assert!(kept.odd.is_empty(), "invalid responses:\n{}", kept.odd.join("\n"));
-        let mut instances: BTreeMap<String, Vec<Done>> = BTreeMap::new();
-        for done in kept.unjudged.drain(..) {
-            instances.entry(done.instance.clone()).or_default().push(done);
+    pub fn take(&self) -> BTreeMap<String, Vec<HistoryEntry>> {
+        let mut state = self.state();
+        assert!(
+            state.invalid_responses.is_empty(),
+            "invalid responses:\n{}",
+            state.invalid_responses.join("\n")
+        );
+        let mut instances: BTreeMap<String, Vec<HistoryEntry>> = BTreeMap::new();
+        for entry in state.unchecked.drain(..) {
+            instances.entry(entry.instance.clone()).or_default().push(entry);
         }
-        instances.values_mut().for_each(|done| done.sort_by_key(|done| done.operation.invoked));
+        instances.values_mut().for_each(|entry| entry.sort_by_key(|entry| entry.operation.invoked));
         instances
     }
 
-    fn kept(&self) -> MutexGuard<'_, Kept> {
-        self.kept.lock().unwrap_or_else(PoisonError::into_inner)
+    fn state(&self) -> MutexGuard<'_, HistoryState> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -11,8 +11,8 @@ use rs_registry_testkit::Cluster;
 use serde_json::json;
 
 use super::history::History;
-use super::plan::{Fault, Injection};
-use crate::chaos::network::Network;
+use super::plan::{Fault, FaultInjection};
+use crate::chaos::network::NamespaceNetwork;
 
 pub struct Nemesis {
     file: File,
@@ -29,47 +29,50 @@ impl Nemesis {
     /// Injects a fault after its delay, holds it, and heals it. On return, all nodes are up and connected.
     pub fn inject(
         &mut self,
-        injection: Injection,
+        injection: FaultInjection,
         cluster: &mut Cluster,
-        network: &Network,
+        network: &NamespaceNetwork,
         history: &History,
     ) {
-        let Injection { calm, fault, hold } = injection;
-        sleep(calm);
-        let places = places(fault, cluster);
-        let nodes: Vec<u64> = places.iter().map(|place| cluster.nodes[*place].spec.id).collect();
-        self.note(history.now(), json!({"fault": fault, "nodes": nodes, "hold_ms": hold.as_millis() as u64}));
-        let leader = places[0];
+        let FaultInjection { delay, fault, hold } = injection;
+        sleep(delay);
+        let targets = targets(fault, cluster);
+        let nodes: Vec<u64> = targets.iter().map(|index| cluster.nodes[*index].spec.id).collect();
+        self.log_event(
+            history.now(),
+            json!({"fault": fault, "nodes": nodes, "hold_ms": hold.as_millis() as u64}),
+        );
+        let leader = targets[0];
         match fault {
             Fault::KillLeader | Fault::KillFollower | Fault::KillTwo | Fault::KillAll => {
-                kill(cluster, &places, hold);
+                kill(cluster, &targets, hold);
             }
-            Fault::PauseLeader | Fault::PauseFollower | Fault::PauseTwo => pause(cluster, &places, hold),
-            Fault::RestartLeader | Fault::RestartFollower | Fault::RestartAll => restart(cluster, &places),
+            Fault::PauseLeader | Fault::PauseFollower | Fault::PauseTwo => pause(cluster, &targets, hold),
+            Fault::RestartLeader | Fault::RestartFollower | Fault::RestartAll => restart(cluster, &targets),
             Fault::CutWhatLeaderSends => cut(network, &links(cluster, |from, _| from == leader), hold),
             Fault::CutWhatLeaderGets => cut(network, &links(cluster, |_, to| to == leader), hold),
             Fault::CutOffLeader | Fault::CutOffFollower | Fault::CutOffAll => {
                 cut(
                     network,
-                    &links(cluster, |from, to| places.contains(&from) || places.contains(&to)),
+                    &links(cluster, |from, to| targets.contains(&from) || targets.contains(&to)),
                     hold,
                 );
             }
         }
         *self.injected.entry(fault).or_default() += 1;
-        self.note(history.now(), json!({"mended": fault}));
+        self.log_event(history.now(), json!({"mended": fault}));
     }
 
-    fn note(&mut self, at: Duration, mut what: serde_json::Value) {
-        what["at_us"] = json!(u64::try_from(at.as_micros()).unwrap_or(u64::MAX));
-        writeln!(self.file, "{what}").expect("write the fault log");
+    fn log_event(&mut self, at: Duration, mut event: serde_json::Value) {
+        event["at_us"] = json!(u64::try_from(at.as_micros()).unwrap_or(u64::MAX));
+        writeln!(self.file, "{event}").expect("write the fault log");
     }
 }
 
 /// Returns the indexes of the nodes that a fault targets. The leader, if targeted, comes first.
-fn places(fault: Fault, cluster: &mut Cluster) -> Vec<usize> {
+fn targets(fault: Fault, cluster: &mut Cluster) -> Vec<usize> {
     let (leader, follower) = (cluster.leader(), cluster.follower());
-    let all = [leader].into_iter().chain((0..cluster.nodes.len()).filter(|place| *place != leader));
+    let all = [leader].into_iter().chain((0..cluster.nodes.len()).filter(|index| *index != leader));
     match fault {
         Fault::KillLeader
         | Fault::PauseLeader
@@ -85,22 +88,22 @@ fn places(fault: Fault, cluster: &mut Cluster) -> Vec<usize> {
     }
 }
 
-fn kill(cluster: &mut Cluster, places: &[usize], hold: Duration) {
-    places.iter().for_each(|place| cluster.nodes[*place].kill());
+fn kill(cluster: &mut Cluster, targets: &[usize], hold: Duration) {
+    targets.iter().for_each(|index| cluster.nodes[*index].kill());
     sleep(hold);
-    places.iter().for_each(|place| cluster.nodes[*place].start());
-    places.iter().for_each(|place| cluster.nodes[*place].wait_ready());
+    targets.iter().for_each(|index| cluster.nodes[*index].start());
+    targets.iter().for_each(|index| cluster.nodes[*index].wait_ready());
 }
 
-fn pause(cluster: &Cluster, places: &[usize], hold: Duration) {
-    places.iter().for_each(|place| cluster.nodes[*place].pause());
+fn pause(cluster: &Cluster, targets: &[usize], hold: Duration) {
+    targets.iter().for_each(|index| cluster.nodes[*index].pause());
     sleep(hold);
-    places.iter().for_each(|place| cluster.nodes[*place].resume());
+    targets.iter().for_each(|index| cluster.nodes[*index].resume());
 }
 
-fn restart(cluster: &mut Cluster, places: &[usize]) {
-    for place in places {
-        let node = &mut cluster.nodes[*place];
+fn restart(cluster: &mut Cluster, targets: &[usize]) {
+    for index in targets {
+        let node = &mut cluster.nodes[*index];
         let status = node.terminate();
         assert_eq!(status.code(), Some(0), "node {} on SIGTERM: {status}", node.spec.id);
         node.start();
@@ -109,13 +112,13 @@ fn restart(cluster: &mut Cluster, places: &[usize]) {
 }
 
 /// Returns the directed links that match `filter`, as `(from, to)` node indexes.
-fn links(cluster: &Cluster, wanted: impl Fn(usize, usize) -> bool) -> Vec<(usize, usize)> {
-    let places = 0..cluster.nodes.len();
-    let ways = places.clone().flat_map(|from| places.clone().map(move |to| (from, to)));
-    ways.filter(|(from, to)| from != to && wanted(*from, *to)).collect()
+fn links(cluster: &Cluster, filter: impl Fn(usize, usize) -> bool) -> Vec<(usize, usize)> {
+    let indexes = 0..cluster.nodes.len();
+    let pairs = indexes.clone().flat_map(|from| indexes.clone().map(move |to| (from, to)));
+    pairs.filter(|(from, to)| from != to && filter(*from, *to)).collect()
 }
 
-fn cut(network: &Network, links: &[(usize, usize)], hold: Duration) {
+fn cut(network: &NamespaceNetwork, links: &[(usize, usize)], hold: Duration) {
     links.iter().for_each(|(from, to)| network.cut(*from, *to));
     sleep(hold);
     links.iter().for_each(|(from, to)| network.heal(*from, *to));

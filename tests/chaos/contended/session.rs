@@ -13,60 +13,60 @@ use rs_registry_testkit::Request;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-const CONNECT_LIMIT: Duration = Duration::from_secs(1);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
-type Requests = SendRequest<Full<Bytes>>;
+type RequestSender = SendRequest<Full<Bytes>>;
 
-pub struct Session {
+pub struct ClientSession {
     addr: SocketAddr,
-    open: Option<Requests>,
+    sender: Option<RequestSender>,
 }
 
-impl Session {
+impl ClientSession {
     pub fn new(addr: SocketAddr) -> Self {
-        Self { addr, open: None }
+        Self { addr, sender: None }
     }
 
     /// Connects if necessary. Returns whether a connection is open.
     pub async fn connect(&mut self) -> bool {
-        if let Some(requests) = &mut self.open
-            && requests.ready().await.is_err()
+        if let Some(sender) = &mut self.sender
+            && sender.ready().await.is_err()
         {
-            self.open = None;
+            self.sender = None;
         }
-        if self.open.is_none() {
-            self.open = timeout(CONNECT_LIMIT, connection(self.addr)).await.ok().flatten();
+        if self.sender.is_none() {
+            self.sender = timeout(CONNECT_TIMEOUT, connection(self.addr)).await.ok().flatten();
         }
-        self.open.is_some()
+        self.sender.is_some()
     }
 
     /// Sends a request and returns the response status and body. Returns `None` on a timeout or error, in
     /// which case the request may or may not have been applied.
-    pub async fn exchange(&mut self, request: &Request, patience: Duration) -> Option<(u16, Bytes)> {
+    pub async fn exchange(&mut self, request: &Request, request_timeout: Duration) -> Option<(u16, Bytes)> {
         // Drop the connection on failure: a late response could be attributed to the next request.
-        let mut requests = self.open.take()?;
-        let request = http(self.addr, request);
+        let mut sender = self.sender.take()?;
+        let request = to_hyper_request(self.addr, request);
         let exchange = async {
-            let response = requests.send_request(request).await.ok()?;
+            let response = sender.send_request(request).await.ok()?;
             let status = response.status().as_u16();
             let body = response.into_body().collect().await.ok()?.to_bytes();
             Some((status, body))
         };
-        let answer = timeout(patience, exchange).await.ok()??;
-        self.open = Some(requests);
-        Some(answer)
+        let response = timeout(request_timeout, exchange).await.ok()??;
+        self.sender = Some(sender);
+        Some(response)
     }
 }
 
-async fn connection(addr: SocketAddr) -> Option<Requests> {
+async fn connection(addr: SocketAddr) -> Option<RequestSender> {
     let stream = TcpStream::connect(addr).await.ok()?;
     stream.set_nodelay(true).ok()?;
-    let (requests, connection) = handshake(TokioIo::new(stream)).await.ok()?;
+    let (sender, connection) = handshake(TokioIo::new(stream)).await.ok()?;
     tokio::spawn(connection);
-    Some(requests)
+    Some(sender)
 }
 
-fn http(addr: SocketAddr, request: &Request) -> hyper::Request<Full<Bytes>> {
+fn to_hyper_request(addr: SocketAddr, request: &Request) -> hyper::Request<Full<Bytes>> {
     let mut builder = hyper::Request::builder().method(request.method()).uri(request.path());
     builder = builder.header(HOST, addr.to_string());
     for (name, value) in request.headers() {

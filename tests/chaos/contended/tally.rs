@@ -4,65 +4,65 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
-use crate::chaos::trial::grouped;
-use crate::linearizability::{Action, Answer, Operation, Outcome};
+use crate::chaos::trial::format_count;
+use crate::linearizability::{InstanceAction, Operation, OperationResponse, Outcome};
 
 #[derive(Default)]
-pub struct Tally {
-    outcomes: BTreeMap<&'static str, [u64; KINDS.len()]>,
+pub struct OperationStats {
+    outcomes: BTreeMap<&'static str, [u64; OUTCOME_LABELS.len()]>,
     operations: u64,
     instances: u64,
-    longest: usize,
-    checking: Duration,
+    max_history_len: usize,
+    check_time: Duration,
 }
 
 /// Outcome labels, indexed by [`outcome_index`].
-const KINDS: [&str; 4] = ["done", "not found", "unknown", "not sent"];
+const OUTCOME_LABELS: [&str; 4] = ["done", "not found", "unknown", "not sent"];
 
-impl Tally {
+impl OperationStats {
     /// Records an instance's checked history and how long the check took.
-    pub fn judged(&mut self, operations: &[Operation], took: Duration) {
+    pub fn record_history(&mut self, operations: &[Operation], elapsed: Duration) {
         self.instances += 1;
         self.operations += operations.len() as u64;
-        self.longest = self.longest.max(operations.len());
-        self.checking += took;
+        self.max_history_len = self.max_history_len.max(operations.len());
+        self.check_time += elapsed;
         for operation in operations {
-            let kinds = self.outcomes.entry(name(operation.action)).or_default();
-            kinds[kind(operation.outcome)] += 1;
+            let counts = self.outcomes.entry(action_name(operation.action)).or_default();
+            counts[outcome_index(operation.outcome)] += 1;
         }
     }
 }
 
-fn name(action: Action) -> &'static str {
+fn action_name(action: InstanceAction) -> &'static str {
     match action {
-        Action::Register(_) => "register",
-        Action::Renew => "renew",
-        Action::Cancel => "cancel",
-        Action::SetOverride(_) => "set override",
-        Action::RemoveOverride(_) => "remove override",
-        Action::Read => "linearizable read",
+        InstanceAction::Register(_) => "register",
+        InstanceAction::Renew => "renew",
+        InstanceAction::Cancel => "cancel",
+        InstanceAction::SetOverride(_) => "set override",
+        InstanceAction::RemoveOverride(_) => "remove override",
+        InstanceAction::Read => "linearizable read",
     }
 }
 
-fn kind(outcome: Outcome) -> usize {
+fn outcome_index(outcome: Outcome) -> usize {
     match outcome {
-        Outcome::Answered(Answer::Done | Answer::Shown(_)) => 0,
-        Outcome::Answered(Answer::NotFound) => 1,
+        Outcome::Answered(OperationResponse::Done | OperationResponse::Shown(_)) => 0,
+        Outcome::Answered(OperationResponse::NotFound) => 1,
         Outcome::Unknown => 2,
         Outcome::NotSent => 3,
     }
 }
 
-impl fmt::Display for Tally {
+impl fmt::Display for OperationStats {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (operations, instances) = (grouped(self.operations), grouped(self.instances));
+        let (operations, instances) = (format_count(self.operations), format_count(self.instances));
         write!(f, "{operations} operations on {instances} instances")?;
-        write!(f, ", {} at most on one", grouped(self.longest as u64))?;
-        write!(f, "; all linearizable, checked in {:.1} s", self.checking.as_secs_f64())?;
+        write!(f, ", {} at most on one", format_count(self.max_history_len as u64))?;
+        write!(f, "; all linearizable, checked in {:.1} s", self.check_time.as_secs_f64())?;
         for (action, counts) in &self.outcomes {
             write!(f, "; {action}")?;
-            for (kind, count) in KINDS.iter().zip(counts).filter(|(_, count)| **count > 0) {
-                write!(f, " {} {kind}", grouped(*count))?;
+            for (label, count) in OUTCOME_LABELS.iter().zip(counts).filter(|(_, count)| **count > 0) {
+                write!(f, " {} {label}", format_count(*count))?;
             }
         }
         Ok(())

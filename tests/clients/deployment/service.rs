@@ -10,26 +10,32 @@ use std::time::Duration;
 use rs_registry_testkit::{Cluster, Document, Request, SERVER, free_addr_at, until, until_within};
 use rustix::process::{Pid, Signal, kill_process};
 
-use super::super::client::{built, source};
+use super::super::client::{artifact_path, source_path};
 
 pub const APP: &str = "stock";
 /// Longer than `run` needs to drain, wait out client caches and stop its child.
-const STOP_LIMIT: Duration = Duration::from_secs(180);
+const STOP_TIMEOUT: Duration = Duration::from_secs(180);
 
-pub struct Service {
+pub struct ServiceInstance {
     pub id: String,
     process: Child,
     log_file: PathBuf,
 }
 
-impl Service {
+impl ServiceInstance {
     /// Starts an instance on its own IP address and waits until the registry lists it as `UP`.
     pub fn start(cluster: &Cluster, id: &str, host: Ipv4Addr, flags: &[&str]) -> Self {
-        Self::start_in("", cluster, id, host, flags)
+        Self::start_with_options("", cluster, id, host, flags)
     }
 
     /// Like `start`, but adds `options` to the node URLs.
-    pub fn start_in(options: &str, cluster: &Cluster, id: &str, host: Ipv4Addr, flags: &[&str]) -> Self {
+    pub fn start_with_options(
+        options: &str,
+        cluster: &Cluster,
+        id: &str,
+        host: Ipv4Addr,
+        flags: &[&str],
+    ) -> Self {
         let addr = free_addr_at(host);
         let url = |addr| format!("http://{addr}/eureka/{options}");
         let urls: Vec<String> = cluster.addrs().iter().map(url).collect();
@@ -41,8 +47,8 @@ impl Service {
             .args(["--port", &addr.port().to_string(), "--check", &format!("http://{addr}/who")])
             .args(flags)
             .arg("--")
-            .arg(built("python/bin/python"))
-            .arg(source("python/service.py"))
+            .arg(artifact_path("python/bin/python"))
+            .arg(source_path("python/service.py"))
             .args([id, &host.to_string()])
             .stdin(Stdio::null())
             .stdout(Stdio::null())
@@ -53,7 +59,9 @@ impl Service {
         let path = document.path().replacen("/eureka/", &format!("/eureka/{options}"), 1);
         let read = Request::get(&path).accept_json();
         until(&format!("{id} is UP"), || match read.send(cluster.nodes[0].spec.http) {
-            Ok(answer) if answer.status == 200 && answer.value()["instance"]["status"] == "UP" => Ok(()),
+            Ok(response) if response.status == 200 && response.value()["instance"]["status"] == "UP" => {
+                Ok(())
+            }
             other => Err(format!("{other:?}\n{}", service.log())),
         });
         service
@@ -66,7 +74,7 @@ impl Service {
     /// Sends SIGTERM to `rs-registry run` and waits for it to exit.
     pub fn stop(mut self) {
         kill_process(Pid::from_child(&self.process), Signal::TERM).expect("service should be running");
-        until_within(STOP_LIMIT, &format!("{} exits", self.id), || match self.process.try_wait() {
+        until_within(STOP_TIMEOUT, &format!("{} exits", self.id), || match self.process.try_wait() {
             Ok(Some(_)) => Ok(()),
             other => Err(format!("{other:?}\n{}", self.log())),
         });
@@ -77,7 +85,7 @@ impl Service {
     }
 }
 
-impl Drop for Service {
+impl Drop for ServiceInstance {
     fn drop(&mut self) {
         if thread::panicking() {
             eprintln!("--- {}\n{}", self.id, self.log());

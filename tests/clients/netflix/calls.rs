@@ -1,6 +1,6 @@
 //! Drives the library's `EurekaHttpClient` one call at a time.
 //!
-//! The driver uses the [`Application`] line protocol. Besides `stop`, it accepts these commands:
+//! The driver uses the [`ClientProcess`] line protocol. Besides `stop`, it accepts these commands:
 //!
 //! | command | effect |
 //! | --- | --- |
@@ -25,11 +25,11 @@ use std::process::Command;
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::super::application::Application;
+use super::super::application::ClientProcess;
 
 /// How a transport handles failures.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Access {
+pub enum TransportMode {
     /// Sends to a single node and returns its response as is.
     Direct,
     /// Configured like `DiscoveryClient`'s transport: tries the next node after an error and after most
@@ -39,7 +39,7 @@ pub enum Access {
 
 /// The formats that a transport sends and accepts.
 #[derive(Debug, Clone, Copy)]
-pub struct Form {
+pub struct TransportFormat {
     /// The library's name for the codec.
     pub codec: &'static str,
     pub accept: Accept,
@@ -55,17 +55,17 @@ pub enum Accept {
 
 /// Every format that the library supports, plus XML, which needs an extra filter. The library can read
 /// compact JSON but not write it.
-pub const FORMS: [Form; 7] = [
-    Form { codec: "LegacyJacksonJson", accept: Accept::Full },
-    Form { codec: "JacksonJson", accept: Accept::Full },
-    Form { codec: "XStreamJson", accept: Accept::Full },
-    Form { codec: "XStreamXml", accept: Accept::Full },
-    Form { codec: "LegacyJacksonJson", accept: Accept::Compact },
-    Form { codec: "XStreamXml", accept: Accept::Compact },
-    Form { codec: "LegacyJacksonJson", accept: Accept::CompactInBrackets },
+pub const TRANSPORT_FORMATS: [TransportFormat; 7] = [
+    TransportFormat { codec: "LegacyJacksonJson", accept: Accept::Full },
+    TransportFormat { codec: "JacksonJson", accept: Accept::Full },
+    TransportFormat { codec: "XStreamJson", accept: Accept::Full },
+    TransportFormat { codec: "XStreamXml", accept: Accept::Full },
+    TransportFormat { codec: "LegacyJacksonJson", accept: Accept::Compact },
+    TransportFormat { codec: "XStreamXml", accept: Accept::Compact },
+    TransportFormat { codec: "LegacyJacksonJson", accept: Accept::CompactInBrackets },
 ];
 
-impl Form {
+impl TransportFormat {
     /// Returns a unique transport name for this format.
     pub fn name(&self) -> String {
         format!("{}-{}", self.codec, self.accept.name())
@@ -84,46 +84,46 @@ impl Accept {
 
 /// The result of a call.
 #[derive(Debug, PartialEq, Deserialize)]
-pub struct Answer {
+pub struct CallResult {
     pub status: u16,
     pub entity: Value,
 }
 
-pub struct Calls {
-    program: Application,
+pub struct HttpClientDriver {
+    driver: ClientProcess,
 }
 
-impl Calls {
-    pub fn start(mut program: Command, log_file: PathBuf) -> Self {
-        Self { program: Application::start(&mut program, log_file) }
+impl HttpClientDriver {
+    pub fn start(mut driver: Command, log_file: PathBuf) -> Self {
+        Self { driver: ClientProcess::start(&mut driver, log_file) }
     }
 
     /// Creates and selects a transport to `nodes`, named after the format.
-    pub fn connect(&mut self, access: Access, form: Form, nodes: &[SocketAddr]) {
+    pub fn connect(&mut self, access: TransportMode, form: TransportFormat, nodes: &[SocketAddr]) {
         let access = match access {
-            Access::Direct => "direct",
-            Access::Retrying => "retrying",
+            TransportMode::Direct => "direct",
+            TransportMode::Retrying => "retrying",
         };
         let urls: Vec<String> = nodes.iter().map(|addr| format!("http://{addr}/eureka/")).collect();
-        let names = [&form.name(), access, form.codec, form.accept.name(), &urls.join(",")];
-        self.program.execute("connect", &names).unwrap_or_else(|error| panic!("{error}"));
+        let args = [&form.name(), access, form.codec, form.accept.name(), &urls.join(",")];
+        self.driver.execute("connect", &args).unwrap_or_else(|error| panic!("{error}"));
     }
 
-    pub fn select(&mut self, form: Form) {
-        self.program.execute("select", &[&form.name()]).unwrap_or_else(|error| panic!("{error}"));
+    pub fn select(&mut self, form: TransportFormat) {
+        self.driver.execute("select", &[&form.name()]).unwrap_or_else(|error| panic!("{error}"));
     }
 
     /// Returns the node that received the last request.
     pub fn node(&mut self) -> SocketAddr {
-        self.program.ask("node", &[]).unwrap_or_else(|error| panic!("{error}"))
+        self.driver.query("node", &[]).unwrap_or_else(|error| panic!("{error}"))
     }
 
     /// Makes a library call. If the library throws, the exception is returned as the error.
-    pub fn call(&mut self, line: &[&str]) -> Result<Answer, String> {
-        self.program.ask(line[0], &line[1..])
+    pub fn call(&mut self, line: &[&str]) -> Result<CallResult, String> {
+        self.driver.query(line[0], &line[1..])
     }
 
     pub fn stop(self) {
-        self.program.stop();
+        self.driver.stop();
     }
 }

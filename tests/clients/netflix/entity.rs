@@ -5,10 +5,10 @@ use std::net::SocketAddr;
 use rs_registry_testkit::Request;
 use serde_json::{Map, Value, json};
 
-use super::calls::{Accept, Form};
+use super::calls::{Accept, TransportFormat};
 
 /// Fields that compact documents omit.
-const NOT_COMPACT: [&str; 12] = [
+const OMITTED_IN_COMPACT: [&str; 12] = [
     "overriddenStatus",
     "sid",
     "countryId",
@@ -23,48 +23,48 @@ const NOT_COMPACT: [&str; 12] = [
     "appGroupName",
 ];
 
-const COMPACT_AMAZON: [&str; 5] =
+const COMPACT_AMAZON_FIELDS: [&str; 5] =
     ["instance-id", "public-ipv4", "public-hostname", "local-ipv4", "availability-zone"];
 
 /// Fields that the library populates itself, differently for each codec.
-const FILLED_IN: [&str; 5] =
+const LIBRARY_POPULATED_FIELDS: [&str; 5] =
     ["overriddenStatus", "sid", "countryId", "isCoordinatingDiscoveryServer", "lastDirtyTimestamp"];
 
 /// Compares an entity returned by the library with the node's full JSON at `/eureka{path}`. Returns the first
 /// difference as an error.
-pub fn compare(addr: SocketAddr, path: &str, form: Form, entity: &Value) -> Result<(), String> {
-    let mut shown = shown(addr, path)?;
+pub fn compare(addr: SocketAddr, path: &str, form: TransportFormat, entity: &Value) -> Result<(), String> {
+    let mut node_entity = node_entity(addr, path)?;
     let mut entity = entity.clone();
-    for_each_document(&mut shown, &mut |document| full(document, form));
+    for_each_document(&mut node_entity, &mut |document| normalize_full(document, form));
     // A single instance is always returned in full, regardless of what the client accepts.
     let is_single = entity.get("instanceId").is_some();
     if form.accept == Accept::Compact && !is_single {
-        for_each_document(&mut shown, &mut compact);
-        for_each_document(&mut entity, &mut not_filled_in);
+        for_each_document(&mut node_entity, &mut normalize_compact);
+        for_each_document(&mut entity, &mut strip_library_populated_fields);
     } else {
         for_each_document(&mut entity, &mut |_| {});
     }
-    match difference("", &shown, &entity) {
+    match difference("", &node_entity, &entity) {
         None => Ok(()),
         Some(difference) => Err(format!("{path} via {}: {difference}", form.name())),
     }
 }
 
 /// Asserts that the node stores the document as it was registered.
-pub fn assert_kept(addr: SocketAddr, path: &str, form: Form, registered: &Value) {
-    let mut kept = shown(addr, path).unwrap_or_else(|error| panic!("{error}"));
-    for_each_document(&mut kept, &mut |document| {
-        full(document, form);
+pub fn assert_stored(addr: SocketAddr, path: &str, form: TransportFormat, registered: &Value) {
+    let mut stored = node_entity(addr, path).unwrap_or_else(|error| panic!("{error}"));
+    for_each_document(&mut stored, &mut |document| {
+        normalize_full(document, form);
         document.retain(|name, _| registered.get(name).is_some());
         if let Some(lease) = document.get_mut("leaseInfo").and_then(Value::as_object_mut) {
             lease.retain(|name, _| registered["leaseInfo"].get(name).is_some());
         }
     });
-    assert_eq!(difference("", registered, &kept), None, "{path} at {addr} via {}", form.name());
+    assert_eq!(difference("", registered, &stored), None, "{path} at {addr} via {}", form.name());
 }
 
 /// Fetches `path` from a node and unwraps the JSON envelope.
-fn shown(addr: SocketAddr, path: &str) -> Result<Value, String> {
+fn node_entity(addr: SocketAddr, path: &str) -> Result<Value, String> {
     let request = Request::get(&format!("/eureka{path}")).accept_json();
     let response = request.send(addr).map_err(|error| format!("{path} at {addr}: {error}"))?;
     if response.status != 200 {
@@ -97,7 +97,7 @@ fn for_each_document(value: &mut Value, change: &mut dyn FnMut(&mut Map<String, 
 /// Normalizes a node's document to match how the driver prints library objects: no Java class names, and a
 /// default `sid`, which the library always sets. `XStreamJson` also decodes JSON metadata keys as if they
 /// were XML element names.
-fn full(document: &mut Map<String, Value>, form: Form) {
+fn normalize_full(document: &mut Map<String, Value>, form: TransportFormat) {
     for name in ["dataCenterInfo", "metadata"] {
         if let Some(members) = document.get_mut(name).and_then(Value::as_object_mut) {
             members.remove("@class");
@@ -130,29 +130,29 @@ fn from_xml(name: &str) -> String {
     decoded.replace("_-", "$").replace("__", "_")
 }
 
-fn compact(document: &mut Map<String, Value>) {
-    document.retain(|name, _| !NOT_COMPACT.contains(&name.as_str()));
+fn normalize_compact(document: &mut Map<String, Value>) {
+    document.retain(|name, _| !OMITTED_IN_COMPACT.contains(&name.as_str()));
     document.insert("metadata".to_owned(), json!({}));
     let amazon = document.get_mut("dataCenterInfo").and_then(|info| info.get_mut("metadata"));
     if let Some(metadata) = amazon.and_then(Value::as_object_mut) {
-        metadata.retain(|name, _| COMPACT_AMAZON.contains(&name.as_str()));
+        metadata.retain(|name, _| COMPACT_AMAZON_FIELDS.contains(&name.as_str()));
     }
 }
 
-fn not_filled_in(document: &mut Map<String, Value>) {
-    document.retain(|name, _| !FILLED_IN.contains(&name.as_str()));
+fn strip_library_populated_fields(document: &mut Map<String, Value>) {
+    document.retain(|name, _| !LIBRARY_POPULATED_FIELDS.contains(&name.as_str()));
 }
 
-fn difference(at: &str, wanted: &Value, found: &Value) -> Option<String> {
-    match (wanted, found) {
-        (Value::Object(wanted), Value::Object(found)) => {
-            let names = wanted.keys().chain(found.keys().filter(|name| !wanted.contains_key(*name)));
-            names
-                .map(|name| (name, member(wanted, name), member(found, name)))
-                .find_map(|(name, wanted, found)| difference(&format!("{at}/{name}"), wanted, found))
+fn difference(pointer: &str, expected: &Value, actual: &Value) -> Option<String> {
+    match (expected, actual) {
+        (Value::Object(expected), Value::Object(actual)) => {
+            let names = expected.keys().chain(actual.keys().filter(|name| !expected.contains_key(*name)));
+            names.map(|name| (name, member(expected, name), member(actual, name))).find_map(
+                |(name, expected, actual)| difference(&format!("{pointer}/{name}"), expected, actual),
+            )
         }
-        _ if wanted == found => None,
-        _ => Some(format!("{at}: got {found}, expected {wanted}")),
+        _ if expected == actual => None,
+        _ => Some(format!("{pointer}: got {actual}, expected {expected}")),
     }
 }
 

@@ -5,43 +5,49 @@ use rs_registry_testkit::{Cluster, until};
 use serde_json::{Value, json};
 
 use super::super::odd_instances;
-use super::Library;
-use super::calls::{Access, Answer, Calls, FORMS, Form};
-use super::entity::{assert_kept, compare};
-use super::registered::{APP, SECURE_VIP, VIP, with_everything, with_what_is_needed};
+use super::NetflixClientVersion;
+use super::calls::{CallResult, HttpClientDriver, TRANSPORT_FORMATS, TransportFormat, TransportMode};
+use super::entity::{assert_stored, compare};
+use super::registered::{APP, SECURE_VIP, VIP, full_document, minimal_document};
 
 const REGIONS: [&str; 2] = ["us-east-1", "eu-west-1"];
 
 /// Makes every call in every format, rotating through the nodes, with transports that do not retry.
-pub fn in_every_form(library: &Library) {
+pub fn run_in_every_format(library: &NetflixClientVersion) {
     let cluster = Cluster::start(3);
     let addrs = cluster.addrs();
     odd_instances::register(addrs[0]);
     let mut calls = start(library, &cluster);
-    for (form, addr) in FORMS.into_iter().zip(addrs.iter().cycle()) {
-        calls.connect(Access::Direct, form, &[*addr]);
-        let registered = with_everything(library.id);
-        let mut run = Run { calls: &mut calls, access: Access::Direct, form, id: library.id, registered };
+    for (form, addr) in TRANSPORT_FORMATS.into_iter().zip(addrs.iter().cycle()) {
+        calls.connect(TransportMode::Direct, form, &[*addr]);
+        let registered = full_document(library.id);
+        let mut run = CallSequence {
+            calls: &mut calls,
+            access: TransportMode::Direct,
+            form,
+            id: library.id,
+            registered,
+        };
         run.every_call();
-        run.registered = with_what_is_needed(library.id);
-        run.comes();
-        run.goes();
+        run.registered = minimal_document(library.id);
+        run.register_and_verify();
+        run.deregister_and_verify();
     }
     calls.stop();
 }
 
 /// Kills each node in turn while it is in use, then makes every call with transports that can fail over.
-pub fn after_every_kill(library: &Library) {
+pub fn run_after_each_node_failure(library: &NetflixClientVersion) {
     let mut cluster = Cluster::start(3);
     let addrs = cluster.addrs();
     odd_instances::register(addrs[0]);
     let mut calls = start(library, &cluster);
-    for (place, addr) in addrs.iter().enumerate() {
+    for (index, addr) in addrs.iter().enumerate() {
         let mut ordered = addrs.clone();
-        ordered.rotate_left(place);
-        for form in FORMS {
+        ordered.rotate_left(index);
+        for form in TRANSPORT_FORMATS {
             until(&format!("{} connects to the first node", form.name()), || {
-                calls.connect(Access::Retrying, form, &ordered);
+                calls.connect(TransportMode::Retrying, form, &ordered);
                 calls.call(&["cancel", APP, library.id])?;
                 match calls.node() {
                     node if node == *addr => Ok(()),
@@ -49,39 +55,45 @@ pub fn after_every_kill(library: &Library) {
                 }
             });
         }
-        cluster.nodes[place].kill();
-        for form in FORMS {
+        cluster.nodes[index].kill();
+        for form in TRANSPORT_FORMATS {
             calls.select(form);
-            let registered = with_everything(library.id);
-            Run { calls: &mut calls, access: Access::Retrying, form, id: library.id, registered }
-                .every_call();
+            let registered = full_document(library.id);
+            CallSequence {
+                calls: &mut calls,
+                access: TransportMode::Retrying,
+                form,
+                id: library.id,
+                registered,
+            }
+            .every_call();
             assert_ne!(calls.node(), *addr, "{} did not fail over from the killed node", form.name());
         }
         odd_instances::renew(ordered[1]);
-        cluster.nodes[place].start();
-        cluster.nodes[place].wait_ready();
+        cluster.nodes[index].start();
+        cluster.nodes[index].wait_ready();
     }
     calls.stop();
     cluster.assert_states_equal();
 }
 
-fn start(library: &Library, cluster: &Cluster) -> Calls {
-    Calls::start(library.program("client.Calls"), cluster.scratch("calls.log"))
+fn start(library: &NetflixClientVersion, cluster: &Cluster) -> HttpClientDriver {
+    HttpClientDriver::start(library.java_command("client.Calls"), cluster.scratch("calls.log"))
 }
 
 /// Runs all calls against one instance.
-struct Run<'a> {
-    calls: &'a mut Calls,
-    access: Access,
-    form: Form,
+struct CallSequence<'a> {
+    calls: &'a mut HttpClientDriver,
+    access: TransportMode,
+    form: TransportFormat,
     id: &'a str,
     registered: Value,
 }
 
-impl Run<'_> {
+impl CallSequence<'_> {
     fn every_call(&mut self) {
-        self.assert_unknown();
-        self.comes();
+        self.assert_not_registered();
+        self.register_and_verify();
         self.write(200, "override", &["OUT_OF_SERVICE"]);
         self.assert_status("OUT_OF_SERVICE");
         self.write(200, "renew", &[]);
@@ -92,19 +104,19 @@ impl Run<'_> {
         self.write(200, "remove-override", &[]);
         self.assert_status("UP");
         self.write(200, "renew", &[]);
-        self.goes();
-        self.assert_unknown();
+        self.deregister_and_verify();
+        self.assert_not_registered();
     }
 
-    fn comes(&mut self) {
+    fn register_and_verify(&mut self) {
         self.write(204, "register", &[]);
         self.write(200, "renew", &[]);
         let path = format!("/apps/{APP}/{}", encoded(self.id));
-        assert_kept(self.calls.node(), &path, self.form, &self.registered);
+        assert_stored(self.calls.node(), &path, self.form, &self.registered);
         self.assert_reads();
     }
 
-    fn goes(&mut self) {
+    fn deregister_and_verify(&mut self) {
         self.assert_reads();
         self.cancel();
         self.assert_read(&["delta"], "/apps/delta", "DELETED");
@@ -112,33 +124,33 @@ impl Run<'_> {
 
     /// Checks the responses for an unregistered instance. Some calls are checked only in direct mode, because
     /// the library treats their 404 as a node failure and tries the next node.
-    fn assert_unknown(&mut self) {
+    fn assert_not_registered(&mut self) {
         let id = self.id;
         self.write(404, "renew", &[]);
-        self.assert_answer(404, &["cancel", APP, id]);
+        self.assert_response(404, &["cancel", APP, id]);
         self.assert_read(&["vip", VIP], &format!("/vips/{}", encoded(VIP)), "\"apps__hashcode\":\"\"");
         self.assert_read(
             &["svip", SECURE_VIP],
             &format!("/svips/{}", encoded(SECURE_VIP)),
             "\"apps__hashcode\":\"\"",
         );
-        if self.access == Access::Direct {
+        if self.access == TransportMode::Direct {
             self.write(404, "override", &["DOWN"]);
             self.write(404, "remove-override", &[]);
-            self.assert_answer(404, &["app", APP]);
-            self.assert_answer(404, &["instance", APP, id]);
-            self.assert_answer(404, &["instance-by-id", id]);
+            self.assert_response(404, &["app", APP]);
+            self.assert_response(404, &["instance", APP, id]);
+            self.assert_response(404, &["instance-by-id", id]);
         }
     }
 
     /// Deregisters the instance. A retry may find that it is already deregistered.
     fn cancel(&mut self) {
-        let mut again = self.access == Access::Retrying;
+        let mut is_retry = self.access == TransportMode::Retrying;
         until("the instance is deregistered", || match self.calls.call(&["cancel", APP, self.id]) {
-            Ok(Answer { status: 200, entity: Value::Null }) => Ok(()),
-            Ok(Answer { status: 404, entity: Value::Null }) if again => Ok(()),
+            Ok(CallResult { status: 200, entity: Value::Null }) => Ok(()),
+            Ok(CallResult { status: 404, entity: Value::Null }) if is_retry => Ok(()),
             other => {
-                again = true;
+                is_retry = true;
                 Err(format!("{other:?}"))
             }
         });
@@ -150,18 +162,18 @@ impl Run<'_> {
         let app_path = format!("/apps/{APP}");
         let vip_path = format!("/vips/{}", encoded(VIP));
         let secure_vip_path = format!("/svips/{}", encoded(SECURE_VIP));
-        let own = json!(id).to_string();
-        self.assert_read(&["all"], "/apps", &own);
-        self.assert_read(&["all", region, other_region], "/apps", &own);
-        self.assert_read(&["delta"], "/apps/delta", &own);
-        self.assert_read(&["delta", region], "/apps/delta", &own);
-        self.assert_read(&["app", APP], &app_path, &own);
-        self.assert_read(&["vip", VIP], &vip_path, &own);
-        self.assert_read(&["vip", VIP, region], &vip_path, &own);
-        self.assert_read(&["svip", SECURE_VIP], &secure_vip_path, &own);
-        self.assert_read(&["svip", SECURE_VIP, region], &secure_vip_path, &own);
-        self.assert_read(&["instance", APP, id], &format!("{app_path}/{}", encoded(id)), &own);
-        self.assert_read(&["instance-by-id", id], &format!("/instances/{}", encoded(id)), &own);
+        let quoted_id = json!(id).to_string();
+        self.assert_read(&["all"], "/apps", &quoted_id);
+        self.assert_read(&["all", region, other_region], "/apps", &quoted_id);
+        self.assert_read(&["delta"], "/apps/delta", &quoted_id);
+        self.assert_read(&["delta", region], "/apps/delta", &quoted_id);
+        self.assert_read(&["app", APP], &app_path, &quoted_id);
+        self.assert_read(&["vip", VIP], &vip_path, &quoted_id);
+        self.assert_read(&["vip", VIP, region], &vip_path, &quoted_id);
+        self.assert_read(&["svip", SECURE_VIP], &secure_vip_path, &quoted_id);
+        self.assert_read(&["svip", SECURE_VIP, region], &secure_vip_path, &quoted_id);
+        self.assert_read(&["instance", APP, id], &format!("{app_path}/{}", encoded(id)), &quoted_id);
+        self.assert_read(&["instance-by-id", id], &format!("/instances/{}", encoded(id)), &quoted_id);
         let (odd_app, odd_vip) = (odd_instances::APP, odd_instances::VIP);
         self.assert_read(&["app", odd_app], &format!("/apps/{odd_app}"), odd_vip);
         self.assert_read(&["vip", odd_vip], &format!("/vips/{odd_vip}"), odd_vip);
@@ -172,17 +184,17 @@ impl Run<'_> {
     /// selected node may lag briefly.
     fn assert_read(&mut self, line: &[&str], path: &str, text: &str) {
         until(&format!("{line:?} via {} matches the node and contains {text}", self.form.name()), || {
-            let answer = self.calls.call(line)?;
-            assert_eq!(answer.status, 200, "{line:?} via {}", self.form.name());
-            compare(self.calls.node(), path, self.form, &answer.entity)?;
-            if answer.entity.to_string().contains(text) { Ok(()) } else { Err(answer.entity.to_string()) }
+            let response = self.calls.call(line)?;
+            assert_eq!(response.status, 200, "{line:?} via {}", self.form.name());
+            compare(self.calls.node(), path, self.form, &response.entity)?;
+            if response.entity.to_string().contains(text) { Ok(()) } else { Err(response.entity.to_string()) }
         });
     }
 
     fn assert_status(&mut self, status: &str) {
         until(&format!("the status is {status}"), || {
-            let answer = self.calls.call(&["instance", APP, self.id])?;
-            if answer.entity["status"] == status { Ok(()) } else { Err(format!("{answer:?}")) }
+            let response = self.calls.call(&["instance", APP, self.id])?;
+            if response.entity["status"] == status { Ok(()) } else { Err(format!("{response:?}")) }
         });
     }
 
@@ -193,22 +205,22 @@ impl Run<'_> {
     }
 
     /// Sends the document with `command` and expects `status` with no entity.
-    fn write(&mut self, status: u16, command: &str, names: &[&str]) {
+    fn write(&mut self, status: u16, command: &str, args: &[&str]) {
         let document = self.registered.to_string();
-        let line: Vec<&str> = [command, &document].into_iter().chain(names.iter().copied()).collect();
-        self.assert_answer(status, &line);
+        let line: Vec<&str> = [command, &document].into_iter().chain(args.iter().copied()).collect();
+        self.assert_response(status, &line);
     }
 
-    fn assert_answer(&mut self, status: u16, line: &[&str]) {
-        let answer = self.answer(line);
-        assert_eq!(answer, Answer { status, entity: Value::Null }, "{line:?} via {}", self.form.name());
+    fn assert_response(&mut self, status: u16, line: &[&str]) {
+        let response = self.response(line);
+        assert_eq!(response, CallResult { status, entity: Value::Null }, "{line:?} via {}", self.form.name());
     }
 
     /// Makes a call, retrying while there is no leader (direct transports get a 503; retrying ones fail).
-    fn answer(&mut self, line: &[&str]) -> Answer {
+    fn response(&mut self, line: &[&str]) -> CallResult {
         until(&format!("{line:?} gets a response"), || match self.calls.call(line)? {
-            Answer { status: 503, .. } => Err("503".to_owned()),
-            answer => Ok(answer),
+            CallResult { status: 503, .. } => Err("503".to_owned()),
+            response => Ok(response),
         })
     }
 }

@@ -7,7 +7,7 @@ pub const VIP: &str = "calls#vip 1";
 pub const SECURE_VIP: &str = "calls?secure%vip";
 
 /// Returns a document that sets every client-settable field, with edge-case values.
-pub fn with_everything(id: &str) -> Value {
+pub fn full_document(id: &str) -> Value {
     json!({
         "instanceId": id,
         "hostName": "host.local",
@@ -52,7 +52,7 @@ pub fn with_everything(id: &str) -> Value {
 }
 
 /// Returns a document with only the fields that the library requires.
-pub fn with_what_is_needed(id: &str) -> Value {
+pub fn minimal_document(id: &str) -> Value {
     json!({
         "instanceId": id,
         "hostName": "host.local",

@@ -9,7 +9,7 @@ use rs_registry_testkit::{Cluster, Request, run, run_err, run_ok};
 use serde_json::{Value, json};
 
 use super::document;
-use super::fake::{Fake, answer, instance, registry};
+use super::fake::{FakeImportServer, instance, raw_response, registry};
 
 /// An instance that produces no finding, with `overrides` applied.
 fn healthy(app: &str, id: &str, port: u16, overrides: &Value) -> Value {
@@ -145,8 +145,8 @@ fn every_format_and_encoding_gives_the_same_report() {
 
 #[test]
 fn a_cluster_given_with_to_must_be_readable_but_the_report_comes_first() {
-    let source = Fake::listing(vec![healthy("A", "a", 80, &lease(5, 5))]);
-    let target = Fake::start(|_| answer(401, "", String::new()));
+    let source = FakeImportServer::with_instances(vec![healthy("A", "a", 80, &lease(5, 5))]);
+    let target = FakeImportServer::start(|_| raw_response(401, "", String::new()));
     let output = run(&["import", "--dry-run", "--from", &source.url(), "--to", &target.url()]);
     assert_eq!(output.status.code(), Some(1));
     assert!(section(&String::from_utf8_lossy(&output.stdout), "A").contains("too long"), "{output:?}");

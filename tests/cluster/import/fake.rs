@@ -9,9 +9,9 @@ use std::thread;
 use serde_json::{Value, json};
 
 /// Returns a raw HTTP response, or `None` to close the connection.
-type Answers = Box<dyn FnMut(&Asked) -> Option<Vec<u8>> + Send>;
+type RequestHandler = Box<dyn FnMut(&ReceivedRequest) -> Option<Vec<u8>> + Send>;
 
-pub struct Asked {
+pub struct ReceivedRequest {
     /// The request method and path.
     pub line: String,
     /// The header lines, lowercased.
@@ -20,39 +20,39 @@ pub struct Asked {
 }
 
 /// Runs until dropped.
-pub struct Fake {
+pub struct FakeImportServer {
     addr: SocketAddr,
-    answers: Arc<Mutex<Answers>>,
-    ended: Arc<AtomicBool>,
+    handler: Arc<Mutex<RequestHandler>>,
+    stopped: Arc<AtomicBool>,
 }
 
-impl Fake {
-    pub fn start(answers: impl FnMut(&Asked) -> Option<Vec<u8>> + Send + 'static) -> Self {
+impl FakeImportServer {
+    pub fn start(handler: impl FnMut(&ReceivedRequest) -> Option<Vec<u8>> + Send + 'static) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").expect("bind");
         let addr = listener.local_addr().expect("local address");
-        let answers: Arc<Mutex<Answers>> = Arc::new(Mutex::new(Box::new(answers)));
-        let ended = Arc::new(AtomicBool::new(false));
-        let fake = Self { addr, answers: answers.clone(), ended: ended.clone() };
+        let handler: Arc<Mutex<RequestHandler>> = Arc::new(Mutex::new(Box::new(handler)));
+        let stopped = Arc::new(AtomicBool::new(false));
+        let fake = Self { addr, handler: handler.clone(), stopped: stopped.clone() };
         thread::spawn(move || {
             for stream in listener.incoming().map_while(Result::ok) {
-                if ended.load(Ordering::Relaxed) {
+                if stopped.load(Ordering::Relaxed) {
                     return;
                 }
-                let answers = answers.clone();
+                let handler = handler.clone();
                 // An error means that the client closed the connection early.
-                thread::spawn(move || drop(serve(stream, &answers)));
+                thread::spawn(move || drop(serve(stream, &handler)));
             }
         });
         fake
     }
 
     /// Starts a server that lists these instances and does not support deltas.
-    pub fn listing(instances: Vec<Value>) -> Self {
-        Self::start(lists(instances))
+    pub fn with_instances(instances: Vec<Value>) -> Self {
+        Self::start(registry_handler(instances))
     }
 
-    pub fn answer(&self, answers: impl FnMut(&Asked) -> Option<Vec<u8>> + Send + 'static) {
-        *self.answers.lock().expect("lock poisoned") = Box::new(answers);
+    pub fn set_handler(&self, handler: impl FnMut(&ReceivedRequest) -> Option<Vec<u8>> + Send + 'static) {
+        *self.handler.lock().expect("lock poisoned") = Box::new(handler);
     }
 
     pub fn url(&self) -> String {
@@ -60,15 +60,15 @@ impl Fake {
     }
 }
 
-impl Drop for Fake {
+impl Drop for FakeImportServer {
     fn drop(&mut self) {
-        self.ended.store(true, Ordering::Relaxed);
+        self.stopped.store(true, Ordering::Relaxed);
         // Unblock the accept loop so that it sees the flag.
         drop(TcpStream::connect(self.addr));
     }
 }
 
-fn serve(stream: TcpStream, answers: &Mutex<Answers>) -> io::Result<()> {
+fn serve(stream: TcpStream, handler: &Mutex<RequestHandler>) -> io::Result<()> {
     let mut reader = BufReader::new(stream.try_clone()?);
     let mut head = String::new();
     while reader.read_line(&mut head)? > 2 {}
@@ -78,24 +78,26 @@ fn serve(stream: TcpStream, answers: &Mutex<Answers>) -> io::Result<()> {
     let mut body = vec![0; length.unwrap_or(0)];
     reader.read_exact(&mut body)?;
     let line = line.trim_end_matches(" HTTP/1.1").to_owned();
-    let answer = answers.lock().expect("lock poisoned")(&Asked { line, headers, body });
+    let response = handler.lock().expect("lock poisoned")(&ReceivedRequest { line, headers, body });
     let mut stream = stream;
-    match answer {
-        Some(answer) => stream.write_all(&answer),
+    match response {
+        Some(response) => stream.write_all(&response),
         None => Ok(()),
     }
 }
 
 /// Builds a raw HTTP response.
-pub fn answer(status: u16, headers: &str, body: impl AsRef<[u8]>) -> Option<Vec<u8>> {
+pub fn raw_response(status: u16, headers: &str, body: impl AsRef<[u8]>) -> Option<Vec<u8>> {
     let head = format!("HTTP/1.1 {status} Some\r\nconnection: close\r\n{headers}\r\n");
     Some([head.as_bytes(), body.as_ref()].concat())
 }
 
-pub fn lists(instances: Vec<Value>) -> impl FnMut(&Asked) -> Option<Vec<u8>> + Send + 'static {
-    move |asked| match asked.line.as_str() {
-        "GET /eureka/apps/" => answer(200, "", registry(&instances)),
-        "GET /eureka/apps/delta" => answer(404, "", ""),
+pub fn registry_handler(
+    instances: Vec<Value>,
+) -> impl FnMut(&ReceivedRequest) -> Option<Vec<u8>> + Send + 'static {
+    move |request| match request.line.as_str() {
+        "GET /eureka/apps/" => raw_response(200, "", registry(&instances)),
+        "GET /eureka/apps/delta" => raw_response(404, "", ""),
         line => panic!("{line}"),
     }
 }

@@ -5,56 +5,56 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 
-use rs_registry_testkit::{Cluster, Request, Samples, applications, until};
+use rs_registry_testkit::{Cluster, MetricSamples, Request, applications, until};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
 
-use super::fake::{Fake, instance, lists};
-use super::{as_registered, document};
+use super::fake::{FakeImportServer, instance, registry_handler};
+use super::{document, without_server_fields};
 
 /// A running `import --follow` process, killed on drop.
-struct Following {
+struct ImportProcess {
     child: Child,
     log: PathBuf,
     _dir: tempfile::TempDir,
 }
 
-impl Following {
+impl ImportProcess {
     /// Starts the import and waits until the first pass is done.
     fn start(from: &str, to: SocketAddr) -> Self {
         let dir = tempfile::tempdir().expect("create temp dir");
         let log = dir.path().join("log");
-        let written = File::create(&log).expect("create log file");
+        let log_file = File::create(&log).expect("create log file");
         let mut command = Command::new(env!("CARGO_BIN_EXE_rs-registry"));
         command.args(["import", "--from", from, "--to", &format!("http://{to}")]);
         command.args(["--follow", "--interval-secs", "1"]).stdin(Stdio::null());
-        command.stdout(written.try_clone().expect("clone file handle")).stderr(written);
-        let following = Self { child: command.spawn().expect("spawn import"), log, _dir: dir };
-        following.until_printed("instances of");
-        following
+        command.stdout(log_file.try_clone().expect("clone file handle")).stderr(log_file);
+        let import = Self { child: command.spawn().expect("spawn import"), log, _dir: dir };
+        import.wait_for_output("instances of");
+        import
     }
 
-    fn printed(&self) -> String {
+    fn output(&self) -> String {
         fs::read_to_string(&self.log).expect("read log")
     }
 
-    fn until_printed(&self, text: &str) {
+    fn wait_for_output(&self, text: &str) {
         until(&format!("import prints {text:?}"), || {
-            let printed = self.printed();
-            if printed.contains(text) { Ok(()) } else { Err(printed) }
+            let output = self.output();
+            if output.contains(text) { Ok(()) } else { Err(output) }
         });
     }
 
     /// Sends SIGTERM and returns the complete output.
-    fn end(mut self) -> String {
+    fn stop(mut self) -> String {
         kill_process(Pid::from_child(&self.child), Signal::TERM).expect("send SIGTERM");
         let status = self.child.wait().expect("wait for import");
-        assert_eq!(status.code(), Some(0), "{}", self.printed());
-        self.printed()
+        assert_eq!(status.code(), Some(0), "{}", self.output());
+        self.output()
     }
 }
 
-impl Drop for Following {
+impl Drop for ImportProcess {
     fn drop(&mut self) {
         // An error means that the process has already exited.
         let _ = self.child.kill();
@@ -62,120 +62,123 @@ impl Drop for Following {
     }
 }
 
-fn until_same(here: &Cluster, source: &Cluster) {
-    let shown = |cluster: &Cluster| as_registered(applications(cluster.addrs()[0]));
+fn wait_until_in_sync(target: &Cluster, source: &Cluster) {
+    let normalized = |cluster: &Cluster| without_server_fields(applications(cluster.addrs()[0]));
     until("the registries match", || {
-        let (here, there) = (shown(here), shown(source));
-        if here == there { Ok(()) } else { Err(format!("{here:?} != {there:?}")) }
+        let (target, expected) = (normalized(target), normalized(source));
+        if target == expected { Ok(()) } else { Err(format!("{target:?} != {expected:?}")) }
     });
 }
 
-fn expect(request: Request, cluster: &Cluster) {
+fn assert_succeeds(request: Request, cluster: &Cluster) {
     let status = request.expect(cluster.addrs()[0]).status;
     assert!(matches!(status, 200 | 204), "{} {}: {status}", request.method(), request.path());
 }
 
 #[test]
-fn changes_at_the_source_are_applied_to_the_cluster() {
-    let (mut source, here) = (Cluster::start(1), Cluster::start(1));
+fn source_changes_are_applied_to_cluster() {
+    let (mut source, target) = (Cluster::start(1), Cluster::start(1));
     let one = document("APP", "one");
-    expect(one.register(), &source);
-    let following = Following::start(&format!("http://{}", source.addrs()[0]), here.addrs()[0]);
-    until_same(&here, &source);
+    assert_succeeds(one.register(), &source);
+    let import = ImportProcess::start(&format!("http://{}", source.addrs()[0]), target.addrs()[0]);
+    wait_until_in_sync(&target, &source);
 
-    expect(document("APP", "two").register(), &source);
-    expect(document("OTHER", "three").set("status", "STARTING".into()).register(), &source);
-    until_same(&here, &source);
-    expect(Request::put(&format!("{}/status?value=OUT_OF_SERVICE", one.path())), &source);
-    expect(Request::put(&format!("{}/metadata?zone=a", document("APP", "two").path())), &source);
-    until_same(&here, &source);
-    expect(Request::put(&format!("{}/status?value=DOWN", one.path())), &source);
-    until_same(&here, &source);
-    expect(Request::delete(&format!("{}/status?value=UP", one.path())), &source);
-    until_same(&here, &source);
-    assert_eq!(applications(here.addrs()[0])["APP"]["one"]["overriddenStatus"], "UNKNOWN");
-    expect(one.cancel(), &source);
-    expect(document("OTHER", "three").cancel(), &source);
-    until_same(&here, &source);
+    assert_succeeds(document("APP", "two").register(), &source);
+    assert_succeeds(document("OTHER", "three").set("status", "STARTING".into()).register(), &source);
+    wait_until_in_sync(&target, &source);
+    assert_succeeds(Request::put(&format!("{}/status?value=OUT_OF_SERVICE", one.path())), &source);
+    assert_succeeds(Request::put(&format!("{}/metadata?zone=a", document("APP", "two").path())), &source);
+    wait_until_in_sync(&target, &source);
+    assert_succeeds(Request::put(&format!("{}/status?value=DOWN", one.path())), &source);
+    wait_until_in_sync(&target, &source);
+    assert_succeeds(Request::delete(&format!("{}/status?value=UP", one.path())), &source);
+    wait_until_in_sync(&target, &source);
+    assert_eq!(applications(target.addrs()[0])["APP"]["one"]["overriddenStatus"], "UNKNOWN");
+    assert_succeeds(one.cancel(), &source);
+    assert_succeeds(document("OTHER", "three").cancel(), &source);
+    wait_until_in_sync(&target, &source);
 
     // The import does not write to the source: its registry and delta are unchanged.
     source.nodes[0].restart();
-    expect(document("APP", "four").register(), &source);
-    until_same(&here, &source);
-    let printed = following.end();
+    assert_succeeds(document("APP", "four").register(), &source);
+    wait_until_in_sync(&target, &source);
+    let output = import.stop();
     for part in
         ["1 registered\n", "1 registered, 1 of them with an override", "2 cancelled", "SIGTERM; since the"]
     {
-        assert!(printed.contains(part), "{part:?} not found in {printed}");
+        assert!(output.contains(part), "{part:?} not found in {output}");
     }
 }
 
-fn is_here(addr: SocketAddr, id: &str) -> Result<(), String> {
-    let shown = applications(addr);
-    let found = shown.get("APP").is_some_and(|instances| instances.contains_key(id));
-    found.then_some(()).ok_or_else(|| format!("{:?}", shown.get("APP").map(|instances| instances.keys())))
+fn check_registered(addr: SocketAddr, id: &str) -> Result<(), String> {
+    let apps = applications(addr);
+    let found = apps.get("APP").is_some_and(|instances| instances.contains_key(id));
+    found.then_some(()).ok_or_else(|| format!("{:?}", apps.get("APP").map(|instances| instances.keys())))
 }
 
 /// Waits for enough renewals to outlast the three-second leases, then checks that both instances still exist.
-fn until_renewed(addr: SocketAddr) {
-    let renewals = || Samples::scrape(addr).value("rs_registry_renewals_total");
+fn wait_for_renewals(addr: SocketAddr) {
+    let renewals = || MetricSamples::scrape(addr).value("rs_registry_renewals_total");
     let before = renewals();
     until("renewals", || match renewals() - before {
-        made if made >= 9.0 => Ok(()),
-        made => Err(format!("{made} renewals")),
+        count if count >= 9.0 => Ok(()),
+        count => Err(format!("{count} renewals")),
     });
     for id in ["i", "j"] {
-        is_here(addr, id).expect("renewed lease should not expire");
+        check_registered(addr, id).expect("renewed lease should not expire");
     }
 }
 
 #[test]
 #[ignore = "takes long: .ci/full"]
-fn listed_instances_are_renewed_even_if_the_source_is_down_or_restarts_empty() {
-    let here = Cluster::start(1);
-    let addr = here.addrs()[0];
+fn imported_leases_are_renewed_while_source_is_down_or_empty() {
+    let target = Cluster::start(1);
+    let addr = target.addrs()[0];
     let listed = || vec![instance("APP", "i", 3), instance("APP", "j", 3)];
-    let source = Fake::listing(listed());
-    let following = Following::start(&source.url(), addr);
-    until_renewed(addr);
+    let source = FakeImportServer::with_instances(listed());
+    let import = ImportProcess::start(&source.url(), addr);
+    wait_for_renewals(addr);
 
-    source.answer(|_| None);
-    following
-        .until_printed("is not responding; instances that only it lists are renewed for 5 more minutes: ");
-    until_renewed(addr);
-    source.answer(lists(Vec::new()));
-    following.until_printed("is responding again");
-    until_renewed(addr);
-    source.answer(lists(vec![instance("APP", "i", 3), json!({"app": "APP", "instanceId": "broken"})]));
-    following.until_printed("skipped APP(broken): Missing hostname");
-    until_renewed(addr);
-    let printed = following.end();
-    assert!(!printed.contains("cancelled") && !printed.contains("left to"), "{printed}");
+    source.set_handler(|_| None);
+    import
+        .wait_for_output("is not responding; instances that only it lists are renewed for 5 more minutes: ");
+    wait_for_renewals(addr);
+    source.set_handler(registry_handler(Vec::new()));
+    import.wait_for_output("is responding again");
+    wait_for_renewals(addr);
+    source.set_handler(registry_handler(vec![
+        instance("APP", "i", 3),
+        json!({"app": "APP", "instanceId": "broken"}),
+    ]));
+    import.wait_for_output("skipped APP(broken): Missing hostname");
+    wait_for_renewals(addr);
+    let output = import.stop();
+    assert!(!output.contains("cancelled") && !output.contains("left to"), "{output}");
 }
 
 #[test]
-fn instances_that_disappear_from_a_source_without_a_delta_are_cancelled() {
-    let here = Cluster::start(1);
-    let addr = here.addrs()[0];
-    let source = Fake::listing(vec![instance("APP", "i", 90), instance("APP", "j", 90)]);
-    let following = Following::start(&source.url(), addr);
-    source.answer(lists(vec![instance("APP", "j", 90)]));
-    following.until_printed("1 cancelled\n");
+fn removed_instances_are_deregistered_without_delta_support() {
+    let target = Cluster::start(1);
+    let addr = target.addrs()[0];
+    let source = FakeImportServer::with_instances(vec![instance("APP", "i", 90), instance("APP", "j", 90)]);
+    let import = ImportProcess::start(&source.url(), addr);
+    source.set_handler(registry_handler(vec![instance("APP", "j", 90)]));
+    import.wait_for_output("1 cancelled\n");
     assert_eq!(applications(addr)["APP"].keys().collect::<Vec<_>>(), ["j"]);
 }
 
 #[test]
-fn an_outage_of_the_cluster_is_reported_and_lost_instances_are_registered_again() {
-    let (source, mut here) = (Cluster::start(1), Cluster::start(1));
-    expect(document("APP", "lasting").register(), &source);
-    let fake = Fake::listing(vec![instance("APP", "i", 3)]);
+fn cluster_outage_is_reported_and_lost_instances_are_reregistered() {
+    let (source, mut target) = (Cluster::start(1), Cluster::start(1));
+    assert_succeeds(document("APP", "lasting").register(), &source);
+    let fake = FakeImportServer::with_instances(vec![instance("APP", "i", 3)]);
     let from = format!("http://{},{}", source.addrs()[0], fake.url());
-    let following = Following::start(&from, here.addrs()[0]);
-    here.nodes[0].kill();
-    following.until_printed("no node accepts writes; retrying: ");
-    here.nodes[0].start();
-    here.nodes[0].wait_ready();
-    following.until_printed("a node accepts writes again");
-    expect(document("APP", "i").cancel(), &here);
-    until("it is registered again", || is_here(here.addrs()[0], "i"));
+    let import = ImportProcess::start(&from, target.addrs()[0]);
+    target.nodes[0].kill();
+    import.wait_for_output("no node accepts writes; retrying: ");
+    target.nodes[0].start();
+    target.nodes[0].wait_ready();
+    import.wait_for_output("a node accepts writes again");
+    assert_succeeds(document("APP", "i").cancel(), &target);
+    until("it is registered again", || check_registered(target.addrs()[0], "i"));
 }

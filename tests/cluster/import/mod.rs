@@ -10,7 +10,7 @@ use rs_registry_testkit::{Applications, Document};
 use serde_json::Value;
 
 /// Clears the server-assigned fields so that registries from two servers can be compared.
-fn as_registered(mut applications: Applications) -> Applications {
+fn without_server_fields(mut applications: Applications) -> Applications {
     for instance in applications.values_mut().flat_map(|instances| instances.values_mut()) {
         for time in
             ["registrationTimestamp", "lastRenewalTimestamp", "evictionTimestamp", "serviceUpTimestamp"]

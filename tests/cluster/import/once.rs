@@ -1,11 +1,11 @@
 //! One-shot `import`, without `--follow`.
 
-use rs_registry_testkit::users::{PASSWORD, node};
+use rs_registry_testkit::users::{PASSWORD, start_node_with_auth};
 use rs_registry_testkit::{Cluster, Document, Request, applications, run_err, run_ok};
 use serde_json::json;
 
-use super::fake::{Fake, answer, instance};
-use super::{as_registered, document};
+use super::fake::{FakeImportServer, instance, raw_response};
+use super::{document, without_server_fields};
 
 /// Registers a variety of edge-case instances. Returns the total count and the count with an override.
 fn register_all(source: &Cluster) -> (usize, usize) {
@@ -46,10 +46,10 @@ fn set_status(cluster: &Cluster, document: &Document, status: &str) {
 }
 
 #[test]
-fn the_whole_registry_is_copied_and_a_second_run_changes_nothing() {
-    let (source, mut here) = (Cluster::start(1), Cluster::start(3));
+fn import_copies_full_registry_and_is_idempotent() {
+    let (source, mut target) = (Cluster::start(1), Cluster::start(3));
     let (count, overridden) = register_all(&source);
-    let addrs = here.addrs();
+    let addrs = target.addrs();
     let from = format!("http://{}", source.addrs()[0]);
     let to = format!("http://127.0.0.1:1,http://{},http://{}", addrs[1], addrs[0]);
     let import = ["import", "--from", &from, "--to", &to];
@@ -67,57 +67,57 @@ fn the_whole_registry_is_copied_and_a_second_run_changes_nothing() {
     ] {
         assert!(output.contains(&line), "{output}");
     }
-    here.settled();
-    let there = as_registered(applications(source.addrs()[0]));
-    assert_eq!(as_registered(applications(addrs[0])), there);
+    target.wait_converged();
+    let expected = without_server_fields(applications(source.addrs()[0]));
+    assert_eq!(without_server_fields(applications(addrs[0])), expected);
     let overrides = |addr| Request::get("/serverinfo/statusoverrides").expect(addr).value();
     assert_eq!(overrides(addrs[0]), overrides(source.addrs()[0]));
 
-    let tag = || {
-        let answer = Request::get("/eureka/apps?consistency=linearizable").expect(addrs[0]);
-        answer.header("etag").expect("ETag header").to_owned()
+    let etag = || {
+        let response = Request::get("/eureka/apps?consistency=linearizable").expect(addrs[0]);
+        response.header("etag").expect("ETag header").to_owned()
     };
-    let before = tag();
+    let before = etag();
     let output = run_ok(&import);
     assert!(output.contains(&format!("\n{count} already present and renewed\n")), "{output}");
-    assert_eq!(tag(), before, "second import changed the ETag");
+    assert_eq!(etag(), before, "second import changed the ETag");
 }
 
 #[test]
-fn a_later_run_copies_the_changes_since_the_last_one() {
-    let (source, here) = (Cluster::start(1), Cluster::start(1));
-    let (there, addr) = (source.addrs()[0], here.addrs()[0]);
-    let (from, to) = (format!("http://{there}/eureka/v2/"), format!("http://{addr}"));
+fn repeated_import_copies_new_changes() {
+    let (source, target) = (Cluster::start(1), Cluster::start(1));
+    let (source_addr, addr) = (source.addrs()[0], target.addrs()[0]);
+    let (from, to) = (format!("http://{source_addr}/eureka/v2/"), format!("http://{addr}"));
     let import = ["import", "--from", &from, "--to", &to];
     let out = document("APP", "out");
     for document in [&out, &document("APP", "same"), &document("APP", "other")] {
-        assert_eq!(document.register().expect(there).status, 204);
+        assert_eq!(document.register().expect(source_addr).status, 204);
     }
     set_status(&source, &out, "OUT_OF_SERVICE");
     run_ok(&import);
-    assert_eq!(Request::delete(&format!("{}/status?value=UP", out.path())).expect(there).status, 200);
+    assert_eq!(Request::delete(&format!("{}/status?value=UP", out.path())).expect(source_addr).status, 200);
     let changed = document("APP", "other").set("metadata", json!({"a": "b"}));
-    assert_eq!(changed.register().expect(there).status, 204);
+    assert_eq!(changed.register().expect(source_addr).status, 204);
     let output = run_ok(&import);
     assert!(output.contains("\n2 registered, 1 already present and renewed\n"), "{output}");
-    assert_eq!(as_registered(applications(addr)), as_registered(applications(there)));
+    assert_eq!(without_server_fields(applications(addr)), without_server_fields(applications(source_addr)));
 }
 
 #[test]
-fn a_source_that_is_down_is_reported_and_the_others_are_imported() {
-    let here = Cluster::start(1);
-    let to = format!("http://{}", here.addrs()[0]);
+fn unreachable_source_is_reported_and_skipped() {
+    let target = Cluster::start(1);
+    let to = format!("http://{}", target.addrs()[0]);
     let mut newer = instance("APP", "both", 90);
     newer["lastDirtyTimestamp"] = "1700000000001".into();
     newer["status"] = "DOWN".into();
-    let one = Fake::listing(vec![instance("APP", "both", 90), instance("APP", "one", 90)]);
-    let other = Fake::listing(vec![newer]);
+    let one = FakeImportServer::with_instances(vec![instance("APP", "both", 90), instance("APP", "one", 90)]);
+    let other = FakeImportServer::with_instances(vec![newer]);
     let from = format!("{},http://127.0.0.1:1/eureka/,{}", one.url(), other.url());
     let output = run_ok(&["import", "--from", &from, "--to", &to]);
     assert!(output.contains("not read: cannot reach 127.0.0.1:1; check that it is running"), "{output}");
     assert!(output.contains("\n2 registered\n"), "{output}");
-    let shown = applications(here.addrs()[0]);
-    assert_eq!((&shown["APP"]["both"]["status"], shown["APP"].len()), (&json!("DOWN"), 2));
+    let apps = applications(target.addrs()[0]);
+    assert_eq!((&apps["APP"]["both"]["status"], apps["APP"].len()), (&json!("DOWN"), 2));
 
     let output = run_err(&["import", "--from", "http://127.0.0.1:1,http://127.0.0.1:2", "--to", &to]);
     assert!(
@@ -136,14 +136,16 @@ fn a_source_that_is_down_is_reported_and_the_others_are_imported() {
 #[test]
 fn source_and_cluster_may_both_require_credentials() {
     let dir = tempfile::tempdir().expect("create temp dir");
-    let (source, here) =
-        (node(&dir.path().join("there.toml"), &[]), node(&dir.path().join("here.toml"), &[]));
-    let admin = &here.nodes[0].spec.credentials;
+    let (source, target) = (
+        start_node_with_auth(&dir.path().join("there.toml"), &[]),
+        start_node_with_auth(&dir.path().join("here.toml"), &[]),
+    );
+    let admin = &target.nodes[0].spec.credentials;
     assert_eq!(document("APP", "i").register().with(admin).expect(source.addrs()[0]).status, 204);
     let password = percent_encoding::utf8_percent_encode(PASSWORD, percent_encoding::NON_ALPHANUMERIC);
     let url = |user: &str, cluster: &Cluster| format!("http://{user}:{password}@{}", cluster.addrs()[0]);
     let import = |from: &str, to: &str| ["import", "--from", from, "--to", to].map(str::to_owned);
-    let (reader, writer) = (url("reader", &source), url("writer", &here));
+    let (reader, writer) = (url("reader", &source), url("writer", &target));
     let output = run_ok(&import(&reader, &writer));
     assert!(output.contains("\n1 registered\n") && !output.contains("horse"), "{output}");
     let output = run_err(&import(&format!("http://{}", source.addrs()[0]), &writer));
@@ -151,7 +153,7 @@ fn source_and_cluster_may_both_require_credentials() {
         output.contains("returned 401; check the user and password in the URL: http://USER:PASSWORD@"),
         "{output}"
     );
-    let output = run_err(&import(&reader, &url("reader", &here)));
+    let output = run_err(&import(&reader, &url("reader", &target)));
     assert!(
         output.contains("0 of 1 instances were written; it is safe to run it again")
             && output.contains("the write role"),
@@ -160,20 +162,21 @@ fn source_and_cluster_may_both_require_credentials() {
 }
 
 #[test]
-fn instances_whose_own_clients_use_the_cluster_are_left_unchanged() {
-    let source = Fake::listing(vec![instance("APP", "theirs", 90), instance("APP", "ours", 90)]);
-    let here = Fake::start(|asked| match asked.line.as_str() {
-        "GET /eureka/apps/" => answer(200, "", super::fake::registry(&[])),
+fn directly_registered_instances_are_left_unchanged() {
+    let source =
+        FakeImportServer::with_instances(vec![instance("APP", "theirs", 90), instance("APP", "ours", 90)]);
+    let target = FakeImportServer::start(|request| match request.line.as_str() {
+        "GET /eureka/apps/" => raw_response(200, "", super::fake::registry(&[])),
         "POST /eureka/peerreplication/batch/" => {
-            assert!(asked.headers.contains("x-registry-import: true"), "{}", asked.headers);
-            let batch: serde_json::Value = serde_json::from_slice(&asked.body).expect("JSON");
+            assert!(request.headers.contains("x-registry-import: true"), "{}", request.headers);
+            let batch: serde_json::Value = serde_json::from_slice(&request.body).expect("JSON");
             let items = batch["replicationList"].as_array().expect("replication list");
             let code = |item: &serde_json::Value| if item["id"] == "ours" { 409 } else { 200 };
-            let answers: Vec<_> = items.iter().map(|item| json!({"statusCode": code(item)})).collect();
-            answer(200, "", json!({"responseList": answers}).to_string())
+            let results: Vec<_> = items.iter().map(|item| json!({"statusCode": code(item)})).collect();
+            raw_response(200, "", json!({"responseList": results}).to_string())
         }
         line => panic!("{line}"),
     });
-    let output = run_ok(&["import", "--from", &source.url(), "--to", &here.url()]);
+    let output = run_ok(&["import", "--from", &source.url(), "--to", &target.url()]);
     assert!(output.contains("\n1 registered, 1 unchanged (maintained by their own clients)\n"), "{output}");
 }

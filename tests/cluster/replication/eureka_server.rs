@@ -14,32 +14,35 @@ use serde_json::{Value, json};
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 
-type Answer = Box<dyn Fn(&[Value]) -> (u16, Value) + Send>;
+type BatchHandler = Box<dyn Fn(&[Value]) -> (u16, Value) + Send>;
 
 pub struct EurekaServer {
     addr: SocketAddr,
-    heard: Arc<Heard>,
+    state: Arc<FakeEurekaState>,
     /// Stops the server on drop.
     _stop: oneshot::Sender<()>,
 }
 
-struct Heard {
+struct FakeEurekaState {
     /// The items of all accepted batches, in order.
     items: Mutex<Vec<Value>>,
-    answer: Mutex<Answer>,
+    handler: Mutex<BatchHandler>,
 }
 
 impl EurekaServer {
     /// Starts a server that accepts everything.
     pub fn start() -> Self {
-        let heard = Arc::new(Heard { items: Mutex::default(), answer: Mutex::new(Box::new(all_taken)) });
+        let state = Arc::new(FakeEurekaState {
+            items: Mutex::default(),
+            handler: Mutex::new(Box::new(accept_every_item)),
+        });
         let (stop, stopped) = oneshot::channel::<()>();
         let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("bind");
         let addr = listener.local_addr().expect("local address");
         listener.set_nonblocking(true).expect("set nonblocking");
         let app = axum::Router::new()
             .route("/eureka/peerreplication/batch/", post(replicate))
-            .with_state(heard.clone());
+            .with_state(state.clone());
         thread::spawn(move || {
             let runtime =
                 tokio::runtime::Builder::new_current_thread().enable_all().build().expect("build runtime");
@@ -52,7 +55,7 @@ impl EurekaServer {
                 }
             });
         });
-        Self { addr, heard, _stop: stop }
+        Self { addr, state, _stop: stop }
     }
 
     pub fn url(&self) -> String {
@@ -60,22 +63,22 @@ impl EurekaServer {
     }
 
     /// Sets the handler for subsequent batches. It returns the status code and the response body.
-    pub fn answer(&self, answer: impl Fn(&[Value]) -> (u16, Value) + Send + 'static) {
-        *self.heard.answer.lock().unwrap_or_else(PoisonError::into_inner) = Box::new(answer);
+    pub fn set_handler(&self, set_handler: impl Fn(&[Value]) -> (u16, Value) + Send + 'static) {
+        *self.state.handler.lock().unwrap_or_else(PoisonError::into_inner) = Box::new(set_handler);
     }
 
     /// Responds to subsequent batches with 503.
-    pub fn be_busy(&self) {
-        self.answer(|_| (503, Value::Null));
+    pub fn reject_all(&self) {
+        self.set_handler(|_| (503, Value::Null));
     }
 
-    pub fn take_all(&self) {
-        self.answer(all_taken);
+    pub fn accept_all(&self) {
+        self.set_handler(accept_every_item);
     }
 
     /// Returns the items received for an instance, in order.
     pub fn items_of(&self, id: &str) -> Vec<Value> {
-        let items = self.heard.items.lock().unwrap_or_else(PoisonError::into_inner);
+        let items = self.state.items.lock().unwrap_or_else(PoisonError::into_inner);
         items.iter().filter(|item| item["id"] == id).cloned().collect()
     }
 
@@ -85,7 +88,7 @@ impl EurekaServer {
     }
 
     /// Waits until exactly these actions have been received for an instance.
-    pub fn until_received(&self, id: &str, actions: &[&str]) {
+    pub fn wait_for_actions(&self, id: &str, actions: &[&str]) {
         until(&format!("the Eureka server receives {actions:?} for {id}"), || match self.actions_of(id) {
             received if received == actions => Ok(()),
             received => Err(format!("{received:?}")),
@@ -94,25 +97,25 @@ impl EurekaServer {
 }
 
 /// Responds with 200 for every item.
-fn all_taken(items: &[Value]) -> (u16, Value) {
-    answers(items, |_| json!({"statusCode": 200}))
+fn accept_every_item(items: &[Value]) -> (u16, Value) {
+    batch_response(items, |_| json!({"statusCode": 200}))
 }
 
 /// Builds a batch response by applying `item_result` to each item.
-pub fn answers(items: &[Value], one: impl Fn(&Value) -> Value) -> (u16, Value) {
-    (200, json!({"responseList": items.iter().map(one).collect::<Vec<_>>()}))
+pub fn batch_response(items: &[Value], item_result: impl Fn(&Value) -> Value) -> (u16, Value) {
+    (200, json!({"responseList": items.iter().map(item_result).collect::<Vec<_>>()}))
 }
 
-async fn replicate(State(heard): State<Arc<Heard>>, body: Bytes) -> impl IntoResponse {
+async fn replicate(State(state): State<Arc<FakeEurekaState>>, body: Bytes) -> impl IntoResponse {
     let batch: Value = serde_json::from_slice(&body).expect("valid JSON");
     let items = batch["replicationList"].as_array().expect("replication list").clone();
-    let (status, answer) = heard.answer.lock().unwrap_or_else(PoisonError::into_inner)(&items);
+    let (status, response) = state.handler.lock().unwrap_or_else(PoisonError::into_inner)(&items);
     if status == 200 {
-        heard.items.lock().unwrap_or_else(PoisonError::into_inner).extend(items);
+        state.items.lock().unwrap_or_else(PoisonError::into_inner).extend(items);
     }
     (
         StatusCode::from_u16(status).expect("valid status code"),
         [("Content-Type", "application/json")],
-        answer.to_string(),
+        response.to_string(),
     )
 }

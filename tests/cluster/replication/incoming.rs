@@ -16,16 +16,16 @@ fn register(id: &str) -> Value {
     register
 }
 
-fn codes(request: &Request, addr: std::net::SocketAddr) -> Vec<u64> {
+fn item_status_codes(request: &Request, addr: std::net::SocketAddr) -> Vec<u64> {
     let response = request.expect(addr);
     assert_eq!(response.status, 200);
     let list = response.value()["responseList"].as_array().expect("response list").clone();
-    list.iter().map(|answer| answer["statusCode"].as_u64().expect("status code")).collect()
+    list.iter().map(|result| result["statusCode"].as_u64().expect("status code")).collect()
 }
 
 /// Eureka servers time out after 200 ms, much sooner than clients do.
 #[test]
-fn without_a_leader_eureka_servers_get_their_answer_sooner_than_clients() {
+fn replication_requests_time_out_early_without_leader() {
     let mut cluster =
         Cluster::start_with(3, &["--write-timeout-ms", "60000", "--replication-timeout-ms", "150"]);
     let addrs = cluster.addrs();
@@ -48,17 +48,17 @@ fn without_a_leader_eureka_servers_get_their_answer_sooner_than_clients() {
 }
 
 #[test]
-fn a_batch_that_is_repeated_at_every_node_has_one_effect() {
+fn batch_is_idempotent_across_nodes() {
     let cluster = Cluster::start(3);
     let addrs = cluster.addrs();
     let mut register = register("i-1");
     register["instanceInfo"]["overriddenStatus"] = json!("OUT_OF_SERVICE");
     let batch = batch(&[register, item("Heartbeat", "i-1")]);
-    assert_eq!(codes(&batch, addrs[0]), [200, 200]);
+    assert_eq!(item_status_codes(&batch, addrs[0]), [200, 200]);
     let before = document("i-1").read().expect(addrs[0]);
     for addr in &addrs {
-        assert_eq!(codes(&batch, *addr), [200, 200]);
-        assert_eq!(codes(&batch, *addr), [200, 200]);
+        assert_eq!(item_status_codes(&batch, *addr), [200, 200]);
+        assert_eq!(item_status_codes(&batch, *addr), [200, 200]);
         let read = document("i-1").read().expect(*addr);
         assert_eq!(read.header("ETag"), before.header("ETag"), "retry changed the ETag");
     }
@@ -68,12 +68,12 @@ fn a_batch_that_is_repeated_at_every_node_has_one_effect() {
 }
 
 #[test]
-fn an_import_does_not_change_instances_of_clients_and_eureka_servers() {
+fn import_does_not_modify_client_or_replicated_instances() {
     let cluster = Cluster::start(1);
     let addr = cluster.addrs()[0];
     let import = |items: &[Value]| batch(items).header("X-Registry-Import", "true");
     assert_eq!(document("client").register().expect(addr).status, 204);
-    assert_eq!(codes(&batch(&[register("peer")]), addr), [200]);
+    assert_eq!(item_status_codes(&batch(&[register("peer")]), addr), [200]);
     for id in ["client", "peer"] {
         let mut newer = register(id);
         newer["instanceInfo"]["lastDirtyTimestamp"] = "1700000000001".into();
@@ -81,21 +81,24 @@ fn an_import_does_not_change_instances_of_clients_and_eureka_servers() {
         let all =
             ["Heartbeat", "StatusUpdate", "DeleteStatusOverride", "Cancel"].map(|action| item(action, id));
         let items: Vec<Value> = [newer].into_iter().chain(all).collect();
-        assert_eq!(codes(&import(&items), addr), [409; 5], "{id}");
+        assert_eq!(item_status_codes(&import(&items), addr), [409; 5], "{id}");
         assert_eq!(document(id).read().expect(addr).value()["instance"]["hostName"], "host.local");
     }
     // An import may change the instances that it registered.
-    assert_eq!(codes(&import(&[register("copy"), item("Heartbeat", "copy")]), addr), [200, 200]);
-    assert_eq!(codes(&import(&[item("Cancel", "copy"), item("Heartbeat", "copy")]), addr), [200, 404]);
-    assert_eq!(codes(&import(&[register("copy")]), addr), [200]);
+    assert_eq!(item_status_codes(&import(&[register("copy"), item("Heartbeat", "copy")]), addr), [200, 200]);
+    assert_eq!(
+        item_status_codes(&import(&[item("Cancel", "copy"), item("Heartbeat", "copy")]), addr),
+        [200, 404]
+    );
+    assert_eq!(item_status_codes(&import(&[register("copy")]), addr), [200]);
     // Once the instance's own client renews, it owns the lease.
     assert_eq!(document("copy").renew().expect(addr).status, 200);
-    assert_eq!(codes(&import(&[item("Cancel", "copy")]), addr), [409]);
+    assert_eq!(item_status_codes(&import(&[item("Cancel", "copy")]), addr), [409]);
     assert!(applications(addr).values().any(|instances| instances.contains_key("copy")));
 }
 
 #[test]
-fn an_import_gets_an_error_for_refused_items() {
+fn import_gets_errors_for_rejected_items() {
     let cluster = Cluster::start(1);
     let addr = cluster.addrs()[0];
     let mut nameless = register("i-1");
@@ -104,24 +107,24 @@ fn an_import_gets_an_error_for_refused_items() {
     let mut large = register("i-2");
     large["instanceInfo"]["metadata"] = json!({"long": "x".repeat(70_000)});
     let items = [nameless, large];
-    assert_eq!(codes(&batch(&items).header("X-Registry-Import", "true"), addr), [400, 413]);
+    assert_eq!(item_status_codes(&batch(&items).header("X-Registry-Import", "true"), addr), [400, 413]);
     // A Eureka server gets no error, because it would retry the batch.
-    assert_eq!(codes(&batch(&items), addr), [200, 200]);
+    assert_eq!(item_status_codes(&batch(&items), addr), [200, 200]);
     assert!(applications(addr).is_empty());
 }
 
 #[test]
-fn a_client_that_moved_to_the_cluster_survives_its_late_cancellation_from_a_eureka_server() {
+fn migrated_client_survives_late_replicated_cancel() {
     let cluster = Cluster::start(1);
     let addr = cluster.addrs()[0];
     let cancel = batch(&[item("Cancel", "i-1")]);
-    let lists = || document("i-1").read().expect(addr).status;
-    assert_eq!(codes(&batch(&[register("i-1")]), addr), [200]);
+    let read_status = || document("i-1").read().expect(addr).status;
+    assert_eq!(item_status_codes(&batch(&[register("i-1")]), addr), [200]);
     assert_eq!(document("i-1").register().expect(addr).status, 204);
-    assert_eq!(codes(&cancel, addr), [200]);
-    assert_eq!(lists(), 200, "newly migrated instance should be protected");
+    assert_eq!(item_status_codes(&cancel, addr), [200]);
+    assert_eq!(read_status(), 200, "newly migrated instance should be protected");
     // After its first renewal it is treated like any other client.
     assert_eq!(document("i-1").renew().expect(addr).status, 200);
-    assert_eq!(codes(&cancel, addr), [200]);
-    assert_eq!(lists(), 404);
+    assert_eq!(item_status_codes(&cancel, addr), [200]);
+    assert_eq!(read_status(), 404);
 }

@@ -5,7 +5,7 @@ use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
-use rs_registry_testkit::users::{PASSWORD, basic, bearer, node, write_file};
+use rs_registry_testkit::users::{PASSWORD, basic, bearer, start_node_with_auth, write_auth_file};
 use rs_registry_testkit::{Cluster, Credentials, Document, Node, Request, until};
 use serde_json::{Value, json};
 
@@ -14,9 +14,9 @@ fn status(request: Request, credentials: &Credentials, addr: SocketAddr) -> u16 
 }
 
 #[test]
-fn roles_limit_what_users_may_do() {
+fn roles_restrict_user_operations() {
     let dir = tempfile::tempdir().expect("create temp dir");
-    let cluster = node(&dir.path().join("auth.toml"), &[]);
+    let cluster = start_node_with_auth(&dir.path().join("auth.toml"), &[]);
     let addr = cluster.addrs()[0];
     let document = Document::new("ROLES", "i-1");
     let (reader, writer) = (basic("reader", PASSWORD), basic("writer", PASSWORD));
@@ -36,7 +36,7 @@ fn roles_limit_what_users_may_do() {
 #[test]
 fn requests_without_valid_credentials_get_a_401() {
     let dir = tempfile::tempdir().expect("create temp dir");
-    let cluster = node(&dir.path().join("auth.toml"), &[]);
+    let cluster = start_node_with_auth(&dir.path().join("auth.toml"), &[]);
     let addr = cluster.addrs()[0];
     let apps = || Request::get("/eureka/apps");
     for credentials in [
@@ -47,24 +47,24 @@ fn requests_without_valid_credentials_get_a_401() {
         bearer(PASSWORD),
         bearer(&format!("reader.{PASSWORD}")),
     ] {
-        let answer = apps().with(&credentials).expect(addr);
-        assert_eq!(answer.status, 401, "{credentials:?}");
-        assert!(answer.header("www-authenticate").is_some_and(|value| value.starts_with("Basic ")));
-        assert!(answer.body.is_empty());
+        let response = apps().with(&credentials).expect(addr);
+        assert_eq!(response.status, 401, "{credentials:?}");
+        assert!(response.header("www-authenticate").is_some_and(|value| value.starts_with("Basic ")));
+        assert!(response.body.is_empty());
     }
-    for open in ["/livez", "/readyz/", "/actuator/health", "/actuator/health/readiness/"] {
-        assert_eq!(status(Request::get(open), &Credentials::default(), addr), 200, "{open}");
+    for public in ["/livez", "/readyz/", "/actuator/health", "/actuator/health/readiness/"] {
+        assert_eq!(status(Request::get(public), &Credentials::default(), addr), 200, "{public}");
     }
     assert_eq!(status(Request::new("OPTIONS", "/"), &Credentials::default(), addr), 200);
-    for closed in ["/", "/metrics", "/api/cluster", "/actuator/info", "/serverinfo/statusoverrides"] {
-        assert_eq!(status(Request::get(closed), &Credentials::default(), addr), 401, "{closed}");
+    for protected in ["/", "/metrics", "/api/cluster", "/actuator/info", "/serverinfo/statusoverrides"] {
+        assert_eq!(status(Request::get(protected), &Credentials::default(), addr), 401, "{protected}");
     }
 }
 
 #[test]
-fn the_registry_keeps_who_overrode_a_status_and_why() {
+fn override_records_user_and_reason() {
     let dir = tempfile::tempdir().expect("create temp dir");
-    let mut cluster = node(&dir.path().join("auth.toml"), &[]);
+    let mut cluster = start_node_with_auth(&dir.path().join("auth.toml"), &[]);
     let addr = cluster.addrs()[0];
     let writer = basic("writer", PASSWORD);
     let document = Document::new("ORDERS", "o-1");
@@ -87,56 +87,56 @@ fn the_registry_keeps_who_overrode_a_status_and_why() {
         "{instance}"
     );
     // A browser only discards cached credentials when they are rejected.
-    let leave = |who: &Credentials| {
+    let sign_out = |who: &Credentials| {
         Request::get("/api/dashboard/sign-out?from=writer")
             .header("Accept", "text/html")
             .with(who)
             .expect(addr)
     };
-    let refused = leave(&writer);
-    assert!(refused.status == 401 && refused.text().contains("signed out"), "{}", refused.text());
-    assert!(refused.header("www-authenticate").is_some());
-    let other = leave(&basic("reader", PASSWORD));
+    let rejected = sign_out(&writer);
+    assert!(rejected.status == 401 && rejected.text().contains("signed out"), "{}", rejected.text());
+    assert!(rejected.header("www-authenticate").is_some());
+    let other = sign_out(&basic("reader", PASSWORD));
     assert_eq!((other.status, other.header("location")), (302, Some("../../")));
     // Users who dismiss the browser's login prompt get an explanatory page.
-    let answer = Request::get("/").header("Accept", "text/html,*/*").expect(addr);
-    assert_eq!(answer.status, 401);
-    assert!(answer.text().contains("<h1>Authentication required</h1>"));
+    let response = Request::get("/").header("Accept", "text/html,*/*").expect(addr);
+    assert_eq!(response.status, 401);
+    assert!(response.text().contains("<h1>Authentication required</h1>"));
 }
 
 /// Versions limited to format 3 would drop user names from their state, so they must never receive any.
 #[test]
-fn the_log_has_names_only_if_every_program_reads_them() {
-    for (flags, is_named) in [(&["--max-format", "3"][..], false), (&[], true)] {
+fn user_names_are_logged_only_if_format_supports_them() {
+    for (flags, records_user) in [(&["--max-format", "3"][..], false), (&[], true)] {
         let dir = tempfile::tempdir().expect("create temp dir");
-        let mut cluster = node(&dir.path().join("auth.toml"), flags);
+        let mut cluster = start_node_with_auth(&dir.path().join("auth.toml"), flags);
         let (addr, writer) = (cluster.addrs()[0], basic("writer", PASSWORD));
         let document = Document::new("ORDERS", "o-1");
         assert_eq!(status(document.register(), &writer, addr), 204);
         let path = format!("{}/status?value=OUT_OF_SERVICE&reason=ticket-4711", document.path());
         assert_eq!(status(Request::put(&path), &writer, addr), 200);
         let changes = Request::get("/api/changes").with(&writer).expect(addr).value();
-        let who = if is_named { json!("writer") } else { Value::Null };
+        let who = if records_user { json!("writer") } else { Value::Null };
         assert_eq!(changes["changes"][0]["who"], who, "{changes}");
 
         assert!(cluster.nodes[0].terminate().success());
         let log = cluster.nodes[0].spec.data_dir.join("log");
         let files = fs::read_dir(log).expect("list log").map(|file| fs::read(file.expect("entry").path()));
         let has_reason = |file: Vec<u8>| file.windows(11).any(|bytes| bytes == b"ticket-4711");
-        assert_eq!(files.map(|file| file.expect("read file")).any(has_reason), is_named, "{flags:?}");
+        assert_eq!(files.map(|file| file.expect("read file")).any(has_reason), records_user, "{flags:?}");
     }
 }
 
 #[test]
-fn a_changed_file_of_users_takes_effect_at_once() {
+fn auth_file_changes_apply_immediately() {
     let dir = tempfile::tempdir().expect("create temp dir");
     let file = dir.path().join("auth.toml");
-    let cluster = node(&file, &[]);
+    let cluster = start_node_with_auth(&file, &[]);
     let addr = cluster.addrs()[0];
     let (old, new) = (basic("reader", PASSWORD), basic("reader", "another password"));
     let apps = || Request::get("/eureka/apps");
     assert_eq!(status(apps(), &old, addr), 200);
-    write_file(&file, "another password");
+    write_auth_file(&file, "another password");
     until("the new password is accepted", || match status(apps(), &new, addr) {
         200 => Ok(()),
         other => Err(other.to_string()),
@@ -148,7 +148,7 @@ fn a_changed_file_of_users_takes_effect_at_once() {
 fn an_emptied_auth_file_does_not_lock_out_clients() {
     let dir = tempfile::tempdir().expect("create temp dir");
     let file = dir.path().join("auth.toml");
-    let mut cluster = node(&file, &[]);
+    let mut cluster = start_node_with_auth(&file, &[]);
     let addr = cluster.addrs()[0];
     let wait_for_log = |text: &str, count: usize| {
         until(&format!("{text} is logged {count} times"), || match cluster.nodes[0].log() {
@@ -183,10 +183,10 @@ fn an_emptied_auth_file_does_not_lock_out_clients() {
 }
 
 #[test]
-fn streams_of_changes_end_with_the_rights_of_their_user() {
+fn watch_streams_close_when_permissions_are_revoked() {
     let dir = tempfile::tempdir().expect("create temp dir");
     let file = dir.path().join("auth.toml");
-    let cluster = node(&file, &[]);
+    let cluster = start_node_with_auth(&file, &[]);
     let addr = cluster.addrs()[0];
     let (reader, writer) = (basic("reader", PASSWORD), basic("writer", PASSWORD));
     let watch = |query: &str| {
@@ -194,7 +194,7 @@ fn streams_of_changes_end_with_the_rights_of_their_user() {
         let mut stream = TcpStream::connect(addr).expect("connect");
         stream.set_read_timeout(Some(Duration::from_secs(60))).expect("set read timeout");
         stream.write_all(&request.with(&reader).bytes(addr)).expect("send request");
-        hear(&mut stream, "event: end");
+        read_until(&mut stream, "event: end");
         stream
     };
     let (mut busy, mut quiet) = (watch("app=ORDERS"), watch("app=BILLING"));
@@ -207,27 +207,27 @@ fn streams_of_changes_end_with_the_rights_of_their_user() {
     assert_eq!(status(Document::new("ORDERS", "o-1").register(), &writer, addr), 204);
     // An empty chunk terminates the response. The idle stream closes when its next bookmark is due.
     for stream in [&mut busy, &mut quiet] {
-        let last = hear(stream, "\r\n0\r\n\r\n");
+        let last = read_until(stream, "\r\n0\r\n\r\n");
         assert!(!last.contains("o-1") && !last.contains("bookmark"), "{last}");
     }
 }
 
 /// Reads from the stream until `delimiter` has been received.
-fn hear(stream: &mut TcpStream, last: &str) -> String {
-    let mut heard = Vec::new();
-    while !String::from_utf8_lossy(&heard).contains(last) {
-        let mut piece = [0; 4096];
-        let length = stream.read(&mut piece).unwrap_or_else(|error| panic!("no {last:?}: {error}"));
-        assert!(length > 0, "no {last:?} in {}", String::from_utf8_lossy(&heard));
-        heard.extend_from_slice(&piece[..length]);
+fn read_until(stream: &mut TcpStream, delimiter: &str) -> String {
+    let mut received = Vec::new();
+    while !String::from_utf8_lossy(&received).contains(delimiter) {
+        let mut buffer = [0; 4096];
+        let length = stream.read(&mut buffer).unwrap_or_else(|error| panic!("no {delimiter:?}: {error}"));
+        assert!(length > 0, "no {delimiter:?} in {}", String::from_utf8_lossy(&received));
+        received.extend_from_slice(&buffer[..length]);
     }
-    String::from_utf8_lossy(&heard).into_owned()
+    String::from_utf8_lossy(&received).into_owned()
 }
 
 #[test]
 fn every_write_is_audited_and_names_cannot_forge_lines() {
     let dir = tempfile::tempdir().expect("create temp dir");
-    let cluster = node(&dir.path().join("auth.toml"), &[]);
+    let cluster = start_node_with_auth(&dir.path().join("auth.toml"), &[]);
     let addr = cluster.addrs()[0];
     let document = Document::new("AUDIT", "i-1\n{\"who\":\"admin\"}");
     let writer = basic("writer", PASSWORD);
@@ -241,12 +241,12 @@ fn every_write_is_audited_and_names_cannot_forge_lines() {
         .iter()
         .map(|line| (line["who"].as_str(), line["what"].as_str(), line["outcome"].as_str()))
         .collect();
-    let wanted = [
+    let expected = [
         (Some("writer"), Some("register"), Some("done")),
         (Some("ci"), Some("cancel"), Some("done")),
         (Some("writer"), Some("cancel"), Some("not_found")),
     ];
-    assert_eq!(seen, wanted, "renewals should not be audited");
+    assert_eq!(seen, expected, "renewals should not be audited");
     for line in &audited {
         assert_eq!((&line["app"], &line["instance"]), (&"AUDIT".into(), &document.id.as_str().into()));
         assert!(line["from"].as_str().is_some_and(|from| from.starts_with("127.0.0.1:")), "{line}");
@@ -256,7 +256,7 @@ fn every_write_is_audited_and_names_cannot_forge_lines() {
 }
 
 #[test]
-fn renewals_are_audited_if_the_setting_says_so() {
+fn renewals_are_audited_with_audit_all() {
     let cluster = Cluster::start_with(1, &["--audit", "all"]);
     let document = Document::new("AUDIT", "i-1");
     assert_eq!(document.register().expect(cluster.addrs()[0]).status, 204);

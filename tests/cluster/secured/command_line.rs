@@ -4,7 +4,7 @@ use std::fs;
 use std::process::{Command, Output};
 
 use rs_registry_testkit::Document;
-use rs_registry_testkit::users::{PASSWORD, node};
+use rs_registry_testkit::users::{PASSWORD, start_node_with_auth};
 
 /// A quick invocation of each subcommand that connects to a node.
 const COMMANDS: [&str; 7] = [
@@ -17,18 +17,18 @@ const COMMANDS: [&str; 7] = [
     "bench renew --instances 2 --connections 1 --warm-up-secs 0 --duration-secs 1",
 ];
 
-fn run(command: &str, url: &str, options: &[(&str, &str)], variables: &[(&str, &str)]) -> Output {
+fn run(command: &str, url: &str, options: &[(&str, &str)], env_vars: &[(&str, &str)]) -> Output {
     let urls = if command.starts_with("import") { "--to" } else { "--urls" };
     let mut process = Command::new(env!("CARGO_BIN_EXE_rs-registry"));
     process.args(command.split(' ')).args([urls, url]);
     process.args(options.iter().flat_map(|(option, value)| [option, value]));
-    process.envs(variables.iter().copied()).output().expect("run command")
+    process.envs(env_vars.iter().copied()).output().expect("run command")
 }
 
 #[test]
-fn every_command_takes_a_user_a_token_and_their_files() {
+fn every_command_accepts_password_and_token_credentials() {
     let dir = tempfile::tempdir().expect("create temp dir");
-    let cluster = node(&dir.path().join("auth.toml"), &[]);
+    let cluster = start_node_with_auth(&dir.path().join("auth.toml"), &[]);
     let spec = &cluster.nodes[0].spec;
     let addr = spec.http;
     let file = |name: &str, text: &str| {
@@ -47,30 +47,30 @@ fn every_command_takes_a_user_a_token_and_their_files() {
         // The token only has the write role, and backups require admin.
         let needs_admin = command.starts_with("backup");
         // `import` fails for an unrelated reason: its source is unreachable.
-        let reads_elsewhere = command.starts_with("import");
-        let is_let_in = |output: Output| {
-            let errors = String::from_utf8_lossy(&output.stderr).into_owned();
-            assert!(output.status.success() || reads_elsewhere, "{command}: {errors}");
-            assert!(!errors.contains("401") && !errors.contains("--token-file"), "{command}: {errors}");
+        let is_import = command.starts_with("import");
+        let assert_authenticated = |output: Output| {
+            let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
+            assert!(output.status.success() || is_import, "{command}: {stderr}");
+            assert!(!stderr.contains("401") && !stderr.contains("--token-file"), "{command}: {stderr}");
         };
-        let again = || Document::new("DEMO", "demo-1").register().with(&spec.credentials).expect(addr);
-        again();
-        is_let_in(run(&command, &complete, &[], &[]));
-        again();
-        is_let_in(run(&command, &user, &[("--password-file", &password)], &[]));
-        again();
-        is_let_in(run(&command, &user, &[], &[("RS_REGISTRY_PASSWORD_FILE", &password)]));
+        let register = || Document::new("DEMO", "demo-1").register().with(&spec.credentials).expect(addr);
+        register();
+        assert_authenticated(run(&command, &complete, &[], &[]));
+        register();
+        assert_authenticated(run(&command, &user, &[("--password-file", &password)], &[]));
+        register();
+        assert_authenticated(run(&command, &user, &[], &[("RS_REGISTRY_PASSWORD_FILE", &password)]));
         if !needs_admin {
-            again();
-            is_let_in(run(&command, &plain, &[("--token-file", &token)], &[]));
-            again();
-            is_let_in(run(&command, &plain, &[], &[("RS_REGISTRY_TOKEN_FILE", &token)]));
+            register();
+            assert_authenticated(run(&command, &plain, &[("--token-file", &token)], &[]));
+            register();
+            assert_authenticated(run(&command, &plain, &[], &[("RS_REGISTRY_TOKEN_FILE", &token)]));
         }
-        if !reads_elsewhere {
+        if !is_import {
             let output = run(&command, &plain, &[], &[]);
-            let errors = String::from_utf8_lossy(&output.stderr);
-            assert_eq!(output.status.code(), Some(1), "{command}: {errors}");
-            assert!(errors.contains("pass a token with --token-file"), "{command}: {errors}");
+            let stderr = String::from_utf8_lossy(&output.stderr);
+            assert_eq!(output.status.code(), Some(1), "{command}: {stderr}");
+            assert!(stderr.contains("pass a token with --token-file"), "{command}: {stderr}");
         }
     }
 }

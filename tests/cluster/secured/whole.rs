@@ -1,24 +1,24 @@
 //! All security features together: three nodes with peer TLS, client TLS, users and tokens.
 
-use rs_registry_testkit::certificates::{Files, trusting};
-use rs_registry_testkit::test_ca::Authority;
-use rs_registry_testkit::users::{PASSWORD, basic, bearer, know, write_file};
+use rs_registry_testkit::certificates::{CertFiles, tls_client_config};
+use rs_registry_testkit::test_ca::TestCa;
+use rs_registry_testkit::users::{PASSWORD, basic, bearer, enable_auth, write_auth_file};
 use rs_registry_testkit::{Cluster, Credentials, Document};
 
 #[test]
-fn a_secured_cluster_works_and_survives_its_leader() {
-    let (authority, dir) = (Authority::new(), tempfile::tempdir().expect("create temp dir"));
+fn secured_cluster_survives_leader_failure() {
+    let (ca, dir) = (TestCa::new(), tempfile::tempdir().expect("create temp dir"));
     let (ca_file, auth_file) = (dir.path().join("ca.pem"), dir.path().join("auth.toml"));
-    std::fs::write(&ca_file, authority.pem()).expect("write CA certificate");
-    write_file(&auth_file, PASSWORD);
-    let tls = Some(trusting(&authority));
+    std::fs::write(&ca_file, ca.pem()).expect("write CA certificate");
+    write_auth_file(&auth_file, PASSWORD);
+    let tls = Some(tls_client_config(&ca));
     let mut cluster = Cluster::start_prepared(3, |specs| {
         for spec in specs {
-            let files = Files::issued(&authority, dir.path(), &format!("node-{}", spec.id));
+            let files = CertFiles::issue(&ca, dir.path(), &format!("node-{}", spec.id));
             spec.extra_flags = files.flags("--tls-cert-file", "--tls-key-file");
             spec.extra_flags.extend(files.flags("--peer-tls-cert-file", "--peer-tls-key-file"));
             spec.extra_flags.extend(["--peer-tls-ca-file".to_owned(), ca_file.display().to_string()]);
-            know(spec, &auth_file);
+            enable_auth(spec, &auth_file);
             spec.credentials.tls.clone_from(&tls);
         }
     });

@@ -36,7 +36,7 @@ const STABLE_LEADER: [&str; 6] = [
 fn a_new_leader_finds_the_end_of_the_log_and_sends_the_rest() {
     let (mut cluster, proxies) = start(&[]);
     register(&cluster, 0..40);
-    cluster.settled();
+    cluster.wait_converged();
     cluster.nodes[SLOW].kill();
     register(&cluster, 40..80);
     // The new leader has to probe for the follower's last entry.
@@ -54,7 +54,7 @@ fn a_new_leader_finds_the_end_of_the_log_and_sends_the_rest() {
 #[ignore = "takes 10 s at 1 Mbit/s"]
 fn an_entry_may_take_longer_than_the_append_timeout() {
     let (mut cluster, proxies) = start(&[]);
-    let before = cluster.settled()[0].last_log_index.expect("an index");
+    let before = cluster.wait_converged()[0].last_log_index.expect("an index");
     let link = &proxies[SLOW].to_server;
     link.throttle();
     let registration = |number| {
@@ -164,7 +164,7 @@ fn write(request: &Request, addr: std::net::SocketAddr) {
 
 /// Renews a lease until these nodes have purged everything that was written before.
 fn write_until_purged(cluster: &mut Cluster, nodes: &[usize]) {
-    let written = cluster.settled()[0].last_log_index;
+    let written = cluster.wait_converged()[0].last_log_index;
     until("the log is purged", || {
         (0..10).for_each(|_| write(&Document::new(APP, "i-0").renew(), cluster.addrs()[0]));
         nodes.iter().try_for_each(|index| {

@@ -4,36 +4,36 @@ use serde_json::Value;
 
 use super::super::action::Action;
 use super::super::target::Target;
-use super::replication::{key, leave_alone};
-use super::{Case, Onward};
+use super::replication::{accept_remaining_items, key};
+use super::{StepComparison, SyncState};
 
 /// Eureka ignores a registration older than the stored one. Searches by host name, because the instance may
 /// have a generated ID.
-pub fn older_registration(case: &mut Case<'_>) -> Onward {
+pub fn older_registration(case: &mut StepComparison<'_>) -> SyncState {
     let Action::Register { document, replicated: false, .. } = &case.step.action else {
-        return Onward::Together;
+        return SyncState::InSync;
     };
-    let (Some(sent_ms), 204) = (document.dirty_ms(), case.status()) else { return Onward::Together };
+    let (Some(sent_ms), 204) = (document.dirty_ms(), case.status()) else { return SyncState::InSync };
     let target = case.step.target;
-    let kept_former = |instance: &Value| {
+    let retained_previous = |instance: &Value| {
         let stored_ms = instance["lastDirtyTimestamp"].as_str().map(str::parse::<i64>);
         // A masked server timestamp is not numeric. It is later than any timestamp that clients send.
         instance["hostName"] == target.host_name()
             && stored_ms.is_some_and(|stored| stored.map_or(true, |stored_ms| stored_ms > sent_ms))
     };
-    match case.all_listed("application/json", target.app()) {
-        Value::Object(instances) if instances.values().any(kept_former) => Onward::Parted,
-        _ => Onward::Together,
+    match case.reference_instances("application/json", target.app()) {
+        Value::Object(instances) if instances.values().any(retained_previous) => SyncState::Diverged,
+        _ => SyncState::InSync,
     }
 }
 
 /// On re-registration, Eureka retains the previous status and any override from the previous document.
-pub fn last_registration(case: &mut Case<'_>) -> Onward {
+pub fn last_registration(case: &mut StepComparison<'_>) -> SyncState {
     let Action::Register { document, replicated: false, .. } = &case.step.action else {
-        return Onward::Together;
+        return SyncState::InSync;
     };
     if case.status() != 204 {
-        return Onward::Together;
+        return SyncState::InSync;
     }
     let target = case.step.target;
     let (status, overridden) = (document.status(), document.overridden_status(target));
@@ -43,21 +43,21 @@ pub fn last_registration(case: &mut Case<'_>) -> Onward {
     }
     let differs = |instance: &Value| {
         let is_overridden = instance["overriddenStatus"] != "UNKNOWN";
-        let is_kept = ["UP", "OUT_OF_SERVICE"].contains(&status.as_str()) && !is_overridden;
-        let keeps_status = is_kept && instance["status"] != status.as_str();
+        let is_sticky_status = ["UP", "OUT_OF_SERVICE"].contains(&status.as_str()) && !is_overridden;
+        let keeps_status = is_sticky_status && instance["status"] != status.as_str();
         let keeps_override = was_self_overridden && instance["overriddenStatus"] != overridden.as_str();
         instance["hostName"] == target.host_name() && (keeps_status || keeps_override)
     };
-    match case.all_listed("application/json", target.app()) {
-        Value::Object(instances) if instances.values().any(differs) => Onward::Parted,
-        _ => Onward::Together,
+    match case.reference_instances("application/json", target.app()) {
+        Value::Object(instances) if instances.values().any(differs) => SyncState::Diverged,
+        _ => SyncState::InSync,
     }
 }
 
 /// Eureka ignores an override that equals the instance's current status.
-pub fn status_again(case: &mut Case<'_>) -> Onward {
-    let is_ignored = |case: &mut Case<'_>, target: Target, value: &str| {
-        let listed = case.listed("application/json", target.app(), &target.id());
+pub fn redundant_override(case: &mut StepComparison<'_>) -> SyncState {
+    let is_ignored = |case: &mut StepComparison<'_>, target: Target, value: &str| {
+        let listed = case.reference_instance("application/json", target.app(), &target.id());
         value != "UP"
             && listed
                 .is_some_and(|instance| instance["status"] == value && instance["overriddenStatus"] != value)
@@ -66,45 +66,45 @@ pub fn status_again(case: &mut Case<'_>) -> Onward {
         Action::SetStatus { value: Some(value), .. }
             if case.status() == 200 && is_ignored(case, case.step.target, value) =>
         {
-            Onward::Parted
+            SyncState::Diverged
         }
         Action::Batch { items } if case.status() == 200 => {
             let targets = case.step.targets.clone();
             let set =
                 items.iter().zip(&targets).enumerate().filter(|(_, (item, _))| item.action == "StatusUpdate");
-            for (place, (item, target)) in set {
+            for (index, (item, target)) in set {
                 if item.status.is_some_and(|value| is_ignored(case, *target, value)) {
-                    leave_alone(case, place, *target);
-                    return Onward::Parted;
+                    accept_remaining_items(case, index, *target);
+                    return SyncState::Diverged;
                 }
             }
-            Onward::Together
+            SyncState::InSync
         }
-        _ => Onward::Together,
+        _ => SyncState::InSync,
     }
 }
 
-pub fn removed_override(case: &mut Case<'_>) -> Onward {
+pub fn removed_override(case: &mut StepComparison<'_>) -> SyncState {
     if case.status() != 200 {
-        return Onward::Together;
+        return SyncState::InSync;
     }
     match &case.step.action {
         Action::RemoveStatus { value, .. } => {
             let target = case.step.target;
-            let listed = case.listed("application/json", target.app(), &target.id());
+            let listed = case.reference_instance("application/json", target.app(), &target.id());
             if listed.is_some_and(|instance| instance["status"] == value.unwrap_or("UNKNOWN")) {
-                Onward::Parted
+                SyncState::Diverged
             } else {
-                Onward::Together
+                SyncState::InSync
             }
         }
         Action::Batch { items } => {
             let removal =
                 items.iter().position(|item| item.action == "DeleteStatusOverride" && item.dirty.is_some());
-            let Some(place) = removal else { return Onward::Together };
-            leave_alone(case, place, case.step.targets[place]);
-            Onward::Parted
+            let Some(index) = removal else { return SyncState::InSync };
+            accept_remaining_items(case, index, case.step.targets[index]);
+            SyncState::Diverged
         }
-        _ => Onward::Together,
+        _ => SyncState::InSync,
     }
 }

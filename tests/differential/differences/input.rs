@@ -2,135 +2,140 @@
 
 use serde_json::json;
 
-use super::super::action::{Action, BodyForm, Dirty, Place};
+use super::super::action::{Action, BodyForm, DirtyTimestamp, ReadEndpoint};
 use super::super::meaning::REASON;
-use super::{Case, Onward, is_status};
+use super::{StepComparison, SyncState, is_status};
 
 const CANNOT_PARSE: &str = "{\"error\": \"cannot parse request body\"}";
 const CANNOT_PARSE_XML: &str = "<error><message>cannot parse request body</message></error>";
 
-pub fn lenient_members(case: &mut Case<'_>) -> Onward {
-    let Action::Register { document, body, .. } = &case.step.action else { return Onward::Together };
-    if !matches!(body, BodyForm::Json | BodyForm::JsonWithCharset) || !document.needs_lenience() {
-        return Onward::Together;
+pub fn lenient_fields(case: &mut StepComparison<'_>) -> SyncState {
+    let Action::Register { document, body, .. } = &case.step.action else { return SyncState::InSync };
+    if !matches!(body, BodyForm::Json | BodyForm::JsonWithCharset) || !document.needs_lenient_parser() {
+        return SyncState::InSync;
     }
-    accept(case)
+    expect_accepted(case)
 }
 
-pub fn unwrapped(case: &mut Case<'_>) -> Onward {
+pub fn missing_envelope(case: &mut StepComparison<'_>) -> SyncState {
     match &case.step.action {
-        Action::Register { body: BodyForm::JsonUnwrapped, document, .. } if document.names_a_port() => {
-            accept(case)
+        Action::Register { body: BodyForm::JsonUnwrapped, document, .. } if document.has_port() => {
+            expect_accepted(case)
         }
-        _ => Onward::Together,
+        _ => SyncState::InSync,
     }
 }
 
-pub fn packed(case: &mut Case<'_>) -> Onward {
+pub fn gzipped_body(case: &mut StepComparison<'_>) -> SyncState {
     match case.step.action {
-        Action::Register { body: BodyForm::JsonPacked, .. } => accept(case),
-        _ => Onward::Together,
+        Action::Register { body: BodyForm::JsonGzipped, .. } => expect_accepted(case),
+        _ => SyncState::InSync,
     }
 }
 
 /// Expects rs-registry to accept a registration that Eureka rejected.
-fn accept(case: &mut Case<'_>) -> Onward {
+fn expect_accepted(case: &mut StepComparison<'_>) -> SyncState {
     if case.status() != 400 {
-        return Onward::Together;
+        return SyncState::InSync;
     }
-    case.want_empty(204);
-    Onward::Parted
+    case.expect_empty(204);
+    SyncState::Diverged
 }
 
-pub fn derailed(case: &mut Case<'_>) -> Onward {
-    let Action::Register { document, body, .. } = &case.step.action else { return Onward::Together };
+pub fn amazon_info_without_metadata(case: &mut StepComparison<'_>) -> SyncState {
+    let Action::Register { document, body, .. } = &case.step.action else { return SyncState::InSync };
     let in_json = matches!(body, BodyForm::Json | BodyForm::JsonWithCharset);
-    if !in_json || !document.derails(case.step.target) || case.status() == 406 {
-        return Onward::Together;
+    if !in_json || !document.drops_next_field(case.step.target) || case.status() == 406 {
+        return SyncState::InSync;
     }
-    let taken_there = case.status() == 204;
-    case.want(400, "application/json", json!(CANNOT_PARSE));
-    if taken_there { Onward::Parted } else { Onward::Together }
+    let eureka_accepted = case.status() == 204;
+    case.expect_response(400, "application/json", json!(CANNOT_PARSE));
+    if eureka_accepted { SyncState::Diverged } else { SyncState::InSync }
 }
 
-pub fn slash_in_path(case: &mut Case<'_>) -> Onward {
+pub fn slash_in_path(case: &mut StepComparison<'_>) -> SyncState {
     let target = case.step.target;
-    let Action::Read { place: Place::Instance | Place::InstanceById } = case.step.action else {
-        return Onward::Together;
+    let Action::Read { endpoint: ReadEndpoint::Instance | ReadEndpoint::InstanceById } = case.step.action
+    else {
+        return SyncState::InSync;
     };
-    if target.fits_a_path() || case.status() != 400 {
-        return Onward::Together;
+    if target.is_path_safe() || case.status() != 400 {
+        return SyncState::InSync;
     }
-    let media_type = match case.step.manner.accept {
+    let media_type = match case.step.options.accept {
         Some("text/plain") => {
-            case.want_empty(406);
-            return Onward::Together;
+            case.expect_empty(406);
+            return SyncState::InSync;
         }
-        Some(accept) if accept.contains("json") => "application/json",
+        Some(accept_header) if accept_header.contains("json") => "application/json",
         _ => "application/xml",
     };
-    match case.listed(media_type, target.app(), &target.id()) {
-        Some(instance) => case.want(200, media_type, json!({"instance": instance})),
-        None => case.want_empty(404),
+    match case.reference_instance(media_type, target.app(), &target.id()) {
+        Some(instance) => case.expect_response(200, media_type, json!({"instance": instance})),
+        None => case.expect_empty(404),
     }
-    Onward::Together
+    SyncState::InSync
 }
 
-pub fn null_body(case: &mut Case<'_>) -> Onward {
+pub fn null_body(case: &mut StepComparison<'_>) -> SyncState {
     if matches!(case.step.action, Action::Register { body: BodyForm::Null, .. }) && case.status() == 500 {
-        case.want(400, "application/json", json!(CANNOT_PARSE));
+        case.expect_response(400, "application/json", json!(CANNOT_PARSE));
     }
-    Onward::Together
+    SyncState::InSync
 }
 
 /// Expects an additional `reason` in a parse error's body, but ignores its text.
-pub fn reason(case: &mut Case<'_>) -> Onward {
-    for (said, end) in [(CANNOT_PARSE, "}"), (CANNOT_PARSE_XML, "</error>")] {
-        if case.wanted["body"] == said {
-            let said = said.trim_end_matches(end);
+pub fn reason(case: &mut StepComparison<'_>) -> SyncState {
+    for (error_body, end) in [(CANNOT_PARSE, "}"), (CANNOT_PARSE_XML, "</error>")] {
+        if case.expected["body"] == error_body {
+            let error_body = error_body.trim_end_matches(end);
             let reason = match end {
                 "}" => format!(", \"reason\": \"{REASON}\""),
                 _ => format!("<reason>{REASON}</reason>"),
             };
-            case.wanted["body"] = json!(format!("{said}{reason}{end}"));
+            case.expected["body"] = json!(format!("{error_body}{reason}{end}"));
         }
     }
-    Onward::Together
+    SyncState::InSync
 }
 
-pub fn error_of_charset(case: &mut Case<'_>) -> Onward {
-    let told = case.status() == 400 && case.wanted["body"] == CANNOT_PARSE_XML;
-    if told && matches!(case.step.action, Action::Register { body: BodyForm::JsonWithCharset, .. }) {
-        case.wanted["body"] = json!(CANNOT_PARSE);
+pub fn json_error_with_charset(case: &mut StepComparison<'_>) -> SyncState {
+    let is_xml_parse_error = case.status() == 400 && case.expected["body"] == CANNOT_PARSE_XML;
+    if is_xml_parse_error
+        && matches!(case.step.action, Action::Register { body: BodyForm::JsonWithCharset, .. })
+    {
+        case.expected["body"] = json!(CANNOT_PARSE);
     }
-    Onward::Together
+    SyncState::InSync
 }
 
-pub fn bad_parameter(case: &mut Case<'_>) -> Onward {
-    let good = |word: &Option<&str>| word.is_none_or(is_status);
-    let failed_there = case.status() == 500;
+pub fn bad_parameter(case: &mut StepComparison<'_>) -> SyncState {
+    let is_valid = |word: &Option<&str>| word.is_none_or(is_status);
+    let eureka_failed = case.status() == 500;
     // Eureka applies the status change before validating the other parameters.
-    let (changed, words_are_good, parted) = match &case.step.action {
-        Action::Renew { changed, overridden, replicated, .. } => {
-            (changed, !replicated || good(overridden), case.memory.has_adopted(case.step.target))
+    let (state_params, statuses_are_valid, diverged) = match &case.step.action {
+        Action::Renew { state_params, overridden, replicated, .. } => {
+            (state_params, !replicated || is_valid(overridden), case.memory.has_adopted(case.step.target))
         }
-        Action::SetStatus { value, changed, .. } => {
-            (changed, value.is_some() && good(value), failed_there && good(value))
+        Action::SetStatus { value, state_params, .. } => {
+            (state_params, value.is_some() && is_valid(value), eureka_failed && is_valid(value))
         }
-        Action::RemoveStatus { value, changed, .. } => (changed, good(value), failed_there && good(value)),
-        _ => return Onward::Together,
+        Action::RemoveStatus { value, state_params, .. } => {
+            (state_params, is_valid(value), eureka_failed && is_valid(value))
+        }
+        _ => return SyncState::InSync,
     };
-    let time_is_good = !matches!(changed.dirty, Some(Dirty::Word(_)));
-    if case.status() == 406 || (words_are_good && time_is_good) {
-        return Onward::Together;
+    let timestamp_is_valid = !matches!(state_params.dirty, Some(DirtyTimestamp::NonNumeric(_)));
+    if case.status() == 406 || (statuses_are_valid && timestamp_is_valid) {
+        return SyncState::InSync;
     }
-    case.want(400, "text/plain", json!(REASON));
-    if parted { Onward::Parted } else { Onward::Together }
+    case.expect_response(400, "text/plain", json!(REASON));
+    if diverged { SyncState::Diverged } else { SyncState::InSync }
 }
 
-pub fn broken_batch(case: &mut Case<'_>) -> Onward {
-    if matches!(case.step.action, Action::BrokenBatch { .. }) && case.status() == 500 {
-        case.want(400, "application/json", json!(CANNOT_PARSE));
+pub fn malformed_batch(case: &mut StepComparison<'_>) -> SyncState {
+    if matches!(case.step.action, Action::MalformedBatch { .. }) && case.status() == 500 {
+        case.expect_response(400, "application/json", json!(CANNOT_PARSE));
     }
-    Onward::Together
+    SyncState::InSync
 }

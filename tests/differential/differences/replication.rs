@@ -2,27 +2,29 @@
 
 use serde_json::{Value, json};
 
-use super::super::action::{Action, BodyForm, Item};
+use super::super::action::{Action, BatchItem, BodyForm};
 use super::super::target::Target;
-use super::{Case, Memory, Onward, is_status};
+use super::{RuleState, StepComparison, SyncState, is_status};
 
-impl Memory {
+impl RuleState {
     pub fn has_adopted(&self, target: Target) -> bool {
         self.adopted.contains(&key(target))
     }
 
     /// Records a change and its response status.
-    fn learn(&mut self, change: Change, target: Target, status: u64) {
+    fn record(&mut self, change: TrackedChange, target: Target, status: u64) {
         match (change, status) {
-            (Change::AdoptingRenewal, 404) => self.adopted.insert(key(target)),
-            (Change::Registration, 204) | (Change::Cancel, 200) => self.adopted.remove(&key(target)),
+            (TrackedChange::AdoptingRenewal, 404) => self.adopted.insert(key(target)),
+            (TrackedChange::Registration, 204) | (TrackedChange::Cancel, 200) => {
+                self.adopted.remove(&key(target))
+            }
             _ => false,
         };
     }
 }
 
 /// The changes that affect tracking of adopted overrides.
-enum Change {
+enum TrackedChange {
     AdoptingRenewal,
     Registration,
     Cancel,
@@ -33,18 +35,18 @@ pub fn key(target: Target) -> (String, String) {
 }
 
 /// Accepts either `ADDED` or `MODIFIED` from the node. Clients treat them the same.
-pub fn adopted(case: &mut Case<'_>) -> Onward {
-    remember(case);
+pub fn adopted_override(case: &mut StepComparison<'_>) -> SyncState {
+    record_step(case);
     if !case.memory.adopted.is_empty() {
-        let Case { wanted, answered, memory, .. } = case;
-        show_modified(&mut wanted["body"], &answered["body"], memory);
+        let StepComparison { expected, actual, memory, .. } = case;
+        mark_modified(&mut expected["body"], &actual["body"], memory);
     }
-    Onward::Together
+    SyncState::InSync
 }
 
 /// Does not track whether the client has renewed since. If it has, the servers agree and the sequence merely
 /// ends early.
-pub fn late_cancellation(case: &mut Case<'_>) -> Onward {
+pub fn late_cancellation(case: &mut StepComparison<'_>) -> SyncState {
     let (target, targets) = (case.step.target, &case.step.targets);
     match &case.step.action {
         Action::Register { replicated: true, .. } | Action::Renew { replicated: true, .. } => {
@@ -54,59 +56,59 @@ pub fn late_cancellation(case: &mut Case<'_>) -> Onward {
             case.memory.moved.insert(key(target));
         }
         Action::Cancel { replicated: true } if case.memory.moved.contains(&key(target)) => {
-            return Onward::Parted;
+            return SyncState::Diverged;
         }
         Action::Batch { items } => {
-            let mut onward = Onward::Together;
-            for (place, (item, target)) in items.iter().zip(targets).enumerate() {
+            let mut sync_state = SyncState::InSync;
+            for (index, (item, target)) in items.iter().zip(targets).enumerate() {
                 if item.action != "Cancel" {
                     case.memory.from_peers.insert(key(*target));
                 } else if case.memory.moved.contains(&key(*target)) {
-                    onward = Onward::Parted;
-                    leave_alone(case, place, *target);
+                    sync_state = SyncState::Diverged;
+                    accept_remaining_items(case, index, *target);
                 }
             }
-            return onward;
+            return sync_state;
         }
         _ => {}
     }
-    Onward::Together
+    SyncState::InSync
 }
 
 /// Accepts whatever the node returned for the batch items on `target`, starting at index `from`.
-pub fn leave_alone(case: &mut Case<'_>, from: usize, target: Target) {
-    for place in from..case.step.targets.len() {
-        let path = format!("/body/responseList/{place}");
-        if key(case.step.targets[place]) == key(target)
-            && let (Some(wanted), Some(answered)) =
-                (case.wanted.pointer_mut(&path), case.answered.pointer(&path))
+pub fn accept_remaining_items(case: &mut StepComparison<'_>, from: usize, target: Target) {
+    for index in from..case.step.targets.len() {
+        let path = format!("/body/responseList/{index}");
+        if key(case.step.targets[index]) == key(target)
+            && let (Some(expected), Some(actual)) =
+                (case.expected.pointer_mut(&path), case.actual.pointer(&path))
         {
-            *wanted = answered.clone();
+            *expected = actual.clone();
         }
     }
 }
 
-fn show_modified(wanted: &mut Value, answered: &Value, memory: &Memory) {
-    match (wanted, answered) {
-        (Value::Object(wanted), Value::Object(answered)) => {
+fn mark_modified(expected: &mut Value, actual: &Value, memory: &RuleState) {
+    match (expected, actual) {
+        (Value::Object(expected), Value::Object(actual)) => {
             let both = |action: &str, other: &str| {
-                wanted.get("actionType") == Some(&json!(action))
-                    && answered.get("actionType") == Some(&json!(other))
+                expected.get("actionType") == Some(&json!(action))
+                    && actual.get("actionType") == Some(&json!(other))
             };
-            if both("ADDED", "MODIFIED") && memory.adopted.contains(&key_of(answered)) {
-                wanted.insert("actionType".to_owned(), json!("MODIFIED"));
+            if both("ADDED", "MODIFIED") && memory.adopted.contains(&key_of(actual)) {
+                expected.insert("actionType".to_owned(), json!("MODIFIED"));
             }
-            for (name, member) in wanted.iter_mut().filter(|(name, _)| *name != "metadata") {
-                if let Some(other) = answered.get(name) {
-                    show_modified(member, other, memory);
+            for (name, member) in expected.iter_mut().filter(|(name, _)| *name != "metadata") {
+                if let Some(other) = actual.get(name) {
+                    mark_modified(member, other, memory);
                 }
             }
         }
-        (Value::Array(wanted), Value::Array(answered)) => {
-            wanted
+        (Value::Array(expected), Value::Array(actual)) => {
+            expected
                 .iter_mut()
-                .zip(answered)
-                .for_each(|(wanted, answered)| show_modified(wanted, answered, memory));
+                .zip(actual)
+                .for_each(|(expected, actual)| mark_modified(expected, actual, memory));
         }
         _ => {}
     }
@@ -122,101 +124,107 @@ fn key_of(instance: &serde_json::Map<String, Value>) -> (String, String) {
     (text(instance.get("app")).unwrap_or_default(), id.unwrap_or_default())
 }
 
-fn remember(case: &mut Case<'_>) {
+fn record_step(case: &mut StepComparison<'_>) {
     let (target, status) = (case.step.target, case.status());
     match &case.step.action {
         Action::Renew { overridden: Some(_), replicated: true, .. } => {
-            case.memory.learn(Change::AdoptingRenewal, target, status);
+            case.memory.record(TrackedChange::AdoptingRenewal, target, status);
         }
         Action::Register { document, body, .. }
-            if document.names_its_target(target, *body == BodyForm::Xml) =>
+            if document.registers_as_target(target, *body == BodyForm::Xml) =>
         {
-            case.memory.learn(Change::Registration, target, status);
+            case.memory.record(TrackedChange::Registration, target, status);
         }
-        Action::PutMetadata { .. } if status == 200 => case.memory.learn(Change::Registration, target, 204),
-        Action::Cancel { .. } => case.memory.learn(Change::Cancel, target, status),
+        Action::PutMetadata { .. } if status == 200 => {
+            case.memory.record(TrackedChange::Registration, target, 204)
+        }
+        Action::Cancel { .. } => case.memory.record(TrackedChange::Cancel, target, status),
         Action::Batch { items } => {
-            for (place, (item, target)) in items.iter().zip(&case.step.targets).enumerate() {
-                let code = &case.wanted["body"]["responseList"][place]["statusCode"];
+            for (index, (item, target)) in items.iter().zip(&case.step.targets).enumerate() {
+                let code = &case.expected["body"]["responseList"][index]["statusCode"];
                 let change = match item.action {
-                    "Heartbeat" if item.overridden.is_some() => Change::AdoptingRenewal,
-                    "Cancel" => Change::Cancel,
+                    "Heartbeat" if item.overridden.is_some() => TrackedChange::AdoptingRenewal,
+                    "Cancel" => TrackedChange::Cancel,
                     // The response is 200 whether or not the change was applied.
                     _ => continue,
                 };
-                case.memory.learn(change, *target, code.as_u64().unwrap_or_default());
+                case.memory.record(change, *target, code.as_u64().unwrap_or_default());
             }
         }
         _ => {}
     }
 }
 
-pub fn removal_without_time(case: &mut Case<'_>) -> Onward {
-    let Action::Batch { items } = &case.step.action else { return Onward::Together };
-    let [Item { action: "DeleteStatusOverride", dirty: None, status, .. }] = items.as_slice() else {
-        return Onward::Together;
+pub fn removal_without_timestamp(case: &mut StepComparison<'_>) -> SyncState {
+    let Action::Batch { items } = &case.step.action else { return SyncState::InSync };
+    let [BatchItem { action: "DeleteStatusOverride", dirty: None, status, .. }] = items.as_slice() else {
+        return SyncState::InSync;
     };
     if case.status() != 200 || !status.is_none_or(is_status) {
-        return Onward::Together;
+        return SyncState::InSync;
     }
     let target = case.step.targets[0];
-    let code = if case.listed("application/json", target.app(), &target.id()).is_some() { 200 } else { 404 };
-    case.wanted["body"]["responseList"][0]["statusCode"] = json!(code);
-    Onward::Parted
+    let code = if case.reference_instance("application/json", target.app(), &target.id()).is_some() {
+        200
+    } else {
+        404
+    };
+    case.expected["body"]["responseList"][0]["statusCode"] = json!(code);
+    SyncState::Diverged
 }
 
-pub fn unreadable_item(case: &mut Case<'_>) -> Onward {
-    let Action::Batch { items } = &case.step.action else { return Onward::Together };
-    let [Item { document: Some(document), .. }] = items.as_slice() else { return Onward::Together };
-    if case.status() == 400 && !document.is_readable() {
-        case.want(200, "application/json", json!({"responseList": [{"statusCode": 500}]}));
+pub fn unreadable_item(case: &mut StepComparison<'_>) -> SyncState {
+    let Action::Batch { items } = &case.step.action else { return SyncState::InSync };
+    let [BatchItem { document: Some(document), .. }] = items.as_slice() else { return SyncState::InSync };
+    if case.status() == 400 && !document.is_parsable() {
+        case.expect_response(200, "application/json", json!({"responseList": [{"statusCode": 500}]}));
     }
-    Onward::Together
+    SyncState::InSync
 }
 
-pub fn bad_override(case: &mut Case<'_>) -> Onward {
-    let Action::Batch { items } = &case.step.action else { return Onward::Together };
-    for (place, item) in items.iter().enumerate() {
+pub fn bad_override(case: &mut StepComparison<'_>) -> SyncState {
+    let Action::Batch { items } = &case.step.action else { return SyncState::InSync };
+    for (index, item) in items.iter().enumerate() {
         let is_bad = item.action == "Heartbeat" && !item.overridden.is_none_or(is_status);
-        let code = case.wanted.pointer_mut(&format!("/body/responseList/{place}/statusCode"));
+        let code = case.expected.pointer_mut(&format!("/body/responseList/{index}/statusCode"));
         if let (true, Some(code)) = (is_bad, code)
             && *code == 500
         {
             *code = json!(404);
         }
     }
-    Onward::Together
+    SyncState::InSync
 }
 
-pub fn bad_status(case: &mut Case<'_>) -> Onward {
-    let Action::Batch { items } = &case.step.action else { return Onward::Together };
+pub fn bad_status(case: &mut StepComparison<'_>) -> SyncState {
+    let Action::Batch { items } = &case.step.action else { return SyncState::InSync };
     if case.status() != 200 {
-        return Onward::Together;
+        return SyncState::InSync;
     }
-    for (place, item) in items.iter().enumerate() {
+    for (index, item) in items.iter().enumerate() {
         let is_bad = match item.action {
             "StatusUpdate" => !item.status.is_some_and(is_status),
             "DeleteStatusOverride" => !item.status.is_none_or(is_status),
             _ => false,
         };
         if is_bad {
-            case.wanted["body"]["responseList"][place]["statusCode"] = json!(500);
+            case.expected["body"]["responseList"][index]["statusCode"] = json!(500);
         }
     }
-    Onward::Together
+    SyncState::InSync
 }
 
 /// Accepts the node's entity if a later item in the batch touches the same instance. Later reads verify it.
-pub fn entity_of_its_time(case: &mut Case<'_>) -> Onward {
-    let Action::Batch { items } = &case.step.action else { return Onward::Together };
-    for place in 0..items.len() {
-        let touched_later = case.step.targets[place + 1..].contains(&case.step.targets[place]);
-        let path = format!("/body/responseList/{place}/responseEntity");
-        if let (true, Some(wanted), Some(answered)) =
-            (touched_later, case.wanted.pointer_mut(&path), case.answered.pointer(&path))
+pub fn intermediate_entity(case: &mut StepComparison<'_>) -> SyncState {
+    let Action::Batch { items } = &case.step.action else { return SyncState::InSync };
+    for index in 0..items.len() {
+        let touched_later = case.step.targets[index + 1..].contains(&case.step.targets[index]);
+        let path = format!("/body/responseList/{index}/responseEntity");
+        if let (true, Some(expected), Some(actual)) =
+            (touched_later, case.expected.pointer_mut(&path), case.actual.pointer(&path))
         {
-            *wanted = answered.clone();
+            *expected = actual.clone();
         }
     }
-    Onward::Together
+    SyncState::InSync
 }

@@ -4,38 +4,38 @@ use rs_registry_testkit::Request;
 use serde_json::{Value, json};
 
 use super::super::action::Action;
-use super::super::step::{JSON, Manner};
-use super::super::target::Spelling;
-use super::{Case, Onward};
+use super::super::step::{JSON, RequestOptions};
+use super::super::target::LetterCase;
+use super::{StepComparison, SyncState};
 
 /// Characters in generated documents that are illegal in XML.
-const UNHOLDABLE: [char; 2] = ['\u{1}', '\u{ffff}'];
+const ILLEGAL_XML_CHARS: [char; 2] = ['\u{1}', '\u{ffff}'];
 
-pub fn empty_key(case: &mut Case<'_>) -> Onward {
-    mend(case, with_empty_keys_named)
+pub fn empty_key(case: &mut StepComparison<'_>) -> SyncState {
+    repair(case, with_empty_keys_named)
 }
 
-pub fn unholdable(case: &mut Case<'_>) -> Onward {
+pub fn illegal_characters(case: &mut StepComparison<'_>) -> SyncState {
     if is_missing_compact_xml(case) {
         let mut read = case.step.clone();
-        read.manner = Manner { accept: JSON.accept, gzip: false, ..read.manner };
-        let compact = (case.ask)(&read.request());
+        read.options = RequestOptions { accept: JSON.accept, gzip: false, ..read.options };
+        let compact = (case.query_reference)(&read.request());
         let document = as_xml(&compact["body"]);
         if compact["status"] == 200 && document.to_string().contains('\u{fffd}') {
-            case.want(200, "application/xml", document);
-            case.wanted["coding"] = case.answered["coding"].clone();
+            case.expect_response(200, "application/xml", document);
+            case.expected["coding"] = case.actual["coding"].clone();
         }
     }
-    mend(case, with_references_replaced)
+    repair(case, with_references_replaced)
 }
 
 /// Whether the request was for compact XML and Eureka returned nothing.
-fn is_missing_compact_xml(case: &Case<'_>) -> bool {
-    let manner = &case.step.manner;
+fn is_missing_compact_xml(case: &StepComparison<'_>) -> bool {
+    let manner = &case.step.options;
     let is_compact = manner.eureka_accept.is_some_and(|accept| accept.eq_ignore_ascii_case("compact"));
-    let is_read = matches!(case.step.action, Action::Read { place } if !place.is_instance());
-    let nothing_came = case.status() == 404 || (case.status() == 200 && case.reference.body.is_empty());
-    is_compact && is_read && !case.asked_in_json() && nothing_came
+    let is_read = matches!(case.step.action, Action::Read { endpoint: place } if !place.is_instance());
+    let is_empty_response = case.status() == 404 || (case.status() == 200 && case.reference.body.is_empty());
+    is_compact && is_read && !case.accepts_json() && is_empty_response
 }
 
 /// Converts a compact JSON document to the equivalent normalized XML tree.
@@ -46,27 +46,27 @@ fn as_xml(json: &Value) -> Value {
         }
         Value::Array(members) => Value::Array(members.iter().map(as_xml).collect()),
         Value::String(text) => {
-            json!(text.strip_prefix("number ").unwrap_or(text).replace(UNHOLDABLE, "\u{fffd}"))
+            json!(text.strip_prefix("number ").unwrap_or(text).replace(ILLEGAL_XML_CHARS, "\u{fffd}"))
         }
         other => json!(other.to_string()),
     }
 }
 
 /// Applies one repair to malformed XML. Later rules fix any remaining errors.
-fn mend(case: &mut Case<'_>, mend: impl Fn(&str) -> String) -> Onward {
-    if case.wanted["type"] == "application/xml"
-        && let Some(text) = case.wanted["body"].as_str()
+fn repair(case: &mut StepComparison<'_>, repair: impl Fn(&str) -> String) -> SyncState {
+    if case.expected["type"] == "application/xml"
+        && let Some(text) = case.expected["body"].as_str()
     {
-        let mended = mend(text);
-        if mended != text {
-            case.wanted = case.reread("application/xml", &mended);
+        let repaired = repair(text);
+        if repaired != text {
+            case.expected = case.normalize_reference_as("application/xml", &repaired);
         }
     }
-    Onward::Together
+    SyncState::InSync
 }
 
 /// Applies every XML repair.
-pub fn mended(xml: &str) -> String {
+pub fn repaired(xml: &str) -> String {
     with_references_replaced(&with_empty_keys_named(xml))
 }
 
@@ -75,35 +75,35 @@ fn with_empty_keys_named(xml: &str) -> String {
 }
 
 fn with_references_replaced(xml: &str) -> String {
-    UNHOLDABLE.iter().fold(xml.to_owned(), |xml, character| {
+    ILLEGAL_XML_CHARS.iter().fold(xml.to_owned(), |xml, character| {
         xml.replace(&format!("&#x{:x};", u32::from(*character)), "\u{fffd}")
     })
 }
 
-pub fn status_of_version_1(case: &mut Case<'_>) -> Onward {
-    let shown = &case.wanted["body"]["instance"]["status"];
-    if case.wanted["type"] != "application/xml" || shown != "DOWN" || case.asked_in_json() {
-        return Onward::Together;
+pub fn v1_status(case: &mut StepComparison<'_>) -> SyncState {
+    let xml_status = &case.expected["body"]["instance"]["status"];
+    if case.expected["type"] != "application/xml" || xml_status != "DOWN" || case.accepts_json() {
+        return SyncState::InSync;
     }
-    let truth = case.asked_again_in_json();
-    let instance = &mut case.wanted["body"]["instance"];
+    let json_instance = case.refetch_as_json();
+    let instance = &mut case.expected["body"]["instance"];
     // If two instances share an ID, the expected one may be the other instance, taken from a listing.
-    if let status @ Value::String(_) = &truth["status"]
-        && truth["app"] == instance["app"]
+    if let status @ Value::String(_) = &json_instance["status"]
+        && json_instance["app"] == instance["app"]
     {
         instance["status"] = status.clone();
     }
-    Onward::Together
+    SyncState::InSync
 }
 
-impl Case<'_> {
+impl StepComparison<'_> {
     /// Fetches the same instance from Eureka as JSON.
-    fn asked_again_in_json(&mut self) -> Value {
+    fn refetch_as_json(&mut self) -> Value {
         let path = match self.step.action {
             Action::Read { .. } => self.step.request().path().to_owned(),
-            _ => format!("/eureka/apps/{}", self.step.target.segments(Spelling::AsIs)),
+            _ => format!("/eureka/apps/{}", self.step.target.segments(LetterCase::AsIs)),
         };
-        let again = (self.ask)(&Request::get(&path).accept_json());
-        again["body"]["instance"].clone()
+        let response = (self.query_reference)(&Request::get(&path).accept_json());
+        response["body"]["instance"].clone()
     }
 }

@@ -5,12 +5,12 @@ mod registry;
 
 use std::net::SocketAddr;
 
-use registry::{Registry, Root, Status};
+use registry::{ApplicationsEnvelope, Status, SteeltoeRegistry};
 use rs_registry_testkit::{Cluster, Document, Request, Response, until};
 use serde_json::{Value, json};
 
 /// The first attempt plus `EurekaServerOptions.RetryCount`.
-const TRIES: usize = 3;
+const MAX_ATTEMPTS: usize = 3;
 
 const APP: &str = "FOOBAR";
 /// In paths, the ID is encoded by `WebUtility.UrlEncode`: `:` is escaped, and a space would become `+`.
@@ -18,33 +18,33 @@ const ID: &str = "host.local:foobar:5000";
 const ID_IN_PATH: &str = "host.local%3Afoobar%3A5000";
 
 /// A client that fails over to the next URL and sticks with the one that works.
-struct Steeltoe {
+struct SteeltoeClient {
     urls: Vec<SocketAddr>,
     /// The base path of the service URLs.
     base: &'static str,
-    working: usize,
-    registry: Registry,
+    current_url: usize,
+    registry: SteeltoeRegistry,
     full_fetches: usize,
     dirty_ms: i64,
 }
 
-impl Steeltoe {
+impl SteeltoeClient {
     fn new(urls: Vec<SocketAddr>) -> Self {
         Self::with_path(urls, "/eureka")
     }
 
     fn with_path(urls: Vec<SocketAddr>, base: &'static str) -> Self {
         let dirty_ms = 1_708_427_732_823;
-        Self { urls, base, working: 0, registry: Registry::default(), full_fetches: 0, dirty_ms }
+        Self { urls, base, current_url: 0, registry: SteeltoeRegistry::default(), full_fetches: 0, dirty_ms }
     }
 
     /// Sends a request like `ExecuteRequestAsync` and returns the first 2xx response.
     fn execute(&mut self, request: &Request) -> Option<Response> {
         let request = request.clone().accept_json().header("X-Discovery-AllowRedirect", "false");
-        for _ in 0..TRIES {
-            match request.send(self.urls[self.working]) {
+        for _ in 0..MAX_ATTEMPTS {
+            match request.send(self.urls[self.current_url]) {
                 Ok(response) if (200..300).contains(&response.status) => return Some(response),
-                _ => self.working = (self.working + 1) % self.urls.len(),
+                _ => self.current_url = (self.current_url + 1) % self.urls.len(),
             }
         }
         None
@@ -67,14 +67,14 @@ impl Steeltoe {
 
     fn fetch_full(&mut self) {
         self.full_fetches += 1;
-        let root: Root = self.read("apps");
+        let root: ApplicationsEnvelope = self.read("apps");
         let hashcode = root.applications.hash.clone();
-        self.registry = Registry::of(root.applications);
+        self.registry = SteeltoeRegistry::from_applications(root.applications);
         assert_eq!(Some(self.registry.hash()), hashcode, "hash mismatch after a full fetch");
     }
 
     fn fetch_delta(&mut self) {
-        let root: Root = self.read("apps/delta");
+        let root: ApplicationsEnvelope = self.read("apps/delta");
         let hashcode = root.applications.hash.clone();
         self.registry.merge(root.applications);
         if Some(self.registry.hash()) != hashcode {
@@ -82,7 +82,7 @@ impl Steeltoe {
         }
     }
 
-    fn read(&mut self, path: &str) -> Root {
+    fn read(&mut self, path: &str) -> ApplicationsEnvelope {
         let path = format!("{}/{path}", self.base);
         let response = until("Steeltoe reads", || {
             self.execute(&Request::get(&path)).ok_or_else(|| format!("{path} failed on all nodes"))
@@ -93,11 +93,11 @@ impl Steeltoe {
     }
 
     /// Fetches deltas until the client's own instance has this status, or is absent (`None`).
-    fn until_status(&mut self, wanted: Option<Status>) {
-        until(&format!("Steeltoe sees {wanted:?}"), || {
+    fn wait_for_status(&mut self, expected: Option<Status>) {
+        until(&format!("Steeltoe sees {expected:?}"), || {
             self.fetch_delta();
             match self.registry.get(APP, ID).and_then(|instance| instance.status) {
-                status if status == wanted => Ok(()),
+                status if status == expected => Ok(()),
                 status => Err(format!("{status:?}")),
             }
         });
@@ -142,59 +142,59 @@ fn instance(status: &str, metadata: &Value, dirty_ms: i64) -> Value {
 }
 
 #[test]
-fn steeltoe_survives_the_loss_of_its_node() {
+fn steeltoe_survives_node_failure() {
     let mut cluster = Cluster::start(3);
     let other = Document::new("OTHER", "other-1");
     assert_eq!(other.register().expect(cluster.addrs()[2]).status, 204);
-    let mut client = Steeltoe::new(cluster.addrs());
+    let mut client = SteeltoeClient::new(cluster.addrs());
     let empty = json!({"@class": "java.util.Collections$EmptyMap"});
     client.register("STARTING", &empty);
     client.fetch_full();
-    client.until_status(Some(Status::Starting));
+    client.wait_for_status(Some(Status::Starting));
 
     let metadata = json!({"zone": "a", "odd key_$": "ż \"<&>\"", "none": null});
     client.dirty_ms += 1_000;
     client.renew("UP", &metadata);
-    client.until_status(Some(Status::Up));
+    client.wait_for_status(Some(Status::Up));
 
-    let node = client.working;
+    let node = client.current_url;
     cluster.nodes[node].kill();
     client.renew("UP", &metadata);
-    assert_ne!(client.working, node);
+    assert_ne!(client.current_url, node);
     client.dirty_ms += 1_000;
     client.renew("DOWN", &metadata);
-    client.until_status(Some(Status::Down));
+    client.wait_for_status(Some(Status::Down));
     let seen =
         client.registry.get(APP, ID).and_then(|instance| instance.metadata.clone()).unwrap_or_default();
     for key in ["zone", "odd key_$"] {
         assert_eq!(seen[key].as_deref(), metadata[key].as_str(), "{key}");
     }
-    let by_vip: Root = client.read("vips/foobar");
-    assert!(Registry::of(by_vip.applications).get(APP, ID).is_some());
+    let by_vip: ApplicationsEnvelope = client.read("vips/foobar");
+    assert!(SteeltoeRegistry::from_applications(by_vip.applications).get(APP, ID).is_some());
 
-    let gone = Request::delete(&format!("/eureka/apps/{APP}/{ID_IN_PATH}"));
-    assert_eq!(client.execute(&gone).map(|response| response.status), Some(200));
-    client.until_status(None);
+    let deregister = Request::delete(&format!("/eureka/apps/{APP}/{ID_IN_PATH}"));
+    assert_eq!(client.execute(&deregister).map(|response| response.status), Some(200));
+    client.wait_for_status(None);
     assert_eq!(client.full_fetches, 1, "a delta caused a hash mismatch");
 }
 
 #[test]
-fn only_its_lane_sees_steeltoe_while_that_is_up() {
+fn steeltoe_instance_is_visible_only_in_its_lane() {
     let cluster = Cluster::start(1);
-    let everybodys = Document::new(APP, "everybodys");
-    assert_eq!(everybodys.register().expect(cluster.addrs()[0]).status, 204);
-    let mut baseline = Steeltoe::new(cluster.addrs());
-    let mut client = Steeltoe::with_path(cluster.addrs(), "/eureka/lane-a");
-    let sees = |client: &Steeltoe| [ID, "everybodys"].map(|id| client.registry.get(APP, id).is_some());
+    let shared = Document::new(APP, "everybodys");
+    assert_eq!(shared.register().expect(cluster.addrs()[0]).status, 204);
+    let mut baseline = SteeltoeClient::new(cluster.addrs());
+    let mut client = SteeltoeClient::with_path(cluster.addrs(), "/eureka/lane-a");
+    let sees = |client: &SteeltoeClient| [ID, "everybodys"].map(|id| client.registry.get(APP, id).is_some());
     baseline.fetch_full();
     client.fetch_full();
     assert_eq!(sees(&client), [false, true]);
     client.register("UP", &json!({}));
-    client.until_status(Some(Status::Up));
+    client.wait_for_status(Some(Status::Up));
     assert_eq!(sees(&client), [true, false]);
     client.dirty_ms += 1_000;
     client.renew("DOWN", &json!({}));
-    client.until_status(Some(Status::Down));
+    client.wait_for_status(Some(Status::Down));
     assert_eq!(sees(&client), [true, true]);
     baseline.fetch_delta();
     assert_eq!(sees(&baseline), [false, true]);
@@ -205,7 +205,7 @@ fn only_its_lane_sees_steeltoe_while_that_is_up() {
 fn no_registration_can_make_the_registry_unreadable_for_steeltoe() {
     let cluster = Cluster::start(1);
     let addr = cluster.addrs()[0];
-    let mut client = Steeltoe::new(cluster.addrs());
+    let mut client = SteeltoeClient::new(cluster.addrs());
     let extremes = [i64::MIN, -62_135_596_800_001, -62_135_596_800_000, 253_402_300_799_999, i64::MAX];
     for time in extremes {
         let document = Document::new("TIMES", "times-1").set("lastDirtyTimestamp", json!(time.to_string()));

@@ -12,11 +12,11 @@ use serde::de::Error;
 use serde::{Deserialize, Deserializer};
 
 /// `System.DateTime` covers the years 1 to 9999. Steeltoe discards a response with a timestamp outside them.
-const FIRST_MS: i64 = -62_135_596_800_000;
-const LAST_MS: i64 = 253_402_300_799_999;
+const MIN_TIMESTAMP_MS: i64 = -62_135_596_800_000;
+const MAX_TIMESTAMP_MS: i64 = 253_402_300_799_999;
 
 #[derive(Debug, Deserialize)]
-pub struct Root {
+pub struct ApplicationsEnvelope {
     pub applications: Applications,
 }
 
@@ -143,7 +143,7 @@ fn number_or_text<'de, D: Deserializer<'de>>(deserializer: D) -> Result<i64, D::
 
 fn time<'de, D: Deserializer<'de>>(deserializer: D) -> Result<i64, D::Error> {
     match number_or_text(deserializer)? {
-        ms if (FIRST_MS..=LAST_MS).contains(&ms) => Ok(ms),
+        ms if (MIN_TIMESTAMP_MS..=MAX_TIMESTAMP_MS).contains(&ms) => Ok(ms),
         ms => Err(D::Error::custom(format!("{ms} is no time"))),
     }
 }
@@ -154,10 +154,10 @@ fn parsed<T: FromStr<Err: Display>, E: Error>(text: &str) -> Result<T, E> {
 
 /// The fetched instances, keyed by application and ID.
 #[derive(Debug, Default)]
-pub struct Registry(BTreeMap<String, BTreeMap<String, Instance>>);
+pub struct SteeltoeRegistry(BTreeMap<String, BTreeMap<String, Instance>>);
 
-impl Registry {
-    pub fn of(applications: Applications) -> Self {
+impl SteeltoeRegistry {
+    pub fn from_applications(applications: Applications) -> Self {
         let mut registry = Self::default();
         for application in applications.application {
             for instance in application.instance {
@@ -194,8 +194,10 @@ impl Registry {
 
     /// Adds an instance, unless it is missing a field that Steeltoe requires.
     fn add(&mut self, app: &str, instance: Instance) {
-        let needed = [&instance.app, &instance.host_name, &instance.ip_addr, &instance.data_center_info.name];
-        if let (Some(id), false) = (&instance.instance_id, needed.iter().any(|text| text.trim().is_empty())) {
+        let required =
+            [&instance.app, &instance.host_name, &instance.ip_addr, &instance.data_center_info.name];
+        if let (Some(id), false) = (&instance.instance_id, required.iter().any(|text| text.trim().is_empty()))
+        {
             self.0.entry(app.to_owned()).or_default().insert(id.clone(), instance);
         }
     }

@@ -15,19 +15,19 @@ pub struct StorageFormat(u32);
 impl StorageFormat {
     pub const FIRST: Self = Self(1);
     /// Clusters have an ID.
-    pub const WITH_CLUSTER_ID: Self = Self(2);
+    pub const CLUSTER_IDS: Self = Self(2);
     /// A client's registration replaces the stored document regardless of timestamps, and removing an
     /// override restores the status that the client reported.
-    pub const TRUSTS_CLIENTS: Self = Self(2);
+    pub const AUTHORITATIVE_CLIENTS: Self = Self(2);
     /// The override of a finished drain is cleared by the client's next registration.
-    pub const ENDS_DRAINS: Self = Self(3);
+    pub const DRAIN_COMPLETION: Self = Self(3);
     /// Commands and overrides record their author.
-    pub const NAMES_AUTHORS: Self = Self(4);
+    pub const COMMAND_AUTHORS: Self = Self(4);
     /// The client's latest registration determines the status unless it is overridden, and operator overrides
     /// persist until removed. Also introduces address takeover: the newest instance at an address owns it.
-    pub const LAST_WORD: Self = Self(5);
+    pub const STATUS_PRECEDENCE: Self = Self(5);
     /// The registry tracks instances that expired without deregistering, and active alerts.
-    pub const REMEMBERS_LOSSES: Self = Self(6);
+    pub const LEGACY_ALERTS: Self = Self(6);
     /// Instances may share an address: the takeover rule of formats 5 and 6 no longer applies.
     pub const SHARED_ADDRESSES: Self = Self(7);
     /// Sites fail independently: each has its own self-preservation scope, and a replicated request cannot
@@ -64,7 +64,7 @@ impl fmt::Display for StorageFormat {
 
 /// The inclusive range of formats that a binary can read and write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct StorageFormats {
+pub struct StorageFormatRange {
     oldest: StorageFormat,
     newest: StorageFormat,
 }
@@ -76,27 +76,27 @@ pub enum FormatError {
         "{what} uses storage format {found}, but the newest that this version supports is {newest}: \
          upgrade to the version that the cluster runs"
     )]
-    Newer { what: &'static str, found: StorageFormat, newest: StorageFormat },
+    TooNew { what: &'static str, found: StorageFormat, newest: StorageFormat },
     #[error(
         "{what} uses storage format {found}, but the oldest that this version supports is {oldest}: \
          first upgrade to a version that supports both"
     )]
-    Older { what: &'static str, found: StorageFormat, oldest: StorageFormat },
+    TooOld { what: &'static str, found: StorageFormat, oldest: StorageFormat },
 }
 
-impl Default for StorageFormats {
+impl Default for StorageFormatRange {
     fn default() -> Self {
-        Self::THIS
+        Self::SUPPORTED
     }
 }
 
-impl StorageFormats {
+impl StorageFormatRange {
     /// The formats that this binary supports.
-    pub const THIS: Self = Self { oldest: StorageFormat::FIRST, newest: StorageFormat(7) };
+    pub const SUPPORTED: Self = Self { oldest: StorageFormat::FIRST, newest: StorageFormat(7) };
 
     /// Extends the range by one format to simulate a future version in upgrade tests.
     #[must_use]
-    pub fn and_the_next(self) -> Self {
+    pub fn with_next_format(self) -> Self {
         Self { newest: StorageFormat(self.newest.0 + 1), ..self }
     }
 
@@ -115,10 +115,10 @@ impl StorageFormats {
     /// Checks that `found` is in the range. `what` names the file or message for the error.
     pub fn check(self, what: &'static str, found: StorageFormat) -> Result<(), FormatError> {
         if found > self.newest {
-            return Err(FormatError::Newer { what, found, newest: self.newest });
+            return Err(FormatError::TooNew { what, found, newest: self.newest });
         }
         if found < self.oldest {
-            return Err(FormatError::Older { what, found, oldest: self.oldest });
+            return Err(FormatError::TooOld { what, found, oldest: self.oldest });
         }
         Ok(())
     }
@@ -129,22 +129,25 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_unreadable_format_is_refused_with_advice() {
+    fn unsupported_format_is_rejected_with_upgrade_hint() {
         let three = StorageFormat::from_stored(3);
-        let all = StorageFormats::from_stored(1, 3);
+        let all = StorageFormatRange::from_stored(1, 3);
         assert_eq!(all.check("it", StorageFormat::FIRST), Ok(()));
         assert_eq!(all.check("it", three), Ok(()));
-        let newer =
-            StorageFormats::from_stored(1, 2).check("the snapshot", three).expect_err("newer").to_string();
+        let newer = StorageFormatRange::from_stored(1, 2)
+            .check("the snapshot", three)
+            .expect_err("newer")
+            .to_string();
         assert!(newer.starts_with("the snapshot uses storage format 3"), "{newer}");
         assert!(newer.contains("upgrade to the version that the cluster runs"), "{newer}");
-        let older =
-            StorageFormats::from_stored(2, 3).check("the snapshot", StorageFormat::FIRST).expect_err("older");
+        let older = StorageFormatRange::from_stored(2, 3)
+            .check("the snapshot", StorageFormat::FIRST)
+            .expect_err("older");
         assert!(older.to_string().contains("first upgrade to a version that supports both"), "{older}");
     }
 
     #[test]
-    fn the_first_format_is_stored_as_0() {
+    fn first_format_is_stored_as_0() {
         assert_eq!(StorageFormat::from_stored(0), StorageFormat::FIRST);
         assert_eq!(StorageFormat::FIRST.to_stored(), 0);
         assert_eq!(StorageFormat::from_stored(2).to_stored(), 2);

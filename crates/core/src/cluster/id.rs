@@ -9,8 +9,8 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-const BYTES: usize = size_of::<u128>();
-const HEX_DIGITS: usize = 2 * BYTES;
+const ID_BYTES: usize = size_of::<u128>();
+const HEX_DIGITS: usize = 2 * ID_BYTES;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
@@ -22,13 +22,13 @@ impl ClusterId {
         Self(NonZeroU128::new(number).unwrap_or(NonZeroU128::MIN))
     }
 
-    pub fn to_bytes(self) -> [u8; BYTES] {
+    pub fn to_bytes(self) -> [u8; ID_BYTES] {
         self.0.get().to_be_bytes()
     }
 
     /// The first 8 hex digits of the ID, where 0 means no ID. Clients echo it with a log index, because an
     /// index is only meaningful within one cluster.
-    pub fn mark(self) -> u32 {
+    pub fn prefix(self) -> u32 {
         (self.0.get() >> (u128::BITS - u32::BITS)) as u32
     }
 
@@ -44,7 +44,7 @@ impl fmt::Display for ClusterId {
     }
 }
 
-const MAX_FORMER: usize = 15;
+const MAX_PREVIOUS_IDS: usize = 15;
 
 /// The ID history of a cluster, newest last. Forced recovery appends an ID. A member that joins later replays
 /// the log from the start, so it holds the previous IDs while it catches up.
@@ -52,12 +52,12 @@ const MAX_FORMER: usize = 15;
 pub struct ClusterIds(Vec<ClusterId>);
 
 impl ClusterIds {
-    pub fn present(&self) -> Option<ClusterId> {
+    pub fn current(&self) -> Option<ClusterId> {
         self.0.last().copied()
     }
 
-    pub fn former(&self) -> &[ClusterId] {
-        self.0.split_last().map_or(&[], |(_, former)| former)
+    pub fn previous(&self) -> &[ClusterId] {
+        self.0.split_last().map_or(&[], |(_, previous)| previous)
     }
 
     pub fn iter(&self) -> impl Iterator<Item = ClusterId> {
@@ -65,8 +65,8 @@ impl ClusterIds {
     }
 
     /// Makes `id` the current ID, dropping the oldest one if the history is full.
-    pub fn go_on_as(&mut self, id: ClusterId) {
-        if self.0.len() > MAX_FORMER {
+    pub fn push(&mut self, id: ClusterId) {
+        if self.0.len() > MAX_PREVIOUS_IDS {
             self.0.remove(0);
         }
         self.0.push(id);
@@ -101,8 +101,8 @@ impl FromStr for ClusterId {
     type Err = ParseClusterIdError;
 
     fn from_str(text: &str) -> Result<Self, ParseClusterIdError> {
-        let digits = text.len() == HEX_DIGITS && text.bytes().all(|byte| byte.is_ascii_hexdigit());
-        let number = digits.then(|| u128::from_str_radix(text, 16).ok()).flatten();
+        let is_hex = text.len() == HEX_DIGITS && text.bytes().all(|byte| byte.is_ascii_hexdigit());
+        let number = is_hex.then(|| u128::from_str_radix(text, 16).ok()).flatten();
         number.and_then(NonZeroU128::new).map(Self).ok_or(ParseClusterIdError)
     }
 }
@@ -112,7 +112,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_id_is_read_back_from_its_text_and_its_bytes() {
+    fn id_round_trips_through_text_and_bytes() {
         for number in [1, 0xabc, u128::MAX] {
             let id = ClusterId::new(number);
             assert_eq!(id.to_string().parse(), Ok(id));
@@ -122,20 +122,20 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_remembers_only_its_last_former_ids() {
+    fn id_history_is_bounded() {
         let mut ids = ClusterIds::default();
-        assert_eq!((ids.present(), ids.former()), (None, &[][..]));
-        (1..=20).for_each(|number| ids.go_on_as(ClusterId::new(number)));
-        assert_eq!(ids.present(), Some(ClusterId::new(20)));
-        assert_eq!((ids.former().len(), ids.former()[0]), (MAX_FORMER, ClusterId::new(5)));
+        assert_eq!((ids.current(), ids.previous()), (None, &[][..]));
+        (1..=20).for_each(|number| ids.push(ClusterId::new(number)));
+        assert_eq!(ids.current(), Some(ClusterId::new(20)));
+        assert_eq!((ids.previous().len(), ids.previous()[0]), (MAX_PREVIOUS_IDS, ClusterId::new(5)));
     }
 
     #[test]
-    fn invalid_ids_are_refused() {
+    fn invalid_ids_are_rejected() {
         for text in ["", "abc", "0", "00000000000000000000000000000000", "+0000000000000000000000000000abc"] {
             assert_eq!(text.parse::<ClusterId>(), Err(ParseClusterIdError), "{text:?}");
         }
-        assert_eq!(ClusterId::from_bytes(&[0; BYTES]), None);
+        assert_eq!(ClusterId::from_bytes(&[0; ID_BYTES]), None);
         assert_eq!(ClusterId::from_bytes(b"short"), None);
     }
 }

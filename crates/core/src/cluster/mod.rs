@@ -3,5 +3,5 @@
 mod format;
 mod id;
 
-pub use format::{FormatError, StorageFormat, StorageFormats};
+pub use format::{FormatError, StorageFormat, StorageFormatRange};
 pub use id::{ClusterId, ClusterIds, ParseClusterIdError};

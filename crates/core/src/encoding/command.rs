@@ -7,14 +7,14 @@ use bytes::{BufMut, Bytes, BytesMut};
 use prost::Message;
 
 use super::peer_progress::{decode_peer_progress, encode_peer_progress};
-use super::self_preservation::{scope, silence, silence_to_message};
-use super::{DecodeError, TraceContext, key, message};
-use crate::cluster::{ClusterId, ClusterIds, StorageFormat, StorageFormats};
+use super::self_preservation::{overdue_stats, overdue_stats_to_message, scope};
+use super::{DecodeError, TraceContext, message, parse_key};
+use crate::cluster::{ClusterId, ClusterIds, StorageFormat, StorageFormatRange};
 use crate::command::{Command, RequiredFormat};
 use crate::registry::instance_message::{
     optional_status, pairs, pairs_to_message, status, status_to_message,
 };
-use crate::registry::{AppName, Author, EncodedInstance, FoundTrouble, Key, Origin};
+use crate::registry::{AppName, Author, EncodedInstance, InstanceKey, LegacyAlertDetails, Origin};
 
 /// An encoded `Batch` without its timestamp, which the leader adds.
 #[derive(Debug, Default)]
@@ -22,28 +22,28 @@ pub struct EncodedCommands {
     pub(super) bytes: BytesMut,
     count: u32,
     /// The minimum storage format that the commands require.
-    least_format: Option<StorageFormat>,
+    min_format: Option<StorageFormat>,
     /// Whether any command raises the storage format.
     raises_format: bool,
     /// Whether any command is not a plain renewal.
-    has_others: bool,
+    has_non_renewals: bool,
 }
 
 impl EncodedCommands {
-    pub fn one(command: &Command) -> Self {
+    pub fn single(command: &Command) -> Self {
         Self::encoded(command, command.into())
     }
 
     /// Encodes a command with its author if `format` supports authors. Renewals are too frequent to be worth
     /// attributing, unless they carry an override from a Eureka peer.
-    pub fn signed(command: &Command, author: &Author, format: StorageFormat) -> Self {
-        if is_renewal(command) || author.is_unknown() || format < StorageFormat::NAMES_AUTHORS {
-            return Self::one(command);
+    pub fn with_author(command: &Command, author: &Author, format: StorageFormat) -> Self {
+        if is_renewal(command) || author.is_unknown() || format < StorageFormat::COMMAND_AUTHORS {
+            return Self::single(command);
         }
-        let (who, reason) = (author.who.to_string(), author.reason.to_string());
+        let (who, reason) = (author.user.to_string(), author.reason.to_string());
         let message = message::Command { who, reason, ..command.into() };
         let encoded = Self::encoded(command, message);
-        Self { least_format: encoded.least_format.max(Some(StorageFormat::NAMES_AUTHORS)), ..encoded }
+        Self { min_format: encoded.min_format.max(Some(StorageFormat::COMMAND_AUTHORS)), ..encoded }
     }
 
     fn encoded(command: &Command, message: message::Command) -> Self {
@@ -51,47 +51,47 @@ impl EncodedCommands {
         Self {
             bytes: Bytes::from(batch.encode_to_vec()).into(),
             count: 1,
-            least_format: least_format(command),
+            min_format: min_format(command),
             raises_format: raises_format(command),
-            has_others: !is_renewal(command),
+            has_non_renewals: !is_renewal(command),
         }
     }
 
     /// Validates `count` commands that another node encoded. An undecodable log entry would halt every node.
     ///
     /// Fails if the commands are invalid, miscounted, already timestamped or in an unsupported format.
-    pub fn forwarded(
+    pub fn from_forwarded(
         bytes: &Bytes,
         count: u32,
         format: StorageFormat,
-        formats: StorageFormats,
+        formats: StorageFormatRange,
     ) -> Result<Self, DecodeError> {
         formats.check("the forwarded batch", format)?;
-        let (stamped_ms, signed) = EncodedBatch::new(bytes.clone(), format).decode_signed()?;
-        let is_signed = signed.iter().any(|(_, author)| !author.is_unknown());
-        let commands: Vec<Command> = signed.into_iter().map(|(command, _)| command).collect();
+        let (stamped_ms, attributed) = EncodedBatch::new(bytes.clone(), format).decode_with_authors()?;
+        let has_author = attributed.iter().any(|(_, author)| !author.is_unknown());
+        let commands: Vec<Command> = attributed.into_iter().map(|(command, _)| command).collect();
         if stamped_ms != 0 || commands.len() != count as usize {
             return Err(DecodeError::Missing("some of its declared commands, or already has a timestamp"));
         }
-        let least_format = commands.iter().filter_map(least_format).max();
-        let least_format = least_format.max(is_signed.then_some(StorageFormat::NAMES_AUTHORS));
+        let min_format = commands.iter().filter_map(min_format).max();
+        let min_format = min_format.max(has_author.then_some(StorageFormat::COMMAND_AUTHORS));
         let raises_format = commands.iter().any(raises_format);
-        let has_others = !commands.iter().all(is_renewal);
-        Ok(Self { bytes: bytes.as_ref().into(), count, least_format, raises_format, has_others })
+        let has_non_renewals = !commands.iter().all(is_renewal);
+        Ok(Self { bytes: bytes.as_ref().into(), count, min_format, raises_format, has_non_renewals })
     }
 
-    pub fn join(&mut self, other: &EncodedCommands) {
+    pub fn append(&mut self, other: &EncodedCommands) {
         self.bytes.extend_from_slice(&other.bytes);
         self.count += other.count;
-        self.least_format = self.least_format.max(other.least_format);
+        self.min_format = self.min_format.max(other.min_format);
         self.raises_format |= other.raises_format;
-        self.has_others |= other.has_others;
+        self.has_non_renewals |= other.has_non_renewals;
     }
 
     /// The format that the cluster must have reached before these commands are proposed, so that every member
     /// can decode them. `None` if any format works or the commands raise it themselves.
-    pub fn needed_format(&self) -> Option<StorageFormat> {
-        self.least_format.filter(|_| !self.raises_format)
+    pub fn required_format(&self) -> Option<StorageFormat> {
+        self.min_format.filter(|_| !self.raises_format)
     }
 
     pub fn count(&self) -> u32 {
@@ -111,12 +111,12 @@ impl EncodedCommands {
     }
 
     /// Adds the timestamp, producing a log entry payload for a cluster at `format`.
-    pub fn stamped(mut self, now_ms: i64, format: StorageFormat) -> EncodedBatch {
+    pub fn into_batch(mut self, now_ms: i64, format: StorageFormat) -> EncodedBatch {
         let time = message::Batch { commands: Vec::new(), stamped_ms: now_ms };
         self.bytes.put(time.encode_to_vec().as_slice());
-        let format = self.least_format.map_or(format, |least| least.max(format));
-        let only_renews = !self.has_others;
-        EncodedBatch { only_renews, ..EncodedBatch::new(self.bytes.freeze(), format) }
+        let format = self.min_format.map_or(format, |required| required.max(format));
+        let is_renewals_only = !self.has_non_renewals;
+        EncodedBatch { is_renewals_only, ..EncodedBatch::new(self.bytes.freeze(), format) }
     }
 }
 
@@ -124,7 +124,7 @@ fn is_renewal(command: &Command) -> bool {
     matches!(command, Command::Renew { overridden: None, .. })
 }
 
-fn least_format(command: &Command) -> Option<StorageFormat> {
+fn min_format(command: &Command) -> Option<StorageFormat> {
     match command.properties().format {
         RequiredFormat::Any => None,
         RequiredFormat::AtLeast(format) | RequiredFormat::RaisesTo(format) => Some(format),
@@ -143,23 +143,23 @@ pub struct EncodedBatch {
     /// The span in which the leader proposes the batch. Neither persisted nor replicated.
     span: Option<TraceContext>,
     /// Neither persisted nor replicated.
-    only_renews: bool,
+    is_renewals_only: bool,
 }
 
 impl EncodedBatch {
     pub fn new(bytes: Bytes, format: StorageFormat) -> Self {
-        Self { bytes, format, span: None, only_renews: false }
+        Self { bytes, format, span: None, is_renewals_only: false }
     }
 
     /// Whether the batch is known to hold only renewals. Only the proposing node knows, and only until it
     /// restarts.
-    pub fn only_renews(&self) -> bool {
-        self.only_renews
+    pub fn is_renewals_only(&self) -> bool {
+        self.is_renewals_only
     }
 
     /// Attaches the trace context of the proposing span.
     #[must_use]
-    pub fn traced(self, span: Option<TraceContext>) -> Self {
+    pub fn with_span(self, span: Option<TraceContext>) -> Self {
         Self { span, ..self }
     }
 
@@ -183,16 +183,16 @@ impl EncodedBatch {
     }
 
     /// Like [`Self::decode`], but also returns each command's author.
-    pub fn decode_signed(&self) -> Result<(i64, Vec<(Command, Author)>), DecodeError> {
+    pub fn decode_with_authors(&self) -> Result<(i64, Vec<(Command, Author)>), DecodeError> {
         let message = message::Batch::decode(self.bytes.clone())?;
-        let signed = message.commands.into_iter().map(|mut command| {
+        let attributed = message.commands.into_iter().map(|mut command| {
             let author = Author {
-                who: std::mem::take(&mut command.who).into(),
+                user: std::mem::take(&mut command.who).into(),
                 reason: std::mem::take(&mut command.reason).into(),
             };
             Ok::<_, DecodeError>((Command::try_from(command)?, author))
         });
-        Ok((message.stamped_ms, signed.collect::<Result<_, _>>()?))
+        Ok((message.stamped_ms, attributed.collect::<Result<_, _>>()?))
     }
 }
 
@@ -208,7 +208,7 @@ impl std::fmt::Display for EncodedBatch {
     }
 }
 
-fn texts(key: &Key) -> (String, String) {
+fn key_strings(key: &InstanceKey) -> (String, String) {
     (key.app.to_string(), key.id.to_string())
 }
 
@@ -217,7 +217,7 @@ impl From<&Command> for message::Command {
         use message::command::Command as Message;
         let command = match command {
             Command::Register { key, instance, last_dirty_ms, origin } => {
-                let (app, id) = texts(key);
+                let (app, id) = key_strings(key);
                 Message::Register(message::Register {
                     app,
                     id,
@@ -237,15 +237,15 @@ impl From<&Command> for message::Command {
                 })
             }
             Command::Cancel { key, origin } => {
-                let (app, id) = texts(key);
+                let (app, id) = key_strings(key);
                 Message::Cancel(message::Cancel { app, id, origin: origin_to_message(*origin) })
             }
             Command::CancelUnrenewed { key, renew_seq } => {
-                let (app, id) = texts(key);
+                let (app, id) = key_strings(key);
                 Message::CancelUnrenewed(message::CancelUnrenewed { app, id, renew_seq: *renew_seq })
             }
             Command::SetStatus { key, status, last_dirty_ms, until_removed, origin } => {
-                let (app, id) = texts(key);
+                let (app, id) = key_strings(key);
                 Message::SetStatus(message::SetStatus {
                     app,
                     id,
@@ -256,28 +256,28 @@ impl From<&Command> for message::Command {
                 })
             }
             Command::RemoveStatus { key, status, last_dirty_ms, origin } => {
-                let (app, id) = texts(key);
+                let (app, id) = key_strings(key);
                 let (status, last_dirty_ms) = (status_to_message(*status), *last_dirty_ms);
                 let origin = origin_to_message(*origin);
                 Message::RemoveStatus(message::RemoveStatus { app, id, status, last_dirty_ms, origin })
             }
             Command::FinishDrain { key } => {
-                let (app, id) = texts(key);
+                let (app, id) = key_strings(key);
                 Message::FinishDrain(message::FinishDrain { app, id })
             }
             Command::PutMetadata { key, pairs } => {
-                let (app, id) = texts(key);
+                let (app, id) = key_strings(key);
                 Message::PutMetadata(message::PutMetadata { app, id, pairs: pairs_to_message(pairs) })
             }
             Command::Expire { leases } => {
-                let expired = |(key, renew_seq): &(Key, u64)| {
-                    let (app, id) = texts(key);
+                let expired = |(key, renew_seq): &(InstanceKey, u64)| {
+                    let (app, id) = key_strings(key);
                     message::ExpiredLease { app, id, renew_seq: *renew_seq }
                 };
                 Message::Expire(message::Expire { leases: leases.iter().map(expired).collect() })
             }
             Command::SetTimedOverride { key, status, duration_ms } => {
-                let ((app, id), status) = (texts(key), status_to_message(Some(*status)));
+                let ((app, id), status) = (key_strings(key), status_to_message(Some(*status)));
                 Message::SetTimedOverride(message::SetTimedOverride {
                     app,
                     id,
@@ -286,7 +286,7 @@ impl From<&Command> for message::Command {
                 })
             }
             Command::ExpireOverride { key } => {
-                let (app, id) = texts(key);
+                let (app, id) = key_strings(key);
                 Message::ExpireOverride(message::ExpireOverride { app, id })
             }
             Command::UpdateAlert { key, update } => Message::UpdateAlert(Box::new(message::UpdateAlert {
@@ -296,25 +296,27 @@ impl From<&Command> for message::Command {
             Command::ClearApplication { app } => {
                 Message::ClearApplication(message::ClearApplication { app: app.to_string() })
             }
-            Command::ForgetGone { key } => {
-                let (app, id) = texts(key);
+            Command::ForgetLostInstance { key } => {
+                let (app, id) = key_strings(key);
                 Message::ForgetGone(message::ForgetGone { app, id })
             }
-            Command::NoteTrouble { key, found } => Message::NoteTrouble(message::NoteTrouble {
+            Command::UpdateLegacyAlert { key, details } => Message::NoteTrouble(message::NoteTrouble {
                 key: key.to_string(),
-                text: found.as_ref().map(|found| found.text.to_string()),
-                since_ms: found.as_ref().map_or(0, |found| found.since_ms),
-                app: found.as_ref().and_then(|found| found.app.as_deref()).map(str::to_owned),
+                text: details.as_ref().map(|details| details.text.to_string()),
+                since_ms: details.as_ref().map_or(0, |details| details.since_ms),
+                app: details.as_ref().and_then(|details| details.app.as_deref()).map(str::to_owned),
             }),
-            Command::TakeTrouble { key, who } => Message::TakeTrouble(message::TakeTrouble {
-                key: key.to_string(),
-                who: who.as_deref().map(str::to_owned),
-            }),
-            Command::SetSelfPreservation { scope, silence } => {
+            Command::AcknowledgeLegacyAlert { key, user: who } => {
+                Message::TakeTrouble(message::TakeTrouble {
+                    key: key.to_string(),
+                    who: who.as_deref().map(str::to_owned),
+                })
+            }
+            Command::SetSelfPreservation { scope, stats: silence } => {
                 Message::SetSelfPreservation(message::SetSelfPreservation {
                     app: scope.application().map(ToString::to_string),
                     site: scope.site().map(ToString::to_string),
-                    silence: silence.map(silence_to_message),
+                    silence: silence.map(overdue_stats_to_message),
                 })
             }
             Command::SetPeerProgress { progress } => Message::SetPeerProgress(message::SetPeerProgress {
@@ -365,7 +367,7 @@ fn origin(value: i32) -> Result<Origin, DecodeError> {
         Ok(message::Origin::Client) => Ok(Origin::Client),
         Ok(message::Origin::Replication) => Ok(Origin::Replication),
         Ok(message::Origin::Import) => Ok(Origin::Import),
-        Err(_) => Err(DecodeError::UnknownConstant { what: "origin", value }),
+        Err(_) => Err(DecodeError::UnknownEnumValue { what: "origin", value }),
     }
 }
 
@@ -376,54 +378,57 @@ impl TryFrom<message::Command> for Command {
         use message::command::Command as Message;
         Ok(match message.command.ok_or(DecodeError::Missing("a command"))? {
             Message::Register(register) => Command::Register {
-                key: key(&register.app, &register.id)?,
-                instance: EncodedInstance::checked(&register.instance)?,
+                key: parse_key(&register.app, &register.id)?,
+                instance: EncodedInstance::from_untrusted(&register.instance)?,
                 last_dirty_ms: register.last_dirty_ms,
                 origin: origin(register.origin)?,
             },
             Message::Renew(renew) => Command::Renew {
-                key: key(str::from_utf8(&renew.app)?, str::from_utf8(&renew.id)?)?,
+                key: parse_key(str::from_utf8(&renew.app)?, str::from_utf8(&renew.id)?)?,
                 last_dirty_ms: renew.last_dirty_ms,
                 overridden: optional_status(renew.overridden)?,
                 reported: optional_status(renew.reported)?,
                 origin: origin(renew.origin)?,
             },
             Message::Cancel(cancel) => {
-                Command::Cancel { key: key(&cancel.app, &cancel.id)?, origin: origin(cancel.origin)? }
+                Command::Cancel { key: parse_key(&cancel.app, &cancel.id)?, origin: origin(cancel.origin)? }
             }
-            Message::CancelUnrenewed(cancel) => {
-                Command::CancelUnrenewed { key: key(&cancel.app, &cancel.id)?, renew_seq: cancel.renew_seq }
-            }
+            Message::CancelUnrenewed(cancel) => Command::CancelUnrenewed {
+                key: parse_key(&cancel.app, &cancel.id)?,
+                renew_seq: cancel.renew_seq,
+            },
             Message::SetStatus(set) => Command::SetStatus {
-                key: key(&set.app, &set.id)?,
+                key: parse_key(&set.app, &set.id)?,
                 status: status(set.status)?,
                 last_dirty_ms: set.last_dirty_ms,
                 until_removed: set.until_removed,
                 origin: origin(set.origin)?,
             },
             Message::RemoveStatus(remove) => Command::RemoveStatus {
-                key: key(&remove.app, &remove.id)?,
+                key: parse_key(&remove.app, &remove.id)?,
                 status: optional_status(remove.status)?,
                 last_dirty_ms: remove.last_dirty_ms,
                 origin: origin(remove.origin)?,
             },
-            Message::FinishDrain(finish) => Command::FinishDrain { key: key(&finish.app, &finish.id)? },
+            Message::FinishDrain(finish) => Command::FinishDrain { key: parse_key(&finish.app, &finish.id)? },
             Message::PutMetadata(put) => {
-                Command::PutMetadata { key: key(&put.app, &put.id)?, pairs: pairs(put.pairs) }
+                Command::PutMetadata { key: parse_key(&put.app, &put.id)?, pairs: pairs(put.pairs) }
             }
             Message::Expire(expire) => {
                 let lease = |lease: message::ExpiredLease| {
-                    Ok::<_, DecodeError>((key(&lease.app, &lease.id)?, lease.renew_seq))
+                    Ok::<_, DecodeError>((parse_key(&lease.app, &lease.id)?, lease.renew_seq))
                 };
                 let leases = expire.leases.into_iter().map(lease).collect::<Result<_, _>>()?;
                 Command::Expire { leases }
             }
             Message::SetTimedOverride(set) => Command::SetTimedOverride {
-                key: key(&set.app, &set.id)?,
+                key: parse_key(&set.app, &set.id)?,
                 status: status(set.status)?,
                 duration_ms: set.duration_ms,
             },
-            Message::ExpireOverride(expire) => Command::ExpireOverride { key: key(&expire.app, &expire.id)? },
+            Message::ExpireOverride(expire) => {
+                Command::ExpireOverride { key: parse_key(&expire.app, &expire.id)? }
+            }
             Message::UpdateAlert(alert) => Command::UpdateAlert {
                 key: alert.key.into(),
                 update: alert.update.ok_or(DecodeError::Missing("an alert update"))?.try_into()?,
@@ -431,21 +436,24 @@ impl TryFrom<message::Command> for Command {
             Message::ClearApplication(clear) => {
                 Command::ClearApplication { app: AppName::parse(&clear.app)? }
             }
-            Message::ForgetGone(forget) => Command::ForgetGone { key: key(&forget.app, &forget.id)? },
-            Message::NoteTrouble(note) => Command::NoteTrouble {
-                key: note.key.into(),
-                found: note.text.map(|text| FoundTrouble {
-                    since_ms: note.since_ms,
+            Message::ForgetGone(forget) => {
+                Command::ForgetLostInstance { key: parse_key(&forget.app, &forget.id)? }
+            }
+            Message::NoteTrouble(update) => Command::UpdateLegacyAlert {
+                key: update.key.into(),
+                details: update.text.map(|text| LegacyAlertDetails {
+                    since_ms: update.since_ms,
                     text: text.into(),
-                    app: note.app.map(String::into_boxed_str),
+                    app: update.app.map(String::into_boxed_str),
                 }),
             },
-            Message::TakeTrouble(take) => {
-                Command::TakeTrouble { key: take.key.into(), who: take.who.map(String::into_boxed_str) }
-            }
+            Message::TakeTrouble(ack) => Command::AcknowledgeLegacyAlert {
+                key: ack.key.into(),
+                user: ack.who.map(String::into_boxed_str),
+            },
             Message::SetSelfPreservation(set) => Command::SetSelfPreservation {
                 scope: scope(set.app.as_deref(), set.site.as_deref())?,
-                silence: set.silence.map(silence),
+                stats: set.silence.map(overdue_stats),
             },
             Message::SetPeerProgress(set) => {
                 Command::SetPeerProgress { progress: decode_peer_progress(&set.progress) }

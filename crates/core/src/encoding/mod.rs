@@ -19,15 +19,15 @@ pub use outcome::{decode_outcome, encode_outcome};
 pub use peer_progress::{decode_peer_progress, encode_peer_progress};
 pub use self_preservation::{decode_self_preservation, encode_self_preservation};
 pub use state::{
-    StoredKeys, decode_delta_entry, decode_kept_override, decode_lease, decode_registration,
-    encode_delta_entry, encode_kept_override, encode_lease, encode_registration, encode_removal,
+    KeyDecoder, decode_delta_entry, decode_lease, decode_operator_override, decode_registration,
+    encode_delta_entry, encode_lease, encode_operator_override, encode_registration, encode_removal,
 };
 pub use trace_context::TraceContext;
-pub use turnover::{decode_known_trouble, decode_turnover, encode_known_trouble, encode_turnover};
+pub use turnover::{decode_churn, decode_legacy_alert, encode_churn, encode_legacy_alert};
 
 pub use crate::registry::DecodeError;
-use crate::registry::{AppName, InstanceId, Key};
+use crate::registry::{AppName, InstanceId, InstanceKey};
 
-fn key(app: &str, id: &str) -> Result<Key, DecodeError> {
-    Ok(Key::new(AppName::parse(app)?, InstanceId::parse(id)?))
+fn parse_key(app: &str, id: &str) -> Result<InstanceKey, DecodeError> {
+    Ok(InstanceKey::new(AppName::parse(app)?, InstanceId::parse(id)?))
 }

@@ -4,15 +4,15 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::{DecodeError, key, message};
+use super::{DecodeError, message, parse_key};
 use crate::registry::instance_message::{optional_status, status, status_to_message};
 use crate::registry::{
-    Action, AppName, Author, DeltaEntry, EncodedInstance, InstanceId, KeptOverride, Key, Lease, LeaseOwner,
-    OverrideEnd, OverrideOrigin, Registration,
+    Action, AppName, Author, DeltaEntry, EncodedInstance, InstanceId, InstanceKey, Lease, LeaseOwner,
+    OperatorOverride, OverrideLifetime, OverrideOrigin, Registration,
 };
 
 /// Encodes a registration without its document.
-pub fn encode_lease(key: &Key, registration: &Registration) -> message::Registration {
+pub fn encode_lease(key: &InstanceKey, registration: &Registration) -> message::Registration {
     message::Registration { lease: Some(lease_to_message(registration)), ..encode_removal(key) }
 }
 
@@ -23,7 +23,7 @@ pub fn decode_lease(lease: message::Lease, instance: EncodedInstance) -> Result<
         Ok(message::Action::Modified) => Action::Modified,
         Ok(message::Action::Deleted) => Action::Deleted,
         Ok(message::Action::None) | Err(_) => {
-            return Err(DecodeError::UnknownConstant { what: "action", value: lease.action });
+            return Err(DecodeError::UnknownEnumValue { what: "action", value: lease.action });
         }
     };
     Ok(Registration {
@@ -51,34 +51,36 @@ pub fn decode_lease(lease: message::Lease, instance: EncodedInstance) -> Result<
 }
 
 /// Encodes a tombstone for a removed instance.
-pub fn encode_removal(key: &Key) -> message::Registration {
+pub fn encode_removal(key: &InstanceKey) -> message::Registration {
     let (app, id) = (key.app.to_string(), key.id.to_string());
     message::Registration { app, id, ..message::Registration::default() }
 }
 
 /// Decodes keys in storage order. Consecutive keys of one application share a single name allocation.
 #[derive(Debug, Default)]
-pub struct StoredKeys {
+pub struct KeyDecoder {
     app: Option<AppName>,
 }
 
-impl StoredKeys {
-    pub fn key(&mut self, app: &str, id: &str) -> Result<Key, DecodeError> {
+impl KeyDecoder {
+    pub fn decode(&mut self, app: &str, id: &str) -> Result<InstanceKey, DecodeError> {
         let app = match &self.app {
-            Some(before) if before.as_str() == app => before.clone(),
+            Some(previous) if previous.as_str() == app => previous.clone(),
             _ => self.app.insert(AppName::parse(app)?).clone(),
         };
-        Ok(Key::new(app, InstanceId::parse(id)?))
+        Ok(InstanceKey::new(app, InstanceId::parse(id)?))
     }
 }
 
-pub fn encode_registration(key: &Key, registration: &Registration) -> message::Registration {
+pub fn encode_registration(key: &InstanceKey, registration: &Registration) -> message::Registration {
     registration_to_message(key.app.as_str(), key.id.as_str(), registration)
 }
 
 /// Decodes a stored registration. The document is not validated here, because the state hash covers it.
-pub fn decode_registration(message: message::Registration) -> Result<(Key, Registration), DecodeError> {
-    let key = key(&message.app, &message.id)?;
+pub fn decode_registration(
+    message: message::Registration,
+) -> Result<(InstanceKey, Registration), DecodeError> {
+    let key = parse_key(&message.app, &message.id)?;
     Ok((key, stored_registration(message)?))
 }
 
@@ -93,7 +95,7 @@ pub fn encode_delta_entry(seq: u64, entry: &DeltaEntry) -> message::DeltaEntry {
 }
 
 pub fn decode_delta_entry(message: message::DeltaEntry) -> Result<(u64, DeltaEntry), DecodeError> {
-    let key = key(&message.app, &message.id)?;
+    let key = parse_key(&message.app, &message.id)?;
     let deleted = message.deleted.map(stored_registration).transpose()?.map(Arc::new);
     Ok((message.seq, DeltaEntry { at_ms: message.at_ms, key, deleted }))
 }
@@ -112,12 +114,12 @@ pub(super) fn registration_to_message(
 }
 
 pub(super) fn registration_from_message(message: message::Registration) -> Result<Registration, DecodeError> {
-    let instance = EncodedInstance::checked(&message.instance)?;
+    let instance = EncodedInstance::from_untrusted(&message.instance)?;
     decode_lease(message.lease.ok_or(DecodeError::Missing("a lease"))?, instance)
 }
 
 fn stored_registration(message: message::Registration) -> Result<Registration, DecodeError> {
-    let instance = EncodedInstance::stored(&message.instance);
+    let instance = EncodedInstance::from_stored(&message.instance);
     decode_lease(message.lease.ok_or(DecodeError::Missing("a lease"))?, instance)
 }
 
@@ -150,49 +152,57 @@ fn lease_to_message(registration: &Registration) -> message::Lease {
 }
 
 /// Encodes an operator override, or a tombstone for `None`.
-pub fn encode_kept_override(key: &Key, kept: Option<&KeptOverride>) -> message::KeptOverride {
+pub fn encode_operator_override(
+    key: &InstanceKey,
+    record: Option<&OperatorOverride>,
+) -> message::KeptOverride {
     message::KeptOverride {
         app: key.app.to_string(),
         id: key.id.to_string(),
-        status: status_to_message(kept.map(|kept| kept.status)),
-        origin: kept.map(|kept| override_origin_to_message(&kept.origin)),
+        status: status_to_message(record.map(|record| record.status)),
+        origin: record.map(|record| override_origin_to_message(&record.origin)),
     }
 }
 
-pub fn decode_kept_override(
+pub fn decode_operator_override(
     message: message::KeptOverride,
-) -> Result<(Key, Option<KeptOverride>), DecodeError> {
+) -> Result<(InstanceKey, Option<OperatorOverride>), DecodeError> {
     let origin = Arc::new(override_origin(message.origin.unwrap_or_default())?);
-    let kept = optional_status(message.status)?.map(|status| KeptOverride { status, origin });
-    Ok((key(&message.app, &message.id)?, kept))
+    let record = optional_status(message.status)?.map(|status| OperatorOverride { status, origin });
+    Ok((parse_key(&message.app, &message.id)?, record))
 }
 
 fn override_origin(origin: message::OverrideOrigin) -> Result<OverrideOrigin, DecodeError> {
     let ends_with = match message::OverrideEnd::try_from(origin.ends_with) {
-        Ok(message::OverrideEnd::Process) => OverrideEnd::Process,
-        Ok(message::OverrideEnd::Removed) => OverrideEnd::Removal,
-        Ok(message::OverrideEnd::Registration) => OverrideEnd::Registration,
+        Ok(message::OverrideEnd::Process) => OverrideLifetime::UntilProcessExit,
+        Ok(message::OverrideEnd::Removed) => OverrideLifetime::UntilRemoved,
+        Ok(message::OverrideEnd::Registration) => OverrideLifetime::UntilNextRegistration,
         Err(_) => {
-            return Err(DecodeError::UnknownConstant { what: "override lifetime", value: origin.ends_with });
+            return Err(DecodeError::UnknownEnumValue { what: "override lifetime", value: origin.ends_with });
         }
     };
-    let author = Author { who: origin.who.into(), reason: origin.reason.into() };
-    Ok(OverrideOrigin { since_ms: origin.since_ms, author, ends_with, expires_ms: origin.expires_ms })
+    let author = Author { user: origin.who.into(), reason: origin.reason.into() };
+    Ok(OverrideOrigin {
+        since_ms: origin.since_ms,
+        author,
+        lifetime: ends_with,
+        expires_ms: origin.expires_ms,
+    })
 }
 
 fn override_origin_to_message(
-    OverrideOrigin { since_ms, author, ends_with, expires_ms }: &OverrideOrigin,
+    OverrideOrigin { since_ms, author, lifetime: ends_with, expires_ms }: &OverrideOrigin,
 ) -> message::OverrideOrigin {
     let ends_with = match ends_with {
-        OverrideEnd::Process => message::OverrideEnd::Process,
-        OverrideEnd::Removal => message::OverrideEnd::Removed,
-        OverrideEnd::Registration => message::OverrideEnd::Registration,
+        OverrideLifetime::UntilProcessExit => message::OverrideEnd::Process,
+        OverrideLifetime::UntilRemoved => message::OverrideEnd::Removed,
+        OverrideLifetime::UntilNextRegistration => message::OverrideEnd::Registration,
     };
     message::OverrideOrigin {
         ends_with: ends_with.into(),
         since_ms: *since_ms,
         expires_ms: *expires_ms,
-        who: author.who.to_string(),
+        who: author.user.to_string(),
         reason: author.reason.to_string(),
     }
 }
@@ -202,8 +212,8 @@ fn lease_owner_to_message(lease_owner: LeaseOwner) -> i32 {
         LeaseOwner::Client => message::LeaseOwner::Client,
         LeaseOwner::Peer => message::LeaseOwner::Peer,
         LeaseOwner::Import => message::LeaseOwner::Import,
-        LeaseOwner::Nobody => message::LeaseOwner::Nobody,
-        LeaseOwner::MovedClient => message::LeaseOwner::MovedClient,
+        LeaseOwner::Unowned => message::LeaseOwner::Nobody,
+        LeaseOwner::MigratedClient => message::LeaseOwner::MovedClient,
     };
     message as i32
 }
@@ -213,8 +223,8 @@ fn lease_owner(value: i32) -> Result<LeaseOwner, DecodeError> {
         Ok(message::LeaseOwner::Client) => Ok(LeaseOwner::Client),
         Ok(message::LeaseOwner::Peer) => Ok(LeaseOwner::Peer),
         Ok(message::LeaseOwner::Import) => Ok(LeaseOwner::Import),
-        Ok(message::LeaseOwner::Nobody) => Ok(LeaseOwner::Nobody),
-        Ok(message::LeaseOwner::MovedClient) => Ok(LeaseOwner::MovedClient),
-        Err(_) => Err(DecodeError::UnknownConstant { what: "lease owner", value }),
+        Ok(message::LeaseOwner::Nobody) => Ok(LeaseOwner::Unowned),
+        Ok(message::LeaseOwner::MovedClient) => Ok(LeaseOwner::MigratedClient),
+        Err(_) => Err(DecodeError::UnknownEnumValue { what: "lease owner", value }),
     }
 }

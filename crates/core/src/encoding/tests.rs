@@ -9,13 +9,13 @@ use proptest::sample::Index;
 use prost::Message;
 
 use super::{message, *};
-use crate::cluster::{ClusterId, StorageFormat, StorageFormats};
+use crate::cluster::{ClusterId, StorageFormat, StorageFormatRange};
 use crate::command::Command;
 use crate::eureka::arbitrary::{registration, text};
 use crate::registry::arbitrary::{START_MS, command, key_of};
 use crate::registry::{
-    Author, DeclaredStatus, DeltaEntry, EncodedInstance, Key, Metadata, Origin, Outcome, Registry, Status,
-    Vips,
+    Author, CommandOutcome, DeclaredStatus, DeltaEntry, EncodedInstance, InstanceKey, Metadata, Origin,
+    Registry, Status, VipAddresses,
 };
 
 fn any_command() -> impl Strategy<Value = Command> {
@@ -41,21 +41,21 @@ fn any_command() -> impl Strategy<Value = Command> {
 fn encode(commands: &[Command]) -> EncodedCommands {
     let mut encoded = EncodedCommands::default();
     for command in commands {
-        encoded.join(&EncodedCommands::one(command));
+        encoded.append(&EncodedCommands::single(command));
     }
     encoded
 }
 
 fn forwarded(bytes: &Bytes, count: u32) -> Result<EncodedCommands, DecodeError> {
-    EncodedCommands::forwarded(bytes, count, StorageFormat::FIRST, StorageFormats::THIS)
+    EncodedCommands::from_forwarded(bytes, count, StorageFormat::FIRST, StorageFormatRange::SUPPORTED)
 }
 
 /// Decodes a batch and applies it: anything that the decoder accepts must be safe to apply.
-fn take(bytes: &[u8]) -> Result<(i64, Vec<Command>), DecodeError> {
+fn decode_and_apply(bytes: &[u8]) -> Result<(i64, Vec<Command>), DecodeError> {
     let (stamped_ms, commands) =
         EncodedBatch::new(Bytes::copy_from_slice(bytes), StorageFormat::FIRST).decode()?;
     let (mut registry, mut changes) = (Registry::default(), Vec::new());
-    registry.advance(stamped_ms, &mut changes);
+    registry.advance_time(stamped_ms, &mut changes);
     for command in commands.clone() {
         command.apply(&mut registry, &mut changes);
     }
@@ -64,84 +64,84 @@ fn take(bytes: &[u8]) -> Result<(i64, Vec<Command>), DecodeError> {
 
 proptest! {
     #[test]
-    fn commands_come_back_as_they_were(commands in vec(any_command(), 0..5), stamped_ms in any::<i64>()) {
+    fn commands_round_trip(commands in vec(any_command(), 0..5), stamped_ms in any::<i64>()) {
         let encoded = encode(&commands);
         prop_assert_eq!(encoded.count() as usize, commands.len());
-        let decoded = encoded.stamped(stamped_ms, StorageFormat::FIRST).decode().unwrap();
+        let decoded = encoded.into_batch(stamped_ms, StorageFormat::FIRST).decode().unwrap();
         prop_assert_eq!(decoded, (stamped_ms, commands));
     }
 
     #[test]
-    fn joined_batches_are_the_one_and_then_the_other(
+    fn appending_batches_concatenates_their_commands(
         batches in vec(vec(any_command(), 0..4), 0..4),
-        by_a_peer in any::<bool>(),
+        is_forwarded in any::<bool>(),
     ) {
         let mut joined = EncodedCommands::default();
         for batch in &batches {
             let part = encode(batch);
             let count = part.count();
-            if by_a_peer {
-                joined.join(&forwarded(&part.into_bytes(), count).unwrap());
+            if is_forwarded {
+                joined.append(&forwarded(&part.into_bytes(), count).unwrap());
             } else {
-                joined.join(&part);
+                joined.append(&part);
             }
         }
         let commands = batches.concat();
         prop_assert_eq!(joined.count() as usize, commands.len());
         prop_assert_eq!(joined.len(), encode(&commands).len());
-        prop_assert_eq!(joined.stamped(START_MS, StorageFormat::FIRST).decode().unwrap(), (START_MS, commands));
+        prop_assert_eq!(joined.into_batch(START_MS, StorageFormat::FIRST).decode().unwrap(), (START_MS, commands));
     }
 
     /// A forwarding node must not set the timestamp, and its command count must match.
     #[test]
-    fn forwarded_commands_are_taken_as_announced_or_not_at_all(
+    fn forwarded_batch_with_wrong_count_or_timestamp_is_rejected(
         commands in vec(any_command(), 0..3),
-        theirs in 1..i64::MAX,
+        peer_stamp_ms in 1..i64::MAX,
     ) {
         let count = commands.len() as u32;
         let bytes = encode(&commands).into_bytes();
         prop_assert!(forwarded(&bytes, count).is_ok());
         prop_assert!(forwarded(&bytes, count + 1).is_err());
-        let stamped = encode(&commands).stamped(theirs, StorageFormat::FIRST);
+        let stamped = encode(&commands).into_batch(peer_stamp_ms, StorageFormat::FIRST);
         prop_assert!(forwarded(stamped.bytes(), count).is_err());
     }
 
     #[test]
-    fn a_batch_cut_short_is_an_error_or_fewer_commands(commands in vec(any_command(), 1..3)) {
-        let whole = encode(&commands).stamped(START_MS, StorageFormat::FIRST);
-        for length in 0..whole.bytes().len() {
-            if let Ok((stamped_ms, fewer)) = take(&whole.bytes()[..length]) {
+    fn truncated_batch_fails_or_decodes_to_a_prefix(commands in vec(any_command(), 1..3)) {
+        let full = encode(&commands).into_batch(START_MS, StorageFormat::FIRST);
+        for length in 0..full.bytes().len() {
+            if let Ok((stamped_ms, prefix)) = decode_and_apply(&full.bytes()[..length]) {
                 prop_assert_eq!(stamped_ms, 0);
-                prop_assert!(commands.starts_with(&fewer));
+                prop_assert!(commands.starts_with(&prefix));
             }
         }
     }
 
     #[test]
-    fn damaged_bytes_never_get_further_than_the_decoder(
+    fn corrupt_batch_never_panics(
         commands in vec(any_command(), 1..3),
-        damage in vec((any::<Index>(), 1..=255_u8), 1..4),
+        bit_flips in vec((any::<Index>(), 1..=255_u8), 1..4),
     ) {
-        let mut bytes = encode(&commands).stamped(START_MS, StorageFormat::FIRST).bytes().to_vec();
-        for (at, flipped) in damage {
+        let mut bytes = encode(&commands).into_batch(START_MS, StorageFormat::FIRST).bytes().to_vec();
+        for (at, flipped) in bit_flips {
             let at = at.index(bytes.len());
             bytes[at] ^= flipped;
         }
         // Corrupt bytes may still form a valid batch. The test only checks that nothing panics.
-        drop(take(&bytes));
+        drop(decode_and_apply(&bytes));
     }
 
     #[test]
-    fn any_bytes_are_decoded_or_refused(bytes in vec(any::<u8>(), 0..200)) {
-        drop(take(&bytes));
-        drop(EncodedInstance::checked(&bytes).map(|instance| (instance.decode(), instance.declared(), instance.vips())));
+    fn arbitrary_bytes_never_panic(bytes in vec(any::<u8>(), 0..200)) {
+        drop(decode_and_apply(&bytes));
+        drop(EncodedInstance::from_untrusted(&bytes).map(|instance| (instance.decode(), instance.declared(), instance.vips())));
         drop(message::Registration::decode(&*bytes).map(decode_registration));
         drop(message::DeltaEntry::decode(&*bytes).map(decode_delta_entry));
         drop(message::Outcome::decode(&*bytes).map(decode_outcome));
     }
 
     #[test]
-    fn records_come_back_as_they_were(
+    fn records_round_trip(
         registration in registration(),
         (seq, at_ms, deleted) in any::<(u64, i64, bool)>(),
     ) {
@@ -150,17 +150,17 @@ proptest! {
         let decoded = decode_registration(encode_registration(&key, &registration)).unwrap();
         prop_assert_eq!(decoded, (key.clone(), (*registration).clone()));
 
-        let instance = EncodedInstance::checked(registration.instance.bytes()).unwrap();
-        let whole = registration.instance.decode();
-        prop_assert_eq!(instance.decode(), whole.clone());
+        let instance = EncodedInstance::from_untrusted(registration.instance.bytes()).unwrap();
+        let full = registration.instance.decode();
+        prop_assert_eq!(instance.decode(), full.clone());
         let DeclaredStatus { status, overridden_status, duration_secs, .. } = instance.declared();
         prop_assert_eq!(
             (status, overridden_status, duration_secs),
-            (whole.status, whole.overridden_status, whole.duration_secs)
+            (full.status, full.overridden_status, full.duration_secs)
         );
-        let Vips { vip_address, secure_vip_address } = instance.vips();
-        prop_assert_eq!(vip_address.as_deref(), whole.vip_address.as_deref());
-        prop_assert_eq!(secure_vip_address.as_deref(), whole.secure_vip_address.as_deref());
+        let VipAddresses { vip_address, secure_vip_address } = instance.vips();
+        prop_assert_eq!(vip_address.as_deref(), full.vip_address.as_deref());
+        prop_assert_eq!(secure_vip_address.as_deref(), full.secure_vip_address.as_deref());
         let decoded = decode_lease(encode_lease(&key, &registration).lease.unwrap(), instance).unwrap();
         prop_assert_eq!(&decoded, &*registration);
 
@@ -168,8 +168,8 @@ proptest! {
         let decoded = decode_delta_entry(encode_delta_entry(seq, &entry)).unwrap();
         prop_assert_eq!(decoded, (seq, entry));
 
-        let outcomes = [Outcome::Done, Outcome::NotFound, Outcome::TooLarge, Outcome::Expired(7)];
-        let conflicts = [Outcome::Conflict(None), Outcome::Conflict(Some(registration.clone()))];
+        let outcomes = [CommandOutcome::Done, CommandOutcome::NotFound, CommandOutcome::TooLarge, CommandOutcome::Expired(7)];
+        let conflicts = [CommandOutcome::Conflict(None), CommandOutcome::Conflict(Some(registration.clone()))];
         for outcome in outcomes.into_iter().chain(conflicts) {
             prop_assert_eq!(decode_outcome(encode_outcome(&outcome)).unwrap(), outcome);
         }
@@ -181,7 +181,7 @@ fn decode_one(command: Option<message::command::Command>) -> Result<(i64, Vec<Co
         commands: vec![message::Command { command, ..message::Command::default() }],
         stamped_ms: 0,
     };
-    take(&batch.encode_to_vec())
+    decode_and_apply(&batch.encode_to_vec())
 }
 
 fn renewal(app: &'static str, id: impl Into<Bytes>, overridden: i32) -> Option<message::command::Command> {
@@ -191,15 +191,18 @@ fn renewal(app: &'static str, id: impl Into<Bytes>, overridden: i32) -> Option<m
 }
 
 #[test]
-fn invalid_values_are_refused() {
+fn invalid_values_are_rejected() {
     assert!(decode_one(renewal("APP", "a", 0)).is_ok());
     assert!(matches!(decode_one(None), Err(DecodeError::Missing(_))));
     assert!(matches!(decode_one(renewal("", "a", 0)), Err(DecodeError::Name(_))));
     assert!(matches!(decode_one(renewal("APP", "a\0b", 0)), Err(DecodeError::Name(_))));
-    assert!(matches!(decode_one(renewal("APP", &[b'a', 0xff][..], 0)), Err(DecodeError::NotText(_))));
-    assert!(matches!(decode_one(renewal("APP", "a", 6)), Err(DecodeError::UnknownConstant { value: 6, .. })));
+    assert!(matches!(decode_one(renewal("APP", &[b'a', 0xff][..], 0)), Err(DecodeError::InvalidUtf8(_))));
+    assert!(matches!(
+        decode_one(renewal("APP", "a", 6)),
+        Err(DecodeError::UnknownEnumValue { value: 6, .. })
+    ));
 
-    let key: Key = key_of("APP", "a");
+    let key: InstanceKey = key_of("APP", "a");
     let set = message::SetStatus { app: "APP".into(), id: "a".into(), ..message::SetStatus::default() };
     let none = decode_one(Some(message::command::Command::SetStatus(set)));
     assert!(matches!(none, Err(DecodeError::Missing("a status"))));
@@ -211,48 +214,55 @@ fn invalid_values_are_refused() {
 
 /// A node that cannot decode the entries after a format upgrade must reject the upgrade entry too.
 #[test]
-fn a_batch_that_raises_the_format_is_of_that_format() {
-    let next = StorageFormats::THIS.and_the_next().newest();
+fn batch_that_raises_the_format_uses_the_new_format() {
+    let next = StorageFormatRange::SUPPORTED.with_next_format().newest();
     let mut batch = encode(&[Command::Cancel { key: key_of("APP", "a"), origin: Origin::Client }]);
-    batch.join(&EncodedCommands::one(&Command::RaiseFormat { to: next }));
+    batch.append(&EncodedCommands::single(&Command::RaiseFormat { to: next }));
     let (bytes, count) = (Bytes::copy_from_slice(&batch.bytes), batch.count());
-    assert_eq!(batch.stamped(START_MS, StorageFormat::FIRST).format(), next);
-    assert_eq!(encode(&[]).stamped(START_MS, next).format(), next);
-    let forwarded = |formats| EncodedCommands::forwarded(&bytes, count, next, formats);
-    assert!(matches!(forwarded(StorageFormats::THIS), Err(DecodeError::Format(_))));
+    assert_eq!(batch.into_batch(START_MS, StorageFormat::FIRST).format(), next);
+    assert_eq!(encode(&[]).into_batch(START_MS, next).format(), next);
+    let forwarded = |formats| EncodedCommands::from_forwarded(&bytes, count, next, formats);
+    assert!(matches!(forwarded(StorageFormatRange::SUPPORTED), Err(DecodeError::Format(_))));
     assert_eq!(
-        forwarded(StorageFormats::THIS.and_the_next()).unwrap().stamped(0, StorageFormat::FIRST).format(),
+        forwarded(StorageFormatRange::SUPPORTED.with_next_format())
+            .unwrap()
+            .into_batch(0, StorageFormat::FIRST)
+            .format(),
         next
     );
 }
 
 /// Versions that support only older formats must never see the author fields.
 #[test]
-fn only_a_cluster_that_can_read_it_writes_who_sent_a_command() {
+fn author_is_encoded_only_if_the_format_supports_it() {
     let key = key_of("APP", "a");
     let cancel = Command::Cancel { key: key.clone(), origin: Origin::Client };
-    let author = Author { who: "oncall".into(), reason: "ticket 4711".into() };
-    let older = EncodedCommands::signed(&cancel, &author, StorageFormat::ENDS_DRAINS);
-    assert_eq!(older.needed_format(), None);
-    assert_eq!(older.into_bytes(), EncodedCommands::one(&cancel).into_bytes());
+    let author = Author { user: "oncall".into(), reason: "ticket 4711".into() };
+    let older = EncodedCommands::with_author(&cancel, &author, StorageFormat::DRAIN_COMPLETION);
+    assert_eq!(older.required_format(), None);
+    assert_eq!(older.into_bytes(), EncodedCommands::single(&cancel).into_bytes());
 
-    let format = StorageFormat::NAMES_AUTHORS;
-    let signed = EncodedCommands::signed(&cancel, &author, format);
-    assert_eq!(signed.needed_format(), Some(format));
+    let format = StorageFormat::COMMAND_AUTHORS;
+    let attributed = EncodedCommands::with_author(&cancel, &author, format);
+    assert_eq!(attributed.required_format(), Some(format));
     let forwarded =
-        EncodedCommands::forwarded(&signed.into_bytes(), 1, format, StorageFormats::THIS).unwrap();
-    assert_eq!(forwarded.needed_format(), Some(format));
-    assert_eq!(forwarded.stamped(1, format).decode_signed().unwrap(), (1, vec![(cancel, author.clone())]));
+        EncodedCommands::from_forwarded(&attributed.into_bytes(), 1, format, StorageFormatRange::SUPPORTED)
+            .unwrap();
+    assert_eq!(forwarded.required_format(), Some(format));
+    assert_eq!(
+        forwarded.into_batch(1, format).decode_with_authors().unwrap(),
+        (1, vec![(cancel, author.clone())])
+    );
 
     let renewal = |overridden| {
         let (key, origin) = (key.clone(), Origin::Replication);
         Command::Renew { key, last_dirty_ms: None, overridden, reported: None, origin }
     };
-    assert_eq!(EncodedCommands::signed(&renewal(None), &author, format).needed_format(), None);
+    assert_eq!(EncodedCommands::with_author(&renewal(None), &author, format).required_format(), None);
     let overriding = renewal(Some(Status::OutOfService));
-    let signed = EncodedCommands::signed(&overriding, &author, format).stamped(1, format);
+    let attributed = EncodedCommands::with_author(&overriding, &author, format).into_batch(1, format);
     assert_eq!(
-        signed.decode_signed().unwrap(),
+        attributed.decode_with_authors().unwrap(),
         (1, vec![(overriding, author)]),
         "a renewal that carries a peer's override keeps its author"
     );
@@ -260,13 +270,13 @@ fn only_a_cluster_that_can_read_it_writes_who_sent_a_command() {
 
 /// Otherwise the leader could append commands that some members cannot decode.
 #[test]
-fn a_command_that_came_with_a_format_needs_it_unless_it_is_raised_with_it() {
+fn gated_command_requires_its_format_unless_the_batch_raises_it() {
     let cancel = Command::Cancel { key: key_of("APP", "a"), origin: Origin::Client };
     let set_id = Command::SetClusterId { id: ClusterId::new(7), replaces: None };
-    let raise = Command::RaiseFormat { to: StorageFormat::WITH_CLUSTER_ID };
-    assert_eq!(encode(std::slice::from_ref(&cancel)).needed_format(), None);
-    assert_eq!(encode(&[cancel, set_id.clone()]).needed_format(), Some(StorageFormat::WITH_CLUSTER_ID));
+    let raise = Command::RaiseFormat { to: StorageFormat::CLUSTER_IDS };
+    assert_eq!(encode(std::slice::from_ref(&cancel)).required_format(), None);
+    assert_eq!(encode(&[cancel, set_id.clone()]).required_format(), Some(StorageFormat::CLUSTER_IDS));
     let raised = encode(&[raise, set_id]);
-    assert_eq!(raised.needed_format(), None);
-    assert_eq!(raised.stamped(0, StorageFormat::FIRST).format(), StorageFormat::WITH_CLUSTER_ID);
+    assert_eq!(raised.required_format(), None);
+    assert_eq!(raised.into_batch(0, StorageFormat::FIRST).format(), StorageFormat::CLUSTER_IDS);
 }

@@ -21,14 +21,14 @@ pub(super) fn decode<'b>(
 ) -> Result<Cow<'b, str>, DecodeError> {
     check_length(body, limit)?;
     let (encoding, body) = match Encoding::for_bom(body) {
-        Some((encoding, mark)) => (encoding, &body[mark..]),
-        None => (unmarked(format, charset, body), body),
+        Some((encoding, bom_len)) => (encoding, &body[bom_len..]),
+        None => (detect_encoding(format, charset, body), body),
     };
     if encoding == UTF_8 {
         return from_utf8(body).map(Cow::Borrowed);
     }
     let text = encoding.decode_without_bom_handling_and_without_replacement(body);
-    text.ok_or(DecodeError::OtherEncoding(encoding.name()))
+    text.ok_or(DecodeError::InvalidEncoding(encoding.name()))
 }
 
 /// Decodes a body that must be UTF-8, stripping any BOM.
@@ -52,22 +52,23 @@ fn from_utf8(body: &[u8]) -> Result<&str, DecodeError> {
     Ok(text.strip_prefix('\u{feff}').unwrap_or(text))
 }
 
-fn unmarked(format: RequestFormat, charset: Option<&str>, body: &[u8]) -> &'static Encoding {
+fn detect_encoding(format: RequestFormat, charset: Option<&str>, body: &[u8]) -> &'static Encoding {
     // JSON and XML start with an ASCII character, so a NUL in the first two bytes implies UTF-16.
     match body {
         [0, second, ..] if *second != 0 => return UTF_16BE,
         [first, 0, ..] if *first != 0 => return UTF_16LE,
         _ => {}
     }
-    let declared = || if format == RequestFormat::Xml { declared(body) } else { None };
-    let named =
-        charset.or_else(declared).and_then(|name| Encoding::for_label_no_replacement(name.as_bytes()));
+    let declared_encoding = || if format == RequestFormat::Xml { declared_encoding(body) } else { None };
+    let labeled = charset
+        .or_else(declared_encoding)
+        .and_then(|name| Encoding::for_label_no_replacement(name.as_bytes()));
     // .NET declares UTF-16 when it serializes XML to a string, regardless of the encoding on the wire.
-    named.filter(|encoding| *encoding != UTF_16LE && *encoding != UTF_16BE).unwrap_or(UTF_8)
+    labeled.filter(|encoding| *encoding != UTF_16LE && *encoding != UTF_16BE).unwrap_or(UTF_8)
 }
 
 /// Extracts the encoding label from the XML declaration.
-fn declared(body: &[u8]) -> Option<&str> {
+fn declared_encoding(body: &[u8]) -> Option<&str> {
     let declaration = body.strip_prefix(b"<?xml")?;
     let end = declaration.iter().take(MAX_DECLARATION_BYTES).position(|byte| *byte == b'>')?;
     let (_, value) = std::str::from_utf8(&declaration[..end]).ok()?.split_once("encoding")?;
@@ -81,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bodies_are_bounded_utf8_with_or_without_a_mark() {
+    fn utf8_strips_bom_and_enforces_size_limit() {
         assert_eq!(utf8(b"\xef\xbb\xbfx", 4), Ok("x"));
         assert_eq!(utf8(b"\xff\xff", 4), Err(DecodeError::NotUtf8 { line: 1 }));
         assert_eq!(utf8(b"12345", 4), Err(DecodeError::TooLong { bytes: 5, limit: 4 }));
@@ -103,21 +104,21 @@ mod tests {
     }
 
     #[test]
-    fn utf_16_is_recognized_with_and_without_a_mark() {
+    fn detects_utf16_with_or_without_bom() {
         for sample in ["{\"a\":\"Köln 𝄞\"}", "<a>Köln</a>"] {
             for bytes in [u16::to_le_bytes, u16::to_be_bytes] {
                 for charset in [None, Some("utf-16"), Some("UTF-8")] {
                     assert_eq!(text(JSON, charset, &utf16(sample, bytes)).as_deref(), Ok(sample));
-                    let marked = utf16(&format!("\u{feff}{sample}"), bytes);
-                    assert_eq!(text(XML, charset, &marked).as_deref(), Ok(sample));
+                    let with_bom = utf16(&format!("\u{feff}{sample}"), bytes);
+                    assert_eq!(text(XML, charset, &with_bom).as_deref(), Ok(sample));
                 }
             }
         }
-        assert_eq!(text(JSON, None, b"{\0\0\xd8"), Err(DecodeError::OtherEncoding("UTF-16LE")));
+        assert_eq!(text(JSON, None, b"{\0\0\xd8"), Err(DecodeError::InvalidEncoding("UTF-16LE")));
     }
 
     #[test]
-    fn code_pages_go_by_name() {
+    fn decodes_code_pages_by_charset_label() {
         let latin = b"<?xml version=\"1.0\" encoding=\"ISO-8859-1\"?><a>K\xf6ln</a>";
         assert!(text(XML, None, latin).unwrap().ends_with("<a>Köln</a>"));
         for (charset, body, expected) in [
@@ -137,23 +138,23 @@ mod tests {
     }
 
     #[test]
-    fn a_mark_counts_before_the_charset_and_that_before_the_declaration() {
-        let declared = "<?xml version='1.0' encoding = 'windows-1250' ?><a>ż</a>";
-        let marked = format!("\u{feff}{declared}");
-        assert_eq!(text(XML, Some("latin1"), marked.as_bytes()).as_deref(), Ok(declared));
-        assert_eq!(text(XML, Some("utf-8"), declared.as_bytes()).as_deref(), Ok(declared));
-        assert!(text(XML, None, declared.as_bytes()).unwrap().ends_with("<a>ĹĽ</a>"));
-        assert_eq!(text(JSON, None, declared.as_bytes()).as_deref(), Ok(declared));
+    fn encoding_precedence_is_bom_then_charset_then_declaration() {
+        let declared_encoding = "<?xml version='1.0' encoding = 'windows-1250' ?><a>ż</a>";
+        let with_bom = format!("\u{feff}{declared_encoding}");
+        assert_eq!(text(XML, Some("latin1"), with_bom.as_bytes()).as_deref(), Ok(declared_encoding));
+        assert_eq!(text(XML, Some("utf-8"), declared_encoding.as_bytes()).as_deref(), Ok(declared_encoding));
+        assert!(text(XML, None, declared_encoding.as_bytes()).unwrap().ends_with("<a>ĹĽ</a>"));
+        assert_eq!(text(JSON, None, declared_encoding.as_bytes()).as_deref(), Ok(declared_encoding));
     }
 
     #[test]
-    fn a_declaration_of_utf_16_in_ascii_is_not_believed() {
+    fn utf16_declaration_in_ascii_body_is_ignored() {
         let body = "<?xml version=\"1.0\" encoding=\"utf-16\"?><a>ż</a>";
         assert_eq!(text(XML, None, body.as_bytes()).as_deref(), Ok(body));
     }
 
     #[test]
-    fn the_error_for_other_bytes_than_utf_8_names_their_line() {
+    fn invalid_utf8_error_reports_line_number() {
         assert_eq!(text(JSON, None, b"{\n\n\"a\":\"K\xf6ln\"}"), Err(DecodeError::NotUtf8 { line: 3 }));
     }
 }

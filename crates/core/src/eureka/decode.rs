@@ -1,6 +1,6 @@
 //! Decodes an instance from a JSON or XML request body.
 
-use super::document::Document;
+use super::document::InstanceDocument;
 use super::error::{DecodeError, MAX_DOCUMENT_BYTES};
 use super::format::RequestFormat;
 use super::{body_text, json, xml};
@@ -9,30 +9,30 @@ use super::{body_text, json, xml};
 ///
 /// JSON is wrapped in `{"instance":…}`; the wrapper is optional if the instance specifies a port. As in
 /// Eureka, trailing data is ignored. XML must have an `instance` root element and no trailing content.
-pub fn decode_document(format: RequestFormat, body: &[u8]) -> Result<Document, DecodeError> {
-    decode_document_in(format, None, body)
+pub fn decode_document(format: RequestFormat, body: &[u8]) -> Result<InstanceDocument, DecodeError> {
+    decode_document_with_charset(format, None, body)
 }
 
 /// Like [`decode_document`], but honors the `charset` parameter of the `Content-Type` header.
-pub fn decode_document_in(
+pub fn decode_document_with_charset(
     format: RequestFormat,
     charset: Option<&str>,
     body: &[u8],
-) -> Result<Document, DecodeError> {
+) -> Result<InstanceDocument, DecodeError> {
     let text = body_text::decode(format, charset, body, MAX_DOCUMENT_BYTES)?;
     let document = match format {
         RequestFormat::Json => json::value::root(&text).and_then(json::decode::decode),
         RequestFormat::Xml => xml::decode::decode(&text),
     };
-    document.map_err(|error| no_such_document(format, &text).unwrap_or(error))
+    document.map_err(|error| diagnose_empty_or_mislabeled(format, &text).unwrap_or(error))
 }
 
 /// Returns a more helpful error if the body is empty or its format does not match the `Content-Type`.
-fn no_such_document(format: RequestFormat, text: &str) -> Option<DecodeError> {
+fn diagnose_empty_or_mislabeled(format: RequestFormat, text: &str) -> Option<DecodeError> {
     match (format, text.trim_start().chars().next()) {
         (_, None) => Some(DecodeError::Empty),
-        (RequestFormat::Json, Some('<')) => Some(DecodeError::Mislabelled { found: "XML", label: "JSON" }),
-        (RequestFormat::Xml, Some('{')) => Some(DecodeError::Mislabelled { found: "JSON", label: "XML" }),
+        (RequestFormat::Json, Some('<')) => Some(DecodeError::Mislabeled { found: "XML", label: "JSON" }),
+        (RequestFormat::Xml, Some('{')) => Some(DecodeError::Mislabeled { found: "JSON", label: "XML" }),
         _ => None,
     }
 }
@@ -42,7 +42,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn empty_bodies_are_no_instance() {
+    fn rejects_empty_and_malformed_bodies() {
         for format in [RequestFormat::Json, RequestFormat::Xml] {
             for body in ["", " ", "\u{feff}", "null", "hello", "{", "<"] {
                 assert!(decode_document(format, body.as_bytes()).is_err(), "{format:?} {body:?}");
@@ -52,21 +52,22 @@ mod tests {
     }
 
     #[test]
-    fn documents_in_the_other_format_get_their_own_error() {
-        let mislabelled = |found, label| Err(DecodeError::Mislabelled { found, label });
+    fn reports_content_type_mismatch() {
+        let mislabeled = |found, label| Err(DecodeError::Mislabeled { found, label });
         let (json, xml) = (br#" {"instance":{"app":"A"}}"#, b"\n<instance><app>A</app></instance>");
-        assert_eq!(decode_document(RequestFormat::Xml, json), mislabelled("JSON", "XML"));
-        assert_eq!(decode_document(RequestFormat::Json, xml), mislabelled("XML", "JSON"));
+        assert_eq!(decode_document(RequestFormat::Xml, json), mislabeled("JSON", "XML"));
+        assert_eq!(decode_document(RequestFormat::Json, xml), mislabeled("XML", "JSON"));
     }
 
     #[test]
-    fn the_charset_that_a_body_came_with_counts() {
+    fn honors_content_type_charset() {
         for format in [RequestFormat::Json, RequestFormat::Xml] {
             let body: &[u8] = match format {
                 RequestFormat::Json => b"{\"instance\":{\"app\":\"K\xf6ln\"}}",
                 RequestFormat::Xml => b"<instance><app>K\xf6ln</app></instance>",
             };
-            let app = |charset| decode_document_in(format, charset, body).map(|document| document.app);
+            let app =
+                |charset| decode_document_with_charset(format, charset, body).map(|document| document.app);
             assert_eq!(app(Some("ISO-8859-1")).as_deref(), Ok("Köln"));
             assert_eq!(app(None), Err(DecodeError::NotUtf8 { line: 1 }));
         }

@@ -2,11 +2,11 @@
 
 use std::ops::RangeInclusive;
 
-use crate::registry::LATEST_DIRTY_MS;
+use crate::registry::MAX_DIRTY_MS;
 
 /// Years 1 to 9999 in epoch milliseconds, the range that every client's date type can represent. Steeltoe
 /// discards the entire registry if a single instance has a timestamp outside it.
-pub(super) const RANGE_MS: RangeInclusive<i64> = -62_135_596_800_000..=LATEST_DIRTY_MS;
+pub(super) const RANGE_MS: RangeInclusive<i64> = -62_135_596_800_000..=MAX_DIRTY_MS;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("lastDirtyTimestamp {0} is outside the years 1 to 9999; use epoch milliseconds")]
@@ -22,7 +22,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn dates_of_four_digit_years_are_dirty_times() {
+    fn accepts_only_years_1_to_9999() {
         for ms in [-62_135_596_800_000, -5, 0, 1_700_000_000_000, 253_402_300_799_999] {
             assert_eq!(check_dirty_time(ms), Ok(ms));
         }

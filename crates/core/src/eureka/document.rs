@@ -4,7 +4,7 @@ use crate::registry::{DataCenter, LaneName, Metadata, Port, Status};
 
 /// A decoded but unvalidated instance. `None` means that the field was absent or null.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Document {
+pub struct InstanceDocument {
     pub instance_id: Option<Box<str>>,
     pub host_name: Option<Box<str>>,
     /// Not case-normalized. This is the only field that the decoder requires.
@@ -42,9 +42,9 @@ pub enum DeclaredDataCenter {
     Named(DataCenter),
 }
 
-impl Document {
+impl InstanceDocument {
     /// Looks up a string field by its wire name (the same in JSON and XML). Returns `None` for other fields.
-    pub(super) fn text_slot(&mut self, name: &str) -> Option<&mut Option<Box<str>>> {
+    pub(super) fn string_field_mut(&mut self, name: &str) -> Option<&mut Option<Box<str>>> {
         Some(match name {
             "instanceId" => &mut self.instance_id,
             "hostName" => &mut self.host_name,
@@ -68,12 +68,12 @@ impl Document {
         if self.app.is_empty() {
             return self;
         }
-        let long = |address: Option<Box<str>>| address.map(|address| lane.vip_address(&address).into());
+        let qualify = |address: Option<Box<str>>| address.map(|address| lane.qualify_vip(&address).into());
         Self {
             metadata: self.metadata.merged(&lane.metadata(&self.app)),
-            app: lane.application(&self.app).into(),
-            vip_address: long(self.vip_address),
-            secure_vip_address: long(self.secure_vip_address),
+            app: lane.qualify_app(&self.app).into(),
+            vip_address: qualify(self.vip_address),
+            secure_vip_address: qualify(self.secure_vip_address),
             ..self
         }
     }
@@ -103,7 +103,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn status_words_count_in_any_case() {
+    fn status_is_case_insensitive() {
         for (word, expected) in [
             ("UP", Status::Up),
             ("up", Status::Up),
@@ -116,8 +116,8 @@ mod tests {
     }
 
     #[test]
-    fn the_first_id_that_is_not_empty_counts() {
-        let mut document = Document::default();
+    fn effective_id_is_first_non_empty_candidate() {
+        let mut document = InstanceDocument::default();
         assert_eq!(document.effective_id(), None);
         document.host_name = Some("host".into());
         assert_eq!(document.effective_id(), Some("host"));

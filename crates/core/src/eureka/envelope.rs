@@ -17,7 +17,7 @@ pub fn instance_fragment(format: WireFormat, registration: &Registration, out: &
         WireFormat::CompactJson => compact_instance(registration, out),
         WireFormat::Xml => xml_encode::instance(registration, &mut XmlWriter::indented(out, INSTANCE_LEVEL)),
         WireFormat::CompactXml => {
-            xml_encode::compact_instance(registration, &mut XmlWriter::on_one_line(out));
+            xml_encode::compact_instance(registration, &mut XmlWriter::single_line(out));
         }
     }
 }
@@ -77,7 +77,7 @@ pub fn applications_trailer(format: WireFormat, version: &str, hash: &str) -> Ve
         }
         WireFormat::Xml => out.extend_from_slice(b"</applications>"),
         WireFormat::CompactXml => {
-            xml_version_and_hash(version, hash, &mut XmlWriter::on_one_line(&mut out));
+            xml_version_and_hash(version, hash, &mut XmlWriter::single_line(&mut out));
             out.extend_from_slice(b"</applications>");
         }
     }
@@ -99,7 +99,7 @@ pub fn application_document<'r>(
         }
         WireFormat::Xml | WireFormat::CompactXml => {
             xml_application(format, name, instances, &mut xml_writer(format, 0, &mut out));
-            drop_line_end(&mut out);
+            trim_trailing_newline(&mut out);
         }
     }
     out
@@ -116,7 +116,7 @@ pub fn instance_document(format: WireFormat, registration: &Registration) -> Vec
         }
         WireFormat::Xml | WireFormat::CompactXml => {
             xml_encode::instance(registration, &mut XmlWriter::indented(&mut out, 0));
-            drop_line_end(&mut out);
+            trim_trailing_newline(&mut out);
         }
     }
     out
@@ -131,8 +131,8 @@ fn json_application<'r>(
     out.extend_from_slice(b"{\"name\":");
     scalar(name.as_str(), out);
     out.extend_from_slice(b",\"instance\":[");
-    for (at, registration) in instances.enumerate() {
-        if at > 0 {
+    for (index, registration) in instances.enumerate() {
+        if index > 0 {
             out.push(b',');
         }
         instance_fragment(format, registration, out);
@@ -160,7 +160,7 @@ fn xml_application<'r>(
 
 fn xml_writer(format: WireFormat, level: usize, out: &mut Vec<u8>) -> XmlWriter<'_> {
     if format == WireFormat::CompactXml {
-        XmlWriter::on_one_line(out)
+        XmlWriter::single_line(out)
     } else {
         XmlWriter::indented(out, level)
     }
@@ -179,7 +179,7 @@ fn xml_version_and_hash(version: &str, hash: &str, xml: &mut XmlWriter<'_>) {
 }
 
 /// Eureka does not end a document with a newline.
-fn drop_line_end(out: &mut Vec<u8>) {
+fn trim_trailing_newline(out: &mut Vec<u8>) {
     if out.last() == Some(&b'\n') {
         out.pop();
     }
@@ -188,13 +188,13 @@ fn drop_line_end(out: &mut Vec<u8>) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::eureka::samples::{self, registered};
+    use crate::eureka::samples::{self, from_request};
     use crate::registry::Action;
 
     fn page(format: WireFormat, version: &str, hash: &str, applications: &[&[&Registration]]) -> String {
         let mut out = applications_header(format, version, hash);
-        for (at, instances) in applications.iter().enumerate() {
-            if at > 0 {
+        for (index, instances) in applications.iter().enumerate() {
+            if index > 0 {
                 out.extend_from_slice(applications_separator(format));
             }
             let name = &instances[0].instance.decode().app;
@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn empty_pages_are_the_recorded_ones() {
+    fn empty_pages_match_eureka_recordings() {
         assert_eq!(
             page(WireFormat::Json, "1", "", &[]),
             r#"{"applications":{"versions__delta":"1","apps__hashcode":"","application":[]}}"#
@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn pages_of_one_instance_are_the_recorded_ones() {
+    fn single_instance_pages_match_eureka_recordings() {
         let demo = samples::demo();
         let write = |format| page(format, "1", "UP_1_", &[&[&demo]]);
         assert_eq!(write(WireFormat::Json), samples::APPS_JSON.trim_end());
@@ -235,8 +235,8 @@ mod tests {
     }
 
     #[test]
-    fn several_applications_and_instances_are_separated() {
-        let (one, two) = (samples::demo(), registered(samples::REGISTER_ALL_FIELDS));
+    fn encodes_multiple_applications_and_instances() {
+        let (one, two) = (samples::demo(), from_request(samples::REGISTER_ALL_FIELDS));
         let json = page(WireFormat::Json, "7", "UP_3_", &[&[&one, &one], &[&two]]);
         let value: serde_json::Value = serde_json::from_str(&json).unwrap();
         let applications = value["applications"]["application"].as_array().unwrap();
@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn documents_are_whole_and_instances_never_compact() {
+    fn documents_are_complete_and_single_instance_is_never_compact() {
         let demo = samples::demo();
         let application = |format| {
             let instances = [&demo].into_iter();
@@ -277,8 +277,8 @@ mod tests {
     }
 
     #[test]
-    fn every_field_stands_where_eureka_has_it() {
-        let registration = samples::answered(samples::INSTANCE_ALL_FIELDS_JSON);
+    fn field_order_matches_eureka() {
+        let registration = samples::from_response(samples::INSTANCE_ALL_FIELDS_JSON);
         let json = String::from_utf8(instance_document(WireFormat::Json, &registration)).unwrap();
         assert_eq!(json, samples::INSTANCE_ALL_FIELDS_JSON.trim_end());
         let xml = String::from_utf8(instance_document(WireFormat::Xml, &registration)).unwrap();
@@ -286,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn ids_and_sids_show_only_if_they_are_set() {
+    fn unset_id_and_sid_are_omitted() {
         let mut registration = samples::demo();
         let json = |registration: &Registration| {
             String::from_utf8(instance_document(WireFormat::Json, registration)).unwrap()
@@ -305,8 +305,8 @@ mod tests {
     }
 
     #[test]
-    fn amazon_shows_its_metadata_and_compact_five_of_them() {
-        let registration = registered(samples::REGISTER_AMAZON);
+    fn compact_format_filters_amazon_metadata() {
+        let registration = from_request(samples::REGISTER_AMAZON);
         let write = |format| {
             let mut out = Vec::new();
             instance_fragment(format, &registration, &mut out);
@@ -330,7 +330,7 @@ mod tests {
     }
 
     #[test]
-    fn deleted_instances_keep_their_status_and_say_when() {
+    fn deleted_instance_keeps_status_and_has_eviction_timestamp() {
         let mut registration = samples::demo();
         registration.action = Action::Deleted;
         registration.lease.evicted_ms = 1_795_347_385_108;

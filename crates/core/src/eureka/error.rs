@@ -18,13 +18,13 @@ pub enum DecodeError {
     #[error("the body is empty; send an instance")]
     Empty,
     #[error("body looks like {found} but is labeled as {label}; correct the Content-Type")]
-    Mislabelled { found: &'static str, label: &'static str },
+    Mislabeled { found: &'static str, label: &'static str },
     #[error(
         "line {line} of the body is not UTF-8; send UTF-8, or set the encoding in Content-Type, e.g. charset=windows-1252"
     )]
     NotUtf8 { line: usize },
     #[error("body is not valid {0}, its declared encoding; send UTF-8")]
-    OtherEncoding(&'static str),
+    InvalidEncoding(&'static str),
     #[error("the body is not well-formed JSON: {0}")]
     Json(String),
     #[error("the body is not well-formed XML: {0}")]
@@ -35,8 +35,8 @@ pub enum DecodeError {
     Entity,
     #[error("the root is not an instance; send {expected}")]
     Root { expected: &'static str },
-    #[error("field {member:?} is not {expected}")]
-    WrongType { member: Box<str>, expected: &'static str },
+    #[error("field {field:?} is not {expected}")]
+    WrongType { field: Box<str>, expected: &'static str },
     #[error(
         "instance has neither an {{\"instance\":…}} wrapper nor a port; configure the client's JSON mapper for Eureka"
     )]
@@ -54,11 +54,11 @@ pub enum DecodeError {
     #[error("response exceeds the limit of {limit} instances")]
     TooManyInstances { limit: usize },
     #[error("list has more than {limit} items; split it into several batches")]
-    TooMany { limit: usize },
+    TooManyItems { limit: usize },
 }
 
 impl DecodeError {
-    pub(super) fn wrong_type(member: &str, expected: &'static str) -> Self {
-        DecodeError::WrongType { member: member.into(), expected }
+    pub(super) fn wrong_type(field: &str, expected: &'static str) -> Self {
+        DecodeError::WrongType { field: field.into(), expected }
     }
 }

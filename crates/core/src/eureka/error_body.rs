@@ -26,14 +26,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn unreadable_bodies_are_answered_with_the_reason() {
-        let answer = |format| String::from_utf8(cannot_parse_body(format, "no \"<x>\"")).unwrap();
+    fn error_body_includes_escaped_reason() {
+        let response = |format| String::from_utf8(cannot_parse_body(format, "no \"<x>\"")).unwrap();
         assert_eq!(
-            answer(RequestFormat::Json),
+            response(RequestFormat::Json),
             r#"{"error": "cannot parse request body", "reason": "no \"<x>\""}"#
         );
         assert_eq!(
-            answer(RequestFormat::Xml),
+            response(RequestFormat::Xml),
             "<error><message>cannot parse request body</message><reason>no &quot;&lt;x&gt;&quot;</reason></error>"
         );
     }

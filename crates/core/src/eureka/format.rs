@@ -60,13 +60,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn labels_are_bare_media_types() {
-        let labels = WireFormat::ALL.map(WireFormat::media_type);
-        assert_eq!(labels, ["application/json", "application/xml", "application/json", "application/xml"]);
+    fn media_types_have_no_parameters() {
+        let media_types = WireFormat::ALL.map(WireFormat::media_type);
+        assert_eq!(
+            media_types,
+            ["application/json", "application/xml", "application/json", "application/xml"]
+        );
     }
 
     #[test]
-    fn full_and_compact_keep_the_syntax() {
+    fn full_and_compact_preserve_media_type() {
         for format in WireFormat::ALL {
             assert_eq!(format.full().media_type(), format.media_type());
             assert_eq!(format.compact().media_type(), format.media_type());

@@ -2,11 +2,12 @@
 //! defaults match the Eureka server.
 
 use super::dirty_time::{DirtyTimeOutOfRange, check_dirty_time};
-use super::document::{DeclaredDataCenter, Document};
+use super::document::{DeclaredDataCenter, InstanceDocument};
 use super::xml::names::{MetadataNameTooLong, check_metadata_names};
 use crate::registry::{
     AppName, DEFAULT_COUNTRY_ID, DEFAULT_DURATION_SECS, DEFAULT_PORT, DEFAULT_RENEWAL_INTERVAL_SECS,
-    DEFAULT_SECURE_PORT, DataCenter, Instance, InstanceId, Key, Metadata, NameError, Status, vip_names,
+    DEFAULT_SECURE_PORT, DataCenter, Instance, InstanceId, InstanceKey, Metadata, NameError, Status,
+    vip_names,
 };
 
 /// Maximum lease duration (24.8 days); longer durations are clamped. Eureka stores the duration as 32-bit
@@ -25,8 +26,8 @@ const AMAZON_INSTANCE_ID: &str = "instance-id";
 
 /// An instance that passed validation.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Accepted {
-    pub key: Key,
+pub struct ValidatedInstance {
+    pub key: InstanceKey,
     pub instance: Instance,
     /// Epoch milliseconds on the client's clock, if the client sent a value.
     pub last_dirty_ms: Option<i64>,
@@ -34,7 +35,7 @@ pub struct Accepted {
 
 /// Why a registration is rejected. The message is the body of the 400 response.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Refusal {
+pub enum InvalidRegistration {
     #[error("Missing instanceId")]
     MissingInstanceId,
     #[error("Missing hostname")]
@@ -55,8 +56,8 @@ pub enum Refusal {
     MetadataName(#[from] MetadataNameTooLong),
     #[error("{0}")]
     DirtyTime(#[from] DirtyTimeOutOfRange),
-    #[error("{member} lists {count} names; at most {MAX_VIP_NAMES} are accepted")]
-    TooManyVips { member: &'static str, count: usize },
+    #[error("{field} lists {count} names; at most {MAX_VIP_NAMES} are accepted")]
+    TooManyVips { field: &'static str, count: usize },
 }
 
 /// The instance's stored size in bytes. Callers reject instances over [`super::MAX_INSTANCE_BYTES`].
@@ -64,19 +65,19 @@ pub fn stored_size(instance: &Instance) -> usize {
     instance.stored_bytes()
 }
 
-impl Document {
+impl InstanceDocument {
     /// Validates the document, stopping at the first failed check, and fills in defaults for missing fields.
     /// `path_app` is the application name from the request path.
-    pub fn into_registration(self, path_app: &str) -> Result<Accepted, Refusal> {
-        let id: Box<str> = self.effective_id().ok_or(Refusal::MissingInstanceId)?.into();
-        let host_name = non_empty(self.host_name).ok_or(Refusal::MissingHostName)?;
-        let ip_addr = non_empty(self.ip_addr).ok_or(Refusal::MissingIpAddress)?;
+    pub fn into_registration(self, path_app: &str) -> Result<ValidatedInstance, InvalidRegistration> {
+        let id: Box<str> = self.effective_id().ok_or(InvalidRegistration::MissingInstanceId)?.into();
+        let host_name = non_empty(self.host_name).ok_or(InvalidRegistration::MissingHostName)?;
+        let ip_addr = non_empty(self.ip_addr).ok_or(InvalidRegistration::MissingIpAddress)?;
         let app = checked_app(&self.app, path_app)?;
-        let data_center = match self.data_center.ok_or(Refusal::MissingDataCenter)? {
-            DeclaredDataCenter::Unnamed => return Err(Refusal::MissingDataCenterName),
+        let data_center = match self.data_center.ok_or(InvalidRegistration::MissingDataCenter)? {
+            DeclaredDataCenter::Unnamed => return Err(InvalidRegistration::MissingDataCenterName),
             DeclaredDataCenter::Named(data_center) => with_amazon_id(data_center, &id),
         };
-        let key = Key::new(app.clone(), InstanceId::parse(&id)?);
+        let key = InstanceKey::new(app.clone(), InstanceId::parse(&id)?);
         check_metadata_names(&self.metadata)?;
         if let DataCenter::Amazon(metadata) = &data_center {
             check_metadata_names(metadata)?;
@@ -96,12 +97,12 @@ impl Document {
             secure_port: self.secure_port.unwrap_or(DEFAULT_SECURE_PORT),
             country_id: self.country_id.unwrap_or(DEFAULT_COUNTRY_ID),
             data_center,
-            renewal_interval_secs: bounded_secs(
+            renewal_interval_secs: clamp_secs(
                 self.renewal_interval_secs,
                 DEFAULT_RENEWAL_INTERVAL_SECS,
                 MAX_RENEWAL_INTERVAL_SECS,
             ),
-            duration_secs: bounded_secs(self.duration_secs, DEFAULT_DURATION_SECS, MAX_DURATION_SECS),
+            duration_secs: clamp_secs(self.duration_secs, DEFAULT_DURATION_SECS, MAX_DURATION_SECS),
             metadata: self.metadata,
             app_group_name: self.app_group_name,
             home_page_url: self.home_page_url,
@@ -112,7 +113,7 @@ impl Document {
             secure_vip_address: self.secure_vip_address,
             asg_name: self.asg_name,
         };
-        Ok(Accepted { key, instance, last_dirty_ms })
+        Ok(ValidatedInstance { key, instance, last_dirty_ms })
     }
 }
 
@@ -121,23 +122,23 @@ fn non_empty(text: Option<Box<str>>) -> Option<Box<str>> {
     text.filter(|text| !text.is_empty())
 }
 
-fn checked_app(declared: &str, path_app: &str) -> Result<AppName, Refusal> {
+fn checked_app(declared: &str, path_app: &str) -> Result<AppName, InvalidRegistration> {
     if declared.is_empty() {
-        return Err(Refusal::MissingAppName);
+        return Err(InvalidRegistration::MissingAppName);
     }
     // Parse first: that bounds the length of the name, which the mismatch error echoes.
     let app = AppName::parse(declared)?;
     let expected = path_app.to_uppercase();
     if expected != app.as_str() {
-        return Err(Refusal::MismatchedAppName { expected, found: app });
+        return Err(InvalidRegistration::MismatchedAppName { expected, found: app });
     }
     Ok(app)
 }
 
-fn check_vip_names(member: &'static str, address: Option<&str>) -> Result<(), Refusal> {
+fn check_vip_names(field: &'static str, address: Option<&str>) -> Result<(), InvalidRegistration> {
     let count = address.map_or(0, |address| vip_names(address).count());
     if count > MAX_VIP_NAMES {
-        return Err(Refusal::TooManyVips { member, count });
+        return Err(InvalidRegistration::TooManyVips { field, count });
     }
     Ok(())
 }
@@ -151,7 +152,7 @@ fn with_amazon_id(data_center: DataCenter, id: &str) -> DataCenter {
     }
 }
 
-fn bounded_secs(declared: Option<i64>, default: u32, max: u32) -> u32 {
+fn clamp_secs(declared: Option<i64>, default: u32, max: u32) -> u32 {
     match declared {
         Some(secs) if secs > 0 => u32::try_from(secs).unwrap_or(u32::MAX).min(max),
         _ => default,
@@ -163,26 +164,27 @@ mod tests {
     use super::*;
     use crate::registry::{MAX_INSTANCE_BYTES, MAX_NAME_BYTES};
 
-    fn complete() -> Document {
-        Document {
+    fn valid_document() -> InstanceDocument {
+        InstanceDocument {
             instance_id: Some("bad-1".into()),
             host_name: Some("mini.local".into()),
             app: "bad".into(),
             ip_addr: Some("10.2.2.2".into()),
             data_center: Some(DeclaredDataCenter::Named(DataCenter::MyOwn)),
-            ..Document::default()
+            ..InstanceDocument::default()
         }
     }
 
-    fn refusal(spoil: impl FnOnce(&mut Document)) -> String {
-        let mut document = complete();
-        spoil(&mut document);
+    fn validation_error(mutate: impl FnOnce(&mut InstanceDocument)) -> String {
+        let mut document = valid_document();
+        mutate(&mut document);
         document.into_registration("BAD").expect_err("document should be invalid").to_string()
     }
 
     #[test]
-    fn what_is_left_out_gets_eurekas_defaults() {
-        let Accepted { key, instance, last_dirty_ms } = complete().into_registration("Bad").unwrap();
+    fn missing_fields_get_eureka_defaults() {
+        let ValidatedInstance { key, instance, last_dirty_ms } =
+            valid_document().into_registration("Bad").unwrap();
         assert_eq!(key.to_string(), "BAD(bad-1)");
         assert_eq!(last_dirty_ms, None);
         assert_eq!((instance.port, instance.secure_port), (DEFAULT_PORT, DEFAULT_SECURE_PORT));
@@ -193,32 +195,35 @@ mod tests {
     }
 
     #[test]
-    fn each_rule_has_its_text() {
+    fn error_messages_match_eureka() {
         assert_eq!(
-            refusal(|d| {
+            validation_error(|d| {
                 d.instance_id = None;
                 d.host_name = Some("".into());
             }),
             "Missing instanceId"
         );
-        assert_eq!(refusal(|d| d.host_name = None), "Missing hostname");
-        assert_eq!(refusal(|d| d.host_name = Some("".into())), "Missing hostname");
-        assert_eq!(refusal(|d| d.ip_addr = Some("".into())), "Missing ip address");
-        assert_eq!(refusal(|d| d.app = "".into()), "Missing appName");
-        assert_eq!(refusal(|d| d.app = "other".into()), "Mismatched appName, expecting BAD but was OTHER");
-        assert_eq!(refusal(|d| d.data_center = None), "Missing dataCenterInfo");
+        assert_eq!(validation_error(|d| d.host_name = None), "Missing hostname");
+        assert_eq!(validation_error(|d| d.host_name = Some("".into())), "Missing hostname");
+        assert_eq!(validation_error(|d| d.ip_addr = Some("".into())), "Missing ip address");
+        assert_eq!(validation_error(|d| d.app = "".into()), "Missing appName");
         assert_eq!(
-            refusal(|d| d.data_center = Some(DeclaredDataCenter::Unnamed)),
+            validation_error(|d| d.app = "other".into()),
+            "Mismatched appName, expecting BAD but was OTHER"
+        );
+        assert_eq!(validation_error(|d| d.data_center = None), "Missing dataCenterInfo");
+        assert_eq!(
+            validation_error(|d| d.data_center = Some(DeclaredDataCenter::Unnamed)),
             "Missing dataCenterInfo Name"
         );
     }
 
     #[test]
-    fn the_rules_apply_in_eurekas_order() {
-        let mut document = Document::default();
-        let mut texts = Vec::new();
-        type Mend = fn(&mut Document);
-        let mends: [Mend; 6] = [
+    fn validation_order_matches_eureka() {
+        let mut document = InstanceDocument::default();
+        let mut messages = Vec::new();
+        type Fix = fn(&mut InstanceDocument);
+        let fixes: [Fix; 6] = [
             |d| d.instance_id = Some("bad-1".into()),
             |d| d.host_name = Some("mini.local".into()),
             |d| d.ip_addr = Some("10.2.2.2".into()),
@@ -226,13 +231,13 @@ mod tests {
             |d| d.app = "BAD".into(),
             |d| d.data_center = Some(DeclaredDataCenter::Unnamed),
         ];
-        for mend in mends {
-            texts.push(document.clone().into_registration("bad").unwrap_err().to_string());
-            mend(&mut document);
+        for fix in fixes {
+            messages.push(document.clone().into_registration("bad").unwrap_err().to_string());
+            fix(&mut document);
         }
-        texts.push(document.into_registration("bad").unwrap_err().to_string());
+        messages.push(document.into_registration("bad").unwrap_err().to_string());
         assert_eq!(
-            texts,
+            messages,
             [
                 "Missing instanceId",
                 "Missing hostname",
@@ -246,19 +251,22 @@ mod tests {
     }
 
     #[test]
-    fn names_that_cannot_be_stored_are_refused_after_eurekas_rules() {
+    fn invalid_names_are_rejected_after_eureka_checks() {
         let long = "x".repeat(MAX_NAME_BYTES + 1);
         assert_eq!(
-            refusal(|d| d.instance_id = Some(long.as_str().into())),
+            validation_error(|d| d.instance_id = Some(long.as_str().into())),
             "instance id is 1025 bytes long; at most 1024 are accepted"
         );
-        assert_eq!(refusal(|d| d.instance_id = Some("a\0b".into())), "instance id contains a NUL character");
         assert_eq!(
-            refusal(|d| d.app = long.as_str().into()),
+            validation_error(|d| d.instance_id = Some("a\0b".into())),
+            "instance id contains a NUL character"
+        );
+        assert_eq!(
+            validation_error(|d| d.app = long.as_str().into()),
             "application name is 1025 bytes long; at most 1024 are accepted"
         );
         assert_eq!(
-            refusal(|d| {
+            validation_error(|d| {
                 d.instance_id = Some("a\0b".into());
                 d.data_center = None;
             }),
@@ -267,49 +275,53 @@ mod tests {
     }
 
     #[test]
-    fn metadata_names_that_xml_cannot_carry_are_refused() {
+    fn rejects_metadata_names_too_long_for_xml() {
         let long = || Metadata::from_pairs([("x".repeat(1001), "")]);
         let text =
             "metadata key is 1001 characters long when encoded as an XML element name; the limit is 1000";
-        assert_eq!(refusal(|d| d.metadata = long()), text);
+        assert_eq!(validation_error(|d| d.metadata = long()), text);
         let amazon = DeclaredDataCenter::Named(DataCenter::Amazon(long()));
-        assert_eq!(refusal(|d| d.data_center = Some(amazon)), text);
+        assert_eq!(validation_error(|d| d.data_center = Some(amazon)), text);
     }
 
     #[test]
-    fn vip_addresses_list_a_hundred_names_at_most() {
+    fn vip_address_is_limited_to_100_names() {
         let list = |names: usize| Some(vec!["v"; names].join(",").into());
-        let mut document = complete();
+        let mut document = valid_document();
         (document.vip_address, document.secure_vip_address) = (list(100), list(100));
         assert!(document.into_registration("BAD").is_ok());
         let text = "vipAddress lists 101 names; at most 100 are accepted";
-        assert_eq!(refusal(|d| d.vip_address = list(101)), text);
+        assert_eq!(validation_error(|d| d.vip_address = list(101)), text);
         let text = "secureVipAddress lists 60000 names; at most 100 are accepted";
-        assert_eq!(refusal(|d| d.secure_vip_address = list(60_000)), text);
+        assert_eq!(validation_error(|d| d.secure_vip_address = list(60_000)), text);
     }
 
     #[test]
-    fn amazon_without_an_id_gets_the_effective_one() {
-        let mut document = complete();
+    fn amazon_instance_id_defaults_to_effective_id() {
+        let mut document = valid_document();
         let pairs = Metadata::from_pairs([("ami-id", "ami-1")]);
         document.data_center = Some(DeclaredDataCenter::Named(DataCenter::Amazon(pairs)));
         let accepted = document.clone().into_registration("BAD").unwrap();
         let expected = Metadata::from_pairs([("ami-id", "ami-1"), ("instance-id", "bad-1")]);
         assert_eq!(accepted.instance.data_center, DataCenter::Amazon(expected));
 
-        let own = DataCenter::Amazon(Metadata::from_pairs([("instance-id", "")]));
-        document.data_center = Some(DeclaredDataCenter::Named(own.clone()));
-        assert_eq!(document.into_registration("BAD").unwrap().instance.data_center, own);
+        let explicit = DataCenter::Amazon(Metadata::from_pairs([("instance-id", "")]));
+        document.data_center = Some(DeclaredDataCenter::Named(explicit.clone()));
+        assert_eq!(document.into_registration("BAD").unwrap().instance.data_center, explicit);
     }
 
     #[test]
     fn lease_times_are_positive_and_bounded() {
-        let accepted = |said: Option<i64>| {
-            let document = Document { renewal_interval_secs: said, duration_secs: said, ..complete() };
+        let accepted = |declared: Option<i64>| {
+            let document = InstanceDocument {
+                renewal_interval_secs: declared,
+                duration_secs: declared,
+                ..valid_document()
+            };
             let instance = document.into_registration("BAD").unwrap().instance;
             (instance.renewal_interval_secs, instance.duration_secs)
         };
-        for (said, expected) in [
+        for (declared, expected) in [
             (None, (30, 90)),
             (Some(0), (30, 90)),
             (Some(-1), (30, 90)),
@@ -319,14 +331,14 @@ mod tests {
             (Some(2_147_484), (2_147_484, 2_147_483)),
             (Some(i64::MAX), (2_147_483_647, 2_147_483)),
         ] {
-            assert_eq!(accepted(said), expected, "{said:?}");
+            assert_eq!(accepted(declared), expected, "{declared:?}");
         }
     }
 
     #[test]
-    fn words_for_no_sid_are_none() {
+    fn placeholder_sids_become_none() {
         let with = |sid: &str| {
-            let mut document = complete();
+            let mut document = valid_document();
             document.sid = Some(sid.into());
             document.into_registration("BAD").unwrap().instance.sid
         };
@@ -336,8 +348,8 @@ mod tests {
     }
 
     #[test]
-    fn size_counts_the_text_of_metadata() {
-        let mut document = complete();
+    fn stored_size_includes_metadata() {
+        let mut document = valid_document();
         let small = stored_size(&document.clone().into_registration("BAD").unwrap().instance);
         let value = "x".repeat(MAX_INSTANCE_BYTES);
         document.metadata = Metadata::from_pairs([("k", value)]);

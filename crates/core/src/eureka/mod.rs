@@ -3,8 +3,8 @@
 //!
 //! * Content negotiation: [`response_format`] selects the response format, and [`request_format`] identifies
 //!   the format of the request body.
-//! * Request bodies: [`decode_document`] decodes an instance into a [`Document`], which
-//!   [`Document::into_registration`] validates with Eureka's rules and error messages.
+//! * Request bodies: [`decode_document`] decodes an instance into a [`InstanceDocument`], which
+//!   [`InstanceDocument::into_registration`] validates with Eureka's rules and error messages.
 //!   [`decode_batch`] decodes a replication batch from another server.
 //! * Responses: a page of applications consists of an [`applications_header`], [`application_fragment`]s
 //!   joined by [`applications_separator`], and an [`applications_trailer`]. [`application_document`],
@@ -37,9 +37,9 @@ mod tests;
 mod vocabulary;
 mod xml;
 
-pub use decode::{decode_document, decode_document_in};
+pub use decode::{decode_document, decode_document_with_charset};
 pub use dirty_time::{DirtyTimeOutOfRange, check_dirty_time};
-pub use document::{DeclaredDataCenter, Document};
+pub use document::{DeclaredDataCenter, InstanceDocument};
 pub use envelope::{
     application_document, application_fragment, applications_header, applications_separator,
     applications_trailer, instance_document, instance_fragment,
@@ -48,17 +48,18 @@ pub use error::{DecodeError, MAX_DEPTH, MAX_DOCUMENT_BYTES};
 pub use error_body::cannot_parse_body;
 pub use format::{RequestFormat, WireFormat};
 pub use instance_rules::{
-    Accepted, MAX_DURATION_SECS, MAX_RENEWAL_INTERVAL_SECS, MAX_VIP_NAMES, Refusal, stored_size,
+    InvalidRegistration, MAX_DURATION_SECS, MAX_RENEWAL_INTERVAL_SECS, MAX_VIP_NAMES, ValidatedInstance,
+    stored_size,
 };
 pub use negotiate::{
     NotAcceptable, UnsupportedMediaType, accepts_gzip, charset, request_format, response_format,
 };
 pub use replication::applications::{
-    ListedInstance, MAX_APPLICATIONS_BYTES, MAX_LISTED_INSTANCES, UnreadableInstance, decode_applications,
+    InvalidInstance, ListedInstance, MAX_APPLICATIONS_BYTES, MAX_LISTED_INSTANCES, decode_applications,
     printable_name,
 };
 pub use replication::batch::{
-    BatchAction, BatchItem, ItemAnswer, MAX_BATCH_BYTES, MAX_BATCH_ITEMS, StatusWord, decode_batch,
+    BatchAction, BatchItem, BatchItemResult, BatchStatus, MAX_BATCH_BYTES, MAX_BATCH_ITEMS, decode_batch,
     encode_batch_response,
 };
 pub use replication::dump::decode_dump;

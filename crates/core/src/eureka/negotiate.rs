@@ -24,7 +24,7 @@ pub fn response_format(
     if !accepts_json_or_xml(accept) {
         return Err(NotAcceptable);
     }
-    let full = if contains_word(accept, "json") { WireFormat::Json } else { WireFormat::Xml };
+    let full = if contains_ignore_case(accept, "json") { WireFormat::Json } else { WireFormat::Xml };
     // The Java client mistakenly sends `[compact]`, for which Eureka returns the full format.
     let compact = eureka_accept.is_some_and(|value| value.eq_ignore_ascii_case("compact"));
     Ok(if compact { full.compact() } else { full })
@@ -53,21 +53,21 @@ pub fn charset(content_type: &str) -> Option<&str> {
 
 /// Whether `Accept-Encoding` contains `gzip`. As in Eureka, the q-value is ignored.
 pub fn accepts_gzip(accept_encoding: Option<&str>) -> bool {
-    accept_encoding.is_some_and(|value| contains_word(value, "gzip"))
+    accept_encoding.is_some_and(|value| contains_ignore_case(value, "gzip"))
 }
 
 /// Case-insensitive substring search, since media types and content codings are case-insensitive.
-fn contains_word(value: &str, word: &str) -> bool {
+fn contains_ignore_case(value: &str, word: &str) -> bool {
     let mut words = value.as_bytes().windows(word.len());
     value.contains(word) || words.any(|other| other.eq_ignore_ascii_case(word.as_bytes()))
 }
 
 fn accepts_json_or_xml(accept: &str) -> bool {
     let mut ranges = accept.split(',').map(str::trim).filter(|range| !range.is_empty()).peekable();
-    ranges.peek().is_none() || ranges.any(is_range_of_json_or_xml)
+    ranges.peek().is_none() || ranges.any(range_matches_json_or_xml)
 }
 
-fn is_range_of_json_or_xml(range: &str) -> bool {
+fn range_matches_json_or_xml(range: &str) -> bool {
     // Java's HttpURLConnection sends a lone `*` for any type.
     let Some((kind, subtype)) = media_type(range) else { return without_parameters(range) == "*" };
     if kind == "*" {
@@ -91,7 +91,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_answer_is_json_exactly_when_accept_contains_json() {
+    fn response_is_json_iff_accept_contains_json() {
         for accept in [
             "application/json",
             "application/json, application/*+json",
@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn clients_that_accept_neither_are_refused() {
+    fn rejects_accept_without_json_or_xml() {
         for accept in
             ["text/html", "text/json", "application/vnd.x+json", "image/png", "text/*", "text/plain", "json"]
         {
@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn compact_is_one_word_in_any_case() {
+    fn compact_header_matches_exactly_ignoring_case() {
         let json = |value| response_format(Some("application/json"), Some(value));
         for value in ["compact", "COMPACT", "Compact"] {
             assert_eq!(json(value), Ok(WireFormat::CompactJson), "{value}");
@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn bodies_are_json_xml_or_refused() {
+    fn content_type_must_be_json_or_xml() {
         for json in
             ["application/json", "APPLICATION/JSON", "application/json;charset=UTF-8", "text/json; a=b"]
         {
@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn charsets_are_named_in_many_ways() {
+    fn parses_charset_parameter_variants() {
         for (content_type, expected) in [
             ("application/xml;charset=ISO-8859-1", Some("ISO-8859-1")),
             ("application/xml; a=b; Charset = \"utf-16\"", Some("utf-16")),
@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn gzip_is_the_word_in_any_case() {
+    fn gzip_matches_case_insensitively() {
         for (value, expected) in [("gzip", true), ("deflate, gzip;q=0", true), ("GZIP", true), ("br", false)]
         {
             assert_eq!(accepts_gzip(Some(value)), expected, "{value}");

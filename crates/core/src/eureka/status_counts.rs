@@ -56,10 +56,10 @@ impl FromStr for StatusCounts {
         let mut counts = Self::default();
         let mut rest = text;
         while !rest.is_empty() {
-            let known = Status::ALL
+            let matched = Status::ALL
                 .into_iter()
                 .find_map(|status| Some((status, rest.strip_prefix(status.as_str())?.strip_prefix('_')?)));
-            let (status, after) = known.ok_or(InvalidHashcode)?;
+            let (status, after) = matched.ok_or(InvalidHashcode)?;
             let (count, after) = after.split_once('_').ok_or(InvalidHashcode)?;
             let count = count.parse().map_err(|_| InvalidHashcode)?;
             if std::mem::replace(&mut counts.0[status as usize], count) > 0 {
@@ -98,7 +98,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_stand_in_ascending_order_and_absent_ones_are_left_out() {
+    fn hashcode_is_sorted_and_omits_zero_counts() {
         assert_eq!(StatusCounts::default().hashcode(), "");
         let mut statuses = vec![Status::Up; 14];
         statuses.push(Status::OutOfService);
@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn hashcodes_are_read_as_they_are_written() {
+    fn hashcode_round_trips() {
         for text in ["", "UP_1_", "DOWN_2_OUT_OF_SERVICE_1_UP_14_", "DOWN_1_STARTING_3_UNKNOWN_12_"] {
             assert_eq!(text.parse::<StatusCounts>().expect(text).hashcode(), text);
         }
@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn removing_undoes_adding_and_never_goes_below_none() {
+    fn remove_reverts_add_and_saturates_at_zero() {
         let mut counts: StatusCounts = [Status::Up, Status::Up, Status::Starting].into_iter().collect();
         counts.remove(Status::Up);
         counts.remove(Status::Starting);

@@ -9,7 +9,7 @@ pub(super) const CLASS_KEY: &str = "@class";
 pub(super) const COMPACT_AMAZON_KEYS: [&str; 5] =
     ["instance-id", "public-ipv4", "public-hostname", "local-ipv4", "availability-zone"];
 
-pub(super) const fn action_word(action: Action) -> &'static str {
+pub(super) const fn action_name(action: Action) -> &'static str {
     match action {
         Action::Added => "ADDED",
         Action::Modified => "MODIFIED",

@@ -24,11 +24,11 @@ pub(super) fn ip_address(ip_addr: &str, host_name: &str) -> Option<IpAddr> {
 
 impl EncodedInstance {
     /// The socket addresses that identify this instance. Excludes loopback, which is not unique across hosts.
-    pub(super) fn places(&self) -> impl Iterator<Item = SocketAddr> + use<> {
-        let found = message::InstanceAddresses::decode(self.bytes()).unwrap_or_default();
-        let ip = ip_address(&found.ip_addr, &found.host_name);
+    pub(super) fn socket_addrs(&self) -> impl Iterator<Item = SocketAddr> + use<> {
+        let addresses = message::InstanceAddresses::decode(self.bytes()).unwrap_or_default();
+        let ip = ip_address(&addresses.ip_addr, &addresses.host_name);
         let ip = ip.filter(|ip| !ip.is_loopback() && !ip.is_multicast());
-        let ports = [found.port, found.secure_port].into_iter().flatten().filter(|port| port.enabled);
+        let ports = [addresses.port, addresses.secure_port].into_iter().flatten().filter(|port| port.enabled);
         let ports = ports.filter_map(|port| u16::try_from(port.number).ok()).filter(|port| *port > 0);
         ip.into_iter().flat_map(move |ip| ports.clone().map(move |port| SocketAddr::new(ip, port)))
     }
@@ -39,21 +39,21 @@ impl EncodedInstance {
 }
 
 /// Above this many instances, an address counts as shared (such as a proxy's) and is exempt from takeover.
-const MOST_RIVALS: usize = 8;
+const MAX_TAKEOVER_CANDIDATES: usize = 8;
 
 /// Indexes instances by socket address. Stores only hashes, because full addresses would double the memory of
 /// each entry.
 #[derive(Debug, Clone, Default)]
 pub(super) struct AddressIndex {
     /// Never iterate over this: the order differs between nodes.
-    by_hash: HashMap<u64, Slots>,
+    by_hash: HashMap<u64, AddressSlots>,
     is_retired: bool,
 }
 
 #[derive(Debug, Clone)]
-enum Slots {
+enum AddressSlots {
     One(usize),
-    Several(Box<HashSet<usize>>),
+    Many(Box<HashSet<usize>>),
 }
 
 impl AddressIndex {
@@ -72,14 +72,14 @@ impl AddressIndex {
         if self.is_retired {
             return;
         }
-        for place in instance.places() {
-            match self.by_hash.entry(hash(place)) {
-                Entry::Vacant(vacant) => drop(vacant.insert(Slots::One(slot))),
+        for socket_addr in instance.socket_addrs() {
+            match self.by_hash.entry(hash(socket_addr)) {
+                Entry::Vacant(vacant) => drop(vacant.insert(AddressSlots::One(slot))),
                 Entry::Occupied(mut occupied) => match occupied.get_mut() {
-                    Slots::Several(slots) => drop(slots.insert(slot)),
-                    Slots::One(first) => {
+                    AddressSlots::Many(slots) => drop(slots.insert(slot)),
+                    AddressSlots::One(first) => {
                         let both = HashSet::from_iter([*first, slot]);
-                        *occupied.get_mut() = Slots::Several(Box::new(both));
+                        *occupied.get_mut() = AddressSlots::Many(Box::new(both));
                     }
                 },
             }
@@ -87,13 +87,13 @@ impl AddressIndex {
     }
 
     pub fn remove(&mut self, instance: &EncodedInstance, slot: usize) {
-        for place in instance.places() {
-            let Entry::Occupied(mut occupied) = self.by_hash.entry(hash(place)) else {
+        for socket_addr in instance.socket_addrs() {
+            let Entry::Occupied(mut occupied) = self.by_hash.entry(hash(socket_addr)) else {
                 continue;
             };
             let is_empty = match occupied.get_mut() {
-                Slots::One(only) => *only == slot,
-                Slots::Several(slots) => {
+                AddressSlots::One(only) => *only == slot,
+                AddressSlots::Many(slots) => {
                     slots.remove(&slot);
                     slots.is_empty()
                 }
@@ -105,21 +105,23 @@ impl AddressIndex {
     }
 
     /// The slots of instances that may use this address, in arbitrary order. Empty if the address is shared.
-    pub fn rivals(&self, place: SocketAddr) -> Vec<usize> {
-        match self.by_hash.get(&hash(place)) {
+    pub fn takeover_candidates(&self, socket_addr: SocketAddr) -> Vec<usize> {
+        match self.by_hash.get(&hash(socket_addr)) {
             None => Vec::new(),
-            Some(Slots::One(only)) => vec![*only],
-            Some(Slots::Several(slots)) if slots.len() <= MOST_RIVALS => slots.iter().copied().collect(),
-            Some(Slots::Several(_)) => Vec::new(),
+            Some(AddressSlots::One(only)) => vec![*only],
+            Some(AddressSlots::Many(slots)) if slots.len() <= MAX_TAKEOVER_CANDIDATES => {
+                slots.iter().copied().collect()
+            }
+            Some(AddressSlots::Many(_)) => Vec::new(),
         }
     }
 }
 
 /// Must be deterministic, so that hash collisions and thus bucket sizes are the same on every node.
-fn hash(place: SocketAddr) -> u64 {
-    match place.ip() {
-        IpAddr::V4(ip) => xxh3_64_with_seed(&ip.octets(), place.port().into()),
-        IpAddr::V6(ip) => xxh3_64_with_seed(&ip.octets(), place.port().into()),
+fn hash(socket_addr: SocketAddr) -> u64 {
+    match socket_addr.ip() {
+        IpAddr::V4(ip) => xxh3_64_with_seed(&ip.octets(), socket_addr.port().into()),
+        IpAddr::V6(ip) => xxh3_64_with_seed(&ip.octets(), socket_addr.port().into()),
     }
 }
 
@@ -130,7 +132,7 @@ mod tests {
     use crate::registry::{Instance, Port};
 
     #[test]
-    fn addresses_are_read_as_people_write_them() {
+    fn addresses_are_parsed_leniently() {
         for (ip_addr, host_name, address) in [
             ("10.0.0.1", "a.example", Some("10.0.0.1")),
             (" 10.0.0.1 ", "", Some("10.0.0.1")),
@@ -147,10 +149,10 @@ mod tests {
     }
 
     #[test]
-    fn only_enabled_ports_beyond_loopback_are_places() {
+    fn socket_addrs_exclude_disabled_ports_and_loopback() {
         let on = |number| Port { number, enabled: true };
         let off = Port { number: 8080, enabled: false };
-        for (ip_addr, port, secure_port, places) in [
+        for (ip_addr, port, secure_port, socket_addrs) in [
             ("10.0.0.1", on(80), on(443), &["10.0.0.1:80", "10.0.0.1:443"][..]),
             ("10.0.0.1", off, on(443), &["10.0.0.1:443"]),
             ("10.0.0.1", on(0), on(-1), &[]),
@@ -160,9 +162,11 @@ mod tests {
         ] {
             let plain = plain_instance(&key_of("APP", "a"));
             let instance = Instance { ip_addr: ip_addr.into(), port, secure_port, ..plain };
-            let found: Vec<String> =
-                EncodedInstance::from(instance).places().map(|place| place.to_string()).collect();
-            assert_eq!(found, places, "{ip_addr}");
+            let actual: Vec<String> = EncodedInstance::from(instance)
+                .socket_addrs()
+                .map(|socket_addr| socket_addr.to_string())
+                .collect();
+            assert_eq!(actual, socket_addrs, "{ip_addr}");
         }
     }
 }

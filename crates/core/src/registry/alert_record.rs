@@ -174,7 +174,7 @@ impl AlertRecord {
                 self.acknowledgment = who.map(|who| Acknowledgment { who, since_ms: now_ms });
             }
             AlertUpdate::Silence { duration_ms, application } => {
-                let (who, reason) = (author.who.to_string(), author.reason.to_string());
+                let (who, reason) = (author.user.to_string(), author.reason.to_string());
                 let until_ms = now_ms.saturating_add_unsigned(duration_ms);
                 self.silence = Some(AlertSilence { who, reason, since_ms: now_ms, until_ms });
                 self.application = application;

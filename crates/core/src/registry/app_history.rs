@@ -4,7 +4,7 @@
 
 use std::collections::VecDeque;
 
-use super::encoded_instance::Summary;
+use super::encoded_instance::InstanceSummary;
 use super::lane::LaneApp;
 use super::lease::Registration;
 use super::name::{AppName, InstanceId};
@@ -25,16 +25,17 @@ const MAX_ZONE_BYTES: usize = 256;
 /// The metadata by which an application declares how many instances it needs. 0 marks a job.
 pub const MIN_INSTANCES: &str = "min-instances";
 
-impl Summary {
+impl InstanceSummary {
     pub fn min_instances(&self) -> Option<u32> {
-        self.value(MIN_INSTANCES)?.parse().ok()
+        self.metadata_value(MIN_INSTANCES)?.parse().ok()
     }
 }
 
 impl Registration {
     /// Whether losing it can cause an outage, which excludes jobs and instances in lanes.
     pub fn is_monitored(&self, app: &AppName) -> bool {
-        LaneApp::of(app, &self.instance).is_none() && self.instance.summary().min_instances() != Some(0)
+        LaneApp::from_instance(app, &self.instance).is_none()
+            && self.instance.summary().min_instances() != Some(0)
     }
 }
 

@@ -1,18 +1,18 @@
 //! Lease renewal, cancellation and expiry. Commands follow eureka-core's `AbstractInstanceRegistry` and
 //! `InstanceResource`, except as listed in docs/differences.md.
 
-use super::author::{Author, OverrideEnd};
-use super::changing::Update;
+use super::author::{Author, OverrideLifetime};
+use super::changing::UpdateOptions;
 use super::lease::{LeaseOwner, Registration};
-use super::name::Key;
+use super::name::InstanceKey;
 use super::status::{Origin, Status, effective_status};
-use super::{Cause, Change, Outcome, Registry};
+use super::{Change, ChangeCause, CommandOutcome, Registry};
 use crate::cluster::StorageFormat;
 
 impl Registry {
     /// Advances log time, which is monotonic, and trims expired delta entries. Call this before applying the
     /// commands stamped with `stamped_ms`.
-    pub fn advance(&mut self, stamped_ms: i64, changes: &mut Vec<Change>) {
+    pub fn advance_time(&mut self, stamped_ms: i64, changes: &mut Vec<Change>) {
         let previous_ms = self.now_ms;
         self.now_ms = previous_ms.max(stamped_ms);
         self.trim_delta(changes);
@@ -20,119 +20,129 @@ impl Registry {
     }
 
     /// Sets the author to record on overrides set by subsequent commands.
-    pub fn act_for(&mut self, author: Author) {
+    pub fn set_author(&mut self, author: Author) {
         self.author = author;
     }
 
     pub fn renew(
         &mut self,
-        key: &Key,
+        key: &InstanceKey,
         last_dirty_ms: Option<i64>,
         overridden: Option<Status>,
         reported: Option<Status>,
         origin: Origin,
         changes: &mut Vec<Change>,
-    ) -> Outcome {
-        let has_last_word = self.has_last_word();
+    ) -> CommandOutcome {
+        let uses_status_precedence = self.uses_status_precedence();
         // Status precedence ignores the reported status: some clients echo the override in heartbeats.
-        let reported = reported.filter(|_| self.trusts_clients() && !has_last_word);
-        let new_origin = overridden.and_then(|_| self.override_origin(OverrideEnd::Process));
-        let Some(found) = self.find(key) else {
-            return Outcome::NotFound;
+        let reported = reported.filter(|_| self.clients_are_authoritative() && !uses_status_precedence);
+        let new_origin = overridden.and_then(|_| self.override_origin(OverrideLifetime::UntilProcessExit));
+        let Some(instance) = self.instance_mut(key) else {
+            return CommandOutcome::NotFound;
         };
-        let existing = found.registration();
+        let existing = instance.registration();
         if existing.is_protected_from(origin) {
-            return Outcome::Conflict(None);
+            return CommandOutcome::Conflict(None);
         }
-        let is_held = existing.is_held();
-        let status = if is_held {
+        let is_pinned = existing.is_pinned();
+        let status = if is_pinned {
             existing.status
         } else {
             effective_status(existing.status, existing.overridden, Some(existing.status), origin)
         };
-        if status == Status::Unknown && !is_held {
-            return Outcome::NotFound;
+        if status == Status::Unknown && !is_pinned {
+            return CommandOutcome::NotFound;
         }
-        let is_clients = origin == Origin::Client;
-        let stored_dirty_ms =
-            if is_clients && has_last_word { existing.client_dirty_ms() } else { existing.last_dirty_ms };
+        let is_from_client = origin == Origin::Client;
+        let stored_dirty_ms = if is_from_client && uses_status_precedence {
+            existing.client_dirty_ms()
+        } else {
+            existing.last_dirty_ms
+        };
         let client_is_newer = last_dirty_ms.is_some_and(|dirty| dirty > stored_dirty_ms);
-        let adopted = overridden.filter(|_| client_is_newer && !is_clients && !is_held);
-        let visible =
-            status != existing.status || adopted.is_some_and(|status| Some(status) != existing.overridden);
+        let adopted_override = overridden.filter(|_| client_is_newer && !is_from_client && !is_pinned);
+        let visible = status != existing.status
+            || adopted_override.is_some_and(|status| Some(status) != existing.overridden);
 
         let is_stale = last_dirty_ms.is_some_and(|dirty| dirty < stored_dirty_ms);
-        let is_late = is_stale && !is_clients;
+        let is_stale_replica = is_stale && !is_from_client;
         let previous_lease = existing.lease;
-        let owner = (!is_late).then_some(origin.into());
-        let update = Update { cause: Cause::Renewed(origin), owner, visible };
-        let renewed = found.update(update, |registration| {
+        let owner = (!is_stale_replica).then_some(origin.into());
+        let update = UpdateOptions { cause: ChangeCause::Renewed(origin), owner, visible };
+        let renewed = instance.update(update, |registration| {
             registration.status = status;
             registration.lost_address = false;
-            registration.drained &= adopted.is_none_or(|status| Some(status) == registration.overridden);
-            if adopted.is_some_and(|status| Some(status) != registration.overridden) {
-                registration.overridden = adopted;
+            registration.drained &=
+                adopted_override.is_none_or(|status| Some(status) == registration.overridden);
+            if adopted_override.is_some_and(|status| Some(status) != registration.overridden) {
+                registration.overridden = adopted_override;
                 registration.override_origin = new_origin;
             }
             registration.reported = reported.or(registration.reported);
         });
-        let newer_here = is_late.then(|| renewed.registration.clone());
+        let conflicting = is_stale_replica.then(|| renewed.registration.clone());
         let renew_seq = renewed.registration.lease.renew_seq;
         self.publish(key, renewed, update.cause, changes);
-        if is_stale && is_clients && previous_lease.owner.is_client() {
+        if is_stale && is_from_client && previous_lease.owner.is_client() {
             let previous_seq = previous_lease.renew_seq;
             changes.push(Change::StaleHeartbeat { key: key.clone(), previous_seq, renew_seq });
         }
         if client_is_newer {
-            return Outcome::NotFound;
+            return CommandOutcome::NotFound;
         }
-        newer_here.map_or(Outcome::Done, |stored| Outcome::Conflict(Some(stored)))
+        conflicting.map_or(CommandOutcome::Done, |stored| CommandOutcome::Conflict(Some(stored)))
     }
 
-    pub fn cancel(&mut self, key: &Key, origin: Origin, changes: &mut Vec<Change>) -> Outcome {
+    pub fn cancel(&mut self, key: &InstanceKey, origin: Origin, changes: &mut Vec<Change>) -> CommandOutcome {
         if self.is_protected_from(key, origin) {
-            return Outcome::Conflict(None);
+            return CommandOutcome::Conflict(None);
         }
-        if origin == Origin::Replication && self.is_moved(key) {
+        if origin == Origin::Replication && self.is_migrated_client(key) {
             // The cancellation is stale, but other Eureka servers may have applied it. Emit a client
             // registration so that the instance is replicated to them again.
-            let update = Update { cause: Cause::Registered(Origin::Client), owner: None, visible: false };
+            let update =
+                UpdateOptions { cause: ChangeCause::Registered(Origin::Client), owner: None, visible: false };
             self.update(key, update, changes, |_| {});
-            return Outcome::Done;
+            return CommandOutcome::Done;
         }
-        let was_there = self.remove(key, Cause::Cancelled(origin), changes);
-        if !was_there {
+        let was_registered = self.remove(key, ChangeCause::Cancelled(origin), changes);
+        if !was_registered {
             // The lease expired just before the deregistration arrived; treat it as a clean exit.
-            self.forget_gone(key, changes);
-            return Outcome::NotFound;
+            self.forget_lost_instance(key, changes);
+            return CommandOutcome::NotFound;
         }
-        Outcome::Done
+        CommandOutcome::Done
     }
 
     /// Cancels a lease if its sequence is still `renew_seq`. Returns `NotFound` otherwise.
-    pub fn cancel_unrenewed(&mut self, key: &Key, renew_seq: u64, changes: &mut Vec<Change>) -> Outcome {
+    pub fn cancel_unrenewed(
+        &mut self,
+        key: &InstanceKey,
+        renew_seq: u64,
+        changes: &mut Vec<Change>,
+    ) -> CommandOutcome {
         if self.is_unrenewed(key, renew_seq) {
             self.cancel(key, Origin::Client, changes)
         } else {
-            Outcome::NotFound
+            CommandOutcome::NotFound
         }
     }
 
     /// Evicts the given leases, except those whose sequence shows a renewal since the leader proposed this.
-    pub fn expire(&mut self, leases: &[(Key, u64)], changes: &mut Vec<Change>) -> Outcome {
+    pub fn expire(&mut self, leases: &[(InstanceKey, u64)], changes: &mut Vec<Change>) -> CommandOutcome {
         let mut expired = 0;
         for (key, renew_seq) in leases {
-            if self.is_unrenewed(key, *renew_seq) && self.remove(key, Cause::Expired, changes) {
+            if self.is_unrenewed(key, *renew_seq) && self.remove(key, ChangeCause::Expired, changes) {
                 expired += 1;
             }
         }
-        Outcome::Expired(expired)
+        CommandOutcome::Expired(expired)
     }
 
     /// Raises the storage format. It is never lowered.
     ///
     /// This may migrate records without emitting a [`Change`], so the caller must persist the full state.
-    pub fn raise_format(&mut self, to: StorageFormat) -> Outcome {
+    pub fn raise_format(&mut self, to: StorageFormat) -> CommandOutcome {
         if self.format < StorageFormat::ALERTS && to >= StorageFormat::ALERTS {
             self.migrate_to_alerts();
         }
@@ -140,25 +150,25 @@ impl Registry {
         if self.format >= StorageFormat::SHARED_ADDRESSES {
             self.instances.retire_address_index();
         }
-        Outcome::Done
+        CommandOutcome::Done
     }
 
     /// Whether a client's registration wins regardless of timestamps. Format 1 logs replay without this rule.
-    pub(super) fn trusts_clients(&self) -> bool {
-        self.format >= StorageFormat::TRUSTS_CLIENTS
+    pub(super) fn clients_are_authoritative(&self) -> bool {
+        self.format >= StorageFormat::AUTHORITATIVE_CLIENTS
     }
 
-    pub(super) fn is_protected_from(&self, key: &Key, origin: Origin) -> bool {
+    pub(super) fn is_protected_from(&self, key: &InstanceKey, origin: Origin) -> bool {
         // The lookup is only needed for imports.
         origin == Origin::Import && self.get(key).is_some_and(|existing| existing.is_protected_from(origin))
     }
 
-    fn is_unrenewed(&self, key: &Key, renew_seq: u64) -> bool {
+    fn is_unrenewed(&self, key: &InstanceKey, renew_seq: u64) -> bool {
         self.get(key).is_some_and(|existing| existing.lease.renew_seq == renew_seq)
     }
 
-    fn is_moved(&self, key: &Key) -> bool {
-        self.get(key).is_some_and(|existing| existing.lease.owner == LeaseOwner::MovedClient)
+    fn is_migrated_client(&self, key: &InstanceKey) -> bool {
+        self.get(key).is_some_and(|existing| existing.lease.owner == LeaseOwner::MigratedClient)
     }
 }
 

@@ -9,8 +9,9 @@ use crate::cluster::{ClusterId, StorageFormat};
 use crate::command::Command;
 use crate::encoding::{EncodedBatch, EncodedCommands};
 use crate::registry::{
-    Action, AppName, Change, DELTA_RETENTION_MS, DataCenter, Instance, InstanceId, Key, Lease, Metadata,
-    Origin, Outcome, PeerProgress, Port, Registration, Registry, Scope, Silence, Status,
+    Action, AppName, Change, CommandOutcome, DELTA_RETENTION_MS, DataCenter, Instance, InstanceId,
+    InstanceKey, Lease, Metadata, Origin, OverdueStats, PeerProgress, Port, PreservationScope, Registration,
+    Registry, Status,
 };
 
 /// Log time before the first entry, in epoch milliseconds.
@@ -23,75 +24,77 @@ pub const IDS: [&str; 3] = ["a", "b", "c"];
 const LARGE_VALUE_BYTES: usize = 40 * 1024;
 
 #[derive(Debug, Clone)]
-pub struct Entry {
+pub struct TestEntry {
     pub stamped_ms: i64,
-    pub acts: Vec<Act>,
+    pub ops: Vec<TestOp>,
 }
 
 /// A command whose lease sequences are resolved when it is applied, since they are not known in advance.
 #[derive(Debug, Clone)]
-pub enum Act {
+pub enum TestOp {
     Command(Command),
-    Expire(Vec<(Key, Seen)>),
-    CancelUnrenewed(Key, Seen),
+    Expire(Vec<(InstanceKey, ObservedSequence)>),
+    CancelUnrenewed(InstanceKey, ObservedSequence),
 }
 
 /// Which lease sequence a conditional command refers to.
 #[derive(Debug, Clone, Copy)]
-pub enum Seen {
+pub enum ObservedSequence {
     Current,
-    Former,
-    Never,
+    Previous,
+    Invalid,
 }
 
-impl Act {
+impl TestOp {
     pub fn command(&self, registry: &Registry) -> Command {
-        let sequence = |key: &Key, seen: &Seen| {
-            let current = registry.get(key).map_or(1, |held| held.lease.renew_seq);
-            match seen {
-                Seen::Current => current,
-                Seen::Former => current - 1,
-                Seen::Never => u64::MAX,
+        let sequence = |key: &InstanceKey, observed: &ObservedSequence| {
+            let current = registry.get(key).map_or(1, |registration| registration.lease.renew_seq);
+            match observed {
+                ObservedSequence::Current => current,
+                ObservedSequence::Previous => current - 1,
+                ObservedSequence::Invalid => u64::MAX,
             }
         };
         match self {
-            Act::Command(command) => command.clone(),
-            Act::Expire(leases) => {
-                let lease = |(key, seen): &(Key, Seen)| (key.clone(), sequence(key, seen));
+            TestOp::Command(command) => command.clone(),
+            TestOp::Expire(leases) => {
+                let lease = |(key, observed): &(InstanceKey, ObservedSequence)| {
+                    (key.clone(), sequence(key, observed))
+                };
                 Command::Expire { leases: leases.iter().map(lease).collect() }
             }
-            Act::CancelUnrenewed(key, seen) => {
-                Command::CancelUnrenewed { key: key.clone(), renew_seq: sequence(key, seen) }
+            TestOp::CancelUnrenewed(key, observed) => {
+                Command::CancelUnrenewed { key: key.clone(), renew_seq: sequence(key, observed) }
             }
         }
     }
 }
 
-impl Entry {
-    pub fn apply(&self, registry: &mut Registry) -> (Vec<Outcome>, Vec<Change>) {
+impl TestEntry {
+    pub fn apply(&self, registry: &mut Registry) -> (Vec<CommandOutcome>, Vec<Change>) {
         let mut changes = Vec::new();
-        registry.advance(self.stamped_ms, &mut changes);
-        let apply = |act: &Act| act.command(registry).apply(registry, &mut changes);
-        let outcomes = self.acts.iter().map(apply).collect();
+        registry.advance_time(self.stamped_ms, &mut changes);
+        let apply = |op: &TestOp| op.command(registry).apply(registry, &mut changes);
+        let outcomes = self.ops.iter().map(apply).collect();
         (outcomes, changes)
     }
 
     /// Encodes the entry, resolving sequences against `registry` as it is before the entry is applied.
     pub fn encode(&self, registry: &Registry) -> EncodedBatch {
         let mut encoded = EncodedCommands::default();
-        for act in &self.acts {
-            encoded.join(&EncodedCommands::one(&act.command(registry)));
+        for op in &self.ops {
+            encoded.append(&EncodedCommands::single(&op.command(registry)));
         }
-        encoded.stamped(self.stamped_ms, StorageFormat::FIRST)
+        encoded.into_batch(self.stamped_ms, StorageFormat::FIRST)
     }
 }
 
-pub fn key_of(app: &str, id: &str) -> Key {
-    Key::new(AppName::parse(app).unwrap(), InstanceId::parse(id).unwrap())
+pub fn key_of(app: &str, id: &str) -> InstanceKey {
+    InstanceKey::new(AppName::parse(app).unwrap(), InstanceId::parse(id).unwrap())
 }
 
 /// A registration of [`plain_instance`] with an empty lease.
-pub fn plain_registration(key: &Key) -> Registration {
+pub fn plain_registration(key: &InstanceKey) -> Registration {
     Registration {
         instance: plain_instance(key).into(),
         status: Status::Up,
@@ -109,7 +112,7 @@ pub fn plain_registration(key: &Key) -> Registration {
 }
 
 /// An instance with typical field values.
-pub fn plain_instance(key: &Key) -> Instance {
+pub fn plain_instance(key: &InstanceKey) -> Instance {
     Instance {
         instance_id: Some(key.id.as_str().into()),
         host_name: "node-a.example.org".into(),
@@ -137,12 +140,12 @@ pub fn plain_instance(key: &Key) -> Instance {
 }
 
 /// Generates up to `max_len` entries with a clock that stalls, jumps and runs backward.
-pub fn entries(longest: usize) -> impl Strategy<Value = Vec<Entry>> {
-    vec((step_ms(), vec(act(), 1..4)), 1..=longest).prop_map(|steps| {
+pub fn entries(max_len: usize) -> impl Strategy<Value = Vec<TestEntry>> {
+    vec((step_ms(), vec(op(), 1..4)), 1..=max_len).prop_map(|steps| {
         let mut stamped_ms = START_MS;
-        let entry = |(step_ms, acts)| {
+        let entry = |(step_ms, ops)| {
             stamped_ms += step_ms;
-            Entry { stamped_ms, acts }
+            TestEntry { stamped_ms, ops }
         };
         steps.into_iter().map(entry).collect()
     })
@@ -151,7 +154,7 @@ pub fn entries(longest: usize) -> impl Strategy<Value = Vec<Entry>> {
 pub fn command() -> impl Strategy<Value = Command> {
     prop_oneof![
         6 => register(),
-        6 => (key(), dirty_ms(), option::of(override_asked()), option::of(status()), origin()).prop_map(
+        6 => (key(), dirty_ms(), option::of(override_status()), option::of(status()), origin()).prop_map(
             |(key, last_dirty_ms, overridden, reported, origin)| {
                 Command::Renew { key, last_dirty_ms, overridden, reported, origin }
             }
@@ -169,44 +172,53 @@ pub fn command() -> impl Strategy<Value = Command> {
         ),
         2 => key().prop_map(|key| Command::FinishDrain { key }),
         2 => (key(), metadata()).prop_map(|(key, pairs)| Command::PutMetadata { key, pairs }),
-        2 => (scope(), option::of(silence()))
-            .prop_map(|(scope, silence)| Command::SetSelfPreservation { scope, silence }),
+        2 => (scope(), option::of(overdue_stats()))
+            .prop_map(|(scope, overdue_stats)| Command::SetSelfPreservation { scope, stats: overdue_stats }),
         1 => peer_progress().prop_map(|progress| Command::SetPeerProgress { progress }),
         1 => (cluster_id(), option::of(cluster_id()))
             .prop_map(|(id, replaces)| Command::SetClusterId { id, replaces }),
-        1 => select(vec![StorageFormat::TRUSTS_CLIENTS, StorageFormat::LAST_WORD, StorageFormat::REMEMBERS_LOSSES, StorageFormat::SHARED_ADDRESSES])
+        1 => select(vec![StorageFormat::AUTHORITATIVE_CLIENTS, StorageFormat::STATUS_PRECEDENCE, StorageFormat::LEGACY_ALERTS, StorageFormat::SHARED_ADDRESSES])
             .prop_map(|to| Command::RaiseFormat { to }),
     ]
 }
 
-fn act() -> impl Strategy<Value = Act> {
-    let seen = || select(vec![Seen::Current, Seen::Current, Seen::Former, Seen::Never]);
+fn op() -> impl Strategy<Value = TestOp> {
+    let observed = || {
+        select(vec![
+            ObservedSequence::Current,
+            ObservedSequence::Current,
+            ObservedSequence::Previous,
+            ObservedSequence::Invalid,
+        ])
+    };
     prop_oneof![
-        20 => command().prop_map(Act::Command),
-        2 => vec((key(), seen()), 0..4).prop_map(Act::Expire),
-        1 => (key(), seen()).prop_map(|(key, seen)| Act::CancelUnrenewed(key, seen)),
+        20 => command().prop_map(TestOp::Command),
+        2 => vec((key(), observed()), 0..4).prop_map(TestOp::Expire),
+        1 => (key(), observed()).prop_map(|(key, observed)| TestOp::CancelUnrenewed(key, observed)),
     ]
 }
 
 fn register() -> impl Strategy<Value = Command> {
-    let words = (status(), planted(), select(vec![1, 30, 90]), metadata());
-    let places =
+    let declared = (status(), declared_override(), select(vec![1, 30, 90]), metadata());
+    let addresses =
         (select(vec!["10.1.2.3", "10.1.2.4", "127.0.0.1"]), option::of(select(vec!["x", "x,y", "y"])));
-    (key(), words, places, dirty_ms(), origin()).prop_map(|(key, words, places, last_dirty_ms, origin)| {
-        let (status, overridden_status, duration_secs, metadata) = words;
-        let (ip_addr, vip) = places;
-        let vip_address = vip.map(Box::from);
-        let instance = Instance {
-            status,
-            overridden_status,
-            duration_secs,
-            metadata,
-            vip_address,
-            ip_addr: ip_addr.into(),
-            ..plain_instance(&key)
-        };
-        Command::Register { key, instance: instance.into(), last_dirty_ms, origin }
-    })
+    (key(), declared, addresses, dirty_ms(), origin()).prop_map(
+        |(key, declared, addresses, last_dirty_ms, origin)| {
+            let (status, overridden_status, duration_secs, metadata) = declared;
+            let (ip_addr, vip) = addresses;
+            let vip_address = vip.map(Box::from);
+            let instance = Instance {
+                status,
+                overridden_status,
+                duration_secs,
+                metadata,
+                vip_address,
+                ip_addr: ip_addr.into(),
+                ..plain_instance(&key)
+            };
+            Command::Register { key, instance: instance.into(), last_dirty_ms, origin }
+        },
+    )
 }
 
 fn step_ms() -> impl Strategy<Value = i64> {
@@ -220,17 +232,20 @@ fn step_ms() -> impl Strategy<Value = i64> {
     ]
 }
 
-fn key() -> impl Strategy<Value = Key> {
+fn key() -> impl Strategy<Value = InstanceKey> {
     (select(APPS.to_vec()), select(IDS.to_vec())).prop_map(|(app, id)| key_of(app, id))
 }
 
-fn scope() -> impl Strategy<Value = Scope> {
-    let site = Scope::Site(crate::registry::LaneName::parse("us").expect("a valid lane name"));
-    prop_oneof![select(vec![Scope::Cluster, site]), key().prop_map(|key| Scope::Application(key.app))]
+fn scope() -> impl Strategy<Value = PreservationScope> {
+    let site = PreservationScope::Site(crate::registry::LaneName::parse("us").expect("a valid lane name"));
+    prop_oneof![
+        select(vec![PreservationScope::Cluster, site]),
+        key().prop_map(|key| PreservationScope::Application(key.app))
+    ]
 }
 
-fn silence() -> impl Strategy<Value = Silence> {
-    (0..3_u32, 3..5_u32).prop_map(|(silent, leases)| Silence { silent, leases })
+fn overdue_stats() -> impl Strategy<Value = OverdueStats> {
+    (0..3_u32, 3..5_u32).prop_map(|(silent, leases)| OverdueStats { overdue: silent, leases })
 }
 
 /// `lastDirtyTimestamp` values before and after log time.
@@ -242,12 +257,12 @@ fn status() -> impl Strategy<Value = Status> {
     prop_oneof![3 => Just(Status::Up), 2 => Just(Status::OutOfService), 3 => select(Status::ALL.to_vec())]
 }
 
-fn override_asked() -> impl Strategy<Value = Status> {
+fn override_status() -> impl Strategy<Value = Status> {
     select(vec![Status::Up, Status::Up, Status::OutOfService, Status::Down, Status::Starting])
 }
 
-fn planted() -> impl Strategy<Value = Status> {
-    prop_oneof![4 => Just(Status::Unknown), 1 => override_asked()]
+fn declared_override() -> impl Strategy<Value = Status> {
+    prop_oneof![4 => Just(Status::Unknown), 1 => override_status()]
 }
 
 fn origin() -> impl Strategy<Value = Origin> {

@@ -7,13 +7,13 @@ pub const MAX_REASON_BYTES: usize = 300;
 /// string means unknown.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
 pub struct Author {
-    pub who: Box<str>,
+    pub user: Box<str>,
     pub reason: Box<str>,
 }
 
 impl Author {
     pub fn is_unknown(&self) -> bool {
-        self.who.is_empty() && self.reason.is_empty()
+        self.user.is_empty() && self.reason.is_empty()
     }
 }
 
@@ -23,20 +23,20 @@ pub struct OverrideOrigin {
     /// Log time in epoch milliseconds.
     pub since_ms: i64,
     pub author: Author,
-    pub ends_with: OverrideEnd,
+    pub lifetime: OverrideLifetime,
     /// When the leader removes an operator override that has a TTL.
     pub expires_ms: Option<i64>,
 }
 
 /// What clears an override, other than explicit removal.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub enum OverrideEnd {
+pub enum OverrideLifetime {
     /// Cleared when the process exits: its lease expires or is canceled, or its client registers after a
     /// drain. Eureka's status endpoint sets these, usually called by the process itself or its shutdown hook.
     #[default]
-    Process,
+    UntilProcessExit,
     /// An operator override. It persists even while the instance is not registered.
-    Removal,
+    UntilRemoved,
     /// Declared in the client's registration, and cleared by its next one.
-    Registration,
+    UntilNextRegistration,
 }

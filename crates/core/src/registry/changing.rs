@@ -3,17 +3,17 @@
 
 use std::sync::Arc;
 
-use super::delta::{DELTA_RETENTION_MS, DeltaEntry, Dropped};
-use super::instances::Entry;
+use super::delta::{DELTA_RETENTION_MS, DeltaEntry, DroppedDeltaEntry};
+use super::instances::InstanceEntry;
 use super::lease::{Action, LeaseOwner, Registration};
-use super::name::Key;
+use super::name::InstanceKey;
 use super::state_hash::{StateHash, delta_entry_hash};
-use super::{Cause, Change, Registry};
+use super::{Change, ChangeCause, Registry};
 
 /// The parameters of an in-place update. Every update also renews the lease.
 #[derive(Clone, Copy)]
-pub(super) struct Update {
-    pub cause: Cause,
+pub(super) struct UpdateOptions {
+    pub cause: ChangeCause,
     /// The new lease owner; `None` keeps the current one.
     pub owner: Option<LeaseOwner>,
     /// Whether the update is visible to readers.
@@ -21,23 +21,23 @@ pub(super) struct Update {
 }
 
 /// A mutable borrow of an instance and of the registry state that an update to it touches.
-pub(super) struct Found<'r> {
-    entry: &'r mut Entry,
+pub(super) struct InstanceHandle<'r> {
+    entry: &'r mut InstanceEntry,
     hash: &'r mut StateHash,
     sequence: &'r mut u64,
     now_ms: i64,
 }
 
 /// The result of [`InstanceHandle::update`], to be passed to [`Registry::publish`].
-pub(super) struct Updated {
+pub(super) struct AppliedUpdate {
     pub registration: Arc<Registration>,
     /// The registration before the update; `None` if the update was only a renewal.
-    former: Option<Arc<Registration>>,
+    previous: Option<Arc<Registration>>,
     /// Whether the update is visible in instance documents.
     is_in_delta: bool,
 }
 
-impl Found<'_> {
+impl InstanceHandle<'_> {
     pub(super) fn registration(&self) -> &Registration {
         &self.entry.registration
     }
@@ -45,14 +45,14 @@ impl Found<'_> {
     /// Renews the lease and applies `change`. No event is emitted until [`Registry::publish`].
     pub(super) fn update(
         self,
-        Update { owner, visible, .. }: Update,
+        UpdateOptions { owner, visible, .. }: UpdateOptions,
         change: impl FnOnce(&mut Registration),
-    ) -> Updated {
-        let Found { entry, hash, sequence, now_ms } = self;
+    ) -> AppliedUpdate {
+        let InstanceHandle { entry, hash, sequence, now_ms } = self;
         *sequence += 1;
         hash.remove(entry.hash());
         // This update may clear `lost_address`, which must be emitted as a `Put`.
-        let former = (visible || entry.registration.lost_address).then(|| entry.registration.clone());
+        let previous = (visible || entry.registration.lost_address).then(|| entry.registration.clone());
         let registration = Arc::make_mut(&mut entry.registration);
         registration.lease.renewed_ms = now_ms;
         registration.lease.renew_seq = *sequence;
@@ -62,63 +62,68 @@ impl Found<'_> {
             registration.action = Action::Modified;
         }
         hash.add(entry.hash());
-        Updated { registration: entry.registration.clone(), former, is_in_delta: visible }
+        AppliedUpdate { registration: entry.registration.clone(), previous, is_in_delta: visible }
     }
 }
 
 impl Registry {
     pub(super) fn put(
         &mut self,
-        key: Key,
+        key: InstanceKey,
         registration: Arc<Registration>,
-        cause: Cause,
+        cause: ChangeCause,
         changes: &mut Vec<Change>,
     ) {
-        let entry = Entry::new(&key, registration.clone());
+        let entry = InstanceEntry::new(&key, registration.clone());
         self.hash.add(entry.hash());
-        let (key, former) = self.instances.put(key, entry);
-        match &former {
-            Some(former) => self.hash.remove(former.hash()),
-            None => self.note_arrival(&key, &registration, changes),
+        let (key, previous) = self.instances.put(key, entry);
+        match &previous {
+            Some(previous) => self.hash.remove(previous.hash()),
+            None => self.record_arrival(&key, &registration, changes),
         }
-        let former = former.map(|former| former.registration);
-        self.track_availability(&key, [former.as_deref(), Some(&registration)], cause, changes);
-        changes.push(Change::Put { key: key.clone(), registration: registration.clone(), former, cause });
+        let previous = previous.map(|previous| previous.registration);
+        self.track_availability(&key, [previous.as_deref(), Some(&registration)], cause, changes);
+        changes.push(Change::Put { key: key.clone(), registration: registration.clone(), previous, cause });
         self.add_to_delta(key, registration, None, changes);
     }
 
     /// Renews the lease and applies `change`. Does nothing if the instance is not registered.
     pub(super) fn update(
         &mut self,
-        key: &Key,
-        update: Update,
+        key: &InstanceKey,
+        update: UpdateOptions,
         changes: &mut Vec<Change>,
         change: impl FnOnce(&mut Registration),
     ) {
-        if let Some(found) = self.find(key) {
+        if let Some(found) = self.instance_mut(key) {
             let updated = found.update(update, change);
             self.publish(key, updated, update.cause, changes);
         }
     }
 
     /// Borrows an instance for [`InstanceHandle::update`], so a read-modify-write needs only one lookup.
-    pub(super) fn find(&mut self, key: &Key) -> Option<Found<'_>> {
+    pub(super) fn instance_mut(&mut self, key: &InstanceKey) -> Option<InstanceHandle<'_>> {
         let Registry { instances, hash, sequence, now_ms, .. } = self;
         let entry = instances.get_mut(key)?;
-        Some(Found { entry, hash, sequence, now_ms: *now_ms })
+        Some(InstanceHandle { entry, hash, sequence, now_ms: *now_ms })
     }
 
     /// Appends an update to `changes`, and to the delta if it is visible to readers.
     pub(super) fn publish(
         &mut self,
-        key: &Key,
-        Updated { registration, former, is_in_delta }: Updated,
-        cause: Cause,
+        key: &InstanceKey,
+        AppliedUpdate { registration, previous, is_in_delta }: AppliedUpdate,
+        cause: ChangeCause,
         changes: &mut Vec<Change>,
     ) {
-        if former.is_some() {
-            self.track_availability(key, [former.as_deref(), Some(&registration)], cause, changes);
-            changes.push(Change::Put { key: key.clone(), registration: registration.clone(), former, cause });
+        if previous.is_some() {
+            self.track_availability(key, [previous.as_deref(), Some(&registration)], cause, changes);
+            changes.push(Change::Put {
+                key: key.clone(),
+                registration: registration.clone(),
+                previous,
+                cause,
+            });
             if is_in_delta {
                 self.add_to_delta(key.clone(), registration, None, changes);
             }
@@ -128,21 +133,26 @@ impl Registry {
     }
 
     /// Flags an instance whose address was taken over. This does not renew the lease or change its document.
-    pub(super) fn lose_address(&mut self, key: &Key, changes: &mut Vec<Change>) {
+    pub(super) fn mark_address_lost(&mut self, key: &InstanceKey, changes: &mut Vec<Change>) {
         let Registry { instances, hash, .. } = self;
         let Some(entry) = instances.get_mut(key) else {
             return;
         };
         hash.remove(entry.hash());
-        let former = entry.registration.clone();
+        let previous = entry.registration.clone();
         Arc::make_mut(&mut entry.registration).lost_address = true;
         hash.add(entry.hash());
         let registration = entry.registration.clone();
-        let cause = Cause::AddressLost;
-        changes.push(Change::Put { key: key.clone(), registration, former: Some(former), cause });
+        let cause = ChangeCause::AddressLost;
+        changes.push(Change::Put { key: key.clone(), registration, previous: Some(previous), cause });
     }
 
-    pub(super) fn remove(&mut self, key: &Key, cause: Cause, changes: &mut Vec<Change>) -> bool {
+    pub(super) fn remove(
+        &mut self,
+        key: &InstanceKey,
+        cause: ChangeCause,
+        changes: &mut Vec<Change>,
+    ) -> bool {
         let Some(mut entry) = self.instances.remove(key) else {
             return false;
         };
@@ -153,13 +163,13 @@ impl Registry {
         last.last_updated_ms = self.now_ms;
         last.lease.evicted_ms = self.now_ms;
         last.lease.owner = match cause {
-            Cause::Cancelled(origin) => origin.into(),
-            _ => LeaseOwner::Nobody,
+            ChangeCause::Cancelled(origin) => origin.into(),
+            _ => LeaseOwner::Unowned,
         };
-        let former = std::mem::replace(&mut entry.registration, Arc::new(last));
-        self.note_departure(key, &former, cause, changes);
-        self.track_availability(key, [Some(&former), None], cause, changes);
-        changes.push(Change::Removed { key: key.clone(), former, cause });
+        let previous = std::mem::replace(&mut entry.registration, Arc::new(last));
+        self.record_departure(key, &previous, cause, changes);
+        self.track_availability(key, [Some(&previous), None], cause, changes);
+        changes.push(Change::Removed { key: key.clone(), previous, cause });
         let hash = entry.hash();
         self.add_to_delta(key.clone(), entry.registration, Some(hash), changes);
         true
@@ -168,7 +178,7 @@ impl Registry {
     /// Adds a change to the delta. For a removal, `deleted` is the hash of the instance's final registration.
     fn add_to_delta(
         &mut self,
-        key: Key,
+        key: InstanceKey,
         registration: Arc<Registration>,
         deleted: Option<u64>,
         changes: &mut Vec<Change>,
@@ -179,7 +189,7 @@ impl Registry {
         let hash = delta_entry_hash(seq, &entry, deleted.unwrap_or(0));
         self.hash.add(hash);
         if let Some(replaced) = self.delta.add(seq, entry, hash) {
-            self.note_dropped(replaced, changes);
+            self.record_dropped_entry(replaced, changes);
         }
         changes.push(Change::DeltaAdded { seq, key, registration });
         self.trim_delta(changes);
@@ -187,12 +197,16 @@ impl Registry {
 
     pub(super) fn trim_delta(&mut self, changes: &mut Vec<Change>) {
         let horizon_ms = self.now_ms.saturating_sub(DELTA_RETENTION_MS);
-        while let Some(outdated) = self.delta.pop_outdated(horizon_ms) {
-            self.note_dropped(outdated, changes);
+        while let Some(expired) = self.delta.pop_expired(horizon_ms) {
+            self.record_dropped_entry(expired, changes);
         }
     }
 
-    fn note_dropped(&mut self, Dropped { seq, key, hash }: Dropped, changes: &mut Vec<Change>) {
+    fn record_dropped_entry(
+        &mut self,
+        DroppedDeltaEntry { seq, key, hash }: DroppedDeltaEntry,
+        changes: &mut Vec<Change>,
+    ) {
         self.hash.remove(hash);
         changes.push(Change::DeltaDropped { seq, key });
     }

@@ -1,12 +1,12 @@
 //! The cluster ID as part of the replicated state.
 
-use super::{Outcome, Registry};
+use super::{CommandOutcome, Registry};
 use crate::cluster::{ClusterId, ClusterIds};
 
 impl Registry {
     /// `None` until every member supports [`StorageFormat::CLUSTER_IDS`](crate::cluster::StorageFormat).
     pub fn cluster_id(&self) -> Option<ClusterId> {
-        self.cluster_ids.present()
+        self.cluster_ids.current()
     }
 
     pub fn cluster_ids(&self) -> &ClusterIds {
@@ -15,10 +15,10 @@ impl Registry {
 
     /// Sets the ID if the current one is `replaces`, so that only one wins if two leaders propose an initial
     /// ID.
-    pub fn set_cluster_id(&mut self, id: ClusterId, replaces: Option<ClusterId>) -> Outcome {
+    pub fn set_cluster_id(&mut self, id: ClusterId, replaces: Option<ClusterId>) -> CommandOutcome {
         if self.cluster_id() == replaces {
-            self.cluster_ids.go_on_as(id);
+            self.cluster_ids.push(id);
         }
-        Outcome::Done
+        CommandOutcome::Done
     }
 }

@@ -10,9 +10,9 @@ pub enum DecodeError {
     #[error("message is missing {0}")]
     Missing(&'static str),
     #[error("message has an unknown {what} ({value})")]
-    UnknownConstant { what: &'static str, value: i32 },
+    UnknownEnumValue { what: &'static str, value: i32 },
     #[error("message has a name that is not valid UTF-8: {0}")]
-    NotText(#[from] std::str::Utf8Error),
+    InvalidUtf8(#[from] std::str::Utf8Error),
     #[error("message has an invalid name: {0}")]
     Name(#[from] NameError),
     #[error("the log has a gap: {next} does not follow {before}")]

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use foldhash::HashMap;
 
 use super::lease::Registration;
-use super::name::Key;
+use super::name::InstanceKey;
 
 /// How long a change stays in the delta, in log time (Eureka's `retentionTimeInMSInDeltaQueue`).
 pub const DELTA_RETENTION_MS: i64 = 180_000;
@@ -20,7 +20,7 @@ pub const DELTA_MAX_ENTRIES: usize = 20_000;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DeltaEntry {
     pub at_ms: i64,
-    pub key: Key,
+    pub key: InstanceKey,
     /// The final registration of a removed instance. `None` for a registered instance, whose current
     /// registration is served instead.
     pub deleted: Option<Arc<Registration>>,
@@ -29,22 +29,22 @@ pub struct DeltaEntry {
 /// The latest change to each instance, oldest first.
 #[derive(Debug, Clone, Default)]
 pub struct Delta {
-    entries: BTreeMap<u64, Hashed>,
+    entries: BTreeMap<u64, HashedDeltaEntry>,
     /// Never iterate over this: the order differs between nodes.
-    sequences: HashMap<Key, u64>,
+    sequences: HashMap<InstanceKey, u64>,
 }
 
 /// An entry and its contribution to the state hash, which is subtracted when the entry is dropped.
 #[derive(Debug, Clone)]
-struct Hashed {
+struct HashedDeltaEntry {
     entry: DeltaEntry,
     hash: u64,
 }
 
 #[derive(Debug)]
-pub(super) struct Dropped {
+pub(super) struct DroppedDeltaEntry {
     pub(super) seq: u64,
-    pub(super) key: Key,
+    pub(super) key: InstanceKey,
     pub(super) hash: u64,
 }
 
@@ -60,15 +60,16 @@ impl Delta {
     }
 
     /// Adds an entry with its state hash contribution, and returns the entry that it supersedes.
-    pub(super) fn add(&mut self, seq: u64, entry: DeltaEntry, hash: u64) -> Option<Dropped> {
-        let former = self.sequences.insert(entry.key.clone(), seq);
-        let replaced = former.and_then(|seq| self.entries.remove(&seq).map(|hashed| hashed.dropped(seq)));
-        self.entries.insert(seq, Hashed { entry, hash });
+    pub(super) fn add(&mut self, seq: u64, entry: DeltaEntry, hash: u64) -> Option<DroppedDeltaEntry> {
+        let previous_seq = self.sequences.insert(entry.key.clone(), seq);
+        let replaced =
+            previous_seq.and_then(|seq| self.entries.remove(&seq).map(|hashed| hashed.into_dropped(seq)));
+        self.entries.insert(seq, HashedDeltaEntry { entry, hash });
         replaced
     }
 
     /// Removes the oldest entry if it predates `horizon_ms` or the delta is over capacity.
-    pub(super) fn pop_outdated(&mut self, horizon_ms: i64) -> Option<Dropped> {
+    pub(super) fn pop_expired(&mut self, horizon_ms: i64) -> Option<DroppedDeltaEntry> {
         let too_many = self.entries.len() > DELTA_MAX_ENTRIES;
         let oldest = self.entries.first_entry()?;
         if oldest.get().entry.at_ms >= horizon_ms && !too_many {
@@ -76,12 +77,12 @@ impl Delta {
         }
         let (seq, hashed) = oldest.remove_entry();
         self.sequences.remove(&hashed.entry.key);
-        Some(hashed.dropped(seq))
+        Some(hashed.into_dropped(seq))
     }
 }
 
-impl Hashed {
-    fn dropped(self, seq: u64) -> Dropped {
-        Dropped { seq, key: self.entry.key, hash: self.hash }
+impl HashedDeltaEntry {
+    fn into_dropped(self, seq: u64) -> DroppedDeltaEntry {
+        DroppedDeltaEntry { seq, key: self.entry.key, hash: self.hash }
     }
 }

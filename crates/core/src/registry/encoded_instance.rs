@@ -10,7 +10,7 @@ use prost::Message;
 
 use super::decode_error::DecodeError;
 use super::instance::{Instance, Metadata};
-use super::instance_message::{Checked, pairs_to_message};
+use super::instance_message::{ValidatedFields, pairs_to_message};
 use super::raw_fields::raw_fields;
 use super::status::Status;
 use crate::encoding::message;
@@ -33,14 +33,14 @@ pub struct DeclaredStatus {
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Vips {
+pub struct VipAddresses {
     pub vip_address: Option<String>,
     pub secure_vip_address: Option<String>,
 }
 
 /// The instance fields shown in listings.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Summary {
+pub struct InstanceSummary {
     pub host_name: String,
     pub ip_addr: String,
     /// `None` if disabled. The same applies to `secure_port`.
@@ -53,31 +53,31 @@ pub struct Summary {
     pub metadata: Vec<(String, String)>,
 }
 
-impl Summary {
+impl InstanceSummary {
     /// The trimmed metadata value, or `None` if it is missing or blank.
-    pub fn value(&self, name: &str) -> Option<&str> {
+    pub fn metadata_value(&self, name: &str) -> Option<&str> {
         value(&self.metadata, name)
     }
 
     /// The application version from the `version` metadata.
     pub fn version(&self) -> Option<&str> {
-        self.value("version")
+        self.metadata_value("version")
     }
 }
 
 impl EncodedInstance {
     /// Validates untrusted bytes.
-    pub fn checked(bytes: &[u8]) -> Result<Self, DecodeError> {
+    pub fn from_untrusted(bytes: &[u8]) -> Result<Self, DecodeError> {
         if bytes.is_empty() {
             return Err(DecodeError::Missing("an instance"));
         }
-        Checked::of(&message::Instance::decode(bytes)?)?;
+        ValidatedFields::from_message(&message::Instance::decode(bytes)?)?;
         Ok(Self(bytes.into()))
     }
 
     /// Wraps stored bytes that were [validated](Self::from_untrusted) earlier. Do not decode them until
     /// [`super::Registry::from_snapshot`] has verified the state hash.
-    pub fn stored(bytes: &[u8]) -> Self {
+    pub fn from_stored(bytes: &[u8]) -> Self {
         Self(bytes.into())
     }
 
@@ -101,23 +101,23 @@ impl EncodedInstance {
     #[must_use]
     pub fn with_metadata(&self, metadata: &Metadata) -> Self {
         let fields = raw_fields(self.bytes()).expect("instance bytes were validated on input");
-        let numbered = |order: Ordering| {
+        let fields_by_order = |order: Ordering| {
             let fields = fields.iter().filter(move |field| field.number.cmp(&METADATA_FIELD) == order);
             fields.map(|field| field.bytes)
         };
         let mut bytes = Vec::with_capacity(self.bytes().len());
-        numbered(Ordering::Less).for_each(|field| bytes.extend_from_slice(field));
-        let mut former = numbered(Ordering::Equal);
+        fields_by_order(Ordering::Less).for_each(|field| bytes.extend_from_slice(field));
+        let mut old_pairs = fields_by_order(Ordering::Equal);
         for pair in pairs_to_message(metadata) {
-            let alone = message::Instance { metadata: vec![pair], ..message::Instance::default() };
-            match former.next() {
-                Some(field) if message::Instance::decode(field).as_ref() == Ok(&alone) => {
+            let single_pair = message::Instance { metadata: vec![pair], ..message::Instance::default() };
+            match old_pairs.next() {
+                Some(field) if message::Instance::decode(field).as_ref() == Ok(&single_pair) => {
                     bytes.extend_from_slice(field);
                 }
-                _ => bytes.extend_from_slice(&alone.encode_to_vec()),
+                _ => bytes.extend_from_slice(&single_pair.encode_to_vec()),
             }
         }
-        numbered(Ordering::Greater).for_each(|field| bytes.extend_from_slice(field));
+        fields_by_order(Ordering::Greater).for_each(|field| bytes.extend_from_slice(field));
         Self(bytes.into())
     }
 
@@ -134,21 +134,21 @@ impl EncodedInstance {
     }
 
     /// Decodes only the VIP addresses.
-    pub fn vips(&self) -> Vips {
+    pub fn vips(&self) -> VipAddresses {
         let message::InstanceVips { vip_address, secure_vip_address } =
             message::InstanceVips::decode(self.bytes()).unwrap_or_default();
-        Vips { vip_address, secure_vip_address }
+        VipAddresses { vip_address, secure_vip_address }
     }
 
     /// Decodes only the fields shown in listings.
-    pub fn summary(&self) -> Summary {
+    pub fn summary(&self) -> InstanceSummary {
         let summary = message::InstanceSummary::decode(self.bytes()).unwrap_or_default();
         let enabled = |port: Option<message::Port>| port.filter(|port| port.enabled).map(|port| port.number);
         let pairs = |pairs: Vec<message::Pair>| -> Vec<(String, String)> {
             pairs.into_iter().map(|pair| (pair.name, pair.value)).collect()
         };
         let (amazon, metadata) = (pairs(summary.amazon), pairs(summary.metadata));
-        Summary {
+        InstanceSummary {
             host_name: summary.host_name,
             ip_addr: summary.ip_addr,
             port: enabled(summary.port),
@@ -162,8 +162,8 @@ impl EncodedInstance {
 }
 
 fn value<'p>(pairs: &'p [(String, String)], name: &str) -> Option<&'p str> {
-    let named = pairs.iter().filter(|(known, _)| known == name);
-    named.map(|(_, value)| value.trim()).find(|value| !value.is_empty())
+    let matching = pairs.iter().filter(|(key, _)| key == name);
+    matching.map(|(_, value)| value.trim()).find(|value| !value.is_empty())
 }
 
 impl From<&Instance> for EncodedInstance {

@@ -4,10 +4,10 @@
 use std::net::{IpAddr, Ipv6Addr};
 
 use super::address::ip_address;
-use super::encoded_instance::Summary;
+use super::encoded_instance::InstanceSummary;
 
 /// The metadata keys under which grpc-spring publishes the gRPC port.
-const GRPC_PORTS: [&str; 2] = ["gRPC_port", "gRPC.port"];
+const GRPC_PORT_KEYS: [&str; 2] = ["gRPC_port", "gRPC.port"];
 
 #[derive(Debug, Clone, PartialEq)]
 pub struct Endpoint {
@@ -31,7 +31,7 @@ pub enum Host {
     Name(Box<str>),
 }
 
-impl Summary {
+impl InstanceSummary {
     pub fn endpoint(&self) -> Endpoint {
         // A link-local address is only usable on its own link, so the host name takes precedence over it.
         let ip_addr = scoped_ipv6(&self.ip_addr).filter(|address| !address.is_unicast_link_local());
@@ -46,10 +46,10 @@ impl Summary {
             port: plain.or(secure),
             is_secure: plain.is_none() && secure.is_some(),
             secure_port: secure,
-            grpc_port: GRPC_PORTS.iter().find_map(|name| port(self.value(name)?.parse().ok()?)),
-            region: self.value("region").map(Box::from),
+            grpc_port: GRPC_PORT_KEYS.iter().find_map(|name| port(self.metadata_value(name)?.parse().ok()?)),
+            region: self.metadata_value("region").map(Box::from),
             zone: self.zone.as_deref().map(Box::from),
-            weight: self.value("weight").and_then(weight).unwrap_or(1.0),
+            weight: self.metadata_value("weight").and_then(weight).unwrap_or(1.0),
         }
     }
 }
@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_port_that_is_open_is_called() {
+    fn first_enabled_port_is_used() {
         let (on, off) = (|number| Port { number, enabled: true }, |number| Port { number, enabled: false });
         for (port, secure_port, expected) in [
             (on(80), on(443), (Some(80), false)),
@@ -93,13 +93,13 @@ mod tests {
             (on(70_000), off(443), (None, false)),
             (off(80), off(443), (None, false)),
         ] {
-            let found = endpoint(|instance| (instance.port, instance.secure_port) = (port, secure_port));
-            assert_eq!((found.port, found.is_secure), expected, "{port:?} {secure_port:?}");
+            let actual = endpoint(|instance| (instance.port, instance.secure_port) = (port, secure_port));
+            assert_eq!((actual.port, actual.is_secure), expected, "{port:?} {secure_port:?}");
         }
     }
 
     #[test]
-    fn metadata_is_read_as_people_write_it() {
+    fn metadata_is_parsed_leniently() {
         for (weight, expected) in [
             ("2", 2.0),
             (" 0.1 ", 0.1),
@@ -110,14 +110,14 @@ mod tests {
             ("NaN", 1.0),
             ("inf", 1.0),
         ] {
-            let found = endpoint(|instance| instance.metadata = Metadata::from_pairs([("weight", weight)]));
-            assert_eq!(found.weight.to_bits(), f64::to_bits(expected), "{weight}");
+            let actual = endpoint(|instance| instance.metadata = Metadata::from_pairs([("weight", weight)]));
+            assert_eq!(actual.weight.to_bits(), f64::to_bits(expected), "{weight}");
         }
         for (name, value, port) in
             [("gRPC_port", " 9090 ", Some(9090)), ("gRPC.port", "9090", Some(9090)), ("gRPC_port", "0", None)]
         {
-            let found = endpoint(|instance| instance.metadata = Metadata::from_pairs([(name, value)]));
-            assert_eq!(found.grpc_port, port, "{name} {value}");
+            let actual = endpoint(|instance| instance.metadata = Metadata::from_pairs([(name, value)]));
+            assert_eq!(actual.grpc_port, port, "{name} {value}");
         }
         let amazon = Metadata::from_pairs([("availability-zone", "eu-1a")]);
         let in_zone = |zone: &str| {
@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn a_host_name_counts_only_without_an_address() {
+    fn host_name_is_used_only_without_an_ip_address() {
         let host = |ip_addr: &str, host_name: &str| {
             endpoint(|instance| (instance.ip_addr, instance.host_name) = (ip_addr.into(), host_name.into()))
                 .host
@@ -157,10 +157,10 @@ mod tests {
             ("::%0", "a.example", Host::Name("a.example".into())),
             ("10.0.0.1%eth0", "a.example", Host::Name("a.example".into())),
         ] {
-            let found = endpoint(|instance| {
+            let actual = endpoint(|instance| {
                 (instance.ip_addr, instance.host_name) = (ip_addr.into(), host_name.into())
             });
-            assert_eq!(found.host, expected, "{ip_addr} {host_name}");
+            assert_eq!(actual.host, expected, "{ip_addr} {host_name}");
         }
     }
 }

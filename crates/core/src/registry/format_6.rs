@@ -7,13 +7,13 @@ use super::Registry;
 use super::alert_record::{APPLICATION_LABEL, Acknowledgment, AlertRecord, Notification, Severity};
 use super::app_history::{AppHistory, Exit, ExpiredInstance};
 use super::health_state::HealthState;
-use super::known_troubles::KnownTrouble;
-use super::turnover::Turnover;
+use super::known_troubles::LegacyAlert;
+use super::turnover::InstanceChurn;
 
 /// The kind of a notification that format 6 recorded, which has neither kind nor severity.
 const UNKNOWN_ALERT_KIND: &str = "unknown";
 
-impl KnownTrouble {
+impl LegacyAlert {
     /// `None` if the trouble was only acknowledged. It is assumed critical, so that the upgrade does not announce it again.
     pub(super) fn notification(&self) -> Option<Notification> {
         (!self.text.is_empty()).then(|| Notification {
@@ -28,8 +28,10 @@ impl KnownTrouble {
     }
 
     fn record(&self) -> AlertRecord {
-        let acknowledgment =
-            self.on_it.as_ref().map(|it| Acknowledgment { who: it.who.to_string(), since_ms: it.since_ms });
+        let acknowledgment = self
+            .acknowledgment
+            .as_ref()
+            .map(|it| Acknowledgment { who: it.user.to_string(), since_ms: it.since_ms });
         AlertRecord {
             notification: self.notification(),
             notified_ms: self.since_ms,
@@ -40,10 +42,10 @@ impl KnownTrouble {
 }
 
 /// The history that follows from an application's lost instances if none is registered.
-fn history(turnover: &Turnover) -> Option<AppHistory> {
-    let mut gone: Vec<_> = turnover.gone().collect();
-    gone.sort_by_key(|(_, gone)| gone.ended_ms);
-    let at_ms = gone.last()?.1.ended_ms;
+fn history(turnover: &InstanceChurn) -> Option<AppHistory> {
+    let mut gone: Vec<_> = turnover.lost().collect();
+    gone.sort_by_key(|(_, gone)| gone.expired_ms);
+    let at_ms = gone.last()?.1.expired_ms;
     let mut history = AppHistory {
         serving_since_ms: Some(at_ms),
         down_since_ms: Some(at_ms),
@@ -55,7 +57,7 @@ fn history(turnover: &Turnover) -> Option<AppHistory> {
         history.push_expired(ExpiredInstance {
             id: id.clone(),
             zone: gone.zone.clone(),
-            at_ms: gone.ended_ms,
+            at_ms: gone.expired_ms,
         });
     }
     Some(history)
@@ -63,21 +65,22 @@ fn history(turnover: &Turnover) -> Option<AppHistory> {
 
 impl Registry {
     pub(super) fn format_6_health(&self) -> HealthState {
-        let applications =
-            self.turnovers().filter_map(|(app, turnover)| Some((app.clone(), Arc::new(history(turnover)?))));
-        let alerts = self.known_troubles().map(|(key, known)| (Arc::<str>::from(key), known.record()));
+        let applications = self
+            .churn_by_app()
+            .filter_map(|(app, turnover)| Some((app.clone(), Arc::new(history(turnover)?))));
+        let alerts = self.legacy_alerts().map(|(key, known)| (Arc::<str>::from(key), known.record()));
         let alerts =
             alerts.filter(|(_, record)| !record.is_empty()).map(|(key, record)| (key, Arc::new(record)));
         HealthState { applications: applications.collect(), alerts: alerts.collect() }
     }
 
     pub(super) fn drop_format_6_records(&mut self) {
-        for (app, turnover) in std::mem::take(&mut self.turnovers) {
+        for (app, turnover) in std::mem::take(&mut self.churn_by_app) {
             self.hash.remove(turnover.hash(&app));
         }
-        self.gone_count = 0;
-        for key in self.known_troubles.clone().keys() {
-            self.put_known_trouble(key, None);
+        self.lost_count = 0;
+        for key in self.legacy_alerts.clone().keys() {
+            self.put_legacy_alert(key, None);
         }
     }
 }

@@ -157,7 +157,7 @@ impl TryFrom<message::Notification> for Notification {
             Ok(message::Severity::Info) => Severity::Info,
             Ok(message::Severity::Warning) => Severity::Warning,
             Ok(message::Severity::Critical) => Severity::Critical,
-            Err(_) => return Err(DecodeError::UnknownConstant { what: "severity", value: severity }),
+            Err(_) => return Err(DecodeError::UnknownEnumValue { what: "severity", value: severity }),
         };
         let labels = labels.into_iter().map(|pair| (pair.name, pair.value)).collect();
         Ok(Self { kind, severity, labels, since_ms, summary, description, next_step })

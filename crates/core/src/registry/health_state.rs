@@ -7,10 +7,10 @@ use super::alert_record::{AlertEvent, AlertRecord, AlertUpdate};
 use super::app_history::AppHistory;
 use super::lane::LaneApp;
 use super::lease::Registration;
-use super::name::{AppName, Key};
+use super::name::{AppName, InstanceKey};
 use super::state_hash::health_record_hash;
 use super::status::Status;
-use super::{Cause, Change, Outcome, Registry};
+use super::{Change, ChangeCause, CommandOutcome, Registry};
 use crate::cluster::StorageFormat;
 
 pub const MAX_ALERT_RECORDS: usize = 10_000;
@@ -97,13 +97,18 @@ impl Registry {
         if self.format >= StorageFormat::ALERTS { self.health.clone() } else { self.format_6_health() }
     }
 
-    pub fn update_alert(&mut self, key: &str, update: AlertUpdate, changes: &mut Vec<Change>) -> Outcome {
+    pub fn update_alert(
+        &mut self,
+        key: &str,
+        update: AlertUpdate,
+        changes: &mut Vec<Change>,
+    ) -> CommandOutcome {
         let previous = self.health.alerts.get(key);
         let is_new = previous.is_none();
         let mut record = previous.map(|it| AlertRecord::clone(it)).unwrap_or_default();
         let transition = record.apply(update, &self.author, self.now_ms);
         if is_new && !record.is_empty() && !self.make_room_for(&record, changes) {
-            return Outcome::TooLarge;
+            return CommandOutcome::TooLarge;
         }
         self.write_health(
             HealthRecord::Alert(key.into(), (!record.is_empty()).then(|| record.into())),
@@ -116,7 +121,7 @@ impl Registry {
                 notification,
             }))));
         }
-        Outcome::Done
+        CommandOutcome::Done
     }
 
     /// Evicts a less important record if the store is full. Equals are not evicted, or they would be announced over and over.
@@ -133,26 +138,26 @@ impl Registry {
     }
 
     /// Forgets an application's expired instances, its outage if it has no instances, and its declared minimum.
-    pub fn clear_application(&mut self, app: &AppName, changes: &mut Vec<Change>) -> Outcome {
+    pub fn clear_application(&mut self, app: &AppName, changes: &mut Vec<Change>) -> CommandOutcome {
         if !self.health.applications.contains_key(app) {
-            return Outcome::NotFound;
+            return CommandOutcome::NotFound;
         }
         self.update_history(app, changes, AppHistory::clear);
-        Outcome::Done
+        CommandOutcome::Done
     }
 
     /// Records that an instance arrived, left or changed status. Instances in lanes are not tracked.
     pub(super) fn track_availability(
         &mut self,
-        key: &Key,
+        key: &InstanceKey,
         [before, after]: [Option<&Registration>; 2],
-        cause: Cause,
+        cause: ChangeCause,
         changes: &mut Vec<Change>,
     ) {
         if self.format < StorageFormat::ALERTS {
             return;
         }
-        let is_tracked = |it: &&Registration| LaneApp::of(&key.app, &it.instance).is_none();
+        let is_tracked = |it: &&Registration| LaneApp::from_instance(&key.app, &it.instance).is_none();
         let (before, after) = (before.filter(is_tracked), after.filter(is_tracked));
         let [was_up, is_up] = [before, after].map(|it| it.is_some_and(|it| it.status == Status::Up));
         if before.is_some() == after.is_some() && was_up == is_up {
@@ -168,7 +173,7 @@ impl Registry {
                 _ => {}
             }
             if let (Some(last), None) = (before, after) {
-                history.on_departure(&key.id, last, cause == Cause::Expired, now_ms);
+                history.on_departure(&key.id, last, cause == ChangeCause::Expired, now_ms);
             }
         });
         let idle = self.health.applications.len().saturating_sub(self.instances.application_count());
@@ -237,7 +242,7 @@ impl Registry {
         self.drop_format_6_records();
         let mut histories: BTreeMap<AppName, AppHistory> = BTreeMap::new();
         for (key, registration) in
-            self.registrations().filter(|(key, it)| LaneApp::of(&key.app, &it.instance).is_none())
+            self.registrations().filter(|(key, it)| LaneApp::from_instance(&key.app, &it.instance).is_none())
         {
             let history = histories.entry(key.app).or_insert_with_key(|app| {
                 let expired = health.applications.get(app).map(|it| it.expired.clone()).unwrap_or_default();

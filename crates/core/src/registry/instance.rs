@@ -16,7 +16,7 @@ pub const DEFAULT_DURATION_SECS: u32 = 90;
 pub const MAX_INSTANCE_BYTES: usize = 64 * 1024;
 
 /// The end of the year 9999 in epoch milliseconds. Some clients cannot parse a later `lastDirtyTimestamp`.
-pub const LATEST_DIRTY_MS: i64 = 253_402_300_799_999;
+pub const MAX_DIRTY_MS: i64 = 253_402_300_799_999;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Instance {
@@ -55,7 +55,7 @@ impl Instance {
     /// Every node must compute the same value, so never count newly added fields, which older versions do not
     /// know. Limit their length on input instead.
     pub fn stored_bytes(&self) -> usize {
-        let texts = [
+        let optional_fields = [
             &self.instance_id,
             &self.sid,
             &self.app_group_name,
@@ -67,7 +67,7 @@ impl Instance {
             &self.secure_vip_address,
             &self.asg_name,
         ];
-        let optional: usize = texts.into_iter().flatten().map(|text| text.len()).sum();
+        let optional: usize = optional_fields.into_iter().flatten().map(|text| text.len()).sum();
         let amazon = match &self.data_center {
             DataCenter::Amazon(metadata) => metadata.stored_bytes(),
             DataCenter::MyOwn | DataCenter::Netflix => 0,
@@ -91,7 +91,7 @@ pub enum DataCenter {
 }
 
 /// Up to this many pairs, a linear search is faster than a hash index.
-const SEARCHED_PAIRS: usize = 16;
+const MAX_LINEAR_SEARCH_PAIRS: usize = 16;
 
 /// Name-value pairs with unique names, in the client's order.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -104,26 +104,26 @@ impl Metadata {
         K: Into<Box<str>>,
         V: Into<Box<str>>,
     {
-        let mut kept: Vec<(Box<str>, Box<str>)> = Vec::new();
-        let mut places: HashMap<Box<str>, usize> = HashMap::new();
+        let mut unique: Vec<(Box<str>, Box<str>)> = Vec::new();
+        let mut positions: HashMap<Box<str>, usize> = HashMap::new();
         for (name, value) in pairs {
             let (name, value) = (name.into(), value.into());
-            let place = match kept.len() {
-                ..=SEARCHED_PAIRS => kept.iter().position(|(kept, _)| *kept == name),
-                _ => places.get(&name).copied(),
+            let position = match unique.len() {
+                ..=MAX_LINEAR_SEARCH_PAIRS => unique.iter().position(|(unique, _)| *unique == name),
+                _ => positions.get(&name).copied(),
             };
-            if let Some(place) = place {
-                kept[place].1 = value;
+            if let Some(position) = position {
+                unique[position].1 = value;
                 continue;
             }
-            kept.push((name, value));
-            if kept.len() > SEARCHED_PAIRS {
-                let missing = kept.iter().enumerate().skip(places.len());
-                places.extend(missing.map(|(place, (name, _))| (name.clone(), place)));
+            unique.push((name, value));
+            if unique.len() > MAX_LINEAR_SEARCH_PAIRS {
+                let missing = unique.iter().enumerate().skip(positions.len());
+                positions.extend(missing.map(|(position, (name, _))| (name.clone(), position)));
             }
         }
-        kept.shrink_to_fit();
-        Self(kept)
+        unique.shrink_to_fit();
+        Self(unique)
     }
 
     /// Returns the union of both. Values from `other` win.
@@ -132,8 +132,8 @@ impl Metadata {
     }
 
     fn stored_bytes(&self) -> usize {
-        const PER_PAIR: usize = 8;
-        self.0.iter().map(|(name, value)| name.len() + value.len() + PER_PAIR).sum()
+        const PAIR_OVERHEAD_BYTES: usize = 8;
+        self.0.iter().map(|(name, value)| name.len() + value.len() + PAIR_OVERHEAD_BYTES).sum()
     }
 
     pub fn get(&self, name: &str) -> Option<&str> {
@@ -163,14 +163,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn of_a_name_that_occurs_twice_the_last_value_counts_at_the_firsts_place_however_many_there_are() {
-        for names in 1..SEARCHED_PAIRS * 3 {
+    fn duplicate_metadata_name_keeps_first_position_and_last_value() {
+        for names in 1..MAX_LINEAR_SEARCH_PAIRS * 3 {
             let pairs =
                 |round: usize| (0..names).map(move |name| (format!("n{name}"), format!("{round}.{name}")));
             let metadata = Metadata::from_pairs(pairs(1).chain(pairs(2)));
-            let kept: Vec<(String, String)> =
+            let unique: Vec<(String, String)> =
                 metadata.iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
-            assert_eq!(kept, pairs(2).collect::<Vec<_>>());
+            assert_eq!(unique, pairs(2).collect::<Vec<_>>());
             let merged = metadata.merged(&Metadata::from_pairs(pairs(3)));
             assert_eq!(merged, Metadata::from_pairs(pairs(3)), "merged");
         }

@@ -26,7 +26,7 @@ pub fn optional_status(value: i32) -> Result<Option<Status>, DecodeError> {
         Ok(message::Status::Starting) => Ok(Some(Status::Starting)),
         Ok(message::Status::Unknown) => Ok(Some(Status::Unknown)),
         Ok(message::Status::Up) => Ok(Some(Status::Up)),
-        Err(_) => Err(DecodeError::UnknownConstant { what: "status", value }),
+        Err(_) => Err(DecodeError::UnknownEnumValue { what: "status", value }),
     }
 }
 
@@ -96,7 +96,7 @@ impl From<&Instance> for message::Instance {
 }
 
 /// The fields of an `Instance` message that require validation.
-pub(super) struct Checked {
+pub(super) struct ValidatedFields {
     app: AppName,
     status: Status,
     overridden_status: Status,
@@ -105,11 +105,11 @@ pub(super) struct Checked {
     data_center: message::DataCenter,
 }
 
-impl Checked {
-    pub(super) fn of(message: &message::Instance) -> Result<Self, DecodeError> {
+impl ValidatedFields {
+    pub(super) fn from_message(message: &message::Instance) -> Result<Self, DecodeError> {
         let value = message.data_center;
         let data_center = message::DataCenter::try_from(value)
-            .map_err(|_| DecodeError::UnknownConstant { what: "data center", value })?;
+            .map_err(|_| DecodeError::UnknownEnumValue { what: "data center", value })?;
         Ok(Self {
             app: AppName::parse(&message.app)?,
             status: status(message.status)?,
@@ -125,8 +125,8 @@ impl TryFrom<message::Instance> for Instance {
     type Error = DecodeError;
 
     fn try_from(message: message::Instance) -> Result<Self, DecodeError> {
-        let Checked { app, status, overridden_status, port, secure_port, data_center } =
-            Checked::of(&message)?;
+        let ValidatedFields { app, status, overridden_status, port, secure_port, data_center } =
+            ValidatedFields::from_message(&message)?;
         let data_center = match data_center {
             message::DataCenter::MyOwn => DataCenter::MyOwn,
             message::DataCenter::Netflix => DataCenter::Netflix,

@@ -13,18 +13,18 @@ use slab::Slab;
 
 use super::address::AddressIndex;
 use super::lease::Registration;
-use super::name::{AppName, InstanceId, Key};
+use super::name::{AppName, InstanceId, InstanceKey};
 use super::state_hash::{document_hash, registration_hash};
 
 /// A registration with its cached document hash, which is recomputed only when the document changes.
 #[derive(Debug, Clone)]
-pub(super) struct Entry {
+pub(super) struct InstanceEntry {
     pub registration: Arc<Registration>,
     document_hash: u64,
 }
 
-impl Entry {
-    pub fn new(key: &Key, registration: Arc<Registration>) -> Self {
+impl InstanceEntry {
+    pub fn new(key: &InstanceKey, registration: Arc<Registration>) -> Self {
         Self { document_hash: document_hash(key, &registration.instance), registration }
     }
 
@@ -35,10 +35,10 @@ impl Entry {
 }
 
 #[derive(Debug, Clone, Default)]
-pub(super) struct Instances {
+pub(super) struct InstanceMap {
     applications: BTreeMap<AppName, BTreeMap<InstanceId, Slot>>,
     /// Slot numbers depend on insertion order and can differ between nodes, so they must not be exposed.
-    slots: Slab<(Key, Entry)>,
+    slots: Slab<(InstanceKey, InstanceEntry)>,
     /// Never iterate over this: the order differs between nodes.
     by_key: HashTable<Slot>,
     hasher: RandomState,
@@ -47,7 +47,7 @@ pub(super) struct Instances {
 
 type Slot = usize;
 
-impl Instances {
+impl InstanceMap {
     pub fn len(&self) -> usize {
         self.slots.len()
     }
@@ -60,40 +60,40 @@ impl Instances {
         self.applications.contains_key(app)
     }
 
-    pub fn get(&self, key: &Key) -> Option<&Entry> {
+    pub fn get(&self, key: &InstanceKey) -> Option<&InstanceEntry> {
         self.slots.get(self.slot(key)?).map(|(_, entry)| entry)
     }
 
-    pub fn get_mut(&mut self, key: &Key) -> Option<&mut Entry> {
+    pub fn get_mut(&mut self, key: &InstanceKey) -> Option<&mut InstanceEntry> {
         let slot = self.slot(key)?;
         self.slots.get_mut(slot).map(|(_, entry)| entry)
     }
 
     /// Inserts or replaces an instance. Returns the interned key, which callers should use to avoid duplicate
     /// name allocations, and the replaced entry.
-    pub fn put(&mut self, key: Key, entry: Entry) -> (Key, Option<Entry>) {
+    pub fn put(&mut self, key: InstanceKey, entry: InstanceEntry) -> (InstanceKey, Option<InstanceEntry>) {
         if let Some(slot) = self.slot(&key)
-            && let Some((known, former)) = self.slots.get_mut(slot)
+            && let Some((stored_key, previous)) = self.slots.get_mut(slot)
         {
-            let (old, new) = (&former.registration.instance, &entry.registration.instance);
-            if !old.places().eq(new.places()) {
+            let (old, new) = (&previous.registration.instance, &entry.registration.instance);
+            if !old.socket_addrs().eq(new.socket_addrs()) {
                 self.by_address.remove(old, slot);
                 self.by_address.add(new, slot);
             }
-            return (known.clone(), Some(std::mem::replace(former, entry)));
+            return (stored_key.clone(), Some(std::mem::replace(previous, entry)));
         }
         let instances = self.applications.entry(key.app);
-        let key = Key::new(instances.key().clone(), key.id);
+        let key = InstanceKey::new(instances.key().clone(), key.id);
         let slot = self.slots.insert((key.clone(), entry));
         instances.or_default().insert(key.id.clone(), slot);
-        self.note(&key, slot);
+        self.index_slot(&key, slot);
         (key, None)
     }
 
-    pub fn remove(&mut self, key: &Key) -> Option<Entry> {
+    pub fn remove(&mut self, key: &InstanceKey) -> Option<InstanceEntry> {
         let Self { slots, hasher, .. } = self;
-        let is_it = |slot: &Slot| slots.get(*slot).is_some_and(|(known, _)| known == key);
-        let (slot, _) = self.by_key.find_entry(hasher.hash_one(key), is_it).ok()?.remove();
+        let matches_key = |slot: &Slot| slots.get(*slot).is_some_and(|(stored_key, _)| stored_key == key);
+        let (slot, _) = self.by_key.find_entry(hasher.hash_one(key), matches_key).ok()?.remove();
         if let btree_map::Entry::Occupied(mut instances) = self.applications.entry(key.app.clone()) {
             instances.get_mut().remove(&key.id);
             if instances.get().is_empty() {
@@ -110,29 +110,34 @@ impl Instances {
     }
 
     /// The instances at this address, in arbitrary order. Empty if the address counts as shared.
-    pub fn rivals(&self, place: SocketAddr) -> Vec<&(Key, Entry)> {
-        let candidates = self.by_address.rivals(place).into_iter().filter_map(|slot| self.slots.get(slot));
-        let is_there =
-            |(_, entry): &&(Key, Entry)| entry.registration.instance.places().any(|other| other == place);
-        candidates.filter(is_there).collect()
+    pub fn takeover_candidates(&self, socket_addr: SocketAddr) -> Vec<&(InstanceKey, InstanceEntry)> {
+        let candidates = self
+            .by_address
+            .takeover_candidates(socket_addr)
+            .into_iter()
+            .filter_map(|slot| self.slots.get(slot));
+        let uses_address = |(_, entry): &&(InstanceKey, InstanceEntry)| {
+            entry.registration.instance.socket_addrs().any(|other| other == socket_addr)
+        };
+        candidates.filter(uses_address).collect()
     }
 
     /// Bulk-loads an empty map from instances sorted by key. Building each tree in one pass is cheaper than
     /// individual inserts and leaves no half-empty nodes.
-    pub fn put_all(&mut self, instances: Vec<(Key, Entry)>) {
+    pub fn put_all(&mut self, instances: Vec<(InstanceKey, InstanceEntry)>) {
         self.slots.reserve(instances.len());
         self.by_address.reserve(instances.len());
         let Self { slots, hasher, .. } = self;
         self.by_key.reserve(instances.len(), |slot| hash(slots, hasher, *slot));
         let mut instances = instances.into_iter().peekable();
-        while let Some((Key { app, id }, entry)) = instances.next() {
-            let mut of_app = vec![self.take_in(&app, id, entry)];
+        while let Some((InstanceKey { app, id }, entry)) = instances.next() {
+            let mut app_instances = vec![self.insert_slot(&app, id, entry)];
             while let Some((key, entry)) = instances.next_if(|(key, _)| key.app == app) {
-                of_app.push(self.take_in(&app, key.id, entry));
+                app_instances.push(self.insert_slot(&app, key.id, entry));
             }
             match self.applications.entry(app) {
-                btree_map::Entry::Vacant(vacant) => drop(vacant.insert(of_app.into_iter().collect())),
-                btree_map::Entry::Occupied(mut occupied) => occupied.get_mut().extend(of_app),
+                btree_map::Entry::Vacant(vacant) => drop(vacant.insert(app_instances.into_iter().collect())),
+                btree_map::Entry::Occupied(mut occupied) => occupied.get_mut().extend(app_instances),
             }
         }
     }
@@ -140,20 +145,20 @@ impl Instances {
     /// All instances, grouped by application and sorted by name.
     pub fn applications(
         &self,
-    ) -> impl Iterator<Item = (&AppName, impl Iterator<Item = (&InstanceId, &Entry)>)> {
+    ) -> impl Iterator<Item = (&AppName, impl Iterator<Item = (&InstanceId, &InstanceEntry)>)> {
         self.applications.iter().map(|(app, instances)| (app, self.entries(instances.iter())))
     }
 
     /// The instances of one application, sorted by ID.
-    pub fn of(&self, app: &AppName) -> impl Iterator<Item = (&InstanceId, &Entry)> {
+    pub fn for_app(&self, app: &AppName) -> impl Iterator<Item = (&InstanceId, &InstanceEntry)> {
         self.entries(self.applications.get(app).into_iter().flatten())
     }
 
     /// The instances that sort after `key`, which need not exist.
     pub fn after(
         &self,
-        key: &Key,
-    ) -> impl Iterator<Item = (&AppName, impl Iterator<Item = (&InstanceId, &Entry)>)> {
+        key: &InstanceKey,
+    ) -> impl Iterator<Item = (&AppName, impl Iterator<Item = (&InstanceId, &InstanceEntry)>)> {
         let others = self.applications.range::<AppName, _>((Bound::Excluded(&key.app), Bound::Unbounded));
         let others = others.map(|(app, instances)| (app, instances.range::<InstanceId, _>(..)));
         let after = (Bound::Excluded(&key.id), Bound::Unbounded);
@@ -165,18 +170,18 @@ impl Instances {
     fn entries<'i>(
         &'i self,
         instances: impl Iterator<Item = (&'i InstanceId, &'i Slot)>,
-    ) -> impl Iterator<Item = (&'i InstanceId, &'i Entry)> {
+    ) -> impl Iterator<Item = (&'i InstanceId, &'i InstanceEntry)> {
         instances.filter_map(|(id, slot)| self.slots.get(*slot).map(|(_, entry)| (id, entry)))
     }
 
-    fn take_in(&mut self, app: &AppName, id: InstanceId, entry: Entry) -> (InstanceId, Slot) {
-        let key = Key::new(app.clone(), id.clone());
+    fn insert_slot(&mut self, app: &AppName, id: InstanceId, entry: InstanceEntry) -> (InstanceId, Slot) {
+        let key = InstanceKey::new(app.clone(), id.clone());
         let slot = self.slots.insert((key.clone(), entry));
-        self.note(&key, slot);
+        self.index_slot(&key, slot);
         (id, slot)
     }
 
-    fn note(&mut self, key: &Key, slot: Slot) {
+    fn index_slot(&mut self, key: &InstanceKey, slot: Slot) {
         let Self { slots, by_key, hasher, by_address, .. } = self;
         by_key.insert_unique(hasher.hash_one(key), slot, |slot| hash(slots, hasher, *slot));
         if let Some((_, entry)) = slots.get(slot) {
@@ -184,14 +189,15 @@ impl Instances {
         }
     }
 
-    fn slot(&self, key: &Key) -> Option<Slot> {
-        let is_it = |slot: &Slot| self.slots.get(*slot).is_some_and(|(known, _)| known == key);
-        self.by_key.find(self.hasher.hash_one(key), is_it).copied()
+    fn slot(&self, key: &InstanceKey) -> Option<Slot> {
+        let matches_key =
+            |slot: &Slot| self.slots.get(*slot).is_some_and(|(stored_key, _)| stored_key == key);
+        self.by_key.find(self.hasher.hash_one(key), matches_key).copied()
     }
 }
 
 /// Hashes the key in an occupied slot.
-fn hash(slots: &Slab<(Key, Entry)>, hasher: &RandomState, slot: Slot) -> u64 {
+fn hash(slots: &Slab<(InstanceKey, InstanceEntry)>, hasher: &RandomState, slot: Slot) -> u64 {
     slots.get(slot).map_or(0, |(key, _)| hasher.hash_one(key))
 }
 
@@ -205,50 +211,50 @@ mod tests {
     const NAMES: [&str; 5] = ["A", "AB", "B", "Z", "\u{416}"];
 
     /// Generates an insert (`true`) or a removal (`false`).
-    fn step() -> impl Strategy<Value = (Key, bool)> {
+    fn step() -> impl Strategy<Value = (InstanceKey, bool)> {
         (key(), proptest::bool::weighted(0.6))
     }
 
-    fn key() -> impl Strategy<Value = Key> {
+    fn key() -> impl Strategy<Value = InstanceKey> {
         (0..NAMES.len(), 0..NAMES.len()).prop_map(|(app, id)| key_of(NAMES[app], NAMES[id]))
     }
 
-    fn entry(key: &Key, last_dirty_ms: i64) -> Entry {
+    fn entry(key: &InstanceKey, last_dirty_ms: i64) -> InstanceEntry {
         let registration = Registration { last_dirty_ms, ..plain_registration(key) };
-        Entry::new(key, Arc::new(registration))
+        InstanceEntry::new(key, Arc::new(registration))
     }
 
-    fn listed<'i, I>(applications: impl Iterator<Item = (&'i AppName, I)>) -> Vec<(Key, i64)>
+    fn flatten<'i, I>(applications: impl Iterator<Item = (&'i AppName, I)>) -> Vec<(InstanceKey, i64)>
     where
-        I: Iterator<Item = (&'i InstanceId, &'i Entry)>,
+        I: Iterator<Item = (&'i InstanceId, &'i InstanceEntry)>,
     {
-        let key = |app: &AppName, id: &InstanceId| Key::new(app.clone(), id.clone());
-        let of_app = |(app, instances): (&'i AppName, I)| {
+        let key = |app: &AppName, id: &InstanceId| InstanceKey::new(app.clone(), id.clone());
+        let app_instances = |(app, instances): (&'i AppName, I)| {
             instances.map(move |(id, entry)| (key(app, id), entry.registration.last_dirty_ms))
         };
-        applications.flat_map(of_app).collect()
+        applications.flat_map(app_instances).collect()
     }
 
     proptest! {
         #[test]
-        fn they_are_what_a_map_in_order_has(steps in proptest::collection::vec(step(), 0..80), after in key()) {
-            let (mut instances, mut map) = (Instances::default(), BTreeMap::new());
-            let dirty = |entry: Entry| entry.registration.last_dirty_ms;
+        fn instance_map_matches_btree_map(steps in proptest::collection::vec(step(), 0..80), after in key()) {
+            let (mut instances, mut map) = (InstanceMap::default(), BTreeMap::new());
+            let dirty = |entry: InstanceEntry| entry.registration.last_dirty_ms;
             for (number, (key, put)) in (0..).zip(steps) {
                 if put {
-                    let (known, former) = instances.put(key.clone(), entry(&key, number));
-                    prop_assert_eq!(&known, &key);
-                    prop_assert_eq!(former.map(dirty), map.insert(key, number));
+                    let (stored_key, previous) = instances.put(key.clone(), entry(&key, number));
+                    prop_assert_eq!(&stored_key, &key);
+                    prop_assert_eq!(previous.map(dirty), map.insert(key, number));
                 } else {
                     prop_assert_eq!(instances.remove(&key).map(dirty), map.remove(&key));
                 }
             }
-            let all: Vec<(Key, i64)> = map.clone().into_iter().collect();
-            prop_assert_eq!(listed(instances.applications()), all.clone());
+            let all: Vec<(InstanceKey, i64)> = map.clone().into_iter().collect();
+            prop_assert_eq!(flatten(instances.applications()), all.clone());
             prop_assert_eq!(instances.len(), all.len());
             let later = map.range((Bound::Excluded(&after), Bound::Unbounded));
-            let later: Vec<(Key, i64)> = later.map(|(key, dirty)| (key.clone(), *dirty)).collect();
-            prop_assert_eq!(listed(instances.after(&after)), later);
+            let later: Vec<(InstanceKey, i64)> = later.map(|(key, dirty)| (key.clone(), *dirty)).collect();
+            prop_assert_eq!(flatten(instances.after(&after)), later);
             for app in NAMES {
                 for id in NAMES {
                     let key = key_of(app, id);
@@ -258,9 +264,9 @@ mod tests {
                 prop_assert_eq!(instances.has_application(&app), all.iter().any(|(key, _)| key.app == app));
             }
 
-            let mut loaded = Instances::default();
+            let mut loaded = InstanceMap::default();
             loaded.put_all(all.iter().map(|(key, dirty)| (key.clone(), entry(key, *dirty))).collect());
-            prop_assert_eq!(listed(loaded.applications()), all.clone());
+            prop_assert_eq!(flatten(loaded.applications()), all.clone());
             prop_assert!(all.iter().all(|(key, _)| loaded.get_mut(key).is_some()));
         }
     }

@@ -5,93 +5,97 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::author::OverrideOrigin;
-use super::name::Key;
-use super::state_hash::kept_override_hash;
+use super::name::InstanceKey;
+use super::state_hash::operator_override_hash;
 use super::status::Status;
 use super::{Change, Registry};
 use crate::cluster::StorageFormat;
 
 /// New overrides are rejected at this limit.
-pub const MAX_KEPT_OVERRIDES: usize = 10_000;
+pub const MAX_OPERATOR_OVERRIDES: usize = 10_000;
 /// Capacity above this is reserved for owners with few overrides, so that one team cannot exhaust the limit.
 pub const MAX_SHARED_OVERRIDES: usize = 8000;
 pub const MAX_RESERVED_PER_OWNER: usize = 200;
 
-pub(super) type KeptOverrides = BTreeMap<Key, KeptOverride>;
+pub(super) type OperatorOverrides = BTreeMap<InstanceKey, OperatorOverride>;
 
 /// A status override that persists until it is removed or its TTL elapses.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct KeptOverride {
+pub struct OperatorOverride {
     pub status: Status,
     pub origin: Arc<OverrideOrigin>,
 }
 
-impl KeptOverride {
+impl OperatorOverride {
     pub(super) fn is_expired(&self, now_ms: i64) -> bool {
         self.origin.expires_ms.is_some_and(|expires_ms| expires_ms <= now_ms)
     }
 }
 
 impl Registry {
-    pub fn expired_overrides(&self, now_ms: i64) -> Vec<Key> {
-        self.kept_overrides()
-            .filter(|(_, kept)| kept.is_expired(now_ms))
+    pub fn expired_overrides(&self, now_ms: i64) -> Vec<InstanceKey> {
+        self.operator_overrides()
+            .filter(|(_, record)| record.is_expired(now_ms))
             .map(|(key, _)| key.clone())
             .collect()
     }
 
     /// All operator overrides, sorted by key, including those for unregistered instances.
-    pub fn kept_overrides(&self) -> impl ExactSizeIterator<Item = (&Key, &KeptOverride)> {
-        self.kept_overrides.iter()
+    pub fn operator_overrides(&self) -> impl ExactSizeIterator<Item = (&InstanceKey, &OperatorOverride)> {
+        self.operator_overrides.iter()
     }
 
     /// The operator overrides whose instance is not currently registered.
-    pub fn waiting_overrides(&self) -> Vec<(Key, KeptOverride)> {
-        let waiting = self.kept_overrides().filter(|(key, _)| self.get(key).is_none());
-        waiting.map(|(key, kept)| (key.clone(), kept.clone())).collect()
+    pub fn pending_overrides(&self) -> Vec<(InstanceKey, OperatorOverride)> {
+        let pending = self.operator_overrides().filter(|(key, _)| self.get(key).is_none());
+        pending.map(|(key, record)| (key.clone(), record.clone())).collect()
     }
 
     /// Whether the quotas allow an override for this instance.
-    pub(super) fn can_keep_override(&self, key: &Key) -> bool {
-        let count = self.kept_overrides.len();
+    pub(super) fn has_override_capacity(&self, key: &InstanceKey) -> bool {
+        let count = self.operator_overrides.len();
         // The owner is the user, or the application if authentication is disabled.
-        let who = &self.author.who;
-        let is_own = |(other, kept): &(&Key, &KeptOverride)| {
-            if who.is_empty() { other.app == key.app } else { kept.origin.author.who == *who }
+        let user = &self.author.user;
+        let has_same_owner = |(other, record): &(&InstanceKey, &OperatorOverride)| {
+            if user.is_empty() { other.app == key.app } else { record.origin.author.user == *user }
         };
-        let is_fair = || {
+        let within_owner_quota = || {
             self.format < StorageFormat::ALERTS
                 || count < MAX_SHARED_OVERRIDES
-                || self.kept_overrides().filter(is_own).nth(MAX_RESERVED_PER_OWNER - 1).is_none()
+                || self.operator_overrides().filter(has_same_owner).nth(MAX_RESERVED_PER_OWNER - 1).is_none()
         };
-        self.kept_overrides.contains_key(key) || (count < MAX_KEPT_OVERRIDES && is_fair())
+        self.operator_overrides.contains_key(key) || (count < MAX_OPERATOR_OVERRIDES && within_owner_quota())
     }
 
     /// Sets or removes (`None`) an operator override. Returns whether one existed before.
-    pub(super) fn keep_override(
+    pub(super) fn set_operator_override(
         &mut self,
-        key: &Key,
-        kept: Option<KeptOverride>,
+        key: &InstanceKey,
+        record: Option<OperatorOverride>,
         changes: &mut Vec<Change>,
     ) -> bool {
-        if kept.is_none() && !self.kept_overrides.contains_key(key) {
+        if record.is_none() && !self.operator_overrides.contains_key(key) {
             return false;
         }
-        changes.push(Change::OverrideKept { key: key.clone(), kept: kept.clone() });
-        self.put_kept_override(key.clone(), kept)
+        changes.push(Change::OperatorOverrideChanged { key: key.clone(), record: record.clone() });
+        self.put_operator_override(key.clone(), record)
     }
 
-    pub(super) fn put_kept_override(&mut self, key: Key, kept: Option<KeptOverride>) -> bool {
-        if let Some(kept) = &kept {
-            self.hash.add(kept_override_hash(&key, kept));
+    pub(super) fn put_operator_override(
+        &mut self,
+        key: InstanceKey,
+        record: Option<OperatorOverride>,
+    ) -> bool {
+        if let Some(record) = &record {
+            self.hash.add(operator_override_hash(&key, record));
         }
-        let former = match kept {
-            Some(kept) => self.kept_overrides.insert(key.clone(), kept),
-            None => self.kept_overrides.remove(&key),
+        let previous = match record {
+            Some(record) => self.operator_overrides.insert(key.clone(), record),
+            None => self.operator_overrides.remove(&key),
         };
-        if let Some(former) = &former {
-            self.hash.remove(kept_override_hash(&key, former));
+        if let Some(previous) = &previous {
+            self.hash.remove(operator_override_hash(&key, previous));
         }
-        former.is_some()
+        previous.is_some()
     }
 }

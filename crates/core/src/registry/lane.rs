@@ -13,12 +13,12 @@ use super::name::AppName;
 const MAX_LANE_BYTES: usize = 32;
 
 /// Separates the application name from the lane name. Application names use the uppercase form.
-const BETWEEN: &str = "-lane-";
-const BETWEEN_UPPER: &str = "-LANE-";
+const LANE_SEPARATOR: &str = "-lane-";
+const LANE_SEPARATOR_UPPER: &str = "-LANE-";
 
 /// Metadata keys set on instances that register in a lane.
-const LANE: &str = "lane";
-const LANE_OF: &str = "lane-of";
+const LANE_KEY: &str = "lane";
+const LANE_OF_KEY: &str = "lane-of";
 
 /// A validated, lowercase lane name.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -43,12 +43,13 @@ impl LaneName {
     /// Lowercases and validates a lane name.
     pub fn parse(text: &str) -> Result<Self, LaneNameError> {
         let name = text.to_ascii_lowercase();
-        let is_plain = name.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-');
-        let has_ends = !name.starts_with('-') && !name.ends_with('-');
+        let has_valid_chars = name.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-');
+        let has_valid_ends = !name.starts_with('-') && !name.ends_with('-');
         // Otherwise a qualified name could be split in two ways.
-        let is_clear = !name.starts_with("lane-") && !name.contains(BETWEEN);
-        let is_good = (1..=MAX_LANE_BYTES).contains(&name.len()) && is_plain && has_ends && is_clear;
-        if is_good { Ok(Self(name.into())) } else { Err(LaneNameError) }
+        let is_unambiguous = !name.starts_with("lane-") && !name.contains(LANE_SEPARATOR);
+        let is_valid =
+            (1..=MAX_LANE_BYTES).contains(&name.len()) && has_valid_chars && has_valid_ends && is_unambiguous;
+        if is_valid { Ok(Self(name.into())) } else { Err(LaneNameError) }
     }
 
     pub fn as_str(&self) -> &str {
@@ -56,49 +57,50 @@ impl LaneName {
     }
 
     /// The qualified name under which `app` is registered in this lane.
-    pub fn application(&self, app: &str) -> String {
-        format!("{app}{BETWEEN}{self}").to_uppercase()
+    pub fn qualify_app(&self, app: &str) -> String {
+        format!("{app}{LANE_SEPARATOR}{self}").to_uppercase()
     }
 
     /// Appends the lane suffix to each name in a VIP address.
-    pub fn vip_address(&self, address: &str) -> String {
-        let long =
-            |name: &str| if name.is_empty() { String::new() } else { format!("{name}{BETWEEN}{self}") };
-        vip_names(address).map(long).collect::<Vec<_>>().join(",")
+    pub fn qualify_vip(&self, address: &str) -> String {
+        let qualify = |name: &str| {
+            if name.is_empty() { String::new() } else { format!("{name}{LANE_SEPARATOR}{self}") }
+        };
+        vip_names(address).map(qualify).collect::<Vec<_>>().join(",")
     }
 
-    fn without_ending(&self, address: &str) -> Box<str> {
-        let ending = format!("{BETWEEN}{self}");
-        let short = |name| str::strip_suffix(name, ending.as_str()).unwrap_or(name);
-        vip_names(address).map(short).collect::<Vec<_>>().join(",").into()
+    fn strip_vip_suffix(&self, address: &str) -> Box<str> {
+        let suffix = format!("{LANE_SEPARATOR}{self}");
+        let strip = |name| str::strip_suffix(name, suffix.as_str()).unwrap_or(name);
+        vip_names(address).map(strip).collect::<Vec<_>>().join(",").into()
     }
 
     /// The metadata that marks an instance of `app` as belonging to this lane.
     pub fn metadata(&self, app: &str) -> Metadata {
-        Metadata::from_pairs([(LANE, self.as_str()), (LANE_OF, &app.to_lowercase())])
+        Metadata::from_pairs([(LANE_KEY, self.as_str()), (LANE_OF_KEY, &app.to_lowercase())])
     }
 
     /// Strips the lane suffix from the application name and VIP addresses.
     #[must_use]
-    pub fn restored(&self, registration: &Registration) -> Registration {
+    pub fn unqualified(&self, registration: &Registration) -> Registration {
         let mut instance = registration.instance.decode();
-        if let Some(LaneApp { app, .. }) = LaneApp::named(&instance.app) {
+        if let Some(LaneApp { app, .. }) = LaneApp::from_qualified_name(&instance.app) {
             instance.app = app;
         }
         for address in [&mut instance.vip_address, &mut instance.secure_vip_address].into_iter().flatten() {
-            *address = self.without_ending(address);
+            *address = self.strip_vip_suffix(address);
         }
         Registration { instance: instance.into(), ..registration.clone() }
     }
 
     /// Also strips the lane metadata, so that a peer cluster can compare the document with its own copy.
     #[must_use]
-    pub fn as_sent(&self, registration: &Registration) -> Registration {
-        let restored = self.restored(registration);
-        let metadata = restored.instance.decode().metadata;
-        let own = metadata.iter().filter(|(name, _)| ![LANE, LANE_OF].contains(name));
-        let instance = restored.instance.with_metadata(&Metadata::from_pairs(own));
-        Registration { instance, ..restored }
+    pub fn original_registration(&self, registration: &Registration) -> Registration {
+        let unqualified = self.unqualified(registration);
+        let metadata = unqualified.instance.decode().metadata;
+        let client_metadata = metadata.iter().filter(|(name, _)| ![LANE_KEY, LANE_OF_KEY].contains(name));
+        let instance = unqualified.instance.with_metadata(&Metadata::from_pairs(client_metadata));
+        Registration { instance, ..unqualified }
     }
 }
 
@@ -110,22 +112,23 @@ impl fmt::Display for LaneName {
 
 impl LaneApp {
     /// Splits a qualified name into lane and application. Checks only the syntax.
-    pub fn named(app: &AppName) -> Option<Self> {
-        let (app, lane) = app.as_str().rsplit_once(BETWEEN_UPPER)?;
+    pub fn from_qualified_name(app: &AppName) -> Option<Self> {
+        let (app, lane) = app.as_str().rsplit_once(LANE_SEPARATOR_UPPER)?;
         Some(Self { lane: LaneName::parse(lane).ok()?, app: AppName::parse(app).ok()? })
     }
 
     /// The lane in which an instance registered. The metadata must agree with the name, because an ordinary
     /// application can have a name that merely looks qualified.
-    pub fn of(app: &AppName, instance: &EncodedInstance) -> Option<Self> {
-        Self::named(app).filter(|named| named.has(instance))
+    pub fn from_instance(app: &AppName, instance: &EncodedInstance) -> Option<Self> {
+        Self::from_qualified_name(app).filter(|lane_app| lane_app.contains(instance))
     }
 
     /// Whether the instance's metadata marks it as a member of this lane and application.
-    pub fn has(&self, instance: &EncodedInstance) -> bool {
+    pub fn contains(&self, instance: &EncodedInstance) -> bool {
         let summary = instance.summary();
-        let app = summary.value(LANE_OF).map(str::to_lowercase);
-        summary.value(LANE) == Some(self.lane.as_str()) && app == Some(self.app.as_str().to_lowercase())
+        let app = summary.metadata_value(LANE_OF_KEY).map(str::to_lowercase);
+        summary.metadata_value(LANE_KEY) == Some(self.lane.as_str())
+            && app == Some(self.app.as_str().to_lowercase())
     }
 }
 
@@ -144,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lanes_name_has_one_form() {
+    fn lane_names_are_normalized_and_validated() {
         for (text, name) in
             [("pr-512", "pr-512"), ("Anna", "anna"), ("7", "7"), ("a--b", "a--b"), ("a-lane", "a-lane")]
         {
@@ -159,55 +162,57 @@ mod tests {
     }
 
     #[test]
-    fn a_long_name_leads_back_to_lane_and_application() {
+    fn qualified_name_round_trips() {
         for (name, short) in
             [("pr-512", "orders"), ("a", "X-LANE"), ("a-lane", "ORDERS"), ("b", "orders-lane-a")]
         {
-            let found = LaneApp::named(&app(&lane(name).application(short)));
-            assert_eq!(found, Some(LaneApp { lane: lane(name), app: app(short) }));
+            let parsed = LaneApp::from_qualified_name(&app(&lane(name).qualify_app(short)));
+            assert_eq!(parsed, Some(LaneApp { lane: lane(name), app: app(short) }));
         }
-        for none in ["ORDERS", "ORDERS-LANE-", "-LANE-A", "ORDERS-LANE-A_B", "LANE-A", "BOWLING-LANE"] {
-            assert_eq!(LaneApp::named(&app(none)), None, "{none}");
+        for unqualified_name in
+            ["ORDERS", "ORDERS-LANE-", "-LANE-A", "ORDERS-LANE-A_B", "LANE-A", "BOWLING-LANE"]
+        {
+            assert_eq!(LaneApp::from_qualified_name(&app(unqualified_name)), None, "{unqualified_name}");
         }
     }
 
     #[test]
-    fn an_application_that_is_only_called_so_is_no_lanes() {
+    fn qualified_name_without_lane_metadata_is_not_a_lane_app() {
         let instance = |pairs: Metadata| {
             let key = key_of("BOWLING-LANE-API", "1");
             EncodedInstance::from(Instance { metadata: pairs, ..plain_instance(&key) })
         };
         let name = app("BOWLING-LANE-API");
-        let of = |pairs| LaneApp::of(&name, &instance(pairs));
+        let lane_app = |pairs| LaneApp::from_instance(&name, &instance(pairs));
         assert_eq!(
-            of(lane("api").metadata("Bowling")),
+            lane_app(lane("api").metadata("Bowling")),
             Some(LaneApp { lane: lane("api"), app: app("BOWLING") })
         );
-        assert_eq!(of(Metadata::default()), None);
-        assert_eq!(of(lane("a").metadata("bowling")), None);
-        assert_eq!(of(lane("api").metadata("golf")), None);
-        assert_eq!(of(Metadata::from_pairs([("lane", "api")])), None);
+        assert_eq!(lane_app(Metadata::default()), None);
+        assert_eq!(lane_app(lane("a").metadata("bowling")), None);
+        assert_eq!(lane_app(lane("api").metadata("golf")), None);
+        assert_eq!(lane_app(Metadata::from_pairs([("lane", "api")])), None);
     }
 
     #[test]
-    fn a_client_finds_its_own_names_again() {
+    fn unqualifying_restores_the_original_names() {
         let (lane, key) = (lane("pr-512"), key_of("ORDERS-LANE-PR-512", "1"));
-        assert_eq!(lane.vip_address("orders,,Shop"), "orders-lane-pr-512,,Shop-lane-pr-512");
+        assert_eq!(lane.qualify_vip("orders,,Shop"), "orders-lane-pr-512,,Shop-lane-pr-512");
         let instance = Instance {
-            vip_address: Some(lane.vip_address("orders,,Shop").into()),
+            vip_address: Some(lane.qualify_vip("orders,,Shop").into()),
             secure_vip_address: Some("other".into()),
             ..plain_instance(&key)
         };
         let registration = Registration { instance: instance.into(), ..plain_registration(&key) };
-        let restored = lane.restored(&registration).instance.decode();
-        assert_eq!(restored.app.as_str(), "ORDERS");
-        assert_eq!(restored.vip_address.as_deref(), Some("orders,,Shop"));
-        assert_eq!(restored.secure_vip_address.as_deref(), Some("other"));
+        let unqualified = lane.unqualified(&registration).instance.decode();
+        assert_eq!(unqualified.app.as_str(), "ORDERS");
+        assert_eq!(unqualified.vip_address.as_deref(), Some("orders,,Shop"));
+        assert_eq!(unqualified.secure_vip_address.as_deref(), Some("other"));
 
         let zone = Metadata::from_pairs([("zone", "b")]);
         let instance =
             Instance { metadata: zone.merged(&lane.metadata("orders")), ..registration.instance.decode() };
         let registration = Registration { instance: instance.into(), ..registration };
-        assert_eq!(lane.as_sent(&registration).instance.decode().metadata, zone);
+        assert_eq!(lane.original_registration(&registration).instance.decode().metadata, zone);
     }
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::author::{OverrideEnd, OverrideOrigin};
+use super::author::{OverrideLifetime, OverrideOrigin};
 use super::encoded_instance::EncodedInstance;
 use super::status::{Origin, Status};
 
@@ -21,19 +21,19 @@ pub enum LeaseOwner {
     Client,
     /// A client that migrated here from another Eureka server and has not renewed yet. A cancellation
     /// replicated from that server is stale.
-    MovedClient,
+    MigratedClient,
     /// Another Eureka server, on behalf of its client.
     Peer,
     Import,
     /// The lease expired. Appears only on removed instances in the delta. A canceled lease is owned by the
     /// origin of the cancellation instead.
-    Nobody,
+    Unowned,
 }
 
 impl LeaseOwner {
     /// Whether the owner is a client of this cluster.
     pub fn is_client(self) -> bool {
-        matches!(self, LeaseOwner::Client | LeaseOwner::MovedClient)
+        matches!(self, LeaseOwner::Client | LeaseOwner::MigratedClient)
     }
 }
 
@@ -96,7 +96,7 @@ pub struct Registration {
 
 impl Registration {
     /// Whether readers and the client would see the two as identical except for server-side timestamps.
-    pub fn differs_only_in_times(&self, other: &Registration) -> bool {
+    pub fn eq_ignoring_timestamps(&self, other: &Registration) -> bool {
         self.instance == other.instance
             && self.last_dirty_ms == other.last_dirty_ms
             && self.action == other.action
@@ -106,16 +106,16 @@ impl Registration {
 
     /// The status that the client registered with. `None` if the document was replicated with an override,
     /// which replaces the client's status.
-    pub fn own_status(&self) -> Option<Status> {
+    pub fn client_status(&self) -> Option<Status> {
         let declared = self.instance.declared();
-        let is_own = declared.overridden_status == Status::Unknown
-            || self.override_ends_with(OverrideEnd::Registration);
-        is_own.then_some(declared.status)
+        let is_client_status = declared.overridden_status == Status::Unknown
+            || self.has_override_lifetime(OverrideLifetime::UntilNextRegistration);
+        is_client_status.then_some(declared.status)
     }
 
     /// Whether an override with this lifetime is active.
-    pub fn override_ends_with(&self, end: OverrideEnd) -> bool {
-        self.override_origin.as_ref().is_some_and(|origin| origin.ends_with == end)
+    pub fn has_override_lifetime(&self, lifetime: OverrideLifetime) -> bool {
+        self.override_origin.as_ref().is_some_and(|origin| origin.lifetime == lifetime)
     }
 
     /// Whether an operator override keeps the instance out of rotation, regardless of what the client or its
@@ -123,8 +123,8 @@ impl Registration {
     ///
     /// An operator's `UP` does not pin the status: it must not send traffic to a process that reports, itself
     /// or through a hook, that it cannot serve.
-    pub fn is_held(&self) -> bool {
-        self.overridden != Some(Status::Up) && self.override_ends_with(OverrideEnd::Removal)
+    pub fn is_pinned(&self) -> bool {
+        self.overridden != Some(Status::Up) && self.has_override_lifetime(OverrideLifetime::UntilRemoved)
     }
 
     /// The `lastDirtyTimestamp` that the client sent.

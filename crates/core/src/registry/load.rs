@@ -3,46 +3,47 @@
 use std::sync::Arc;
 
 use super::delta::DeltaEntry;
-use super::instances::Entry;
+use super::instances::InstanceEntry;
 use super::lease::Registration;
-use super::name::{AppName, Key};
+use super::name::{AppName, InstanceKey};
 use super::state_hash::{delta_entry_hash, document_hash, registration_hash};
 use super::{
-    HealthState, KeptOverride, KnownTrouble, PeerProgress, Registry, Scope, SelfPreservation, Turnover,
+    HealthState, InstanceChurn, LegacyAlert, OperatorOverride, PeerProgress, PreservationScope, Registry,
+    SelfPreservation,
 };
 use crate::cluster::{ClusterId, ClusterIds, StorageFormat};
 
 /// The full contents of a registry, sorted by key.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Snapshot {
+pub struct RegistrySnapshot {
     pub now_ms: i64,
     pub sequence: u64,
     pub state_hash: u64,
-    pub registrations: Vec<(Key, Arc<Registration>)>,
+    pub registrations: Vec<(InstanceKey, Arc<Registration>)>,
     pub delta: Vec<(u64, DeltaEntry)>,
-    pub kept_overrides: Vec<(Key, KeptOverride)>,
+    pub operator_overrides: Vec<(InstanceKey, OperatorOverride)>,
     pub health: HealthState,
-    pub turnovers: Vec<(AppName, Turnover)>,
-    pub known_troubles: Vec<(Box<str>, KnownTrouble)>,
-    pub self_preservation: Vec<(Scope, SelfPreservation)>,
+    pub churn_by_app: Vec<(AppName, InstanceChurn)>,
+    pub legacy_alerts: Vec<(Box<str>, LegacyAlert)>,
+    pub self_preservation: Vec<(PreservationScope, SelfPreservation)>,
     pub peer_progress: PeerProgress,
     pub format: StorageFormat,
     pub cluster_ids: ClusterIds,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum LoadError {
+pub enum RegistryLoadError {
     #[error(
         "state hash mismatch (computed {found:016x}, expected {stored:016x}): some records are corrupt, missing or stale"
     )]
     HashMismatch { stored: u64, found: u64 },
     #[error("delta entry {seq} refers to {key}, which is not registered")]
-    DanglingDelta { seq: u64, key: Key },
+    DanglingDelta { seq: u64, key: InstanceKey },
 }
 
-impl Snapshot {
+impl RegistrySnapshot {
     /// Reassigns the snapshot to the cluster `id` and migrates it to `format`.
-    pub fn belong_to(self, id: ClusterId, format: StorageFormat) -> Result<Self, LoadError> {
+    pub fn reassign_cluster(self, id: ClusterId, format: StorageFormat) -> Result<Self, RegistryLoadError> {
         let mut registry = Registry::from_snapshot(self)?;
         registry.raise_format(format);
         registry.cluster_ids = ClusterIds::from_iter([id]);
@@ -53,7 +54,7 @@ impl Snapshot {
     ///
     /// A live registry updates its hash incrementally from cached document hashes, so only this check detects
     /// a document that was corrupted in memory.
-    pub fn verify_hash(&self) -> Result<(), LoadError> {
+    pub fn verify_hash(&self) -> Result<(), RegistryLoadError> {
         let mut registry = Registry::without_instances(self);
         for (key, registration) in &self.registrations {
             registry.hash.add(rehash_registration(key, registration));
@@ -65,7 +66,7 @@ impl Snapshot {
     }
 }
 
-fn rehash_registration(key: &Key, registration: &Registration) -> u64 {
+fn rehash_registration(key: &InstanceKey, registration: &Registration) -> u64 {
     registration_hash(document_hash(key, &registration.instance), registration)
 }
 
@@ -75,17 +76,17 @@ fn rehash_delta_entry(seq: u64, entry: &DeltaEntry) -> u64 {
 }
 
 impl Registry {
-    pub fn snapshot(&self) -> Snapshot {
-        Snapshot {
+    pub fn snapshot(&self) -> RegistrySnapshot {
+        RegistrySnapshot {
             now_ms: self.now_ms,
             sequence: self.sequence,
             state_hash: self.state_hash().value(),
             registrations: self.registrations().map(|(key, entry)| (key, entry.clone())).collect(),
             delta: self.delta.entries().map(|(seq, entry)| (seq, entry.clone())).collect(),
-            kept_overrides: self.kept_overrides.clone().into_iter().collect(),
+            operator_overrides: self.operator_overrides.clone().into_iter().collect(),
             health: self.health.clone(),
-            turnovers: self.turnovers.clone().into_iter().collect(),
-            known_troubles: self.known_troubles.clone().into_iter().collect(),
+            churn_by_app: self.churn_by_app.clone().into_iter().collect(),
+            legacy_alerts: self.legacy_alerts.clone().into_iter().collect(),
             self_preservation: self.self_preservation.clone().into_iter().collect(),
             peer_progress: self.peer_progress.clone(),
             format: self.format,
@@ -94,12 +95,12 @@ impl Registry {
     }
 
     /// Restores a registry and verifies its state hash, which detects missing, extra and corrupt records.
-    pub fn from_snapshot(snapshot: Snapshot) -> Result<Self, LoadError> {
+    pub fn from_snapshot(snapshot: RegistrySnapshot) -> Result<Self, RegistryLoadError> {
         let mut registry = Registry::without_instances(&snapshot);
         registry.put_all(snapshot.registrations);
         for (seq, entry) in snapshot.delta {
             if entry.deleted.is_none() && registry.get(&entry.key).is_none() {
-                return Err(LoadError::DanglingDelta { seq, key: entry.key });
+                return Err(RegistryLoadError::DanglingDelta { seq, key: entry.key });
             }
             let hash = rehash_delta_entry(seq, &entry);
             registry.hash.add(hash);
@@ -110,7 +111,7 @@ impl Registry {
     }
 
     /// Loads everything except the registrations and the delta.
-    fn without_instances(snapshot: &Snapshot) -> Self {
+    fn without_instances(snapshot: &RegistrySnapshot) -> Self {
         let mut registry = Registry {
             now_ms: snapshot.now_ms,
             sequence: snapshot.sequence,
@@ -122,15 +123,15 @@ impl Registry {
         if snapshot.format >= StorageFormat::SHARED_ADDRESSES {
             registry.instances.retire_address_index();
         }
-        for (key, kept) in snapshot.kept_overrides.iter().cloned() {
-            registry.put_kept_override(key, Some(kept));
+        for (key, record) in snapshot.operator_overrides.iter().cloned() {
+            registry.put_operator_override(key, Some(record));
         }
         snapshot.health.records().for_each(|record| registry.put_health(record));
-        for (app, turnover) in snapshot.turnovers.iter().cloned() {
-            registry.put_turnover(app, turnover);
+        for (app, churn) in snapshot.churn_by_app.iter().cloned() {
+            registry.put_churn(app, churn);
         }
-        for (key, known) in snapshot.known_troubles.iter().cloned() {
-            registry.put_known_trouble(&key, Some(known));
+        for (key, alert) in snapshot.legacy_alerts.iter().cloned() {
+            registry.put_legacy_alert(&key, Some(alert));
         }
         for (scope, active) in snapshot.self_preservation.iter().cloned() {
             registry.put_self_preservation(scope, Some(active));
@@ -138,15 +139,15 @@ impl Registry {
         registry
     }
 
-    fn check_hash(&self, stored: u64) -> Result<(), LoadError> {
+    fn check_hash(&self, stored: u64) -> Result<(), RegistryLoadError> {
         let found = self.state_hash().value();
-        if found == stored { Ok(()) } else { Err(LoadError::HashMismatch { stored, found }) }
+        if found == stored { Ok(()) } else { Err(RegistryLoadError::HashMismatch { stored, found }) }
     }
 
     /// Bulk-loads registrations into a registry that has none.
-    fn put_all(&mut self, registrations: Vec<(Key, Arc<Registration>)>) {
+    fn put_all(&mut self, registrations: Vec<(InstanceKey, Arc<Registration>)>) {
         let entry = registrations.into_iter().map(|(key, registration)| {
-            let entry = Entry::new(&key, registration);
+            let entry = InstanceEntry::new(&key, registration);
             self.hash.add(entry.hash());
             (key, entry)
         });

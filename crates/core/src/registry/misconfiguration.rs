@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::net::SocketAddr;
 
-use super::encoded_instance::Summary;
+use super::encoded_instance::InstanceSummary;
 use super::endpoint::{Endpoint, Host};
 use super::instance::{Instance, Port};
 use super::lease_terms::LeaseTerms;
@@ -28,7 +28,7 @@ impl Misconfiguration {
     }
 
     /// The same as [`Self::of`], without decoding the whole document.
-    pub fn of_summary(summary: &Summary, terms: LeaseTerms) -> impl Iterator<Item = Self> + use<> {
+    pub fn of_summary(summary: &InstanceSummary, terms: LeaseTerms) -> impl Iterator<Item = Self> + use<> {
         Self::find(terms, summary.port, summary.secure_port)
     }
 
@@ -81,7 +81,7 @@ impl fmt::Display for Misconfiguration {
 /// Loopback addresses are ignored, because every machine has them. So is a secure port beside an enabled plain port, which is
 /// often just left at 443.
 pub fn duplicate_addresses<'s, T>(
-    instances: impl IntoIterator<Item = (T, &'s Summary)>,
+    instances: impl IntoIterator<Item = (T, &'s InstanceSummary)>,
 ) -> BTreeMap<SocketAddr, Vec<T>> {
     let mut by_address: BTreeMap<SocketAddr, Vec<T>> = BTreeMap::new();
     for (instance, summary) in instances {
@@ -134,11 +134,11 @@ mod tests {
 
     #[test]
     fn only_the_address_that_callers_use_can_be_a_duplicate() {
-        let summary = |ip_addr: &str, port| Summary {
+        let summary = |ip_addr: &str, port| InstanceSummary {
             ip_addr: ip_addr.to_owned(),
             port: Some(port),
             secure_port: Some(443),
-            ..Summary::default()
+            ..InstanceSummary::default()
         };
         let summaries =
             [("10.0.0.1", 80), ("10.0.0.1", 81), ("10.0.0.1", 80), ("127.0.0.1", 80), ("127.0.0.1", 80)]

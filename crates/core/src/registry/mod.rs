@@ -52,48 +52,52 @@ pub use alert_record::{
     Notification, Severity,
 };
 pub use app_history::{AppHistory, ExpiredInstance, MIN_INSTANCES, RECENT_MS, STARTUP_GRACE_MS};
-pub use author::{Author, MAX_REASON_BYTES, OverrideEnd, OverrideOrigin};
-pub use change::{Cause, Change};
+pub use author::{Author, MAX_REASON_BYTES, OverrideLifetime, OverrideOrigin};
+pub use change::{Change, ChangeCause};
 pub use decode_error::DecodeError;
 pub use delta::{DELTA_MAX_ENTRIES, DELTA_RETENTION_MS, Delta, DeltaEntry};
-pub use encoded_instance::{DeclaredStatus, EncodedInstance, Summary, Vips};
+pub use encoded_instance::{DeclaredStatus, EncodedInstance, InstanceSummary, VipAddresses};
 pub use endpoint::{Endpoint, Host, scoped_ipv6};
 pub use health_state::{HealthKey, HealthRecord, HealthState, MAX_ALERT_RECORDS};
 pub use instance::*;
-use instances::Instances;
-use kept_overrides::KeptOverrides;
-pub use kept_overrides::{KeptOverride, MAX_KEPT_OVERRIDES, MAX_RESERVED_PER_OWNER, MAX_SHARED_OVERRIDES};
-use known_troubles::KnownTroubles;
-pub use known_troubles::{FoundTrouble, KnownTrouble, MAX_TROUBLE_BYTES, OnIt};
+use instances::InstanceMap;
+use kept_overrides::OperatorOverrides;
+pub use kept_overrides::{
+    MAX_OPERATOR_OVERRIDES, MAX_RESERVED_PER_OWNER, MAX_SHARED_OVERRIDES, OperatorOverride,
+};
+use known_troubles::LegacyAlerts;
+pub use known_troubles::{
+    LegacyAcknowledgment, LegacyAlert, LegacyAlertDetails, MAX_LEGACY_ALERT_FIELD_BYTES,
+};
 pub use lane::{LaneApp, LaneName, LaneNameError};
 pub use lease::{Action, Lease, LeaseOwner, Registration};
 pub use lease_terms::LeaseTerms;
-pub use load::{LoadError, Snapshot};
+pub use load::{RegistryLoadError, RegistrySnapshot};
 pub use misconfiguration::{Misconfiguration, duplicate_addresses};
-pub use name::{AppName, InstanceId, Key, MAX_NAME_BYTES, NameError, check_name};
-pub use outcome::{MAX_CONFLICT_BYTES, Outcome, bound_conflicts};
-pub use peer_progress::{MAX_EUREKA_PEERS, PeerProgress, WEBHOOK_PROGRESS};
+pub use name::{AppName, InstanceId, InstanceKey, MAX_NAME_BYTES, NameError, check_name};
+pub use outcome::{CommandOutcome, MAX_CONFLICT_BYTES, bound_conflicts};
+pub use peer_progress::{MAX_EUREKA_PEERS, PeerProgress, WEBHOOK_PROGRESS_PREFIX};
 pub use secrets::{REDACTED, redact_urls, redact_value};
-pub use self_preservation::{Scope, SelfPreservation, Silence};
+pub use self_preservation::{OverdueStats, PreservationScope, SelfPreservation};
 pub use state_hash::StateHash;
 pub use status::{Origin, Status, effective_status};
-pub use turnover::{Gone, Turnover, replaced_after_ms};
+pub use turnover::{InstanceChurn, LostInstance, replaced_after_ms};
 
 use crate::cluster::{ClusterIds, StorageFormat};
 
 /// The replicated state: instances, leases, the delta, overrides, alerts and self-preservation.
 #[derive(Debug, Clone, Default)]
 pub struct Registry {
-    instances: Instances,
+    instances: InstanceMap,
     delta: Delta,
-    kept_overrides: KeptOverrides,
+    operator_overrides: OperatorOverrides,
     health: HealthState,
     /// This field and the next two are used only in format 6.
-    turnovers: BTreeMap<AppName, Turnover>,
+    churn_by_app: BTreeMap<AppName, InstanceChurn>,
     /// Total number of lost instances across all applications.
-    gone_count: usize,
-    known_troubles: KnownTroubles,
-    self_preservation: BTreeMap<Scope, SelfPreservation>,
+    lost_count: usize,
+    legacy_alerts: LegacyAlerts,
+    self_preservation: BTreeMap<PreservationScope, SelfPreservation>,
     /// The replication checkpoint of each Eureka peer.
     peer_progress: PeerProgress,
     /// The cluster's active storage format.
@@ -109,21 +113,24 @@ pub struct Registry {
 }
 
 impl Registry {
-    pub fn get(&self, key: &Key) -> Option<&Arc<Registration>> {
+    pub fn get(&self, key: &InstanceKey) -> Option<&Arc<Registration>> {
         self.instances.get(key).map(|entry| &entry.registration)
     }
 
     /// All instances, sorted by application name and instance ID.
-    pub fn registrations(&self) -> impl Iterator<Item = (Key, &Arc<Registration>)> {
+    pub fn registrations(&self) -> impl Iterator<Item = (InstanceKey, &Arc<Registration>)> {
         self.applications().flat_map(|(app, instances)| {
-            instances.map(move |(id, registration)| (Key::new(app.clone(), id.clone()), registration))
+            instances.map(move |(id, registration)| (InstanceKey::new(app.clone(), id.clone()), registration))
         })
     }
 
     /// The instances that sort after `key`, which need not exist.
-    pub fn registrations_after(&self, key: &Key) -> impl Iterator<Item = (Key, &Arc<Registration>)> {
+    pub fn registrations_after(
+        &self,
+        key: &InstanceKey,
+    ) -> impl Iterator<Item = (InstanceKey, &Arc<Registration>)> {
         self.instances.after(key).flat_map(|(app, instances)| {
-            instances.map(move |(id, entry)| (Key::new(app.clone(), id.clone()), &entry.registration))
+            instances.map(move |(id, entry)| (InstanceKey::new(app.clone(), id.clone()), &entry.registration))
         })
     }
 
@@ -137,7 +144,7 @@ impl Registry {
 
     /// The instances of one application, sorted by ID.
     pub fn instances_of(&self, app: &AppName) -> impl Iterator<Item = (&InstanceId, &Arc<Registration>)> {
-        self.instances.of(app).map(|(id, entry)| (id, &entry.registration))
+        self.instances.for_app(app).map(|(id, entry)| (id, &entry.registration))
     }
 
     pub fn delta(&self) -> &Delta {

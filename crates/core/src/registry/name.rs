@@ -91,24 +91,24 @@ text_like!(InstanceId);
 
 /// Identifies an instance and its lease.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Key {
+pub struct InstanceKey {
     pub app: AppName,
     pub id: InstanceId,
 }
 
-impl Key {
+impl InstanceKey {
     pub fn new(app: AppName, id: InstanceId) -> Self {
         Self { app, id }
     }
 }
 
-impl fmt::Display for Key {
+impl fmt::Display for InstanceKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}({})", self.app, self.id)
     }
 }
 
-impl fmt::Debug for Key {
+impl fmt::Debug for InstanceKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(self, f)
     }
@@ -119,8 +119,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn application_names_are_in_capitals_whatever_they_came_in() {
-        for (said, kept) in [
+    fn application_names_are_uppercased() {
+        for (input, expected) in [
             ("demo-1", "DEMO-1"),
             ("DEMO_1", "DEMO_1"),
             ("DEMo", "DEMO"),
@@ -128,7 +128,7 @@ mod tests {
             ("żółw", "ŻÓŁW"),
             ("ß", "SS"),
         ] {
-            assert_eq!(AppName::parse(said).unwrap().as_str(), kept);
+            assert_eq!(AppName::parse(input).unwrap().as_str(), expected);
         }
         assert_eq!(AppName::parse(""), Err(NameError::Empty { what: "application name" }));
     }

@@ -9,7 +9,7 @@ use super::lease::Registration;
 pub const MAX_CONFLICT_BYTES: usize = 4 << 20;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Outcome {
+pub enum CommandOutcome {
     Done,
     /// The lease does not exist, or the client must register again.
     NotFound,
@@ -25,13 +25,13 @@ pub enum Outcome {
 }
 
 /// Omits conflict documents beyond [`MAX_CONFLICT_BYTES`]. Clients can fetch those individually.
-pub fn bound_conflicts(outcomes: &mut [Outcome]) {
-    let mut carried_bytes = 0;
+pub fn bound_conflicts(outcomes: &mut [CommandOutcome]) {
+    let mut total_bytes = 0;
     for outcome in outcomes {
-        if let Outcome::Conflict(Some(stored)) = outcome {
-            carried_bytes += stored.instance.bytes().len();
-            if carried_bytes > MAX_CONFLICT_BYTES {
-                *outcome = Outcome::Conflict(None);
+        if let CommandOutcome::Conflict(Some(stored)) = outcome {
+            total_bytes += stored.instance.bytes().len();
+            if total_bytes > MAX_CONFLICT_BYTES {
+                *outcome = CommandOutcome::Conflict(None);
             }
         }
     }

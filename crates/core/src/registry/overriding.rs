@@ -13,123 +13,132 @@
 
 use std::sync::Arc;
 
-use super::author::{OverrideEnd, OverrideOrigin};
-use super::changing::Update;
-use super::kept_overrides::KeptOverride;
+use super::author::{OverrideLifetime, OverrideOrigin};
+use super::changing::UpdateOptions;
+use super::kept_overrides::OperatorOverride;
 use super::lease::Registration;
-use super::name::Key;
+use super::name::InstanceKey;
 use super::status::{Origin, Status};
-use super::{Cause, Change, Outcome, Registry};
+use super::{Change, ChangeCause, CommandOutcome, Registry};
 use crate::cluster::StorageFormat;
 
 impl Registry {
     /// Whether the precedence rules above apply instead of Eureka's.
-    pub(super) fn has_last_word(&self) -> bool {
-        self.format >= StorageFormat::LAST_WORD
+    pub(super) fn uses_status_precedence(&self) -> bool {
+        self.format >= StorageFormat::STATUS_PRECEDENCE
     }
 
     /// The origin to record for an override set by the current command. `None` if the format has no authors.
-    pub(super) fn override_origin(&self, ends_with: OverrideEnd) -> Option<Arc<OverrideOrigin>> {
-        let is_kept = self.format >= StorageFormat::NAMES_AUTHORS;
-        let ends_with = if self.has_last_word() { ends_with } else { OverrideEnd::default() };
+    pub(super) fn override_origin(&self, lifetime: OverrideLifetime) -> Option<Arc<OverrideOrigin>> {
+        let records_authors = self.format >= StorageFormat::COMMAND_AUTHORS;
+        let lifetime = if self.uses_status_precedence() { lifetime } else { OverrideLifetime::default() };
         let origin = || OverrideOrigin {
             since_ms: self.now_ms,
             author: self.author.clone(),
-            ends_with,
+            lifetime,
             expires_ms: None,
         };
-        is_kept.then(|| Arc::new(origin()))
+        records_authors.then(|| Arc::new(origin()))
     }
 
     /// Overrides the status of an instance. `until_removed` makes it an operator override.
     pub fn set_status(
         &mut self,
-        key: &Key,
+        key: &InstanceKey,
         status: Status,
         last_dirty_ms: Option<i64>,
         until_removed: bool,
         origin: Origin,
         changes: &mut Vec<Change>,
-    ) -> Outcome {
-        let is_operator = until_removed && origin == Origin::Client && self.has_last_word();
-        let ends_with = if is_operator { OverrideEnd::Removal } else { OverrideEnd::Process };
-        self.set_override(key, status, last_dirty_ms, self.override_origin(ends_with), origin, changes)
+    ) -> CommandOutcome {
+        let is_operator = until_removed && origin == Origin::Client && self.uses_status_precedence();
+        let lifetime =
+            if is_operator { OverrideLifetime::UntilRemoved } else { OverrideLifetime::UntilProcessExit };
+        self.set_override(key, status, last_dirty_ms, self.override_origin(lifetime), origin, changes)
     }
 
     /// Sets an operator override that [`Self::expire_override`] removes after `duration_ms`.
     pub fn set_timed_override(
         &mut self,
-        key: &Key,
+        key: &InstanceKey,
         status: Status,
         duration_ms: u64,
         changes: &mut Vec<Change>,
-    ) -> Outcome {
+    ) -> CommandOutcome {
         let expires_ms = Some(self.now_ms.saturating_add_unsigned(duration_ms));
         let timed = |origin| Arc::new(OverrideOrigin { expires_ms, ..Arc::unwrap_or_clone(origin) });
         self.set_override(
             key,
             status,
             None,
-            self.override_origin(OverrideEnd::Removal).map(timed),
+            self.override_origin(OverrideLifetime::UntilRemoved).map(timed),
             Origin::Client,
             changes,
         )
     }
 
     /// A no-op unless the override has expired: an operator may have replaced it since the leader's check.
-    pub fn expire_override(&mut self, key: &Key, changes: &mut Vec<Change>) -> Outcome {
-        if !self.kept_overrides.get(key).is_some_and(|kept| kept.is_expired(self.now_ms)) {
-            return Outcome::NotFound;
+    pub fn expire_override(&mut self, key: &InstanceKey, changes: &mut Vec<Change>) -> CommandOutcome {
+        if !self.operator_overrides.get(key).is_some_and(|record| record.is_expired(self.now_ms)) {
+            return CommandOutcome::NotFound;
         }
         // A drain or hook may have replaced an operator's UP, and must stay in effect.
-        if self.get(key).is_some_and(|existing| !existing.override_ends_with(OverrideEnd::Removal)) {
-            self.keep_override(key, None, changes);
-            return Outcome::Done;
+        if self
+            .get(key)
+            .is_some_and(|existing| !existing.has_override_lifetime(OverrideLifetime::UntilRemoved))
+        {
+            self.set_operator_override(key, None, changes);
+            return CommandOutcome::Done;
         }
         self.remove_status(key, None, None, Origin::Client, changes)
     }
 
     fn set_override(
         &mut self,
-        key: &Key,
+        key: &InstanceKey,
         status: Status,
         last_dirty_ms: Option<i64>,
         override_origin: Option<Arc<OverrideOrigin>>,
         origin: Origin,
         changes: &mut Vec<Change>,
-    ) -> Outcome {
-        let is_operator = override_origin.as_ref().is_some_and(|it| it.ends_with == OverrideEnd::Removal);
+    ) -> CommandOutcome {
+        let is_operator =
+            override_origin.as_ref().is_some_and(|it| it.lifetime == OverrideLifetime::UntilRemoved);
         let existing = self.get(key).cloned();
         if is_operator {
-            if existing.is_none() && !self.kept_overrides.contains_key(key) {
-                return Outcome::NotFound;
+            if existing.is_none() && !self.operator_overrides.contains_key(key) {
+                return CommandOutcome::NotFound;
             }
-            if !self.can_keep_override(key) {
-                return Outcome::TooManyOverrides;
+            if !self.has_override_capacity(key) {
+                return CommandOutcome::TooManyOverrides;
             }
         }
         if is_operator && let Some(origin) = &override_origin {
-            self.keep_override(key, Some(KeptOverride { status, origin: origin.clone() }), changes);
+            self.set_operator_override(
+                key,
+                Some(OperatorOverride { status, origin: origin.clone() }),
+                changes,
+            );
         }
         let Some(existing) = existing else {
-            return if is_operator { Outcome::Done } else { Outcome::NotFound };
+            return if is_operator { CommandOutcome::Done } else { CommandOutcome::NotFound };
         };
-        if origin == Origin::Import && !existing.is_imports_alone() {
-            return Outcome::Conflict(None);
+        if origin == Origin::Import && !existing.is_writable_by_import() {
+            return CommandOutcome::Conflict(None);
         }
         let differs = existing.status != status;
         // Record the override even if the status matches: the client may report `UP` next, and a process that
         // is shutting down must not receive traffic.
-        let is_new_word = self.has_last_word()
+        let needs_override = self.uses_status_precedence()
             && status != Status::Up
             && (existing.overridden != Some(status)
-                || existing.override_ends_with(OverrideEnd::Registration));
-        let is_set = is_operator || (differs || is_new_word) && !existing.is_held();
+                || existing.has_override_lifetime(OverrideLifetime::UntilNextRegistration));
+        let is_set = is_operator || (differs || needs_override) && !existing.is_pinned();
         // Otherwise only the author and lifetime change, and documents include neither.
         let is_visible = is_set && (differs || existing.overridden != Some(status));
         let now_ms = self.now_ms;
-        let cause = Cause::StatusSet(origin);
-        let update = Update { cause, owner: None, visible: is_visible };
+        let cause = ChangeCause::StatusSet(origin);
+        let update = UpdateOptions { cause, owner: None, visible: is_visible };
         self.update(key, update, changes, |registration| {
             registration.drained = false;
             if is_set {
@@ -137,7 +146,7 @@ impl Registry {
                 registration.override_origin = override_origin;
             }
             if is_visible {
-                registration.show(status, last_dirty_ms, now_ms);
+                registration.set_visible_status(status, last_dirty_ms, now_ms);
                 registration.stamp_service_up(now_ms);
             }
         });
@@ -145,9 +154,9 @@ impl Registry {
             && !is_visible
             && let Some(registration) = self.get(key).cloned()
         {
-            changes.push(Change::Put { key: key.clone(), registration, former: Some(existing), cause });
+            changes.push(Change::Put { key: key.clone(), registration, previous: Some(existing), cause });
         }
-        Outcome::Done
+        CommandOutcome::Done
     }
 
     /// Removes an instance's override. `status` applies only if the client's own status is not known.
@@ -156,83 +165,93 @@ impl Registry {
     /// operator override.
     pub fn remove_status(
         &mut self,
-        key: &Key,
+        key: &InstanceKey,
         status: Option<Status>,
         last_dirty_ms: Option<i64>,
         origin: Origin,
         changes: &mut Vec<Change>,
-    ) -> Outcome {
+    ) -> CommandOutcome {
         let existing = self.get(key).cloned();
-        if origin == Origin::Import && existing.as_ref().is_some_and(|existing| !existing.is_imports_alone())
+        if origin == Origin::Import
+            && existing.as_ref().is_some_and(|existing| !existing.is_writable_by_import())
         {
-            return Outcome::Conflict(None);
+            return CommandOutcome::Conflict(None);
         }
-        let spares_operator =
+        let preserves_operator_override =
             origin == Origin::Replication && self.format >= StorageFormat::INDEPENDENT_SITES;
-        let was_kept = origin != Origin::Import && !spares_operator && self.keep_override(key, None, changes);
+        let had_operator_override = origin != Origin::Import
+            && !preserves_operator_override
+            && self.set_operator_override(key, None, changes);
         let Some(existing) = existing else {
-            return if was_kept { Outcome::Done } else { Outcome::NotFound };
+            return if had_operator_override { CommandOutcome::Done } else { CommandOutcome::NotFound };
         };
-        let shown = if self.has_last_word() {
-            existing.own_status().or(status)
-        } else if self.trusts_clients() {
-            status.or(existing.reported).or_else(|| existing.own_status())
+        let restored_status = if self.uses_status_precedence() {
+            existing.client_status().or(status)
+        } else if self.clients_are_authoritative() {
+            status.or(existing.reported).or_else(|| existing.client_status())
         } else {
             status
         };
         // An older format's rules can leave a status that is neither the client's nor an override.
-        let is_astray = self.has_last_word() && shown.is_some_and(|shown| shown != existing.status);
-        let is_spared = spares_operator && existing.override_ends_with(OverrideEnd::Removal);
-        let is_changed = (existing.overridden.is_some() || is_astray) && !is_spared;
-        let stamps_up = status.is_none() || self.has_last_word();
+        let is_inconsistent = self.uses_status_precedence()
+            && restored_status.is_some_and(|restored_status| restored_status != existing.status);
+        let is_preserved =
+            preserves_operator_override && existing.has_override_lifetime(OverrideLifetime::UntilRemoved);
+        let is_changed = (existing.overridden.is_some() || is_inconsistent) && !is_preserved;
+        let stamps_up = status.is_none() || self.uses_status_precedence();
         let now_ms = self.now_ms;
-        let update = Update { cause: Cause::StatusRemoved(origin), owner: None, visible: is_changed };
+        let update =
+            UpdateOptions { cause: ChangeCause::StatusRemoved(origin), owner: None, visible: is_changed };
         self.update(key, update, changes, |registration| {
             if is_changed {
                 registration.overridden = None;
                 registration.override_origin = None;
                 registration.drained = false;
-                registration.show(shown.unwrap_or(Status::Unknown), last_dirty_ms, now_ms);
+                registration.set_visible_status(
+                    restored_status.unwrap_or(Status::Unknown),
+                    last_dirty_ms,
+                    now_ms,
+                );
                 if stamps_up {
                     registration.stamp_service_up(now_ms);
                 }
             }
         });
-        Outcome::Done
+        CommandOutcome::Done
     }
 
     /// Marks a drain as finished, so that the client's next registration clears `OUT_OF_SERVICE`. Returns
     /// `NotFound` if the instance is no longer out of service, and `Conflict` if an operator override would
     /// keep the next process out of rotation.
-    pub fn finish_drain(&mut self, key: &Key, changes: &mut Vec<Change>) -> Outcome {
+    pub fn finish_drain(&mut self, key: &InstanceKey, changes: &mut Vec<Change>) -> CommandOutcome {
         let out_of_service = Status::OutOfService;
-        let is_out = |existing: &Arc<Registration>| {
+        let is_out_of_service = |existing: &Arc<Registration>| {
             existing.status == out_of_service || existing.overridden == Some(out_of_service)
         };
-        if self.kept_overrides.get(key).is_some_and(|kept| kept.status != Status::Up) {
-            return Outcome::Conflict(None);
+        if self.operator_overrides.get(key).is_some_and(|record| record.status != Status::Up) {
+            return CommandOutcome::Conflict(None);
         }
-        if !self.get(key).is_some_and(is_out) {
-            return Outcome::NotFound;
+        if !self.get(key).is_some_and(is_out_of_service) {
+            return CommandOutcome::NotFound;
         }
-        let update = Update { cause: Cause::DrainFinished, owner: None, visible: false };
+        let update = UpdateOptions { cause: ChangeCause::DrainFinished, owner: None, visible: false };
         self.update(key, update, changes, |registration| registration.drained = true);
-        Outcome::Done
+        CommandOutcome::Done
     }
 }
 
 impl Registration {
     /// Whether an import may change the status: the import owns the lease and there is no operator override.
-    fn is_imports_alone(&self) -> bool {
-        !self.is_protected_from(Origin::Import) && !self.override_ends_with(OverrideEnd::Removal)
+    fn is_writable_by_import(&self) -> bool {
+        !self.is_protected_from(Origin::Import) && !self.has_override_lifetime(OverrideLifetime::UntilRemoved)
     }
 
-    fn show(&mut self, status: Status, last_dirty_ms: Option<i64>, now_ms: i64) {
+    fn set_visible_status(&mut self, status: Status, last_dirty_ms: Option<i64>, now_ms: i64) {
         self.status = status;
         self.last_updated_ms = now_ms;
         if let Some(dirty) = last_dirty_ms {
             self.last_dirty_ms = self.last_dirty_ms.max(dirty);
-            self.client_dirty_ms = self.client_dirty_ms.map(|own| own.max(dirty));
+            self.client_dirty_ms = self.client_dirty_ms.map(|client_ms| client_ms.max(dirty));
         }
     }
 }

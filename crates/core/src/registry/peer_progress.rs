@@ -3,13 +3,13 @@
 
 use std::collections::BTreeMap;
 
-use super::{Outcome, Registry};
+use super::{CommandOutcome, Registry};
 
 /// Maximum number of Eureka servers that a cluster replicates to.
 pub const MAX_EUREKA_PEERS: usize = 16;
 
 /// Key prefix of webhook checkpoints in [`PeerProgress`].
-pub const WEBHOOK_PROGRESS: &str = "webhook ";
+pub const WEBHOOK_PROGRESS_PREFIX: &str = "webhook ";
 
 /// Maps each Eureka server's URL (without credentials) to the log time, in epoch milliseconds, up to which it
 /// has received all client changes. Also holds webhook checkpoints, under prefixed keys.
@@ -21,11 +21,11 @@ impl Registry {
     }
 
     /// Replaces all checkpoints, dropping those of peers that are not listed.
-    pub fn set_peer_progress(&mut self, progress: PeerProgress) -> Outcome {
+    pub fn set_peer_progress(&mut self, progress: PeerProgress) -> CommandOutcome {
         self.peer_progress = progress;
         while self.peer_progress.len() > MAX_EUREKA_PEERS {
             self.peer_progress.pop_last();
         }
-        Outcome::Done
+        CommandOutcome::Done
     }
 }

@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use super::author::{OverrideEnd, OverrideOrigin};
-use super::changing::Update;
+use super::author::{OverrideLifetime, OverrideOrigin};
+use super::changing::UpdateOptions;
 use super::encoded_instance::{DeclaredStatus, EncodedInstance};
-use super::instance::{LATEST_DIRTY_MS, MAX_INSTANCE_BYTES, Metadata};
+use super::instance::{MAX_DIRTY_MS, MAX_INSTANCE_BYTES, Metadata};
 use super::lease::{Action, Lease, LeaseOwner, Registration};
-use super::name::Key;
+use super::name::InstanceKey;
 use super::status::{Origin, Status, effective_status};
-use super::{Cause, Change, Outcome, Registry};
+use super::{Change, ChangeCause, CommandOutcome, Registry};
 use crate::cluster::StorageFormat;
 
 /// A document to register. The other fields take precedence over the values in the document.
@@ -19,7 +19,7 @@ struct NewRegistration {
     overridden_status: Status,
     reported: Option<Status>,
     /// Whether the client sent this document, as opposed to a peer, an import or an internal re-registration.
-    is_clients_word: bool,
+    is_from_client: bool,
     last_dirty_ms: i64,
     client_dirty_ms: Option<i64>,
     lost_address: bool,
@@ -29,19 +29,19 @@ struct NewRegistration {
 }
 
 /// An override with its origin.
-type Override = (Status, Option<Arc<OverrideOrigin>>);
+type ActiveOverride = (Status, Option<Arc<OverrideOrigin>>);
 
 impl Registry {
     pub fn register(
         &mut self,
-        key: Key,
+        key: InstanceKey,
         instance: EncodedInstance,
         last_dirty_ms: Option<i64>,
         origin: Origin,
         changes: &mut Vec<Change>,
-    ) -> Outcome {
+    ) -> CommandOutcome {
         if self.is_protected_from(&key, origin) {
-            return Outcome::Conflict(None);
+            return CommandOutcome::Conflict(None);
         }
         let mut last_dirty_ms = last_dirty_ms.unwrap_or(self.now_ms);
         let mut client_dirty_ms = None;
@@ -49,25 +49,25 @@ impl Registry {
         let mut newer = self.get(&key).filter(|existing| existing.last_dirty_ms > last_dirty_ms);
         if let Some(existing) = newer
             && origin == Origin::Client
-            && self.trusts_clients()
+            && self.clients_are_authoritative()
         {
             // Compare renewals against the client's own timestamp, so that the client re-registers if an
             // older registration was reordered after a newer one.
-            client_dirty_ms = self.has_last_word().then_some(last_dirty_ms);
-            last_dirty_ms = after(existing.last_dirty_ms);
+            client_dirty_ms = self.uses_status_precedence().then_some(last_dirty_ms);
+            last_dirty_ms = next_dirty_ms(existing.last_dirty_ms);
             newer = None;
         }
         let new = match newer {
             Some(existing) => {
                 // A stale registration from a peer only renews the lease.
                 let owner = (origin != Origin::Client).then_some(existing.lease.owner);
-                NewRegistration { duration_secs, owner, ..registered_again(existing) }
+                NewRegistration { duration_secs, owner, ..reregistration(existing) }
             }
             None => NewRegistration {
                 status,
                 overridden_status,
                 reported: None,
-                is_clients_word: origin == Origin::Client,
+                is_from_client: origin == Origin::Client,
                 instance,
                 last_dirty_ms,
                 client_dirty_ms,
@@ -77,37 +77,46 @@ impl Registry {
             },
         };
         self.put_new(key, new, origin, changes);
-        Outcome::Done
+        CommandOutcome::Done
     }
 
-    pub fn put_metadata(&mut self, key: Key, pairs: &Metadata, changes: &mut Vec<Change>) -> Outcome {
+    pub fn put_metadata(
+        &mut self,
+        key: InstanceKey,
+        pairs: &Metadata,
+        changes: &mut Vec<Change>,
+    ) -> CommandOutcome {
         let Some(existing) = self.get(&key) else {
-            return Outcome::NotFound;
+            return CommandOutcome::NotFound;
         };
-        let mut new = registered_again(existing);
+        let mut new = reregistration(existing);
         let mut instance = new.instance.decode();
         instance.metadata = instance.metadata.merged(pairs);
         if instance.stored_bytes() > MAX_INSTANCE_BYTES {
-            return Outcome::TooLarge;
+            return CommandOutcome::TooLarge;
         }
         new.instance = new.instance.with_metadata(&instance.metadata);
         new.owner = Some(existing.lease.owner);
         self.put_new(key, new, Origin::Client, changes);
-        Outcome::Done
+        CommandOutcome::Done
     }
 
-    fn put_new(&mut self, key: Key, new: NewRegistration, origin: Origin, changes: &mut Vec<Change>) {
+    fn put_new(&mut self, key: InstanceKey, new: NewRegistration, origin: Origin, changes: &mut Vec<Change>) {
         let existing = self.get(&key).cloned();
         let drained = existing.as_ref().is_some_and(|existing| existing.drained);
-        let ends_drain = drained && new.is_clients_word;
+        let ends_drain = drained && new.is_from_client;
         // The drain's override must not carry over to the next process with this ID.
-        let shown = existing.as_ref().filter(|_| !ends_drain);
-        let in_force = self.override_of(&key, &new, shown.map(Arc::as_ref));
-        let (overridden, override_origin) = in_force.map_or((None, None), |(status, by)| (Some(status), by));
-        let existing_status = shown.map(|existing| existing.status).filter(|_| !self.has_last_word());
-        let former_owner = existing.as_ref().map(|existing| existing.lease.owner);
-        let owner = new.owner.unwrap_or(match (origin, former_owner) {
-            (Origin::Client, Some(LeaseOwner::Peer | LeaseOwner::MovedClient)) => LeaseOwner::MovedClient,
+        let override_source = existing.as_ref().filter(|_| !ends_drain);
+        let active_override = self.resolve_override(&key, &new, override_source.map(Arc::as_ref));
+        let (overridden, override_origin) =
+            active_override.map_or((None, None), |(status, set_by)| (Some(status), set_by));
+        let existing_status =
+            override_source.map(|existing| existing.status).filter(|_| !self.uses_status_precedence());
+        let previous_owner = existing.as_ref().map(|existing| existing.lease.owner);
+        let owner = new.owner.unwrap_or(match (origin, previous_owner) {
+            (Origin::Client, Some(LeaseOwner::Peer | LeaseOwner::MigratedClient)) => {
+                LeaseOwner::MigratedClient
+            }
             _ => origin.into(),
         });
         let now_ms = self.now_ms;
@@ -139,74 +148,81 @@ impl Registry {
                 owner,
             },
         };
-        registration.status = match overridden.filter(|_| registration.is_held()) {
+        registration.status = match overridden.filter(|_| registration.is_pinned()) {
             Some(status) => status,
             None => effective_status(new.status, overridden, existing_status, origin),
         };
         registration.stamp_service_up(now_ms);
-        let cause = Cause::Registered(origin);
+        let cause = ChangeCause::Registered(origin);
         // Several Eureka servers may replicate the same registration repeatedly. Do not expose duplicates.
         if origin != Origin::Client
-            && existing.as_ref().is_some_and(|existing| existing.differs_only_in_times(&registration))
+            && existing.as_ref().is_some_and(|existing| existing.eq_ignoring_timestamps(&registration))
         {
-            let update = Update { cause, owner: Some(owner), visible: false };
+            let update = UpdateOptions { cause, owner: Some(owner), visible: false };
             self.update(&key, update, changes, |_| {});
             return;
         }
-        if self.has_last_word() && self.format < StorageFormat::SHARED_ADDRESSES {
-            self.take_address(&key, &registration, existing.as_deref(), changes);
+        if self.uses_status_precedence() && self.format < StorageFormat::SHARED_ADDRESSES {
+            self.take_over_address(&key, &registration, existing.as_deref(), changes);
         }
         self.put(key, Arc::new(registration), cause, changes);
     }
 
     /// Resolves the override for a new registration. `existing` is the one being replaced, or `None` if its
     /// drain has just ended.
-    fn override_of(
+    fn resolve_override(
         &self,
-        key: &Key,
+        key: &InstanceKey,
         new: &NewRegistration,
         existing: Option<&Registration>,
-    ) -> Option<Override> {
-        let stays = |existing: &&Registration| {
-            !new.is_clients_word || !existing.override_ends_with(OverrideEnd::Registration)
+    ) -> Option<ActiveOverride> {
+        let survives = |existing: &&Registration| {
+            !new.is_from_client || !existing.has_override_lifetime(OverrideLifetime::UntilNextRegistration)
         };
-        let present = existing.filter(stays).and_then(|existing| {
+        let current = existing.filter(survives).and_then(|existing| {
             existing.overridden.map(|status| (status, existing.override_origin.clone()))
         });
-        let kept = || self.kept_overrides.get(key).map(|kept| (kept.status, Some(kept.origin.clone())));
-        let asked = || {
-            let end = if new.is_clients_word { OverrideEnd::Registration } else { OverrideEnd::Process };
-            let is_asked = new.overridden_status != Status::Unknown;
-            is_asked.then(|| (new.overridden_status, self.override_origin(end)))
+        let operator = || {
+            self.operator_overrides.get(key).map(|operator| (operator.status, Some(operator.origin.clone())))
         };
-        present.or_else(kept).or_else(asked)
+        let declared = || {
+            let lifetime = if new.is_from_client {
+                OverrideLifetime::UntilNextRegistration
+            } else {
+                OverrideLifetime::UntilProcessExit
+            };
+            let is_declared = new.overridden_status != Status::Unknown;
+            is_declared.then(|| (new.overridden_status, self.override_origin(lifetime)))
+        };
+        current.or_else(operator).or_else(declared)
     }
 
     /// Address takeover, retained only to replay formats 5 and 6: flags the previous holder of the address.
-    fn take_address(
+    fn take_over_address(
         &mut self,
-        key: &Key,
+        key: &InstanceKey,
         new: &Registration,
         existing: Option<&Registration>,
         changes: &mut Vec<Change>,
     ) {
-        let had_it = existing.is_some_and(|existing| {
-            !existing.lost_address && existing.instance.places().eq(new.instance.places())
+        let already_owned = existing.is_some_and(|existing| {
+            !existing.lost_address && existing.instance.socket_addrs().eq(new.instance.socket_addrs())
         });
-        if had_it {
+        if already_owned {
             return;
         }
-        for place in new.instance.places() {
-            let rivals = self.instances.rivals(place).into_iter();
-            let mut rivals = rivals.filter(|(other, entry)| other != key && !entry.registration.lost_address);
+        for socket_addr in new.instance.socket_addrs() {
+            let holders = self.instances.takeover_candidates(socket_addr).into_iter();
+            let mut holders =
+                holders.filter(|(other, entry)| other != key && !entry.registration.lost_address);
             // If two instances are still renewing at this address, it is shared, for example by a proxy.
-            let (Some((other, entry)), None) = (rivals.next(), rivals.next()) else {
+            let (Some((other, entry)), None) = (holders.next(), holders.next()) else {
                 continue;
             };
             if !entry.registration.is_same_process(new, self.now_ms) {
                 let other = other.clone();
-                drop(rivals);
-                self.lose_address(&other, changes);
+                drop(holders);
+                self.mark_address_lost(&other, changes);
             }
         }
     }
@@ -214,18 +230,18 @@ impl Registry {
 
 /// The timestamp for a document that replaces a newer one. Eureka servers keep the document with the latest
 /// timestamp, so it must be later than the one it replaces.
-fn after(last_dirty_ms: i64) -> i64 {
-    if last_dirty_ms < LATEST_DIRTY_MS { last_dirty_ms + 1 } else { last_dirty_ms }
+fn next_dirty_ms(last_dirty_ms: i64) -> i64 {
+    if last_dirty_ms < MAX_DIRTY_MS { last_dirty_ms + 1 } else { last_dirty_ms }
 }
 
 /// Builds a re-registration of an existing instance with its currently visible status.
-fn registered_again(existing: &Registration) -> NewRegistration {
+fn reregistration(existing: &Registration) -> NewRegistration {
     NewRegistration {
         instance: existing.instance.clone(),
         status: existing.status,
         overridden_status: existing.overridden_status(),
         reported: existing.reported,
-        is_clients_word: false,
+        is_from_client: false,
         last_dirty_ms: existing.last_dirty_ms,
         client_dirty_ms: existing.client_dirty_ms,
         lost_address: existing.lost_address,
@@ -239,8 +255,8 @@ impl Registration {
     fn is_same_process(&self, new: &Registration, now_ms: i64) -> bool {
         /// One process registers its names back to back, whereas a replacement takes longer than this to
         /// start.
-        const TOGETHER_MS: i64 = 10_000;
-        now_ms.saturating_sub(self.lease.registered_ms) < TOGETHER_MS
+        const SAME_PROCESS_WINDOW_MS: i64 = 10_000;
+        now_ms.saturating_sub(self.lease.registered_ms) < SAME_PROCESS_WINDOW_MS
             && self.instance.host_name() == new.instance.host_name()
     }
 }

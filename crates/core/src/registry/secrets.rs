@@ -5,7 +5,7 @@
 
 use std::borrow::Cow;
 
-use super::encoded_instance::Summary;
+use super::encoded_instance::InstanceSummary;
 use super::instance::{DataCenter, Instance, Metadata};
 use super::lease::Registration;
 
@@ -99,7 +99,7 @@ impl Registration {
     }
 }
 
-impl Summary {
+impl InstanceSummary {
     #[must_use]
     pub fn redacted(mut self) -> Self {
         for (name, value) in &mut self.metadata {

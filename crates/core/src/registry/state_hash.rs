@@ -11,13 +11,13 @@ use super::author::OverrideOrigin;
 use super::delta::DeltaEntry;
 use super::encoded_instance::EncodedInstance;
 use super::health_state::HealthRecord;
-use super::kept_overrides::KeptOverride;
-use super::known_troubles::KnownTrouble;
+use super::kept_overrides::OperatorOverride;
+use super::known_troubles::LegacyAlert;
 use super::lease::{Action, LeaseOwner, Registration};
-use super::name::{AppName, InstanceId, Key};
+use super::name::{AppName, InstanceId, InstanceKey};
 use super::peer_progress::PeerProgress;
-use super::self_preservation::{Scope, SelfPreservation};
-use super::turnover::Gone;
+use super::self_preservation::{PreservationScope, SelfPreservation};
+use super::turnover::LostInstance;
 use crate::cluster::{ClusterId, ClusterIds, StorageFormat};
 use crate::encoding::message;
 
@@ -50,8 +50,8 @@ pub(super) fn registration_hash(document: u64, registration: &Registration) -> u
         LeaseOwner::Client => 0,
         LeaseOwner::Peer => 1,
         LeaseOwner::Import => 2,
-        LeaseOwner::Nobody => 3,
-        LeaseOwner::MovedClient => 4,
+        LeaseOwner::Unowned => 3,
+        LeaseOwner::MigratedClient => 4,
     };
     let reported = registration.reported.map_or(0, |status| status as u64 + 1);
     let drained = u64::from(registration.drained);
@@ -78,11 +78,11 @@ pub(super) fn registration_hash(document: u64, registration: &Registration) -> u
 }
 
 fn override_origin_hash(seed: u64, origin: &OverrideOrigin) -> u64 {
-    let OverrideOrigin { since_ms, author, ends_with, expires_ms } = origin;
-    let texts = [&author.who, &author.reason].map(|text| xxh3_64(text.as_bytes()));
+    let OverrideOrigin { since_ms, author, lifetime, expires_ms } = origin;
+    let string_hashes = [&author.user, &author.reason].map(|text| xxh3_64(text.as_bytes()));
     // Adds 0 for the default lifetime, the only one in older formats, so their hashes do not change.
-    let hash =
-        words_hash(seed, [since_ms.cast_unsigned(), texts[0], texts[1]]).wrapping_add(*ends_with as u64);
+    let hash = words_hash(seed, [since_ms.cast_unsigned(), string_hashes[0], string_hashes[1]])
+        .wrapping_add(*lifetime as u64);
     expires_ms.map_or(hash, |ms| words_hash(hash, [ms.cast_unsigned()]))
 }
 
@@ -94,7 +94,10 @@ pub(super) fn health_record_hash(record: &HealthRecord) -> u64 {
     }
 }
 
-pub(super) fn kept_override_hash(key: &Key, KeptOverride { status, origin }: &KeptOverride) -> u64 {
+pub(super) fn operator_override_hash(
+    key: &InstanceKey,
+    OperatorOverride { status, origin }: &OperatorOverride,
+) -> u64 {
     override_origin_hash(words_hash(key_hash(key), [*status as u64 + 1]), origin)
 }
 
@@ -104,36 +107,43 @@ pub(super) fn delta_entry_hash(seq: u64, entry: &DeltaEntry, deleted: u64) -> u6
     words_hash(key_hash(&entry.key), [seq, entry.at_ms as u64, deleted])
 }
 
-pub(super) fn self_preservation_hash(scope: &Scope, in_force: &SelfPreservation) -> u64 {
-    let SelfPreservation { since_ms, silence } = in_force;
+pub(super) fn self_preservation_hash(scope: &PreservationScope, active: &SelfPreservation) -> u64 {
+    let SelfPreservation { since_ms, stats } = active;
     // Application names are never empty, so this cannot collide.
     let app = scope.application().map_or("", |app| app.as_str());
-    let words = [since_ms.cast_unsigned(), silence.silent.into(), silence.leases.into()];
+    let words = [since_ms.cast_unsigned(), stats.overdue.into(), stats.leases.into()];
     let site = scope.site().map_or(0, |site| xxh3_64_with_seed(site.as_str().as_bytes(), 5));
     words_hash(xxh3_64(app.as_bytes()).wrapping_add(site), words)
 }
 
-pub(super) fn gone_hash(id: &InstanceId, Gone { zone, silent_since_ms, ended_ms }: &Gone) -> u64 {
+pub(super) fn lost_instance_hash(
+    id: &InstanceId,
+    LostInstance { zone, last_heartbeat_ms: silent_since_ms, expired_ms: ended_ms }: &LostInstance,
+) -> u64 {
     let zone = zone.as_deref().map_or(0, |zone| xxh3_64_with_seed(zone.as_bytes(), 1));
     let words = [zone, silent_since_ms.cast_unsigned(), ended_ms.cast_unsigned()];
     words_hash(xxh3_64(id.as_str().as_bytes()), words)
 }
 
 /// `lost` is the sum of the lost instances' hashes; `arrivals` yields the number of new instances per second.
-pub(super) fn turnover_hash(app: &AppName, gone: u64, came: impl Iterator<Item = (i64, u32)>) -> u64 {
-    let hash = words_hash(xxh3_64_with_seed(app.as_str().as_bytes(), 3), [gone]);
-    came.fold(hash, |hash, (second, instances)| words_hash(hash, [second.cast_unsigned(), instances.into()]))
+pub(super) fn churn_hash(app: &AppName, lost: u64, arrivals: impl Iterator<Item = (i64, u32)>) -> u64 {
+    let hash = words_hash(xxh3_64_with_seed(app.as_str().as_bytes(), 3), [lost]);
+    arrivals
+        .fold(hash, |hash, (second, instances)| words_hash(hash, [second.cast_unsigned(), instances.into()]))
 }
 
-pub(super) fn known_trouble_hash(
+pub(super) fn legacy_alert_hash(
     key: &str,
-    KnownTrouble { since_ms, text, app, on_it }: &KnownTrouble,
+    LegacyAlert { since_ms, text, app, acknowledgment }: &LegacyAlert,
 ) -> u64 {
     let hash = words_hash(xxh3_64_with_seed(key.as_bytes(), 4), [since_ms.cast_unsigned()]);
     let hash = xxh3_64_with_seed(text.as_bytes(), hash);
     let hash = app.as_deref().map_or(hash, |app| xxh3_64_with_seed(app.as_bytes(), hash));
-    on_it.as_ref().map_or(hash, |on_it| {
-        words_hash(xxh3_64_with_seed(on_it.who.as_bytes(), hash), [on_it.since_ms.cast_unsigned()])
+    acknowledgment.as_ref().map_or(hash, |acknowledgment| {
+        words_hash(
+            xxh3_64_with_seed(acknowledgment.user.as_bytes(), hash),
+            [acknowledgment.since_ms.cast_unsigned()],
+        )
     })
 }
 
@@ -161,7 +171,7 @@ pub(super) fn cluster_ids_hash(ids: &ClusterIds) -> u64 {
     if bytes.is_empty() { 0 } else { xxh3_64_with_seed(&bytes, 2) }
 }
 
-fn key_hash(key: &Key) -> u64 {
+fn key_hash(key: &InstanceKey) -> u64 {
     xxh3_64_with_seed(key.id.as_str().as_bytes(), xxh3_64(key.app.as_str().as_bytes()))
 }
 
@@ -171,6 +181,6 @@ fn words_hash<const N: usize>(seed: u64, words: [u64; N]) -> u64 {
 }
 
 /// Hashes an instance's document together with its key.
-pub(super) fn document_hash(key: &Key, instance: &EncodedInstance) -> u64 {
+pub(super) fn document_hash(key: &InstanceKey, instance: &EncodedInstance) -> u64 {
     xxh3_64_with_seed(instance.bytes(), key_hash(key))
 }

@@ -8,228 +8,241 @@ use std::ops::Bound;
 
 use super::lane::LaneApp;
 use super::lease::Registration;
-use super::name::{AppName, InstanceId, Key};
-use super::state_hash::{gone_hash, turnover_hash};
+use super::name::{AppName, InstanceId, InstanceKey};
+use super::state_hash::{churn_hash, lost_instance_hash};
 use super::status::Status;
-use super::{Cause, Change, Outcome, Registry};
+use super::{Change, ChangeCause, CommandOutcome, Registry};
 use crate::cluster::StorageFormat;
 
 /// Maximum number of lost instances tracked across all applications.
-pub const MAX_GONE: usize = 10_000;
+pub const MAX_LOST_INSTANCES: usize = 10_000;
 /// How long before an instance's last heartbeat its replacement may have started. Rolling deployments stop
 /// old instances only after the new ones are ready.
-const OVERLAP_MS: i64 = 90_000;
+const REPLACEMENT_OVERLAP_MS: i64 = 90_000;
 /// Instances that start within this window of each other do not count as replacing one another.
-const TOGETHER_MS: i64 = 30_000;
+const CONCURRENT_START_WINDOW_MS: i64 = 30_000;
 /// How long a new instance can count as a replacement. Overdue leases expire within this time, even under
 /// self-preservation.
-const NEW_FOR_SECS: i64 = 3600;
-const MOST_MOMENTS: usize = 60;
+const ARRIVAL_RETENTION_SECS: i64 = 3600;
+const MAX_TIME_BUCKETS: usize = 60;
 /// Maximum number of lost instances to scan for one in the new instance's zone.
-const MOST_COMPARED: usize = 100;
+const MAX_ZONE_SCAN: usize = 100;
 
 /// An instance whose lease expired without a deregistration.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Gone {
+pub struct LostInstance {
     pub zone: Option<Box<str>>,
     /// Log time in epoch milliseconds.
-    pub silent_since_ms: i64,
-    pub ended_ms: i64,
+    pub last_heartbeat_ms: i64,
+    pub expired_ms: i64,
 }
 
 /// An application's lost instances and recent arrivals.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Turnover {
-    gone: BTreeMap<InstanceId, Gone>,
+pub struct InstanceChurn {
+    lost: BTreeMap<InstanceId, LostInstance>,
     /// The sum of the hashes of the entries in `lost`.
-    gone_hash: u64,
+    lost_hash: u64,
     /// New instances that have not yet replaced another, counted by the second of their arrival.
-    came: BTreeMap<i64, u32>,
+    arrivals: BTreeMap<i64, u32>,
 }
 
 /// The time after which a new instance counts as the replacement of one that was first `UP` at `up_ms` and
 /// last renewed at `last_heartbeat_ms`.
-pub fn replaced_after_ms(up_ms: i64, heard_ms: i64) -> i64 {
+pub fn replaced_after_ms(up_ms: i64, last_heartbeat_ms: i64) -> i64 {
     // Instances that started only minutes ago belong to one rollout and do not replace each other.
-    let is_settled = heard_ms.saturating_sub(up_ms) >= 2 * OVERLAP_MS;
-    let overlap_ms = if is_settled { OVERLAP_MS } else { 0 };
-    heard_ms.saturating_sub(overlap_ms).max(up_ms.saturating_add(TOGETHER_MS))
+    let is_settled = last_heartbeat_ms.saturating_sub(up_ms) >= 2 * REPLACEMENT_OVERLAP_MS;
+    let overlap_ms = if is_settled { REPLACEMENT_OVERLAP_MS } else { 0 };
+    last_heartbeat_ms.saturating_sub(overlap_ms).max(up_ms.saturating_add(CONCURRENT_START_WINDOW_MS))
 }
 
 fn seconds(ms: i64) -> i64 {
     ms.div_euclid(1000)
 }
 
-impl Turnover {
+impl InstanceChurn {
     /// Rebuilds the churn record from its stored parts.
-    pub fn of(gone: impl IntoIterator<Item = (InstanceId, Gone)>, came: BTreeMap<i64, u32>) -> Self {
-        let mut turnover = Self { came, ..Self::default() };
-        gone.into_iter().for_each(|(id, gone)| turnover.lose(id, gone));
-        turnover
+    pub fn from_parts(
+        lost: impl IntoIterator<Item = (InstanceId, LostInstance)>,
+        arrivals: BTreeMap<i64, u32>,
+    ) -> Self {
+        let mut churn = Self { arrivals, ..Self::default() };
+        lost.into_iter().for_each(|(id, lost)| churn.insert_lost(id, lost));
+        churn
     }
 
     /// The lost instances, sorted by ID.
-    pub fn gone(&self) -> impl ExactSizeIterator<Item = (&InstanceId, &Gone)> {
-        self.gone.iter()
+    pub fn lost(&self) -> impl ExactSizeIterator<Item = (&InstanceId, &LostInstance)> {
+        self.lost.iter()
     }
 
     /// `(second, count)` pairs of new instances, oldest first.
-    pub fn came(&self) -> impl Iterator<Item = (i64, u32)> {
-        self.came.iter().map(|(second, instances)| (*second, *instances))
+    pub fn arrivals(&self) -> impl Iterator<Item = (i64, u32)> {
+        self.arrivals.iter().map(|(second, instances)| (*second, *instances))
     }
 
     /// The number of potential replacements that started after `ms`.
-    pub fn came_after(&self, ms: i64) -> u32 {
-        let later = self.came.range((Bound::Excluded(seconds(ms)), Bound::Unbounded));
+    pub fn arrivals_after(&self, ms: i64) -> u32 {
+        let later = self.arrivals.range((Bound::Excluded(seconds(ms)), Bound::Unbounded));
         later.map(|(_, instances)| *instances).sum()
     }
 
     /// 0 for an empty record, since those are not stored.
     pub(super) fn hash(&self, app: &AppName) -> u64 {
-        if self.is_empty() { 0 } else { turnover_hash(app, self.gone_hash, self.came()) }
+        if self.is_empty() { 0 } else { churn_hash(app, self.lost_hash, self.arrivals()) }
     }
 
     fn is_empty(&self) -> bool {
-        self.gone.is_empty() && self.came.is_empty()
+        self.lost.is_empty() && self.arrivals.is_empty()
     }
 
-    fn lose(&mut self, id: InstanceId, gone: Gone) {
-        self.gone_hash = self.gone_hash.wrapping_add(gone_hash(&id, &gone));
-        self.gone.insert(id, gone);
+    fn insert_lost(&mut self, id: InstanceId, lost: LostInstance) {
+        self.lost_hash = self.lost_hash.wrapping_add(lost_instance_hash(&id, &lost));
+        self.lost.insert(id, lost);
     }
 
-    fn forget(&mut self, id: &InstanceId) -> bool {
-        let Some(gone) = self.gone.remove(id) else { return false };
-        self.gone_hash = self.gone_hash.wrapping_sub(gone_hash(id, &gone));
+    fn remove_lost(&mut self, id: &InstanceId) -> bool {
+        let Some(lost) = self.lost.remove(id) else { return false };
+        self.lost_hash = self.lost_hash.wrapping_sub(lost_instance_hash(id, &lost));
         true
     }
 
     /// Picks the lost instance that a new one replaces, preferring one in the same zone.
     fn replaced_by(&self, zone: Option<&str>) -> Option<InstanceId> {
-        let same = self.gone.iter().take(MOST_COMPARED).find(|(_, gone)| gone.zone.as_deref() == zone);
-        same.or_else(|| self.gone.first_key_value()).map(|(id, _)| id.clone())
+        let same = self.lost.iter().take(MAX_ZONE_SCAN).find(|(_, lost)| lost.zone.as_deref() == zone);
+        same.or_else(|| self.lost.first_key_value()).map(|(id, _)| id.clone())
     }
 
-    fn note_new(&mut self, now_ms: i64) {
+    fn add_arrival(&mut self, now_ms: i64) {
         let second = seconds(now_ms);
-        *self.came.entry(second).or_default() += 1;
-        self.came = self.came.split_off(&(second - NEW_FOR_SECS));
-        while self.came.len() > MOST_MOMENTS {
-            self.came.pop_first();
+        *self.arrivals.entry(second).or_default() += 1;
+        self.arrivals = self.arrivals.split_off(&(second - ARRIVAL_RETENTION_SECS));
+        while self.arrivals.len() > MAX_TIME_BUCKETS {
+            self.arrivals.pop_first();
         }
     }
 
     /// Consumes the latest arrival in this range of seconds. Returns false if there is none.
-    fn take_new(&mut self, seconds: (Bound<i64>, Bound<i64>)) -> bool {
-        let Some((second, instances)) = self.came.range_mut(seconds).next_back() else { return false };
+    fn take_arrival(&mut self, seconds: (Bound<i64>, Bound<i64>)) -> bool {
+        let Some((second, instances)) = self.arrivals.range_mut(seconds).next_back() else { return false };
         *instances -= 1;
         if *instances == 0 {
             let second = *second;
-            self.came.remove(&second);
+            self.arrivals.remove(&second);
         }
         true
     }
 
     /// Consumes an arrival as the replacement of a departed instance. Returns whether there was one.
-    fn is_replaced(&mut self, former: &Registration, heard_ms: i64) -> bool {
+    fn take_replacement(&mut self, departed: &Registration, last_heartbeat_ms: i64) -> bool {
         // The departed instance can no longer count as a replacement itself.
-        let own = Bound::Included(seconds(former.lease.registered_ms));
-        self.take_new((own, own));
-        let after = replaced_after_ms(former.lease.service_up_ms, heard_ms);
-        self.take_new((Bound::Excluded(seconds(after)), Bound::Unbounded))
+        let own_second = Bound::Included(seconds(departed.lease.registered_ms));
+        self.take_arrival((own_second, own_second));
+        let after = replaced_after_ms(departed.lease.service_up_ms, last_heartbeat_ms);
+        self.take_arrival((Bound::Excluded(seconds(after)), Bound::Unbounded))
     }
 }
 
 impl Registry {
     /// The applications with lost instances or recent arrivals, sorted by name.
-    pub fn turnovers(&self) -> impl ExactSizeIterator<Item = (&AppName, &Turnover)> {
-        self.turnovers.iter()
+    pub fn churn_by_app(&self) -> impl ExactSizeIterator<Item = (&AppName, &InstanceChurn)> {
+        self.churn_by_app.iter()
     }
 
     /// An application and its churn record, which is empty if it has none.
-    pub fn turnover(&self, app: AppName) -> (AppName, Turnover) {
-        let turnover = self.turnovers.get(&app).cloned().unwrap_or_default();
-        (app, turnover)
+    pub fn churn(&self, app: AppName) -> (AppName, InstanceChurn) {
+        let churn = self.churn_by_app.get(&app).cloned().unwrap_or_default();
+        (app, churn)
     }
 
     /// Drops the record of a lost instance that is not expected to return.
-    pub fn forget_gone(&mut self, key: &Key, changes: &mut Vec<Change>) -> Outcome {
-        let is_gone =
-            self.turnovers.get(&key.app).is_some_and(|turnover| turnover.gone.contains_key(&key.id));
-        if !is_gone {
-            return Outcome::NotFound;
+    pub fn forget_lost_instance(&mut self, key: &InstanceKey, changes: &mut Vec<Change>) -> CommandOutcome {
+        let is_lost = self.churn_by_app.get(&key.app).is_some_and(|churn| churn.lost.contains_key(&key.id));
+        if !is_lost {
+            return CommandOutcome::NotFound;
         }
-        self.turn_over(&key.app, changes, |turnover| {
-            turnover.forget(&key.id);
+        self.update_churn(&key.app, changes, |churn| {
+            churn.remove_lost(&key.id);
         });
-        Outcome::Done
+        CommandOutcome::Done
     }
 
     /// Whether churn is tracked for this instance. Lane instances, typically laptops, are ephemeral and
     /// exempt.
-    fn is_followed(&self, key: &Key, registration: &Registration) -> bool {
-        self.format == StorageFormat::REMEMBERS_LOSSES
-            && LaneApp::of(&key.app, &registration.instance).is_none()
+    fn tracks_churn(&self, key: &InstanceKey, registration: &Registration) -> bool {
+        self.format == StorageFormat::LEGACY_ALERTS
+            && LaneApp::from_instance(&key.app, &registration.instance).is_none()
     }
 
     /// Records the registration of a new instance.
-    pub(super) fn note_arrival(&mut self, key: &Key, new: &Registration, changes: &mut Vec<Change>) {
-        if !self.is_followed(key, new) {
+    pub(super) fn record_arrival(
+        &mut self,
+        key: &InstanceKey,
+        new: &Registration,
+        changes: &mut Vec<Change>,
+    ) {
+        if !self.tracks_churn(key, new) {
             return;
         }
         let now_ms = self.now_ms;
-        self.turn_over(&key.app, changes, |turnover| {
-            if turnover.gone.is_empty() {
-                turnover.note_new(now_ms);
-            } else if !turnover.forget(&key.id) {
-                let replaced = turnover.replaced_by(new.instance.summary().zone.as_deref());
-                replaced.map(|id| turnover.forget(&id));
+        self.update_churn(&key.app, changes, |churn| {
+            if churn.lost.is_empty() {
+                churn.add_arrival(now_ms);
+            } else if !churn.remove_lost(&key.id) {
+                let replaced = churn.replaced_by(new.instance.summary().zone.as_deref());
+                replaced.map(|id| churn.remove_lost(&id));
             }
         });
     }
 
     /// Records the removal of an instance.
-    pub(super) fn note_departure(
+    pub(super) fn record_departure(
         &mut self,
-        key: &Key,
-        former: &Registration,
-        cause: Cause,
+        key: &InstanceKey,
+        departed: &Registration,
+        cause: ChangeCause,
         changes: &mut Vec<Change>,
     ) {
-        if !self.is_followed(key, former) {
+        if !self.tracks_churn(key, departed) {
             return;
         }
         // An instance that was never `UP` or was out of service does not count as lost.
-        let is_missed = cause == Cause::Expired
-            && former.lease.service_up_ms > 0
-            && former.status != Status::OutOfService
-            && self.gone_count < MAX_GONE;
-        let ended_ms = self.now_ms;
-        let silent_since_ms = if cause == Cause::Expired { former.lease.renewed_ms } else { ended_ms };
-        self.turn_over(&key.app, changes, |turnover| {
-            if !turnover.is_replaced(former, silent_since_ms) && is_missed {
-                let zone = former.instance.summary().zone.map(String::into_boxed_str);
-                turnover.lose(key.id.clone(), Gone { zone, silent_since_ms, ended_ms });
+        let is_lost = cause == ChangeCause::Expired
+            && departed.lease.service_up_ms > 0
+            && departed.status != Status::OutOfService
+            && self.lost_count < MAX_LOST_INSTANCES;
+        let expired_ms = self.now_ms;
+        let last_heartbeat_ms =
+            if cause == ChangeCause::Expired { departed.lease.renewed_ms } else { expired_ms };
+        self.update_churn(&key.app, changes, |churn| {
+            if !churn.take_replacement(departed, last_heartbeat_ms) && is_lost {
+                let zone = departed.instance.summary().zone.map(String::into_boxed_str);
+                churn.insert_lost(key.id.clone(), LostInstance { zone, last_heartbeat_ms, expired_ms });
             }
         });
     }
 
-    fn turn_over(&mut self, app: &AppName, changes: &mut Vec<Change>, change: impl FnOnce(&mut Turnover)) {
+    fn update_churn(
+        &mut self,
+        app: &AppName,
+        changes: &mut Vec<Change>,
+        change: impl FnOnce(&mut InstanceChurn),
+    ) {
         // Move the record out instead of cloning it: thousands of instances can expire in a row.
-        let mut turnover = self.turnovers.remove(app).unwrap_or_default();
-        self.gone_count -= turnover.gone.len();
-        self.hash.remove(turnover.hash(app));
-        change(&mut turnover);
-        self.put_turnover(app.clone(), turnover);
-        changes.push(Change::TurnedOver { app: app.clone() });
+        let mut churn = self.churn_by_app.remove(app).unwrap_or_default();
+        self.lost_count -= churn.lost.len();
+        self.hash.remove(churn.hash(app));
+        change(&mut churn);
+        self.put_churn(app.clone(), churn);
+        changes.push(Change::ChurnUpdated { app: app.clone() });
     }
 
     /// Inserts a churn record. The application must not already have one.
-    pub(super) fn put_turnover(&mut self, app: AppName, turnover: Turnover) {
-        self.gone_count += turnover.gone.len();
-        self.hash.add(turnover.hash(&app));
-        if !turnover.is_empty() {
-            self.turnovers.insert(app, turnover);
+    pub(super) fn put_churn(&mut self, app: AppName, churn: InstanceChurn) {
+        self.lost_count += churn.lost.len();
+        self.hash.add(churn.hash(&app));
+        if !churn.is_empty() {
+            self.churn_by_app.insert(app, churn);
         }
     }
 }

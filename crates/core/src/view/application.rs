@@ -5,38 +5,38 @@ use std::sync::Arc;
 
 use imbl::OrdMap;
 
-use super::endpoint::Callable;
-use super::fragment::{Fragmented, Fragments};
+use super::endpoint::RoutableInstance;
+use super::fragment::{FragmentCache, FragmentSource};
 use super::instance::InstanceView;
-use super::lane_members::LaneMembers;
+use super::lane_members::LaneMembership;
 use super::page::Page;
 use super::per_format::PerFormat;
 use crate::eureka::{StatusCounts, WireFormat, application_document, application_fragment};
-use crate::registry::{AppName, InstanceId, Key, LaneApp, Registration};
+use crate::registry::{AppName, InstanceId, InstanceKey, LaneApp, Registration};
 
 /// An instance with its application name and ID.
-pub type Named<'v> = (&'v AppName, &'v InstanceId, &'v InstanceView);
+pub type NamedInstance<'v> = (&'v AppName, &'v InstanceId, &'v InstanceView);
 
 /// An application as readers see it. Always has at least one instance.
 #[derive(Debug)]
 pub struct AppView {
     name: AppName,
     instances: OrdMap<InstanceId, Arc<InstanceView>>,
-    fragments: Fragments,
+    fragments: FragmentCache,
     documents: PerFormat<Page>,
     statuses: StatusCounts,
-    lane_members: LaneMembers,
+    lane_members: LaneMembership,
     changed_at: u64,
 }
 
 impl AppView {
     pub(super) fn empty(name: AppName) -> Self {
         Self {
-            lane_members: LaneMembers::of(&name),
+            lane_members: LaneMembership::new(&name),
             name,
             instances: OrdMap::new(),
             changed_at: 0,
-            fragments: Fragments::default(),
+            fragments: FragmentCache::default(),
             documents: PerFormat::default(),
             statuses: StatusCounts::default(),
         }
@@ -73,13 +73,13 @@ impl AppView {
         if self.lane().is_some() { self.statuses } else { StatusCounts::default() }
     }
 
-    pub(super) fn callable(&self) -> impl Iterator<Item = &Callable> {
-        self.instances.iter().filter_map(|(id, instance)| instance.callable(&self.name, id))
+    pub(super) fn routable(&self) -> impl Iterator<Item = &RoutableInstance> {
+        self.instances.iter().filter_map(|(id, instance)| instance.routable(&self.name, id))
     }
 
     /// Whether any routable instance has a gRPC port.
     pub fn has_grpc_port(&self) -> bool {
-        self.callable().any(|callable| callable.endpoint().grpc_port.is_some())
+        self.routable().any(|routable| routable.endpoint().grpc_port.is_some())
     }
 
     /// The instances, sorted by ID.
@@ -88,13 +88,13 @@ impl AppView {
     }
 
     /// The instances whose IDs sort after `id`.
-    pub(super) fn after<'a>(&'a self, id: &InstanceId) -> impl Iterator<Item = Named<'a>> + use<'a> {
+    pub(super) fn after<'a>(&'a self, id: &InstanceId) -> impl Iterator<Item = NamedInstance<'a>> + use<'a> {
         let after = (Bound::Excluded(id.clone()), Bound::Unbounded);
         self.instances.range(after).map(|(id, instance)| (&self.name, id, &**instance))
     }
 
     /// The instances whose keys sort after `key`, or all of them for `None`.
-    pub fn named_after(&self, key: Option<&Key>) -> Box<dyn Iterator<Item = Named<'_>> + '_> {
+    pub fn named_after(&self, key: Option<&InstanceKey>) -> Box<dyn Iterator<Item = NamedInstance<'_>> + '_> {
         match key {
             Some(key) if key.app > self.name => Box::new(std::iter::empty()),
             Some(key) if key.app == self.name => Box::new(self.after(&key.id)),
@@ -102,7 +102,7 @@ impl AppView {
         }
     }
 
-    pub fn named_instances(&self) -> impl Iterator<Item = Named<'_>> {
+    pub fn named_instances(&self) -> impl Iterator<Item = NamedInstance<'_>> {
         self.instances().map(|(id, instance)| (&self.name, id, instance))
     }
 
@@ -114,45 +114,45 @@ impl AppView {
     pub(super) fn put(&mut self, id: InstanceId, instance: Arc<InstanceView>) -> Option<Arc<InstanceView>> {
         self.statuses.add(instance.registration().status);
         self.lane_members.add(instance.registration());
-        let former = self.instances.insert(id, instance);
-        self.forget(former.as_deref());
-        former
+        let previous = self.instances.insert(id, instance);
+        self.subtract_from_counts(previous.as_deref());
+        previous
     }
 
     pub(super) fn remove(&mut self, id: &InstanceId) -> Option<Arc<InstanceView>> {
-        let former = self.instances.remove(id);
-        self.forget(former.as_deref());
-        former
+        let previous = self.instances.remove(id);
+        self.subtract_from_counts(previous.as_deref());
+        previous
     }
 
-    fn forget(&mut self, former: Option<&InstanceView>) {
-        if let Some(former) = former {
-            self.statuses.remove(former.registration().status);
-            self.lane_members.remove(former.registration());
+    fn subtract_from_counts(&mut self, previous: Option<&InstanceView>) {
+        if let Some(previous) = previous {
+            self.statuses.remove(previous.registration().status);
+            self.lane_members.remove(previous.registration());
         }
     }
 
     /// The single-application response, uncompressed. Renewal times are as of the first encoding.
     pub(super) fn page(&self, format: WireFormat) -> Page {
-        let make = || {
+        let encode_page = || {
             let current = self.current();
-            Page::whole(format, application_document(format, &self.name, current.iter()))
+            Page::from_body(format, application_document(format, &self.name, current.iter()))
         };
-        self.documents.get_or_make(format, make).clone()
+        self.documents.get_or_init(format, encode_page).clone()
     }
 
-    pub(super) fn page_if_made(&self, format: WireFormat) -> Option<Page> {
+    pub(super) fn page_if_cached(&self, format: WireFormat) -> Option<Page> {
         self.documents.get(format).cloned()
     }
 
     fn current(&self) -> Vec<Registration> {
-        self.current_of(|_| true)
+        self.current_matching(|_| true)
     }
 
     /// The registrations that match `predicate`, with their current renewal times.
-    pub(super) fn current_of(&self, is_wanted: impl Fn(&Registration) -> bool) -> Vec<Registration> {
-        let wanted = self.instances.values().filter(|instance| is_wanted(instance.registration()));
-        wanted.map(|instance| instance.current()).collect()
+    pub(super) fn current_matching(&self, predicate: impl Fn(&Registration) -> bool) -> Vec<Registration> {
+        let matching = self.instances.values().filter(|instance| predicate(instance.registration()));
+        matching.map(|instance| instance.current()).collect()
     }
 }
 
@@ -166,14 +166,14 @@ impl Clone for AppView {
             changed_at: self.changed_at,
             statuses: self.statuses,
             lane_members: self.lane_members.clone(),
-            fragments: Fragments::default(),
+            fragments: FragmentCache::default(),
             documents: PerFormat::default(),
         }
     }
 }
 
-impl Fragmented for AppView {
-    fn fragments(&self) -> &Fragments {
+impl FragmentSource for AppView {
+    fn fragments(&self) -> &FragmentCache {
         &self.fragments
     }
 

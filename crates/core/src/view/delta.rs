@@ -4,18 +4,18 @@ use std::sync::Arc;
 
 use imbl::OrdMap;
 
-use super::fragment::{Fragmented, Fragments};
-use super::lane_members::LaneMembers;
+use super::fragment::{FragmentCache, FragmentSource};
+use super::lane_members::LaneMembership;
 use crate::eureka::{WireFormat, application_fragment};
-use crate::registry::{Action, AppName, InstanceId, Key, Registration};
+use crate::registry::{Action, AppName, InstanceId, InstanceKey, Registration};
 
 /// Delta entries grouped by application, so that a change re-encodes only its own application's entries.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Delta {
+pub(super) struct DeltaView {
     groups: OrdMap<AppName, Arc<DeltaGroup>>,
     entries: usize,
     /// The log index of the most recently added entry.
-    newest: u64,
+    latest_index: u64,
 }
 
 /// The delta entries of one application. Never empty.
@@ -24,14 +24,14 @@ pub(super) struct DeltaGroup {
     app: AppName,
     entries: OrdMap<u64, (InstanceId, Arc<Registration>)>,
     /// The log index of the most recently added entry.
-    newest: u64,
-    lane_members: LaneMembers,
-    fragments: Fragments,
+    latest_index: u64,
+    lane_members: LaneMembership,
+    fragments: FragmentCache,
 }
 
-impl Delta {
+impl DeltaView {
     /// Adds an entry for a change made at log index `index`.
-    pub(super) fn add(&mut self, seq: u64, key: &Key, registration: &Arc<Registration>, index: u64) {
+    pub(super) fn add(&mut self, seq: u64, key: &InstanceKey, registration: &Arc<Registration>, index: u64) {
         let group = self
             .groups
             .entry(key.app.clone())
@@ -40,17 +40,17 @@ impl Delta {
         group.lane_members.add(registration);
         match group.entries.insert(seq, (key.id.clone(), registration.clone())) {
             None => self.entries += 1,
-            Some((_, former)) => group.lane_members.remove(&former),
+            Some((_, previous)) => group.lane_members.remove(&previous),
         }
-        group.newest = index;
-        self.newest = index;
+        group.latest_index = index;
+        self.latest_index = index;
     }
 
     pub(super) fn drop_entry(&mut self, seq: u64, app: &AppName) {
         let Some(group) = self.groups.get_mut(app) else { return };
         let group = Arc::make_mut(group);
-        let Some((_, former)) = group.entries.remove(&seq) else { return };
-        group.lane_members.remove(&former);
+        let Some((_, previous)) = group.entries.remove(&seq) else { return };
+        group.lane_members.remove(&previous);
         self.entries -= 1;
         if group.entries.is_empty() {
             self.groups.remove(app);
@@ -60,7 +60,7 @@ impl Delta {
     /// The groups, ordered by their oldest entry.
     pub(super) fn groups(&self) -> Vec<&DeltaGroup> {
         let mut groups: Vec<&DeltaGroup> = self.groups.values().map(|group| &**group).collect();
-        groups.sort_unstable_by_key(|group| group.first());
+        groups.sort_unstable_by_key(|group| group.first_seq());
         groups
     }
 
@@ -78,8 +78,8 @@ impl Delta {
     }
 
     /// The log index of the most recently added entry, or 0 if none was ever added.
-    pub(super) fn newest(&self) -> u64 {
-        self.newest
+    pub(super) fn latest_index(&self) -> u64 {
+        self.latest_index
     }
 
     pub(super) fn entry_count(&self) -> usize {
@@ -89,15 +89,21 @@ impl Delta {
 
 impl DeltaGroup {
     fn empty(app: AppName) -> Self {
-        let lane_members = LaneMembers::of(&app);
-        Self { app, entries: OrdMap::new(), newest: 0, lane_members, fragments: Fragments::default() }
+        let lane_members = LaneMembership::new(&app);
+        Self {
+            app,
+            entries: OrdMap::new(),
+            latest_index: 0,
+            lane_members,
+            fragments: FragmentCache::default(),
+        }
     }
 
     pub(super) fn app(&self) -> &AppName {
         &self.app
     }
 
-    pub(super) fn lane_members(&self) -> &LaneMembers {
+    pub(super) fn lane_members(&self) -> &LaneMembership {
         &self.lane_members
     }
 
@@ -107,13 +113,13 @@ impl DeltaGroup {
     }
 
     /// The sequence of the oldest entry, which determines the order of groups.
-    pub(super) fn first(&self) -> Option<u64> {
+    pub(super) fn first_seq(&self) -> Option<u64> {
         self.entries.get_min().map(|(seq, _)| *seq)
     }
 
     /// The log index of the most recently added entry.
-    pub(super) fn newest(&self) -> u64 {
-        self.newest
+    pub(super) fn latest_index(&self) -> u64 {
+        self.latest_index
     }
 }
 
@@ -123,15 +129,15 @@ impl Clone for DeltaGroup {
         Self {
             app: self.app.clone(),
             entries: self.entries.clone(),
-            newest: self.newest,
+            latest_index: self.latest_index,
             lane_members: self.lane_members.clone(),
-            fragments: Fragments::default(),
+            fragments: FragmentCache::default(),
         }
     }
 }
 
-impl Fragmented for DeltaGroup {
-    fn fragments(&self) -> &Fragments {
+impl FragmentSource for DeltaGroup {
+    fn fragments(&self) -> &FragmentCache {
         &self.fragments
     }
 
@@ -150,6 +156,7 @@ pub(super) fn encode_changes<'r, I>(
 ) where
     I: Iterator<Item = &'r Registration>,
 {
-    let with = |is_removed| changes().filter(move |change| (change.action == Action::Deleted) == is_removed);
-    application_fragment(format, app, with(false).chain(with(true)), out);
+    let by_removal =
+        |is_removed| changes().filter(move |change| (change.action == Action::Deleted) == is_removed);
+    application_fragment(format, app, by_removal(false).chain(by_removal(true)), out);
 }

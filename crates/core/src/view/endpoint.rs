@@ -8,16 +8,16 @@ use crate::registry::{AppName, Endpoint, InstanceId, Registration, Status, vip_n
 
 /// An instance that can receive traffic: it is `UP` and has a positive weight.
 #[derive(Debug)]
-pub(super) struct Callable {
+pub(super) struct RoutableInstance {
     /// A hash of the application name and instance ID. Identical on every node.
     pub id_hash: u64,
     endpoint: Endpoint,
     vip_address: Option<String>,
 }
 
-impl Callable {
+impl RoutableInstance {
     /// Returns `None` if the instance must not receive traffic.
-    pub fn of(app: &AppName, id: &InstanceId, registration: &Registration) -> Option<Self> {
+    pub fn new(app: &AppName, id: &InstanceId, registration: &Registration) -> Option<Self> {
         if registration.status != Status::Up {
             return None;
         }
@@ -43,30 +43,31 @@ impl View {
     /// The endpoints of the applications called `name`, falling back to the instances with that VIP. `name`
     /// must be [normalized](super::normalized). Returns `None` if there is no such application or VIP.
     pub fn endpoints(&self, name: &str) -> Option<Vec<&Endpoint>> {
-        self.callable(name).map(|found| found.into_iter().map(|callable| &callable.endpoint).collect())
+        self.routable(name)
+            .map(|instances| instances.into_iter().map(|routable| &routable.endpoint).collect())
     }
 
-    pub(super) fn callable(&self, name: &str) -> Option<Vec<&Callable>> {
+    pub(super) fn routable(&self, name: &str) -> Option<Vec<&RoutableInstance>> {
         let apps = self.app_names.find(name);
         if !apps.is_empty() {
             let apps = apps.iter().filter_map(|app| self.application(app));
-            return Some(apps.flat_map(AppView::callable).collect());
+            return Some(apps.flat_map(AppView::routable).collect());
         }
         let vips = self.vips.find(name);
-        let of_vip = |vip| {
+        let vip_instances = |vip| {
             let apps = self.vips.apps(vip).filter_map(|app| self.application(app));
-            apps.flat_map(AppView::callable).filter(move |callable| callable.has_vip(vip))
+            apps.flat_map(AppView::routable).filter(move |routable| routable.has_vip(vip))
         };
-        let mut found: Vec<&Callable> = vips.iter().flat_map(|vip| of_vip(vip)).collect();
+        let mut instances: Vec<&RoutableInstance> = vips.iter().flat_map(|vip| vip_instances(vip)).collect();
         // An instance can list several spellings of the same VIP.
-        found.sort_by_key(|callable| callable.id_hash);
-        found.dedup_by_key(|callable| callable.id_hash);
-        (!vips.is_empty()).then_some(found)
+        instances.sort_by_key(|routable| routable.id_hash);
+        instances.dedup_by_key(|routable| routable.id_hash);
+        (!vips.is_empty()).then_some(instances)
     }
 
     /// Whether any application or VIP name is a subdomain of `name`, which must be
     /// [normalized](super::normalized).
-    pub fn has_names_below(&self, name: &str) -> bool {
-        self.app_names.has_below(name) || self.vips.has_below(name)
+    pub fn has_subdomains(&self, name: &str) -> bool {
+        self.app_names.has_subdomains(name) || self.vips.has_subdomains(name)
     }
 }

@@ -3,10 +3,10 @@
 
 use bytes::Bytes;
 
-use super::fragment::{FragmentPress, Fragmented};
+use super::fragment::{FragmentEncoder, FragmentSource};
 use super::gzip::{self, Checksum};
 use super::page::Page;
-use super::pieces::{Chunk, Piece, Pieces};
+use super::pieces::{DeflatedChunk, Piece, PieceBuilder};
 use crate::eureka::{WireFormat, applications_header, applications_trailer};
 
 /// The values that go into the header and trailer.
@@ -22,19 +22,19 @@ impl Envelope<'_> {
     /// Builds a page without reusing pieces of a previous one.
     pub(super) fn page<'a, F>(&self, applications: impl Iterator<Item = &'a F>, gzip: bool) -> Page
     where
-        F: Fragmented + 'a,
+        F: FragmentSource + 'a,
     {
         if gzip { self.gzip(applications, &[]).0 } else { self.plain(applications) }
     }
 
     pub(super) fn plain<'a, F>(&self, applications: impl Iterator<Item = &'a F>) -> Page
     where
-        F: Fragmented + 'a,
+        F: FragmentSource + 'a,
     {
-        let mut press = FragmentPress::default();
+        let mut encoder = FragmentEncoder::default();
         let mut chunks = vec![Bytes::from(self.header())];
-        for (place, application) in applications.enumerate() {
-            chunks.push(press.plain(application, self.format, place == 0));
+        for (position, application) in applications.enumerate() {
+            chunks.push(encoder.plain(application, self.format, position == 0));
         }
         chunks.push(Bytes::from(self.trailer()));
         Page::new(self.format, false, chunks)
@@ -45,29 +45,29 @@ impl Envelope<'_> {
     pub(super) fn gzip<'a, F>(
         &self,
         applications: impl Iterator<Item = &'a F>,
-        former: &[Piece],
+        previous: &[Piece],
     ) -> (Page, Vec<Piece>)
     where
-        F: Fragmented + 'a,
+        F: FragmentSource + 'a,
     {
-        let mut press = FragmentPress::default();
+        let mut encoder = FragmentEncoder::default();
         let header = self.header();
         let mut opening = gzip::MEMBER_HEADER.to_vec();
         gzip::store(&header, false, &mut opening);
-        let mut pieces = Pieces::after(former);
-        pieces.push(Chunk { bytes: Bytes::from(opening), checksum: Checksum::of(&header) });
-        let deflated = applications.enumerate().map(|(place, application)| {
-            let (bytes, checksum) = press.deflated(application, self.format, place == 0);
-            Chunk { bytes, checksum }
+        let mut pieces = PieceBuilder::reusing(previous);
+        pieces.push(DeflatedChunk { bytes: Bytes::from(opening), checksum: Checksum::of(&header) });
+        let deflated = applications.enumerate().map(|(position, application)| {
+            let (bytes, checksum) = encoder.deflated(application, self.format, position == 0);
+            DeflatedChunk { bytes, checksum }
         });
         pieces.push_all(deflated.collect());
         let trailer = self.trailer();
         let mut closing = Vec::new();
         gzip::store(&trailer, true, &mut closing);
         let end = Checksum::of(&trailer);
-        let all = pieces.checksum().map_or(end, |before| before.then(end));
+        let all = pieces.checksum().map_or(end, |before| before.combine(end));
         closing.extend_from_slice(&all.member_trailer());
-        pieces.push(Chunk { bytes: Bytes::from(closing), checksum: end });
+        pieces.push(DeflatedChunk { bytes: Bytes::from(closing), checksum: end });
         let pieces = pieces.finish();
         let chunks = pieces.iter().map(|piece| piece.bytes().clone()).collect();
         (Page::new(self.format, true, chunks), pieces)

@@ -11,8 +11,8 @@ use super::per_format::PerFormat;
 use crate::eureka::{WireFormat, applications_separator};
 
 /// A group of one application's instances that is encoded as a single fragment.
-pub(super) trait Fragmented {
-    fn fragments(&self) -> &Fragments;
+pub(super) trait FragmentSource {
+    fn fragments(&self) -> &FragmentCache;
 
     /// Appends the application as it appears in an envelope, without a separator.
     fn encode(&self, format: WireFormat, out: &mut Vec<u8>);
@@ -21,38 +21,43 @@ pub(super) trait Fragmented {
 /// The cached encodings of a fragment. Compressing does not also cache the plain text, which is ten times
 /// larger and rarely needed, since most clients accept gzip.
 #[derive(Debug, Default)]
-pub(super) struct Fragments {
+pub(super) struct FragmentCache {
     plain: PerFormat<Bytes>,
-    deflated: PerFormat<Deflated>,
+    deflated: PerFormat<DeflatedFragment>,
 }
 
-impl Fragments {
-    pub(super) fn are_made(&self, format: WireFormat, gzip: bool) -> bool {
+impl FragmentCache {
+    pub(super) fn is_cached(&self, format: WireFormat, gzip: bool) -> bool {
         if gzip { self.deflated.get(format).is_some() } else { self.plain.get(format).is_some() }
     }
 }
 
 #[derive(Debug)]
-struct Deflated {
+struct DeflatedFragment {
     /// The separator, if any, as a stored block, followed by the deflated application.
     bytes: Bytes,
-    alone: Checksum,
+    without_separator: Checksum,
     with_separator: Checksum,
 }
 
 /// Encodes the fragments of one envelope, reusing its buffers between them.
 #[derive(Default)]
-pub(super) struct FragmentPress {
+pub(super) struct FragmentEncoder {
     text: Vec<u8>,
-    packed: Vec<u8>,
+    compressed: Vec<u8>,
     deflater: Option<Deflater>,
 }
 
-impl FragmentPress {
+impl FragmentEncoder {
     /// The uncompressed fragment, with a leading separator unless it is `first`.
-    pub(super) fn plain(&mut self, application: &impl Fragmented, format: WireFormat, first: bool) -> Bytes {
+    pub(super) fn plain(
+        &mut self,
+        application: &impl FragmentSource,
+        format: WireFormat,
+        first: bool,
+    ) -> Bytes {
         let separator = applications_separator(format);
-        let fragment = application.fragments().plain.get_or_make(format, || {
+        let fragment = application.fragments().plain.get_or_init(format, || {
             self.text.clear();
             self.text.extend_from_slice(separator);
             application.encode(format, &mut self.text);
@@ -64,25 +69,25 @@ impl FragmentPress {
     /// Like [`Self::plain`], but deflated, with the checksum of the uncompressed text.
     pub(super) fn deflated(
         &mut self,
-        application: &impl Fragmented,
+        application: &impl FragmentSource,
         format: WireFormat,
         first: bool,
     ) -> (Bytes, Checksum) {
         let fragments = application.fragments();
-        let fragment = fragments.deflated.get_or_make(format, || self.deflate(application, format));
+        let fragment = fragments.deflated.get_or_init(format, || self.deflate(application, format));
         if first {
-            let lead = separator_block_len(applications_separator(format));
-            (fragment.bytes.slice(lead..), fragment.alone)
+            let separator_len = separator_block_len(applications_separator(format));
+            (fragment.bytes.slice(separator_len..), fragment.without_separator)
         } else {
             (fragment.bytes.clone(), fragment.with_separator)
         }
     }
 
-    fn deflate(&mut self, application: &impl Fragmented, format: WireFormat) -> Deflated {
+    fn deflate(&mut self, application: &impl FragmentSource, format: WireFormat) -> DeflatedFragment {
         let separator = applications_separator(format);
-        self.packed.clear();
+        self.compressed.clear();
         if !separator.is_empty() {
-            gzip::store(separator, false, &mut self.packed);
+            gzip::store(separator, false, &mut self.compressed);
         }
         self.text.clear();
         let text = match application.fragments().plain.get(format) {
@@ -92,12 +97,12 @@ impl FragmentPress {
                 &self.text
             }
         };
-        self.deflater.get_or_insert_with(Deflater::new).deflate(text, &mut self.packed);
-        let alone = Checksum::of(text);
-        Deflated {
-            bytes: Bytes::copy_from_slice(&self.packed),
-            alone,
-            with_separator: Checksum::of(separator).then(alone),
+        self.deflater.get_or_insert_with(Deflater::new).deflate(text, &mut self.compressed);
+        let without_separator = Checksum::of(text);
+        DeflatedFragment {
+            bytes: Bytes::copy_from_slice(&self.compressed),
+            without_separator,
+            with_separator: Checksum::of(separator).combine(without_separator),
         }
     }
 }

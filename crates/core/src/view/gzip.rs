@@ -14,7 +14,7 @@ const STORED_MAX_BYTES: usize = u16::MAX as usize;
 
 /// zlib compression level. Measured with 100,000 instances in 1,000 applications: level 6 saves under 1% of
 /// the bytes for 25% more time, level 9 saves 3% for twice the time, and level 1 makes responses 60% larger.
-const LEVEL: u32 = 5;
+const COMPRESSION_LEVEL: u32 = 5;
 
 /// The CRC-32 and length of a byte string, which suffice to compute the checksum of a concatenation.
 #[derive(Debug, Clone, Copy)]
@@ -33,7 +33,7 @@ impl Checksum {
     }
 
     /// The checksum of this text followed by `other`.
-    pub(super) fn then(self, other: Checksum) -> Self {
+    pub(super) fn combine(self, other: Checksum) -> Self {
         Self {
             crc: crc32_combine_op(self.crc, other.crc, other.shift),
             len_bytes: self.len_bytes + other.len_bytes,
@@ -74,7 +74,7 @@ pub(super) struct Deflater(Compress);
 
 impl Deflater {
     pub(super) fn new() -> Self {
-        Self(Compress::new(Compression::new(LEVEL), false))
+        Self(Compress::new(Compression::new(COMPRESSION_LEVEL), false))
     }
 
     /// Appends deflated `text` without terminating the stream. The output has no references to earlier data
@@ -92,8 +92,8 @@ impl Deflater {
             self.0
                 .compress_vec(rest, out, FlushCompress::Sync)
                 .expect("deflate should not fail on a correctly initialized stream");
-            let taken = (self.0.total_in() - before) as usize;
-            rest = &rest[taken..];
+            let consumed = (self.0.total_in() - before) as usize;
+            rest = &rest[consumed..];
             if rest.is_empty() && out.len() < out.capacity() {
                 return;
             }
@@ -112,14 +112,14 @@ mod tests {
     }
 
     #[test]
-    fn stored_blocks_of_any_length_are_read_back() {
+    fn stored_blocks_of_any_length_round_trip() {
         for len in [0, 1, STORED_MAX_BYTES - 1, STORED_MAX_BYTES, STORED_MAX_BYTES + 1, 2 * STORED_MAX_BYTES]
         {
-            let text: Vec<u8> = (0..len).map(|place| place as u8).collect();
+            let text: Vec<u8> = (0..len).map(|index| index as u8).collect();
             let mut pieces = Vec::new();
             store(&text, false, &mut pieces);
             store(&text, true, &mut pieces);
-            let checksum = Checksum::of(&text).then(Checksum::of(&text));
+            let checksum = Checksum::of(&text).combine(Checksum::of(&text));
             let mut read = Vec::new();
             flate2::read::GzDecoder::new(&member(&pieces, checksum)[..]).read_to_end(&mut read).unwrap();
             assert_eq!(read, [&text[..], &text].concat(), "{len} bytes");
@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn deflated_pieces_stand_in_any_order() {
+    fn deflated_segments_concatenate_in_any_order() {
         let mut deflater = Deflater::new();
         let texts: [&[u8]; 3] = [b"abcabcabcabcabcabc", b"", b"abcabcabcabcabcabcabc"];
         let pieces = texts.map(|text| {
@@ -136,18 +136,18 @@ mod tests {
             piece
         });
         for order in [[0, 1, 2], [2, 1, 0], [1, 0, 2], [2, 2, 2]] {
-            let mut stream: Vec<u8> = order.iter().flat_map(|place| pieces[*place].clone()).collect();
+            let mut stream: Vec<u8> = order.iter().flat_map(|index| pieces[*index].clone()).collect();
             store(b"", true, &mut stream);
             let checksum =
-                order.iter().map(|place| Checksum::of(texts[*place])).reduce(Checksum::then).unwrap();
+                order.iter().map(|index| Checksum::of(texts[*index])).reduce(Checksum::combine).unwrap();
             let mut read = Vec::new();
             flate2::read::GzDecoder::new(&member(&stream, checksum)[..]).read_to_end(&mut read).unwrap();
-            assert_eq!(read, order.map(|place| texts[place]).concat());
+            assert_eq!(read, order.map(|index| texts[index]).concat());
         }
     }
 
     #[test]
-    fn the_length_wraps_at_four_gibibytes() {
+    fn trailer_length_wraps_at_4_gib() {
         let checksum = Checksum { crc: 0x0403_0201, len_bytes: (1 << 32) + 5, shift: 0 };
         assert_eq!(checksum.member_trailer(), [1, 2, 3, 4, 5, 0, 0, 0]);
     }

@@ -3,11 +3,11 @@
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use super::endpoint::Callable;
+use super::endpoint::RoutableInstance;
 use super::page::Page;
 use super::per_format::PerFormat;
 use crate::eureka::{WireFormat, instance_document};
-use crate::registry::{AppName, Cause, InstanceId, Lease, Registration};
+use crate::registry::{AppName, ChangeCause, InstanceId, Lease, Registration};
 
 /// An instance as readers see it. All views since its last visible change share it, so a renewal is an atomic
 /// store that is immediately visible in each of them.
@@ -20,9 +20,9 @@ pub struct InstanceView {
     /// Atomic because finishing a drain is not a visible change either.
     is_drained: AtomicBool,
     /// Boxed, because few instances are fetched individually.
-    documents: OnceLock<Box<PerFormat<RenewedText>>>,
+    documents: OnceLock<Box<PerFormat<DocumentTemplate>>>,
     /// Decoded lazily on the first DNS query. The inner value is `None` if the instance is not routable.
-    callable: OnceLock<Option<Box<Callable>>>,
+    routable: OnceLock<Option<Box<RoutableInstance>>>,
 }
 
 impl InstanceView {
@@ -36,7 +36,7 @@ impl InstanceView {
             renew_seq,
             is_drained,
             documents: OnceLock::new(),
-            callable: OnceLock::new(),
+            routable: OnceLock::new(),
         }
     }
 
@@ -57,8 +57,10 @@ impl InstanceView {
     }
 
     /// The routing data, if the instance is routable. `app` and `id` must be this instance's own key.
-    pub(super) fn callable(&self, app: &AppName, id: &InstanceId) -> Option<&Callable> {
-        self.callable.get_or_init(|| Callable::of(app, id, &self.registration).map(Box::new)).as_deref()
+    pub(super) fn routable(&self, app: &AppName, id: &InstanceId) -> Option<&RoutableInstance> {
+        self.routable
+            .get_or_init(|| RoutableInstance::new(app, id, &self.registration).map(Box::new))
+            .as_deref()
     }
 
     /// Whether its override belongs to a finished drain, and so is cleared by the next registration.
@@ -67,13 +69,13 @@ impl InstanceView {
     }
 
     /// Applies a change that does not require a new view.
-    pub(super) fn renew(&self, lease: &Lease, cause: Cause) {
+    pub(super) fn renew(&self, lease: &Lease, cause: ChangeCause) {
         self.renewed_ms.store(lease.renewed_ms, Ordering::Relaxed);
         self.renew_seq.store(lease.renew_seq, Ordering::Relaxed);
         match cause {
-            Cause::DrainFinished => self.is_drained.store(true, Ordering::Relaxed),
+            ChangeCause::DrainFinished => self.is_drained.store(true, Ordering::Relaxed),
             // The status was set again explicitly, so it must outlive the drain.
-            Cause::StatusSet(_) => self.is_drained.store(false, Ordering::Relaxed),
+            ChangeCause::StatusSet(_) => self.is_drained.store(false, Ordering::Relaxed),
             _ => {}
         }
     }
@@ -85,12 +87,12 @@ impl InstanceView {
 
     /// The single-instance response, with the current renewal time.
     pub(super) fn page(&self, format: WireFormat) -> Page {
-        let text = self.documents.get_or_init(Box::default).get_or_make(format, || {
-            RenewedText::of(|renewed_ms| {
+        let text = self.documents.get_or_init(Box::default).get_or_init(format, || {
+            DocumentTemplate::new(|renewed_ms| {
                 instance_document(format, &renewed_at(&self.registration, renewed_ms))
             })
         });
-        Page::whole(format, text.at(self.renewed_ms()))
+        Page::from_body(format, text.render(self.renewed_ms()))
     }
 }
 
@@ -102,16 +104,16 @@ fn renewed_at(registration: &Registration, renewed_ms: i64) -> Registration {
 
 /// An encoded document with the renewal time cut out, so that it can be filled in per request.
 #[derive(Debug)]
-struct RenewedText {
+struct DocumentTemplate {
     text: Box<[u8]>,
     /// Ascending insertion offsets in `text`. Empty if the format omits the renewal time.
     holes: Box<[usize]>,
 }
 
-impl RenewedText {
+impl DocumentTemplate {
     /// Encodes twice, with equal-length timestamps that differ in every digit, and diffs the results. Unlike
     /// a marker search, this cannot be fooled by client-supplied text.
-    fn of(encode: impl Fn(i64) -> Vec<u8>) -> Self {
+    fn new(encode: impl Fn(i64) -> Vec<u8>) -> Self {
         let ones = encode(1_111_111_111_111);
         let twos = encode(2_222_222_222_222);
         let mut text = Vec::with_capacity(ones.len());
@@ -126,7 +128,7 @@ impl RenewedText {
         Self { text: text.into(), holes: holes.into() }
     }
 
-    fn at(&self, renewed_ms: i64) -> Vec<u8> {
+    fn render(&self, renewed_ms: i64) -> Vec<u8> {
         let digits = renewed_ms.to_string();
         let mut filled = Vec::with_capacity(self.text.len() + self.holes.len() * digits.len());
         let mut written = 0;

@@ -7,31 +7,31 @@ use crate::registry::{AppName, LaneApp, Registration};
 /// Counts an application's instances that did not register through a lane. The application belongs to a lane
 /// only if there are none, so that an ordinary instance is never hidden just because of its name.
 #[derive(Debug, Clone)]
-pub(super) struct LaneMembers {
+pub(super) struct LaneMembership {
     /// Parsed from the application name alone.
-    named: Option<LaneApp>,
-    others: usize,
+    candidate: Option<LaneApp>,
+    non_lane_count: usize,
 }
 
-impl LaneMembers {
-    pub(super) fn of(app: &AppName) -> Self {
-        Self { named: LaneApp::named(app), others: 0 }
+impl LaneMembership {
+    pub(super) fn new(app: &AppName) -> Self {
+        Self { candidate: LaneApp::from_qualified_name(app), non_lane_count: 0 }
     }
 
     pub(super) fn add(&mut self, registration: &Registration) {
-        self.others += usize::from(self.is_other(registration));
+        self.non_lane_count += usize::from(self.is_outside_lane(registration));
     }
 
     pub(super) fn remove(&mut self, registration: &Registration) {
-        self.others -= usize::from(self.is_other(registration));
+        self.non_lane_count -= usize::from(self.is_outside_lane(registration));
     }
 
-    fn is_other(&self, registration: &Registration) -> bool {
-        self.named.as_ref().is_some_and(|named| !named.has(&registration.instance))
+    fn is_outside_lane(&self, registration: &Registration) -> bool {
+        self.candidate.as_ref().is_some_and(|candidate| !candidate.contains(&registration.instance))
     }
 
     pub(super) fn lane(&self) -> Option<&LaneApp> {
-        self.named.as_ref().filter(|_| self.others == 0)
+        self.candidate.as_ref().filter(|_| self.non_lane_count == 0)
     }
 }
 
@@ -44,8 +44,8 @@ impl View {
         }
     }
 
-    pub(super) fn is_of_lane(&self, group: &DeltaGroup) -> bool {
+    pub(super) fn is_lane_group(&self, group: &DeltaGroup) -> bool {
         // Fast path: most names are not lane-qualified, which avoids the lookup.
-        group.lane_members().named.is_some() && self.lane_of(group.app()).is_some()
+        group.lane_members().candidate.is_some() && self.lane_of(group.app()).is_some()
     }
 }

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use super::application::AppView;
-use super::{View, folded};
+use super::{View, normalized};
 use crate::registry::{Registration, vip_names};
 
 /// The non-empty set of instances that a service name resolves to.
 #[derive(Debug, Clone)]
-pub struct Members<'v> {
+pub struct ServiceMembers<'v> {
     /// Sorted by name.
     applications: Vec<&'v AppView>,
     /// Restricts the set to instances with this VIP address.
@@ -17,25 +17,28 @@ pub struct Members<'v> {
 
 impl View {
     /// Resolves `name` as an application, falling back to a VIP address. Case-insensitive.
-    pub fn members(&self, name: &str) -> Option<Members<'_>> {
-        if let Some(application) = self.application_in_any_case(name) {
-            return Some(Members { applications: vec![application], vip: None });
+    pub fn members(&self, name: &str) -> Option<ServiceMembers<'_>> {
+        if let Some(application) = self.application_ignoring_case(name) {
+            return Some(ServiceMembers { applications: vec![application], vip: None });
         }
-        let alike = self.vips.find(&folded(name));
-        let is_spelled = |vip: &&Arc<str>| ***vip == *name;
-        let is_in_any_case = |vip: &&Arc<str>| vip.to_lowercase() == name.to_lowercase();
-        let vip = alike.iter().find(is_spelled).or_else(|| alike.iter().find(is_in_any_case))?;
+        let candidates = self.vips.find(&normalized(name));
+        let is_exact_match = |vip: &&Arc<str>| ***vip == *name;
+        let matches_ignoring_case = |vip: &&Arc<str>| vip.to_lowercase() == name.to_lowercase();
+        let vip = candidates
+            .iter()
+            .find(is_exact_match)
+            .or_else(|| candidates.iter().find(matches_ignoring_case))?;
         let applications = self.vips.apps(vip).filter_map(|name| self.apps.get(name)).map(Arc::as_ref);
-        Some(Members { applications: applications.collect(), vip: Some(vip) })
+        Some(ServiceMembers { applications: applications.collect(), vip: Some(vip) })
     }
 
     /// Application names are stored in uppercase.
-    fn application_in_any_case(&self, name: &str) -> Option<&AppView> {
+    fn application_ignoring_case(&self, name: &str) -> Option<&AppView> {
         self.application(name).or_else(|| self.application(name.to_uppercase().as_str()))
     }
 }
 
-impl<'v> Members<'v> {
+impl<'v> ServiceMembers<'v> {
     /// The VIP address that the name resolved to, or `None` if it is an application name.
     pub fn vip(&self) -> Option<&'v str> {
         self.vip
@@ -47,8 +50,8 @@ impl<'v> Members<'v> {
     }
 
     /// A version hash that changes whenever one of the instances does.
-    pub fn stamp(&self) -> u64 {
-        let mix = |stamp: u64, index| stamp.wrapping_mul(0x0100_0000_01b3).wrapping_add(index);
+    pub fn fingerprint(&self) -> u64 {
+        let mix = |fingerprint: u64, index| fingerprint.wrapping_mul(0x0100_0000_01b3).wrapping_add(index);
         self.applications.iter().map(|application| application.changed_at()).fold(0, mix)
     }
 

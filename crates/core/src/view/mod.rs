@@ -48,32 +48,32 @@ use std::borrow::Borrow;
 use std::ops::Bound;
 use std::sync::Arc;
 
-pub use application::{AppView, Named};
-use delta::Delta;
+pub use application::{AppView, NamedInstance};
+use delta::DeltaView;
 use envelope::Envelope;
 use imbl::OrdMap;
 pub use instance::InstanceView;
-use lane_pages::LanePages;
-pub use lanes::{Lanes, Layers};
-use last_changes::LastChanges;
-pub use members::Members;
+use lane_pages::LanePageCache;
+pub use lanes::{LaneLayers, LaneSelection};
+use last_changes::AppChangeIndexes;
+pub use members::ServiceMembers;
 use name_index::NameIndex;
-pub use name_index::folded;
-pub use page::{Chunks, Page};
+pub use name_index::normalized;
+pub use page::{Page, PageChunks};
 use per_format::PerFormat;
 use pieces::Piece;
-use renewable::Renewable;
+use renewable::RenewalIndex;
 use vip::VipIndex;
 
 use crate::eureka::{StatusCounts, WireFormat};
-use crate::registry::{AppName, Key};
+use crate::registry::{AppName, InstanceKey};
 
 /// The `versions__delta` of a full fetch, which is a constant in Eureka.
 const FULL_VERSION: &str = "1";
 
 /// The two pages that clients poll.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Bulk {
+pub enum FetchKind {
     /// All instances outside lanes, regardless of status, sorted by application name and instance ID.
     /// `versions__delta` is `1`.
     Full,
@@ -93,21 +93,21 @@ pub struct View {
     app_names: NameIndex<AppName>,
     vips: VipIndex,
     secure_vips: VipIndex,
-    delta: Delta,
-    last_changes: LastChanges,
+    delta: DeltaView,
+    last_changes: AppChangeIndexes,
     /// The log index of the latest delta entry outside any lane.
-    newest_outside_lanes: u64,
+    latest_non_lane_index: u64,
     statuses: StatusCounts,
     /// The share of `statuses` that belongs to lanes.
     lane_statuses: StatusCounts,
     instances: usize,
-    renewable: Renewable,
+    renewal_index: RenewalIndex,
     pages: BulkPages,
-    lane_pages: LanePages,
+    lane_pages: LanePageCache,
     /// The pieces of the full gzip page, once it has been built.
     pieces: PerFormat<Arc<[Piece]>>,
     /// The pieces from the most recent view that built such a page, for reuse.
-    former_pieces: PerFormat<Arc<[Piece]>>,
+    previous_pieces: PerFormat<Arc<[Piece]>>,
 }
 
 /// The cached pages for each [`FetchKind`], plain and gzip.
@@ -115,13 +115,13 @@ pub struct View {
 struct BulkPages([[PerFormat<Page>; 2]; 2]);
 
 impl BulkPages {
-    fn of(&self, bulk: Bulk, gzip: bool) -> &PerFormat<Page> {
+    fn slot(&self, bulk: FetchKind, gzip: bool) -> &PerFormat<Page> {
         let [full, delta] = &self.0;
-        let [plain, packed] = match bulk {
-            Bulk::Full => full,
-            Bulk::Delta => delta,
+        let [plain, compressed] = match bulk {
+            FetchKind::Full => full,
+            FetchKind::Delta => delta,
         };
-        if gzip { packed } else { plain }
+        if gzip { compressed } else { plain }
     }
 }
 
@@ -135,34 +135,34 @@ impl View {
     /// A full or delta page, plain or as a single gzip member. The first call after a change builds it and
     /// encodes any uncached fragments, while concurrent calls wait. That usually takes about a millisecond,
     /// but a second for the first page of a large registry, so call this from a blocking thread.
-    pub fn bulk(&self, bulk: Bulk, format: WireFormat, gzip: bool) -> Page {
-        self.pages.of(bulk, gzip).get_or_make(format, || self.make_bulk(bulk, format, gzip)).clone()
+    pub fn bulk(&self, bulk: FetchKind, format: WireFormat, gzip: bool) -> Page {
+        self.pages.slot(bulk, gzip).get_or_init(format, || self.build_bulk(bulk, format, gzip)).clone()
     }
 
     /// Returns the page only if it is cached. Never encodes.
-    pub fn bulk_if_made(&self, bulk: Bulk, format: WireFormat, gzip: bool) -> Option<Page> {
-        self.pages.of(bulk, gzip).get(format).cloned()
+    pub fn bulk_if_cached(&self, bulk: FetchKind, format: WireFormat, gzip: bool) -> Option<Page> {
+        self.pages.slot(bulk, gzip).get(format).cloned()
     }
 
-    fn make_bulk(&self, bulk: Bulk, format: WireFormat, gzip: bool) -> Page {
+    fn build_bulk(&self, bulk: FetchKind, format: WireFormat, gzip: bool) -> Page {
         let mut statuses = self.statuses;
         statuses.remove_all(&self.lane_statuses);
         let hash = &statuses.hashcode();
         let apps = || self.applications().filter(|app| app.lane().is_none());
         match bulk {
-            Bulk::Full => {
+            FetchKind::Full => {
                 let envelope = Envelope { format, version: FULL_VERSION, hash };
                 if !gzip {
                     return envelope.plain(apps());
                 }
-                let former = self.former_pieces.get(format).map_or(&[][..], |former| former);
-                let (page, pieces) = envelope.gzip(apps(), former);
-                self.pieces.get_or_make(format, || pieces.into());
+                let previous = self.previous_pieces.get(format).map_or(&[][..], |previous| previous);
+                let (page, pieces) = envelope.gzip(apps(), previous);
+                self.pieces.get_or_init(format, || pieces.into());
                 page
             }
-            Bulk::Delta => {
+            FetchKind::Delta => {
                 let version = &delta_version(self.index);
-                let groups = self.delta.groups().into_iter().filter(|group| !self.is_of_lane(group));
+                let groups = self.delta.groups().into_iter().filter(|group| !self.is_lane_group(group));
                 Envelope { format, version, hash }.page(groups, gzip)
             }
         }
@@ -175,8 +175,8 @@ impl View {
     }
 
     /// Returns the application's page only if it is cached. Never encodes.
-    pub fn app_if_made(&self, app: &(impl Borrow<str> + ?Sized), format: WireFormat) -> Option<Page> {
-        self.application(app)?.page_if_made(format)
+    pub fn app_if_cached(&self, app: &(impl Borrow<str> + ?Sized), format: WireFormat) -> Option<Page> {
+        self.application(app)?.page_if_cached(format)
     }
 
     /// The uncompressed response for one instance, with its current renewal time.
@@ -195,21 +195,22 @@ impl View {
     /// An uncompressed, possibly empty envelope of the instances whose VIP address includes `name`. As in
     /// Eureka, `apps__hashcode` covers only these instances and the version is `-1`.
     pub fn vip(&self, name: &str, format: WireFormat) -> Page {
-        self.vips.page(name, format, &self.apps, |of| of.instance.vips().vip_address)
+        self.vips.page(name, format, &self.apps, |registration| registration.instance.vips().vip_address)
     }
 
     /// Like [`View::vip`], for secure VIP addresses.
     pub fn svip(&self, name: &str, format: WireFormat) -> Page {
-        self.secure_vips.page(name, format, &self.apps, |of| of.instance.vips().secure_vip_address)
+        self.secure_vips
+            .page(name, format, &self.apps, |registration| registration.instance.vips().secure_vip_address)
     }
 
     /// The applications that have instances with this plain or secure VIP. Matches by normalized name, so it
     /// can include applications that use a different spelling.
     pub fn applications_with_vip(&self, name: &str) -> impl Iterator<Item = &AppName> {
-        let name = folded(name);
+        let name = normalized(name);
         [&self.vips, &self.secure_vips].into_iter().flat_map(move |index| {
-            let alike = index.find(&name).iter();
-            alike.flat_map(|vip| index.apps(vip))
+            let candidates = index.find(&name).iter();
+            candidates.flat_map(|vip| index.apps(vip))
         })
     }
 
@@ -219,7 +220,10 @@ impl View {
     }
 
     /// The instances that sort after `key`, which need not exist. `None` starts from the beginning.
-    pub fn instances_after<'v>(&'v self, key: Option<&Key>) -> impl Iterator<Item = Named<'v>> + use<'v> {
+    pub fn instances_after<'v>(
+        &'v self,
+        key: Option<&InstanceKey>,
+    ) -> impl Iterator<Item = NamedInstance<'v>> + use<'v> {
         let after = key.map_or(Bound::Unbounded, |key| Bound::Excluded(key.app.clone()));
         let same = key.and_then(|key| Some(self.apps.get(&key.app)?.after(&key.id)));
         let others = self.apps.range((after, Bound::Unbounded));

@@ -15,26 +15,26 @@ pub(super) struct NameIndex<N>(OrdMap<Arc<str>, Arc<[N]>>);
 impl<N: Clone + Ord + Borrow<str>> NameIndex<N> {
     /// Adds a name, which must not already be present.
     pub(super) fn insert(&mut self, name: &N) {
-        let folded = folded(name.borrow());
+        let normalized = normalized(name.borrow());
         // Some clients register an empty VIP.
-        if folded.is_empty() {
+        if normalized.is_empty() {
             return;
         }
-        let alike = self.find(&folded);
-        let (before, after) = alike.split_at(alike.partition_point(|other| other < name));
+        let spellings = self.find(&normalized);
+        let (before, after) = spellings.split_at(spellings.partition_point(|other| other < name));
         let names = before.iter().chain([name]).chain(after).cloned().collect();
-        self.0.insert(reversed(&folded).into(), names);
+        self.0.insert(reverse_labels(&normalized).into(), names);
     }
 
     pub(super) fn remove(&mut self, name: &str) {
-        let folded = folded(name);
+        let normalized = normalized(name);
         let others: Arc<[N]> = self
-            .find(&folded)
+            .find(&normalized)
             .iter()
             .filter(|other| Borrow::<str>::borrow(*other) != name)
             .cloned()
             .collect();
-        let key = reversed(&folded);
+        let key = reverse_labels(&normalized);
         if others.is_empty() {
             self.0.remove(&*key);
         } else {
@@ -44,14 +44,14 @@ impl<N: Clone + Ord + Borrow<str>> NameIndex<N> {
 
     /// The names that normalize to `name`.
     pub(super) fn find(&self, name: &str) -> &[N] {
-        self.0.get(&*reversed(name)).map_or(&[], |names| &**names)
+        self.0.get(&*reverse_labels(name)).map_or(&[], |names| &**names)
     }
 
     /// Whether any indexed name is a subdomain of `name`.
-    pub(super) fn has_below(&self, name: &str) -> bool {
-        let prefix = format!("{}.", reversed(name));
+    pub(super) fn has_subdomains(&self, name: &str) -> bool {
+        let prefix = format!("{}.", reverse_labels(name));
         let mut following = self.0.range::<_, str>((Bound::Included(&*prefix), Bound::Unbounded));
-        following.next().is_some_and(|(found, _)| found.starts_with(&prefix))
+        following.next().is_some_and(|(key, _)| key.starts_with(&prefix))
     }
 }
 
@@ -62,10 +62,10 @@ impl<N> Default for NameIndex<N> {
 }
 
 /// Normalizes a name for lookup: trims it, lowercases it and replaces `_` with `-`.
-pub fn folded(name: &str) -> String {
+pub fn normalized(name: &str) -> String {
     name.trim().to_lowercase().replace('_', "-")
 }
 
-fn reversed(folded: &str) -> String {
-    folded.rsplit('.').collect::<Vec<_>>().join(".")
+fn reverse_labels(normalized: &str) -> String {
+    normalized.rsplit('.').collect::<Vec<_>>().join(".")
 }

@@ -23,7 +23,7 @@ impl Page {
     }
 
     /// An uncompressed page with a single chunk.
-    pub(super) fn whole(format: WireFormat, body: Vec<u8>) -> Self {
+    pub(super) fn from_body(format: WireFormat, body: Vec<u8>) -> Self {
         // Drop spare capacity, which would otherwise stay allocated for the page's lifetime.
         Self::new(format, false, vec![Bytes::from(body.into_boxed_slice())])
     }
@@ -57,29 +57,29 @@ impl Page {
         if let [only] = &*self.chunks {
             return only.clone();
         }
-        let mut whole = BytesMut::with_capacity(self.len_bytes);
-        self.into_iter().for_each(|chunk| whole.extend_from_slice(&chunk));
-        whole.freeze()
+        let mut buffer = BytesMut::with_capacity(self.len_bytes);
+        self.into_iter().for_each(|chunk| buffer.extend_from_slice(&chunk));
+        buffer.freeze()
     }
 }
 
 impl IntoIterator for Page {
     type Item = Bytes;
-    type IntoIter = Chunks;
+    type IntoIter = PageChunks;
 
-    fn into_iter(self) -> Chunks {
-        Chunks { chunks: self.chunks, next: 0 }
+    fn into_iter(self) -> PageChunks {
+        PageChunks { chunks: self.chunks, next: 0 }
     }
 }
 
 /// An owning iterator over the chunks of a [`Page`]. It can outlive the view.
 #[derive(Debug)]
-pub struct Chunks {
+pub struct PageChunks {
     chunks: Arc<[Bytes]>,
     next: usize,
 }
 
-impl Iterator for Chunks {
+impl Iterator for PageChunks {
     type Item = Bytes;
 
     fn next(&mut self) -> Option<Bytes> {
@@ -89,9 +89,9 @@ impl Iterator for Chunks {
     }
 
     fn size_hint(&self) -> (usize, Option<usize>) {
-        let left = self.chunks.len() - self.next;
-        (left, Some(left))
+        let remaining = self.chunks.len() - self.next;
+        (remaining, Some(remaining))
     }
 }
 
-impl ExactSizeIterator for Chunks {}
+impl ExactSizeIterator for PageChunks {}

@@ -9,8 +9,8 @@ pub(super) struct PerFormat<T>([OnceLock<T>; 4]);
 
 impl<T> PerFormat<T> {
     /// Gets or initializes the value for `format`. Concurrent calls block, so `init` runs only once.
-    pub(super) fn get_or_make(&self, format: WireFormat, make: impl FnOnce() -> T) -> &T {
-        self.0[place(format)].get_or_init(make)
+    pub(super) fn get_or_init(&self, format: WireFormat, init: impl FnOnce() -> T) -> &T {
+        self.0[slot_index(format)].get_or_init(init)
     }
 
     /// Clones the initialized values, falling back to those of `other`.
@@ -23,7 +23,7 @@ impl<T> PerFormat<T> {
     }
 
     pub(super) fn get(&self, format: WireFormat) -> Option<&T> {
-        self.0[place(format)].get()
+        self.0[slot_index(format)].get()
     }
 }
 
@@ -33,7 +33,7 @@ impl<T> Default for PerFormat<T> {
     }
 }
 
-fn place(format: WireFormat) -> usize {
+fn slot_index(format: WireFormat) -> usize {
     match format {
         WireFormat::Json => 0,
         WireFormat::Xml => 1,

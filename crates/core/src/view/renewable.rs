@@ -6,33 +6,33 @@ use foldhash::HashMap;
 
 use super::instance::InstanceView;
 use crate::lock;
-use crate::registry::{Change, Key};
+use crate::registry::{Change, InstanceKey};
 
 /// The instances of the newest view. Shared by all views in a lineage, just like renewal times.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Renewable(Arc<Mutex<Instances>>);
+pub(super) struct RenewalIndex(Arc<Mutex<InstancesByKey>>);
 
 /// Only used for lookups, so its order does not matter.
-type Instances = HashMap<Key, Arc<InstanceView>>;
+type InstancesByKey = HashMap<InstanceKey, Arc<InstanceView>>;
 
-impl Renewable {
+impl RenewalIndex {
     /// Preallocates, because growing incrementally would double the cost of a bulk load.
-    pub fn with_room(instances: usize) -> Self {
-        let mut map = Instances::default();
+    pub fn with_capacity(instances: usize) -> Self {
+        let mut map = InstancesByKey::default();
         map.reserve(instances);
         Self(Arc::new(Mutex::new(map)))
     }
 
-    pub fn put(&self, key: Key, instance: Arc<InstanceView>) {
+    pub fn put(&self, key: InstanceKey, instance: Arc<InstanceView>) {
         self.instances().insert(key, instance);
     }
 
-    pub fn remove(&self, key: &Key) {
+    pub fn remove(&self, key: &InstanceKey) {
         self.instances().remove(key);
     }
 
     /// Applies the renewals in `changes`, ignoring unknown instances.
-    pub fn renewed<'c>(&self, changes: impl IntoIterator<Item = &'c Change>) {
+    pub fn apply_renewals<'c>(&self, changes: impl IntoIterator<Item = &'c Change>) {
         let instances = self.instances();
         for change in changes {
             if let Change::Renewed { key, lease, cause } = change
@@ -43,7 +43,7 @@ impl Renewable {
         }
     }
 
-    fn instances(&self) -> MutexGuard<'_, Instances> {
+    fn instances(&self) -> MutexGuard<'_, InstancesByKey> {
         lock(&self.0)
     }
 }

@@ -5,18 +5,23 @@ use std::sync::Arc;
 use super::View;
 use super::application::AppView;
 use super::instance::InstanceView;
-use super::last_changes::LastChanges;
+use super::last_changes::AppChangeIndexes;
 use super::per_format::PerFormat;
-use super::renewable::Renewable;
+use super::renewable::RenewalIndex;
 use super::vip::VipCounts;
-use crate::registry::{AppName, Change, Key, Registration, Registry};
+use crate::registry::{AppName, Change, InstanceKey, Registration, Registry};
 
 impl View {
     /// Builds the view of a registry whose last visible change was at `index`. Equivalent to replaying all of
     /// its changes, but proceeds application by application without lookups.
-    pub fn of(registry: &Registry, index: u64) -> View {
-        let renewable = Renewable::with_room(registry.instance_count());
-        let mut view = View { index, renewable, last_changes: LastChanges::up_to(index), ..View::default() };
+    pub fn from_registry(registry: &Registry, index: u64) -> View {
+        let renewal_index = RenewalIndex::with_capacity(registry.instance_count());
+        let mut view = View {
+            index,
+            renewal_index,
+            last_changes: AppChangeIndexes::starting_at(index),
+            ..View::default()
+        };
         for (name, instances) in registry.applications() {
             let mut app = AppView::empty(name.clone());
             let (mut by_vip, mut by_secure_vip) = (VipCounts::default(), VipCounts::default());
@@ -26,7 +31,7 @@ impl View {
                 by_vip.add(vips.vip_address);
                 by_secure_vip.add(vips.secure_vip_address);
                 view.statuses.add(registration.status);
-                view.renewable.put(Key::new(name.clone(), id.clone()), instance.clone());
+                view.renewal_index.put(InstanceKey::new(name.clone(), id.clone()), instance.clone());
                 app.put(id.clone(), instance);
             }
             app.set_changed_at(index);
@@ -36,15 +41,15 @@ impl View {
             view.secure_vips.insert_all(&by_secure_vip, name);
             view.app_names.insert(name);
             view.apps.insert(name.clone(), Arc::new(app));
-            view.last_changes.note(name, index);
+            view.last_changes.record(name, index);
         }
         for (seq, entry) in registry.delta().entries() {
             if let Some(registration) = entry.deleted.as_ref().or_else(|| registry.get(&entry.key)) {
                 // Delta entries have no log index. Overestimating it costs each reader at most one extra
                 // response.
                 view.delta.add(seq, &entry.key, registration, index);
-                view.last_changes.note(&entry.key.app, index);
-                view.newest_outside_lanes = index;
+                view.last_changes.record(&entry.key.app, index);
+                view.latest_non_lane_index = index;
             }
         }
         view
@@ -53,7 +58,7 @@ impl View {
     /// Whether any change is visible to readers and so requires [`View::update`]. Renewals and
     /// self-preservation changes do not.
     pub fn is_visible(changes: &[Change]) -> bool {
-        changes.iter().any(|change| shown(change).is_some())
+        changes.iter().any(|change| visible_key(change).is_some())
     }
 
     /// Returns the view after the log entry at `index`. Pass all of the entry's changes in one call and in
@@ -65,42 +70,42 @@ impl View {
             match change {
                 Change::Put { key, registration, .. } => next.put(key, registration),
                 Change::Removed { key, .. } => next.remove(key),
-                Change::Renewed { .. } => next.renewable.renewed([change]),
+                Change::Renewed { .. } => next.renewal_index.apply_renewals([change]),
                 Change::DeltaAdded { seq, key, registration } => {
                     next.delta.add(*seq, key, registration, index)
                 }
                 Change::DeltaDropped { seq, key } => next.delta.drop_entry(*seq, &key.app),
-                Change::OverrideKept { .. }
+                Change::OperatorOverrideChanged { .. }
                 | Change::StaleHeartbeat { .. }
-                | Change::TurnedOver { .. }
+                | Change::ChurnUpdated { .. }
                 | Change::HealthRecord(_)
                 | Change::Alert(_)
                 | Change::SelfPreservation { .. } => {}
             }
         }
-        changes.iter().filter_map(shown).for_each(|key| next.note_change(&key.app, index));
-        let is_news_to_all = |change: &Change| match change {
+        changes.iter().filter_map(visible_key).for_each(|key| next.record_change(&key.app, index));
+        let is_non_lane_delta_entry = |change: &Change| match change {
             Change::DeltaAdded { key, .. } => next.lane_of(&key.app).is_none(),
             _ => false,
         };
-        if changes.iter().any(is_news_to_all) {
-            next.newest_outside_lanes = index;
+        if changes.iter().any(is_non_lane_delta_entry) {
+            next.latest_non_lane_index = index;
         }
         next
     }
 
-    fn note_change(&mut self, app: &AppName, index: u64) {
+    fn record_change(&mut self, app: &AppName, index: u64) {
         if self.apps.contains_key(app) || self.delta.has_entries_of(app) {
-            self.last_changes.note(app, index);
+            self.last_changes.record(app, index);
         } else {
-            self.last_changes.forget(app, index);
+            self.last_changes.record_removal(app, index);
         }
     }
 
     /// Applies the renewals of an entry without [visible](View::is_visible) changes, ignoring everything
     /// else. They take effect immediately in every view that shares the instance.
-    pub fn renewed(&self, changes: &[Change]) {
-        self.renewable.renewed(changes);
+    pub fn apply_renewals(&self, changes: &[Change]) {
+        self.renewal_index.apply_renewals(changes);
     }
 
     /// Clones the contents with empty page caches.
@@ -113,41 +118,41 @@ impl View {
             secure_vips: self.secure_vips.clone(),
             delta: self.delta.clone(),
             last_changes: self.last_changes.clone(),
-            newest_outside_lanes: self.newest_outside_lanes,
+            latest_non_lane_index: self.latest_non_lane_index,
             statuses: self.statuses,
             lane_statuses: self.lane_statuses,
             instances: self.instances,
-            renewable: self.renewable.clone(),
+            renewal_index: self.renewal_index.clone(),
             pages: Default::default(),
             lane_pages: Default::default(),
             pieces: PerFormat::default(),
-            former_pieces: self.pieces.or(&self.former_pieces),
+            previous_pieces: self.pieces.or(&self.previous_pieces),
         }
     }
 
-    fn put(&mut self, key: &Key, registration: &Arc<Registration>) {
+    fn put(&mut self, key: &InstanceKey, registration: &Arc<Registration>) {
         let instance = Arc::new(InstanceView::new(registration.clone()));
         let app = self.apps.entry(key.app.clone()).or_insert_with(|| {
             self.app_names.insert(&key.app);
             Arc::new(AppView::empty(key.app.clone()))
         });
-        self.renewable.put(key.clone(), instance.clone());
+        self.renewal_index.put(key.clone(), instance.clone());
         let app = Arc::make_mut(app);
         app.set_changed_at(self.index);
         self.lane_statuses.remove_all(&app.lane_statuses());
-        let former = app.put(key.id.clone(), instance);
+        let previous = app.put(key.id.clone(), instance);
         self.lane_statuses.add_all(&app.lane_statuses());
 
-        match former {
-            Some(former) if former.registration().instance == registration.instance => {
-                self.show_anew(former.registration(), registration);
+        match previous {
+            Some(previous) if previous.registration().instance == registration.instance => {
+                self.refresh_status(previous.registration(), registration);
             }
-            Some(former) => {
-                self.enter(&key.app, registration);
-                self.forget(&key.app, former.registration());
+            Some(previous) => {
+                self.index_instance(&key.app, registration);
+                self.unindex_instance(&key.app, previous.registration());
             }
             None => {
-                self.enter(&key.app, registration);
+                self.index_instance(&key.app, registration);
                 self.instances += 1;
             }
         }
@@ -155,59 +160,59 @@ impl View {
 
     /// Updates counts and invalidates pages for an instance whose document, and thus index entries, are
     /// unchanged.
-    fn show_anew(&mut self, former: &Registration, registration: &Registration) {
+    fn refresh_status(&mut self, previous: &Registration, registration: &Registration) {
         let vips = registration.instance.vips();
-        self.vips.drop_pages(vips.vip_address.as_deref());
-        self.secure_vips.drop_pages(vips.secure_vip_address.as_deref());
+        self.vips.invalidate_pages(vips.vip_address.as_deref());
+        self.secure_vips.invalidate_pages(vips.secure_vip_address.as_deref());
         self.statuses.add(registration.status);
-        self.statuses.remove(former.status);
+        self.statuses.remove(previous.status);
     }
 
     /// Adds an instance to the status counts and VIP indexes.
-    fn enter(&mut self, app: &AppName, registration: &Registration) {
+    fn index_instance(&mut self, app: &AppName, registration: &Registration) {
         let vips = registration.instance.vips();
         self.vips.insert(vips.vip_address.as_deref(), app);
         self.secure_vips.insert(vips.secure_vip_address.as_deref(), app);
         self.statuses.add(registration.status);
     }
 
-    fn remove(&mut self, key: &Key) {
+    fn remove(&mut self, key: &InstanceKey) {
         let Some(app) = self.apps.get_mut(&key.app) else { return };
         let app = Arc::make_mut(app);
         self.lane_statuses.remove_all(&app.lane_statuses());
-        let former = app.remove(&key.id);
+        let previous = app.remove(&key.id);
         self.lane_statuses.add_all(&app.lane_statuses());
-        let Some(former) = former else { return };
+        let Some(previous) = previous else { return };
         app.set_changed_at(self.index);
-        self.renewable.remove(key);
+        self.renewal_index.remove(key);
         if app.instance_count() == 0 {
             self.apps.remove(&key.app);
             self.app_names.remove(key.app.as_str());
         }
         self.instances -= 1;
-        self.forget(&key.app, former.registration());
+        self.unindex_instance(&key.app, previous.registration());
     }
 
     /// Removes an instance from the status counts and VIP indexes.
-    fn forget(&mut self, app: &AppName, former: &Registration) {
-        self.statuses.remove(former.status);
-        let vips = former.instance.vips();
+    fn unindex_instance(&mut self, app: &AppName, previous: &Registration) {
+        self.statuses.remove(previous.status);
+        let vips = previous.instance.vips();
         self.vips.remove(vips.vip_address.as_deref(), app);
         self.secure_vips.remove(vips.secure_vip_address.as_deref(), app);
     }
 }
 
 /// The key of the affected instance, if the change is visible to readers.
-fn shown(change: &Change) -> Option<&Key> {
+fn visible_key(change: &Change) -> Option<&InstanceKey> {
     match change {
         Change::Put { key, .. }
         | Change::Removed { key, .. }
         | Change::DeltaAdded { key, .. }
         | Change::DeltaDropped { key, .. } => Some(key),
         Change::Renewed { .. }
-        | Change::OverrideKept { .. }
+        | Change::OperatorOverrideChanged { .. }
         | Change::StaleHeartbeat { .. }
-        | Change::TurnedOver { .. }
+        | Change::ChurnUpdated { .. }
         | Change::HealthRecord(_)
         | Change::Alert(_)
         | Change::SelfPreservation { .. } => None,

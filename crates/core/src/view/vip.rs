@@ -83,7 +83,7 @@ impl VipIndex {
     }
 
     /// Invalidates the cached pages of each name in `address`.
-    pub(super) fn drop_pages(&mut self, address: Option<&str>) {
+    pub(super) fn invalidate_pages(&mut self, address: Option<&str>) {
         for name in names(address) {
             if let Some(entry) = self.0.get_mut(name) {
                 Arc::make_mut(entry).pages = PerFormat::default();
@@ -97,8 +97,8 @@ impl VipIndex {
     }
 
     /// Whether any VIP name is a subdomain of `name`, comparing normalized forms.
-    pub(super) fn has_below(&self, name: &str) -> bool {
-        self.1.has_below(name)
+    pub(super) fn has_subdomains(&self, name: &str) -> bool {
+        self.1.has_subdomains(name)
     }
 
     /// The applications that have instances with this VIP.
@@ -106,7 +106,7 @@ impl VipIndex {
         self.0.get(name).into_iter().flat_map(|entry| entry.apps.keys())
     }
 
-    /// The instances with this VIP, grouped by application. `address_of` extracts the plain or secure
+    /// The instances with this VIP, grouped by application. `parse_target_label` extracts the plain or secure
     /// address.
     pub(super) fn members<'v>(
         &self,
@@ -119,7 +119,7 @@ impl VipIndex {
             address_of(registration).is_some_and(|address| vip_names(&address).any(|it| it == name))
         };
         let apps = entry.apps.keys().filter_map(|app| apps.get(app));
-        apps.map(|app| (app.name(), app.current_of(has_name))).collect()
+        apps.map(|app| (app.name(), app.current_matching(has_name))).collect()
     }
 
     /// The page of the [members](Self::members), cached until one of them changes.
@@ -130,10 +130,10 @@ impl VipIndex {
         apps: &OrdMap<AppName, Arc<AppView>>,
         address_of: impl Fn(&Registration) -> Option<String>,
     ) -> Page {
-        let make = || encode(format, &self.members(name, apps, address_of));
+        let build = || encode(format, &self.members(name, apps, address_of));
         match self.0.get(name) {
-            Some(entry) => entry.pages.get_or_make(format, make).clone(),
-            None => make(),
+            Some(entry) => entry.pages.get_or_init(format, build).clone(),
+            None => build(),
         }
     }
 }
@@ -142,7 +142,7 @@ impl VipIndex {
 fn names(address: Option<&str>) -> impl Iterator<Item = &str> {
     address.into_iter().flat_map(|address| {
         let is_first =
-            move |(place, name): &(usize, &str)| !vip_names(address).take(*place).any(|it| it == *name);
+            move |(position, name): &(usize, &str)| !vip_names(address).take(*position).any(|it| it == *name);
         vip_names(address).enumerate().filter(is_first).map(|(_, name)| name)
     })
 }
@@ -168,14 +168,14 @@ pub(super) fn encode(format: WireFormat, members: &[(&AppName, Vec<Registration>
     let statuses = members.iter().flat_map(|(_, registrations)| registrations).map(|member| member.status);
     let hash = statuses.collect::<StatusCounts>().hashcode();
     let mut body = applications_header(format, NO_VERSION, &hash);
-    for (place, (app, registrations)) in members.iter().enumerate() {
-        if place > 0 {
+    for (position, (app, registrations)) in members.iter().enumerate() {
+        if position > 0 {
             body.extend_from_slice(applications_separator(format));
         }
         application_fragment(format, app, registrations.iter(), &mut body);
     }
     body.extend_from_slice(&applications_trailer(format, NO_VERSION, &hash));
-    Page::whole(format, body)
+    Page::from_body(format, body)
 }
 
 /// Clones the counts but not the cached pages, since a clone is only made to be modified.

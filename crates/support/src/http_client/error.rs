@@ -22,15 +22,15 @@ pub enum HttpClientError {
     Certificate { authority: String, source: legacy::Error },
     /// The request was not sent. `problem` includes the suggested fix.
     #[error("the certificate of {authority} {problem}")]
-    OutdatedCertificate { authority: String, problem: String, source: legacy::Error },
+    CertificateValidity { authority: String, problem: String, source: legacy::Error },
     #[error("{authority} did not send an HTTP response; if it speaks HTTPS, use https:// in its URL")]
     NotHttp { authority: String, source: legacy::Error },
-    #[error("{authority} did not respond within {} s", patience.as_secs_f32())]
-    Timeout { authority: String, patience: Duration },
+    #[error("{authority} did not respond within {} s", time_limit.as_secs_f32())]
+    Timeout { authority: String, time_limit: Duration },
     #[error("response from {authority} exceeds {max_bytes} bytes")]
     TooLarge { authority: String, max_bytes: usize },
     #[error("{authority} closed the connection before the response was complete; try again")]
-    Broken { authority: String, source: Box<dyn std::error::Error + Send + Sync> },
+    ConnectionClosed { authority: String, source: Box<dyn std::error::Error + Send + Sync> },
     #[error("{authority} sent an invalid gzip response; check whether a proxy is modifying responses")]
     Gzip { authority: String, source: io::Error },
     #[error("cannot build the request to {authority}")]
@@ -38,7 +38,7 @@ pub enum HttpClientError {
     #[error("cannot read CA file {}", file.display())]
     CaFile { file: PathBuf, source: io::Error },
     #[error("invalid CA file")]
-    Authorities(#[source] anyhow::Error),
+    InvalidCaFile(#[source] anyhow::Error),
     #[error("no trusted root certificates found on this system; provide the server's CA certificate")]
     NoRoots(#[source] io::Error),
     #[error("TLS setup failed")]

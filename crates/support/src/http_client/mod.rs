@@ -28,9 +28,9 @@ use crate::input::gunzip;
 use crate::tls;
 
 /// How long [`HttpClient::status`] keeps draining the body after the response headers arrive.
-const REST_TIMEOUT: Duration = Duration::from_secs(1);
+const BODY_DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 /// How much of the body [`HttpClient::status`] retains.
-const BEGINNING_BYTES: usize = 1024;
+const BODY_PREFIX_BYTES: usize = 1024;
 const GZIP: HeaderValue = HeaderValue::from_static("gzip");
 
 /// An HTTP client. Clones share the connection pool.
@@ -38,14 +38,14 @@ const GZIP: HeaderValue = HeaderValue::from_static("gzip");
 pub struct HttpClient {
     plain: HyperClient,
     /// Initialized on the first HTTPS request, because loading the system's root certificates is slow.
-    secured: Arc<OnceLock<HyperClient>>,
+    https: Arc<OnceLock<HyperClient>>,
     connect_timeout: Duration,
 }
 
 type HyperClient = Client<HttpsConnector<HttpConnector>, Full<Bytes>>;
 
 #[derive(Debug, Clone)]
-pub struct Request<'u> {
+pub struct ClientRequest<'u> {
     method: Method,
     url: &'u ServerUrl,
     path: String,
@@ -55,7 +55,7 @@ pub struct Request<'u> {
 
 /// A fully buffered response with any status code.
 #[derive(Debug, Clone)]
-pub struct Answer {
+pub struct ClientResponse {
     pub status: StatusCode,
     pub headers: HeaderMap,
     /// The body, decompressed if it was gzipped.
@@ -64,14 +64,14 @@ pub struct Answer {
 
 /// A response's status and headers, plus the first bytes of its body.
 #[derive(Debug, Clone)]
-pub struct Head {
+pub struct ResponseHead {
     pub status: StatusCode,
     pub headers: HeaderMap,
     /// The first bytes of the body, not decompressed.
-    pub beginning: Vec<u8>,
+    pub body_prefix: Vec<u8>,
 }
 
-impl<'u> Request<'u> {
+impl<'u> ClientRequest<'u> {
     /// Creates a request for `path`, relative to `url`. The path must start with a slash and may have a
     /// query.
     pub fn new(method: Method, url: &'u ServerUrl, path: impl Into<String>) -> Self {
@@ -111,24 +111,24 @@ impl<'u> Request<'u> {
 impl HttpClient {
     /// Creates a client that trusts the CAs in `ca_file`, or the system's root certificates if it is `None`.
     pub fn new(ca_file: Option<&Path>, connect_timeout: Duration) -> Result<Self, HttpClientError> {
-        let plain = hyper_client(trust::no_authorities()?, connect_timeout);
-        let secured = match ca_file {
-            Some(ca_file) => OnceLock::from(hyper_client(trust::authorities_in(ca_file)?, connect_timeout)),
+        let plain = hyper_client(trust::without_roots()?, connect_timeout);
+        let https = match ca_file {
+            Some(ca_file) => OnceLock::from(hyper_client(trust::from_ca_file(ca_file)?, connect_timeout)),
             None => OnceLock::new(),
         };
-        Ok(Self { plain, secured: Arc::new(secured), connect_timeout })
+        Ok(Self { plain, https: Arc::new(https), connect_timeout })
     }
 
     /// Creates a client that skips certificate verification. Meant for servers on this host, whose
     /// certificates only cover their external names.
     pub fn without_verification(connect_timeout: Duration) -> Result<Self, HttpClientError> {
-        let client = hyper_client(trust::any_certificate()?, connect_timeout);
-        Ok(Self { plain: client.clone(), secured: Arc::new(OnceLock::from(client)), connect_timeout })
+        let client = hyper_client(trust::insecure_skip_verify()?, connect_timeout);
+        Ok(Self { plain: client.clone(), https: Arc::new(OnceLock::from(client)), connect_timeout })
     }
 
     /// Eagerly loads the system's root certificates if any of `urls` needs them, so that the cost and any
     /// error do not fall on the first request.
-    pub fn prepare(&self, urls: &[ServerUrl]) -> Result<(), HttpClientError> {
+    pub fn preload_roots(&self, urls: &[ServerUrl]) -> Result<(), HttpClientError> {
         urls.iter().try_for_each(|url| self.hyper_client(url).map(drop))
     }
 
@@ -136,14 +136,14 @@ impl HttpClient {
     /// before and after decompression. An HTTP error status is returned as `Ok`.
     pub async fn send(
         &self,
-        request: Request<'_>,
-        patience: Duration,
+        request: ClientRequest<'_>,
+        time_limit: Duration,
         max_bytes: usize,
-    ) -> Result<Answer, HttpClientError> {
+    ) -> Result<ClientResponse, HttpClientError> {
         let url = request.url;
-        let exchange = async { read_answer(url, self.start(request).await?, max_bytes).await };
-        let late = |_| HttpClientError::Timeout { authority: url.authority().to_owned(), patience };
-        timeout(patience, exchange).await.map_err(late)?
+        let exchange = async { read_response(url, self.start(request).await?, max_bytes).await };
+        let timed_out = |_| HttpClientError::Timeout { authority: url.authority().to_owned(), time_limit };
+        timeout(time_limit, exchange).await.map_err(timed_out)?
     }
 
     /// Sends a request and returns the response status and headers, which must arrive within `time_limit`. Up
@@ -151,98 +151,98 @@ impl HttpClient {
     /// returned as `Ok`.
     pub async fn status(
         &self,
-        request: Request<'_>,
-        patience: Duration,
+        request: ClientRequest<'_>,
+        time_limit: Duration,
         max_bytes: usize,
-    ) -> Result<Head, HttpClientError> {
+    ) -> Result<ResponseHead, HttpClientError> {
         let url = request.url;
-        let late = |_| HttpClientError::Timeout { authority: url.authority().to_owned(), patience };
-        let response = timeout(patience, self.start(request)).await.map_err(late)??;
+        let timed_out = |_| HttpClientError::Timeout { authority: url.authority().to_owned(), time_limit };
+        let response = timeout(time_limit, self.start(request)).await.map_err(timed_out)??;
         let (head, mut body) = response.into_parts();
-        let (mut beginning, mut length) = (Vec::new(), 0);
-        let reading = async {
+        let (mut body_prefix, mut length) = (Vec::new(), 0);
+        let drain_body = async {
             while length <= max_bytes
                 && let Some(Ok(frame)) = body.frame().await
             {
                 let data = frame.into_data().unwrap_or_default();
                 length += data.len();
-                beginning.extend(data.iter().take(BEGINNING_BYTES - beginning.len()));
+                body_prefix.extend(data.iter().take(BODY_PREFIX_BYTES - body_prefix.len()));
             }
         };
         // An oversized, slow or truncated body does not invalidate the status.
-        drop(timeout(REST_TIMEOUT, reading).await);
-        Ok(Head { status: head.status, headers: head.headers, beginning })
+        drop(timeout(BODY_DRAIN_TIMEOUT, drain_body).await);
+        Ok(ResponseHead { status: head.status, headers: head.headers, body_prefix })
     }
 
     /// Sends a request and returns as soon as the response headers arrive, with no timeout. Use this to
     /// stream bodies that do not fit in memory. An HTTP error status is returned as `Ok`.
-    pub async fn start(&self, request: Request<'_>) -> Result<Response<Incoming>, HttpClientError> {
-        let Request { method, url, path, headers, body } = request;
+    pub async fn start(&self, request: ClientRequest<'_>) -> Result<Response<Incoming>, HttpClientError> {
+        let ClientRequest { method, url, path, headers, body } = request;
         let authority = || url.authority().to_owned();
-        let mut written = hyper::Request::builder()
+        let mut outgoing = hyper::Request::builder()
             .method(method)
             .uri(format!("{url}{path}"))
             .body(Full::new(body))
             .map_err(|source| HttpClientError::Request { authority: authority(), source })?;
-        *written.headers_mut() = headers;
-        self.hyper_client(url)?.request(written).await.map_err(|source| no_answer(authority(), source))
+        *outgoing.headers_mut() = headers;
+        self.hyper_client(url)?.request(outgoing).await.map_err(|source| classify_error(authority(), source))
     }
 
     fn hyper_client(&self, url: &ServerUrl) -> Result<&HyperClient, HttpClientError> {
         if !url.is_https() {
             return Ok(&self.plain);
         }
-        if let Some(secured) = self.secured.get() {
-            return Ok(secured);
+        if let Some(https) = self.https.get() {
+            return Ok(https);
         }
-        let config = trust::system_authorities()?;
-        Ok(self.secured.get_or_init(|| hyper_client(config, self.connect_timeout)))
+        let config = trust::from_system_roots()?;
+        Ok(self.https.get_or_init(|| hyper_client(config, self.connect_timeout)))
     }
 }
 
 /// Maps a transport error to the most specific [`HttpClientError`].
-fn no_answer(authority: String, source: legacy::Error) -> HttpClientError {
-    if tls::is_without_tls(&source) {
+fn classify_error(authority: String, source: legacy::Error) -> HttpClientError {
+    if tls::is_plaintext_peer(&source) {
         return HttpClientError::NotHttps { authority };
     }
-    if let Some(problem) = tls::outdated_certificate(&source) {
-        return HttpClientError::OutdatedCertificate { authority, problem, source };
+    if let Some(problem) = tls::describe_validity_error(&source) {
+        return HttpClientError::CertificateValidity { authority, problem, source };
     }
     if matches!(tls::tls_error(&source), Some(rustls::Error::InvalidCertificate(_))) {
         return HttpClientError::Certificate { authority, source };
     }
-    let answer = source.source().and_then(|cause| cause.downcast_ref::<hyper::Error>());
-    if answer.is_some_and(hyper::Error::is_parse) {
+    let hyper_error = source.source().and_then(|cause| cause.downcast_ref::<hyper::Error>());
+    if hyper_error.is_some_and(hyper::Error::is_parse) {
         return HttpClientError::NotHttp { authority, source };
     }
     if source.is_connect() {
         return HttpClientError::Connect { authority, source };
     }
-    HttpClientError::Broken { authority, source: source.into() }
+    HttpClientError::ConnectionClosed { authority, source: source.into() }
 }
 
 /// Buffers a response body. Fails if it is truncated, or exceeds `max_bytes` before or after decompression.
-pub async fn read_answer(
+pub async fn read_response(
     url: &ServerUrl,
     response: Response<Incoming>,
     max_bytes: usize,
-) -> Result<Answer, HttpClientError> {
+) -> Result<ClientResponse, HttpClientError> {
     let authority = || url.authority().to_owned();
     let too_large = || HttpClientError::TooLarge { authority: authority(), max_bytes };
     let (head, body) = response.into_parts();
     let body = Limited::new(body, max_bytes).collect().await.map_err(|error| {
         match error.downcast_ref::<LengthLimitError>() {
             Some(_) => too_large(),
-            None => HttpClientError::Broken { authority: authority(), source: error },
+            None => HttpClientError::ConnectionClosed { authority: authority(), source: error },
         }
     })?;
     let mut body = body.to_bytes();
     // A response without a body can still carry this header.
     if !body.is_empty() && head.headers.get(header::CONTENT_ENCODING) == Some(&GZIP) {
-        let damaged = |source| HttpClientError::Gzip { authority: authority(), source };
-        body = gunzip(&body, max_bytes).map_err(damaged)?.ok_or_else(too_large)?;
+        let invalid_gzip = |source| HttpClientError::Gzip { authority: authority(), source };
+        body = gunzip(&body, max_bytes).map_err(invalid_gzip)?.ok_or_else(too_large)?;
     }
-    Ok(Answer { status: head.status, headers: head.headers, body })
+    Ok(ClientResponse { status: head.status, headers: head.headers, body })
 }
 
 fn hyper_client(trust: ClientConfig, connect_timeout: Duration) -> HyperClient {

@@ -59,19 +59,19 @@ impl FromStr for ServerUrl {
             _ => return Err(ServerUrlError::Malformed),
         };
         let authority = uri.authority().ok_or(ServerUrlError::Malformed)?;
-        let (credentials, place) = match authority.as_str().rsplit_once('@') {
-            Some((credentials, place)) => (Some(credentials), place),
+        let (credentials, host_port) = match authority.as_str().rsplit_once('@') {
+            Some((credentials, host_port)) => (Some(credentials), host_port),
             None => (None, authority.as_str()),
         };
-        let has_port = place.rsplit_once(':').is_some_and(|(_, rest)| !rest.ends_with(']'));
-        let good_port = !has_port || authority.port_u16().is_some_and(|port| port > 0);
-        if authority.host().is_empty() || !good_port {
+        let has_port = host_port.rsplit_once(':').is_some_and(|(_, rest)| !rest.ends_with(']'));
+        let is_valid_port = !has_port || authority.port_u16().is_some_and(|port| port > 0);
+        if authority.host().is_empty() || !is_valid_port {
             return Err(ServerUrlError::Malformed);
         }
         let path = uri.path().trim_end_matches('/').to_owned();
         let url = Self {
             scheme,
-            authority: place.to_owned(),
+            authority: host_port.to_owned(),
             path,
             user: None,
             lacks_password: false,
@@ -119,7 +119,7 @@ impl ServerUrl {
         Self { user: None, lacks_password: false, authorization: None, ..self }
     }
 
-    pub fn names_user(&self) -> bool {
+    pub fn has_user(&self) -> bool {
         self.user.is_some()
     }
 
@@ -147,7 +147,7 @@ impl ServerUrl {
 
     /// Replaces the host and port.
     #[must_use]
-    pub fn at(self, authority: &str) -> Self {
+    pub fn with_authority(self, authority: &str) -> Self {
         Self { authority: authority.to_owned(), ..self }
     }
 
@@ -206,8 +206,8 @@ mod tests {
     }
 
     #[test]
-    fn a_url_is_scheme_host_port_and_path() {
-        for (text, shown) in [
+    fn parses_scheme_host_port_and_path() {
+        for (text, displayed) in [
             ("http://127.0.0.1:8761", "http://127.0.0.1:8761"),
             ("http://127.0.0.1:8761/", "http://127.0.0.1:8761"),
             ("http://eureka-1:8761/eureka/", "http://eureka-1:8761/eureka"),
@@ -215,7 +215,7 @@ mod tests {
             ("http://[::1]:8761/eureka", "http://[::1]:8761/eureka"),
             ("http://[::1]/eureka", "http://[::1]/eureka"),
         ] {
-            assert_eq!(parse(text).expect(text).to_string(), shown);
+            assert_eq!(parse(text).expect(text).to_string(), displayed);
         }
         let url = parse("https://registry:8761/eureka").unwrap();
         assert_eq!((url.authority(), url.is_https()), ("registry:8761", true));
@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn credentials_are_sent_and_not_shown() {
+    fn credentials_are_sent_but_not_displayed() {
         let sent = |text: &str| {
             let url = parse(text).expect(text);
             assert_eq!(format!("{url} {url:?}"), "http://registry:8761 http://registry:8761", "{text}");
@@ -246,17 +246,17 @@ mod tests {
     }
 
     #[test]
-    fn a_password_goes_with_the_user_of_the_url() {
+    fn with_password_uses_user_from_url() {
         let url = parse("http://ad%40min@registry:8761/eureka").unwrap().with_password("p:w").unwrap();
         assert_eq!(url, parse("http://ad%40min:p%3Aw@registry:8761/eureka").unwrap());
-        let nobodys = parse("http://registry:8761").unwrap().with_password("secret");
-        assert_eq!(nobodys, Err(ServerUrlError::NoUser));
+        let without_user = parse("http://registry:8761").unwrap().with_password("secret");
+        assert_eq!(without_user, Err(ServerUrlError::NoUser));
         let url = parse("http://user@registry:8761").unwrap();
         assert_eq!(url.with_password("a\nb"), Err(ServerUrlError::Credentials));
     }
 
     #[test]
-    fn a_token_takes_the_place_of_user_and_password() {
+    fn token_replaces_user_and_password() {
         let url = parse("http://user:secret@registry:8761").unwrap().with_token("ci.SECRET").unwrap();
         let sent = url.authorization().and_then(|header| header.to_str().ok());
         assert_eq!((sent, url.to_string().as_str()), (Some("Bearer ci.SECRET"), "http://registry:8761"));
@@ -266,16 +266,16 @@ mod tests {
     }
 
     #[test]
-    fn paths_are_replaced_or_filled_in() {
+    fn path_can_be_replaced_or_defaulted() {
         let url = |text: &str| parse(text).unwrap();
         assert_eq!(url("http://u:p@registry/eureka").with_path(""), url("http://u:p@registry"));
         assert_eq!(url("http://u:p@registry").or_path("/eureka/"), url("http://u:p@registry/eureka"));
         assert_eq!(url("http://registry/v2").or_path("/eureka/"), url("http://registry/v2"));
-        assert_eq!(url("https://u:p@registry:1/a").at("other:2"), url("https://u:p@other:2/a"));
+        assert_eq!(url("https://u:p@registry:1/a").with_authority("other:2"), url("https://u:p@other:2/a"));
     }
 
     #[test]
-    fn other_texts_are_refused() {
+    fn rejects_invalid_urls() {
         for text in [
             "",
             "registry:8761",

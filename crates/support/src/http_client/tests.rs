@@ -5,7 +5,7 @@ use std::time::SystemTime;
 
 use flate2::Compression;
 use flate2::write::GzEncoder;
-use rs_registry_testkit::test_ca::Authority;
+use rs_registry_testkit::test_ca::TestCa;
 use rustls::ServerConfig;
 use rustls::crypto::ring;
 use rustls::pki_types::pem::PemObject;
@@ -17,16 +17,16 @@ use tokio_rustls::TlsAcceptor;
 
 use super::*;
 
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_BYTES: usize = 1000;
 
 fn client() -> HttpClient {
-    HttpClient::new(None, PATIENCE).expect("create client")
+    HttpClient::new(None, TIMEOUT).expect("create client")
 }
 
 /// Starts a server that replies to the first request on each connection with `response`, then closes the
 /// connection. The returned channel yields the raw requests.
-async fn server(answer: Vec<u8>) -> (ServerUrl, mpsc::UnboundedReceiver<String>) {
+async fn mock_server(response: Vec<u8>) -> (ServerUrl, mpsc::UnboundedReceiver<String>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("bind");
     let address = listener.local_addr().expect("local address");
     let (requests, received) = mpsc::unbounded_channel();
@@ -36,7 +36,7 @@ async fn server(answer: Vec<u8>) -> (ServerUrl, mpsc::UnboundedReceiver<String>)
             let read = stream.read(&mut request).await.expect("read request");
             let _ = requests.send(String::from_utf8_lossy(&request[..read]).into_owned());
             // The client may close the connection early once it hits its size limit.
-            let _ = stream.write_all(&answer).await;
+            let _ = stream.write_all(&response).await;
         }
     });
     (format!("http://user:pw@{address}/eureka/").parse().expect("valid URL"), received)
@@ -54,19 +54,19 @@ fn gzipped(body: &[u8]) -> Vec<u8> {
     gzip.finish().expect("compress")
 }
 
-async fn get(url: &ServerUrl) -> Result<Answer, HttpClientError> {
-    let request = Request::new(Method::GET, url, "/apps/").accept_gzip();
-    client().send(request, PATIENCE, MAX_BYTES).await
+async fn get(url: &ServerUrl) -> Result<ClientResponse, HttpClientError> {
+    let request = ClientRequest::new(Method::GET, url, "/apps/").accept_gzip();
+    client().send(request, TIMEOUT, MAX_BYTES).await
 }
 
 #[tokio::test]
-async fn a_request_is_sent_below_the_path_of_its_url_and_with_its_credentials() {
-    let (url, mut requests) = server(ok("x-a: b\r\n", b"{}")).await;
-    let request = Request::new(Method::POST, &url, "/batch/?x=1").body("application/json", "[1]");
+async fn request_uses_base_path_and_credentials_from_url() {
+    let (url, mut requests) = mock_server(ok("x-a: b\r\n", b"{}")).await;
+    let request = ClientRequest::new(Method::POST, &url, "/batch/?x=1").body("application/json", "[1]");
     let request = request.header(HeaderName::from_static("x-registry-import"), "true");
-    let answer = client().send(request, PATIENCE, MAX_BYTES).await.expect("request failed");
-    assert_eq!((answer.status, &answer.body[..]), (StatusCode::OK, &b"{}"[..]));
-    assert_eq!(answer.headers.get("x-a").expect("missing header"), "b");
+    let response = client().send(request, TIMEOUT, MAX_BYTES).await.expect("request failed");
+    assert_eq!((response.status, &response.body[..]), (StatusCode::OK, &b"{}"[..]));
+    assert_eq!(response.headers.get("x-a").expect("missing header"), "b");
     let request = requests.recv().await.expect("no request received");
     assert!(request.starts_with("POST /eureka/batch/?x=1 HTTP/1.1\r\n"), "{request}");
     for line in [
@@ -81,14 +81,14 @@ async fn a_request_is_sent_below_the_path_of_its_url_and_with_its_credentials() 
 }
 
 #[tokio::test]
-async fn any_status_is_an_answer() {
+async fn error_status_is_returned_as_ok() {
     let (url, _requests) =
-        server(b"HTTP/1.1 503 No\r\nconnection: close\r\ncontent-length: 0\r\n\r\n".to_vec()).await;
+        mock_server(b"HTTP/1.1 503 No\r\nconnection: close\r\ncontent-length: 0\r\n\r\n".to_vec()).await;
     assert_eq!(get(&url).await.expect("request failed").status, StatusCode::SERVICE_UNAVAILABLE);
 }
 
 #[tokio::test]
-async fn the_status_counts_whatever_the_body_is() {
+async fn status_is_returned_despite_oversized_or_truncated_body() {
     let long = "x".repeat(3 * MAX_BYTES);
     for (status, length, body) in [
         (StatusCode::OK, 2, "ok"),
@@ -97,49 +97,49 @@ async fn the_status_counts_whatever_the_body_is() {
         (StatusCode::BAD_GATEWAY, 100, "truncated"),
     ] {
         let head = format!("HTTP/1.1 {status}\r\nconnection: close\r\ncontent-length: {length}\r\n\r\n");
-        let (url, _requests) = server([head.as_bytes(), body.as_bytes()].concat()).await;
-        let request = Request::new(Method::POST, &url, "/").body("application/json", "[]");
+        let (url, _requests) = mock_server([head.as_bytes(), body.as_bytes()].concat()).await;
+        let request = ClientRequest::new(Method::POST, &url, "/").body("application/json", "[]");
         assert_eq!(
-            client().status(request, PATIENCE, MAX_BYTES).await.expect("request failed").status,
+            client().status(request, TIMEOUT, MAX_BYTES).await.expect("request failed").status,
             status
         );
     }
 }
 
 #[tokio::test]
-async fn gzipped_answers_are_unpacked() {
-    let (url, mut requests) = server(ok("content-encoding: gzip\r\n", &gzipped(b"hello"))).await;
+async fn decompresses_gzip_responses() {
+    let (url, mut requests) = mock_server(ok("content-encoding: gzip\r\n", &gzipped(b"hello"))).await;
     assert_eq!(&get(&url).await.expect("request failed").body[..], b"hello");
     assert!(requests.recv().await.expect("no request received").contains("accept-encoding: gzip\r\n"));
-    let (url, _requests) = server(ok("content-encoding: gzip\r\n", b"hello")).await;
+    let (url, _requests) = mock_server(ok("content-encoding: gzip\r\n", b"hello")).await;
     let error = get(&url).await.expect_err("body is not gzip");
     assert!(matches!(error, HttpClientError::Gzip { .. }), "{error:?}");
-    let (url, _requests) = server(ok("content-encoding: gzip\r\n", b"")).await;
+    let (url, _requests) = mock_server(ok("content-encoding: gzip\r\n", b"")).await;
     assert!(get(&url).await.expect("request failed").body.is_empty());
 }
 
 #[tokio::test]
-async fn answers_are_bounded_as_sent_and_as_unpacked() {
+async fn size_limit_applies_before_and_after_decompression() {
     let body = vec![b'x'; MAX_BYTES];
-    for answer in [ok("", &body), ok("content-encoding: gzip\r\n", &gzipped(&body))] {
-        let (url, _requests) = server(answer).await;
+    for response in [ok("", &body), ok("content-encoding: gzip\r\n", &gzipped(&body))] {
+        let (url, _requests) = mock_server(response).await;
         assert_eq!(get(&url).await.expect("request failed").body.len(), MAX_BYTES);
     }
     let body = vec![b'x'; MAX_BYTES + 1];
-    let endless = [&b"HTTP/1.1 200 OK\r\n\r\n"[..], &body[..]].concat();
-    for answer in [ok("", &body), ok("content-encoding: gzip\r\n", &gzipped(&body)), endless] {
-        let (url, _requests) = server(answer).await;
+    let unbounded = [&b"HTTP/1.1 200 OK\r\n\r\n"[..], &body[..]].concat();
+    for response in [ok("", &body), ok("content-encoding: gzip\r\n", &gzipped(&body)), unbounded] {
+        let (url, _requests) = mock_server(response).await;
         let error = get(&url).await.expect_err("body exceeds the limit");
         assert!(matches!(error, HttpClientError::TooLarge { max_bytes: MAX_BYTES, .. }), "{error:?}");
     }
 }
 
 #[tokio::test]
-async fn an_incomplete_answer_is_an_error() {
-    for answer in ["", "HTTP/1.1 200 OK\r\ncontent-length: 9\r\n\r\nhello"] {
-        let (url, _requests) = server(answer.as_bytes().to_vec()).await;
-        let error = get(&url).await.expect_err(answer);
-        assert!(matches!(error, HttpClientError::Broken { .. }), "{error:?}");
+async fn incomplete_response_is_an_error() {
+    for response in ["", "HTTP/1.1 200 OK\r\ncontent-length: 9\r\n\r\nhello"] {
+        let (url, _requests) = mock_server(response.as_bytes().to_vec()).await;
+        let error = get(&url).await.expect_err(response);
+        assert!(matches!(error, HttpClientError::ConnectionClosed { .. }), "{error:?}");
         assert_eq!(
             error.to_string(),
             format!("{} closed the connection before the response was complete; try again", url.authority())
@@ -157,9 +157,9 @@ async fn an_incomplete_answer_is_an_error() {
 }
 
 #[tokio::test]
-async fn the_error_says_which_protocol_the_server_speaks() {
+async fn reports_http_https_mismatch() {
     // The TLS alert that a server sends in response to a plaintext request.
-    let (url, _requests) = server(vec![21, 3, 3, 0, 2, 2, 10]).await;
+    let (url, _requests) = mock_server(vec![21, 3, 3, 0, 2, 2, 10]).await;
     let error = get(&url).await.expect_err("response is not HTTP").to_string();
     assert_eq!(
         error,
@@ -169,14 +169,14 @@ async fn the_error_says_which_protocol_the_server_speaks() {
         )
     );
 
-    let (url, _requests) = server(ok("", b"")).await;
+    let (url, _requests) = mock_server(ok("", b"")).await;
     let dir = tempfile::tempdir().expect("create temp dir");
     let file = dir.path().join("ca.pem");
-    std::fs::write(&file, Authority::new().pem()).expect("write CA file");
-    let client = HttpClient::new(Some(&file), PATIENCE).expect("create client");
+    std::fs::write(&file, TestCa::new().pem()).expect("write CA file");
+    let client = HttpClient::new(Some(&file), TIMEOUT).expect("create client");
     let url: ServerUrl = format!("https://{}", url.authority()).parse().expect("valid URL");
     let error = client
-        .send(Request::new(Method::GET, &url, "/"), PATIENCE, MAX_BYTES)
+        .send(ClientRequest::new(Method::GET, &url, "/"), TIMEOUT, MAX_BYTES)
         .await
         .expect_err("server has no TLS");
     assert_eq!(
@@ -186,12 +186,12 @@ async fn the_error_says_which_protocol_the_server_speaks() {
 }
 
 #[tokio::test]
-async fn a_certificate_that_has_ended_is_told_from_one_of_another_name() {
-    let (authority, dir) = (Authority::new(), tempfile::tempdir().expect("create temp dir"));
+async fn distinguishes_expired_certificate_from_name_mismatch() {
+    let (authority, dir) = (TestCa::new(), tempfile::tempdir().expect("create temp dir"));
     let ca_file = dir.path().join("ca.pem");
     std::fs::write(&ca_file, authority.pem()).expect("write CA file");
     let yesterday = SystemTime::now() - Duration::from_secs(24 * 3600);
-    for (issued, wanted) in [
+    for (issued, expected) in [
         (authority.issue_until("127.0.0.1", yesterday), "GMT and is no longer accepted: replace it"),
         (authority.issue("elsewhere"), "failed TLS verification; use a host name that it covers"),
     ] {
@@ -207,37 +207,41 @@ async fn a_certificate_that_has_ended_is_told_from_one_of_another_name() {
             let (stream, _) = listener.accept().await.expect("accept");
             assert!(tls.accept(stream).await.is_err(), "client should reject the certificate");
         });
-        let client = HttpClient::new(Some(&ca_file), PATIENCE).expect("create client");
+        let client = HttpClient::new(Some(&ca_file), TIMEOUT).expect("create client");
         let url = url.parse().expect("valid URL");
-        let request = Request::new(Method::GET, &url, "/");
+        let request = ClientRequest::new(Method::GET, &url, "/");
         let error =
-            client.send(request, PATIENCE, MAX_BYTES).await.expect_err("certificate is invalid").to_string();
-        assert!(error.starts_with("the certificate of 127.0.0.1:") && error.contains(wanted), "{error}");
+            client.send(request, TIMEOUT, MAX_BYTES).await.expect_err("certificate is invalid").to_string();
+        assert!(error.starts_with("the certificate of 127.0.0.1:") && error.contains(expected), "{error}");
     }
 }
 
 #[tokio::test]
-async fn an_answer_has_to_come_in_time() {
+async fn times_out_without_a_response() {
     // The kernel completes the TCP handshake, but the listener never accepts or responds.
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("bind");
     let url: ServerUrl =
         format!("http://{}", listener.local_addr().expect("local address")).parse().expect("valid URL");
-    let patience = Duration::from_millis(20);
-    let error =
-        client().send(Request::new(Method::GET, &url, "/"), patience, MAX_BYTES).await.expect_err("late");
+    let short_timeout = Duration::from_millis(20);
+    let error = client()
+        .send(ClientRequest::new(Method::GET, &url, "/"), short_timeout, MAX_BYTES)
+        .await
+        .expect_err("late");
     assert_eq!(error.to_string(), format!("{} did not respond within 0.02 s", url.authority()));
 }
 
 #[tokio::test]
-async fn the_file_of_the_authorities_is_read_at_once() {
+async fn ca_file_is_loaded_eagerly() {
     let dir = tempfile::tempdir().expect("create temp dir");
     let file = dir.path().join("ca.pem");
-    let error = HttpClient::new(Some(&file), PATIENCE).expect_err("CA file is missing");
+    let error = HttpClient::new(Some(&file), TIMEOUT).expect_err("CA file is missing");
     assert!(error.to_string().starts_with(&format!("cannot read CA file {}", file.display())), "{error}");
     std::fs::write(&file, "nothing").expect("write CA file");
-    let error = HttpClient::new(Some(&file), PATIENCE).expect_err("CA file has no certificates");
-    assert!(matches!(error, HttpClientError::Authorities(_)), "{error:?}");
-    std::fs::write(&file, Authority::new().pem()).expect("write CA file");
-    let client = HttpClient::new(Some(&file), PATIENCE).expect("create client");
-    client.prepare(&["https://registry".parse().expect("valid URL")]).expect("system roots are not needed");
+    let error = HttpClient::new(Some(&file), TIMEOUT).expect_err("CA file has no certificates");
+    assert!(matches!(error, HttpClientError::InvalidCaFile(_)), "{error:?}");
+    std::fs::write(&file, TestCa::new().pem()).expect("write CA file");
+    let client = HttpClient::new(Some(&file), TIMEOUT).expect("create client");
+    client
+        .preload_roots(&["https://registry".parse().expect("valid URL")])
+        .expect("system roots are not needed");
 }

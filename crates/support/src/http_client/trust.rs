@@ -17,33 +17,33 @@ use super::error::HttpClientError;
 use crate::tls;
 
 /// Trusts the CA certificates in `ca_file`.
-pub fn authorities_in(ca_file: &Path) -> Result<ClientConfig, HttpClientError> {
-    let unreadable = |source| HttpClientError::CaFile { file: ca_file.to_owned(), source };
-    let contents = fs::read(ca_file).map_err(unreadable)?;
-    let roots = tls::parse_roots(ca_file, &contents).map_err(HttpClientError::Authorities)?;
-    Ok(anonymous(builder()?.with_root_certificates(roots)))
+pub fn from_ca_file(ca_file: &Path) -> Result<ClientConfig, HttpClientError> {
+    let read_error = |source| HttpClientError::CaFile { file: ca_file.to_owned(), source };
+    let contents = fs::read(ca_file).map_err(read_error)?;
+    let roots = tls::parse_roots(ca_file, &contents).map_err(HttpClientError::InvalidCaFile)?;
+    Ok(without_client_cert(builder()?.with_root_certificates(roots)))
 }
 
 /// Trusts the system's root certificates.
-pub fn system_authorities() -> Result<ClientConfig, HttpClientError> {
-    Ok(anonymous(builder()?.with_native_roots().map_err(HttpClientError::NoRoots)?))
+pub fn from_system_roots() -> Result<ClientConfig, HttpClientError> {
+    Ok(without_client_cert(builder()?.with_native_roots().map_err(HttpClientError::NoRoots)?))
 }
 
 /// Trusts nothing. For the client that only makes plaintext connections.
-pub fn no_authorities() -> Result<ClientConfig, HttpClientError> {
-    Ok(anonymous(builder()?.with_root_certificates(RootCertStore::empty())))
+pub fn without_roots() -> Result<ClientConfig, HttpClientError> {
+    Ok(without_client_cert(builder()?.with_root_certificates(RootCertStore::empty())))
 }
 
 /// Accepts any server certificate. Handshake signatures are still verified.
-pub fn any_certificate() -> Result<ClientConfig, HttpClientError> {
-    let verifier = AnyCertificate(ring::default_provider().signature_verification_algorithms);
-    Ok(anonymous(builder()?.dangerous().with_custom_certificate_verifier(Arc::new(verifier))))
+pub fn insecure_skip_verify() -> Result<ClientConfig, HttpClientError> {
+    let verifier = NoServerCertVerifier(ring::default_provider().signature_verification_algorithms);
+    Ok(without_client_cert(builder()?.dangerous().with_custom_certificate_verifier(Arc::new(verifier))))
 }
 
 #[derive(Debug)]
-struct AnyCertificate(WebPkiSupportedAlgorithms);
+struct NoServerCertVerifier(WebPkiSupportedAlgorithms);
 
-impl ServerCertVerifier for AnyCertificate {
+impl ServerCertVerifier for NoServerCertVerifier {
     fn verify_server_cert(
         &self,
         _: &CertificateDer<'_>,
@@ -84,6 +84,6 @@ fn builder() -> Result<ConfigBuilder<ClientConfig, WantsVerifier>, HttpClientErr
 }
 
 /// Sends no client certificate: this client authenticates with HTTP credentials.
-fn anonymous(builder: ConfigBuilder<ClientConfig, WantsClientCert>) -> ClientConfig {
+fn without_client_cert(builder: ConfigBuilder<ClientConfig, WantsClientCert>) -> ClientConfig {
     builder.with_no_client_auth()
 }

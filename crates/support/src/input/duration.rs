@@ -35,7 +35,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_duration_is_a_number_and_a_unit() {
+    fn parses_number_with_unit() {
         for (text, millis) in [
             ("900ms", 900),
             ("40S", 40_000),

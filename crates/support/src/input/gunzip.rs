@@ -7,8 +7,8 @@ use flate2::read::MultiGzDecoder;
 
 /// Decompresses single- or multi-member gzip data. Returns `None` if the output would exceed `max_bytes`.
 /// Fails if the input is not gzip, is truncated, or has a bad checksum.
-pub fn gunzip(packed: &[u8], max_bytes: usize) -> io::Result<Option<Bytes>> {
-    let mut unpacked = Vec::new();
-    MultiGzDecoder::new(packed).take(max_bytes as u64 + 1).read_to_end(&mut unpacked)?;
-    Ok((unpacked.len() <= max_bytes).then(|| unpacked.into()))
+pub fn gunzip(compressed: &[u8], max_bytes: usize) -> io::Result<Option<Bytes>> {
+    let mut decompressed = Vec::new();
+    MultiGzDecoder::new(compressed).take(max_bytes as u64 + 1).read_to_end(&mut decompressed)?;
+    Ok((decompressed.len() <= max_bytes).then(|| decompressed.into()))
 }

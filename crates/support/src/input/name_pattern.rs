@@ -15,19 +15,19 @@ impl NamePattern {
 
     pub fn any_matches(patterns: &[Self], name: &str) -> bool {
         let name = name.to_uppercase();
-        patterns.iter().any(|pattern| pattern.matches_capitals(&name))
+        patterns.iter().any(|pattern| pattern.matches_uppercase(&name))
     }
 
-    fn matches_capitals(&self, name: &str) -> bool {
-        let Some((begin, rest)) = self.0.split_once('*') else { return self.0 == name };
-        let Some(mut name) = name.strip_prefix(begin) else { return false };
-        let (parts, end) = rest.rsplit_once('*').unwrap_or(("", rest));
+    fn matches_uppercase(&self, name: &str) -> bool {
+        let Some((prefix, rest)) = self.0.split_once('*') else { return self.0 == name };
+        let Some(mut name) = name.strip_prefix(prefix) else { return false };
+        let (parts, suffix) = rest.rsplit_once('*').unwrap_or(("", rest));
         for part in parts.split('*') {
             // Taking the leftmost match leaves the most input for the remaining parts.
             let Some((_, after)) = name.split_once(part) else { return false };
             name = after;
         }
-        name.ends_with(end)
+        name.ends_with(suffix)
     }
 }
 
@@ -50,8 +50,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_star_stands_for_any_letters() {
-        for (pattern, yes, no) in [
+    fn star_matches_any_sequence() {
+        for (pattern, matching, non_matching) in [
             ("orders", &["ORDERS", "Orders"][..], &["ORDERS-2", ""][..]),
             ("ORDERS-*", &["orders-eu", "ORDERS-"], &["ORDERS", "MY-ORDERS-1"]),
             ("*-lane-*", &["A-LANE-7", "A-LANE-LANE-7"], &["LANE-7", "A-LANE"]),
@@ -59,10 +59,10 @@ mod tests {
             ("*", &["", "anything"], &[]),
         ] {
             let pattern: NamePattern = pattern.parse().expect("parsing is infallible");
-            yes.iter().for_each(|name| assert!(pattern.matches(name), "{pattern} {name}"));
+            matching.iter().for_each(|name| assert!(pattern.matches(name), "{pattern} {name}"));
             let patterns = ["x".parse().expect("parsing is infallible"), pattern.clone()];
-            assert!(NamePattern::any_matches(&patterns, yes[0]));
-            no.iter().for_each(|name| assert!(!pattern.matches(name), "{pattern} {name}"));
+            assert!(NamePattern::any_matches(&patterns, matching[0]));
+            non_matching.iter().for_each(|name| assert!(!pattern.matches(name), "{pattern} {name}"));
         }
     }
 }

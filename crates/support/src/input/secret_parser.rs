@@ -54,11 +54,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_wrong_value_is_not_repeated() {
+    fn error_does_not_echo_value() {
         let command =
             Command::new("test").arg(Arg::new("n").long("n").value_parser(SecretParser::<u32>::new()));
-        let right = command.clone().try_get_matches_from(["test", "--n", "7"]).unwrap();
-        assert_eq!(right.get_one("n"), Some(&7_u32));
+        let matches = command.clone().try_get_matches_from(["test", "--n", "7"]).unwrap();
+        assert_eq!(matches.get_one("n"), Some(&7_u32));
         let error = command.try_get_matches_from(["test", "--n", "secret"]).unwrap_err().to_string();
         assert!(error.contains("--n <n>: invalid digit") && !error.contains("secret"), "{error}");
     }

@@ -7,7 +7,7 @@ use serde::de::{Deserialize, DeserializeOwned, Deserializer, Error as _, IntoDes
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
-use super::text::{NotText, decode};
+use super::text::{TextEncodingError, decode};
 
 /// An error in a TOML file.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -23,17 +23,17 @@ pub struct TomlFile<'f>(Cow<'f, str>);
 
 /// The expected structure of a file.
 #[derive(Debug, Clone, Copy)]
-pub struct Layout<'k> {
+pub struct TomlLayout<'k> {
     /// Top-level keys, which must precede all tables.
     pub keys: &'k [&'k str],
     /// Arrays of tables, written as `[[name]]`.
-    pub repeated: &'k [&'k str],
+    pub table_arrays: &'k [&'k str],
 }
 
 impl<'f> TomlFile<'f> {
     /// Decodes a file and checks its syntax and layout.
-    pub fn read(contents: &'f [u8], layout: Layout) -> Result<Self, TomlError> {
-        let text = decode(contents).map_err(|cause| not_text(contents, cause))?;
+    pub fn read(contents: &'f [u8], layout: TomlLayout) -> Result<Self, TomlError> {
+        let text = decode(contents).map_err(|cause| encoding_error(contents, cause))?;
         let file = Self(text);
         file.check(layout)?;
         Ok(file)
@@ -44,12 +44,12 @@ impl<'f> TomlFile<'f> {
         toml::from_str(&self.0).map_err(|error| self.error(&error))
     }
 
-    fn check(&self, layout: Layout) -> Result<(), TomlError> {
+    fn check(&self, layout: TomlLayout) -> Result<(), TomlError> {
         let table = DeTable::parse(&self.0).map_err(|error| {
             let TomlError { line, problem } = self.error(&error);
-            let written = self.0.lines().nth(line - 1).unwrap_or_default();
-            let problem = lacking_quotes(written)
-                .unwrap_or_else(|| format!("invalid TOML: {problem}{}", odd_character(written)));
+            let raw = self.0.lines().nth(line - 1).unwrap_or_default();
+            let problem = missing_quotes_hint(raw)
+                .unwrap_or_else(|| format!("invalid TOML: {problem}{}", lookalike_hint(raw)));
             TomlError { line, problem }
         })?;
         table.get_ref().iter().try_for_each(|(name, value)| self.check_table(name, value, layout))
@@ -59,16 +59,16 @@ impl<'f> TomlFile<'f> {
         &self,
         name: &Spanned<Cow<'_, str>>,
         value: &Spanned<DeValue<'_>>,
-        layout: Layout,
+        layout: TomlLayout,
     ) -> Result<(), TomlError> {
-        let at =
+        let error_at =
             |span: std::ops::Range<usize>, problem| Err(TomlError { line: self.line(span.start), problem });
         let name_text = name.get_ref();
         let tables: Vec<&DeTable> = match value.get_ref() {
-            DeValue::Table(_) if layout.repeated.contains(&&**name_text) => {
+            DeValue::Table(_) if layout.table_arrays.contains(&&**name_text) => {
                 let problem =
                     format!("[{name_text}] is an array of tables; write [[{name_text}]] before each entry");
-                return at(name.span(), problem);
+                return error_at(name.span(), problem);
             }
             DeValue::Table(table) => vec![table],
             DeValue::Array(array) => array.iter().filter_map(|value| value.get_ref().as_table()).collect(),
@@ -82,27 +82,27 @@ impl<'f> TomlFile<'f> {
         let problem = format!(
             "{key_text} is a top-level key but appears under [{name_text}]; move it above the first table header"
         );
-        at(key.span(), problem)
+        error_at(key.span(), problem)
     }
 
     fn error(&self, error: &toml::de::Error) -> TomlError {
-        let at = error.span().map_or(0, |span| span.start);
+        let offset = error.span().map_or(0, |span| span.start);
         let problem = error.message().split_whitespace().collect::<Vec<_>>().join(" ");
-        TomlError { line: self.line(at), problem }
+        TomlError { line: self.line(offset), problem }
     }
 
     /// Converts a byte offset, such as the start of a [`Spanned`] value, to a 1-based line number.
-    pub fn line(&self, at: usize) -> usize {
-        1 + self.0.bytes().take(at).filter(|byte| *byte == b'\n').count()
+    pub fn line(&self, offset: usize) -> usize {
+        1 + self.0.bytes().take(offset).filter(|byte| *byte == b'\n').count()
     }
 }
 
 /// Suggests quoting the value if that alone would fix the line. The value is not echoed, because it may be a
 /// password.
-fn lacking_quotes(line: &str) -> Option<String> {
+fn missing_quotes_hint(line: &str) -> Option<String> {
     let (key, value) = line.split_once('=')?;
     let (key, value) = (key.trim(), value.split(" #").next().unwrap_or_default().trim());
-    if value.is_empty() || value.contains(['"', '\'']) || !odd_character(value).is_empty() {
+    if value.is_empty() || value.contains(['"', '\'']) || !lookalike_hint(value).is_empty() {
         return None;
     }
     let is_toml = |text: &str| DeTable::parse(text).is_ok();
@@ -120,33 +120,40 @@ fn lacking_quotes(line: &str) -> Option<String> {
 }
 
 /// Points out a typographic quote or non-ASCII space, typically pasted from a document or web page.
-fn odd_character(line: &str) -> String {
-    let is_odd = |c: &char| "“”„‘’«»".contains(*c) || (c.is_whitespace() && !c.is_ascii());
-    let odd = line.chars().find(is_odd);
-    odd.map(|odd| {
-        format!("; replace the lookalike character U+{:04X} with its ASCII equivalent", u32::from(odd))
-    })
-    .unwrap_or_default()
+fn lookalike_hint(line: &str) -> String {
+    let is_lookalike = |c: &char| "“”„‘’«»".contains(*c) || (c.is_whitespace() && !c.is_ascii());
+    let lookalike = line.chars().find(is_lookalike);
+    lookalike
+        .map(|lookalike| {
+            format!(
+                "; replace the lookalike character U+{:04X} with its ASCII equivalent",
+                u32::from(lookalike)
+            )
+        })
+        .unwrap_or_default()
 }
 
 /// Describes an encoding error. Names the line's key but not its value, which may be a password.
-fn not_text(contents: &[u8], cause: NotText) -> TomlError {
-    let NotText::Utf8 { line, byte } = cause else {
+fn encoding_error(contents: &[u8], cause: TextEncodingError) -> TomlError {
+    let TextEncodingError::Utf8 { line, byte } = cause else {
         return TomlError { line: 1, problem: cause.to_string() };
     };
-    let written = contents.split(|byte| *byte == b'\n').nth(line - 1).unwrap_or_default();
-    let key = written.split(|byte| *byte == b'=').next().unwrap_or_default().trim_ascii();
+    let raw = contents.split(|byte| *byte == b'\n').nth(line - 1).unwrap_or_default();
+    let key = raw.split(|byte| *byte == b'=').next().unwrap_or_default().trim_ascii();
     let is_key =
         !key.is_empty() && key.iter().all(|byte| byte.is_ascii_alphanumeric() || b"_-".contains(byte));
-    let of =
+    let subject =
         if is_key { format!("the value of {}", String::from_utf8_lossy(key)) } else { "the line".to_owned() };
-    TomlError { line, problem: format!("{of} has invalid UTF-8 byte 0x{byte:02X}; save the file as UTF-8") }
+    TomlError {
+        line,
+        problem: format!("{subject} has invalid UTF-8 byte 0x{byte:02X}; save the file as UTF-8"),
+    }
 }
 
 /// Deserializes a lowercase enum variant case-insensitively. For use with `#[serde(deserialize_with)]`.
 pub fn word<'de, D: Deserializer<'de>, T: Deserialize<'de>>(deserializer: D) -> Result<T, D::Error> {
-    let written = String::deserialize(deserializer)?.trim().to_ascii_lowercase();
-    let word: StringDeserializer<WordError> = written.into_deserializer();
+    let raw = String::deserialize(deserializer)?.trim().to_ascii_lowercase();
+    let word: StringDeserializer<WordError> = raw.into_deserializer();
     T::deserialize(word).map_err(D::Error::custom)
 }
 
@@ -156,7 +163,7 @@ mod tests {
 
     use super::*;
 
-    const LAYOUT: Layout = Layout { keys: &["level", "size"], repeated: &["user"] };
+    const LAYOUT: TomlLayout = TomlLayout { keys: &["level", "size"], table_arrays: &["user"] };
 
     #[derive(Debug, PartialEq, Deserialize)]
     #[serde(rename_all = "lowercase")]
@@ -177,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn a_word_may_be_in_capitals() {
+    fn enum_values_are_case_insensitive() {
         let file = TomlFile::read(b"\xef\xbb\xbflevel = \"High\"\r\n", LAYOUT).unwrap();
         assert_eq!(file.parse(), Ok(Sample { level: Level::High }));
         let unknown = error(b"\nlevel = \"loud\"\n");
@@ -185,17 +192,23 @@ mod tests {
     }
 
     #[test]
-    fn a_key_in_the_wrong_place_is_an_error_with_the_right_form() {
-        let below = error(b"level = \"low\"\n[members]\n1 = \"a\"\nsize = 3\n");
-        assert!(below.starts_with("line 4: size is a top-level key but appears under [members]"), "{below}");
-        let below = error(b"level = \"low\"\n[[user]]\nname = \"a\"\n[[user]]\nsize = 3\n");
-        assert!(below.starts_with("line 5: size is a top-level key but appears under [user]"), "{below}");
+    fn layout_errors_suggest_a_fix() {
+        let misplaced = error(b"level = \"low\"\n[members]\n1 = \"a\"\nsize = 3\n");
+        assert!(
+            misplaced.starts_with("line 4: size is a top-level key but appears under [members]"),
+            "{misplaced}"
+        );
+        let misplaced = error(b"level = \"low\"\n[[user]]\nname = \"a\"\n[[user]]\nsize = 3\n");
+        assert!(
+            misplaced.starts_with("line 5: size is a top-level key but appears under [user]"),
+            "{misplaced}"
+        );
         let single = error(b"level = \"low\"\n[user]\nname = \"a\"\n");
         assert!(single.starts_with("line 2: [user] is an array of tables; write [[user]]"), "{single}");
     }
 
     #[test]
-    fn a_text_without_quotes_is_named_by_its_key() {
+    fn unquoted_string_error_names_the_key() {
         for value in ["127.0.0.1:8761", "low", "/var/lib # the disk", "5s", "a,b"] {
             let error = error(format!("size = 1\nlevel = {value}\n").as_bytes());
             assert_eq!(error, "line 2: the value of level needs quotes: level = \"…\"", "{value}");
@@ -211,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn quotes_and_spaces_of_word_processors_are_named() {
+    fn reports_typographic_quotes_and_spaces() {
         for (text, character) in [("\nlevel = “low”\n", "U+201C"), ("\nlevel\u{a0}= \"low\"\n", "U+00A0")]
         {
             let error = error(text.as_bytes());
@@ -222,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn an_error_in_the_encoding_names_the_key() {
+    fn encoding_error_names_the_key() {
         let error = error(b"size = 1\nlevel = \"Zo\xeb\"\n");
         assert!(error.starts_with("line 2: the value of level has invalid UTF-8 byte 0xEB"), "{error}");
     }

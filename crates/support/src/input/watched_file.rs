@@ -12,7 +12,7 @@ use crate::runtime::blocking;
 
 /// Poll interval. Changes are detected by content rather than mtime: Kubernetes updates secrets by swapping a
 /// symlink, and the new file's mtime may be older.
-const CHECK_INTERVAL: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// Prevents a path that mistakenly points at a device or log file from exhausting memory.
 const MAX_FILE_BYTES: u64 = 4 << 20;
 
@@ -32,20 +32,20 @@ impl<T> Watched<T> {
     }
 }
 
-type Contents = Vec<Vec<u8>>;
-type Load<T> = dyn Fn(&[Vec<u8>]) -> anyhow::Result<T> + Send + Sync;
+type FileContents = Vec<Vec<u8>>;
+type LoadFn<T> = dyn Fn(&[Vec<u8>]) -> anyhow::Result<T> + Send + Sync;
 
 /// Polls the files and updates the [`Watched`] value.
-pub struct Watcher<T> {
+pub struct FileWatcher<T> {
     name: &'static str,
     files: Vec<PathBuf>,
-    load: Arc<Load<T>>,
+    load: Arc<LoadFn<T>>,
     /// The most recently read contents, even if they failed to load.
-    last_read: Contents,
+    last_read: FileContents,
     current: Watched<T>,
 }
 
-impl<T: Send + Sync + 'static> Watcher<T> {
+impl<T: Send + Sync + 'static> FileWatcher<T> {
     /// Performs the initial load, which must succeed. `load` receives the contents in the order of `files`.
     /// `name` describes the value in log messages.
     pub fn new(
@@ -60,17 +60,17 @@ impl<T: Send + Sync + 'static> Watcher<T> {
 
     /// Reloads the value whenever a file changes. Runs until dropped.
     pub async fn run(mut self) {
-        let mut unreadable = false;
+        let mut read_failed = false;
         loop {
-            tokio::time::sleep(CHECK_INTERVAL).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
             let files = self.files.clone();
             match blocking(move || read_all(&files)).await {
                 Ok(Ok(contents)) => {
-                    unreadable = false;
+                    read_failed = false;
                     self.reload(contents).await;
                 }
-                Ok(Err(error)) if !unreadable => {
-                    unreadable = true;
+                Ok(Err(error)) if !read_failed => {
+                    read_failed = true;
                     self.log_error(&error);
                 }
                 Ok(Err(_)) => {}
@@ -79,7 +79,7 @@ impl<T: Send + Sync + 'static> Watcher<T> {
         }
     }
 
-    async fn reload(&mut self, contents: Contents) {
+    async fn reload(&mut self, contents: FileContents) {
         if contents == self.last_read {
             return;
         }
@@ -105,7 +105,7 @@ impl<T: Send + Sync + 'static> Watcher<T> {
     }
 }
 
-fn read_all(files: &[PathBuf]) -> anyhow::Result<Contents> {
+fn read_all(files: &[PathBuf]) -> anyhow::Result<FileContents> {
     let read = |file: &PathBuf| read(file).with_context(|| format!("cannot read {}", file.display()));
     files.iter().map(read).collect()
 }
@@ -129,11 +129,11 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn contents_that_cannot_be_used_do_not_replace_the_value() {
+    async fn invalid_contents_keep_previous_value() {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("number");
         std::fs::write(&file, "1").unwrap();
-        let (watched, mut watcher) = Watcher::new("numbers", vec![file.clone()], number).unwrap();
+        let (watched, mut watcher) = FileWatcher::new("numbers", vec![file.clone()], number).unwrap();
         assert_eq!(*watched.current(), 1);
         watcher.reload(vec![b"two".to_vec()]).await;
         assert_eq!(*watched.current(), 1);
@@ -142,25 +142,25 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn changes_are_found_after_a_file_was_missing() {
+    async fn reloads_after_file_reappears() {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("number");
         std::fs::write(&file, "1").unwrap();
-        let (watched, watcher) = Watcher::new("numbers", vec![file.clone()], number).unwrap();
-        let running = tokio::spawn(watcher.run());
+        let (watched, watcher) = FileWatcher::new("numbers", vec![file.clone()], number).unwrap();
+        let task = tokio::spawn(watcher.run());
         std::fs::remove_file(&file).unwrap();
-        tokio::time::sleep(2 * CHECK_INTERVAL).await;
+        tokio::time::sleep(2 * POLL_INTERVAL).await;
         assert_eq!(*watched.current(), 1);
         std::fs::write(&file, "2").unwrap();
-        tokio::time::sleep(2 * CHECK_INTERVAL).await;
+        tokio::time::sleep(2 * POLL_INTERVAL).await;
         assert_eq!(*watched.current(), 2);
-        running.abort();
+        task.abort();
     }
 
     #[test]
-    fn the_first_read_must_succeed() {
+    fn initial_load_must_succeed() {
         let missing = PathBuf::from("/no/such/file");
-        let error = Watcher::new("numbers", vec![missing], number).err().unwrap();
+        let error = FileWatcher::new("numbers", vec![missing], number).err().unwrap();
         assert!(error.to_string().contains("/no/such/file"), "{error:#}");
     }
 }

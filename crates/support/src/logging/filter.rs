@@ -3,13 +3,13 @@
 //! `tracing-subscriber` treats any word that is not a level as a module name, and then logs only that module.
 //! A misspelled level would therefore silence even errors, so it is rejected here.
 
-use crate::input::nearest;
+use crate::input::closest_match;
 
 const LEVELS: [&str; 6] = ["off", "error", "warn", "info", "debug", "trace"];
-const OTHER_WORDS: [(&str, &str); 3] = [("warning", "warn"), ("err", "error"), ("none", "off")];
+const LEVEL_ALIASES: [(&str, &str); 3] = [("warning", "warn"), ("err", "error"), ("none", "off")];
 /// Crates that emit logs. Their modules may appear in a filter without a level.
-const MODULES: [&str; 15] = [
-    OWN,
+const KNOWN_CRATES: [&str; 15] = [
+    CRATE_NAME,
     "openraft",
     "raft_log",
     "chunked_wal",
@@ -25,9 +25,9 @@ const MODULES: [&str; 15] = [
     "mio",
     "axum",
 ];
-const OWN: &str = "rs_registry";
+const CRATE_NAME: &str = "rs_registry";
 /// Old and new paths of moved modules, so that operators' existing filters keep working.
-const MOVED: [(&str, &str); 19] = [
+const MOVED_MODULES: [(&str, &str); 19] = [
     ("lessor::standstill", "lessor::expiry_pause"),
     ("node::exposure", "node::port_security"),
     ("node::replica", "node::node_core"),
@@ -51,51 +51,54 @@ const MOVED: [(&str, &str); 19] = [
 
 /// Validates a filter and normalizes it for `tracing-subscriber`. The error names the invalid directive and
 /// the allowed values.
-pub fn log_filter(written: &str) -> Result<String, String> {
-    let parts = written.split(',').map(str::trim).filter(|part| !part.is_empty());
+pub fn log_filter(input: &str) -> Result<String, String> {
+    let parts = input.split(',').map(str::trim).filter(|part| !part.is_empty());
     let parts = parts.map(part).collect::<Result<Vec<_>, _>>()?;
     // `tracing-subscriber` treats an empty filter as `error`.
     if parts.is_empty() { Ok("error".to_owned()) } else { Ok(parts.join(",")) }
 }
 
-fn part(written: &str) -> Result<String, String> {
-    let Some((target, of)) = written.split_once('=') else {
-        return level(written).map(str::to_owned).or_else(|problem| {
-            let module = module(written).map_err(|_| problem.clone())?;
-            let is_known = MODULES.contains(&module.split("::").next().unwrap_or_default());
+fn part(input: &str) -> Result<String, String> {
+    let Some((target, level_name)) = input.split_once('=') else {
+        return level(input).map(str::to_owned).or_else(|problem| {
+            let module = module(input).map_err(|_| problem.clone())?;
+            let is_known = KNOWN_CRATES.contains(&module.split("::").next().unwrap_or_default());
             if is_known { Ok(module) } else { Err(problem) }
         });
     };
-    Ok(format!("{}={}", module(target.trim())?, level(of.trim())?))
+    Ok(format!("{}={}", module(target.trim())?, level(level_name.trim())?))
 }
 
-fn level(written: &str) -> Result<&str, String> {
-    let lower = written.to_ascii_lowercase();
-    let other = OTHER_WORDS.iter().find(|(word, _)| *word == lower).map(|(_, level)| *level);
-    let known = LEVELS.into_iter().find(|level| *level == lower).or(other);
-    let number = || written.parse::<usize>().ok().and_then(|number| LEVELS.get(number).copied());
+fn level(input: &str) -> Result<&str, String> {
+    let lower = input.to_ascii_lowercase();
+    let alias = LEVEL_ALIASES.iter().find(|(word, _)| *word == lower).map(|(_, level)| *level);
+    let known = LEVELS.into_iter().find(|level| *level == lower).or(alias);
+    let number = || input.parse::<usize>().ok().and_then(|number| LEVELS.get(number).copied());
     known.or_else(number).ok_or_else(|| {
-        format!("{written:?} is not a level; use {}, or MODULE=LEVEL such as {OWN}=debug", LEVELS.join(", "))
+        format!(
+            "{input:?} is not a level; use {}, or MODULE=LEVEL such as {CRATE_NAME}=debug",
+            LEVELS.join(", ")
+        )
     })
 }
 
 /// Parses a module path, treating hyphens as underscores. A bracketed suffix selects spans and fields.
-fn module(written: &str) -> Result<String, String> {
-    let (path, rest) = written.split_at(written.find("[{").unwrap_or(written.len()));
+fn module(input: &str) -> Result<String, String> {
+    let (path, rest) = input.split_at(input.find("[{").unwrap_or(input.len()));
     let path = path.replace('-', "_");
     let is_path = path.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_:".contains(&byte));
     let first = path.split("::").next().unwrap_or_default();
-    if !is_path || (first != OWN && nearest(first, MODULES) == Some(OWN)) {
-        return Err(format!("{written:?} is not a module path; this binary's modules start with {OWN}"));
+    if !is_path || (first != CRATE_NAME && closest_match(first, KNOWN_CRATES) == Some(CRATE_NAME)) {
+        return Err(format!("{input:?} is not a module path; this binary's modules start with {CRATE_NAME}"));
     }
-    Ok(current_name(path) + rest)
+    Ok(resolve_moved_module(path) + rest)
 }
 
 /// Maps the old path of a moved module, or of one of its submodules, to the current path.
-fn current_name(path: String) -> String {
-    let moved = MOVED.iter().find_map(|(old, new)| {
-        let below = path.strip_prefix(OWN)?.strip_prefix("::")?.strip_prefix(old)?;
-        (below.is_empty() || below.starts_with("::")).then(|| format!("{OWN}::{new}{below}"))
+fn resolve_moved_module(path: String) -> String {
+    let moved = MOVED_MODULES.iter().find_map(|(old, new)| {
+        let suffix = path.strip_prefix(CRATE_NAME)?.strip_prefix("::")?.strip_prefix(old)?;
+        (suffix.is_empty() || suffix.starts_with("::")).then(|| format!("{CRATE_NAME}::{new}{suffix}"))
     });
     moved.unwrap_or(path)
 }
@@ -105,8 +108,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn levels_are_taken_as_people_write_them() {
-        for (written, read) in [
+    fn normalizes_levels_and_aliases() {
+        for (input, expected) in [
             ("warning", "warn"),
             ("WARN", "warn"),
             (" warn , rs_registry = Info ,", "warn,rs_registry=info"),
@@ -116,42 +119,42 @@ mod tests {
             ("tokio=debug,rs_registry[{peer}]=trace", "tokio=debug,rs_registry[{peer}]=trace"),
             ("", "error"),
         ] {
-            assert_eq!(log_filter(written).as_deref(), Ok(read), "{written}");
+            assert_eq!(log_filter(input).as_deref(), Ok(expected), "{input}");
         }
     }
 
     #[test]
-    fn what_would_silence_errors_is_refused_with_the_known_words() {
-        for (written, told) in [
+    fn rejects_typos_that_would_silence_errors() {
+        for (input, expected) in [
             ("loud", "\"loud\" is not a level; use off, error, warn, info, debug, trace"),
             ("rs_registry=loud", "\"loud\" is not a level"),
             ("warn;rs_registry=info", "\"warn;rs_registry\" is not a module"),
             ("rs_registy=info", "this binary's modules start with rs_registry"),
             ("rs_registry[span]=info", "is not a module"),
         ] {
-            let problem = log_filter(written).unwrap_err();
-            assert!(problem.contains(told), "{problem}");
+            let problem = log_filter(input).unwrap_err();
+            assert!(problem.contains(expected), "{problem}");
         }
     }
     #[test]
-    fn modules_that_moved_are_known_by_their_old_names() {
-        for (written, read) in [
+    fn old_module_paths_are_remapped() {
+        for (input, expected) in [
             ("rs_registry::raft::machine=debug", "rs_registry::state_machine=debug"),
             ("info,rs-registry::raft::log_store::writing", "info,rs_registry::raft::log::writing"),
             ("rs_registry::raft::join[{peer}]=trace", "rs_registry::raft::membership::replace[{peer}]=trace"),
             ("rs_registry::raft=debug", "rs_registry::raft=debug"),
             ("rs_registry::raft::joined=debug", "rs_registry::raft::joined=debug"),
         ] {
-            assert_eq!(log_filter(written).as_deref(), Ok(read), "{written}");
+            assert_eq!(log_filter(input).as_deref(), Ok(expected), "{input}");
         }
-        let here = std::path::Path::new(env!("CARGO_MANIFEST_DIR"));
-        for (old, new) in MOVED {
-            let is_in = |source: &str| {
-                let module = here.join(source).join(new.replace("::", "/"));
+        let manifest_dir = std::path::Path::new(env!("CARGO_MANIFEST_DIR"));
+        for (old, new) in MOVED_MODULES {
+            let exists_in = |source: &str| {
+                let module = manifest_dir.join(source).join(new.replace("::", "/"));
                 module.join("mod.rs").exists() || module.with_extension("rs").exists()
             };
-            let is_there = is_in("src") || is_in("../../src");
-            assert!(is_there, "{old} maps to {new}, which no longer exists; update the mapping");
+            let exists = exists_in("src") || exists_in("../../src");
+            assert!(exists, "{old} maps to {new}, which no longer exists; update the mapping");
         }
     }
 }

@@ -11,7 +11,7 @@ use escape::{EscapedFields, EscapedStderr};
 pub use filter::log_filter;
 use serde::Deserialize;
 use thiserror::Error;
-pub use throttle::{LogThrottle, TextThrottle};
+pub use throttle::{DistinctLogThrottle, LogThrottle};
 use tracing_subscriber::filter::{ParseError, Targets};
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
@@ -32,43 +32,43 @@ pub const AUDIT_TARGET: &str = "rs_registry::audit";
 #[derive(Debug, Error)]
 pub enum LoggingError {
     #[error("{origin} is not a valid log filter: {problem}")]
-    BadFilter { origin: &'static str, problem: String },
+    InvalidFilter { origin: &'static str, problem: String },
     #[error("logging is already initialized")]
-    SetUpTwice,
+    AlreadyInitialized,
 }
 
 /// Default levels for noisy dependencies. openraft and sled return every failure to us, and we log it once
 /// with a suggested fix; their own logs would repeat it several times. rustls logs every misbehaving client.
 const QUIET_LIBRARIES: &str = "openraft=off,sled=off,rustls=error,";
-const FILTER_VARIABLE: &str = "RUST_LOG";
-const NO_COLOR_VARIABLE: &str = "NO_COLOR";
+const FILTER_ENV_VAR: &str = "RUST_LOG";
+const NO_COLOR_ENV_VAR: &str = "NO_COLOR";
 
 /// Installs the global subscriber; may only be called once. A non-empty `RUST_LOG` replaces `filter`. When
 /// `filter` is used, noisy dependencies are silenced unless it names them.
 pub fn init(format: LogFormat, filter: &str) -> Result<(), LoggingError> {
-    let from_environment = std::env::var(FILTER_VARIABLE).ok().filter(|text| !text.is_empty());
+    let from_environment = std::env::var(FILTER_ENV_VAR).ok().filter(|text| !text.is_empty());
     let filter = match &from_environment {
-        Some(text) => targets(FILTER_VARIABLE, "", text)?,
+        Some(text) => targets(FILTER_ENV_VAR, "", text)?,
         None => targets("log_filter", QUIET_LIBRARIES, filter)?,
     };
     let terminal = io::stderr().is_terminal();
     // If stderr is a broken pipe, reporting the failed write to stderr would panic and crash the node.
-    let lines = fmt::layer()
+    let fmt_layer = fmt::layer()
         .with_writer(io::stderr)
-        .with_ansi(terminal && color_is_wanted())
+        .with_ansi(terminal && color_enabled())
         .log_internal_errors(false);
     let filtered = registry().with(filter);
-    let set_up = if is_human(format, terminal) {
-        filtered.with(lines.fmt_fields(EscapedFields)).try_init()
+    let result = if is_human(format, terminal) {
+        filtered.with(fmt_layer.fmt_fields(EscapedFields)).try_init()
     } else {
-        filtered.with(lines.json().flatten_event(true).with_writer(|| EscapedStderr)).try_init()
+        filtered.with(fmt_layer.json().flatten_event(true).with_writer(|| EscapedStderr)).try_init()
     };
-    set_up.map_err(|_| LoggingError::SetUpTwice)
+    result.map_err(|_| LoggingError::AlreadyInitialized)
 }
 
 /// Whether color is enabled, according to `NO_COLOR` (<https://no-color.org>).
-pub fn color_is_wanted() -> bool {
-    std::env::var_os(NO_COLOR_VARIABLE).is_none_or(|value| value.is_empty())
+pub fn color_enabled() -> bool {
+    std::env::var_os(NO_COLOR_ENV_VAR).is_none_or(|value| value.is_empty())
 }
 
 fn is_human(format: LogFormat, terminal: bool) -> bool {
@@ -81,9 +81,9 @@ fn is_human(format: LogFormat, terminal: bool) -> bool {
 
 /// Parses `filter` after `defaults`, so that its directives take precedence.
 fn targets(origin: &'static str, defaults: &str, filter: &str) -> Result<Targets, LoggingError> {
-    let bad = |problem| LoggingError::BadFilter { origin, problem };
-    let filter = format!("{defaults}{}", log_filter(filter).map_err(bad)?);
-    filter.parse().map_err(|error: ParseError| bad(error.to_string()))
+    let invalid = |problem| LoggingError::InvalidFilter { origin, problem };
+    let filter = format!("{defaults}{}", log_filter(filter).map_err(invalid)?);
+    filter.parse().map_err(|error: ParseError| invalid(error.to_string()))
 }
 
 #[cfg(test)]
@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn a_library_is_quiet_unless_it_is_named() {
+    fn dependencies_are_quiet_unless_named() {
         let levels = |filter: &str| {
             let targets = targets("log_filter", QUIET_LIBRARIES, filter).expect("valid filter");
             let mut levels: Vec<_> = targets.to_string().split(',').map(str::to_owned).collect();
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_and_audit_lines_are_logged_however_the_filter_is_spaced() {
+    fn loosely_formatted_filter_keeps_errors_and_audit_records() {
         let targets =
             targets("log_filter", QUIET_LIBRARIES, "Warning, rs-registry=INFO,").expect("valid filter");
         assert!(targets.would_enable("hyper", &Level::ERROR) && !targets.would_enable("hyper", &Level::INFO));
@@ -121,9 +121,9 @@ mod tests {
     }
 
     #[test]
-    fn a_bad_filter_says_where_it_is_from() {
+    fn invalid_filter_error_names_its_source() {
         let error =
-            targets(FILTER_VARIABLE, "", "rs_registry=loud").expect_err("level is invalid").to_string();
+            targets(FILTER_ENV_VAR, "", "rs_registry=loud").expect_err("level is invalid").to_string();
         assert!(error.starts_with("RUST_LOG is not a valid log filter: \"loud\" is not a level"), "{error}");
     }
 }

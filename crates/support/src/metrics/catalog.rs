@@ -9,53 +9,58 @@ use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::metrics::info::Info;
 use prometheus_client::registry::{Metric, Registry};
 
-use super::certificates::Certificates;
+use super::certificates::CertificateExpiries;
 use super::counters::{
-    AppliedCommands, Holds, Metrics, Pages, Proposals, RefusedWrites, ReplicatedItems, Watch, WebhookCounts,
+    AppliedCommands, DeniedWriteCounters, LongPollMetrics, Metrics, PageCacheMetrics, ProposalMetrics,
+    ReplicatedItems, WatchMetrics, WebhookCounts,
 };
-use super::dns::DnsQuestions;
-use super::gauges::{EurekaPeer, Gauges, SelfPreservationScope};
+use super::dns::DnsQueryCounters;
+use super::gauges::{EurekaPeerGauges, Gauges, SelfPreservationScope};
 use super::http::HttpMetrics;
-use super::labelled::Labelled;
-use super::process::Process;
-use super::text_format::{Exposition, to_prometheus};
-use super::xds::{Refused, XdsMetrics};
+use super::labelled::LabeledFamily;
+use super::process::ProcessStats;
+use super::text_format::{ExpositionFormat, to_prometheus};
+use super::xds::{XdsMetrics, XdsNackCounters};
 use crate::trace::{SpanCounts, Traces};
 
 const PREFIX: &str = "rs_registry";
 
 /// Encodes all metrics in the given exposition format. Only fails if writing to a `String` does.
-pub fn encode(metrics: &Metrics, gauges: &Gauges, exposition: Exposition) -> Result<String, fmt::Error> {
+pub fn encode(
+    metrics: &Metrics,
+    gauges: &Gauges,
+    exposition: ExpositionFormat,
+) -> Result<String, fmt::Error> {
     let mut all = Registry::default();
-    let own = all.sub_registry_with_prefix(PREFIX);
-    own.register("build", "Build information", Info::new([("version", gauges.version)]));
-    consensus(own, metrics, gauges);
-    proposals(own, &metrics.proposals);
-    disk(own, metrics, gauges);
-    registry(own, &metrics.applied, gauges);
-    self_preservation(own, &gauges.self_preservation);
-    replicated(own, &metrics.replicated);
-    refused_writes(own, &metrics.refused_writes);
-    eureka_peers(own, &gauges.eureka_peers);
-    pages(own, &metrics.pages);
-    http(own, &metrics.http, gauges.max_connections);
-    holds(own, &metrics.holds);
-    dns(own, &metrics.dns);
-    watch(own, &metrics.watch);
-    webhooks(own, &metrics.webhooks());
-    xds(own, &metrics.xds);
-    traces(own, &metrics.traces);
+    let prefixed = all.sub_registry_with_prefix(PREFIX);
+    prefixed.register("build", "Build information", Info::new([("version", gauges.version)]));
+    consensus(prefixed, metrics, gauges);
+    proposals(prefixed, &metrics.proposals);
+    disk(prefixed, metrics, gauges);
+    registry(prefixed, &metrics.applied, gauges);
+    self_preservation(prefixed, &gauges.self_preservation);
+    replicated(prefixed, &metrics.replicated);
+    denied_writes(prefixed, &metrics.denied_writes);
+    eureka_peers(prefixed, &gauges.eureka_peers);
+    pages(prefixed, &metrics.pages);
+    http(prefixed, &metrics.http, gauges.max_connections);
+    long_polls(prefixed, &metrics.long_polls);
+    dns(prefixed, &metrics.dns);
+    watch(prefixed, &metrics.watch);
+    webhooks(prefixed, &metrics.webhooks());
+    xds(prefixed, &metrics.xds);
+    traces(prefixed, &metrics.traces);
     let help = "Number of times a component of this node panicked and was restarted";
-    own.register("part_panics", help, Labelled::by("part", metrics.panics_by_part()));
-    certificates(own, &metrics.certificates);
+    prefixed.register("part_panics", help, LabeledFamily::by("part", metrics.panics_by_component()));
+    certificates(prefixed, &metrics.certificates);
     if let Some(process) = gauges.process {
         process_metrics(&mut all, process);
     }
     let mut text = String::new();
     encode_text(&mut text, &all)?;
     Ok(match exposition {
-        Exposition::OpenMetrics => text,
-        Exposition::Prometheus => to_prometheus(&text),
+        ExpositionFormat::OpenMetrics => text,
+        ExpositionFormat::Prometheus => to_prometheus(&text),
     })
 }
 
@@ -76,13 +81,13 @@ fn consensus(to: &mut Registry, metrics: &Metrics, gauges: &Gauges) {
     let help = "Log index of the last state consistency check against a peer";
     gauge(to, "state_compared_index", help, gauges.state_compared_index);
     let help = "Peers whose state diverges from this node's at the same log index; must be 0";
-    gauge(to, "state_deviations", help, gauges.state_deviations as u64);
+    gauge(to, "state_deviations", help, gauges.diverged_peers as u64);
     let help = "Raft heartbeat round-trip time, by peer; reported by the leader only";
-    to.register("peer_round_trip_seconds", help, Labelled::by("peer", metrics.round_trips()));
+    to.register("peer_round_trip_seconds", help, LabeledFamily::by("peer", metrics.round_trips()));
 }
 
-fn proposals(to: &mut Registry, proposals: &Proposals) {
-    let Proposals { pending, failed, batch_commands, commit_seconds, forward_seconds } = proposals;
+fn proposals(to: &mut Registry, proposals: &ProposalMetrics) {
+    let ProposalMetrics { pending, failed, batch_commands, commit_seconds, forward_seconds } = proposals;
     let help = "Pending proposals, including batches forwarded to this node";
     to.register("proposals_pending", help, pending.clone());
     let failed = [
@@ -110,25 +115,25 @@ fn disk(to: &mut Registry, metrics: &Metrics, gauges: &Gauges) {
     let failed = gauges.disk_failed.iter().map(|(part, failed)| (part, ConstGauge::new(u64::from(*failed))));
     let help = "1 if writes to this part of the data directory are failing; a node that cannot write its log \
      is unavailable";
-    to.register("disk_failed", help, Labelled::by("part", failed));
+    to.register("disk_failed", help, LabeledFamily::by("part", failed));
 }
 
 fn registry(to: &mut Registry, applied: &AppliedCommands, gauges: &Gauges) {
     let by_status = gauges.instances.iter().map(|(status, count)| (status, ConstGauge::new(*count)));
-    to.register("instances", "Registered instances, by status", Labelled::by("status", by_status));
+    to.register("instances", "Registered instances, by status", LabeledFamily::by("status", by_status));
     gauge(to, "delta_entries", "Changes in the delta", gauges.delta_entries as u64);
     let alerts = gauges.alerts.iter().map(|(labels, count)| (labels.clone(), ConstGauge::new(*count as u64)));
     to.register(
         "alerts",
         "Alerts that are firing and not silenced",
-        Labelled::by_all(["kind", "severity", "application"], alerts),
+        LabeledFamily::by_all(["kind", "severity", "application"], alerts),
     );
-    let urgent = gauges
+    let actionable = gauges
         .alerts
         .iter()
         .filter(|([_, severity, _], _)| severity != "info")
         .map(|(_, count)| *count as u64);
-    gauge(to, "troubles", "Warning and critical alerts that are not silenced", urgent.sum::<u64>());
+    gauge(to, "troubles", "Warning and critical alerts that are not silenced", actionable.sum::<u64>());
     gauge(to, "readers", "Clients that fetch the registry from this node", gauges.readers as u64);
     let AppliedCommands { renewals, registrations, cancellations, expirations } = applied;
     to.register("renewals", "Lease renewals applied on this node", renewals.clone());
@@ -137,17 +142,19 @@ fn registry(to: &mut Registry, applied: &AppliedCommands, gauges: &Gauges) {
     to.register("expirations", "Lease expirations applied on this node", expirations.clone());
 }
 
-fn self_preservation(to: &mut Registry, in_force: &[SelfPreservationScope]) {
+fn self_preservation(to: &mut Registry, active: &[SelfPreservationScope]) {
     let mut by_scope = |name: &str, help: &str, value: fn(&SelfPreservationScope) -> u64| {
         // Always export the cluster-wide series, so that alerts can distinguish 0 from an absent metric.
-        let cluster = in_force.iter().find(|it| it.application.is_none()).map_or(0, value);
+        let cluster = active.iter().find(|it| it.application.is_none()).map_or(0, value);
         let applications =
-            in_force.iter().filter_map(|it| Some((it.application.as_deref()?, ConstGauge::new(value(it)))));
+            active.iter().filter_map(|it| Some((it.application.as_deref()?, ConstGauge::new(value(it)))));
         let scopes = std::iter::once(("", ConstGauge::new(cluster))).chain(applications);
-        to.register(name, help, Labelled::by("application", scopes));
+        to.register(name, help, LabeledFamily::by("application", scopes));
     };
     by_scope("self_preservation_in_force", "1 if self-preservation is active in this scope", |_| 1);
-    by_scope("self_preservation_silent", "Leases that are overdue or about to expire", |it| it.silent.into());
+    by_scope("self_preservation_silent", "Leases that are overdue or about to expire", |it| {
+        it.overdue.into()
+    });
     by_scope("self_preservation_held", "Leases held past expiry by self-preservation", |it| it.held as u64);
 }
 
@@ -156,47 +163,51 @@ fn replicated(to: &mut Registry, replicated: &ReplicatedItems) {
         ("done", &replicated.done),
         ("not_found", &replicated.not_found),
         ("conflict", &replicated.conflict),
-        ("refused", &replicated.refused),
+        ("refused", &replicated.rejected),
         ("unavailable", &replicated.unavailable),
     ];
     let help = "Replication batch items received from Eureka servers and imports, by result";
     to.register("replicated_items", help, counters("result", results));
 }
 
-fn refused_writes(to: &mut Registry, refused: &RefusedWrites) {
-    let RefusedWrites { role, application, vip, only_logged } = refused;
-    let reasons = [("role", role), ("application", application), ("vip", vip), ("only_logged", only_logged)];
+fn denied_writes(to: &mut Registry, rejected: &DeniedWriteCounters) {
+    let DeniedWriteCounters { role, application, vip, log_only } = rejected;
+    let reasons = [("role", role), ("application", application), ("vip", vip), ("only_logged", log_only)];
     let help = "Writes denied by the permissions of the user or token, by reason";
     to.register("refused_writes", help, counters("reason", reasons));
 }
 
-fn eureka_peers(to: &mut Registry, peers: &[EurekaPeer]) {
-    let flagged = |flag: bool| ConstGauge::new(u64::from(flag));
-    let replicating = peers.iter().map(|peer| (&peer.url, flagged(peer.is_told_from_here)));
+fn eureka_peers(to: &mut Registry, peers: &[EurekaPeerGauges]) {
+    let bool_gauge = |flag: bool| ConstGauge::new(u64::from(flag));
+    let replicating = peers.iter().map(|peer| (&peer.url, bool_gauge(peer.is_replicating)));
     let help = "1 if this node replicates to this Eureka server; only the leader does";
-    to.register("eureka_peer_told_from_here", help, Labelled::by("url", replicating));
-    let reachable = peers.iter().filter_map(|peer| Some((&peer.url, flagged(peer.is_reachable?))));
+    to.register("eureka_peer_told_from_here", help, LabeledFamily::by("url", replicating));
+    let reachable = peers.iter().filter_map(|peer| Some((&peer.url, bool_gauge(peer.is_reachable?))));
     let help = "1 if this Eureka server accepted the last batch; reported by the replicating node only";
-    to.register("eureka_peer_reachable", help, Labelled::by("url", reachable));
+    to.register("eureka_peer_reachable", help, LabeledFamily::by("url", reachable));
     let queue = peers.iter().map(|peer| (&peer.url, ConstGauge::new(peer.queue as u64)));
     let help = "Instances with changes not yet replicated to this Eureka server";
-    to.register("eureka_peer_queue", help, Labelled::by("url", queue));
+    to.register("eureka_peer_queue", help, LabeledFamily::by("url", queue));
     let lag = peers.iter().map(|peer| (&peer.url, ConstGauge::new(peer.lag_seconds)));
     let help = "Age of the oldest change not yet replicated to this Eureka server";
-    to.register("eureka_peer_lag_seconds", help, Labelled::by("url", lag));
-    let mut counted = |name: &str, help: &str, value: fn(&EurekaPeer) -> u64| {
+    to.register("eureka_peer_lag_seconds", help, LabeledFamily::by("url", lag));
+    let mut register_counter = |name: &str, help: &str, value: fn(&EurekaPeerGauges) -> u64| {
         let counts = peers.iter().map(|peer| (&peer.url, ConstCounter::new(value(peer))));
-        to.register(name, help, Labelled::by("url", counts));
+        to.register(name, help, LabeledFamily::by("url", counts));
     };
-    counted("eureka_peer_batches", "Batches that this Eureka server responded to", |peer| peer.batches);
-    counted("eureka_peer_items", "Changes and renewals sent to this Eureka server", |peer| peer.items);
-    counted("eureka_peer_refused", "Items rejected by this Eureka server", |peer| peer.refused);
-    counted("eureka_peer_failed", "Batches that failed and will be retried", |peer| peer.failed);
+    register_counter("eureka_peer_batches", "Batches that this Eureka server responded to", |peer| {
+        peer.batches
+    });
+    register_counter("eureka_peer_items", "Changes and renewals sent to this Eureka server", |peer| {
+        peer.items
+    });
+    register_counter("eureka_peer_refused", "Items rejected by this Eureka server", |peer| peer.rejected);
+    register_counter("eureka_peer_failed", "Batches that failed and will be retried", |peer| peer.failed);
     let help = "Instances for which this Eureka server had a newer state";
-    counted("eureka_peer_adopted", help, |peer| peer.adopted);
+    register_counter("eureka_peer_adopted", help, |peer| peer.adopted);
 }
 
-fn pages(to: &mut Registry, pages: &Pages) {
+fn pages(to: &mut Registry, pages: &PageCacheMetrics) {
     let all = [("apps", &pages.apps), ("delta", &pages.delta), ("app", &pages.app)];
     let help = "Response cache hits, by page";
     to.register("page_cache_hits", help, counters("page", all.map(|(page, reads)| (page, reads.hits()))));
@@ -208,62 +219,66 @@ fn http(to: &mut Registry, http: &HttpMetrics, max_connections: usize) {
     let requests = http.requests().into_iter();
     let requests = requests.map(|(route, status, count)| (route, status, ConstCounter::new(count)));
     let help = "HTTP requests served, by route and status";
-    to.register("http_requests", help, Labelled::by_two(["route", "status"], requests));
+    to.register("http_requests", help, LabeledFamily::by_two(["route", "status"], requests));
     let help = "Latency from request headers to response headers, by route";
-    to.register("http_request_seconds", help, Labelled::by("route", http.seconds()));
+    to.register("http_request_seconds", help, LabeledFamily::by("route", http.seconds()));
     to.register("http_connections", "Open HTTP connections", http.connections.clone());
     let help = "Maximum number of concurrent HTTP connections";
     gauge(to, "http_connections_max", help, max_connections as u64);
 }
 
-fn holds(to: &mut Registry, holds: &Holds) {
-    let Holds { held, at_once, change, time_out, released, refused } = holds;
+fn long_polls(to: &mut Registry, long_polls: &LongPollMetrics) {
+    let LongPollMetrics { held, immediate, change, timeout, released, rejected } = long_polls;
     to.register("held_requests", "Delta long polls currently waiting for a change", held.clone());
-    let ends = [
-        ("at_once", at_once),
+    let outcomes = [
+        ("at_once", immediate),
         ("change", change),
-        ("time_out", time_out),
+        ("time_out", timeout),
         ("released", released),
-        ("refused", refused),
+        ("refused", rejected),
     ];
     let help = "Completed delta long polls, by outcome";
-    to.register("holds", help, counters("end", ends));
+    to.register("holds", help, counters("end", outcomes));
 }
 
-fn dns(to: &mut Registry, questions: &DnsQuestions) {
+fn dns(to: &mut Registry, queries: &DnsQueryCounters) {
     let help = "DNS queries, by record type and result";
-    to.register("dns_questions", help, Labelled::by_two(["type", "result"], questions.by_type_and_result()));
+    to.register(
+        "dns_questions",
+        help,
+        LabeledFamily::by_two(["type", "result"], queries.by_type_and_result()),
+    );
 }
 
-fn watch(to: &mut Registry, watch: &Watch) {
-    let Watch { watchers, events, resets } = watch;
+fn watch(to: &mut Registry, watch: &WatchMetrics) {
+    let WatchMetrics { watchers, events, resets } = watch;
     to.register("watchers", "Clients currently subscribed to /api/watch", watchers.clone());
     to.register("watch_events", "Events sent to watchers", events.clone());
     to.register("watch_resets", "Number of times a watcher had to resync", resets.clone());
 }
 
 fn webhooks(to: &mut Registry, webhooks: &BTreeMap<String, WebhookCounts>) {
-    let mut counted = |name: &str, help: &str, count: fn(&WebhookCounts) -> &Counter| {
+    let mut register_counter = |name: &str, help: &str, count: fn(&WebhookCounts) -> &Counter| {
         let counts = webhooks.iter().map(|(name, counts)| (name, count(counts).clone()));
-        to.register(name, help, Labelled::by("url", counts));
+        to.register(name, help, LabeledFamily::by("url", counts));
     };
-    counted("webhook_events", "Events delivered to this webhook", |counts| &counts.events);
-    counted("webhook_failures", "Failed requests to this webhook", |counts| &counts.failures);
-    counted("webhook_missed", "Events dropped because they were not delivered in time", |counts| {
+    register_counter("webhook_events", "Events delivered to this webhook", |counts| &counts.events);
+    register_counter("webhook_failures", "Failed requests to this webhook", |counts| &counts.failures);
+    register_counter("webhook_missed", "Events dropped because they were not delivered in time", |counts| {
         &counts.missed
     });
 }
 
 fn xds(to: &mut Registry, xds: &XdsMetrics) {
-    let XdsMetrics { delay, streams, refused, without_address, without_port, replaced } = xds;
+    let XdsMetrics { delay, streams, rejected, without_address, without_port, replaced } = xds;
     to.register("xds_streams", "Open xDS streams from gRPC clients and Envoy proxies", streams.clone());
     let help = "Latency from applying a change until it is pushed to an xDS client";
     to.register("xds_delay_seconds", help, delay.clone());
-    let Refused { clusters, endpoints, listeners, others } = refused;
-    let refused =
+    let XdsNackCounters { clusters, endpoints, listeners, others } = rejected;
+    let rejected =
         [("clusters", clusters), ("endpoints", endpoints), ("listeners", listeners), ("others", others)];
     let help = "Responses rejected (NACKed) by xDS clients, by resource type";
-    to.register("xds_refused", help, counters("resources", refused));
+    to.register("xds_refused", help, counters("resources", rejected));
     let reasons = [("no_address", without_address), ("no_port", without_port), ("replaced", replaced)];
     let help = "Instances omitted when xDS endpoints were rebuilt, by reason";
     to.register("xds_left_out", help, counters("reason", reasons));
@@ -274,26 +289,27 @@ fn traces(to: &mut Registry, traces: &Traces) {
     let spans =
         [("sent", sent), ("dropped", dropped)].map(|(outcome, count)| (outcome, ConstCounter::new(count)));
     let help = "Trace spans sent to the collector or dropped, by outcome";
-    to.register("trace_spans", help, Labelled::by("outcome", spans));
+    to.register("trace_spans", help, LabeledFamily::by("outcome", spans));
 }
 
 /// These metrics are absent when TLS is disabled.
-fn certificates(to: &mut Registry, certificates: &Certificates) {
+fn certificates(to: &mut Registry, certificates: &CertificateExpiries) {
     let expiries = certificates.expiries();
     if !expiries.is_empty() {
-        let expiries = expiries.into_iter().map(|(purpose, expiry)| (purpose, ConstGauge::new(expiry.at)));
+        let expiries =
+            expiries.into_iter().map(|(purpose, expiry)| (purpose, ConstGauge::new(expiry.expires_at)));
         let help = "Certificate expiry time in seconds since the Unix epoch, by purpose";
-        to.register("certificate_end_time_seconds", help, Labelled::by("purpose", expiries));
+        to.register("certificate_end_time_seconds", help, LabeledFamily::by("purpose", expiries));
     }
 }
 
-fn process_metrics(to: &mut Registry, process: Process) {
+fn process_metrics(to: &mut Registry, process: ProcessStats) {
     gauge(to, "process_resident_memory_bytes", "Resident memory size in bytes", process.resident_bytes);
     let help = "Total user and system CPU time spent in seconds";
     to.register("process_cpu_seconds", help, ConstCounter::new(process.cpu_seconds));
     gauge(to, "process_open_fds", "Number of open file descriptors", process.open_fds);
-    if let Some(most) = process.max_fds {
-        gauge(to, "process_max_fds", "Maximum number of open file descriptors", most);
+    if let Some(max) = process.max_fds {
+        gauge(to, "process_max_fds", "Maximum number of open file descriptors", max);
     }
     let help = "Start time of the process in seconds since the Unix epoch";
     gauge(to, "process_start_time_seconds", help, process.started_at);
@@ -312,9 +328,9 @@ fn flag(to: &mut Registry, name: &str, help: &str, value: bool) {
 
 fn counters<'a>(
     label: &'static str,
-    members: impl IntoIterator<Item = (&'static str, &'a Counter)>,
-) -> Labelled<Counter> {
-    Labelled::by(label, members.into_iter().map(|(value, counter)| (value, counter.clone())))
+    series: impl IntoIterator<Item = (&'static str, &'a Counter)>,
+) -> LabeledFamily<Counter> {
+    LabeledFamily::by(label, series.into_iter().map(|(value, counter)| (value, counter.clone())))
 }
 
 #[cfg(test)]
@@ -322,7 +338,7 @@ mod tests {
     use std::time::Duration;
 
     use super::super::certificates::CertificateExpiry;
-    use super::super::http::Route;
+    use super::super::http::RouteLabel;
     use super::*;
 
     #[track_caller]
@@ -333,10 +349,10 @@ mod tests {
     }
 
     #[test]
-    fn gauges_have_their_names() {
-        let held = |application: Option<&str>, silent, held| SelfPreservationScope {
+    fn encodes_gauges_with_expected_names() {
+        let held = |application: Option<&str>, overdue, held| SelfPreservationScope {
             application: application.map(str::to_owned),
-            silent,
+            overdue,
             held,
         };
         let gauges = Gauges {
@@ -348,19 +364,19 @@ mod tests {
             disk_failed: vec![("log", true), ("state", false)],
             self_preservation: vec![held(None, 30, 20), held(Some("OR\"DERS"), 3, 2)],
             eureka_peers: vec![
-                EurekaPeer {
+                EurekaPeerGauges {
                     url: "http://e1/eureka".to_owned(),
-                    is_told_from_here: true,
+                    is_replicating: true,
                     is_reachable: Some(false),
                     queue: 7,
                     lag_seconds: 1.5,
                     failed: 3,
-                    ..EurekaPeer::default()
+                    ..EurekaPeerGauges::default()
                 },
-                EurekaPeer { url: "http://e2/eureka".to_owned(), ..EurekaPeer::default() },
+                EurekaPeerGauges { url: "http://e2/eureka".to_owned(), ..EurekaPeerGauges::default() },
             ],
             max_connections: 9,
-            process: Some(Process { resident_bytes: 5, cpu_seconds: 1.5, ..Process::default() }),
+            process: Some(ProcessStats { resident_bytes: 5, cpu_seconds: 1.5, ..ProcessStats::default() }),
             ..Gauges::default()
         };
         let lines = [
@@ -388,14 +404,14 @@ mod tests {
             "process_cpu_seconds_total 1.5",
             "# EOF",
         ];
-        let text = encode(&Metrics::default(), &gauges, Exposition::OpenMetrics).unwrap();
+        let text = encode(&Metrics::default(), &gauges, ExpositionFormat::OpenMetrics).unwrap();
         assert_has(&text, &lines);
         let unknown = "rs_registry_eureka_peer_reachable{url=\"http://e2/eureka\"}";
         assert!(!text.contains(unknown), "{text}");
     }
 
     #[test]
-    fn counters_have_their_names() {
+    fn encodes_counters_with_expected_names() {
         let metrics = Metrics::default();
         metrics.leader_changes.inc();
         metrics.proposals.pending.inc();
@@ -403,12 +419,14 @@ mod tests {
         metrics.proposals.batch_commands.observe_size(3);
         metrics.applied.renewals.inc_by(5);
         metrics.replicated.conflict.inc();
-        metrics.refused_writes.vip.inc();
-        metrics.pages.delta.read(true);
-        metrics.pages.app.read(false);
-        metrics.http.answered(Route::Renew, 200, Duration::from_millis(2));
+        metrics.denied_writes.vip.inc();
+        metrics.pages.delta.record(true);
+        metrics.pages.app.record(false);
+        metrics.http.record(RouteLabel::Renew, 200, Duration::from_millis(2));
         metrics.round_trip_seconds(2).observe(Duration::from_millis(2));
-        metrics.certificates.set("clients", Some(CertificateExpiry { at: 7, file: "cert.pem".to_owned() }));
+        metrics
+            .certificates
+            .set("clients", Some(CertificateExpiry { expires_at: 7, file: "cert.pem".to_owned() }));
         let lines = [
             "rs_registry_leader_changes_total 1",
             "rs_registry_proposals_pending 1",
@@ -426,12 +444,12 @@ mod tests {
             "rs_registry_peer_round_trip_seconds_count{peer=\"2\"} 1",
             "rs_registry_certificate_end_time_seconds{purpose=\"clients\"} 7",
         ];
-        assert_has(&encode(&metrics, &Gauges::default(), Exposition::OpenMetrics).unwrap(), &lines);
+        assert_has(&encode(&metrics, &Gauges::default(), ExpositionFormat::OpenMetrics).unwrap(), &lines);
     }
 
     #[test]
-    fn self_preservation_is_reported_when_it_is_off() {
-        let text = encode(&Metrics::default(), &Gauges::default(), Exposition::Prometheus).unwrap();
+    fn self_preservation_is_exported_when_inactive() {
+        let text = encode(&Metrics::default(), &Gauges::default(), ExpositionFormat::Prometheus).unwrap();
         assert_has(&text, &["rs_registry_self_preservation_in_force{application=\"\"} 0"]);
     }
 }

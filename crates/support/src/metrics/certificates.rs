@@ -7,17 +7,17 @@ use crate::runtime::lock;
 
 /// Certificate expiry times, keyed by purpose.
 #[derive(Debug, Default)]
-pub struct Certificates(Mutex<BTreeMap<&'static str, CertificateExpiry>>);
+pub struct CertificateExpiries(Mutex<BTreeMap<&'static str, CertificateExpiry>>);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CertificateExpiry {
     /// Seconds since the Unix epoch.
-    pub at: u64,
+    pub expires_at: u64,
     /// Path of the certificate file.
     pub file: String,
 }
 
-impl Certificates {
+impl CertificateExpiries {
     /// Records the expiry of the certificate now in use. Pass `None` if it could not be parsed.
     pub fn set(&self, purpose: &'static str, expiry: Option<CertificateExpiry>) {
         let mut expiries = lock(&self.0);

@@ -6,8 +6,8 @@ use std::sync::{Arc, Mutex};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
 
-use super::certificates::Certificates;
-use super::dns::DnsQuestions;
+use super::certificates::CertificateExpiries;
+use super::dns::DnsQueryCounters;
 use super::histogram::Histogram;
 use super::http::HttpMetrics;
 use super::warnings::Warnings;
@@ -19,31 +19,31 @@ use crate::trace::Traces;
 pub struct Metrics {
     /// Incremented when this node sees a new leader or a new term.
     pub leader_changes: Counter,
-    pub proposals: Proposals,
+    pub proposals: ProposalMetrics,
     pub applied: AppliedCommands,
     pub replicated: ReplicatedItems,
-    pub refused_writes: RefusedWrites,
-    pub pages: Pages,
+    pub denied_writes: DeniedWriteCounters,
+    pub pages: PageCacheMetrics,
     pub http: HttpMetrics,
-    pub holds: Holds,
-    pub dns: DnsQuestions,
-    pub watch: Watch,
+    pub long_polls: LongPollMetrics,
+    pub dns: DnsQueryCounters,
+    pub watch: WatchMetrics,
     pub xds: Arc<XdsMetrics>,
     /// Per-request tracing.
     pub traces: Traces,
     /// Latency from submitting a log write until it is durable.
     pub log_sync_seconds: Histogram,
     /// The node's own certificates and the CA that it trusts for peers.
-    pub certificates: Certificates,
+    pub certificates: CertificateExpiries,
     pub warnings: Warnings,
     round_trip_seconds: Mutex<BTreeMap<u64, Histogram>>,
     webhooks: Mutex<BTreeMap<String, WebhookCounts>>,
-    part_panics: Mutex<BTreeMap<&'static str, Counter>>,
+    component_panics: Mutex<BTreeMap<&'static str, Counter>>,
 }
 
 /// Metrics for command batches proposed to the Raft log.
 #[derive(Debug)]
-pub struct Proposals {
+pub struct ProposalMetrics {
     pub pending: Gauge,
     pub failed: FailedProposals,
     /// Commands per batch.
@@ -82,14 +82,14 @@ pub struct ReplicatedItems {
     pub not_found: Counter,
     pub conflict: Counter,
     /// Malformed items.
-    pub refused: Counter,
+    pub rejected: Counter,
     /// Items that may not have been written; their batch failed with a 503.
     pub unavailable: Counter,
 }
 
 /// Writes denied by the permissions of the user or token, by reason.
 #[derive(Debug, Default)]
-pub struct RefusedWrites {
+pub struct DeniedWriteCounters {
     /// The account's role does not allow the write.
     pub role: Counter,
     /// The account may not write to the application.
@@ -97,35 +97,35 @@ pub struct RefusedWrites {
     /// One of the instance's VIPs is the name of an application that the account may not write to.
     pub vip: Counter,
     /// An application or VIP violation that was allowed because the auth file is in log-only mode.
-    pub only_logged: Counter,
+    pub log_only: Counter,
 }
 
 /// Cache hits and misses, by page.
 #[derive(Debug, Default)]
-pub struct Pages {
-    pub apps: PageReads,
-    pub delta: PageReads,
-    pub app: PageReads,
+pub struct PageCacheMetrics {
+    pub apps: CacheCounters,
+    pub delta: CacheCounters,
+    pub app: CacheCounters,
 }
 
 /// Delta long polls, by outcome.
 #[derive(Debug, Default)]
-pub struct Holds {
+pub struct LongPollMetrics {
     /// Long polls currently waiting.
     pub held: Gauge,
     /// Responded without waiting, because the client was behind or unknown.
-    pub at_once: Counter,
+    pub immediate: Counter,
     pub change: Counter,
-    pub time_out: Counter,
+    pub timeout: Counter,
     /// Released because the node is shutting down or lost contact with the leader.
     pub released: Counter,
     /// Not held, because the limit on concurrent long polls was reached.
-    pub refused: Counter,
+    pub rejected: Counter,
 }
 
 /// Metrics for `/api/watch` subscribers.
 #[derive(Debug, Default)]
-pub struct Watch {
+pub struct WatchMetrics {
     /// Open streams and waiting long polls.
     pub watchers: Gauge,
     /// Events sent to watchers.
@@ -135,7 +135,7 @@ pub struct Watch {
 }
 
 #[derive(Debug, Default)]
-pub struct PageReads {
+pub struct CacheCounters {
     hits: Counter,
     misses: Counter,
 }
@@ -163,7 +163,7 @@ impl Metrics {
     /// Returns the round-trip histogram for `peer`, creating it on first use.
     pub fn round_trip_seconds(&self, peer: u64) -> Histogram {
         let mut peers = lock(&self.round_trip_seconds);
-        peers.entry(peer).or_insert_with(Histogram::of_seconds).clone()
+        peers.entry(peer).or_insert_with(Histogram::for_durations).clone()
     }
 
     /// Returns the counters for the webhook with this server name, creating them on first use.
@@ -177,13 +177,13 @@ impl Metrics {
     }
 
     /// Returns the counter of panics and restarts for a node component.
-    pub fn part_panics(&self, part: &'static str) -> Counter {
-        let mut parts = lock(&self.part_panics);
-        parts.entry(part).or_default().clone()
+    pub fn component_panics(&self, component: &'static str) -> Counter {
+        let mut components = lock(&self.component_panics);
+        components.entry(component).or_default().clone()
     }
 
-    pub(super) fn panics_by_part(&self) -> BTreeMap<&'static str, Counter> {
-        lock(&self.part_panics).clone()
+    pub(super) fn panics_by_component(&self) -> BTreeMap<&'static str, Counter> {
+        lock(&self.component_panics).clone()
     }
 
     pub(super) fn round_trips(&self) -> BTreeMap<u64, Histogram> {
@@ -195,42 +195,42 @@ impl Default for Metrics {
     fn default() -> Self {
         Self {
             leader_changes: Counter::default(),
-            proposals: Proposals::default(),
+            proposals: ProposalMetrics::default(),
             applied: AppliedCommands::default(),
             replicated: ReplicatedItems::default(),
-            refused_writes: RefusedWrites::default(),
-            pages: Pages::default(),
+            denied_writes: DeniedWriteCounters::default(),
+            pages: PageCacheMetrics::default(),
             http: HttpMetrics::default(),
-            holds: Holds::default(),
-            dns: DnsQuestions::default(),
-            watch: Watch::default(),
+            long_polls: LongPollMetrics::default(),
+            dns: DnsQueryCounters::default(),
+            watch: WatchMetrics::default(),
             xds: Arc::default(),
             traces: Traces::default(),
-            log_sync_seconds: Histogram::of_seconds(),
-            certificates: Certificates::default(),
+            log_sync_seconds: Histogram::for_durations(),
+            certificates: CertificateExpiries::default(),
             warnings: Warnings::default(),
             round_trip_seconds: Mutex::default(),
             webhooks: Mutex::default(),
-            part_panics: Mutex::default(),
+            component_panics: Mutex::default(),
         }
     }
 }
 
-impl Default for Proposals {
+impl Default for ProposalMetrics {
     fn default() -> Self {
         Self {
             pending: Gauge::default(),
             failed: FailedProposals::default(),
-            batch_commands: Histogram::of_sizes(),
-            commit_seconds: Histogram::of_seconds(),
-            forward_seconds: Histogram::of_seconds(),
+            batch_commands: Histogram::for_sizes(),
+            commit_seconds: Histogram::for_durations(),
+            forward_seconds: Histogram::for_durations(),
         }
     }
 }
 
-impl PageReads {
+impl CacheCounters {
     /// Records a cache hit or miss.
-    pub fn read(&self, was_cached: bool) {
+    pub fn record(&self, was_cached: bool) {
         if was_cached {
             self.hits.inc()
         } else {
@@ -265,7 +265,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_gauge_counts_its_guards() {
+    fn gauge_tracks_live_guards() {
         let gauge = Gauge::default();
         let (one, two) = (GaugeGuard::new(&gauge), GaugeGuard::new(&gauge));
         assert_eq!(gauge.get(), 2);
@@ -274,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn a_peer_has_one_histogram_whoever_calls_it() {
+    fn round_trip_histogram_is_shared_per_peer() {
         let metrics = Metrics::default();
         metrics.round_trip_seconds(2).observe(std::time::Duration::from_millis(1));
         metrics.round_trip_seconds(2).observe(std::time::Duration::from_millis(1));

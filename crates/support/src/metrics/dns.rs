@@ -4,7 +4,7 @@ use prometheus_client::metrics::counter::Counter;
 
 /// The record type requested by a query.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum DnsQuestionType {
+pub enum DnsQueryType {
     A,
     Aaaa,
     Srv,
@@ -29,13 +29,13 @@ pub enum DnsResult {
     /// This node has no registry data yet.
     NotReady,
     /// The source address exceeded the UDP rate limit and must retry over TCP.
-    Limited,
+    RateLimited,
 }
 
 #[derive(Debug, Default)]
-pub struct DnsQuestions([[Counter; DnsResult::ALL.len()]; DnsQuestionType::ALL.len()]);
+pub struct DnsQueryCounters([[Counter; DnsResult::ALL.len()]; DnsQueryType::ALL.len()]);
 
-impl DnsQuestionType {
+impl DnsQueryType {
     const ALL: [Self; 4] = [Self::A, Self::Aaaa, Self::Srv, Self::Other];
 
     fn as_str(self) -> &'static str {
@@ -57,7 +57,7 @@ impl DnsResult {
         Self::Refused,
         Self::Malformed,
         Self::NotReady,
-        Self::Limited,
+        Self::RateLimited,
     ];
 
     fn as_str(self) -> &'static str {
@@ -69,26 +69,26 @@ impl DnsResult {
             Self::Refused => "refused",
             Self::Malformed => "malformed",
             Self::NotReady => "not_ready",
-            Self::Limited => "limited",
+            Self::RateLimited => "limited",
         }
     }
 }
 
-impl DnsQuestions {
-    pub fn count(&self, question: DnsQuestionType, result: DnsResult) {
-        self.0[question as usize][result as usize].inc();
+impl DnsQueryCounters {
+    pub fn count(&self, query_type: DnsQueryType, result: DnsResult) {
+        self.0[query_type as usize][result as usize].inc();
     }
 
     /// The nonzero counters with their label values.
     pub(super) fn by_type_and_result(
         &self,
     ) -> impl Iterator<Item = (&'static str, &'static str, Counter)> + '_ {
-        DnsQuestionType::ALL.into_iter().flat_map(move |question| {
-            let counters = &self.0[question as usize];
-            let labelled = move |result: DnsResult| {
-                (question.as_str(), result.as_str(), counters[result as usize].clone())
+        DnsQueryType::ALL.into_iter().flat_map(move |query_type| {
+            let counters = &self.0[query_type as usize];
+            let labeled = move |result: DnsResult| {
+                (query_type.as_str(), result.as_str(), counters[result as usize].clone())
             };
-            DnsResult::ALL.map(labelled).into_iter().filter(|(_, _, counter)| counter.get() > 0)
+            DnsResult::ALL.map(labeled).into_iter().filter(|(_, _, counter)| counter.get() > 0)
         })
     }
 }
@@ -98,15 +98,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_type_and_result_has_a_counter_of_its_own() {
-        let questions = DnsQuestions::default();
+    fn each_type_and_result_has_a_separate_counter() {
+        let queries = DnsQueryCounters::default();
         for (times, result) in DnsResult::ALL.into_iter().enumerate() {
-            (0..times).for_each(|_| questions.count(DnsQuestionType::Srv, result));
+            (0..times).for_each(|_| queries.count(DnsQueryType::Srv, result));
         }
-        let counts = questions.by_type_and_result();
-        let counts: Vec<_> = counts.map(|(question, result, it)| (question, result, it.get())).collect();
+        let counts = queries.by_type_and_result();
+        let counts: Vec<_> = counts.map(|(query_type, result, it)| (query_type, result, it.get())).collect();
         assert_eq!(counts.len(), 7);
-        assert!(counts.iter().all(|(question, ..)| *question == "SRV"), "{counts:?}");
+        assert!(counts.iter().all(|(query_type, ..)| *query_type == "SRV"), "{counts:?}");
         assert_eq!((counts[0], counts[6]), (("SRV", "truncated", 1), ("SRV", "limited", 7)));
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::process::Process;
+use super::process::ProcessStats;
 
 /// A point-in-time snapshot of the node's state.
 #[derive(Debug, Clone, Default)]
@@ -25,13 +25,13 @@ pub struct Gauges {
     /// Clients that fetch the registry from this node.
     pub readers: usize,
     pub state_compared_index: u64,
-    pub state_deviations: usize,
+    pub diverged_peers: usize,
     /// Whether writes are failing, for each part of the data directory.
     pub disk_failed: Vec<(&'static str, bool)>,
     pub self_preservation: Vec<SelfPreservationScope>,
-    pub eureka_peers: Vec<EurekaPeer>,
+    pub eureka_peers: Vec<EurekaPeerGauges>,
     pub max_connections: usize,
-    pub process: Option<Process>,
+    pub process: Option<ProcessStats>,
 }
 
 /// A scope in which self-preservation is active.
@@ -39,16 +39,16 @@ pub struct Gauges {
 pub struct SelfPreservationScope {
     /// `None` for the whole cluster.
     pub application: Option<String>,
-    pub silent: u32,
+    pub overdue: u32,
     pub held: usize,
 }
 
 /// Replication statistics for one Eureka server that this cluster replicates to.
 #[derive(Debug, Clone, Default)]
-pub struct EurekaPeer {
+pub struct EurekaPeerGauges {
     /// Excludes credentials.
     pub url: String,
-    pub is_told_from_here: bool,
+    pub is_replicating: bool,
     /// `None` if unknown because another node replicates to this server.
     pub is_reachable: Option<bool>,
     /// Number of instances with pending changes.
@@ -56,7 +56,7 @@ pub struct EurekaPeer {
     pub lag_seconds: f64,
     pub batches: u64,
     pub items: u64,
-    pub refused: u64,
+    pub rejected: u64,
     pub failed: u64,
     pub adopted: u64,
 }

@@ -39,28 +39,28 @@ pub struct Histogram(Arc<Inner>);
 struct Inner {
     bounds: &'static [u64],
     /// Divisor that converts recorded values to the exported unit: 1e9 for durations, 1 for sizes.
-    unit: f64,
+    scale: f64,
     /// One bucket per bound, plus an overflow bucket.
     buckets: Box<[AtomicU64]>,
     sum: AtomicU64,
 }
 
 impl Histogram {
-    pub fn of_seconds() -> Self {
+    pub fn for_durations() -> Self {
         Self::new(&DURATION_BOUNDS, NANOS_PER_SECOND)
     }
 
-    pub fn of_sizes() -> Self {
+    pub fn for_sizes() -> Self {
         Self::new(&SIZE_BOUNDS, 1.0)
     }
 
-    fn new(bounds: &'static [u64], unit: f64) -> Self {
+    fn new(bounds: &'static [u64], scale: f64) -> Self {
         let buckets = (0..=bounds.len()).map(|_| AtomicU64::new(0)).collect();
-        Self(Arc::new(Inner { bounds, unit, buckets, sum: AtomicU64::new(0) }))
+        Self(Arc::new(Inner { bounds, scale, buckets, sum: AtomicU64::new(0) }))
     }
 
-    pub fn observe(&self, took: Duration) {
-        self.observe_value(u64::try_from(took.as_nanos()).unwrap_or(u64::MAX));
+    pub fn observe(&self, elapsed: Duration) {
+        self.observe_value(u64::try_from(elapsed.as_nanos()).unwrap_or(u64::MAX));
     }
 
     pub fn observe_size(&self, size: u64) {
@@ -77,7 +77,7 @@ impl Histogram {
 
     /// The sum of all observations, in the exported unit.
     pub fn sum(&self) -> f64 {
-        self.0.sum.load(Ordering::Relaxed) as f64 / self.0.unit
+        self.0.sum.load(Ordering::Relaxed) as f64 / self.0.scale
     }
 
     pub fn count(&self) -> u64 {
@@ -91,10 +91,10 @@ impl TypedMetric for Histogram {
 
 impl EncodeMetric for Histogram {
     fn encode(&self, mut encoder: MetricEncoder) -> fmt::Result {
-        let Inner { bounds, unit, buckets, .. } = &*self.0;
-        let ends = bounds.iter().map(|bound| *bound as f64 / unit).chain([f64::INFINITY]);
+        let Inner { bounds, scale, buckets, .. } = &*self.0;
+        let upper_bounds = bounds.iter().map(|bound| *bound as f64 / scale).chain([f64::INFINITY]);
         let counts = buckets.iter().map(|bucket| bucket.load(Ordering::Relaxed));
-        let buckets: Vec<(f64, u64)> = ends.zip(counts).collect();
+        let buckets: Vec<(f64, u64)> = upper_bounds.zip(counts).collect();
         let count = buckets.iter().map(|(_, count)| count).sum();
         encoder.encode_histogram::<NoLabelSet>(self.sum(), count, &buckets, None)
     }
@@ -125,8 +125,8 @@ mod tests {
     }
 
     #[test]
-    fn durations_are_counted_up_to_each_bound() {
-        let histogram = Histogram::of_seconds();
+    fn duration_buckets_are_cumulative_and_inclusive() {
+        let histogram = Histogram::for_durations();
         for micros in [50, 100, 101, 3_000, 60_000_000] {
             histogram.observe(Duration::from_micros(micros));
         }
@@ -142,8 +142,8 @@ mod tests {
     }
 
     #[test]
-    fn sizes_are_counted_as_they_are() {
-        let histogram = Histogram::of_sizes();
+    fn sizes_are_not_scaled() {
+        let histogram = Histogram::for_sizes();
         [1, 64, 65].iter().for_each(|size| histogram.observe_size(*size));
         let text = encoded(&histogram);
         assert_has(&text, "h_bucket{le=\"1.0\"} 1");

@@ -9,7 +9,7 @@ use super::histogram::Histogram;
 
 /// The `route` label. A fixed set keeps cardinality bounded regardless of the paths that clients request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Route {
+pub enum RouteLabel {
     Apps,
     Delta,
     App,
@@ -40,68 +40,68 @@ pub enum Route {
     Other,
 }
 
-impl Route {
-    pub const ALL: [Route; 28] = [
-        Route::Apps,
-        Route::Delta,
-        Route::App,
-        Route::Instance,
-        Route::InstanceById,
-        Route::Vip,
-        Route::SecureVip,
-        Route::ServerStatus,
-        Route::Register,
-        Route::Renew,
-        Route::Cancel,
-        Route::SetStatus,
-        Route::RemoveStatus,
-        Route::PutMetadata,
-        Route::Replicate,
-        Route::StatusOverrides,
-        Route::Livez,
-        Route::Readyz,
-        Route::Actuator,
-        Route::Cluster,
-        Route::Backup,
-        Route::Metrics,
-        Route::Dashboard,
-        Route::Instances,
-        Route::Readers,
-        Route::Watch,
-        Route::Prometheus,
-        Route::Other,
+impl RouteLabel {
+    pub const ALL: [RouteLabel; 28] = [
+        RouteLabel::Apps,
+        RouteLabel::Delta,
+        RouteLabel::App,
+        RouteLabel::Instance,
+        RouteLabel::InstanceById,
+        RouteLabel::Vip,
+        RouteLabel::SecureVip,
+        RouteLabel::ServerStatus,
+        RouteLabel::Register,
+        RouteLabel::Renew,
+        RouteLabel::Cancel,
+        RouteLabel::SetStatus,
+        RouteLabel::RemoveStatus,
+        RouteLabel::PutMetadata,
+        RouteLabel::Replicate,
+        RouteLabel::StatusOverrides,
+        RouteLabel::Livez,
+        RouteLabel::Readyz,
+        RouteLabel::Actuator,
+        RouteLabel::Cluster,
+        RouteLabel::Backup,
+        RouteLabel::Metrics,
+        RouteLabel::Dashboard,
+        RouteLabel::Instances,
+        RouteLabel::Readers,
+        RouteLabel::Watch,
+        RouteLabel::Prometheus,
+        RouteLabel::Other,
     ];
 
     pub const fn as_str(self) -> &'static str {
         match self {
-            Route::Apps => "apps",
-            Route::Delta => "delta",
-            Route::App => "app",
-            Route::Instance => "instance",
-            Route::InstanceById => "instance_by_id",
-            Route::Vip => "vip",
-            Route::SecureVip => "svip",
-            Route::ServerStatus => "server_status",
-            Route::Register => "register",
-            Route::Renew => "renew",
-            Route::Cancel => "cancel",
-            Route::SetStatus => "set_status",
-            Route::RemoveStatus => "remove_status",
-            Route::PutMetadata => "put_metadata",
-            Route::Replicate => "replicate",
-            Route::StatusOverrides => "status_overrides",
-            Route::Livez => "livez",
-            Route::Readyz => "readyz",
-            Route::Actuator => "actuator",
-            Route::Cluster => "cluster",
-            Route::Backup => "backup",
-            Route::Metrics => "metrics",
-            Route::Dashboard => "dashboard",
-            Route::Instances => "instances",
-            Route::Readers => "readers",
-            Route::Watch => "watch",
-            Route::Prometheus => "prometheus",
-            Route::Other => "other",
+            RouteLabel::Apps => "apps",
+            RouteLabel::Delta => "delta",
+            RouteLabel::App => "app",
+            RouteLabel::Instance => "instance",
+            RouteLabel::InstanceById => "instance_by_id",
+            RouteLabel::Vip => "vip",
+            RouteLabel::SecureVip => "svip",
+            RouteLabel::ServerStatus => "server_status",
+            RouteLabel::Register => "register",
+            RouteLabel::Renew => "renew",
+            RouteLabel::Cancel => "cancel",
+            RouteLabel::SetStatus => "set_status",
+            RouteLabel::RemoveStatus => "remove_status",
+            RouteLabel::PutMetadata => "put_metadata",
+            RouteLabel::Replicate => "replicate",
+            RouteLabel::StatusOverrides => "status_overrides",
+            RouteLabel::Livez => "livez",
+            RouteLabel::Readyz => "readyz",
+            RouteLabel::Actuator => "actuator",
+            RouteLabel::Cluster => "cluster",
+            RouteLabel::Backup => "backup",
+            RouteLabel::Metrics => "metrics",
+            RouteLabel::Dashboard => "dashboard",
+            RouteLabel::Instances => "instances",
+            RouteLabel::Readers => "readers",
+            RouteLabel::Watch => "watch",
+            RouteLabel::Prometheus => "prometheus",
+            RouteLabel::Other => "other",
         }
     }
 }
@@ -125,16 +125,16 @@ struct RouteMetrics {
 
 impl HttpMetrics {
     /// Records a completed request and its latency.
-    pub fn answered(&self, route: Route, status: u16, took: Duration) {
-        let place = STATUSES.iter().position(|known| *known == status).unwrap_or(STATUSES.len());
+    pub fn record(&self, route: RouteLabel, status: u16, elapsed: Duration) {
+        let index = STATUSES.iter().position(|known| *known == status).unwrap_or(STATUSES.len());
         if let Some(metrics) = self.routes.get(route as usize) {
-            metrics.by_status[place].fetch_add(1, Ordering::Relaxed);
-            metrics.seconds.observe(took);
+            metrics.by_status[index].fetch_add(1, Ordering::Relaxed);
+            metrics.seconds.observe(elapsed);
         }
     }
 
     /// Total number of requests to `routes`, regardless of status.
-    pub fn count_of(&self, routes: &[Route]) -> u64 {
+    pub fn request_count(&self, routes: &[RouteLabel]) -> u64 {
         let metrics = routes.iter().filter_map(|route| self.routes.get(*route as usize));
         metrics.map(|metrics| metrics.seconds.count()).sum()
     }
@@ -143,17 +143,17 @@ impl HttpMetrics {
     pub(super) fn requests(&self) -> Vec<(&'static str, String, u64)> {
         let names = STATUSES.iter().map(u16::to_string).chain(["other".to_owned()]);
         let names: Vec<String> = names.collect();
-        let of_route = |(route, metrics): (Route, &RouteMetrics)| {
+        let route_rows = |(route, metrics): (RouteLabel, &RouteMetrics)| {
             let counts = metrics.by_status.iter().map(|count| count.load(Ordering::Relaxed));
             let occurred = names.iter().cloned().zip(counts).filter(|(_, count)| *count > 0);
             occurred.map(|(status, count)| (route.as_str(), status, count)).collect::<Vec<_>>()
         };
-        Route::ALL.into_iter().zip(&self.routes).flat_map(of_route).collect()
+        RouteLabel::ALL.into_iter().zip(&self.routes).flat_map(route_rows).collect()
     }
 
     /// The latency histogram of every route that has served a request.
     pub(super) fn seconds(&self) -> Vec<(&'static str, Histogram)> {
-        let routes = Route::ALL.into_iter().zip(&self.routes);
+        let routes = RouteLabel::ALL.into_iter().zip(&self.routes);
         let used = routes.filter(|(_, metrics)| metrics.seconds.count() > 0);
         used.map(|(route, metrics)| (route.as_str(), metrics.seconds.clone())).collect()
     }
@@ -163,9 +163,9 @@ impl Default for HttpMetrics {
     fn default() -> Self {
         let new = |_| RouteMetrics {
             by_status: [const { AtomicU64::new(0) }; STATUSES.len() + 1],
-            seconds: Histogram::of_seconds(),
+            seconds: Histogram::for_durations(),
         };
-        Self { connections: Gauge::default(), routes: Route::ALL.iter().map(new).collect() }
+        Self { connections: Gauge::default(), routes: RouteLabel::ALL.iter().map(new).collect() }
     }
 }
 
@@ -174,20 +174,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_route_counts_in_its_own_place() {
-        for (place, route) in Route::ALL.into_iter().enumerate() {
-            assert_eq!(route as usize, place, "{}", route.as_str());
+    fn route_discriminants_match_their_index() {
+        for (index, route) in RouteLabel::ALL.into_iter().enumerate() {
+            assert_eq!(route as usize, index, "{}", route.as_str());
         }
     }
 
     #[test]
     fn requests_are_counted_by_route_and_status() {
         let http = HttpMetrics::default();
-        let took = Duration::from_millis(1);
-        for (route, status) in
-            [(Route::Renew, 200), (Route::Renew, 200), (Route::Renew, 404), (Route::Other, 418)]
-        {
-            http.answered(route, status, took);
+        let elapsed = Duration::from_millis(1);
+        for (route, status) in [
+            (RouteLabel::Renew, 200),
+            (RouteLabel::Renew, 200),
+            (RouteLabel::Renew, 404),
+            (RouteLabel::Other, 418),
+        ] {
+            http.record(route, status, elapsed);
         }
         let row = |route, status: &str, count| (route, status.to_owned(), count);
         let expected = [row("renew", "200", 2), row("renew", "404", 1), row("other", "other", 1)];

@@ -9,20 +9,20 @@ use prometheus_client::metrics::{MetricType, TypedMetric};
 type Labels = Vec<(&'static str, String)>;
 
 #[derive(Debug)]
-pub struct Labelled<M>(Vec<(Labels, M)>);
+pub struct LabeledFamily<M>(Vec<(Labels, M)>);
 
-impl<M> Labelled<M> {
+impl<M> LabeledFamily<M> {
     /// Builds a family with one label.
-    pub fn by<V: ToString>(label: &'static str, members: impl IntoIterator<Item = (V, M)>) -> Self {
-        Self(members.into_iter().map(|(value, metric)| (vec![(label, value.to_string())], metric)).collect())
+    pub fn by<V: ToString>(label: &'static str, series: impl IntoIterator<Item = (V, M)>) -> Self {
+        Self(series.into_iter().map(|(value, metric)| (vec![(label, value.to_string())], metric)).collect())
     }
 
     pub fn by_all<const N: usize>(
         labels: [&'static str; N],
-        members: impl IntoIterator<Item = ([String; N], M)>,
+        series: impl IntoIterator<Item = ([String; N], M)>,
     ) -> Self {
         Self(
-            members
+            series
                 .into_iter()
                 .map(|(values, metric)| (labels.into_iter().zip(values).collect(), metric))
                 .collect(),
@@ -32,17 +32,17 @@ impl<M> Labelled<M> {
     /// Builds a family with two labels.
     pub fn by_two<V: ToString, W: ToString>(
         labels: [&'static str; 2],
-        members: impl IntoIterator<Item = (V, W, M)>,
+        series: impl IntoIterator<Item = (V, W, M)>,
     ) -> Self {
         let [first, second] = labels;
-        let labelled = |(one, two, metric): (V, W, M)| {
+        let labeled = |(one, two, metric): (V, W, M)| {
             (vec![(first, one.to_string()), (second, two.to_string())], metric)
         };
-        Self(members.into_iter().map(labelled).collect())
+        Self(series.into_iter().map(labeled).collect())
     }
 }
 
-impl<M: EncodeMetric + TypedMetric> EncodeMetric for Labelled<M> {
+impl<M: EncodeMetric + TypedMetric> EncodeMetric for LabeledFamily<M> {
     fn encode(&self, mut encoder: MetricEncoder) -> fmt::Result {
         self.0.iter().try_for_each(|(labels, metric)| metric.encode(encoder.encode_family(labels)?))
     }

@@ -18,16 +18,16 @@ mod warnings;
 mod xds;
 
 pub use catalog::encode;
-pub use certificates::{CertificateExpiry, Certificates};
+pub use certificates::{CertificateExpiries, CertificateExpiry};
 pub use counters::{
-    AppliedCommands, FailedProposals, GaugeGuard, Metrics, PageReads, Pages, Proposals, ReplicatedItems,
-    WebhookCounts,
+    AppliedCommands, CacheCounters, FailedProposals, GaugeGuard, Metrics, PageCacheMetrics, ProposalMetrics,
+    ReplicatedItems, WebhookCounts,
 };
-pub use dns::{DnsQuestionType, DnsQuestions, DnsResult};
-pub use gauges::{EurekaPeer, Gauges, SelfPreservationScope};
+pub use dns::{DnsQueryCounters, DnsQueryType, DnsResult};
+pub use gauges::{EurekaPeerGauges, Gauges, SelfPreservationScope};
 pub use histogram::Histogram;
-pub use http::{HttpMetrics, Route};
-pub use process::Process;
-pub use text_format::Exposition;
+pub use http::{HttpMetrics, RouteLabel};
+pub use process::ProcessStats;
+pub use text_format::ExpositionFormat;
 pub use warnings::{Warning, WarningKind, Warnings};
 pub use xds::XdsMetrics;

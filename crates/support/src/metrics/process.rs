@@ -2,7 +2,7 @@
 
 /// A point-in-time snapshot of this process's resource usage.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
-pub struct Process {
+pub struct ProcessStats {
     pub resident_bytes: u64,
     pub cpu_seconds: f64,
     pub open_fds: u64,
@@ -12,7 +12,7 @@ pub struct Process {
     pub started_at: f64,
 }
 
-impl Process {
+impl ProcessStats {
     /// Samples the process, or returns `None` if the OS does not provide the data. May block, because it
     /// lists every open file descriptor.
     #[cfg(target_os = "linux")]
@@ -33,15 +33,15 @@ mod linux {
     use procfs::process::{LimitValue, Process};
     use procfs::{ProcResult, boot_time_secs, page_size, ticks_per_second};
 
-    pub fn read() -> ProcResult<super::Process> {
+    pub fn read() -> ProcResult<super::ProcessStats> {
         let process = Process::myself()?;
         let stat = process.stat()?;
         let seconds = |ticks: u64| ticks as f64 / ticks_per_second() as f64;
         let max_fds = match process.limits()?.max_open_files.soft_limit {
-            LimitValue::Value(most) => Some(most),
+            LimitValue::Value(max) => Some(max),
             LimitValue::Unlimited => None,
         };
-        Ok(super::Process {
+        Ok(super::ProcessStats {
             resident_bytes: stat.rss * page_size(),
             cpu_seconds: seconds(stat.utime + stat.stime),
             open_fds: process.fd_count()? as u64,
@@ -58,13 +58,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn this_process_has_memory_files_and_an_age() {
-        let before = Process::read().unwrap();
+    fn reports_memory_fds_and_start_time() {
+        let before = ProcessStats::read().unwrap();
         let files: Vec<_> = (0..10).map(|_| tempfile::tempfile().unwrap()).collect();
-        let process = Process::read().unwrap();
+        let process = ProcessStats::read().unwrap();
         assert!(process.resident_bytes > 1 << 20, "{process:?}");
         assert!(process.open_fds >= files.len() as u64, "{before:?} {process:?}");
-        assert!(process.max_fds.is_none_or(|most| most >= process.open_fds), "{process:?}");
+        assert!(process.max_fds.is_none_or(|max| max >= process.open_fds), "{process:?}");
         assert!(process.cpu_seconds >= before.cpu_seconds, "{process:?}");
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs_f64();
         // Boot time has one-second resolution, and the clock may have been adjusted since boot.

@@ -1,13 +1,13 @@
 //! The two text exposition formats. They carry the same samples but declare metric types differently.
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Exposition {
+pub enum ExpositionFormat {
     OpenMetrics,
     /// Version 0.0.4, which every scraper supports.
     Prometheus,
 }
 
-impl Exposition {
+impl ExpositionFormat {
     pub fn media_type(self) -> &'static str {
         match self {
             Self::OpenMetrics => "application/openmetrics-text; version=1.0.0; charset=utf-8",
@@ -19,22 +19,22 @@ impl Exposition {
 /// Converts OpenMetrics text to the older Prometheus format, which declares counters and info metrics by
 /// their full sample name and has no `UNIT` or `EOF` lines. Exemplars would need stripping too, but we emit
 /// none.
-pub fn to_prometheus(open: &str) -> String {
-    let mut text = String::with_capacity(open.len() + open.len() / 16);
+pub fn to_prometheus(open_metrics: &str) -> String {
+    let mut text = String::with_capacity(open_metrics.len() + open_metrics.len() / 16);
     let mut help = "";
-    for line in open.lines() {
+    for line in open_metrics.lines() {
         if let Some(described) = line.strip_prefix("# HELP ") {
             help = described.split_once(' ').map_or("", |(_, help)| help);
         } else if let Some((family, kind)) =
             line.strip_prefix("# TYPE ").and_then(|typed| typed.split_once(' '))
         {
-            let (ending, kind) = match kind {
+            let (suffix, kind) = match kind {
                 "counter" => ("_total", "counter"),
                 "info" => ("_info", "gauge"),
                 same => ("", same),
             };
-            text.extend(["# HELP ", family, ending, " ", help, "\n"]);
-            text.extend(["# TYPE ", family, ending, " ", kind, "\n"]);
+            text.extend(["# HELP ", family, suffix, " ", help, "\n"]);
+            text.extend(["# TYPE ", family, suffix, " ", kind, "\n"]);
         } else if !line.starts_with('#') {
             text.extend([line, "\n"]);
         }
@@ -47,8 +47,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_older_format_names_families_as_their_samples() {
-        let open = "# HELP build The version.\n# TYPE build info\nbuild_info{version=\"1\"} 1\n\
+    fn prometheus_format_declares_full_sample_names() {
+        let open_metrics = "# HELP build The version.\n# TYPE build info\nbuild_info{version=\"1\"} 1\n\
                     # HELP asked Requests.\n# TYPE asked counter\nasked_total{by=\"# EOF\"} 2\n\
                     # HELP took_seconds Time.\n# TYPE took_seconds histogram\n# UNIT took_seconds seconds\n\
                     took_seconds_sum 0.5\ntook_seconds_bucket{le=\"+Inf\"} 1\n\
@@ -58,6 +58,6 @@ mod tests {
                     # HELP took_seconds Time.\n# TYPE took_seconds histogram\n\
                     took_seconds_sum 0.5\ntook_seconds_bucket{le=\"+Inf\"} 1\n\
                     # HELP open Open.\n# TYPE open gauge\nopen 1\n";
-        assert_eq!(to_prometheus(open), text);
+        assert_eq!(to_prometheus(open_metrics), text);
     }
 }

@@ -7,7 +7,7 @@ use super::histogram::Histogram;
 
 /// Rejected (NACKed) responses, by resource type.
 #[derive(Debug, Default)]
-pub struct Refused {
+pub struct XdsNackCounters {
     pub clusters: Counter,
     pub endpoints: Counter,
     pub listeners: Counter,
@@ -20,7 +20,7 @@ pub struct XdsMetrics {
     pub delay: Histogram,
     /// Currently open streams.
     pub streams: Gauge,
-    pub refused: Refused,
+    pub rejected: XdsNackCounters,
     /// Instances omitted because they registered a host name instead of an IP address.
     pub without_address: Counter,
     pub without_port: Counter,
@@ -31,9 +31,9 @@ pub struct XdsMetrics {
 impl Default for XdsMetrics {
     fn default() -> Self {
         Self {
-            delay: Histogram::of_seconds(),
+            delay: Histogram::for_durations(),
             streams: Gauge::default(),
-            refused: Refused::default(),
+            rejected: XdsNackCounters::default(),
             without_address: Counter::default(),
             without_port: Counter::default(),
             replaced: Counter::default(),

@@ -6,7 +6,7 @@ use super::simulated::is_simulated;
 
 /// Building a response from more instances than this takes longer than a thread handoff, so it runs on the
 /// blocking pool. That keeps the async workers free to serve heartbeats.
-pub const FEW_INSTANCES: usize = 32;
+pub const MAX_INLINE_INSTANCES: usize = 32;
 
 /// Runs `work` on the blocking pool, or inline in a simulation. Returns an error if `work` panics.
 pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> io::Result<T> {

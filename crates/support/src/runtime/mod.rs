@@ -5,7 +5,7 @@ mod millis;
 mod simulated;
 mod wall_clock;
 
-pub use blocking::{FEW_INSTANCES, blocking};
+pub use blocking::{MAX_INLINE_INSTANCES, blocking};
 pub use millis::millis;
 pub use rs_registry_core::lock;
 pub use simulated::{is_simulated, next_seed, simulate};

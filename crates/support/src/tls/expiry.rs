@@ -22,15 +22,15 @@ pub async fn warn_before_expiry(metrics: Arc<Metrics>, clock: WallClock) {
     let mut warned: BTreeMap<&'static str, (CertificateExpiry, Instant)> = BTreeMap::new();
     loop {
         let now = since_epoch(&clock);
-        for (purpose, end) in metrics.certificates.expiries() {
+        for (purpose, expiry) in metrics.certificates.expiries() {
             let was_logged =
-                warned.get(purpose).is_some_and(|(logged, at)| *logged == end && at.elapsed() < DAY);
-            let is_urgent = Duration::from_secs(end.at) < now + URGENT_PERIOD;
-            let urgent = warning(purpose, &end, now).filter(|_| is_urgent);
+                warned.get(purpose).is_some_and(|(logged, at)| *logged == expiry && at.elapsed() < DAY);
+            let is_urgent = Duration::from_secs(expiry.expires_at) < now + URGENT_PERIOD;
+            let urgent = warning(purpose, &expiry, now).filter(|_| is_urgent);
             metrics.warnings.set(WarningKind::Certificate, purpose, urgent);
-            if let Some(warning) = warning(purpose, &end, now).filter(|_| !was_logged) {
+            if let Some(warning) = warning(purpose, &expiry, now).filter(|_| !was_logged) {
                 tracing::warn!(target: "rs_registry::tls::expiry", "{warning}");
-                warned.insert(purpose, (end, Instant::now()));
+                warned.insert(purpose, (expiry, Instant::now()));
             }
         }
         tokio::time::sleep(CHECK_INTERVAL).await;
@@ -38,11 +38,11 @@ pub async fn warn_before_expiry(metrics: Arc<Metrics>, clock: WallClock) {
 }
 
 /// Returns a message, including the fix, for each of this node's expired certificates.
-pub fn ended_certificates(metrics: &Metrics, clock: &WallClock) -> Vec<String> {
+pub fn expired_certificates(metrics: &Metrics, clock: &WallClock) -> Vec<String> {
     let now = since_epoch(clock);
     let expiries = metrics.certificates.expiries().into_iter();
-    let ended = expiries.filter(|(_, end)| Duration::from_secs(end.at) < now);
-    ended.filter_map(|(purpose, end)| warning(purpose, &end, now)).collect()
+    let expired = expiries.filter(|(_, expiry)| Duration::from_secs(expiry.expires_at) < now);
+    expired.filter_map(|(purpose, expiry)| warning(purpose, &expiry, now)).collect()
 }
 
 fn since_epoch(clock: &WallClock) -> Duration {
@@ -50,25 +50,25 @@ fn since_epoch(clock: &WallClock) -> Duration {
 }
 
 /// Formats the phrase that follows a certificate's name once it has expired. `at` is relative to the epoch.
-pub(super) fn has_ended(at: Duration) -> String {
+pub(super) fn describe_expired(at: Duration) -> String {
     format!("expired on {} and is no longer accepted", httpdate::fmt_http_date(SystemTime::UNIX_EPOCH + at))
 }
 
 /// Returns the warning for a certificate, or `None` if expiry is still far off. `now` is relative to the
 /// epoch.
-fn warning(purpose: &str, end: &CertificateExpiry, now: Duration) -> Option<String> {
-    let at = Duration::from_secs(end.at);
+fn warning(purpose: &str, expiry: &CertificateExpiry, now: Duration) -> Option<String> {
+    let at = Duration::from_secs(expiry.expires_at);
     if at > now + WARNING_PERIOD {
         return None;
     }
     let when = match at.checked_sub(now) {
-        Some(left) => {
+        Some(remaining) => {
             let date = httpdate::fmt_http_date(SystemTime::UNIX_EPOCH + at);
-            format!("expires in {} days, on {date}", left.as_secs() / DAY.as_secs())
+            format!("expires in {} days, on {date}", remaining.as_secs() / DAY.as_secs())
         }
-        None => has_ended(at),
+        None => describe_expired(at),
     };
-    let file = &end.file;
+    let file = &expiry.file;
     Some(match purpose {
         "peers_authority" => format!(
             "the peer CA certificate in {file} {when}: add a new CA to this file on every node, then \
@@ -87,16 +87,16 @@ mod tests {
 
     const NOW: Duration = Duration::from_secs(1_800_000_000);
 
-    fn end(at: Duration) -> CertificateExpiry {
-        CertificateExpiry { at: at.as_secs(), file: "node.pem".to_owned() }
+    fn expiry(at: Duration) -> CertificateExpiry {
+        CertificateExpiry { expires_at: at.as_secs(), file: "node.pem".to_owned() }
     }
 
     #[test]
-    fn there_is_a_warning_from_thirty_days_before_the_end_on() {
-        assert_eq!(warning("clients", &end(NOW + 31 * DAY), NOW), None);
-        let soon = warning("clients", &end(NOW + 29 * DAY), NOW).unwrap();
+    fn warns_starting_thirty_days_before_expiry() {
+        assert_eq!(warning("clients", &expiry(NOW + 31 * DAY), NOW), None);
+        let soon = warning("clients", &expiry(NOW + 29 * DAY), NOW).unwrap();
         assert!(soon.contains("clients in node.pem expires in 29 days, on Sat, 13 Feb 2027"), "{soon}");
-        let over = warning("peers", &end(NOW - DAY), NOW).unwrap();
-        assert!(over.contains("expired on Thu, 14 Jan 2027"), "{over}");
+        let expired = warning("peers", &expiry(NOW - DAY), NOW).unwrap();
+        assert!(expired.contains("expired on Thu, 14 Jan 2027"), "{expired}");
     }
 }

@@ -13,12 +13,12 @@ mod plain_or_tls;
 mod refused_certificate;
 
 pub use client_port::{ClientTls, load_client_tls};
-pub use expiry::{ended_certificates, warn_before_expiry};
-pub use outdated_certificate::outdated_certificate;
-pub use peers::{PeerFiles, PeerTls, PeerTlsConfigs, load_peer_tls, parse_roots};
-pub use pem::PairFiles;
-pub use plain_or_tls::{FirstBytes, is_tls, is_without_tls, tls_error};
-pub use refused_certificate::{RemoteSide, log_if_certificate_refused};
+pub use expiry::{expired_certificates, warn_before_expiry};
+pub use outdated_certificate::describe_validity_error;
+pub use peers::{PeerTls, PeerTlsConfigs, PeerTlsFiles, load_peer_tls, parse_roots};
+pub use pem::CertKeyFiles;
+pub use plain_or_tls::{SniffingStream, is_plaintext_peer, is_tls, tls_error};
+pub use refused_certificate::{RemoteSide, log_if_certificate_rejected};
 
 /// Why a certificate or key failed to load. Each message is a single line that includes the fix.
 #[derive(Debug, thiserror::Error)]
@@ -31,12 +31,12 @@ pub enum TlsError {
         "{file} has a private key with a passphrase, which is not supported; decrypt it with: \
          openssl pkey -in {file} -out NEW.key"
     )]
-    Passphrase { file: String },
+    EncryptedKey { file: String },
     #[error(
-        "{cert_file} has the certificate for {key_file} at position {place}; put it first, with each \
+        "{cert_file} has the certificate for {key_file} at position {position}; put it first, with each \
          certificate followed by its issuer"
     )]
-    Order { cert_file: String, key_file: String, place: usize },
+    ChainOrder { cert_file: String, key_file: String, position: usize },
     #[error("{cert_file} and {key_file} do not match: {reason}")]
-    Pair { cert_file: String, key_file: String, reason: String },
+    KeyMismatch { cert_file: String, key_file: String, reason: String },
 }

@@ -5,19 +5,19 @@ use std::time::Duration;
 
 use rustls::{CertificateError, Error};
 
-use super::expiry::has_ended;
+use super::expiry::describe_expired;
 use super::plain_or_tls::tls_error;
 
 /// If `error` is about an expired or not-yet-valid certificate, describes the problem and the fix. The text
 /// is phrased to follow "the certificate of …".
-pub fn outdated_certificate(error: &(dyn StdError + 'static)) -> Option<String> {
+pub fn describe_validity_error(error: &(dyn StdError + 'static)) -> Option<String> {
     let Some(Error::InvalidCertificate(cause)) = tls_error(error) else {
         return None;
     };
     Some(match cause {
         CertificateError::ExpiredContext { not_after, .. } => {
-            let ended = has_ended(Duration::from_secs(not_after.as_secs()));
-            format!("{ended}: replace it")
+            let expired = describe_expired(Duration::from_secs(not_after.as_secs()));
+            format!("{expired}: replace it")
         }
         CertificateError::Expired => "has expired: replace it".to_owned(),
         CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => {
@@ -34,16 +34,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_certificate_that_has_ended_is_not_taken_for_one_of_another_name() {
-        let text = |cause| outdated_certificate(&Error::InvalidCertificate(cause));
+    fn distinguishes_expiry_from_other_tls_errors() {
+        let text = |cause| describe_validity_error(&Error::InvalidCertificate(cause));
         let at = |seconds| UnixTime::since_unix_epoch(Duration::from_secs(seconds));
-        let ended =
+        let expired =
             CertificateError::ExpiredContext { time: at(1_800_086_400), not_after: at(1_800_000_000) };
         assert_eq!(
-            text(ended).as_deref(),
+            text(expired).as_deref(),
             Some("expired on Fri, 15 Jan 2027 08:00:00 GMT and is no longer accepted: replace it")
         );
         assert_eq!(text(CertificateError::UnknownIssuer), None);
-        assert_eq!(outdated_certificate(&Error::DecryptError), None);
+        assert_eq!(describe_validity_error(&Error::DecryptError), None);
     }
 }

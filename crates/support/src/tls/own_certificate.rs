@@ -11,14 +11,14 @@ use rustls::{CertificateError, Error, RootCertStore};
 
 /// Verifies a server certificate chain as a client would, except for the host name check.
 fn verify(certs: &[CertificateDer], roots: &RootCertStore, now: UnixTime) -> Result<(), Error> {
-    let Some((own, others)) = certs.split_first() else {
+    let Some((leaf, intermediates)) = certs.split_first() else {
         return Err(Error::NoCertificatesPresented);
     };
     let algorithms = ring::default_provider().signature_verification_algorithms.all;
     verify_server_cert_signed_by_trust_anchor(
-        &ParsedCertificate::try_from(own)?,
+        &ParsedCertificate::try_from(leaf)?,
         roots,
-        others,
+        intermediates,
         now,
         algorithms,
     )
@@ -44,34 +44,34 @@ pub fn chain_expiry(certs: &[CertificateDer]) -> Option<u64> {
 }
 
 /// Returns the expiry time of the CA that issued `certs`. The CA file holds several CAs during a rotation.
-pub fn authority_expiry(authorities: &[CertificateDer], certs: &[CertificateDer]) -> Option<u64> {
+pub fn ca_expiry(ca_certs: &[CertificateDer], certs: &[CertificateDer]) -> Option<u64> {
     // Verify at a time when the chain is still valid; an expired chain would match no issuer.
     let valid = UnixTime::since_unix_epoch(Duration::from_secs(chain_expiry(certs)?));
-    let is_issuer = |authority: &&CertificateDer| {
+    let is_issuer = |ca: &&CertificateDer| {
         let mut roots = RootCertStore::empty();
-        roots.add((**authority).clone().into_owned()).is_ok() && verify(certs, &roots, valid).is_ok()
+        roots.add((**ca).clone().into_owned()).is_ok() && verify(certs, &roots, valid).is_ok()
     };
-    let issuer = authorities.iter().filter(is_issuer).filter_map(expiry).max();
-    issuer.or_else(|| authorities.iter().filter_map(expiry).max())
+    let issuer = ca_certs.iter().filter(is_issuer).filter_map(expiry).max();
+    issuer.or_else(|| ca_certs.iter().filter_map(expiry).max())
 }
 
 /// Checks that peers will accept `certs`, both as the server certificate for `peer_addr` and as a client
 /// certificate. Returns the error that a peer would see.
-pub fn check_as_peers(
+pub fn verify_as_peer(
     certs: &[CertificateDer],
     roots: &RootCertStore,
-    accepting: &dyn ClientCertVerifier,
+    client_verifier: &dyn ClientCertVerifier,
     peer_addr: &str,
 ) -> Result<(), Error> {
     let now = UnixTime::now();
     verify(certs, roots, now)?;
-    let Some((own, others)) = certs.split_first() else {
+    let Some((leaf, intermediates)) = certs.split_first() else {
         return Err(Error::NoCertificatesPresented);
     };
     let host = peer_addr.rsplit_once(':').map_or(peer_addr, |(host, _)| host).trim_matches(['[', ']']);
     let name = ServerName::try_from(host).map_err(|error| Error::General(error.to_string()))?;
-    verify_server_name(&ParsedCertificate::try_from(own)?, &name)?;
-    accepting.verify_client_cert(own, others, now).map(drop)
+    verify_server_name(&ParsedCertificate::try_from(leaf)?, &name)?;
+    client_verifier.verify_client_cert(leaf, intermediates, now).map(drop)
 }
 
 #[cfg(test)]
@@ -79,7 +79,7 @@ mod tests {
     use std::sync::Arc;
     use std::time::SystemTime;
 
-    use rs_registry_testkit::test_ca::Authority;
+    use rs_registry_testkit::test_ca::TestCa;
     use rustls::pki_types::pem::PemObject;
     use rustls::server::WebPkiClientVerifier;
 
@@ -95,40 +95,40 @@ mod tests {
         time.duration_since(SystemTime::UNIX_EPOCH).unwrap().as_secs()
     }
 
-    fn check(authority: &Authority, cert: &str, peer_addr: &str) -> Result<(), Error> {
+    fn check(ca: &TestCa, cert: &str, peer_addr: &str) -> Result<(), Error> {
         let mut roots = RootCertStore::empty();
-        roots.add(der(&authority.pem())).unwrap();
+        roots.add(der(&ca.pem())).unwrap();
         let provider = Arc::new(ring::default_provider());
-        let accepting =
+        let client_verifier =
             WebPkiClientVerifier::builder_with_provider(Arc::new(roots.clone()), provider).build();
-        check_as_peers(&[der(cert)], &roots, &*accepting.unwrap(), peer_addr)
+        verify_as_peer(&[der(cert)], &roots, &*client_verifier.unwrap(), peer_addr)
     }
 
     #[test]
-    fn the_expiry_date_is_known_before_and_after_it() {
-        for end in [SystemTime::now() + 10 * DAY, SystemTime::now() - 10 * DAY] {
-            let authority = Authority::until(end + DAY);
-            let cert = der(&authority.issue_until("node", end).cert);
-            assert_eq!(expiry(&cert), Some(seconds(end)));
-            let (newer, both) = (Authority::new(), der(&authority.pem()));
-            assert_eq!(expiry(&both), Some(seconds(end + DAY)));
-            assert_eq!(authority_expiry(&[der(&newer.pem()), both], &[cert]), Some(seconds(end + DAY)));
+    fn reads_expiry_of_valid_and_expired_certificates() {
+        for not_after in [SystemTime::now() + 10 * DAY, SystemTime::now() - 10 * DAY] {
+            let ca = TestCa::expiring_at(not_after + DAY);
+            let cert = der(&ca.issue_until("node", not_after).cert);
+            assert_eq!(expiry(&cert), Some(seconds(not_after)));
+            let (newer, issuer) = (TestCa::new(), der(&ca.pem()));
+            assert_eq!(expiry(&issuer), Some(seconds(not_after + DAY)));
+            assert_eq!(ca_expiry(&[der(&newer.pem()), issuer], &[cert]), Some(seconds(not_after + DAY)));
         }
         assert_eq!(expiry(&CertificateDer::from(vec![1, 2, 3])), None);
     }
 
     #[test]
-    fn a_node_finds_out_what_others_would_refuse() {
-        let authority = Authority::new();
-        let own = authority.issue("node1.internal").cert;
-        assert_eq!(check(&authority, &own, "node1.internal:9761"), Ok(()));
-        assert_eq!(check(&authority, &authority.issue("::1").cert, "[::1]:9761"), Ok(()));
-        let error = check(&authority, &own, "10.0.0.1:9761").unwrap_err().to_string();
+    fn detects_certificates_that_peers_would_reject() {
+        let ca = TestCa::new();
+        let leaf = ca.issue("node1.internal").cert;
+        assert_eq!(check(&ca, &leaf, "node1.internal:9761"), Ok(()));
+        assert_eq!(check(&ca, &ca.issue("::1").cert, "[::1]:9761"), Ok(()));
+        let error = check(&ca, &leaf, "10.0.0.1:9761").unwrap_err().to_string();
         assert!(error.contains("10.0.0.1") && error.contains("node1.internal"), "{error}");
-        let error = check(&Authority::new(), &own, "node1.internal:9761").unwrap_err().to_string();
+        let error = check(&TestCa::new(), &leaf, "node1.internal:9761").unwrap_err().to_string();
         assert!(error.contains("BadSignature"), "{error}");
-        let ended = authority.issue_until("node1.internal", SystemTime::now() - DAY).cert;
-        let error = check(&authority, &ended, "node1.internal:9761").unwrap_err().to_string();
+        let expired = ca.issue_until("node1.internal", SystemTime::now() - DAY).cert;
+        let error = check(&ca, &expired, "node1.internal:9761").unwrap_err().to_string();
         assert!(error.contains("expired"), "{error}");
     }
 }

@@ -14,38 +14,38 @@ use crate::metrics::CertificateExpiry;
 const BEGIN: &[u8] = b"-----BEGIN ";
 const DASHES: &[u8] = b"-----";
 /// An END line immediately followed by a BEGIN line, with no newline between them.
-const JOINED: &[u8] = b"----------BEGIN ";
+const JOINED_MARKERS: &[u8] = b"----------BEGIN ";
 /// The first bytes of DER and PKCS #12 files: an ASN.1 SEQUENCE with a two-byte length.
-const BINARY: [u8; 2] = [0x30, 0x82];
+const DER_PREFIX: [u8; 2] = [0x30, 0x82];
 
 /// Paths to a certificate chain (leaf first) and its private key.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct PairFiles {
+pub struct CertKeyFiles {
     pub cert_file: PathBuf,
     pub key_file: PathBuf,
 }
 
 /// The parsed contents of [`CertKeyFiles`].
-pub struct Pair {
+pub struct CertKeyPair {
     pub certs: Vec<CertificateDer<'static>>,
     pub key: PrivateKeyDer<'static>,
 }
 
-impl PairFiles {
+impl CertKeyFiles {
     /// Parses the contents of both files and checks the order of the chain.
-    pub fn pair(&self, certs: &[u8], key: &[u8]) -> Result<Pair, TlsError> {
+    pub fn parse(&self, certs: &[u8], key: &[u8]) -> Result<CertKeyPair, TlsError> {
         let certs = certificates(&self.cert_file, certs)?;
         let file = self.key_file.display().to_string();
         let text = lines(key);
         if labels(&text).any(|label| label.starts_with(b"ENCRYPTED"))
             || has_line(&text, b"Proc-Type: 4,ENCRYPTED")
         {
-            return Err(TlsError::Passphrase { file });
+            return Err(TlsError::EncryptedKey { file });
         }
         let key = PrivateKeyDer::from_pem_slice(&text)
             .map_err(|error| TlsError::NoKey { file, reason: reason(key, &text, &error.to_string()) })?;
         self.check_order(&certs, &key)?;
-        Ok(Pair { certs, key })
+        Ok(CertKeyPair { certs, key })
     }
 
     /// Fails if the key's certificate is in the chain but not first, where TLS requires the leaf to be.
@@ -55,27 +55,27 @@ impl PairFiles {
         key: &PrivateKeyDer<'static>,
     ) -> Result<(), TlsError> {
         let provider = ring::default_provider();
-        let is_own = |cert: &CertificateDer<'static>| {
+        let matches_key = |cert: &CertificateDer<'static>| {
             CertifiedKey::from_der(vec![cert.clone()], key.clone_key(), &provider).is_ok()
         };
-        match certs.iter().position(is_own) {
+        match certs.iter().position(matches_key) {
             None | Some(0) => Ok(()),
-            Some(at) => Err(TlsError::Order {
+            Some(index) => Err(TlsError::ChainOrder {
                 cert_file: self.cert_file.display().to_string(),
                 key_file: self.key_file.display().to_string(),
-                place: at + 1,
+                position: index + 1,
             }),
         }
     }
 
     /// Pairs an expiry time with the certificate's path.
-    pub fn expiry(&self, at: Option<u64>) -> Option<CertificateExpiry> {
-        Some(CertificateExpiry { at: at?, file: self.cert_file.display().to_string() })
+    pub fn expiry(&self, expires_at: Option<u64>) -> Option<CertificateExpiry> {
+        Some(CertificateExpiry { expires_at: expires_at?, file: self.cert_file.display().to_string() })
     }
 
     /// Builds the error for a certificate and key that are individually valid but do not match.
     pub fn mismatch(&self, error: &rustls::Error) -> TlsError {
-        TlsError::Pair {
+        TlsError::KeyMismatch {
             cert_file: self.cert_file.display().to_string(),
             key_file: self.key_file.display().to_string(),
             reason: error.to_string(),
@@ -86,16 +86,16 @@ impl PairFiles {
 /// Parses all certificates in a file. Fails if there are none or any is malformed.
 pub fn certificates(file: &Path, contents: &[u8]) -> Result<Vec<CertificateDer<'static>>, TlsError> {
     let text = lines(contents);
-    let none = |cause: &str| {
+    let no_certificate = |cause: &str| {
         let reason = reason(contents, &text, cause);
         TlsError::NoCertificate { file: file.display().to_string(), reason }
     };
-    let read: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&text).collect();
-    let read = read.map_err(|error| none(&error.to_string()))?;
-    if read.is_empty() {
-        return Err(none("no BEGIN CERTIFICATE line found"));
+    let parsed: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&text).collect();
+    let parsed = parsed.map_err(|error| no_certificate(&error.to_string()))?;
+    if parsed.is_empty() {
+        return Err(no_certificate("no BEGIN CERTIFICATE line found"));
     }
-    Ok(read)
+    Ok(parsed)
 }
 
 /// Normalizes PEM text for the parser. Strips whitespace and the BOMs that concatenating files leaves behind,
@@ -110,7 +110,7 @@ fn lines(contents: &[u8]) -> Vec<u8> {
             line = rest;
         }
         let line = line.trim_ascii();
-        let joined = line.windows(JOINED.len()).position(|part| part == JOINED);
+        let joined = line.windows(JOINED_MARKERS.len()).position(|part| part == JOINED_MARKERS);
         let (end, begin) = line.split_at(joined.map_or(0, |at| at + DASHES.len()));
         for line in [end, begin] {
             lines.extend_from_slice(line);
@@ -126,13 +126,13 @@ fn labels(text: &[u8]) -> impl Iterator<Item = &[u8]> {
     lines.filter_map(|line| line.strip_prefix(BEGIN)?.strip_suffix(DASHES))
 }
 
-fn has_line(text: &[u8], wanted: &[u8]) -> bool {
-    text.split(|byte| *byte == b'\n').any(|line| line == wanted)
+fn has_line(text: &[u8], expected: &[u8]) -> bool {
+    text.split(|byte| *byte == b'\n').any(|line| line == expected)
 }
 
 /// Explains why the expected section is missing, mentioning what the file contains instead where possible.
 fn reason(contents: &[u8], text: &[u8], cause: &str) -> String {
-    if contents.starts_with(&BINARY) {
+    if contents.starts_with(&DER_PREFIX) {
         return "it is binary; convert it to PEM with openssl x509, pkey or pkcs12".to_owned();
     }
     let found: Vec<_> = labels(text).map(String::from_utf8_lossy).collect();
@@ -145,30 +145,30 @@ fn reason(contents: &[u8], text: &[u8], cause: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use rs_registry_testkit::test_ca::Authority;
+    use rs_registry_testkit::test_ca::TestCa;
 
     use super::*;
 
-    const MARK: &str = "\u{feff}";
+    const BOM: &str = "\u{feff}";
 
     fn count(contents: &[u8]) -> usize {
         certificates(Path::new("ca.pem"), contents).expect("certificates").len()
     }
 
-    fn files() -> PairFiles {
-        PairFiles { cert_file: "cert.pem".into(), key_file: "node.key".into() }
+    fn files() -> CertKeyFiles {
+        CertKeyFiles { cert_file: "cert.pem".into(), key_file: "node.key".into() }
     }
 
     #[test]
-    fn all_certificates_are_found_in_each_encoding() {
-        let (one, other) = (Authority::new().pem(), Authority::new().pem());
+    fn parses_all_certificates_in_any_encoding() {
+        let (one, other) = (TestCa::new().pem(), TestCa::new().pem());
         let both = format!("{one}{other}");
-        let utf16: Vec<u8> = format!("{MARK}{both}").encode_utf16().flat_map(u16::to_le_bytes).collect();
+        let utf16: Vec<u8> = format!("{BOM}{both}").encode_utf16().flat_map(u16::to_le_bytes).collect();
         assert_eq!(count(&utf16), 2);
         for saved in [
             both.clone(),
             both.replace('\n', "\r\n"),
-            format!("{MARK}{one}{MARK}{other}"),
+            format!("{BOM}{one}{BOM}{other}"),
             format!("{}{other}", one.trim_end()),
             format!("# one\n{one}# the other\n{other}"),
             both.lines().map(|line| format!("    {line}\n")).collect(),
@@ -179,11 +179,11 @@ mod tests {
     }
 
     #[test]
-    fn the_error_names_what_the_file_has_instead() {
-        let issued = Authority::new().issue("node");
+    fn error_describes_actual_file_contents() {
+        let issued = TestCa::new().issue("node");
         let (cert, key) = (issued.cert.as_bytes(), issued.key.as_bytes());
-        assert!(files().pair(cert, &[MARK.as_bytes(), key].concat()).is_ok());
-        let error = |cert, key| files().pair(cert, key).err().expect("parsing should fail").to_string();
+        assert!(files().parse(cert, &[BOM.as_bytes(), key].concat()).is_ok());
+        let error = |cert, key| files().parse(cert, key).err().expect("parsing should fail").to_string();
         for (text, part) in [
             (error(key, cert), "cert.pem has no certificate in PEM format: no BEGIN"),
             (error(key, cert), "it has a PRIVATE KEY"),
@@ -197,26 +197,29 @@ mod tests {
     }
 
     #[test]
-    fn a_key_with_a_passphrase_has_its_own_error() {
-        let cert = Authority::new().issue("node").cert;
+    fn encrypted_key_has_a_specific_error() {
+        let cert = TestCa::new().issue("node").cert;
         for key in [
             "-----BEGIN ENCRYPTED PRIVATE KEY-----\nAAAA\n-----END ENCRYPTED PRIVATE KEY-----\n",
             "-----BEGIN RSA PRIVATE KEY-----\nProc-Type: 4,ENCRYPTED\nDEK-Info: AES-256-CBC,00\n\nAAAA\n\
              -----END RSA PRIVATE KEY-----\n",
         ] {
-            let error =
-                files().pair(cert.as_bytes(), key.as_bytes()).err().expect("parsing should fail").to_string();
+            let error = files()
+                .parse(cert.as_bytes(), key.as_bytes())
+                .err()
+                .expect("parsing should fail")
+                .to_string();
             assert!(error.starts_with("node.key has a private key with a passphrase"), "{error}");
         }
     }
 
     #[test]
-    fn the_own_certificate_comes_first() {
-        let authority = Authority::new();
+    fn leaf_certificate_must_come_first() {
+        let authority = TestCa::new();
         let issued = authority.issue("node");
-        let pair = |certs: String| files().pair(certs.as_bytes(), issued.key.as_bytes()).map(drop);
-        assert!(pair(format!("{}{}", issued.cert, authority.pem())).is_ok());
-        let error = pair(format!("{}{}", authority.pem(), issued.cert)).unwrap_err().to_string();
+        let parse = |certs: String| files().parse(certs.as_bytes(), issued.key.as_bytes()).map(drop);
+        assert!(parse(format!("{}{}", issued.cert, authority.pem())).is_ok());
+        let error = parse(format!("{}{}", authority.pem(), issued.cert)).unwrap_err().to_string();
         assert!(error.starts_with("cert.pem has the certificate for node.key at position 2"), "{error}");
     }
 }

@@ -14,7 +14,7 @@ pub fn is_tls(first: &[u8]) -> bool {
 }
 
 /// Whether the handshake failed because the remote side sent plaintext.
-pub fn is_without_tls(error: &(dyn std::error::Error + 'static)) -> bool {
+pub fn is_plaintext_peer(error: &(dyn std::error::Error + 'static)) -> bool {
     matches!(tls_error(error), Some(Error::InvalidMessage(InvalidMessage::InvalidContentType)))
 }
 
@@ -36,18 +36,18 @@ pub fn tls_error<'e>(error: &'e (dyn std::error::Error + 'static)) -> Option<&'e
 
 /// Wraps a plaintext stream and passes the bytes of the first read to `check`. If `check` fails, so does the
 /// read.
-pub struct FirstBytes<S, F> {
+pub struct SniffingStream<S, F> {
     stream: S,
     check: Option<F>,
 }
 
-impl<S, F: FnOnce(&[u8]) -> io::Result<()>> FirstBytes<S, F> {
+impl<S, F: FnOnce(&[u8]) -> io::Result<()>> SniffingStream<S, F> {
     pub fn new(stream: S, check: F) -> Self {
         Self { stream, check: Some(check) }
     }
 }
 
-impl<S, F> AsyncRead for FirstBytes<S, F>
+impl<S, F> AsyncRead for SniffingStream<S, F>
 where
     S: AsyncRead + Unpin,
     F: FnOnce(&[u8]) -> io::Result<()> + Unpin,
@@ -66,7 +66,7 @@ where
     }
 }
 
-impl<S: AsyncWrite + Unpin, F: Unpin> AsyncWrite for FirstBytes<S, F> {
+impl<S: AsyncWrite + Unpin, F: Unpin> AsyncWrite for SniffingStream<S, F> {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.stream).poll_write(cx, buf)
     }
@@ -111,27 +111,30 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn each_side_finds_what_the_other_speaks() {
+    async fn both_sides_detect_protocol_mismatch() {
         let (client, mut server) = duplex(4096);
-        let answering = async {
+        let responding = async {
             let mut first = [0; 2];
             server.read_exact(&mut first).await.unwrap();
             server.write_all(b"HTTP/1.1 400 Bad Request\r\n\r\n").await.unwrap();
             first
         };
         let connecting = connector().connect("node".try_into().unwrap(), client);
-        let (error, first) = tokio::join!(connecting, answering);
+        let (error, first) = tokio::join!(connecting, responding);
         assert!(is_tls(&first) && !is_tls(b"GE") && !is_tls(b""));
         let error = error.unwrap_err();
-        assert!(is_without_tls(&error), "{error:?}");
-        assert!(!is_without_tls(&io::Error::from(io::ErrorKind::UnexpectedEof)));
+        assert!(is_plaintext_peer(&error), "{error:?}");
+        assert!(!is_plaintext_peer(&io::Error::from(io::ErrorKind::UnexpectedEof)));
     }
 
     #[tokio::test]
     async fn only_the_first_bytes_are_checked() {
         let (mut one, other) = duplex(4096);
         let mut other =
-            FirstBytes::new(other, |first| if is_tls(first) { Err(io::Error::other("TLS")) } else { Ok(()) });
+            SniffingStream::new(
+                other,
+                |first| if is_tls(first) { Err(io::Error::other("TLS")) } else { Ok(()) },
+            );
         let mut read = [0; 2];
         for sent in [b"ab", &[22, 3]] {
             one.write_all(sent).await.unwrap();
@@ -140,7 +143,7 @@ mod tests {
         }
         let (mut one, other) = duplex(4096);
         one.write_all(&[21, 3]).await.unwrap();
-        let mut other = FirstBytes::new(other, |first| Err(io::Error::other(format!("{first:?}"))));
+        let mut other = SniffingStream::new(other, |first| Err(io::Error::other(format!("{first:?}"))));
         assert_eq!(other.read_exact(&mut read).await.unwrap_err().to_string(), "[21, 3]");
     }
 }

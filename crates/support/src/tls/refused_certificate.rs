@@ -18,35 +18,35 @@ pub enum RemoteSide {
     Node,
 }
 
-static CLIENTS: Mutex<LogThrottle> = Mutex::new(LogThrottle::new(LOG_INTERVAL));
-static NODES: Mutex<LogThrottle> = Mutex::new(LogThrottle::new(LOG_INTERVAL));
+static CLIENT_LOG_THROTTLE: Mutex<LogThrottle> = Mutex::new(LogThrottle::new(LOG_INTERVAL));
+static PEER_LOG_THROTTLE: Mutex<LogThrottle> = Mutex::new(LogThrottle::new(LOG_INTERVAL));
 
 /// Returns whether the handshake failed because the remote side rejected this node's certificate, and if so
 /// logs the cause and the fix.
-pub fn log_if_certificate_refused(by: RemoteSide, error: &io::Error) -> bool {
-    let Some((alert, correction)) = refusal(error) else {
+pub fn log_if_certificate_rejected(side: RemoteSide, error: &io::Error) -> bool {
+    let Some((alert, fix)) = certificate_alert(error) else {
         return false;
     };
-    let (throttle, whose, setting) = match by {
-        RemoteSide::Client => (&CLIENTS, "a client", "tls_cert_file"),
-        RemoteSide::Node => (&NODES, "another node", "peer_tls_cert_file"),
+    let (throttle, remote, setting) = match side {
+        RemoteSide::Client => (&CLIENT_LOG_THROTTLE, "a client", "tls_cert_file"),
+        RemoteSide::Node => (&PEER_LOG_THROTTLE, "another node", "peer_tls_cert_file"),
     };
-    if let Some(suppressed) = lock(throttle).due() {
+    if let Some(suppressed) = lock(throttle).try_acquire() {
         tracing::warn!(target: "rs_registry::tls::refused_certificate",
             ?alert,
             untold = suppressed,
-            "{whose} rejected this node's certificate ({setting}): {correction}"
+            "{remote} rejected this node's certificate ({setting}): {fix}"
         );
     }
     true
 }
 
 /// If `error` is a received certificate alert, returns it with a suggested fix.
-fn refusal(error: &io::Error) -> Option<(AlertDescription, &'static str)> {
+fn certificate_alert(error: &io::Error) -> Option<(AlertDescription, &'static str)> {
     let Some(Error::AlertReceived(alert)) = error.get_ref()?.downcast_ref::<Error>() else {
         return None;
     };
-    let correction = match alert {
+    let fix = match alert {
         AlertDescription::CertificateExpired => {
             "it has expired, or the remote clock is wrong; replace the certificate"
         }
@@ -64,7 +64,7 @@ fn refusal(error: &io::Error) -> Option<(AlertDescription, &'static str)> {
         AlertDescription::CertificateRevoked => "it was revoked; replace it",
         _ => return None,
     };
-    Some((*alert, correction))
+    Some((*alert, fix))
 }
 
 #[cfg(test)]
@@ -72,13 +72,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_received_alerts_are_about_the_own_certificate() {
-        let alert_of =
-            |error| refusal(&io::Error::new(io::ErrorKind::InvalidData, error)).map(|(alert, _)| alert);
+    fn only_received_certificate_alerts_are_recognized() {
+        let alert_of = |error| {
+            certificate_alert(&io::Error::new(io::ErrorKind::InvalidData, error)).map(|(alert, _)| alert)
+        };
         let expired = AlertDescription::CertificateExpired;
         assert_eq!(alert_of(Error::AlertReceived(expired)), Some(expired));
         assert_eq!(alert_of(Error::AlertReceived(AlertDescription::HandshakeFailure)), None);
         assert_eq!(alert_of(Error::InvalidCertificate(rustls::CertificateError::Expired)), None);
-        assert!(refusal(&io::ErrorKind::UnexpectedEof.into()).is_none());
+        assert!(certificate_alert(&io::ErrorKind::UnexpectedEof.into()).is_none());
     }
 }

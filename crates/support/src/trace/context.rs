@@ -4,20 +4,20 @@ pub use rs_registry_core::encoding::TraceContext;
 
 /// A request's parsed `traceparent` header.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Parent {
-    Traced(TraceContext),
+pub enum TraceParent {
+    Sampled(TraceContext),
     /// The caller chose not to sample the request.
-    NotTraced,
+    NotSampled,
     /// The header is missing or invalid.
     None,
 }
 
 /// Zero is not a valid trace or span ID.
-const LEAST_ID: u8 = 1;
+const MIN_ID: u8 = 1;
 
 /// Creates the context for the root span of a new trace.
 pub fn root() -> TraceContext {
-    TraceContext { trace_id: rand::random_range(u128::from(LEAST_ID)..=u128::MAX), span_id: span_id() }
+    TraceContext { trace_id: rand::random_range(u128::from(MIN_ID)..=u128::MAX), span_id: span_id() }
 }
 
 /// Creates the context for a new span in the parent's trace.
@@ -26,14 +26,14 @@ pub fn child(parent: TraceContext) -> TraceContext {
 }
 
 fn span_id() -> u64 {
-    rand::random_range(u64::from(LEAST_ID)..=u64::MAX)
+    rand::random_range(u64::from(MIN_ID)..=u64::MAX)
 }
 
-impl Parent {
+impl TraceParent {
     /// Parses a `traceparent` header (<https://www.w3.org/TR/trace-context/>). For future versions, only the
     /// fields defined by version 00 are read.
     pub fn parse(text: &str) -> Self {
-        Self::try_parse(text).unwrap_or(Parent::None)
+        Self::try_parse(text).unwrap_or(TraceParent::None)
     }
 
     fn try_parse(text: &str) -> Option<Self> {
@@ -47,8 +47,8 @@ impl Parent {
         let span_id = u64::from_str_radix(span_id, 16).ok().filter(|id| *id != 0)?;
         let flags = u8::from_str_radix(flags, 16).ok()?;
         Some(match flags & 1 {
-            1 => Parent::Traced(TraceContext { trace_id, span_id }),
-            _ => Parent::NotTraced,
+            1 => TraceParent::Sampled(TraceContext { trace_id, span_id }),
+            _ => TraceParent::NotSampled,
         })
     }
 }
@@ -65,30 +65,30 @@ mod tests {
     const SPAN: &str = "00f067aa0ba902b7";
 
     #[test]
-    fn a_context_is_read_back() {
+    fn context_round_trips() {
         let context = root();
-        assert_eq!(Parent::parse(&context.to_string()), Parent::Traced(context));
+        assert_eq!(TraceParent::parse(&context.to_string()), TraceParent::Sampled(context));
         assert_eq!(child(context).trace_id, context.trace_id);
     }
 
     #[test]
-    fn the_senders_decision_is_read() {
+    fn parses_sampled_flag() {
         let context = TraceContext {
             trace_id: 0x4bf9_2f35_77b3_4da6_a3ce_929d_0e0e_4736,
             span_id: 0x00f0_67aa_0ba9_02b7,
         };
         for (text, parent) in [
-            (format!("00-{TRACE}-{SPAN}-01"), Parent::Traced(context)),
-            (format!("00-{TRACE}-{SPAN}-03"), Parent::Traced(context)),
-            (format!("00-{TRACE}-{SPAN}-00"), Parent::NotTraced),
-            (format!("01-{TRACE}-{SPAN}-01-later"), Parent::Traced(context)),
+            (format!("00-{TRACE}-{SPAN}-01"), TraceParent::Sampled(context)),
+            (format!("00-{TRACE}-{SPAN}-03"), TraceParent::Sampled(context)),
+            (format!("00-{TRACE}-{SPAN}-00"), TraceParent::NotSampled),
+            (format!("01-{TRACE}-{SPAN}-01-later"), TraceParent::Sampled(context)),
         ] {
-            assert_eq!(Parent::parse(&text), parent, "{text}");
+            assert_eq!(TraceParent::parse(&text), parent, "{text}");
         }
     }
 
     #[test]
-    fn anything_else_is_none() {
+    fn invalid_headers_parse_as_none() {
         for text in [
             String::new(),
             "traceparent".to_owned(),
@@ -101,7 +101,7 @@ mod tests {
             format!("00-{TRACE}-{}-01", "0".repeat(16)),
             format!("00-{TRACE}x-{SPAN}-01"),
         ] {
-            assert_eq!(Parent::parse(&text), Parent::None, "{text}");
+            assert_eq!(TraceParent::parse(&text), TraceParent::None, "{text}");
         }
     }
 }

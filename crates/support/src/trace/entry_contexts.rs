@@ -13,7 +13,7 @@ const MAX_ENTRIES: usize = 1024;
 pub struct EntryContexts(Mutex<BTreeMap<u64, TraceContext>>);
 
 impl EntryContexts {
-    pub fn put(&self, index: u64, context: TraceContext) {
+    pub fn insert(&self, index: u64, context: TraceContext) {
         let mut entries = lock(&self.0);
         entries.insert(index, context);
         if entries.len() > MAX_ENTRIES {
@@ -32,9 +32,9 @@ mod tests {
     use crate::trace::context;
 
     #[test]
-    fn the_oldest_entry_is_forgotten_at_the_limit() {
+    fn evicts_oldest_entry_at_capacity() {
         let entries = EntryContexts::default();
-        (0..=MAX_ENTRIES as u64).for_each(|index| entries.put(index, context::root()));
+        (0..=MAX_ENTRIES as u64).for_each(|index| entries.insert(index, context::root()));
         assert!(entries.take(0).is_none());
         assert!(entries.take(1).is_some());
     }

@@ -19,15 +19,15 @@ use tonic::transport::Endpoint;
 
 use super::context::TraceContext;
 use super::span::{AttributeValue, FinishedSpan, SpanKind};
-use super::{Sink, SpanCounts};
+use super::{SpanCounts, SpanSink};
 
 /// Maximum number of queued and in-flight spans.
-const QUEUE_LENGTH: usize = 2048;
-const BATCH_LENGTH: usize = 512;
+const MAX_QUEUED_SPANS: usize = 2048;
+const MAX_BATCH_SPANS: usize = 512;
 /// How often a partial batch is exported.
-const INTERVAL: Duration = Duration::from_secs(1);
+const EXPORT_INTERVAL: Duration = Duration::from_secs(1);
 /// Applies separately to connecting and to each export request.
-const TIMEOUT: Duration = Duration::from_secs(5);
+const EXPORT_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Debug, thiserror::Error)]
 #[error(
@@ -47,62 +47,62 @@ pub struct ServiceIdentity {
 }
 
 #[derive(Debug)]
-pub struct Otlp {
+pub struct OtlpSink {
     processor: BatchSpanProcessor,
     scope: InstrumentationScope,
-    counted: Arc<Counts>,
+    counters: Arc<ExportCounters>,
 }
 
 #[derive(Debug, Default)]
-struct Counts {
-    waiting: AtomicUsize,
+struct ExportCounters {
+    queued: AtomicUsize,
     sent: AtomicU64,
     dropped: AtomicU64,
 }
 
-impl Otlp {
+impl OtlpSink {
     /// Creates the sink, which connects lazily. Must be called inside a Tokio runtime. Fails if `endpoint` is
     /// not a valid URL.
     pub fn new(endpoint: &str, identity: &ServiceIdentity) -> Result<Self, OtlpError> {
         let exporter = exporter(endpoint)
             .map_err(|reason| OtlpError { endpoint: endpoint.to_owned(), reason: format!("{reason:#}") })?;
-        let counted = Arc::new(Counts::default());
+        let counters = Arc::new(ExportCounters::default());
         let exporter = LoggingExporter {
             exporter,
             endpoint: endpoint.to_owned(),
-            fails: AtomicBool::new(false),
-            counted: counted.clone(),
+            is_failing: AtomicBool::new(false),
+            counters: counters.clone(),
         };
         let batches = BatchConfigBuilder::default()
-            .with_max_queue_size(QUEUE_LENGTH)
-            .with_max_export_batch_size(BATCH_LENGTH)
-            .with_scheduled_delay(INTERVAL)
+            .with_max_queue_size(MAX_QUEUED_SPANS)
+            .with_max_export_batch_size(MAX_BATCH_SPANS)
+            .with_scheduled_delay(EXPORT_INTERVAL)
             .build();
         let mut processor = BatchSpanProcessor::builder(exporter).with_batch_config(batches).build();
         processor.set_resource(&resource(identity));
         let scope =
             InstrumentationScope::builder("rs-registry").with_version(env!("CARGO_PKG_VERSION")).build();
-        Ok(Self { processor, scope, counted })
+        Ok(Self { processor, scope, counters })
     }
 }
 
-impl Sink for Otlp {
-    fn take(&self, span: FinishedSpan) {
+impl SpanSink for OtlpSink {
+    fn submit(&self, span: FinishedSpan) {
         // `BatchSpanProcessor` has its own queue limit, but does not count the spans that it drops.
-        if self.counted.waiting.fetch_add(1, Ordering::Relaxed) < QUEUE_LENGTH {
-            return self.processor.on_end(data(span, self.scope.clone()));
+        if self.counters.queued.fetch_add(1, Ordering::Relaxed) < MAX_QUEUED_SPANS {
+            return self.processor.on_end(to_span_data(span, self.scope.clone()));
         }
-        self.counted.waiting.fetch_sub(1, Ordering::Relaxed);
-        self.counted.dropped.fetch_add(1, Ordering::Relaxed);
+        self.counters.queued.fetch_sub(1, Ordering::Relaxed);
+        self.counters.dropped.fetch_add(1, Ordering::Relaxed);
     }
 
     fn span_counts(&self) -> SpanCounts {
-        let Counts { sent, dropped, .. } = &*self.counted;
+        let ExportCounters { sent, dropped, .. } = &*self.counters;
         SpanCounts { sent: sent.load(Ordering::Relaxed), dropped: dropped.load(Ordering::Relaxed) }
     }
 
-    fn stop(&self, patience: Duration) {
-        if let Err(error) = self.processor.shutdown_with_timeout(patience) {
+    fn shutdown(&self, timeout: Duration) {
+        if let Err(error) = self.processor.shutdown_with_timeout(timeout) {
             tracing::warn!(target: "rs_registry::trace::otlp", %error, "failed to flush traces on shutdown");
         }
     }
@@ -110,9 +110,11 @@ impl Sink for Otlp {
 
 /// Builds an exporter with timeouts. Retries are disabled because they would block.
 fn exporter(endpoint: &str) -> anyhow::Result<OtlpExporter> {
-    let channel =
-        Endpoint::from_shared(endpoint.to_owned())?.connect_timeout(TIMEOUT).timeout(TIMEOUT).connect_lazy();
-    let builder = OtlpExporter::builder().with_tonic().with_channel(channel).with_timeout(TIMEOUT);
+    let channel = Endpoint::from_shared(endpoint.to_owned())?
+        .connect_timeout(EXPORT_TIMEOUT)
+        .timeout(EXPORT_TIMEOUT)
+        .connect_lazy();
+    let builder = OtlpExporter::builder().with_tonic().with_channel(channel).with_timeout(EXPORT_TIMEOUT);
     Ok(builder.with_retry_policy(RetryPolicy::disabled()).build()?)
 }
 
@@ -130,24 +132,24 @@ fn resource(identity: &ServiceIdentity) -> Resource {
 struct LoggingExporter {
     exporter: OtlpExporter,
     endpoint: String,
-    fails: AtomicBool,
-    counted: Arc<Counts>,
+    is_failing: AtomicBool,
+    counters: Arc<ExportCounters>,
 }
 
 impl SpanExporter for LoggingExporter {
     async fn export(&self, batch: Vec<SpanData>) -> OTelSdkResult {
         let count = batch.len();
         let result = self.exporter.export(batch).await;
-        let failed_before = self.fails.swap(result.is_err(), Ordering::Relaxed);
-        let Counts { waiting, sent, dropped } = &*self.counted;
+        let was_failing = self.is_failing.swap(result.is_err(), Ordering::Relaxed);
+        let ExportCounters { queued, sent, dropped } = &*self.counters;
         let counter = if result.is_ok() { sent } else { dropped };
         counter.fetch_add(count as u64, Ordering::Relaxed);
-        waiting.fetch_sub(count, Ordering::Relaxed);
+        queued.fetch_sub(count, Ordering::Relaxed);
         match &result {
-            Err(error) if !failed_before => {
+            Err(error) if !was_failing => {
                 tracing::warn!(target: "rs_registry::trace::otlp", endpoint = self.endpoint, %error, "trace export failed; dropping spans");
             }
-            Ok(()) if failed_before => {
+            Ok(()) if was_failing => {
                 tracing::info!(target: "rs_registry::trace::otlp", endpoint = self.endpoint, "trace export recovered")
             }
             _ => {}
@@ -164,7 +166,7 @@ impl SpanExporter for LoggingExporter {
     }
 }
 
-fn data(span: FinishedSpan, scope: InstrumentationScope) -> SpanData {
+fn to_span_data(span: FinishedSpan, scope: InstrumentationScope) -> SpanData {
     let link = |context: &TraceContext| Link::new(span_context(*context), Vec::new(), 0);
     let mut links = SpanLinks::default();
     links.links.extend(span.links.iter().map(link));
@@ -177,7 +179,7 @@ fn data(span: FinishedSpan, scope: InstrumentationScope) -> SpanData {
             SpanKind::Internal => otel::SpanKind::Internal,
         },
         name: span.name.into(),
-        start_time: span.begin,
+        start_time: span.start,
         end_time: span.end,
         attributes: span.attributes.into_iter().map(attribute).collect(),
         dropped_attributes_count: 0,

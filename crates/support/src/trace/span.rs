@@ -4,7 +4,7 @@ use std::mem;
 use std::sync::Arc;
 use std::time::{Instant, SystemTime};
 
-use super::Sink;
+use super::SpanSink;
 use super::context::{self, TraceContext};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -30,7 +30,7 @@ pub struct FinishedSpan {
     pub parent: Option<TraceContext>,
     pub name: &'static str,
     pub kind: SpanKind,
-    pub begin: SystemTime,
+    pub start: SystemTime,
     pub end: SystemTime,
     pub attributes: Vec<(&'static str, AttributeValue)>,
     /// Spans in other traces that this work also served, such as the other requests in a batch.
@@ -41,17 +41,17 @@ pub struct FinishedSpan {
 /// An active span. It ends when dropped.
 #[derive(Debug)]
 pub struct Span {
-    sink: Arc<dyn Sink>,
+    sink: Arc<dyn SpanSink>,
     /// Monotonic start time, so that wall-clock adjustments do not affect the duration.
-    since: Instant,
+    started_at: Instant,
     /// The data recorded so far; `end` is set on drop. Boxed to keep request futures small, since most
     /// requests are not traced.
     span: Box<FinishedSpan>,
 }
 
 impl Span {
-    pub(super) fn begin(
-        sink: Arc<dyn Sink>,
+    pub(super) fn start(
+        sink: Arc<dyn SpanSink>,
         name: &'static str,
         kind: SpanKind,
         parent: Option<TraceContext>,
@@ -62,20 +62,20 @@ impl Span {
             parent,
             name,
             kind,
-            begin: now,
+            start: now,
             end: now,
             attributes: Vec::new(),
             links: Vec::new(),
             has_failed: false,
         };
-        Self { sink, since: Instant::now(), span: Box::new(span) }
+        Self { sink, started_at: Instant::now(), span: Box::new(span) }
     }
 
     pub fn context(&self) -> TraceContext {
         self.span.context
     }
 
-    pub fn set(&mut self, name: &'static str, value: AttributeValue) {
+    pub fn set_attribute(&mut self, name: &'static str, value: AttributeValue) {
         self.span.attributes.push((name, value));
     }
 
@@ -88,14 +88,14 @@ impl Span {
     /// Marks the span as failed. `reason` must have low cardinality.
     pub fn fail(&mut self, reason: &'static str) {
         self.span.has_failed = true;
-        self.set("error.type", AttributeValue::Text(reason));
+        self.set_attribute("error.type", AttributeValue::Text(reason));
     }
 }
 
 impl Drop for Span {
     fn drop(&mut self) {
         let (attributes, links) = (mem::take(&mut self.span.attributes), mem::take(&mut self.span.links));
-        let end = self.span.begin + self.since.elapsed();
-        self.sink.take(FinishedSpan { end, attributes, links, ..*self.span });
+        let end = self.span.start + self.started_at.elapsed();
+        self.sink.submit(FinishedSpan { end, attributes, links, ..*self.span });
     }
 }

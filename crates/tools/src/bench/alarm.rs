@@ -5,25 +5,25 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use super::window::Window;
+use super::window::MeasurementWindow;
 
 /// A high-resolution timer. Supports one wait at a time.
-pub struct Alarm {
+pub struct PreciseTimer {
     #[cfg(target_os = "linux")]
-    timer: Option<timer::Timer>,
+    timer: Option<timer::TimerFd>,
 }
 
 /// How often a long wait checks whether the benchmark was stopped.
-const LOOK_INTERVAL: Duration = Duration::from_millis(100);
+const STOP_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// The final part of a long wait, which uses the high-resolution timer.
-const MARGIN: Duration = Duration::from_millis(5);
+const PRECISE_WAIT_MARGIN: Duration = Duration::from_millis(5);
 
-impl Alarm {
+impl PreciseTimer {
     /// Uses a timerfd where available, and falls back to tokio's timer.
-    pub fn fine() -> Self {
+    pub fn high_resolution() -> Self {
         Self {
             #[cfg(target_os = "linux")]
-            timer: timer::Timer::new().ok(),
+            timer: timer::TimerFd::new().ok(),
         }
     }
 
@@ -37,26 +37,26 @@ impl Alarm {
     }
 
     /// Sleeps until `due`. Returns `false` early if the benchmark is stopped.
-    pub async fn until(&self, due: Instant, window: &Window) -> bool {
+    pub async fn sleep_until(&self, due: Instant, window: &MeasurementWindow) -> bool {
         loop {
-            if window.is_halted() {
+            if window.is_stopped() {
                 return false;
             }
-            let left = due.saturating_duration_since(Instant::now());
-            if left.is_zero() {
+            let remaining = due.saturating_duration_since(Instant::now());
+            if remaining.is_zero() {
                 return true;
-            } else if left > LOOK_INTERVAL {
-                sleep((left - MARGIN).min(LOOK_INTERVAL)).await;
+            } else if remaining > STOP_CHECK_INTERVAL {
+                sleep((remaining - PRECISE_WAIT_MARGIN).min(STOP_CHECK_INTERVAL)).await;
             } else {
-                self.pause(left).await;
+                self.sleep(remaining).await;
             }
         }
     }
 
-    pub async fn pause(&self, duration: Duration) {
+    pub async fn sleep(&self, duration: Duration) {
         #[cfg(target_os = "linux")]
         if let Some(timer) = &self.timer
-            && timer.pause(duration).await.is_ok()
+            && timer.sleep(duration).await.is_ok()
         {
             return;
         }
@@ -77,9 +77,9 @@ mod timer {
     use tokio::io::Interest;
     use tokio::io::unix::AsyncFd;
 
-    pub struct Timer(AsyncFd<OwnedFd>);
+    pub struct TimerFd(AsyncFd<OwnedFd>);
 
-    impl Timer {
+    impl TimerFd {
         #[allow(
             deprecated,
             reason = "an `OwnedFd` meets the stable descriptor requirement, and the alternatives are unsafe"
@@ -90,7 +90,7 @@ mod timer {
             AsyncFd::with_interest(timer, Interest::READABLE).map(Self)
         }
 
-        pub async fn pause(&self, duration: Duration) -> io::Result<()> {
+        pub async fn sleep(&self, duration: Duration) -> io::Result<()> {
             // A zero value would disarm the timer.
             let value =
                 Timespec::try_from(duration.max(Duration::from_nanos(1))).map_err(io::Error::other)?;
@@ -113,29 +113,30 @@ mod timer {
 
 #[cfg(test)]
 mod tests {
-    use super::super::window::Halt;
+    use super::super::window::StopFlag;
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_moment_is_waited_for_unless_all_stops() {
-        let halt = Halt::default();
-        let window = Window::starting_now(Duration::ZERO, Duration::from_secs(60), halt.clone());
+    async fn sleeps_until_deadline_unless_stopped() {
+        let halt = StopFlag::default();
+        let window = MeasurementWindow::starting_now(Duration::ZERO, Duration::from_secs(60), halt.clone());
         let due = Instant::now() + Duration::from_millis(1234);
-        assert!(Alarm::coarse().until(due, &window).await);
+        assert!(PreciseTimer::coarse().sleep_until(due, &window).await);
         assert_eq!(Instant::now().duration_since(due), Duration::ZERO);
 
-        halt.call();
-        assert!(!Alarm::coarse().until(due + Duration::from_secs(30), &window).await);
+        halt.set();
+        assert!(!PreciseTimer::coarse().sleep_until(due + Duration::from_secs(30), &window).await);
         assert_eq!(Instant::now().duration_since(due), Duration::ZERO);
     }
 
     #[tokio::test]
-    async fn the_systems_timer_rings_again_and_again() {
-        let window = Window::starting_now(Duration::ZERO, Duration::from_secs(60), Halt::default());
-        let alarm = Alarm::fine();
+    async fn high_resolution_timer_fires_repeatedly() {
+        let window =
+            MeasurementWindow::starting_now(Duration::ZERO, Duration::from_secs(60), StopFlag::default());
+        let alarm = PreciseTimer::high_resolution();
         for _ in 0..20 {
             let due = Instant::now() + Duration::from_micros(300);
-            assert!(alarm.until(due, &window).await);
+            assert!(alarm.sleep_until(due, &window).await);
             assert!(Instant::now() >= due);
         }
     }

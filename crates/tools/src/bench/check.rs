@@ -9,62 +9,62 @@ use flate2::read::GzDecoder;
 use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
-use super::connection::{Answer, Connection, Failure};
+use super::connection::{BenchConnection, RequestFailure, ResponseSummary};
 use super::error::BenchError;
 use super::fleet::Fleet;
 use super::plan::{Resource, Workload};
-use super::request::{self, Request};
+use super::request::{self, RawRequest};
 
 /// Netflix Eureka can take 30 s to serve a new registration, and its peers slightly longer.
-const PATIENCE: Duration = Duration::from_secs(75);
-const LOOK_INTERVAL: Duration = Duration::from_millis(250);
+const VISIBILITY_TIMEOUT: Duration = Duration::from_secs(75);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Maximum body size after decompression.
-const PLAIN_MAX_BYTES: u64 = 2 * 1024 * 1024 * 1024;
+const MAX_DECOMPRESSED_BYTES: u64 = 2 * 1024 * 1024 * 1024;
 
 /// Waits until every server returns the instances that the workload reads.
-pub async fn answers(fleet: &Fleet, workload: Workload) -> Result<(), BenchError> {
+pub async fn verify_responses(fleet: &Fleet, workload: Workload) -> Result<(), BenchError> {
     for target in fleet.targets() {
         let documents = &fleet.documents;
         let last = fleet.instances.saturating_sub(1);
-        let (request, expected): (Request, Expected<'_>) = match workload {
+        let (request, expected): (RawRequest, BodyValidator<'_>) = match workload {
             Workload::Register | Workload::Renew | Workload::Visible => return Ok(()),
             Workload::Fetch { resource: Resource::Apps, gzip } => {
-                (request::read_all(target, gzip), Box::new(|answer| apps(answer, fleet)))
+                (request::read_all(target, gzip), Box::new(|response| apps(response, fleet)))
             }
             Workload::Fetch { resource: Resource::App, gzip } => (
                 request::read_app(target, documents, last, gzip),
-                Box::new(|answer| app(answer, fleet, last)),
+                Box::new(|response| app(response, fleet, last)),
             ),
             Workload::Fetch { resource: Resource::Instance, gzip } => (
                 request::read_instance(target, documents, last, gzip),
-                Box::new(|answer| instance(answer, &documents.id(last))),
+                Box::new(|response| instance(response, &documents.id(last))),
             ),
             Workload::Delta { gzip } => (request::delta(target, gzip), Box::new(delta)),
             Workload::Paced { .. } => (request::delta(target, true), Box::new(delta)),
         };
-        until(fleet, Connection::new(Arc::clone(target)), &request, &expected).await?;
+        poll_until_valid(fleet, BenchConnection::new(Arc::clone(target)), &request, &expected).await?;
     }
     Ok(())
 }
 
 /// Validates a response body. The error describes the mismatch.
-type Expected<'a> = Box<dyn Fn(&Value) -> Result<(), String> + Send + Sync + 'a>;
+type BodyValidator<'a> = Box<dyn Fn(&Value) -> Result<(), String> + Send + Sync + 'a>;
 
-async fn until(
+async fn poll_until_valid(
     fleet: &Fleet,
-    mut connection: Connection,
-    request: &Request,
-    expected: &Expected<'_>,
+    mut connection: BenchConnection,
+    request: &RawRequest,
+    expected: &BodyValidator<'_>,
 ) -> Result<(), BenchError> {
-    let since = Instant::now();
+    let started = Instant::now();
     loop {
         let url = connection.target().url();
         let reason = match connection.read(request).await {
-            Ok((Answer { status: 403, .. }, _)) => return Err(BenchError::Refused { url }),
+            Ok((ResponseSummary { status: 403, .. }, _)) => return Err(BenchError::Forbidden { url }),
             // The instance may not be replicated yet.
-            Ok((Answer { status: 404, .. }, _)) => Failure::Status(404).to_string(),
-            Ok((answer, body)) => match answer.success() {
-                Ok(answer) => match document(answer, &body).and_then(|document| expected(&document)) {
+            Ok((ResponseSummary { status: 404, .. }, _)) => RequestFailure::Status(404).to_string(),
+            Ok((response, body)) => match response.error_for_status() {
+                Ok(response) => match document(response, &body).and_then(|document| expected(&document)) {
                     Ok(()) => return Ok(()),
                     Err(reason) => reason,
                 },
@@ -72,17 +72,21 @@ async fn until(
             },
             Err(failure) => return Err(BenchError::Read { url, failure }),
         };
-        if since.elapsed() > PATIENCE || fleet.halt.is_called() {
-            return Err(BenchError::Unexpected { url, waited_secs: since.elapsed().as_secs(), reason });
+        if started.elapsed() > VISIBILITY_TIMEOUT || fleet.stop_flag.is_set() {
+            return Err(BenchError::InstancesNotVisible {
+                url,
+                waited_secs: started.elapsed().as_secs(),
+                reason,
+            });
         }
-        sleep(LOOK_INTERVAL).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
-fn document(answer: Answer, body: &[u8]) -> Result<Value, String> {
+fn document(response: ResponseSummary, body: &[u8]) -> Result<Value, String> {
     let mut plain = Vec::new();
-    let bytes = if answer.gzip {
-        let read = GzDecoder::new(body).take(PLAIN_MAX_BYTES).read_to_end(&mut plain);
+    let bytes = if response.gzip {
+        let read = GzDecoder::new(body).take(MAX_DECOMPRESSED_BYTES).read_to_end(&mut plain);
         read.map_err(|error| format!("the body is not gzip: {error}"))?;
         plain.as_slice()
     } else {
@@ -97,20 +101,20 @@ fn apps(document: &Value, fleet: &Fleet) -> Result<(), String> {
         .iter()
         .filter_map(|app| Some((app["name"].as_str()?, list(&app["instance"]).len())))
         .collect();
-    for first in (0..documents.apps(fleet.instances)).map(|app| documents.first_of(app)) {
+    for first in (0..documents.apps(fleet.instances)).map(|app| documents.first_instance_of(app)) {
         let (name, expected) = (documents.app(first), documents.app_size(first, fleet.instances));
-        same_size(&name, found.get(name.as_str()).copied().unwrap_or(0), expected)?;
+        check_app_size(&name, found.get(name.as_str()).copied().unwrap_or(0), expected)?;
     }
     Ok(())
 }
 
 fn app(document: &Value, fleet: &Fleet, number: usize) -> Result<(), String> {
     let expected = fleet.documents.app_size(number, fleet.instances);
-    same_size(&fleet.documents.app(number), list(&document["application"]["instance"]).len(), expected)
+    check_app_size(&fleet.documents.app(number), list(&document["application"]["instance"]).len(), expected)
 }
 
 /// Extra instances are accepted because an earlier run may have left them behind.
-fn same_size(app: &str, found: usize, expected: usize) -> Result<(), String> {
+fn check_app_size(app: &str, found: usize, expected: usize) -> Result<(), String> {
     if found >= expected {
         Ok(())
     } else {
@@ -150,26 +154,26 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_body_is_unpacked_if_the_answer_says_so() {
+    fn gzip_body_is_decompressed() {
         let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
         encoder.write_all(b"{\"instance\":{\"instanceId\":\"i-1\"}}").expect("to write");
         let body = encoder.finish().expect("gzip");
-        let answer = Answer { status: 200, gzip: true, body_bytes: body.len() as u64 };
-        let unpacked = document(answer, &body).expect("JSON");
+        let response = ResponseSummary { status: 200, gzip: true, body_bytes: body.len() as u64 };
+        let unpacked = document(response, &body).expect("JSON");
         assert_eq!(instance(&unpacked, "i-1"), Ok(()));
         assert!(instance(&unpacked, "i-2").is_err());
-        assert!(document(Answer { gzip: false, ..answer }, &body).is_err());
+        assert!(document(ResponseSummary { gzip: false, ..response }, &body).is_err());
     }
 
     #[test]
-    fn lists_of_one_may_be_the_one() {
+    fn bare_element_is_treated_as_a_list() {
         assert_eq!(list(&json!([1, 2])).len(), 2);
         assert_eq!(list(&json!({"name": "A"})).len(), 1);
         assert!(list(&Value::Null).is_empty());
     }
 
     #[test]
-    fn a_delta_has_a_hash() {
+    fn delta_requires_a_hash_code() {
         assert_eq!(delta(&json!({"applications": {"apps__hashcode": "", "application": []}})), Ok(()));
         assert!(delta(&json!({"error": 1})).is_err());
     }

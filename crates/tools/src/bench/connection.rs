@@ -10,27 +10,27 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use super::framing::{Body, FramingError, HEAD_MAX_BYTES, Head, head};
-use super::target::Target;
+use super::framing::{BodyDecoder, FramingError, HEAD_MAX_BYTES, Head, head};
+use super::target::BenchTarget;
 
 /// Timeout for a request, including connecting. Long enough for a full fetch of a large registry.
-pub const ANSWER_LIMIT: Duration = Duration::from_secs(30);
+pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum size of a body that is buffered for validation.
-const KEPT_MAX_BYTES: usize = 512 * 1024 * 1024;
+const MAX_CAPTURED_BODY_BYTES: usize = 512 * 1024 * 1024;
 /// Initial buffer size. It doubles whenever a read fills it; the maximum fits any response head.
-const BUFFER_BYTES: usize = 8 * 1024;
+const INITIAL_BUFFER_BYTES: usize = 8 * 1024;
 const BUFFER_MAX_BYTES: usize = 4 * HEAD_MAX_BYTES;
 
 /// Connects lazily, and reconnects after a failure or close.
-pub struct Connection {
-    target: Arc<Target>,
+pub struct BenchConnection {
+    target: Arc<BenchTarget>,
     open: Option<TcpStream>,
     buffer: Vec<u8>,
-    made: u64,
+    connect_count: u64,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Answer {
+pub struct ResponseSummary {
     pub status: u16,
     pub gzip: bool,
     /// Body length on the wire, excluding chunk framing.
@@ -39,107 +39,112 @@ pub struct Answer {
 
 /// A request failure. The messages are keys in the JSON report.
 #[derive(Debug, Error)]
-pub enum Failure {
+pub enum RequestFailure {
     #[error("answer {0}")]
     Status(u16),
     #[error("no connection: {0}")]
     Connect(io::Error),
     #[error("connection broke: {0}")]
-    Broken(io::Error),
+    Io(io::Error),
     #[error("connection closed before the end of the answer")]
     Closed,
-    #[error("no answer within {} s", ANSWER_LIMIT.as_secs())]
-    Late,
+    #[error("no answer within {} s", REQUEST_TIMEOUT.as_secs())]
+    Timeout,
     #[error(transparent)]
     Framing(#[from] FramingError),
     #[error("the server sent more than one answer")]
-    Excess,
-    #[error("an answer of more than {} MiB", KEPT_MAX_BYTES / 1024 / 1024)]
+    TrailingData,
+    #[error("an answer of more than {} MiB", MAX_CAPTURED_BODY_BYTES / 1024 / 1024)]
     TooLarge,
 }
 
-impl Answer {
+impl ResponseSummary {
     /// Turns a non-2xx status into an error.
-    pub fn success(self) -> Result<Self, Failure> {
-        if (200..300).contains(&self.status) { Ok(self) } else { Err(Failure::Status(self.status)) }
+    pub fn error_for_status(self) -> Result<Self, RequestFailure> {
+        if (200..300).contains(&self.status) { Ok(self) } else { Err(RequestFailure::Status(self.status)) }
     }
 }
 
-impl Connection {
-    pub fn new(target: Arc<Target>) -> Self {
-        Self { target, open: None, buffer: vec![0; BUFFER_BYTES], made: 0 }
+impl BenchConnection {
+    pub fn new(target: Arc<BenchTarget>) -> Self {
+        Self { target, open: None, buffer: vec![0; INITIAL_BUFFER_BYTES], connect_count: 0 }
     }
 
-    pub fn target(&self) -> &Target {
+    pub fn target(&self) -> &BenchTarget {
         &self.target
     }
 
-    pub fn made_again(&self) -> u64 {
-        self.made.saturating_sub(1)
+    pub fn reconnects(&self) -> u64 {
+        self.connect_count.saturating_sub(1)
     }
 
     /// Connects unless already connected.
-    pub async fn connect(&mut self) -> Result<(), Failure> {
-        self.open = Some(timeout(ANSWER_LIMIT, self.stream()).await.unwrap_or(Err(Failure::Late))?);
+    pub async fn connect(&mut self) -> Result<(), RequestFailure> {
+        self.open =
+            Some(timeout(REQUEST_TIMEOUT, self.stream()).await.unwrap_or(Err(RequestFailure::Timeout))?);
         Ok(())
     }
 
     /// Sends a request and reads the full response, discarding the body.
-    pub async fn exchange(&mut self, request: &[u8]) -> Result<Answer, Failure> {
-        timeout(ANSWER_LIMIT, self.attempt(request, None)).await.unwrap_or(Err(Failure::Late))
+    pub async fn exchange(&mut self, request: &[u8]) -> Result<ResponseSummary, RequestFailure> {
+        timeout(REQUEST_TIMEOUT, self.attempt(request, None)).await.unwrap_or(Err(RequestFailure::Timeout))
     }
 
-    /// Like [`Connection::exchange`], but also returns the body.
-    pub async fn read(&mut self, request: &[u8]) -> Result<(Answer, Vec<u8>), Failure> {
+    /// Like [`BenchConnection::exchange`], but also returns the body.
+    pub async fn read(&mut self, request: &[u8]) -> Result<(ResponseSummary, Vec<u8>), RequestFailure> {
         let mut body = Vec::new();
         let attempt = self.attempt(request, Some(&mut body));
-        let answer = timeout(ANSWER_LIMIT, attempt).await.unwrap_or(Err(Failure::Late))?;
-        Ok((answer, body))
+        let response = timeout(REQUEST_TIMEOUT, attempt).await.unwrap_or(Err(RequestFailure::Timeout))?;
+        Ok((response, body))
     }
 
     /// The stream is reused only after a complete response.
-    async fn attempt(&mut self, request: &[u8], kept: Option<&mut Vec<u8>>) -> Result<Answer, Failure> {
+    async fn attempt(
+        &mut self,
+        request: &[u8],
+        captured: Option<&mut Vec<u8>>,
+    ) -> Result<ResponseSummary, RequestFailure> {
         let mut stream = self.stream().await?;
-        stream.write_all(request).await.map_err(Failure::Broken)?;
+        stream.write_all(request).await.map_err(RequestFailure::Io)?;
         let (head, filled) = self.read_head(&mut stream).await?;
-        let body_bytes = self.read_body(&mut stream, &head, filled, kept).await?;
+        let body_bytes = self.read_body(&mut stream, &head, filled, captured).await?;
         if head.keep_alive {
             self.open = Some(stream);
         }
-        Ok(Answer { status: head.status, gzip: head.gzip, body_bytes })
+        Ok(ResponseSummary { status: head.status, gzip: head.gzip, body_bytes })
     }
 
     /// Returns the open stream, or reconnects if the server has closed it. Checking before the request keeps
     /// an idle close from counting as a failure, and costs no system call unless the socket is readable.
-    async fn stream(&mut self) -> Result<TcpStream, Failure> {
+    async fn stream(&mut self) -> Result<TcpStream, RequestFailure> {
         if let Some(stream) = self.open.take() {
             match stream.try_read(&mut [0]) {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(stream),
-                Ok(1..) => return Err(Failure::Excess),
+                Ok(1..) => return Err(RequestFailure::TrailingData),
                 Ok(0) | Err(_) => {}
             }
         }
-        let stream = TcpStream::connect(self.target.addrs()).await.map_err(Failure::Connect)?;
-        stream.set_nodelay(true).map_err(Failure::Connect)?;
-        self.made += 1;
+        let stream = TcpStream::connect(self.target.addrs()).await.map_err(RequestFailure::Connect)?;
+        stream.set_nodelay(true).map_err(RequestFailure::Connect)?;
+        self.connect_count += 1;
         Ok(stream)
     }
 
     /// Reads the final response head into the start of the buffer. Also returns the number of bytes buffered.
-    async fn read_head(&mut self, stream: &mut TcpStream) -> Result<(Head, usize), Failure> {
+    async fn read_head(&mut self, stream: &mut TcpStream) -> Result<(Head, usize), RequestFailure> {
         let mut filled = 0;
         loop {
             if filled == self.buffer.len() {
                 self.grow();
             }
             filled += self.fill(stream, filled).await?;
-            while let Some(found) = head(&self.buffer[..filled])? {
-                if found.status >= 200 {
-                    return Ok((found, filled));
+            while let Some(parsed) = head(&self.buffer[..filled])? {
+                if parsed.status >= 200 {
+                    return Ok((parsed, filled));
                 }
                 // Skip interim responses such as 100 Continue.
-                self.buffer.copy_within(found.length..filled, 0);
-                filled -= found.length;
+                self.buffer.copy_within(parsed.length..filled, 0);
+                filled -= parsed.length;
                 if filled == 0 {
                     break;
                 }
@@ -152,39 +157,43 @@ impl Connection {
         stream: &mut TcpStream,
         head: &Head,
         filled: usize,
-        mut kept: Option<&mut Vec<u8>>,
-    ) -> Result<u64, Failure> {
-        let mut body = Body::new(head.framing);
+        mut captured: Option<&mut Vec<u8>>,
+    ) -> Result<u64, RequestFailure> {
+        let mut body = BodyDecoder::new(head.framing);
         let mut body_bytes = 0;
-        let mut fresh = head.length..filled;
+        let mut unparsed = head.length..filled;
         loop {
-            let taken = body.take(&self.buffer[fresh.clone()], |content| {
+            let consumed = body.decode(&self.buffer[unparsed.clone()], |content| {
                 body_bytes += content.len() as u64;
-                if let Some(kept) = kept.as_deref_mut() {
-                    kept.extend_from_slice(content);
+                if let Some(captured) = captured.as_deref_mut() {
+                    captured.extend_from_slice(content);
                 }
             })?;
-            if kept.as_ref().is_some_and(|kept| kept.len() > KEPT_MAX_BYTES) {
-                return Err(Failure::TooLarge);
+            if captured.as_ref().is_some_and(|captured| captured.len() > MAX_CAPTURED_BODY_BYTES) {
+                return Err(RequestFailure::TooLarge);
             }
-            if body.is_whole() {
-                return if taken == fresh.len() { Ok(body_bytes) } else { Err(Failure::Excess) };
+            if body.is_complete() {
+                return if consumed == unparsed.len() {
+                    Ok(body_bytes)
+                } else {
+                    Err(RequestFailure::TrailingData)
+                };
             }
-            if fresh.end == self.buffer.len() {
+            if unparsed.end == self.buffer.len() {
                 self.grow();
             }
-            fresh = match self.fill(stream, 0).await {
+            unparsed = match self.fill(stream, 0).await {
                 Ok(read) => 0..read,
-                Err(Failure::Closed) if matches!(body, Body::Close) => return Ok(body_bytes),
+                Err(RequestFailure::Closed) if matches!(body, BodyDecoder::Close) => return Ok(body_bytes),
                 Err(failure) => return Err(failure),
             };
         }
     }
 
     /// Reads available bytes into the buffer, starting at offset `from`.
-    async fn fill(&mut self, stream: &mut TcpStream, from: usize) -> Result<usize, Failure> {
-        match stream.read(&mut self.buffer[from..]).await.map_err(Failure::Broken)? {
-            0 => Err(Failure::Closed),
+    async fn fill(&mut self, stream: &mut TcpStream, from: usize) -> Result<usize, RequestFailure> {
+        match stream.read(&mut self.buffer[from..]).await.map_err(RequestFailure::Io)? {
+            0 => Err(RequestFailure::Closed),
             read => Ok(read),
         }
     }

@@ -8,7 +8,7 @@ use super::plan::DocumentKind;
 
 /// Derives an instance's name and document from its index.
 #[derive(Debug, Clone)]
-pub struct Documents {
+pub struct InstanceGenerator {
     kind: DocumentKind,
     app_prefix: String,
     per_app: usize,
@@ -19,7 +19,7 @@ pub struct Documents {
 
 const DATA_CENTER_CLASS: &str = "com.netflix.appinfo.InstanceInfo$DefaultDataCenterInfo";
 
-impl Documents {
+impl InstanceGenerator {
     /// `per_app` must be at least 1.
     pub fn new(kind: DocumentKind, app_prefix: &str, per_app: usize, lease_secs: u32) -> Self {
         let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
@@ -37,7 +37,7 @@ impl Documents {
     }
 
     /// The index of an application's first instance.
-    pub fn first_of(&self, app: usize) -> usize {
+    pub fn first_instance_of(&self, app: usize) -> usize {
         app * self.per_app
     }
 
@@ -127,8 +127,14 @@ fn address(number: usize) -> String {
 mod tests {
     use super::*;
 
-    fn documents(kind: DocumentKind) -> Documents {
-        Documents { kind, app_prefix: "BENCH".into(), per_app: 100, lease_secs: 90, dirty_ms: "1".into() }
+    fn documents(kind: DocumentKind) -> InstanceGenerator {
+        InstanceGenerator {
+            kind,
+            app_prefix: "BENCH".into(),
+            per_app: 100,
+            lease_secs: 90,
+            dirty_ms: "1".into(),
+        }
     }
 
     #[test]
@@ -141,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn a_document_names_the_instance_it_is_registered_as() {
+    fn document_matches_instance_id_and_app() {
         for kind in [DocumentKind::Small, DocumentKind::Spring] {
             let documents = documents(kind);
             let document: Value = serde_json::from_str(&documents.json(123)).expect("JSON");

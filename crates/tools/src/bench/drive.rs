@@ -6,61 +6,65 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use super::connection::{Answer, Connection};
+use super::connection::{BenchConnection, ResponseSummary};
 use super::error::BenchError;
 use super::fleet::Fleet;
-use super::gather;
-use super::pace::Pace;
-use super::request::Request;
-use super::tally::Tally;
-use super::window::Window;
+use super::join_tasks;
+use super::pace::Pacer;
+use super::request::RawRequest;
+use super::tally::RequestStats;
+use super::window::MeasurementWindow;
 
 /// Delay after a failure, to avoid flooding a server that is refusing connections.
-pub const FAILURE_PAUSE: Duration = Duration::from_millis(20);
+pub const FAILURE_BACKOFF: Duration = Duration::from_millis(20);
 
 /// A connection and the requests that it cycles through.
-pub struct Lane {
-    pub connection: Connection,
+pub struct LoadWorker {
+    pub connection: BenchConnection,
     /// Never empty.
-    pub requests: Vec<Request>,
+    pub requests: Vec<RawRequest>,
 }
 
 /// Creates one worker per connection. `requests` builds the requests for a connection index.
-pub fn lanes(fleet: &Fleet, requests: impl Fn(usize) -> Vec<Request>) -> Vec<Lane> {
-    let lane = |place: usize| Lane {
-        connection: Connection::new(Arc::clone(fleet.target_of(place))),
-        requests: requests(place),
+pub fn workers(fleet: &Fleet, requests: impl Fn(usize) -> Vec<RawRequest>) -> Vec<LoadWorker> {
+    let worker = |index: usize| LoadWorker {
+        connection: BenchConnection::new(Arc::clone(fleet.target_of(index))),
+        requests: requests(index),
     };
-    (0..fleet.connections).map(lane).collect()
+    (0..fleet.connections).map(worker).collect()
 }
 
 /// Runs all workers until the window ends. If a rate is set, they share it round-robin.
-pub async fn all(lanes: Vec<Lane>, rate: Option<f64>, window: &Window) -> Result<Tally, BenchError> {
+pub async fn run_workers(
+    workers: Vec<LoadWorker>,
+    rate: Option<f64>,
+    window: &MeasurementWindow,
+) -> Result<RequestStats, BenchError> {
     let mut tasks = JoinSet::new();
-    let count = lanes.len();
-    for (place, lane) in lanes.into_iter().enumerate() {
-        tasks.spawn(lane.run(Pace::new(rate, place, count, window), window.clone()));
+    let count = workers.len();
+    for (index, worker) in workers.into_iter().enumerate() {
+        tasks.spawn(worker.run(Pacer::new(rate, index, count, window), window.clone()));
     }
-    let mut sum = Tally::default();
-    for tally in gather(&mut tasks).await? {
-        sum.add(&tally);
+    let mut total = RequestStats::default();
+    for stats in join_tasks(&mut tasks).await? {
+        total.merge(&stats);
     }
-    Ok(sum)
+    Ok(total)
 }
 
-impl Lane {
-    async fn run(mut self, mut pace: Pace, window: Window) -> Tally {
-        let mut tally = Tally::default();
+impl LoadWorker {
+    async fn run(mut self, mut pace: Pacer, window: MeasurementWindow) -> RequestStats {
+        let mut stats = RequestStats::default();
         for request in self.requests.iter().cycle() {
-            let Some(began) = pace.next(&window).await else { break };
-            let outcome = self.connection.exchange(request).await.and_then(Answer::success);
-            tally.take(&window, began, &outcome);
+            let Some(started) = pace.next(&window).await else { break };
+            let outcome = self.connection.exchange(request).await.and_then(ResponseSummary::error_for_status);
+            stats.record(&window, started, &outcome);
             if outcome.is_err() {
-                sleep(FAILURE_PAUSE).await;
+                sleep(FAILURE_BACKOFF).await;
             }
         }
-        tally.not_sent = pace.not_sent(&window);
-        tally.reconnects = self.connection.made_again();
-        tally
+        stats.not_sent = pace.not_sent(&window);
+        stats.reconnects = self.connection.reconnects();
+        stats
     }
 }

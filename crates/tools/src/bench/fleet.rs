@@ -8,29 +8,29 @@ use serde::Serialize;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use super::connection::{Answer, Connection, Failure};
-use super::documents::Documents;
+use super::connection::{BenchConnection, RequestFailure, ResponseSummary};
+use super::documents::InstanceGenerator;
 use super::error::BenchError;
-use super::plan::Plan;
-use super::request::{self, Request};
-use super::target::Target;
-use super::window::Halt;
-use super::{gather, progress};
+use super::plan::BenchPlan;
+use super::request::{self, RawRequest};
+use super::target::BenchTarget;
+use super::window::StopFlag;
+use super::{join_tasks, progress};
 
 pub struct Fleet {
-    pub documents: Documents,
+    pub documents: InstanceGenerator,
     /// The number of instances registered during setup.
     pub instances: usize,
     pub connections: usize,
-    pub halt: Halt,
-    targets: Vec<Arc<Target>>,
+    pub stop_flag: StopFlag,
+    targets: Vec<Arc<BenchTarget>>,
     /// Any instance with a lower index may have been registered.
-    touched: AtomicUsize,
+    high_water_mark: AtomicUsize,
 }
 
 /// The outcome of deregistering the instances.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
-pub struct Cancelled {
+pub struct CleanupSummary {
     pub cancelled: u64,
     /// Instances that no longer existed.
     pub gone: u64,
@@ -39,16 +39,16 @@ pub struct Cancelled {
 }
 
 /// Maximum number of setup and cleanup workers. More would not be faster.
-const WORKERS_MAX: usize = 64;
-const REGISTER_TRIES: u32 = 10;
-const RETRY_PAUSE: Duration = Duration::from_millis(200);
+const MAX_WORKERS: usize = 64;
+const MAX_REGISTER_ATTEMPTS: u32 = 10;
+const RETRY_DELAY: Duration = Duration::from_millis(200);
 /// A worker skips its remaining instances after this many in a row failed on every server.
-const CANCEL_FAILURES_MAX: u32 = 3;
+const MAX_CONSECUTIVE_FAILURES: u32 = 3;
 
 impl Fleet {
-    pub fn new(plan: &Plan, targets: Vec<Arc<Target>>, halt: Halt) -> Self {
+    pub fn new(plan: &BenchPlan, targets: Vec<Arc<BenchTarget>>, stop_flag: StopFlag) -> Self {
         Self {
-            documents: Documents::new(
+            documents: InstanceGenerator::new(
                 plan.document,
                 &plan.app_prefix,
                 plan.instances_per_app,
@@ -56,35 +56,35 @@ impl Fleet {
             ),
             instances: plan.instances,
             connections: plan.connections,
-            halt,
+            stop_flag,
             targets,
-            touched: AtomicUsize::new(0),
+            high_water_mark: AtomicUsize::new(0),
         }
     }
 
-    pub fn targets(&self) -> &[Arc<Target>] {
+    pub fn targets(&self) -> &[Arc<BenchTarget>] {
         &self.targets
     }
 
     /// The server that this connection index targets.
-    pub fn target_of(&self, connection: usize) -> &Arc<Target> {
+    pub fn target_of(&self, connection: usize) -> &Arc<BenchTarget> {
         &self.targets[connection % self.targets.len()]
     }
 
     /// The index of the server to register this instance with. It is the target of the connection that uses
     /// the instance, because Netflix servers replicate with a delay.
-    pub fn home(&self, number: usize) -> usize {
+    pub fn home_target(&self, number: usize) -> usize {
         number % self.connections % self.targets.len()
     }
 
     /// The indexes in `0..count` assigned to this connection. Never empty.
-    pub fn share(&self, connection: usize, count: usize) -> impl Iterator<Item = usize> + use<> {
+    pub fn assigned_to(&self, connection: usize, count: usize) -> impl Iterator<Item = usize> + use<> {
         (connection % count..count).step_by(self.connections)
     }
 
     /// Allocates an index for a new instance and marks it for cleanup.
-    pub fn next_number(&self) -> usize {
-        self.touched.fetch_add(1, Ordering::Relaxed)
+    pub fn allocate_index(&self) -> usize {
+        self.high_water_mark.fetch_add(1, Ordering::Relaxed)
     }
 
     /// Registers all instances, retrying transient failures.
@@ -96,28 +96,28 @@ impl Fleet {
             workers.spawn(async move {
                 let mut connections = fleet.connections_to_all();
                 for number in (worker..fleet.instances).step_by(fleet.workers(fleet.instances)) {
-                    fleet.register_one(&mut connections[fleet.home(number)], number).await?;
+                    fleet.register_one(&mut connections[fleet.home_target(number)], number).await?;
                     bar.inc(1);
                 }
                 Ok(())
             });
         }
-        gather(&mut workers).await?.into_iter().collect()
+        join_tasks(&mut workers).await?.into_iter().collect()
     }
 
-    async fn register_one(&self, connection: &mut Connection, number: usize) -> Result<(), BenchError> {
+    async fn register_one(&self, connection: &mut BenchConnection, number: usize) -> Result<(), BenchError> {
         let request = request::register(connection.target(), &self.documents, number);
-        let mut tries = 0;
-        while !self.halt.is_called() {
-            tries += 1;
+        let mut attempts = 0;
+        while !self.stop_flag.is_set() {
+            attempts += 1;
             match self.try_to_register(connection, number, &request).await {
                 Ok(_) => break,
-                Err(failure) if tries < REGISTER_TRIES && is_worth_another_try(&failure) => {
-                    sleep(RETRY_PAUSE).await
+                Err(failure) if attempts < MAX_REGISTER_ATTEMPTS && is_retryable(&failure) => {
+                    sleep(RETRY_DELAY).await
                 }
                 Err(failure) => {
                     // The benchmark cannot run without this instance, so stop the other workers too.
-                    self.halt.call();
+                    self.stop_flag.set();
                     return Err(BenchError::Register { url: connection.target().url(), failure });
                 }
             }
@@ -127,30 +127,30 @@ impl Fleet {
 
     async fn try_to_register(
         &self,
-        connection: &mut Connection,
+        connection: &mut BenchConnection,
         number: usize,
-        request: &Request,
-    ) -> Result<Answer, Failure> {
+        request: &RawRequest,
+    ) -> Result<ResponseSummary, RequestFailure> {
         connection.connect().await?;
         // The registration may take effect even if no response arrives.
-        self.touched.fetch_max(number + 1, Ordering::Relaxed);
-        connection.exchange(request).await?.success()
+        self.high_water_mark.fetch_max(number + 1, Ordering::Relaxed);
+        connection.exchange(request).await?.error_for_status()
     }
 
     /// Deregisters every instance that may have been registered.
-    pub async fn cancel(self: &Arc<Self>) -> Result<Cancelled, BenchError> {
-        let touched = self.touched.load(Ordering::Relaxed);
-        let bar = progress::bar("cancelling", touched);
+    pub async fn deregister(self: &Arc<Self>) -> Result<CleanupSummary, BenchError> {
+        let high_water_mark = self.high_water_mark.load(Ordering::Relaxed);
+        let bar = progress::bar("cancelling", high_water_mark);
         let mut workers = JoinSet::new();
-        for worker in 0..self.workers(touched) {
+        for worker in 0..self.workers(high_water_mark) {
             let (fleet, bar) = (Arc::clone(self), bar.clone());
             workers.spawn(async move {
                 let mut connections = fleet.connections_to_all();
-                let (mut sum, mut failures) = (Cancelled::default(), 0);
-                for number in (worker..touched).step_by(fleet.workers(touched)) {
+                let (mut sum, mut failures) = (CleanupSummary::default(), 0);
+                for number in (worker..high_water_mark).step_by(fleet.workers(high_water_mark)) {
                     bar.inc(1);
-                    match fleet.cancel_one(&mut connections, number, failures).await {
-                        Some(Answer { status: 404, .. }) => sum.gone += 1,
+                    match fleet.deregister_one(&mut connections, number, failures).await {
+                        Some(ResponseSummary { status: 404, .. }) => sum.gone += 1,
                         Some(_) => sum.cancelled += 1,
                         None => {
                             sum.left += 1;
@@ -163,8 +163,8 @@ impl Fleet {
                 sum
             });
         }
-        let sums = gather(&mut workers).await?;
-        Ok(sums.iter().fold(Cancelled::default(), |sum, one| Cancelled {
+        let sums = join_tasks(&mut workers).await?;
+        Ok(sums.iter().fold(CleanupSummary::default(), |sum, one| CleanupSummary {
             cancelled: sum.cancelled + one.cancelled,
             gone: sum.gone + one.gone,
             left: sum.left + one.left,
@@ -172,40 +172,42 @@ impl Fleet {
     }
 
     /// Deregisters an instance at the server it was registered with, falling back to the others.
-    async fn cancel_one(
+    async fn deregister_one(
         &self,
-        connections: &mut [Connection],
+        connections: &mut [BenchConnection],
         number: usize,
         failures: u32,
-    ) -> Option<Answer> {
-        if failures >= CANCEL_FAILURES_MAX {
+    ) -> Option<ResponseSummary> {
+        if failures >= MAX_CONSECUTIVE_FAILURES {
             return None;
         }
         let count = connections.len();
-        for place in (0..count).map(|further| (self.home(number) + further) % count) {
-            let connection = &mut connections[place];
+        for index in (0..count).map(|offset| (self.home_target(number) + offset) % count) {
+            let connection = &mut connections[index];
             let request = request::cancel(connection.target(), &self.documents, number);
             match connection.exchange(&request).await {
-                Ok(answer) if answer.success().is_ok() || answer.status == 404 => return Some(answer),
+                Ok(response) if response.error_for_status().is_ok() || response.status == 404 => {
+                    return Some(response);
+                }
                 Ok(_) | Err(_) => {}
             }
         }
         None
     }
 
-    fn connections_to_all(&self) -> Vec<Connection> {
-        self.targets.iter().map(|target| Connection::new(Arc::clone(target))).collect()
+    fn connections_to_all(&self) -> Vec<BenchConnection> {
+        self.targets.iter().map(|target| BenchConnection::new(Arc::clone(target))).collect()
     }
 
     fn workers(&self, count: usize) -> usize {
-        count.min(self.connections).min(WORKERS_MAX)
+        count.min(self.connections).min(MAX_WORKERS)
     }
 }
 
 /// A server that is starting or has no leader may succeed shortly.
-fn is_worth_another_try(failure: &Failure) -> bool {
+fn is_retryable(failure: &RequestFailure) -> bool {
     match failure {
-        Failure::Status(status) => *status >= 500,
+        RequestFailure::Status(status) => *status >= 500,
         _ => true,
     }
 }

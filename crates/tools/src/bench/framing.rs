@@ -32,7 +32,7 @@ pub enum Framing {
 #[derive(Debug, Error, Clone, Copy, PartialEq, Eq)]
 pub enum FramingError {
     #[error("the answer is not HTTP/1")]
-    Head,
+    InvalidHead,
     #[error("the head of the answer is longer than 64 KiB")]
     HeadTooLong,
     #[error("the answer's length cannot be read")]
@@ -47,11 +47,11 @@ pub fn head(bytes: &[u8]) -> Result<Option<Head>, FramingError> {
     let mut response = httparse::Response::new(&mut []);
     let parsed = httparse::ParserConfig::default()
         .parse_response_with_uninit_headers(&mut response, bytes, &mut headers)
-        .map_err(|_| FramingError::Head)?;
+        .map_err(|_| FramingError::InvalidHead)?;
     let httparse::Status::Complete(length) = parsed else {
         return if bytes.len() < HEAD_MAX_BYTES { Ok(None) } else { Err(FramingError::HeadTooLong) };
     };
-    let status = response.code.ok_or(FramingError::Head)?;
+    let status = response.code.ok_or(FramingError::InvalidHead)?;
     let mut framing = None;
     let (mut gzip, mut keep_alive) = (false, response.version == Some(1));
     for header in response.headers.iter() {
@@ -89,25 +89,25 @@ fn ends_with_token(value: &[u8], token: &[u8]) -> bool {
 
 /// Incrementally decodes a body that arrives in fragments of any size.
 #[derive(Debug)]
-pub enum Body {
+pub enum BodyDecoder {
     Length(u64),
-    Chunked(Chunks),
+    Chunked(ChunkedDecoder),
     Close,
 }
 
-impl Body {
+impl BodyDecoder {
     pub fn new(framing: Framing) -> Self {
         match framing {
             Framing::Length(length) => Self::Length(length),
-            Framing::Chunked => Self::Chunked(Chunks::default()),
+            Framing::Chunked => Self::Chunked(ChunkedDecoder::default()),
             Framing::Close => Self::Close,
         }
     }
 
     /// Whether the whole body has been read. Always `false` for a close-delimited body.
-    pub fn is_whole(&self) -> bool {
+    pub fn is_complete(&self) -> bool {
         match self {
-            Self::Length(left) => *left == 0,
+            Self::Length(remaining) => *remaining == 0,
             Self::Chunked(chunks) => chunks.state == ChunkState::End,
             Self::Close => false,
         }
@@ -115,15 +115,16 @@ impl Body {
 
     /// Consumes the prefix of `bytes` that belongs to the body and passes the decoded content to `sink`.
     /// Returns the number of bytes consumed.
-    pub fn take(&mut self, bytes: &[u8], mut sink: impl FnMut(&[u8])) -> Result<usize, FramingError> {
+    pub fn decode(&mut self, bytes: &[u8], mut sink: impl FnMut(&[u8])) -> Result<usize, FramingError> {
         match self {
-            Self::Length(left) => {
-                let taken = usize::try_from(*left).map_or(bytes.len(), |left| left.min(bytes.len()));
-                sink(&bytes[..taken]);
-                *left -= taken as u64;
-                Ok(taken)
+            Self::Length(remaining) => {
+                let consumed =
+                    usize::try_from(*remaining).map_or(bytes.len(), |remaining| remaining.min(bytes.len()));
+                sink(&bytes[..consumed]);
+                *remaining -= consumed as u64;
+                Ok(consumed)
             }
-            Self::Chunked(chunks) => chunks.take(bytes, sink),
+            Self::Chunked(chunks) => chunks.decode(bytes, sink),
             Self::Close => {
                 sink(bytes);
                 Ok(bytes.len())
@@ -133,10 +134,10 @@ impl Body {
 }
 
 #[derive(Debug, Default)]
-pub struct Chunks {
+pub struct ChunkedDecoder {
     state: ChunkState,
     /// Bytes remaining in the chunk. In the `Size` state, the size parsed so far.
-    left: u64,
+    remaining: u64,
     /// Bytes read of the current line.
     line: usize,
 }
@@ -155,17 +156,18 @@ enum ChunkState {
     End,
 }
 
-impl Chunks {
-    fn take(&mut self, bytes: &[u8], mut sink: impl FnMut(&[u8])) -> Result<usize, FramingError> {
+impl ChunkedDecoder {
+    fn decode(&mut self, bytes: &[u8], mut sink: impl FnMut(&[u8])) -> Result<usize, FramingError> {
         let mut at = 0;
         while at < bytes.len() && self.state != ChunkState::End {
             if self.state == ChunkState::Content {
                 let rest = &bytes[at..];
-                let taken = usize::try_from(self.left).map_or(rest.len(), |left| left.min(rest.len()));
-                sink(&rest[..taken]);
-                self.left -= taken as u64;
-                at += taken;
-                if self.left == 0 {
+                let consumed =
+                    usize::try_from(self.remaining).map_or(rest.len(), |remaining| remaining.min(rest.len()));
+                sink(&rest[..consumed]);
+                self.remaining -= consumed as u64;
+                at += consumed;
+                if self.remaining == 0 {
                     self.enter(ChunkState::ContentEnd);
                 }
             } else {
@@ -183,18 +185,18 @@ impl Chunks {
             _ if self.line > LINE_MAX_BYTES => return Err(FramingError::Chunk),
             (ChunkState::Size, _) if byte.is_ascii_hexdigit() => {
                 let digit = char::from(byte).to_digit(16).map_or(0, u64::from);
-                let shifted = self.left.checked_mul(16).ok_or(FramingError::Chunk)?;
-                self.left = shifted + digit;
+                let shifted = self.remaining.checked_mul(16).ok_or(FramingError::Chunk)?;
+                self.remaining = shifted + digit;
             }
             // A size has at least one digit.
             (ChunkState::Size, _) if self.line == 1 => return Err(FramingError::Chunk),
             (ChunkState::Size | ChunkState::Extension, b'\n') => {
-                self.enter(if self.left == 0 { ChunkState::Trailer } else { ChunkState::Content });
+                self.enter(if self.remaining == 0 { ChunkState::Trailer } else { ChunkState::Content });
             }
             (ChunkState::Size, b'\r' | b';' | b' ' | b'\t') => self.state = ChunkState::Extension,
             (ChunkState::Size, _) => return Err(FramingError::Chunk),
             (ChunkState::ContentEnd, b'\n') => {
-                self.left = 0;
+                self.remaining = 0;
                 self.enter(ChunkState::Size);
             }
             (ChunkState::ContentEnd, b'\r') if self.line == 1 => {}
@@ -223,41 +225,41 @@ mod tests {
     }
 
     #[test]
-    fn a_head_says_how_the_body_ends() {
-        let found = parse("HTTP/1.1 200 OK\r\ncontent-length: 12\r\nContent-Encoding: gzip\r\n\r\n");
-        assert_eq!((found.status, found.framing, found.gzip), (200, Framing::Length(12), true));
-        assert!(found.keep_alive);
-        let found = parse(
+    fn head_determines_body_framing() {
+        let parsed = parse("HTTP/1.1 200 OK\r\ncontent-length: 12\r\nContent-Encoding: gzip\r\n\r\n");
+        assert_eq!((parsed.status, parsed.framing, parsed.gzip), (200, Framing::Length(12), true));
+        assert!(parsed.keep_alive);
+        let parsed = parse(
             "HTTP/1.1 200 \r\nTransfer-Encoding: chunked\r\nContent-Length: 3\r\nConnection: close\r\n\r\n",
         );
-        assert_eq!((found.framing, found.keep_alive), (Framing::Chunked, false));
+        assert_eq!((parsed.framing, parsed.keep_alive), (Framing::Chunked, false));
         assert_eq!(parse("HTTP/1.1 204 No Content\r\n\r\n").framing, Framing::Length(0));
-        let found = parse("HTTP/1.1 200 OK\r\n\r\n");
-        assert_eq!((found.framing, found.keep_alive), (Framing::Close, false));
+        let parsed = parse("HTTP/1.1 200 OK\r\n\r\n");
+        assert_eq!((parsed.framing, parsed.keep_alive), (Framing::Close, false));
         assert!(!parse("HTTP/1.0 200 OK\r\nContent-Length: 0\r\n\r\n").keep_alive);
         assert!(parse("HTTP/1.0 200 OK\r\nConnection: Keep-Alive\r\nContent-Length: 0\r\n\r\n").keep_alive);
     }
 
     #[test]
-    fn half_a_head_is_waited_for_and_a_bad_one_refused() {
+    fn partial_head_is_pending_and_invalid_head_is_rejected() {
         assert_eq!(head(b"HTTP/1.1 200 OK\r\nConte"), Ok(None));
-        assert_eq!(head(b"SSH-2.0-OpenSSH\r\n"), Err(FramingError::Head));
+        assert_eq!(head(b"SSH-2.0-OpenSSH\r\n"), Err(FramingError::InvalidHead));
         assert_eq!(head(b"HTTP/1.1 200 OK\r\nContent-Length: -1\r\n\r\n"), Err(FramingError::Length));
         let long = format!("HTTP/1.1 200 OK\r\nX: {}", "a".repeat(HEAD_MAX_BYTES));
         assert_eq!(head(long.as_bytes()), Err(FramingError::HeadTooLong));
     }
 
     #[test]
-    fn chunks_are_read_by_whatever_pieces_they_come_in() {
+    fn chunked_body_decodes_at_any_fragment_size() {
         let wire = b"4\r\nWiki\r\n10;name=value\r\n0123456789abcdef\r\n0\r\nTrailer: x\r\n\r\nnext";
         for size in 1..wire.len() {
-            let (mut body, mut content, mut taken) = (Body::new(Framing::Chunked), Vec::new(), 0);
+            let (mut body, mut content, mut consumed) = (BodyDecoder::new(Framing::Chunked), Vec::new(), 0);
             for piece in wire.chunks(size) {
-                taken += body.take(piece, |bytes| content.extend_from_slice(bytes)).expect("chunks");
+                consumed += body.decode(piece, |bytes| content.extend_from_slice(bytes)).expect("chunks");
             }
-            assert!(body.is_whole());
+            assert!(body.is_complete());
             assert_eq!(
-                (content.as_slice(), taken),
+                (content.as_slice(), consumed),
                 (&b"Wiki0123456789abcdef"[..], wire.len() - 4),
                 "fragment size {size}"
             );
@@ -265,9 +267,13 @@ mod tests {
     }
 
     #[test]
-    fn what_are_no_chunks_is_refused() {
+    fn malformed_chunks_are_rejected() {
         for wire in [&b"\r\n"[..], b"g\r\n", b"1\r\nab\r\n", b"fffffffffffffffff\r\n"] {
-            assert_eq!(Body::new(Framing::Chunked).take(wire, |_| ()), Err(FramingError::Chunk), "{wire:?}");
+            assert_eq!(
+                BodyDecoder::new(Framing::Chunked).decode(wire, |_| ()),
+                Err(FramingError::Chunk),
+                "{wire:?}"
+            );
         }
     }
 }

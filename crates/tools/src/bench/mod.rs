@@ -1,6 +1,6 @@
 //! A load generator for servers that implement the Eureka protocol.
 //!
-//! A [`plan::Plan`] specifies the servers and the workload. The [`fleet`] registers the instances, and
+//! A [`plan::BenchPlan`] specifies the servers and the workload. The [`fleet`] registers the instances, and
 //! [`check`] validates one response from each server. Each connection then sends requests ([`drive`]) and
 //! records its own statistics. Finally the fleet deregisters the instances and [`report`] merges the results.
 //! Only the Eureka protocol is used, so any compatible server can be benchmarked.
@@ -41,26 +41,29 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 pub use self::error::BenchError;
-use self::fleet::{Cancelled, Fleet};
-use self::plan::{Plan, Workload};
-use self::report::{Report, Row};
-use self::target::Target;
-use self::window::{Halt, Window};
+use self::fleet::{CleanupSummary, Fleet};
+use self::plan::{BenchPlan, Workload};
+use self::report::{BenchReport, ReportRow};
+use self::target::BenchTarget;
+use self::window::{MeasurementWindow, StopFlag};
 
 /// How long to drain in-flight requests after a signal. A registration that lands after cleanup would leak.
-const STOP_PATIENCE: Duration = Duration::from_secs(2);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Runs the benchmark until it completes or `stop` yields a signal name, then deregisters the instances.
 ///
 /// Requests that fail during the measurement are counted in the report rather than returned as errors.
-pub async fn run(plan: &Plan, stop: impl Future<Output = &'static str>) -> Result<Report, BenchError> {
+pub async fn run(
+    plan: &BenchPlan,
+    stop: impl Future<Output = &'static str>,
+) -> Result<BenchReport, BenchError> {
     let mut targets = Vec::new();
     for url in &plan.urls {
         let lookup = |source| BenchError::Lookup { url: url.to_string(), source };
-        targets.push(Arc::new(Target::find(url.clone()).await.map_err(lookup)?));
+        targets.push(Arc::new(BenchTarget::resolve(url.clone()).await.map_err(lookup)?));
     }
-    let halt = Halt::default();
-    let fleet = Arc::new(Fleet::new(plan, targets, halt.clone()));
+    let stop_flag = StopFlag::default();
+    let fleet = Arc::new(Fleet::new(plan, targets, stop_flag.clone()));
     if plan.workload == Workload::Visible {
         visible::check(&fleet)?;
     }
@@ -69,70 +72,74 @@ pub async fn run(plan: &Plan, stop: impl Future<Output = &'static str>) -> Resul
         tokio::select! {
             outcome = &mut measurement => outcome,
             signal = stop => {
-                halt.call();
+                stop_flag.set();
                 // The result is no longer needed.
-                let _ = timeout(STOP_PATIENCE, measurement).await;
-                Err(BenchError::Stopped { signal })
+                let _ = timeout(DRAIN_TIMEOUT, measurement).await;
+                Err(BenchError::Interrupted { signal })
             }
         }
     };
-    let cleanup = cancel(plan, &fleet).await;
+    let cleanup = clean_up(plan, &fleet).await;
     match (outcome, cleanup) {
-        (Ok(rows), cleanup) => Ok(Report::new(plan, &rows, cleanup?)),
-        (Err(error), Ok(Some(Cancelled { left, .. }))) if left > 0 => {
-            Err(BenchError::Left { error: Box::new(error), left })
+        (Ok(rows), cleanup) => Ok(BenchReport::new(plan, &rows, cleanup?)),
+        (Err(error), Ok(Some(CleanupSummary { left, .. }))) if left > 0 => {
+            Err(BenchError::CleanupIncomplete { error: Box::new(error), left })
         }
         (Err(error), _) => Err(error),
     }
 }
 
-async fn cancel(plan: &Plan, fleet: &Arc<Fleet>) -> Result<Option<Cancelled>, BenchError> {
-    if plan.keep { Ok(None) } else { fleet.cancel().await.map(Some) }
+async fn clean_up(plan: &BenchPlan, fleet: &Arc<Fleet>) -> Result<Option<CleanupSummary>, BenchError> {
+    if plan.keep { Ok(None) } else { fleet.deregister().await.map(Some) }
 }
 
-async fn measure(plan: &Plan, fleet: &Arc<Fleet>) -> Result<Vec<Row>, BenchError> {
+async fn measure(plan: &BenchPlan, fleet: &Arc<Fleet>) -> Result<Vec<ReportRow>, BenchError> {
     fleet.register().await?;
-    check::answers(fleet, plan.workload).await?;
+    check::verify_responses(fleet, plan.workload).await?;
     // Build the requests before the measurement window starts.
     match plan.workload {
-        Workload::Register => drive(plan, fleet, register::lanes(fleet)).await,
-        Workload::Renew => drive(plan, fleet, renew::lanes(fleet)).await,
-        Workload::Fetch { resource, gzip } => drive(plan, fleet, fetch::lanes(fleet, resource, gzip)).await,
-        Workload::Delta { gzip } => drive(plan, fleet, fetch::delta_lanes(fleet, gzip)).await,
+        Workload::Register => drive(plan, fleet, register::workers(fleet)).await,
+        Workload::Renew => drive(plan, fleet, renew::workers(fleet)).await,
+        Workload::Fetch { resource, gzip } => drive(plan, fleet, fetch::workers(fleet, resource, gzip)).await,
+        Workload::Delta { gzip } => drive(plan, fleet, fetch::delta_workers(fleet, gzip)).await,
         Workload::Visible => {
             let window = window(plan, fleet);
             with_progress(visible::run(fleet, plan.rate, &window), &window).await
         }
         Workload::Paced { renew, fetch } => {
-            let lanes = paced::lanes(fleet);
+            let workers = paced::workers(fleet);
             let window = window(plan, fleet);
-            with_progress(paced::run(lanes, renew, fetch, &window), &window).await
+            with_progress(paced::run(workers, renew, fetch, &window), &window).await
         }
     }
 }
 
-async fn drive(plan: &Plan, fleet: &Fleet, lanes: Vec<drive::Lane>) -> Result<Vec<Row>, BenchError> {
+async fn drive(
+    plan: &BenchPlan,
+    fleet: &Fleet,
+    workers: Vec<drive::LoadWorker>,
+) -> Result<Vec<ReportRow>, BenchError> {
     let window = window(plan, fleet);
-    let tally = with_progress(drive::all(lanes, plan.rate, &window), &window).await?;
-    let row = Row::new(plan.workload.name(), tally);
+    let stats = with_progress(drive::run_workers(workers, plan.rate, &window), &window).await?;
+    let row = ReportRow::new(plan.workload.name(), stats);
     let reads = matches!(plan.workload, Workload::Fetch { .. } | Workload::Delta { .. });
     Ok(vec![if reads { row.with_bytes() } else { row }])
 }
 
-fn window(plan: &Plan, fleet: &Fleet) -> Window {
-    Window::starting_now(plan.warm_up, plan.duration, fleet.halt.clone())
+fn window(plan: &BenchPlan, fleet: &Fleet) -> MeasurementWindow {
+    MeasurementWindow::starting_now(plan.warm_up, plan.duration, fleet.stop_flag.clone())
 }
 
 /// Shows a progress bar until `work` completes.
-async fn with_progress<T>(work: impl Future<Output = T>, window: &Window) -> T {
+async fn with_progress<T>(work: impl Future<Output = T>, window: &MeasurementWindow) -> T {
     tokio::select! {
         done = work => done,
-        never = progress::follow(window) => match never {},
+        never = progress::show_elapsed(window) => match never {},
     }
 }
 
 /// Collects the results of all tasks.
-async fn gather<T: 'static>(tasks: &mut JoinSet<T>) -> Result<Vec<T>, BenchError> {
+async fn join_tasks<T: 'static>(tasks: &mut JoinSet<T>) -> Result<Vec<T>, BenchError> {
     let mut done = Vec::with_capacity(tasks.len());
     while let Some(joined) = tasks.join_next().await {
         done.push(joined.map_err(|error| BenchError::Task(error.to_string()))?);

@@ -2,34 +2,40 @@
 
 use tokio::time::Instant;
 
-use super::alarm::Alarm;
-use super::schedule::Schedule;
-use super::window::Window;
+use super::alarm::PreciseTimer;
+use super::schedule::RateSchedule;
+use super::window::MeasurementWindow;
 
-pub enum Pace {
+pub enum Pacer {
     /// Each request is sent as soon as the previous response arrives.
-    Answers,
+    ClosedLoop,
     /// Requests are sent on a fixed schedule.
-    Due(Schedule, Alarm),
+    FixedRate(RateSchedule, PreciseTimer),
 }
 
-impl Pace {
+impl Pacer {
     /// Creates the pacer for connection `worker` of `workers`. `rate` is the total across all of them.
-    pub fn new(rate: Option<f64>, lane: usize, lanes: usize, window: &Window) -> Self {
+    pub fn new(rate: Option<f64>, worker: usize, workers: usize, window: &MeasurementWindow) -> Self {
         match rate {
-            None => Self::Answers,
-            Some(rate) => Self::Due(Schedule::share(window.start, rate, lane, lanes), Alarm::fine()),
+            None => Self::ClosedLoop,
+            Some(rate) => Self::FixedRate(
+                RateSchedule::for_worker(window.start, rate, worker, workers),
+                PreciseTimer::high_resolution(),
+            ),
         }
     }
 
     /// Waits until the next request is due and returns its scheduled time, from which latency is measured.
     /// Returns `None` when the window has ended.
-    pub async fn next(&mut self, window: &Window) -> Option<Instant> {
+    pub async fn next(&mut self, window: &MeasurementWindow) -> Option<Instant> {
         match self {
-            Self::Answers => Some(Instant::now()).filter(|now| !window.is_over(*now)),
-            Self::Due(schedule, alarm) => {
+            Self::ClosedLoop => Some(Instant::now()).filter(|now| !window.is_over(*now)),
+            Self::FixedRate(schedule, timer) => {
                 let due = schedule.due();
-                if due >= window.end || !alarm.until(due, window).await || window.is_past(Instant::now()) {
+                if due >= window.end
+                    || !timer.sleep_until(due, window).await
+                    || window.is_past_grace(Instant::now())
+                {
                     return None;
                 }
                 schedule.advance();
@@ -39,10 +45,10 @@ impl Pace {
     }
 
     /// The number of requests due within the window that were not sent by the end of the grace period.
-    pub fn not_sent(&self, window: &Window) -> u64 {
+    pub fn not_sent(&self, window: &MeasurementWindow) -> u64 {
         match self {
-            Self::Answers => 0,
-            Self::Due(schedule, _) => schedule.left_in(window.begin, window.end),
+            Self::ClosedLoop => 0,
+            Self::FixedRate(schedule, _) => schedule.remaining_in(window.measure_from, window.end),
         }
     }
 }
@@ -53,29 +59,35 @@ mod tests {
 
     use tokio::time::sleep;
 
-    use super::super::window::Halt;
+    use super::super::window::StopFlag;
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn what_is_due_and_not_sent_is_counted() {
-        let window = Window::starting_now(Duration::from_secs(1), Duration::from_secs(2), Halt::default());
-        let mut pace = Pace::Due(Schedule::share(window.start, 10.0, 0, 1), Alarm::coarse());
+    async fn unsent_requests_are_counted() {
+        let window = MeasurementWindow::starting_now(
+            Duration::from_secs(1),
+            Duration::from_secs(2),
+            StopFlag::default(),
+        );
+        let mut pace =
+            Pacer::FixedRate(RateSchedule::for_worker(window.start, 10.0, 0, 1), PreciseTimer::coarse());
         let mut sent = 0;
         // Responses take twice the request interval.
         while let Some(due) = pace.next(&window).await {
-            sent += u64::from(window.counts(due));
+            sent += u64::from(window.contains(due));
             sleep(Duration::from_millis(200)).await;
         }
         assert_eq!((sent, pace.not_sent(&window)), (10, 10));
     }
 
     #[tokio::test(start_paused = true)]
-    async fn without_a_rate_the_next_begins_at_the_answer() {
-        let window = Window::starting_now(Duration::ZERO, Duration::from_secs(1), Halt::default());
-        let mut pace = Pace::Answers;
+    async fn closed_loop_sends_after_each_response() {
+        let window =
+            MeasurementWindow::starting_now(Duration::ZERO, Duration::from_secs(1), StopFlag::default());
+        let mut pace = Pacer::ClosedLoop;
         let mut begun = Vec::new();
-        while let Some(moment) = pace.next(&window).await {
-            begun.push(moment.duration_since(window.start).as_millis());
+        while let Some(start) = pace.next(&window).await {
+            begun.push(start.duration_since(window.start).as_millis());
             sleep(Duration::from_millis(400)).await;
         }
         assert_eq!(begun, [0, 400, 800]);

@@ -6,32 +6,32 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
-use super::alarm::Alarm;
-use super::connection::{Answer, Connection};
-use super::drive::FAILURE_PAUSE;
+use super::alarm::PreciseTimer;
+use super::connection::{BenchConnection, ResponseSummary};
+use super::drive::FAILURE_BACKOFF;
 use super::error::BenchError;
 use super::fleet::Fleet;
-use super::gather;
-use super::report::Row;
-use super::request::{self, Request};
-use super::schedule::Turns;
-use super::tally::Tally;
-use super::window::Window;
+use super::join_tasks;
+use super::report::ReportRow;
+use super::request::{self, RawRequest};
+use super::schedule::ClientSchedule;
+use super::tally::RequestStats;
+use super::window::MeasurementWindow;
 
 /// Clients that share a connection for one kind of request. Each client uses one connection for renewals and
 /// another for fetches.
-pub struct Lane {
-    kind: Kind,
-    connection: Connection,
+pub struct PacedWorker {
+    kind: PacedRequestKind,
+    connection: BenchConnection,
     /// One request per client, or a single shared request.
-    requests: Vec<Request>,
+    requests: Vec<RawRequest>,
     clients: usize,
-    place: usize,
-    lanes: usize,
+    index: usize,
+    worker_count: usize,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Kind {
+enum PacedRequestKind {
     Renew,
     Fetch,
 }
@@ -40,71 +40,78 @@ enum Kind {
 const FETCH_OFFSET: f64 = 0.5;
 
 /// Creates a renewal worker and a fetch worker per connection, skipping connections with no clients.
-pub fn lanes(fleet: &Fleet) -> Vec<Lane> {
+pub fn workers(fleet: &Fleet) -> Vec<PacedWorker> {
     let count = fleet.connections.min(fleet.instances);
-    let lane = |place: usize, kind: Kind| {
-        let target = fleet.target_of(place);
+    let worker = |index: usize, kind: PacedRequestKind| {
+        let target = fleet.target_of(index);
         let renew = |number| request::renew(target, &fleet.documents, number);
-        Lane {
+        PacedWorker {
             kind,
-            connection: Connection::new(Arc::clone(target)),
+            connection: BenchConnection::new(Arc::clone(target)),
             requests: match kind {
-                Kind::Renew => fleet.share(place, fleet.instances).map(renew).collect(),
-                Kind::Fetch => vec![request::delta(target, true)],
+                PacedRequestKind::Renew => fleet.assigned_to(index, fleet.instances).map(renew).collect(),
+                PacedRequestKind::Fetch => vec![request::delta(target, true)],
             },
             clients: fleet.instances,
-            place,
-            lanes: count,
+            index,
+            worker_count: count,
         }
     };
-    (0..count).flat_map(|place| [lane(place, Kind::Renew), lane(place, Kind::Fetch)]).collect()
+    (0..count)
+        .flat_map(|index| [worker(index, PacedRequestKind::Renew), worker(index, PacedRequestKind::Fetch)])
+        .collect()
 }
 
 /// Runs all workers until the window ends. `renew` and `fetch` are the per-client intervals.
 pub async fn run(
-    lanes: Vec<Lane>,
+    workers: Vec<PacedWorker>,
     renew: Duration,
     fetch: Duration,
-    window: &Window,
-) -> Result<Vec<Row>, BenchError> {
+    window: &MeasurementWindow,
+) -> Result<Vec<ReportRow>, BenchError> {
     let mut tasks = JoinSet::new();
-    for lane in lanes {
-        let interval = if lane.kind == Kind::Renew { renew } else { fetch };
-        tasks.spawn(lane.run(interval, window.clone()));
+    for worker in workers {
+        let interval = if worker.kind == PacedRequestKind::Renew { renew } else { fetch };
+        tasks.spawn(worker.run(interval, window.clone()));
     }
-    let (mut renewals, mut fetches) = (Tally::default(), Tally::default());
-    for (kind, tally) in gather(&mut tasks).await? {
+    let (mut renewals, mut fetches) = (RequestStats::default(), RequestStats::default());
+    for (kind, stats) in join_tasks(&mut tasks).await? {
         match kind {
-            Kind::Renew => renewals.add(&tally),
-            Kind::Fetch => fetches.add(&tally),
+            PacedRequestKind::Renew => renewals.merge(&stats),
+            PacedRequestKind::Fetch => fetches.merge(&stats),
         }
     }
-    Ok(vec![Row::new("renew", renewals), Row::new("delta", fetches).with_bytes()])
+    Ok(vec![ReportRow::new("renew", renewals), ReportRow::new("delta", fetches).with_bytes()])
 }
 
-impl Lane {
-    async fn run(mut self, interval: Duration, window: Window) -> (Kind, Tally) {
-        let offset = if self.kind == Kind::Fetch { FETCH_OFFSET } else { 0.0 };
-        let mut turns = Turns::new(window.start, interval, self.clients, self.place, self.lanes, offset);
-        let mut tally = Tally::default();
-        let alarm = Alarm::fine();
-        while let Some((due, client)) = turns.due() {
-            if due >= window.end || !alarm.until(due, &window).await {
+impl PacedWorker {
+    async fn run(
+        mut self,
+        interval: Duration,
+        window: MeasurementWindow,
+    ) -> (PacedRequestKind, RequestStats) {
+        let offset = if self.kind == PacedRequestKind::Fetch { FETCH_OFFSET } else { 0.0 };
+        let mut schedule =
+            ClientSchedule::new(window.start, interval, self.clients, self.index, self.worker_count, offset);
+        let mut stats = RequestStats::default();
+        let timer = PreciseTimer::high_resolution();
+        while let Some((due, client)) = schedule.due() {
+            if due >= window.end || !timer.sleep_until(due, &window).await {
                 break;
             }
-            turns.advance();
-            if window.is_past(Instant::now()) {
-                tally.not_sent += u64::from(window.counts(due));
+            schedule.advance();
+            if window.is_past_grace(Instant::now()) {
+                stats.not_sent += u64::from(window.contains(due));
                 continue;
             }
             let request = &self.requests[client % self.requests.len()];
-            let outcome = self.connection.exchange(request).await.and_then(Answer::success);
-            tally.take(&window, due, &outcome);
+            let outcome = self.connection.exchange(request).await.and_then(ResponseSummary::error_for_status);
+            stats.record(&window, due, &outcome);
             if outcome.is_err() {
-                sleep(FAILURE_PAUSE).await;
+                sleep(FAILURE_BACKOFF).await;
             }
         }
-        tally.reconnects = self.connection.made_again();
-        (self.kind, tally)
+        stats.reconnects = self.connection.reconnects();
+        (self.kind, stats)
     }
 }

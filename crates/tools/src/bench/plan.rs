@@ -5,7 +5,7 @@ use std::time::Duration;
 use rs_registry_support::http_client::ServerUrl;
 
 #[derive(Debug, Clone)]
-pub struct Plan {
+pub struct BenchPlan {
     pub workload: Workload,
     /// Never empty.
     pub urls: Vec<ServerUrl>,
@@ -54,16 +54,16 @@ pub enum DocumentKind {
 }
 
 /// Default registrations per second for `visible`.
-const VISIBLE_RATE: u32 = 500;
+const DEFAULT_VISIBLE_RATE: u32 = 500;
 
 impl Workload {
     /// The effective rate given the `--rate` value; `None` for unthrottled.
-    pub fn rate(self, asked: Option<u32>) -> Option<f64> {
+    pub fn rate(self, requested: Option<u32>) -> Option<f64> {
         let rate = match self {
             // The simulated clients follow their own schedule.
             Self::Paced { .. } => None,
-            Self::Visible => Some(asked.unwrap_or(VISIBLE_RATE)),
-            _ => asked,
+            Self::Visible => Some(requested.unwrap_or(DEFAULT_VISIBLE_RATE)),
+            _ => requested,
         };
         rate.filter(|rate| *rate > 0).map(f64::from)
     }

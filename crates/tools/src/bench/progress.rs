@@ -6,32 +6,32 @@ use std::time::Duration;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressFinish, ProgressStyle};
 use tokio::time::{Instant, sleep};
 
-use super::window::Window;
+use super::window::MeasurementWindow;
 
 const DRAWS_PER_SECOND: u8 = 5;
 const TEMPLATE: &str = "{msg:<12} [{bar:40}] {pos}/{len}";
-const STEP: Duration = Duration::from_millis(200);
+const UPDATE_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Creates a progress bar of length `steps`. Nothing is drawn without a terminal.
-pub fn bar(what: &'static str, steps: usize) -> ProgressBar {
+pub fn bar(label: &'static str, steps: usize) -> ProgressBar {
     let target = ProgressDrawTarget::stderr_with_hz(DRAWS_PER_SECOND);
     let style = ProgressStyle::with_template(TEMPLATE).unwrap_or_else(|_| ProgressStyle::default_bar());
     ProgressBar::with_draw_target(Some(steps as u64), target)
         .with_style(style.progress_chars("=> "))
-        .with_message(what)
+        .with_message(label)
         .with_finish(ProgressFinish::AndClear)
 }
 
 /// Displays the benchmark's elapsed time. Never returns.
-pub async fn follow(window: &Window) -> Infallible {
+pub async fn show_elapsed(window: &MeasurementWindow) -> Infallible {
     let seconds = (window.end - window.start).as_secs_f64().ceil() as u64;
     let bar = bar("warming up", usize::try_from(seconds).unwrap_or(usize::MAX));
     loop {
         let now = Instant::now();
-        if now >= window.begin {
+        if now >= window.measure_from {
             bar.set_message("measuring");
         }
         bar.set_position(now.saturating_duration_since(window.start).as_secs().min(seconds));
-        sleep(STEP).await;
+        sleep(UPDATE_INTERVAL).await;
     }
 }

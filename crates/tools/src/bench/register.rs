@@ -1,12 +1,12 @@
 //! The `register` workload: repeatedly registers the same instances.
 
-use super::drive::{self, Lane};
+use super::drive::{self, LoadWorker};
 use super::fleet::Fleet;
 use super::request;
 
-pub fn lanes(fleet: &Fleet) -> Vec<Lane> {
-    drive::lanes(fleet, |place| {
-        let register = |number| request::register(fleet.target_of(place), &fleet.documents, number);
-        fleet.share(place, fleet.instances).map(register).collect()
+pub fn workers(fleet: &Fleet) -> Vec<LoadWorker> {
+    drive::workers(fleet, |index| {
+        let register = |number| request::register(fleet.target_of(index), &fleet.documents, number);
+        fleet.assigned_to(index, fleet.instances).map(register).collect()
     })
 }

@@ -1,12 +1,12 @@
 //! The `renew` workload: repeatedly renews the same instances.
 
-use super::drive::{self, Lane};
+use super::drive::{self, LoadWorker};
 use super::fleet::Fleet;
 use super::request;
 
-pub fn lanes(fleet: &Fleet) -> Vec<Lane> {
-    drive::lanes(fleet, |place| {
-        let renew = |number| request::renew(fleet.target_of(place), &fleet.documents, number);
-        fleet.share(place, fleet.instances).map(renew).collect()
+pub fn workers(fleet: &Fleet) -> Vec<LoadWorker> {
+    drive::workers(fleet, |index| {
+        let renew = |number| request::renew(fleet.target_of(index), &fleet.documents, number);
+        fleet.assigned_to(index, fleet.instances).map(renew).collect()
     })
 }

@@ -6,20 +6,20 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use super::fleet::Cancelled;
-use super::plan::Plan;
-use super::tally::Tally;
+use super::fleet::CleanupSummary;
+use super::plan::BenchPlan;
+use super::tally::RequestStats;
 
 /// Statistics for one request type or one propagation delay.
 #[derive(Debug)]
-pub struct Row {
+pub struct ReportRow {
     name: String,
-    tally: Tally,
-    bytes: bool,
+    stats: RequestStats,
+    show_throughput: bool,
 }
 
 #[derive(Debug, Serialize)]
-pub struct Report {
+pub struct BenchReport {
     pub workload: &'static str,
     /// Credentials are stripped.
     pub urls: Vec<String>,
@@ -29,17 +29,17 @@ pub struct Report {
     pub duration_secs: f64,
     /// `None` if unthrottled.
     pub rate: Option<f64>,
-    pub results: Vec<Figures>,
+    pub results: Vec<BenchResult>,
     /// Total across all results.
     pub errors: u64,
     pub not_sent: u64,
     pub reconnects: u64,
     /// `None` with `--keep`.
-    pub cleanup: Option<Cancelled>,
+    pub cleanup: Option<CleanupSummary>,
 }
 
 #[derive(Debug, Serialize)]
-pub struct Figures {
+pub struct BenchResult {
     pub name: String,
     /// Successful requests that started within the measurement window.
     pub count: u64,
@@ -55,35 +55,35 @@ pub struct Figures {
     pub errors: BTreeMap<String, u64>,
 }
 
-impl Row {
-    pub fn new(name: &str, tally: Tally) -> Self {
-        Self { name: name.to_owned(), tally, bytes: false }
+impl ReportRow {
+    pub fn new(name: &str, stats: RequestStats) -> Self {
+        Self { name: name.to_owned(), stats, show_throughput: false }
     }
 
     /// Also reports response body throughput.
     pub fn with_bytes(self) -> Self {
-        Self { bytes: true, ..self }
+        Self { show_throughput: true, ..self }
     }
 
-    fn figures(&self, duration: Duration) -> Figures {
-        let tally = &self.tally;
-        Figures {
+    fn summary(&self, duration: Duration) -> BenchResult {
+        let stats = &self.stats;
+        BenchResult {
             name: self.name.clone(),
-            count: tally.count(),
-            per_second: rounded(tally.per_second(duration)),
-            bytes_per_second: self.bytes.then(|| rounded(tally.bytes_per_second(duration))),
-            p50_ms: tally.quantile_ms(0.5),
-            p90_ms: tally.quantile_ms(0.9),
-            p99_ms: tally.quantile_ms(0.99),
-            p99_9_ms: tally.quantile_ms(0.999),
-            max_ms: tally.quantile_ms(1.0),
-            errors: tally.failures().clone(),
+            count: stats.count(),
+            per_second: rounded(stats.per_second(duration)),
+            bytes_per_second: self.show_throughput.then(|| rounded(stats.bytes_per_second(duration))),
+            p50_ms: stats.quantile_ms(0.5),
+            p90_ms: stats.quantile_ms(0.9),
+            p99_ms: stats.quantile_ms(0.99),
+            p99_9_ms: stats.quantile_ms(0.999),
+            max_ms: stats.quantile_ms(1.0),
+            errors: stats.failures().clone(),
         }
     }
 }
 
-impl Report {
-    pub fn new(plan: &Plan, rows: &[Row], cleanup: Option<Cancelled>) -> Self {
+impl BenchReport {
+    pub fn new(plan: &BenchPlan, rows: &[ReportRow], cleanup: Option<CleanupSummary>) -> Self {
         Self {
             workload: plan.workload.name(),
             urls: plan.urls.iter().map(ToString::to_string).collect(),
@@ -92,10 +92,10 @@ impl Report {
             warm_up_secs: plan.warm_up.as_secs_f64(),
             duration_secs: plan.duration.as_secs_f64(),
             rate: plan.rate,
-            results: rows.iter().map(|row| row.figures(plan.duration)).collect(),
-            errors: rows.iter().map(|row| row.tally.errors()).sum(),
-            not_sent: rows.iter().map(|row| row.tally.not_sent).sum(),
-            reconnects: rows.iter().map(|row| row.tally.reconnects).sum(),
+            results: rows.iter().map(|row| row.summary(plan.duration)).collect(),
+            errors: rows.iter().map(|row| row.stats.errors()).sum(),
+            not_sent: rows.iter().map(|row| row.stats.not_sent).sum(),
+            reconnects: rows.iter().map(|row| row.stats.reconnects).sum(),
             cleanup,
         }
     }
@@ -106,10 +106,11 @@ fn rounded(value: f64) -> f64 {
     (value * 10.0).round() / 10.0
 }
 
-const HEAD: [&str; 9] = ["", "count", "per s", "p50 ms", "p90 ms", "p99 ms", "p99.9 ms", "max ms", "errors"];
+const HEADER: [&str; 9] =
+    ["", "count", "per s", "p50 ms", "p90 ms", "p99 ms", "p99.9 ms", "max ms", "errors"];
 
 /// Formats the report as a table with a trailing newline.
-impl fmt::Display for Report {
+impl fmt::Display for BenchReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(
             f,
@@ -122,10 +123,10 @@ impl fmt::Display for Report {
             self.warm_up_secs,
             self.rate.map(|rate| format!(", {rate} requests/s requested")).unwrap_or_default(),
         )?;
-        let mut lines = vec![HEAD.map(str::to_owned)];
-        lines.extend(self.results.iter().map(Figures::cells));
+        let mut lines = vec![HEADER.map(str::to_owned)];
+        lines.extend(self.results.iter().map(BenchResult::cells));
         let width = |column: usize| lines.iter().map(|cells| cells[column].len()).max().unwrap_or(0);
-        let widths: [usize; HEAD.len()] = std::array::from_fn(width);
+        let widths: [usize; HEADER.len()] = std::array::from_fn(width);
         for cells in &lines {
             write!(f, "  {:<1$}", cells[0], widths[0])?;
             for (cell, width) in cells.iter().zip(widths).skip(1) {
@@ -133,21 +134,21 @@ impl fmt::Display for Report {
             }
             writeln!(f)?;
         }
-        self.remarks(f)
+        self.write_notes(f)
     }
 }
 
-impl Report {
-    fn remarks(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for figures in &self.results {
-            if let Some(bytes) = figures.bytes_per_second {
-                writeln!(f, "\n  {}: {:.1} MB/s of response bodies", figures.name, bytes / 1e6)?;
+impl BenchReport {
+    fn write_notes(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for summary in &self.results {
+            if let Some(bytes) = summary.bytes_per_second {
+                writeln!(f, "\n  {}: {:.1} MB/s of response bodies", summary.name, bytes / 1e6)?;
             }
         }
-        for figures in self.results.iter().filter(|figures| !figures.errors.is_empty()) {
-            writeln!(f, "\n  errors of {}:", figures.name)?;
-            for (what, count) in &figures.errors {
-                writeln!(f, "  {count:>9}  {what}")?;
+        for summary in self.results.iter().filter(|summary| !summary.errors.is_empty()) {
+            writeln!(f, "\n  errors of {}:", summary.name)?;
+            for (message, count) in &summary.errors {
+                writeln!(f, "  {count:>9}  {message}")?;
             }
         }
         if self.not_sent > 0 {
@@ -162,16 +163,16 @@ impl Report {
         }
         match self.cleanup {
             None => writeln!(f, "\n  the instances are still registered"),
-            Some(Cancelled { gone: 0, left: 0, .. }) => Ok(()),
-            Some(Cancelled { gone, left, .. }) => {
+            Some(CleanupSummary { gone: 0, left: 0, .. }) => Ok(()),
+            Some(CleanupSummary { gone, left, .. }) => {
                 writeln!(f, "\n  {gone} instances were already removed; {left} could not be deregistered")
             }
         }
     }
 }
 
-impl Figures {
-    fn cells(&self) -> [String; HEAD.len()] {
+impl BenchResult {
+    fn cells(&self) -> [String; HEADER.len()] {
         let ms = |value: f64| format!("{value:.2}");
         [
             self.name.clone(),
@@ -190,11 +191,11 @@ impl Figures {
 #[cfg(test)]
 mod tests {
     use super::super::plan::{DocumentKind, Workload};
-    use super::super::window::{Halt, Window};
+    use super::super::window::{MeasurementWindow, StopFlag};
     use super::*;
 
-    fn plan() -> Plan {
-        Plan {
+    fn plan() -> BenchPlan {
+        BenchPlan {
             workload: Workload::Renew,
             urls: vec!["http://user:secret@127.0.0.1:8761/eureka".parse().expect("a URL")],
             connections: 2,
@@ -210,35 +211,41 @@ mod tests {
         }
     }
 
-    fn report(errors: usize) -> Report {
-        let window = Window::starting_now(Duration::ZERO, Duration::from_secs(2), Halt::default());
-        let mut tally = Tally::default();
+    fn report(errors: usize) -> BenchReport {
+        let window =
+            MeasurementWindow::starting_now(Duration::ZERO, Duration::from_secs(2), StopFlag::default());
+        let mut stats = RequestStats::default();
         for ms in 1..=1000 {
-            tally.succeeded(&window, window.begin, window.begin + Duration::from_millis(ms), 500);
+            stats.record_success(
+                &window,
+                window.measure_from,
+                window.measure_from + Duration::from_millis(ms),
+                500,
+            );
         }
-        (0..errors).for_each(|_| tally.failed("answer 404".into()));
-        let cleanup = Cancelled { cancelled: 10, ..Cancelled::default() };
-        Report::new(&plan(), &[Row::new("renew", tally).with_bytes()], Some(cleanup))
+        (0..errors).for_each(|_| stats.record_failure("answer 404".into()));
+        let cleanup = CleanupSummary { cancelled: 10, ..CleanupSummary::default() };
+        BenchReport::new(&plan(), &[ReportRow::new("renew", stats).with_bytes()], Some(cleanup))
     }
 
     #[test]
-    fn figures_are_those_of_the_measured_time() {
-        let figures = &report(3).results[0];
-        assert_eq!(figures.count, 1000);
-        assert!((figures.per_second - 500.0).abs() < 1e-9);
-        assert_eq!(figures.bytes_per_second, Some(250_000.0));
-        for (figure, ms) in [
-            (figures.p50_ms, 500.0),
-            (figures.p99_ms, 990.0),
-            (figures.p99_9_ms, 999.0),
-            (figures.max_ms, 1000.0),
+    fn results_cover_only_the_measurement_window() {
+        let summary = &report(3).results[0];
+        assert_eq!(summary.count, 1000);
+        assert!((summary.per_second - 500.0).abs() < 1e-9);
+        assert_eq!(summary.bytes_per_second, Some(250_000.0));
+        for (actual, ms) in [
+            (summary.p50_ms, 500.0),
+            (summary.p99_ms, 990.0),
+            (summary.p99_9_ms, 999.0),
+            (summary.max_ms, 1000.0),
         ] {
-            assert!((figure - ms).abs() < 1.0, "{figure} is not {ms}");
+            assert!((actual - ms).abs() < 1.0, "{actual} is not {ms}");
         }
     }
 
     #[test]
-    fn the_table_is_aligned_and_names_errors() {
+    fn table_is_aligned_and_lists_errors() {
         let text = report(3).to_string();
         let lines: Vec<&str> =
             text.lines().filter(|line| line.contains("p50") || line.contains(" 1000 ")).collect();
@@ -249,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn the_json_has_no_password() {
+    fn json_omits_the_password() {
         let json = serde_json::to_value(report(3)).expect("JSON");
         assert_eq!(json["errors"], 3);
         assert_eq!(json["results"][0]["errors"]["answer 404"], 3);

@@ -1,51 +1,61 @@
 //! Serializes requests ahead of the measurement.
 
-use super::documents::Documents;
-use super::target::Target;
+use super::documents::InstanceGenerator;
+use super::target::BenchTarget;
 
 /// A serialized HTTP request, including the body.
-pub type Request = Box<[u8]>;
+pub type RawRequest = Box<[u8]>;
 
-pub fn register(target: &Target, documents: &Documents, number: usize) -> Request {
+pub fn register(target: &BenchTarget, documents: &InstanceGenerator, number: usize) -> RawRequest {
     let body = documents.json(number);
     let framing = format!("Content-Type: application/json\r\nContent-Length: {}\r\n", body.len());
     request(target, "POST", &format!("/{}", documents.app(number)), &framing, &body)
 }
 
-pub fn renew(target: &Target, documents: &Documents, number: usize) -> Request {
+pub fn renew(target: &BenchTarget, documents: &InstanceGenerator, number: usize) -> RawRequest {
     request(target, "PUT", &instance_path(documents, number), "Content-Length: 0\r\n", "")
 }
 
-pub fn cancel(target: &Target, documents: &Documents, number: usize) -> Request {
+pub fn cancel(target: &BenchTarget, documents: &InstanceGenerator, number: usize) -> RawRequest {
     request(target, "DELETE", &instance_path(documents, number), "", "")
 }
 
-pub fn read_instance(target: &Target, documents: &Documents, number: usize, gzip: bool) -> Request {
+pub fn read_instance(
+    target: &BenchTarget,
+    documents: &InstanceGenerator,
+    number: usize,
+    gzip: bool,
+) -> RawRequest {
     get(target, &instance_path(documents, number), gzip)
 }
 
-pub fn read_app(target: &Target, documents: &Documents, number: usize, gzip: bool) -> Request {
+pub fn read_app(
+    target: &BenchTarget,
+    documents: &InstanceGenerator,
+    number: usize,
+    gzip: bool,
+) -> RawRequest {
     get(target, &format!("/{}", documents.app(number)), gzip)
 }
 
-pub fn read_all(target: &Target, gzip: bool) -> Request {
+pub fn read_all(target: &BenchTarget, gzip: bool) -> RawRequest {
     get(target, "", gzip)
 }
 
-pub fn delta(target: &Target, gzip: bool) -> Request {
+pub fn delta(target: &BenchTarget, gzip: bool) -> RawRequest {
     get(target, "/delta", gzip)
 }
 
 /// Generated names never need percent-encoding.
-fn instance_path(documents: &Documents, number: usize) -> String {
+fn instance_path(documents: &InstanceGenerator, number: usize) -> String {
     format!("/{}/{}", documents.app(number), documents.id(number))
 }
 
-fn get(target: &Target, path: &str, gzip: bool) -> Request {
+fn get(target: &BenchTarget, path: &str, gzip: bool) -> RawRequest {
     request(target, "GET", path, if gzip { "Accept-Encoding: gzip\r\n" } else { "" }, "")
 }
 
-fn request(target: &Target, method: &str, path: &str, headers: &str, body: &str) -> Request {
+fn request(target: &BenchTarget, method: &str, path: &str, headers: &str, body: &str) -> RawRequest {
     let authorization = target.authorization().map(|value| format!("Authorization: {value}\r\n"));
     let head = format!(
         "{method} {}/apps{path} HTTP/1.1\r\nHost: {}\r\nAccept: application/json\r\n{}{headers}\r\n",

@@ -6,12 +6,12 @@ use std::sync::Arc;
 
 use rs_registry_support::http_client::ServerUrl;
 
-use super::connection::{Answer, Connection};
+use super::connection::{BenchConnection, ResponseSummary};
 use super::request;
 
 /// A server whose host name was resolved.
 #[derive(Debug, Clone)]
-pub struct Target {
+pub struct BenchTarget {
     url: ServerUrl,
     /// Tried in this order.
     addrs: Vec<SocketAddr>,
@@ -20,10 +20,10 @@ pub struct Target {
 /// The usual base path of the Eureka API.
 const API_PATH: &str = "/eureka";
 
-impl Target {
+impl BenchTarget {
     /// Resolves the host name. If the URL has no path, probes whether the Eureka API is at the root or under
     /// `/eureka`.
-    pub async fn find(url: ServerUrl) -> io::Result<Self> {
+    pub async fn resolve(url: ServerUrl) -> io::Result<Self> {
         let addrs: Vec<SocketAddr> = tokio::net::lookup_host(url.host_and_port()).await?.collect();
         if addrs.is_empty() {
             return Err(io::Error::other("the host name resolved to no addresses"));
@@ -32,9 +32,9 @@ impl Target {
         if !target.prefix().is_empty() {
             return Ok(target);
         }
-        let mut connection = Connection::new(Arc::new(target.clone()));
+        let mut connection = BenchConnection::new(Arc::new(target.clone()));
         match connection.exchange(&request::delta(&target, true)).await {
-            Ok(Answer { status: 404, .. }) => {
+            Ok(ResponseSummary { status: 404, .. }) => {
                 Ok(Self { url: target.url.with_path(API_PATH), addrs: target.addrs })
             }
             // If the server is unreachable, registration reports the error.
@@ -75,7 +75,7 @@ mod tests {
     use super::*;
 
     /// The prefix discovered for a server that serves the API only under `api`.
-    async fn found(api: &'static str, path: &str) -> String {
+    async fn discovered_prefix(api: &'static str, path: &str) -> String {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let url = format!("http://{}{path}", listener.local_addr().expect("an address"));
         let server = tokio::spawn(async move {
@@ -84,25 +84,25 @@ mod tests {
             let read = stream.read(&mut request).await.expect("a request");
             let is_api = request[..read].starts_with(format!("GET {api}/apps/delta ").as_bytes());
             let status = if is_api { "200 OK" } else { "404 Not Found" };
-            let answer = format!("HTTP/1.1 {status}\r\ncontent-length: 0\r\n\r\n");
-            stream.write_all(answer.as_bytes()).await.expect("write response");
+            let response = format!("HTTP/1.1 {status}\r\ncontent-length: 0\r\n\r\n");
+            stream.write_all(response.as_bytes()).await.expect("write response");
         });
-        let target = Target::find(url.parse().expect("a URL")).await.expect("an address");
+        let target = BenchTarget::resolve(url.parse().expect("a URL")).await.expect("an address");
         server.abort();
         target.prefix().to_owned()
     }
 
     #[tokio::test]
-    async fn a_url_without_a_path_leads_to_the_api() {
-        assert_eq!(found("/eureka", "").await, "/eureka");
-        assert_eq!(found("", "/").await, "", "a proxy serves the API at the root");
-        assert_eq!(found("/eureka/v2", "/eureka/v2/").await, "/eureka/v2");
+    async fn api_path_is_discovered_for_a_bare_url() {
+        assert_eq!(discovered_prefix("/eureka", "").await, "/eureka");
+        assert_eq!(discovered_prefix("", "/").await, "", "a proxy serves the API at the root");
+        assert_eq!(discovered_prefix("/eureka/v2", "/eureka/v2/").await, "/eureka/v2");
     }
 
     #[tokio::test]
-    async fn an_address_needs_no_name_server() {
+    async fn ip_literal_resolves_without_dns() {
         let url = "http://[::1]:8761/eureka".parse().expect("a URL");
-        let target = Target::find(url).await.expect("an address");
+        let target = BenchTarget::resolve(url).await.expect("an address");
         assert_eq!(target.addrs(), ["[::1]:8761".parse().expect("an address")]);
         assert_eq!(target.authority(), "[::1]:8761");
     }

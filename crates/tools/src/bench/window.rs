@@ -8,14 +8,14 @@ use tokio::time::Instant;
 
 /// A shared flag that stops all workers from sending further requests.
 #[derive(Debug, Clone, Default)]
-pub struct Halt(Arc<AtomicBool>);
+pub struct StopFlag(Arc<AtomicBool>);
 
-impl Halt {
-    pub fn call(&self) {
+impl StopFlag {
+    pub fn set(&self) {
         self.0.store(true, Ordering::Relaxed);
     }
 
-    pub fn is_called(&self) -> bool {
+    pub fn is_set(&self) -> bool {
         self.0.load(Ordering::Relaxed)
     }
 }
@@ -24,41 +24,41 @@ impl Halt {
 const LATE_GRACE: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Clone)]
-pub struct Window {
+pub struct MeasurementWindow {
     /// Start of the warm-up.
     pub start: Instant,
     /// End of the warm-up.
-    pub begin: Instant,
+    pub measure_from: Instant,
     pub end: Instant,
-    halt: Halt,
+    stop_flag: StopFlag,
 }
 
-impl Window {
-    pub fn starting_now(warm_up: Duration, duration: Duration, halt: Halt) -> Self {
+impl MeasurementWindow {
+    pub fn starting_now(warm_up: Duration, duration: Duration, stop_flag: StopFlag) -> Self {
         let start = Instant::now();
-        let begin = start + warm_up;
-        Self { start, begin, end: begin + duration, halt }
+        let measure_from = start + warm_up;
+        Self { start, measure_from, end: measure_from + duration, stop_flag }
     }
 
-    pub fn counts(&self, moment: Instant) -> bool {
-        (self.begin..self.end).contains(&moment)
+    pub fn contains(&self, time: Instant) -> bool {
+        (self.measure_from..self.end).contains(&time)
     }
 
     /// Whether the grace period has ended too, so that overdue requests are dropped.
-    pub fn is_past(&self, now: Instant) -> bool {
-        now >= self.end + LATE_GRACE || self.is_halted()
+    pub fn is_past_grace(&self, now: Instant) -> bool {
+        now >= self.end + LATE_GRACE || self.is_stopped()
     }
 
     /// Whether to stop scheduling new requests.
     pub fn is_over(&self, now: Instant) -> bool {
-        now >= self.end || self.is_halted()
+        now >= self.end || self.is_stopped()
     }
 
-    pub fn is_halted(&self) -> bool {
-        self.halt.is_called()
+    pub fn is_stopped(&self) -> bool {
+        self.stop_flag.is_set()
     }
 
     pub fn duration(&self) -> Duration {
-        self.end - self.begin
+        self.end - self.measure_from
     }
 }

@@ -7,47 +7,47 @@ use anyhow::{Context, bail};
 use bytes::Bytes;
 use futures_util::future::join_all;
 use hyper::{Method, StatusCode, header};
-use rs_registry_support::http_client::{HttpClient, HttpClientError, Request, ServerUrl};
+use rs_registry_support::http_client::{ClientRequest, HttpClient, HttpClientError, ServerUrl};
 use serde_json::{Value, json};
 
-use super::credentials::{Credentials, HOW_TO_GIVE};
+use super::credentials::{CREDENTIALS_HINT, Credentials};
 use super::no_quorum::why_unavailable;
 use super::node_url;
 
 /// Longer than a node's commit timeout.
-pub(super) const ANSWER_PATIENCE: Duration = Duration::from_secs(25);
-pub(super) const ANSWER_MAX_BYTES: usize = 16 * 1024 * 1024;
+pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(25);
+pub(super) const MAX_RESPONSE_BYTES: usize = 16 * 1024 * 1024;
 /// For requests that a node serves immediately or after querying its peers.
-const LOOK_PATIENCE: Duration = Duration::from_secs(4);
-const CONNECT_PATIENCE: Duration = Duration::from_secs(2);
+const STATUS_TIMEOUT: Duration = Duration::from_secs(4);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Identifies the CLI, so that nodes know this client does not call the instances it reads.
 const USER_AGENT: &str = concat!("rs-registry/", env!("CARGO_PKG_VERSION"));
 
 /// A node's response. A non-JSON body is stored as a string.
 #[derive(Debug)]
-pub struct AdminAnswer {
+pub struct AdminResponse {
     pub status: StatusCode,
     pub body: Value,
 }
 
-impl AdminAnswer {
+impl AdminResponse {
     pub(super) fn new(status: StatusCode, body: &Bytes) -> Self {
         let text = || Value::String(String::from_utf8_lossy(body).into_owned());
         Self { status, body: serde_json::from_slice(body).unwrap_or_else(|_| text()) }
     }
 
     /// Whether this is a 503 with an empty body. Nodes omit the reason because Eureka clients would parse it.
-    pub(super) fn is_unexplained(&self) -> bool {
+    pub(super) fn is_empty_503(&self) -> bool {
         self.status == StatusCode::SERVICE_UNAVAILABLE && self.body.as_str() == Some("")
     }
 
     /// Returns the body of a 200 response. Any other status becomes an error with the node's message.
-    pub fn good(self) -> anyhow::Result<Value> {
+    pub fn into_body(self) -> anyhow::Result<Value> {
         if self.status == StatusCode::OK {
             return Ok(self.body);
         }
         if self.status == StatusCode::UNAUTHORIZED {
-            bail!("authentication failed: {HOW_TO_GIVE}");
+            bail!("authentication failed: {CREDENTIALS_HINT}");
         }
         match (self.body.get("error").and_then(Value::as_str), self.body.as_str()) {
             (Some(error), _) => bail!("{error}"),
@@ -71,8 +71,8 @@ impl AdminClient {
         ca_file: Option<&Path>,
         credentials: Credentials,
     ) -> anyhow::Result<Self> {
-        let client = HttpClient::new(ca_file, CONNECT_PATIENCE)?;
-        client.prepare(&urls).map_err(|error| match error {
+        let client = HttpClient::new(ca_file, CONNECT_TIMEOUT)?;
+        client.preload_roots(&urls).map_err(|error| match error {
             HttpClientError::NoRoots(source) => anyhow::Error::new(source)
                 .context("the system trust store has no CA certificates; pass --ca-file"),
             error => error.into(),
@@ -83,7 +83,7 @@ impl AdminClient {
 
     /// The node URLs with credentials added. Credential files are reread on every call.
     pub fn nodes(&self) -> anyhow::Result<Vec<ServerUrl>> {
-        self.urls.iter().map(|url| self.credentials.added_to(url)).collect()
+        self.urls.iter().map(|url| self.credentials.apply_to(url)).collect()
     }
 
     pub fn node_count(&self) -> usize {
@@ -91,14 +91,14 @@ impl AdminClient {
     }
 
     /// The URL at `index`, with credentials added as in [`Self::nodes`].
-    pub fn node(&self, place: usize) -> anyhow::Result<ServerUrl> {
-        self.credentials.added_to(self.urls.get(place).context("no URL specified")?)
+    pub fn node(&self, index: usize) -> anyhow::Result<ServerUrl> {
+        self.credentials.apply_to(self.urls.get(index).context("no URL specified")?)
     }
 
     /// Returns a client that connects directly to another node with the same credentials. Any proxy path
     /// prefix is dropped.
-    pub fn at(&self, authority: &str) -> Self {
-        let urls = self.urls.first().map(|url| url.clone().at(authority).with_path(""));
+    pub fn for_node(&self, authority: &str) -> Self {
+        let urls = self.urls.first().map(|url| url.clone().with_authority(authority).with_path(""));
         Self {
             client: self.client.clone(),
             urls: urls.into_iter().collect(),
@@ -107,54 +107,61 @@ impl AdminClient {
     }
 
     /// Sends a GET to all nodes concurrently. Responses are labeled HOST:PORT, plus the URL's path if any.
-    pub async fn ask_each(&self, path: &str) -> Vec<(String, anyhow::Result<AdminAnswer>)> {
-        let asking = self.urls.iter().map(async |url| {
-            let answer = match self.credentials.added_to(url) {
-                Ok(node) => self.ask_one(&node, &Method::GET, path, None, LOOK_PATIENCE).await,
+    pub async fn get_from_all(&self, path: &str) -> Vec<(String, anyhow::Result<AdminResponse>)> {
+        let requests = self.urls.iter().map(async |url| {
+            let response = match self.credentials.apply_to(url) {
+                Ok(node) => self.request_node(&node, &Method::GET, path, None, STATUS_TIMEOUT).await,
                 Err(error) => Err(error),
             };
-            (format!("{}{}", url.authority(), url.path()), answer)
+            (format!("{}{}", url.authority(), url.path()), response)
         });
-        join_all(asking).await
+        join_all(requests).await
     }
 
     /// Returns the first response other than 503. If the nodes return 503 with an empty body, the reason is
     /// filled in from their status. Fails if no node is reachable.
-    pub async fn ask(&self, method: Method, path: &str, body: Option<&Value>) -> anyhow::Result<AdminAnswer> {
-        let (mut unavailable, mut unreached) = (None, None);
+    pub async fn request(
+        &self,
+        method: Method,
+        path: &str,
+        body: Option<&Value>,
+    ) -> anyhow::Result<AdminResponse> {
+        let (mut unavailable, mut last_error) = (None, None);
         for url in &self.nodes()? {
-            match self.ask_one(url, &method, path, body, ANSWER_PATIENCE).await {
-                Ok(answer) if answer.status == StatusCode::SERVICE_UNAVAILABLE => unavailable = Some(answer),
-                Ok(answer) => return Ok(answer),
-                Err(error) => unreached = Some(error),
+            match self.request_node(url, &method, path, body, REQUEST_TIMEOUT).await {
+                Ok(response) if response.status == StatusCode::SERVICE_UNAVAILABLE => {
+                    unavailable = Some(response)
+                }
+                Ok(response) => return Ok(response),
+                Err(error) => last_error = Some(error),
             }
         }
         // A 503 from a reachable node is more informative than a connection error.
-        let Some(mut answer) = unavailable else {
-            return Err(unreached.context("no URL specified")?);
+        let Some(mut response) = unavailable else {
+            return Err(last_error.context("no URL specified")?);
         };
-        if answer.is_unexplained() {
-            answer.body = json!({"error": why_unavailable(self).await});
+        if response.is_empty_503() {
+            response.body = json!({"error": why_unavailable(self).await});
         }
-        Ok(answer)
+        Ok(response)
     }
 
-    async fn ask_one(
+    async fn request_node(
         &self,
         url: &ServerUrl,
         method: &Method,
         path: &str,
         body: Option<&Value>,
-        patience: Duration,
-    ) -> anyhow::Result<AdminAnswer> {
-        let mut request = Request::new(method.clone(), url, path)
+        timeout: Duration,
+    ) -> anyhow::Result<AdminResponse> {
+        let mut request = ClientRequest::new(method.clone(), url, path)
             .header(header::ACCEPT, "application/json")
             .header(header::USER_AGENT, USER_AGENT);
         if let Some(body) = body {
             request = request.body("application/json", body.to_string());
         }
-        let answer = self.client.send(request, patience, ANSWER_MAX_BYTES).await?;
-        Ok(AdminAnswer::new(answer.status, &answer.body))
+        let response = self.client.send(request, timeout, MAX_RESPONSE_BYTES).await?;
+        Ok(AdminResponse::new(response.status, &response.body))
     }
 }
 
@@ -166,7 +173,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn the_path_of_a_proxy_is_part_of_each_request() {
+    async fn proxy_path_prefixes_every_request() {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let proxy = listener.local_addr().expect("an address");
         // Echo each request's path.
@@ -176,31 +183,31 @@ mod tests {
                 let read = stream.read(&mut request).await.expect("a request");
                 let request = String::from_utf8_lossy(&request[..read]);
                 let path = request.split(' ').nth(1).expect("a path");
-                let answer = format!("HTTP/1.1 200 OK\r\nconnection: close\r\n\r\n{path}");
-                stream.write_all(answer.as_bytes()).await.expect("write response");
+                let response = format!("HTTP/1.1 200 OK\r\nconnection: close\r\n\r\n{path}");
+                stream.write_all(response.as_bytes()).await.expect("write response");
             }
         });
-        for (url, wanted) in [
+        for (url, expected) in [
             ("/registry", "/registry/api/cluster"),
             ("/registry/eureka/", "/registry/api/cluster"),
             ("/eureka", "/api/cluster"),
         ] {
             let url = format!("http://{proxy}{url}").parse().expect("a URL");
             let client = AdminClient::new(vec![url], None, Credentials::default()).expect("a client");
-            let answer = client.ask(Method::GET, "/api/cluster", None).await.expect("a response");
-            assert_eq!(answer.body, wanted);
-            let elsewhere = client.at(&proxy.to_string()).ask(Method::GET, "/readyz", None).await;
+            let response = client.request(Method::GET, "/api/cluster", None).await.expect("a response");
+            assert_eq!(response.body, expected);
+            let elsewhere = client.for_node(&proxy.to_string()).request(Method::GET, "/readyz", None).await;
             assert_eq!(elsewhere.expect("a response").body, "/readyz");
         }
     }
 
     #[test]
-    fn the_error_message_of_a_node_is_passed_on() {
-        let answer = |status, body| AdminAnswer { status, body }.good();
-        assert_eq!(answer(StatusCode::OK, Value::from(1)).unwrap(), Value::from(1));
-        let refused = answer(StatusCode::CONFLICT, serde_json::json!({"error": "it leads"}));
-        assert_eq!(refused.unwrap_err().to_string(), "it leads");
-        let empty = answer(StatusCode::SERVICE_UNAVAILABLE, Value::from(""));
+    fn node_error_message_is_propagated() {
+        let response = |status, body| AdminResponse { status, body }.into_body();
+        assert_eq!(response(StatusCode::OK, Value::from(1)).unwrap(), Value::from(1));
+        let rejected = response(StatusCode::CONFLICT, serde_json::json!({"error": "it leads"}));
+        assert_eq!(rejected.unwrap_err().to_string(), "it leads");
+        let empty = response(StatusCode::SERVICE_UNAVAILABLE, Value::from(""));
         assert_eq!(empty.unwrap_err().to_string(), "the node returned 503 Service Unavailable");
     }
 }

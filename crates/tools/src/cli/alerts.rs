@@ -10,7 +10,7 @@ use rs_registry_support::input::parse_duration;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::instances::{segment, span};
+use super::instances::{encode_segment, format_duration};
 use super::nodes::NodesArgs;
 use super::print;
 use super::table::plain;
@@ -102,7 +102,7 @@ pub fn run(args: AlertArgs) -> anyhow::Result<()> {
         ),
         Action::Unsilence(target) => target.post("unsilence", json!({}), "no longer silenced"),
         Action::Clear { nodes, app } => {
-            send(&nodes, Method::DELETE, &format!("/api/applications/{}/gone", segment(&app)), None)?;
+            send(&nodes, Method::DELETE, &format!("/api/applications/{}/gone", encode_segment(&app)), None)?;
             print(&format!("{}: cleared\n", plain(&app.to_uppercase())))
         }
     }
@@ -114,13 +114,13 @@ fn send(nodes: &NodesArgs, method: Method, path: &str, body: Option<&Value>) -> 
         .enable_all()
         .build()
         .context("cannot start the client")?;
-    let response = runtime.block_on(client.ask(method, path, body))?;
+    let response = runtime.block_on(client.request(method, path, body))?;
     match response.status {
         StatusCode::NO_CONTENT => Ok(()),
         StatusCode::NOT_FOUND if response.body.get("error").is_none() => {
             bail!("the node has no {path}; alerts need version 0.4 or later")
         }
-        _ => response.good().map(drop),
+        _ => response.into_body().map(drop),
     }
 }
 
@@ -170,7 +170,7 @@ impl AlertList {
     pub fn text(&self) -> String {
         let mut text = format!("{}\n", plain(&self.headline.text));
         for alert in &self.alerts {
-            let age = span(self.now_ms - alert.since_ms);
+            let age = format_duration(self.now_ms - alert.since_ms);
             let _ = writeln!(
                 text,
                 "\n{:<10}{} (for {age})",
@@ -201,6 +201,6 @@ impl AlertList {
 
     fn silenced(&self, AlertSilence { who, reason, until_ms, .. }: &AlertSilence) -> String {
         let by = if who.is_empty() { String::new() } else { format!(" by {who}") };
-        format!("Silenced{by} for another {}: {reason}", span(until_ms - self.now_ms))
+        format!("Silenced{by} for another {}: {reason}", format_duration(until_ms - self.now_ms))
     }
 }

@@ -6,13 +6,13 @@ use std::time::Duration;
 use anyhow::{Context, anyhow, bail};
 use clap::{Args, Subcommand};
 use rs_registry_support::http_client::{ServerUrl, ServerUrlError};
-use rs_registry_support::input::{List, SecretParser, whole_number};
+use rs_registry_support::input::{CommaList, SecretParser, integer_in_range};
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
-use crate::bench::plan::{DocumentKind, Plan, Resource, Workload};
-use crate::bench::report::Report;
-use crate::cli::credentials::{Credentials, HOW_TO_GIVE};
+use crate::bench::plan::{BenchPlan, DocumentKind, Resource, Workload};
+use crate::bench::report::BenchReport;
+use crate::cli::credentials::{CREDENTIALS_HINT, Credentials};
 use crate::cli::signals::StopSignals;
 use crate::cli::{print, print_to_stderr};
 
@@ -20,11 +20,11 @@ use crate::cli::{print, print_to_stderr};
 #[derive(Debug, Args)]
 pub struct BenchArgs {
     #[command(subcommand)]
-    workload: Workloads,
+    workload: WorkloadCommand,
 }
 
 #[derive(Debug, Subcommand)]
-enum Workloads {
+enum WorkloadCommand {
     /// Register the same instances repeatedly
     Register(Common),
     /// Renew the same instances repeatedly
@@ -55,10 +55,10 @@ enum Workloads {
         #[command(flatten)]
         common: Common,
         /// Renewal interval of each client, in seconds
-        #[arg(long, value_name = "N", default_value_t = 30, value_parser = whole_number::<u32>(1..=86_400))]
+        #[arg(long, value_name = "N", default_value_t = 30, value_parser = integer_in_range::<u32>(1..=86_400))]
         renew_secs: u32,
         /// Fetch interval of each client, in seconds
-        #[arg(long, value_name = "N", default_value_t = 30, value_parser = whole_number::<u32>(1..=86_400))]
+        #[arg(long, value_name = "N", default_value_t = 30, value_parser = integer_in_range::<u32>(1..=86_400))]
         fetch_secs: u32,
     },
 }
@@ -69,30 +69,30 @@ struct Common {
     ///
     /// Connections are spread across the servers. For basic authentication, use
     /// http://USER:PASSWORD@HOST:PORT.
-    #[arg(long, value_name = "URL,…", value_parser = SecretParser::<List<PlainUrl>>::new(), required = true)]
-    urls: Vec<List<PlainUrl>>,
+    #[arg(long, value_name = "URL,…", value_parser = SecretParser::<CommaList<PlainUrl>>::new(), required = true)]
+    urls: Vec<CommaList<PlainUrl>>,
 
     #[command(flatten)]
     credentials: Credentials,
 
     /// Number of connections, each with one request in flight; paced opens N for renewals and N for fetches
-    #[arg(long, value_name = "N", default_value_t = 64, value_parser = whole_number::<u32>(1..=10_000))]
+    #[arg(long, value_name = "N", default_value_t = 64, value_parser = integer_in_range::<u32>(1..=10_000))]
     connections: u32,
 
     /// Measurement duration in seconds
-    #[arg(long, value_name = "N", default_value_t = 10, value_parser = whole_number::<u32>(1..=86_400))]
+    #[arg(long, value_name = "N", default_value_t = 10, value_parser = integer_in_range::<u32>(1..=86_400))]
     duration_secs: u32,
 
     /// Warm-up duration in seconds, excluded from the results
-    #[arg(long, value_name = "N", default_value_t = 3, value_parser = whole_number::<u32>(0..=3_600))]
+    #[arg(long, value_name = "N", default_value_t = 3, value_parser = integer_in_range::<u32>(0..=3_600))]
     warm_up_secs: u32,
 
     /// Number of instances to register before the measurement
-    #[arg(long, value_name = "N", default_value_t = 1_000, value_parser = whole_number::<u32>(1..=1_000_000))]
+    #[arg(long, value_name = "N", default_value_t = 1_000, value_parser = integer_in_range::<u32>(1..=1_000_000))]
     instances: u32,
 
     /// Number of instances per application
-    #[arg(long, value_name = "N", default_value_t = 100, value_parser = whole_number::<u32>(1..=100_000))]
+    #[arg(long, value_name = "N", default_value_t = 100, value_parser = integer_in_range::<u32>(1..=100_000))]
     instances_per_app: u32,
 
     /// Prefix for application names; concurrent runs need different prefixes
@@ -104,17 +104,17 @@ struct Common {
     document: DocumentKind,
 
     /// Lease duration in seconds; must be longer than the run
-    #[arg(long, value_name = "N", default_value_t = 3_600, value_parser = whole_number::<u32>(1..=2_147_483))]
+    #[arg(long, value_name = "N", default_value_t = 3_600, value_parser = integer_in_range::<u32>(1..=2_147_483))]
     lease_secs: u32,
 
     /// Requests per second across all connections [default: 0, unthrottled]
     ///
     /// The schedule does not slow down for late responses. Latency is measured from the scheduled send time.
-    #[arg(long, value_name = "N", value_parser = whole_number::<u32>(0..=1_000_000))]
+    #[arg(long, value_name = "N", value_parser = integer_in_range::<u32>(0..=1_000_000))]
     rate: Option<u32>,
 
     /// Number of worker threads
-    #[arg(long, value_name = "N", default_value_t = 1, value_parser = whole_number::<u16>(1..=64))]
+    #[arg(long, value_name = "N", default_value_t = 1, value_parser = integer_in_range::<u16>(1..=64))]
     threads: u16,
 
     /// Leave the instances registered after the run
@@ -173,7 +173,7 @@ pub fn run(args: BenchArgs) -> anyhow::Result<()> {
     Ok(())
 }
 
-async fn measure(plan: &Plan) -> anyhow::Result<Report> {
+async fn measure(plan: &BenchPlan) -> anyhow::Result<BenchReport> {
     let signals = StopSignals::listen().context("cannot listen for signals")?;
     let (stop, stopped) = oneshot::channel();
     // Use a separate task so that a second signal is always handled. Dropping the set aborts it.
@@ -187,7 +187,7 @@ async fn measure(plan: &Plan) -> anyhow::Result<Report> {
         }
     };
     crate::bench::run(plan, stopped).await.map_err(|error| {
-        if error.is_about_credentials() { anyhow!("{error}; {HOW_TO_GIVE}") } else { error.into() }
+        if error.is_unauthorized() { anyhow!("{error}; {CREDENTIALS_HINT}") } else { error.into() }
     })
 }
 
@@ -203,7 +203,7 @@ async fn watch(mut signals: StopSignals, stop: oneshot::Sender<&'static str>) {
     std::process::exit(1);
 }
 
-impl Workloads {
+impl WorkloadCommand {
     fn split(self) -> (Workload, Common) {
         match self {
             Self::Register(common) => (Workload::Register, common),
@@ -223,11 +223,11 @@ impl Workloads {
 
 impl Common {
     /// Builds the plan, reading any credential files.
-    fn plan(&self, workload: Workload) -> anyhow::Result<Plan> {
-        let urls = List::joined(&self.urls);
-        Ok(Plan {
+    fn plan(&self, workload: Workload) -> anyhow::Result<BenchPlan> {
+        let urls = CommaList::concat(&self.urls);
+        Ok(BenchPlan {
             workload,
-            urls: urls.iter().map(|url| self.credentials.added_to(&url.0)).collect::<anyhow::Result<_>>()?,
+            urls: urls.iter().map(|url| self.credentials.apply_to(&url.0)).collect::<anyhow::Result<_>>()?,
             connections: self.connections as usize,
             warm_up: seconds(self.warm_up_secs),
             duration: seconds(self.duration_secs),
@@ -260,7 +260,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_url_with_tls_is_refused_without_its_password() {
+    fn https_url_is_rejected_without_leaking_the_password() {
         assert!("http://user:secret@registry:8761".parse::<PlainUrl>().is_ok());
         let error = "https://user:secret@registry/eureka".parse::<PlainUrl>().expect_err("TLS").to_string();
         assert!(
@@ -270,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn names_of_applications_are_in_capitals() {
+    fn app_prefix_is_validated_and_uppercased() {
         assert_eq!(app_prefix("bench-2").as_deref(), Ok("BENCH-2"));
         for text in ["", "a b", "a/b", &"a".repeat(65)] {
             assert!(app_prefix(text).is_err(), "{text}");

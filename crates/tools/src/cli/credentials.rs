@@ -9,7 +9,7 @@ use rs_registry_support::http_client::ServerUrl;
 use rs_registry_support::input::decode;
 
 /// Hint appended to the error for a 401 response.
-pub const HOW_TO_GIVE: &str = "pass a token with --token-file, or put the user and password in the URL \
+pub const CREDENTIALS_HINT: &str = "pass a token with --token-file, or put the user and password in the URL \
  (https://USER:PASSWORD@HOST:PORT); use --password-file to keep the password out of the URL";
 
 #[derive(Debug, Clone, Default, Args)]
@@ -24,33 +24,33 @@ pub struct Credentials {
 }
 
 impl Credentials {
-    pub fn have_token(&self) -> bool {
+    pub fn has_token(&self) -> bool {
         self.token_file.is_some()
     }
 
     /// Returns `url` with any missing credentials read from the files.
-    pub fn added_to(&self, url: &ServerUrl) -> anyhow::Result<ServerUrl> {
+    pub fn apply_to(&self, url: &ServerUrl) -> anyhow::Result<ServerUrl> {
         let url = url.clone();
         match (&self.token_file, &self.password_file) {
             (_, Some(file)) if url.lacks_password() => {
-                url.with_password(&secret(file)?).with_context(|| unusable(file))
+                url.with_password(&read_secret(file)?).with_context(|| invalid_file_message(file))
             }
-            (Some(file), _) if !url.names_user() => {
-                url.with_token(&secret(file)?).with_context(|| unusable(file))
+            (Some(file), _) if !url.has_user() => {
+                url.with_token(&read_secret(file)?).with_context(|| invalid_file_message(file))
             }
             _ => Ok(url),
         }
     }
 }
 
-fn unusable(file: &Path) -> String {
+fn invalid_file_message(file: &Path) -> String {
     format!("invalid credentials file {}", file.display())
 }
 
 /// Reads a secret from a file, trimming surrounding whitespace.
-fn secret(file: &Path) -> anyhow::Result<String> {
+fn read_secret(file: &Path) -> anyhow::Result<String> {
     let bytes = fs::read(file).with_context(|| format!("cannot read {}", file.display()))?;
-    let text = decode(&bytes).with_context(|| unusable(file))?;
+    let text = decode(&bytes).with_context(|| invalid_file_message(file))?;
     Ok(text.trim().to_owned())
 }
 
@@ -59,7 +59,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn files_give_what_the_url_lacks() {
+    fn files_supply_credentials_missing_from_the_url() {
         let dir = tempfile::tempdir().expect("a directory");
         let file = |name: &str, content: &[u8]| {
             let path = dir.path().join(name);
@@ -70,17 +70,17 @@ mod tests {
         let token =
             Credentials { token_file: file("token", b"\xef\xbb\xbfci.secret\r\n"), password_file: None };
         let with_token = url("http://a").with_token("ci.secret").expect("a token");
-        assert_eq!(token.added_to(&url("http://a")).expect("a URL"), with_token);
+        assert_eq!(token.apply_to(&url("http://a")).expect("a URL"), with_token);
         let named = url("http://ann:pw@a");
-        assert_eq!(token.added_to(&named).expect("a URL"), named);
+        assert_eq!(token.apply_to(&named).expect("a URL"), named);
 
         let password = Credentials { password_file: file("password", b"p w\n"), ..token };
-        assert_eq!(password.added_to(&url("http://ann@a")).expect("a URL"), url("http://ann:p%20w@a"));
-        assert_eq!(password.added_to(&named).expect("a URL"), named);
-        assert_eq!(password.added_to(&url("http://a")).expect("a URL"), with_token);
+        assert_eq!(password.apply_to(&url("http://ann@a")).expect("a URL"), url("http://ann:p%20w@a"));
+        assert_eq!(password.apply_to(&named).expect("a URL"), named);
+        assert_eq!(password.apply_to(&url("http://a")).expect("a URL"), with_token);
 
         let empty = Credentials { token_file: file("empty", b"\n"), password_file: None };
-        let error = format!("{:#}", empty.added_to(&url("http://a")).expect_err("no token"));
+        let error = format!("{:#}", empty.apply_to(&url("http://a")).expect_err("no token"));
         assert!(error.contains("invalid credentials file") && error.contains("empty token"), "{error}");
     }
 }

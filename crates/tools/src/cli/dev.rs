@@ -13,12 +13,12 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 
 use anyhow::{Context, bail};
-use rs_registry_support::input::whole_number;
+use rs_registry_support::input::integer_in_range;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use self::board::Board;
-use self::child::{Ended, NodeProcess, Stop};
+use self::board::ClusterMonitor;
+use self::child::{NodeProcess, StopRequest, SupervisorExit};
 use self::directory::ClusterDir;
 use self::output::Console;
 use self::ports::NodePlan;
@@ -29,20 +29,20 @@ use crate::cli::signals::StopSignals;
 #[derive(Debug, clap::Args)]
 pub struct DevArgs {
     /// Number of nodes
-    #[arg(long, value_name = "N", default_value_t = 3, value_parser = whole_number::<u16>(1..=9))]
+    #[arg(long, value_name = "N", default_value_t = 3, value_parser = integer_in_range::<u16>(1..=9))]
     nodes: u16,
 
     /// HTTP port of node 1; the other nodes use consecutive ports
-    #[arg(long, value_name = "PORT", default_value_t = 8761, value_parser = whole_number::<u16>(1..=u16::MAX))]
+    #[arg(long, value_name = "PORT", default_value_t = 8761, value_parser = integer_in_range::<u16>(1..=u16::MAX))]
     http_port: u16,
 
     /// Peer port of node 1; the other nodes use consecutive ports
-    #[arg(long, value_name = "PORT", default_value_t = 9761, value_parser = whole_number::<u16>(1..=u16::MAX))]
+    #[arg(long, value_name = "PORT", default_value_t = 9761, value_parser = integer_in_range::<u16>(1..=u16::MAX))]
     peer_port: u16,
 
     /// Bind address for the HTTP ports; use 0.0.0.0 in a container with published ports, which exposes them
     /// to any host that can reach this machine
-    #[arg(long, value_name = "IP", default_value_t = ports::THIS_MACHINE, value_parser = ports::parse_listen)]
+    #[arg(long, value_name = "IP", default_value_t = ports::LOCALHOST, value_parser = ports::parse_listen)]
     listen: IpAddr,
 
     /// Data directory, preserved between runs
@@ -58,11 +58,11 @@ pub struct DevArgs {
 pub fn run(args: DevArgs) -> anyhow::Result<()> {
     let plans = ports::plan(args.nodes, args.listen, args.http_port, args.peer_port)?;
     ports::check_free(&plans)?;
-    let program = std::env::current_exe().context("cannot locate the current executable")?;
+    let executable = std::env::current_exe().context("cannot locate the current executable")?;
     let directory = if args.ephemeral {
         ClusterDir::ephemeral()?
     } else {
-        ClusterDir::kept(&args.data_dir, args.nodes, args.peer_port)?
+        ClusterDir::persistent(&args.data_dir, args.nodes, args.peer_port)?
     };
     let console = Console::new();
     let runtime = tokio::runtime::Builder::new_multi_thread()
@@ -70,67 +70,67 @@ pub fn run(args: DevArgs) -> anyhow::Result<()> {
         .enable_all()
         .build()
         .context("cannot start the async runtime")?;
-    console.say(&format!(
+    console.log(&format!(
         "starting {} node{}, state {}; Ctrl-C stops",
         plans.len(),
         if plans.len() == 1 { "" } else { "s" },
         directory.describe()
     ));
-    if let Some(warning) = ports::open_to_everybody(&plans) {
-        console.say(&warning);
+    if let Some(warning) = ports::exposure_warning(&plans) {
+        console.log(&warning);
     }
-    let outcome = runtime.block_on(supervise(program, plans, &directory, console));
+    let outcome = runtime.block_on(supervise(executable, plans, &directory, console));
     // A cleanup error takes precedence, so that the user learns of a leftover directory.
     directory.close().and(outcome)
 }
 
 async fn supervise(
-    program: PathBuf,
+    executable: PathBuf,
     plans: Vec<NodePlan>,
     directory: &ClusterDir,
     console: Console,
 ) -> anyhow::Result<()> {
     let mut signals = StopSignals::listen().context("cannot listen for signals")?;
-    let (stop, stopping) = watch::channel(Stop::No);
+    let (stop, stopping) = watch::channel(StopRequest::No);
     let mut processes = JoinSet::new();
     let mut pids = Vec::new();
     for plan in &plans {
-        let (pid, pid_seen) = watch::channel(None);
-        pids.push(pid_seen);
-        let command = child::command(&program, plan, &plans, &directory.of_node(plan.id));
+        let (pid, pid_rx) = watch::channel(None);
+        pids.push(pid_rx);
+        let command = child::command(&executable, plan, &plans, &directory.node_dir(plan.id));
         processes.spawn(NodeProcess::new(plan.id, command, console.clone(), pid, stopping.clone()).run());
     }
     // Created after spawning the nodes so that it does not delay their startup.
     let client = StatusClient::new().context("cannot create the node status client")?;
-    let mut board = JoinSet::new();
-    board.spawn(Board::new(plans, pids, client, console.clone()).run());
+    let mut monitor = JoinSet::new();
+    monitor.spawn(ClusterMonitor::new(plans, pids, client, console.clone()).run());
 
-    let mut ended = Vec::new();
+    let mut exits = Vec::new();
     loop {
         tokio::select! {
             signal = signals.next() => {
-                board.abort_all();
-                stop.send_modify(|stop| *stop = ask_to_stop(*stop, signal, &console));
+                monitor.abort_all();
+                stop.send_modify(|stop| *stop = escalate_stop(*stop, signal, &console));
             }
             joined = processes.join_next() => match joined {
-                Some(joined) => ended.push(joined.context("node supervisor task failed")?),
+                Some(joined) => exits.push(joined.context("node supervisor task failed")?),
                 None => break,
             },
         }
     }
-    if *stop.borrow() == Stop::No && ended.iter().all(|ended| *ended == Ended::GaveUp) {
+    if *stop.borrow() == StopRequest::No && exits.iter().all(|exits| *exits == SupervisorExit::GaveUp) {
         bail!("no node is left running");
     }
-    console.say("all nodes have stopped");
+    console.log("all nodes have stopped");
     Ok(())
 }
 
-fn ask_to_stop(stop: Stop, signal: &str, console: &Console) -> Stop {
-    if stop == Stop::No {
-        console.say(&format!("{signal}: stopping the nodes; a second signal kills them"));
-        Stop::Gracefully
+fn escalate_stop(stop: StopRequest, signal: &str, console: &Console) -> StopRequest {
+    if stop == StopRequest::No {
+        console.log(&format!("{signal}: stopping the nodes; a second signal kills them"));
+        StopRequest::Gracefully
     } else {
-        console.say(&format!("{signal}: killing the nodes"));
-        Stop::AtOnce
+        console.log(&format!("{signal}: killing the nodes"));
+        StopRequest::Immediately
     }
 }

@@ -10,16 +10,16 @@ use anyhow::{Context, bail};
 use clap::Args;
 use http_body_util::BodyExt;
 use hyper::{Method, StatusCode};
-use rs_registry_support::http_client::{Request, ServerUrl, read_answer};
+use rs_registry_support::http_client::{ClientRequest, ServerUrl, read_response};
 use rs_registry_support::input::parse_duration;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep, timeout};
 
 use self::peers::{PeerWait, peer_duration};
-use self::progress::{ProgressLine, behind, described};
-use self::selection::{Instance, Match, select};
-use super::admin_client::{ANSWER_MAX_BYTES, ANSWER_PATIENCE, AdminAnswer, AdminClient};
-use super::instances::{segment, shown};
+use self::progress::{ProgressLine, describe_pending_callers, describe_progress};
+use self::selection::{DrainTarget, MetadataMatch, select};
+use super::admin_client::{AdminClient, AdminResponse, MAX_RESPONSE_BYTES, REQUEST_TIMEOUT};
+use super::instances::{encode_segment, shown};
 use super::no_quorum::why_unavailable;
 use super::nodes::NodesArgs;
 use super::signals::StopSignals;
@@ -45,7 +45,7 @@ pub struct DrainArgs {
 
     /// Drain all instances with this metadata, such as zone=eu-1a; if repeated, all must match
     #[arg(long = "match", value_name = "KEY=VALUE")]
-    matches: Vec<Match>,
+    matches: Vec<MetadataMatch>,
 
     /// How long to wait for client-side caches after all callers have received the change
     #[arg(long, value_name = "TIME", default_value = "40s", value_parser = parse_duration)]
@@ -66,14 +66,14 @@ pub struct DrainArgs {
 }
 
 /// Nodes send a progress line every second.
-const SILENCE: Duration = Duration::from_secs(15);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
 /// Delay before retrying all nodes after losing the one that ran the drain.
-const RETRY_PAUSE: Duration = Duration::from_millis(500);
+const RETRY_DELAY: Duration = Duration::from_millis(500);
 const MAX_LINE_BYTES: usize = 1 << 20;
 
 /// State for resuming a drain after a node fails or a proxy closes the response.
-struct DrainState {
-    has_begun: bool,
+struct DrainResumeState {
+    has_started: bool,
     settle_left: Duration,
     /// `None` uses the node's default.
     peer_wait_left: Option<Duration>,
@@ -81,7 +81,7 @@ struct DrainState {
     peer_worst_case: Option<Duration>,
 }
 
-impl DrainState {
+impl DrainResumeState {
     fn record(&mut self, line: &Value) {
         if let Some(left_ms) = line["left_ms"].as_u64() {
             self.settle_left = self.settle_left.min(Duration::from_millis(left_ms));
@@ -92,12 +92,12 @@ impl DrainState {
 }
 
 /// Why a drain request failed.
-enum Failure {
+enum DrainFailure {
     /// Retryable on another node.
     Node(anyhow::Error),
     /// Like `Node`, but the node returned 503 or is shutting down.
     Unavailable,
-    Final(anyhow::Error),
+    Fatal(anyhow::Error),
 }
 
 /// Fails if no instance matches, an application would be left with no UP instance, or some callers do not
@@ -109,27 +109,28 @@ pub fn run(args: DrainArgs) -> anyhow::Result<()> {
 }
 
 async fn drain(client: &AdminClient, args: &DrainArgs) -> anyhow::Result<()> {
-    let instances = selected(client, args).await?;
+    let instances = resolve_instances(client, args).await?;
     let names = match instances.as_slice() {
         [one] => one.to_string(),
         many => format!("{} instances", many.len()),
     };
     let mut signals = StopSignals::listen().context("cannot listen for signals")?;
     let mut progress = ProgressLine::new();
-    let mut state = DrainState {
-        has_begun: false,
+    let mut state = DrainResumeState {
+        has_started: false,
         settle_left: args.settle,
         peer_wait_left: args.peer_wait,
         peer_worst_case: None,
     };
     let drained = tokio::select! {
-        drained = drain_at_any(client, args, &instances, &mut progress, &mut state) => drained,
+        drained = drain_with_failover(client, args, &instances, &mut progress, &mut state) => drained,
         signal = signals.next() => Err(anyhow::anyhow!("interrupted by {signal}")),
     };
     drop(progress);
-    if state.has_begun {
-        let stays = || format!("{names}: out of service until registered again, but may still receive calls");
-        drained.with_context(stays)?;
+    if state.has_started {
+        let still_drained =
+            || format!("{names}: out of service until registered again, but may still receive calls");
+        drained.with_context(still_drained)?;
     } else {
         drained?;
     }
@@ -140,18 +141,18 @@ async fn drain(client: &AdminClient, args: &DrainArgs) -> anyhow::Result<()> {
     print(&format!("{names}: out of service, and no caller of this cluster uses it any more\n"))
 }
 
-async fn selected(client: &AdminClient, args: &DrainArgs) -> anyhow::Result<Vec<Instance>> {
-    let app = args.app.as_ref().map(|app| format!("/{}", segment(app))).unwrap_or_default();
+async fn resolve_instances(client: &AdminClient, args: &DrainArgs) -> anyhow::Result<Vec<DrainTarget>> {
+    let app = args.app.as_ref().map(|app| format!("/{}", encode_segment(app))).unwrap_or_default();
     // A stale read could show a just-drained instance as UP.
     let path = format!("/eureka/apps{app}?consistency=linearizable");
-    let answer = client.ask(Method::GET, &path, None).await?;
-    if let (StatusCode::NOT_FOUND, Some(app)) = (answer.status, &args.app) {
+    let response = client.request(Method::GET, &path, None).await?;
+    if let (StatusCode::NOT_FOUND, Some(app)) = (response.status, &args.app) {
         bail!(missing::message(client, app, None).await);
     }
-    let found = answer.good()?;
-    let selection = select(&found, args.instance.as_deref(), &args.matches);
+    let document = response.into_body()?;
+    let selection = select(&document, args.instance.as_deref(), &args.matches);
     if selection.instances.is_empty() {
-        let ids: Vec<String> = shown::instances(&found).into_iter().map(shown::id).collect();
+        let ids: Vec<String> = shown::instances(&document).into_iter().map(shown::id).collect();
         match (&args.app, &args.instance) {
             (Some(app), Some(id)) => bail!(missing::no_instance(app, id, ids.iter().map(String::as_str))),
             _ => bail!("no instance matches this metadata"),
@@ -168,83 +169,86 @@ async fn selected(client: &AdminClient, args: &DrainArgs) -> anyhow::Result<Vec<
 }
 
 /// Runs the drain on the first node that accepts it, and resumes on another if that node fails.
-async fn drain_at_any(
+async fn drain_with_failover(
     client: &AdminClient,
     args: &DrainArgs,
-    instances: &[Instance],
+    instances: &[DrainTarget],
     progress: &mut ProgressLine,
-    state: &mut DrainState,
+    state: &mut DrainResumeState,
 ) -> anyhow::Result<()> {
     let deadline = Instant::now() + args.timeout;
     loop {
-        let (mut last, mut unavailable) = (None, false);
+        let (mut last_error, mut unavailable) = (None, false);
         for url in &client.nodes()? {
             let left = deadline.saturating_duration_since(Instant::now());
-            let wanted = json!({
+            let payload = json!({
                 "instances": instances.iter().map(|one| json!({"app": one.app, "id": one.id})).collect::<Value>(),
                 "settle": format!("{}ms", state.settle_left.as_millis()),
                 "timeout": format!("{}ms", left.as_millis()),
             });
-            match drain_at(client, url, &wanted, progress, state).await {
+            match drain_on_node(client, url, &payload, progress, state).await {
                 Ok(()) => return Ok(()),
-                Err(Failure::Final(error)) => return Err(error),
-                Err(Failure::Node(error)) => last = Some(error),
-                Err(Failure::Unavailable) => unavailable = true,
+                Err(DrainFailure::Fatal(error)) => return Err(error),
+                Err(DrainFailure::Node(error)) => last_error = Some(error),
+                Err(DrainFailure::Unavailable) => unavailable = true,
             }
         }
-        if !state.has_begun || Instant::now() >= deadline {
+        if !state.has_started || Instant::now() >= deadline {
             if unavailable {
                 bail!(why_unavailable(client).await);
             }
-            return Err(last.context("no URL specified")?);
+            return Err(last_error.context("no URL specified")?);
         }
         progress.show("lost the connection to the node; retrying all nodes".to_owned());
-        sleep(RETRY_PAUSE).await;
+        sleep(RETRY_DELAY).await;
     }
 }
 
-async fn drain_at(
+async fn drain_on_node(
     client: &AdminClient,
     url: &ServerUrl,
-    wanted: &Value,
+    payload: &Value,
     progress: &mut ProgressLine,
-    state: &mut DrainState,
-) -> Result<(), Failure> {
+    state: &mut DrainResumeState,
+) -> Result<(), DrainFailure> {
     let authority = url.authority();
-    let lost = || Failure::Node(anyhow::anyhow!("{authority} is not responding"));
+    let lost = || DrainFailure::Node(anyhow::anyhow!("{authority} is not responding"));
     // Sent as a query parameter because older nodes reject unknown fields in the body.
     let query =
         state.peer_wait_left.map(|wait| format!("?peer_wait={}ms", wait.as_millis())).unwrap_or_default();
-    let request = Request::new(Method::POST, url, format!("/api/drains{query}"))
-        .body("application/json", wanted.to_string());
-    let response = timeout(ANSWER_PATIENCE, client.client.start(request)).await.map_err(|_| lost())?;
-    let response = response.map_err(|error| Failure::Node(error.into()))?;
+    let request = ClientRequest::new(Method::POST, url, format!("/api/drains{query}"))
+        .body("application/json", payload.to_string());
+    let response = timeout(REQUEST_TIMEOUT, client.client.start(request)).await.map_err(|_| lost())?;
+    let response = response.map_err(|error| DrainFailure::Node(error.into()))?;
     match response.status() {
         StatusCode::OK => {}
-        StatusCode::SERVICE_UNAVAILABLE => return Err(Failure::Unavailable),
+        StatusCode::SERVICE_UNAVAILABLE => return Err(DrainFailure::Unavailable),
         StatusCode::NOT_FOUND => {
             let older =
                 anyhow::anyhow!("{authority} runs an older version that does not support drain; upgrade it");
-            return Err(Failure::Node(older));
+            return Err(DrainFailure::Node(older));
         }
         _ => {
-            let refusal = timeout(ANSWER_PATIENCE, read_answer(url, response, ANSWER_MAX_BYTES)).await;
-            let refusal = refusal.map_err(|_| lost())?.map_err(|error| Failure::Node(error.into()))?;
-            let refused = AdminAnswer::new(refusal.status, &refusal.body).good().map(drop);
-            return refused.context(authority.to_owned()).map_err(Failure::Final);
+            let error_response =
+                timeout(REQUEST_TIMEOUT, read_response(url, response, MAX_RESPONSE_BYTES)).await;
+            let error_response =
+                error_response.map_err(|_| lost())?.map_err(|error| DrainFailure::Node(error.into()))?;
+            let rejected =
+                AdminResponse::new(error_response.status, &error_response.body).into_body().map(drop);
+            return rejected.context(authority.to_owned()).map_err(DrainFailure::Fatal);
         }
     }
-    state.has_begun = true;
+    state.has_started = true;
     let (mut body, mut received) = (response.into_body(), Vec::new());
-    while let Ok(Some(Ok(frame))) = timeout(SILENCE, body.frame()).await {
+    while let Ok(Some(Ok(frame))) = timeout(IDLE_TIMEOUT, body.frame()).await {
         received.extend_from_slice(frame.data_ref().map_or(&[][..], |data| data));
         while let Some(end) = received.iter().position(|byte| *byte == b'\n') {
             let line: Vec<u8> = received.drain(..=end).collect();
-            let line = serde_json::from_slice(&line).map_err(|error| Failure::Node(error.into()))?;
+            let line = serde_json::from_slice(&line).map_err(|error| DrainFailure::Node(error.into()))?;
             state.record(&line);
-            match ended(&line) {
-                Some(ended) => return ended,
-                None => progress.show(described(&line)),
+            match outcome(&line) {
+                Some(outcome) => return outcome,
+                None => progress.show(describe_progress(&line)),
             }
         }
         if received.len() > MAX_LINE_BYTES {
@@ -255,19 +259,20 @@ async fn drain_at(
 }
 
 /// The outcome reported by a progress line, or `None` if the drain is still running.
-fn ended(line: &Value) -> Option<Result<(), Failure>> {
-    let failed = |reason: String| Some(Err(Failure::Final(anyhow::anyhow!(reason))));
+fn outcome(line: &Value) -> Option<Result<(), DrainFailure>> {
+    let failed = |reason: String| Some(Err(DrainFailure::Fatal(anyhow::anyhow!(reason))));
     match line["state"].as_str() {
         Some("drained") => Some(Ok(())),
-        Some("timed_out") => {
-            failed(format!("not all callers have read the change in time: {}", behind(line)))
-        }
+        Some("timed_out") => failed(format!(
+            "not all callers have read the change in time: {}",
+            describe_pending_callers(line)
+        )),
         Some("back_in_service") => {
             let instance = &line["instance"];
             let name = |name: &str| super::table::plain(instance[name].as_str().unwrap_or_default());
             failed(format!("{} of {} was returned to service during the drain", name("id"), name("app")))
         }
-        Some("node_stops") => Some(Err(Failure::Unavailable)),
+        Some("node_stops") => Some(Err(DrainFailure::Unavailable)),
         _ => None,
     }
 }

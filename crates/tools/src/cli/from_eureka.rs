@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use rs_registry_core::registry::MAX_EUREKA_PEERS;
-use rs_registry_support::input::whole_number;
+use rs_registry_support::input::integer_in_range;
 
 use super::{print, print_to_stderr};
 use crate::spring::{self, Environment};
@@ -32,7 +32,7 @@ pub struct FromEurekaArgs {
     nodes: Vec<NodeAddress>,
 
     /// Print the config file of this node [default: the one that replaces this server, or 1 with --nodes]
-    #[arg(long, value_name = "N", value_parser = whole_number::<usize>(1..=MAX_EUREKA_PEERS))]
+    #[arg(long, value_name = "N", value_parser = integer_in_range::<usize>(1..=MAX_EUREKA_PEERS))]
     node_id: Option<usize>,
 }
 

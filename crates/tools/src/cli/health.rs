@@ -21,6 +21,6 @@ pub fn run(args: HealthArgs) -> anyhow::Result<()> {
     let client = args.nodes.anonymous_client()?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.context("cannot start the client")?;
-    let answer = runtime.block_on(client.ask(Method::GET, "/readyz", None))?.good()?;
-    print(answer.as_str().unwrap_or("ready\n"))
+    let body = runtime.block_on(client.request(Method::GET, "/readyz", None))?.into_body()?;
+    print(body.as_str().unwrap_or("ready\n"))
 }

@@ -8,14 +8,16 @@ use clap::Args;
 use hyper::StatusCode;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressFinish, ProgressStyle};
 use rs_registry_support::http_client::{HttpClient, ServerUrl};
-use rs_registry_support::input::{List, SecretParser, printable, whole_number};
+use rs_registry_support::input::{CommaList, SecretParser, integer_in_range, printable};
 
 use super::admin_client::AdminClient;
 use super::credentials::Credentials;
 use super::no_quorum::why_unavailable;
 use super::signals::StopSignals;
 use super::{node_url, print, print_to_stderr};
-use crate::import::{Dump, Follower, Import, ImportError, NodeError, Source, WriteError, Writer, check};
+use crate::import::{
+    BatchWriter, ContinuousImport, Dump, Import, ImportError, ImportSource, NodeError, WriteError, check,
+};
 
 /// Copy the registry of running Eureka servers into a cluster, once or continuously
 ///
@@ -31,12 +33,12 @@ pub struct ImportArgs {
     #[arg(
         long,
         value_name = "URL,…",
-        value_parser = SecretParser::<List<ServerUrl>>::new(),
+        value_parser = SecretParser::<CommaList<ServerUrl>>::new(),
         required_unless_present = "from_file",
         env = "RS_REGISTRY_FROM_URLS",
         hide_env_values = true
     )]
-    from: Vec<List<ServerUrl>>,
+    from: Vec<CommaList<ServerUrl>>,
 
     /// Check a saved /eureka/apps response in JSON or XML, optionally gzipped; - reads stdin; requires
     /// --dry-run
@@ -55,11 +57,11 @@ pub struct ImportArgs {
     #[arg(
         long,
         value_name = "URL,…",
-        value_parser = SecretParser::<List<ServerUrl>>::new(),
+        value_parser = SecretParser::<CommaList<ServerUrl>>::new(),
         env = "RS_REGISTRY_URLS",
         hide_env_values = true
     )]
-    to: Vec<List<ServerUrl>>,
+    to: Vec<CommaList<ServerUrl>>,
 
     /// CA certificate (PEM) for the nodes [default: the system trust store]
     #[arg(long, value_name = "FILE", env = "RS_REGISTRY_CA_FILE")]
@@ -84,7 +86,7 @@ pub struct ImportArgs {
         value_name = "N",
         default_value_t = 5,
         requires = "follow",
-        value_parser = whole_number::<u32>(1..=300)
+        value_parser = integer_in_range::<u32>(1..=300)
     )]
     interval_secs: u32,
 }
@@ -93,7 +95,7 @@ impl ImportArgs {
     /// The nodes to write to or compare with. Empty for a dry run where the default target does not apply.
     fn targets(&self) -> anyhow::Result<Vec<ServerUrl>> {
         if !self.to.is_empty() {
-            return Ok(List::joined(&self.to));
+            return Ok(CommaList::concat(&self.to));
         }
         let default: ServerUrl = DEFAULT_TARGET.parse()?;
         // Eureka uses the same default port, so the default target may be the source server itself.
@@ -101,23 +103,23 @@ impl ImportArgs {
             let ((host, port), (default_host, default_port)) = (url.host_and_port(), default.host_and_port());
             port == default_port && [default_host, "localhost", "::1"].contains(&host)
         };
-        let is_unused = !self.from_file.is_empty() || List::joined(&self.from).iter().any(is_default);
+        let is_unused = !self.from_file.is_empty() || CommaList::concat(&self.from).iter().any(is_default);
         Ok(if self.dry_run && is_unused { Vec::new() } else { vec![default] })
     }
 }
 
 const DEFAULT_TARGET: &str = "http://127.0.0.1:8761";
 
-const CONNECT_PATIENCE: Duration = Duration::from_secs(5);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Timeout for one batch, including retries on all nodes.
-const WRITE_PATIENCE: Duration = Duration::from_secs(30);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The Eureka API path to use if a URL has none.
 const SERVICE_PATH: &str = "/eureka/";
 
 /// Maximum number of skipped instances to list.
-const MAX_NAMED: usize = 10;
+const MAX_LISTED_INSTANCES: usize = 10;
 
 /// Fails if any instance could not be imported.
 pub fn run(args: ImportArgs) -> anyhow::Result<()> {
@@ -158,9 +160,9 @@ async fn import(args: ImportArgs, dumps: Vec<Dump>) -> anyhow::Result<()> {
     };
     if args.follow {
         let interval = Duration::from_secs(u64::from(args.interval_secs));
-        return follow(Follower::new(sources, imported, writer, interval), signals).await;
+        return follow(ContinuousImport::new(sources, imported, writer, interval), signals).await;
     }
-    if args.dry_run { Ok(()) } else { end(&imported) }
+    if args.dry_run { Ok(()) } else { finish(&imported) }
 }
 
 /// Whether the nodes returned 503, which carries no reason.
@@ -169,35 +171,35 @@ fn is_unavailable(error: &anyhow::Error) -> bool {
         Some(ImportError::Nodes(reason) | ImportError::Unfinished { reason, .. }) => reason,
         _ => return false,
     };
-    let WriteError::Lost(last) = reason else {
+    let WriteError::Unavailable(last) = reason else {
         return false;
     };
     matches!(**last, NodeError::Status(_, StatusCode::SERVICE_UNAVAILABLE))
 }
 
 /// Creates the source clients and the cluster writer.
-fn endpoints(args: &ImportArgs) -> anyhow::Result<(Vec<Source>, Writer)> {
+fn endpoints(args: &ImportArgs) -> anyhow::Result<(Vec<ImportSource>, BatchWriter)> {
     let client = |ca_file: &Option<PathBuf>, urls: &[ServerUrl], flag: &str| {
-        let client = HttpClient::new(ca_file.as_deref(), CONNECT_PATIENCE).context(flag.to_owned())?;
-        client.prepare(urls).context(flag.to_owned())?;
+        let client = HttpClient::new(ca_file.as_deref(), CONNECT_TIMEOUT).context(flag.to_owned())?;
+        client.preload_roots(urls).context(flag.to_owned())?;
         anyhow::Ok(client)
     };
-    let (from, to) = (List::joined(&args.from), args.targets()?);
+    let (from, to) = (CommaList::concat(&args.from), args.targets()?);
     if let Some(both) = from.iter().find(|from| to.iter().any(|to| to.authority() == from.authority())) {
         bail!("{both} is in both --from and --to; its leases would never expire");
     }
-    let reading = client(&args.from_ca_file, &from, "--from-ca-file")?;
-    let writing = client(&args.ca_file, &to, "--ca-file")?;
+    let source_client = client(&args.from_ca_file, &from, "--from-ca-file")?;
+    let target_client = client(&args.ca_file, &to, "--ca-file")?;
     let service = |url: ServerUrl| url.or_path(SERVICE_PATH);
-    let sources = from.into_iter().map(|url| Source::new(reading.clone(), service(url)));
-    let to = to.iter().map(|url| args.credentials.added_to(url)).collect::<anyhow::Result<Vec<_>>>()?;
+    let sources = from.into_iter().map(|url| ImportSource::new(source_client.clone(), service(url)));
+    let to = to.iter().map(|url| args.credentials.apply_to(url)).collect::<anyhow::Result<Vec<_>>>()?;
     let nodes = to.into_iter().map(node_url::without_options).map(service).collect();
-    Ok((sources.collect(), Writer::new(writing, nodes, WRITE_PATIENCE)))
+    Ok((sources.collect(), BatchWriter::new(target_client, nodes, WRITE_TIMEOUT)))
 }
 
 /// Prints the pre-migration check and what would be written. The cluster is optional unless `--to` is set.
-async fn preview(imported: &mut Import, writer: &Writer, requires_cluster: bool) -> anyhow::Result<()> {
-    print(&format!("{}\n{}", described(imported), check(imported)))?;
+async fn preview(imported: &mut Import, writer: &BatchWriter, requires_cluster: bool) -> anyhow::Result<()> {
+    print(&format!("{}\n{}", summarize(imported), check(imported)))?;
     match imported.compare(writer).await {
         Ok(()) => {}
         Err(error) if requires_cluster => return Err(error.into()),
@@ -205,40 +207,40 @@ async fn preview(imported: &mut Import, writer: &Writer, requires_cluster: bool)
             return print("not compared with a cluster; pass --to to see which instances it already has\n");
         }
     }
-    let found = imported.found();
-    print(&format!("{} to be registered, {found} exist already\n", imported.instances - found))
+    let existing = imported.existing_count();
+    print(&format!("{} to be registered, {existing} exist already\n", imported.instances - existing))
 }
 
-async fn write(imported: &mut Import, writer: &mut Writer) -> anyhow::Result<()> {
+async fn write(imported: &mut Import, writer: &mut BatchWriter) -> anyhow::Result<()> {
     imported.compare(writer).await?;
     let bar = bar(imported.instances);
     imported.write(writer, |done| bar.set_position(done as u64)).await?;
     bar.finish_and_clear();
-    print(&format!("{}{}\n", described(imported), imported.tally))
+    print(&format!("{}{}\n", summarize(imported), imported.stats))
 }
 
-async fn follow(mut follower: Follower, mut signals: StopSignals) -> anyhow::Result<()> {
+async fn follow(mut syncer: ContinuousImport, mut signals: StopSignals) -> anyhow::Result<()> {
     let signal = tokio::select! {
-        never = follower.run(|event| print_to_stderr(&event.to_string())) => match never {},
+        never = syncer.run(|event| print_to_stderr(&event.to_string())) => match never {},
         signal = signals.next() => signal,
     };
-    print(&format!("{signal}; since the first import: {}\n{LEASES}", follower.tally()))
+    print(&format!("{signal}; since the first import: {}\n{LEASE_NOTICE}", syncer.stats()))
 }
 
 /// Reports the result of a run without `--follow`.
-fn end(imported: &Import) -> anyhow::Result<()> {
-    print(LEASES)?;
-    match imported.tally.failed {
+fn finish(imported: &Import) -> anyhow::Result<()> {
+    print(LEASE_NOTICE)?;
+    match imported.stats.failed {
         0 => Ok(()),
         failed => bail!("{failed} instances could not be written; run it again"),
     }
 }
 
-const LEASES: &str = "Imported instances expire with their leases unless their clients move to this cluster, a Eureka \
+const LEASE_NOTICE: &str = "Imported instances expire with their leases unless their clients move to this cluster, a Eureka \
  server replicates them, or import --follow renews them\n";
 
 /// Summarizes what was read from each source.
-fn described(imported: &Import) -> String {
+fn summarize(imported: &Import) -> String {
     let mut lines = Vec::new();
     for source in &imported.sources {
         lines.push(match &source.read {
@@ -251,11 +253,11 @@ fn described(imported: &Import) -> String {
     let skipped = imported.skipped.count();
     if skipped > 0 {
         lines.push(format!("{skipped} skipped:"));
-        let named = imported.skipped.reasons().take(MAX_NAMED);
-        lines.extend(named.map(|(name, reason)| format!("  {name}: {reason}")));
+        let listed = imported.skipped.reasons().take(MAX_LISTED_INSTANCES);
+        lines.extend(listed.map(|(name, reason)| format!("  {name}: {reason}")));
     }
-    if skipped > MAX_NAMED {
-        lines.push(format!("  and {} more", skipped - MAX_NAMED));
+    if skipped > MAX_LISTED_INSTANCES {
+        lines.push(format!("  and {} more", skipped - MAX_LISTED_INSTANCES));
     }
     lines.iter().map(|line| printable(line) + "\n").collect()
 }

@@ -15,7 +15,7 @@ use rs_registry_core::registry::Severity;
 use serde::Deserialize;
 use serde_json::Value;
 
-pub(super) use self::changes::span;
+pub(super) use self::changes::format_duration;
 use self::shown::{instances, table};
 use super::admin_client::AdminClient;
 use super::alerts::{AlertList, checked_duration};
@@ -102,7 +102,7 @@ enum NewStatus {
 }
 
 impl NewStatus {
-    fn wire(self) -> Option<&'static str> {
+    fn wire_name(self) -> Option<&'static str> {
         match self {
             NewStatus::Up => Some("UP"),
             NewStatus::Down => Some("DOWN"),
@@ -124,10 +124,15 @@ pub fn get(args: GetArgs) -> anyhow::Result<u8> {
 }
 
 fn get_alerts(args: &GetArgs) -> anyhow::Result<u8> {
-    let query = args.instance.as_ref().map(|app| format!("?app={}", segment(app))).unwrap_or_default();
-    let found = ask(&args.nodes.client()?, Method::GET, &format!("/api/alerts{query}"), Subject::Nodes)?;
-    let alerts = AlertList::deserialize(&found).context("unexpected response from /api/alerts")?;
-    print(&if args.json { format!("{found:#}\n") } else { alerts.text() })?;
+    let query = args.instance.as_ref().map(|app| format!("?app={}", encode_segment(app))).unwrap_or_default();
+    let body = send_request(
+        &args.nodes.client()?,
+        Method::GET,
+        &format!("/api/alerts{query}"),
+        RequestSubject::Nodes,
+    )?;
+    let alerts = AlertList::deserialize(&body).context("unexpected response from /api/alerts")?;
+    print(&if args.json { format!("{body:#}\n") } else { alerts.text() })?;
     Ok(match alerts.severity().filter(|_| args.exit_code) {
         Some(Severity::Critical) => 4,
         Some(Severity::Warning) => 3,
@@ -136,54 +141,59 @@ fn get_alerts(args: &GetArgs) -> anyhow::Result<u8> {
 }
 
 fn get_other(args: &GetArgs) -> anyhow::Result<()> {
-    let of = |parameter: &str| {
-        args.instance.as_ref().map(|name| format!("{parameter}={}", segment(name))).unwrap_or_default()
+    let filter_param = |parameter: &str| {
+        args.instance.as_ref().map(|name| format!("{parameter}={}", encode_segment(name))).unwrap_or_default()
     };
-    let as_table: fn(&Value) -> String = |found| table(&instances(found));
+    let as_table: fn(&Value) -> String = |body| table(&instances(body));
     // Application names are uppercase, so they cannot collide with these keywords.
     let (path, text): (String, fn(&Value) -> String) = match (args.app.as_deref(), &args.instance) {
         (Some("troubles"), _) => ("/api/troubles".to_owned(), troubles::text),
-        (Some("readers"), _) => (format!("/api/readers?{}", of("name")), readers::text),
-        (Some("changes"), _) => (format!("/api/changes?limit=200&{}", of("app")), changes::text),
-        (Some("overrides"), _) => (format!("/api/overrides?{}", of("app")), overrides::text),
+        (Some("readers"), _) => (format!("/api/readers?{}", filter_param("name")), readers::text),
+        (Some("changes"), _) => (format!("/api/changes?limit=200&{}", filter_param("app")), changes::text),
+        (Some("overrides"), _) => (format!("/api/overrides?{}", filter_param("app")), overrides::text),
         (Some("lanes"), None) => ("/api/lanes".to_owned(), lanes::text),
         (None, _) => ("/eureka/apps".to_owned(), as_table),
-        (Some(app), None) => (format!("/eureka/apps/{}", segment(app)), as_table),
-        (Some(app), Some(instance)) => (path_of(app, instance), as_table),
+        (Some(app), None) => (format!("/eureka/apps/{}", encode_segment(app)), as_table),
+        (Some(app), Some(instance)) => (instance_path(app, instance), as_table),
     };
     let subject = match (args.app.as_deref(), args.instance.as_deref()) {
         (Some("troubles" | "readers" | "changes" | "overrides") | None, _) | (Some("lanes"), None) => {
-            Subject::Nodes
+            RequestSubject::Nodes
         }
-        (Some(app), None) => Subject::Application(app),
-        (Some(app), Some(instance)) => Subject::Instance(app, instance),
+        (Some(app), None) => RequestSubject::Application(app),
+        (Some(app), Some(instance)) => RequestSubject::Instance(app, instance),
     };
-    let found = ask(&args.nodes.client()?, Method::GET, &path, subject)?;
-    print(&if args.json { format!("{found:#}\n") } else { text(&found) })
+    let body = send_request(&args.nodes.client()?, Method::GET, &path, subject)?;
+    print(&if args.json { format!("{body:#}\n") } else { text(&body) })
 }
 
 /// Sets or removes a status override.
 pub fn put_status(args: PutStatusArgs) -> anyhow::Result<()> {
-    let path = format!("{}/status", path_of(&args.app, &args.instance));
+    let path = format!("{}/status", instance_path(&args.app, &args.instance));
     let reason = reason(args.reason.as_deref());
     let client = args.nodes.client()?;
-    let instance = Subject::Instance(&args.app, &args.instance);
-    match args.status.wire() {
+    let instance = RequestSubject::Instance(&args.app, &args.instance);
+    match args.status.wire_name() {
         Some(status) => {
-            let until = segment(args.duration.as_deref().unwrap_or("removed"));
-            ask(&client, Method::PUT, &format!("{path}?value={status}&until={until}{reason}"), instance)?;
+            let until = encode_segment(args.duration.as_deref().unwrap_or("removed"));
+            send_request(
+                &client,
+                Method::PUT,
+                &format!("{path}?value={status}&until={until}{reason}"),
+                instance,
+            )?;
             let period = args
                 .duration
                 .as_ref()
                 .map_or("until the override is removed".to_owned(), |it| format!("for {it}"));
             // An UP override does not apply while the client or its hook reports itself unavailable.
-            let but =
+            let caveat =
                 if status == "UP" { ", unless it reports that it is not accepting traffic" } else { "" };
-            print(&format!("{} of {} is {status} {period}{but}\n", args.instance, args.app))
+            print(&format!("{} of {} is {status} {period}{caveat}\n", args.instance, args.app))
         }
         None if args.duration.is_some() => bail!("--for cannot be used with remove"),
         None => {
-            ask(&client, Method::DELETE, &format!("{path}?{reason}"), instance)?;
+            send_request(&client, Method::DELETE, &format!("{path}?{reason}"), instance)?;
             // The instance may not be registered, so its status is not reported.
             print(&format!("the override of {} of {} is removed\n", args.instance, args.app))
         }
@@ -192,50 +202,57 @@ pub fn put_status(args: PutStatusArgs) -> anyhow::Result<()> {
 
 /// Deregisters an instance.
 pub fn delete(args: DeleteArgs) -> anyhow::Result<()> {
-    let path = format!("{}?{}", path_of(&args.app, &args.instance), reason(args.reason.as_deref()));
-    let instance = Subject::Instance(&args.app, &args.instance);
-    ask(&args.nodes.client()?, Method::DELETE, &path, instance)?;
+    let path = format!("{}?{}", instance_path(&args.app, &args.instance), reason(args.reason.as_deref()));
+    let instance = RequestSubject::Instance(&args.app, &args.instance);
+    send_request(&args.nodes.client()?, Method::DELETE, &path, instance)?;
     print(&format!("{} of {} is cancelled\n", args.instance, args.app))
 }
 
 /// The `&reason=` query parameter, or an empty string.
 fn reason(given: Option<&str>) -> String {
-    given.map(|reason| format!("&reason={}", segment(reason))).unwrap_or_default()
+    given.map(|reason| format!("&reason={}", encode_segment(reason))).unwrap_or_default()
 }
 
 /// What a request refers to, used to explain a 404.
 #[derive(Clone, Copy)]
-enum Subject<'a> {
+enum RequestSubject<'a> {
     Nodes,
     Application(&'a str),
     /// Application name and instance ID.
     Instance(&'a str, &'a str),
 }
 
-fn ask(client: &AdminClient, method: Method, path: &str, subject: Subject<'_>) -> anyhow::Result<Value> {
+fn send_request(
+    client: &AdminClient,
+    method: Method,
+    path: &str,
+    subject: RequestSubject<'_>,
+) -> anyhow::Result<Value> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.context("cannot start the client")?;
     runtime.block_on(async {
-        let answer = client.ask(method, path, None).await?;
-        if answer.status != StatusCode::NOT_FOUND {
-            return answer.good();
+        let response = client.request(method, path, None).await?;
+        if response.status != StatusCode::NOT_FOUND {
+            return response.into_body();
         }
         match subject {
-            Subject::Nodes => {
+            RequestSubject::Nodes => {
                 bail!("{path} was not found; check that --urls points to a node running this version")
             }
-            Subject::Application(app) => bail!(missing::message(client, app, None).await),
-            Subject::Instance(app, instance) => bail!(missing::message(client, app, Some(instance)).await),
+            RequestSubject::Application(app) => bail!(missing::message(client, app, None).await),
+            RequestSubject::Instance(app, instance) => {
+                bail!(missing::message(client, app, Some(instance)).await)
+            }
         }
     })
 }
 
-pub(super) fn path_of(app: &str, instance: &str) -> String {
-    format!("/eureka/apps/{}/{}", segment(app), segment(instance))
+pub(super) fn instance_path(app: &str, instance: &str) -> String {
+    format!("/eureka/apps/{}/{}", encode_segment(app), encode_segment(instance))
 }
 
 /// Percent-encodes a name as a single path segment.
-pub(super) fn segment(name: &str) -> impl std::fmt::Display {
+pub(super) fn encode_segment(name: &str) -> impl std::fmt::Display {
     const NAME: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
     utf8_percent_encode(name, NAME)
 }
@@ -245,19 +262,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_status_may_be_written_as_eureka_does() {
-        for (written, status) in [
+    fn status_accepts_eureka_spelling() {
+        for (input, status) in [
             ("OUT_OF_SERVICE", NewStatus::OutOfService),
             ("out-of-service", NewStatus::OutOfService),
             ("UP", NewStatus::Up),
         ] {
-            assert_eq!(NewStatus::from_str(written, true), Ok(status), "{written}");
+            assert_eq!(NewStatus::from_str(input, true), Ok(status), "{input}");
         }
     }
 
     #[test]
-    fn names_are_one_segment_each() {
-        assert_eq!(path_of("A/B", "host:a b;c%"), "/eureka/apps/A%2FB/host%3Aa%20b%3Bc%25");
-        assert_eq!(segment("orders-1.x_y~z").to_string(), "orders-1.x_y~z");
+    fn names_are_encoded_as_single_segments() {
+        assert_eq!(instance_path("A/B", "host:a b;c%"), "/eureka/apps/A%2FB/host%3Aa%20b%3Bc%25");
+        assert_eq!(encode_segment("orders-1.x_y~z").to_string(), "orders-1.x_y~z");
     }
 }

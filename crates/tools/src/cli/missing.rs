@@ -1,21 +1,21 @@
 //! "Not found" messages for applications and instances, with a suggestion for likely typos.
 
 use hyper::{Method, StatusCode};
-use rs_registry_support::input::nearest;
+use rs_registry_support::input::closest_match;
 use serde_json::Value;
 
 use super::admin_client::AdminClient;
-use super::instances::segment;
+use super::instances::encode_segment;
 use super::instances::shown::{id, instances};
 
 /// Builds the error message for an unknown name, querying the nodes for similar names.
 pub async fn message(client: &AdminClient, app: &str, instance: Option<&str>) -> String {
-    let path = format!("/eureka/apps/{}", segment(app));
-    if let (Some(instance), Some(found)) = (instance, look(client, &path).await) {
-        let ids: Vec<String> = instances(&found).into_iter().map(id).collect();
+    let path = format!("/eureka/apps/{}", encode_segment(app));
+    if let (Some(instance), Some(application)) = (instance, try_get(client, &path).await) {
+        let ids: Vec<String> = instances(&application).into_iter().map(id).collect();
         return no_instance(app, instance, ids.iter().map(String::as_str));
     }
-    let overview = look(client, "/api/applications").await.unwrap_or_default();
+    let overview = try_get(client, "/api/applications").await.unwrap_or_default();
     let listed = overview["applications"].as_array().into_iter().flatten();
     no_application(app, listed.filter_map(|application| application["name"].as_str()))
 }
@@ -29,13 +29,13 @@ fn no_application<'k>(app: &str, names: impl IntoIterator<Item = &'k str>) -> St
 }
 
 fn suggestion<'k>(name: &str, known: impl IntoIterator<Item = &'k str>) -> String {
-    let meant = nearest(name, known).filter(|known| *known != name);
-    meant.map(|known| format!("; did you mean {known}?")).unwrap_or_default()
+    let closest = closest_match(name, known).filter(|known| *known != name);
+    closest.map(|known| format!("; did you mean {known}?")).unwrap_or_default()
 }
 
-async fn look(client: &AdminClient, path: &str) -> Option<Value> {
-    let answer = client.ask(Method::GET, path, None).await.ok()?;
-    (answer.status == StatusCode::OK).then_some(answer.body)
+async fn try_get(client: &AdminClient, path: &str) -> Option<Value> {
+    let response = client.request(Method::GET, path, None).await.ok()?;
+    (response.status == StatusCode::OK).then_some(response.body)
 }
 
 #[cfg(test)]
@@ -43,7 +43,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_similar_name_is_suggested() {
+    fn similar_name_is_suggested() {
         let ids = ["orders-1", "demo-1"];
         assert_eq!(
             no_instance("DEMO", "demo1", ids),

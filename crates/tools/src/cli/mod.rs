@@ -66,7 +66,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_reader_that_is_gone_is_no_error() {
+    fn only_broken_pipe_is_ignored() {
         let (reader, mut writer) = io::pipe().expect("a pipe");
         drop(reader);
         assert!(write_to(&mut writer, "text").is_ok());
@@ -75,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn an_error_and_its_causes_are_one_line() {
+    fn error_chain_is_formatted_as_one_line() {
         let error = anyhow!("in use").context("cannot bind: in use").context("cannot\n  start");
         assert_eq!(one_line(&error), "cannot start: cannot bind: in use");
     }

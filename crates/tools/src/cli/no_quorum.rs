@@ -5,23 +5,23 @@ use serde_json::Value;
 use super::admin_client::AdminClient;
 
 /// Makes the node query the other members before responding. Older nodes ignore the parameter.
-pub const MEMBERS_ASKED: &str = "/api/cluster?ask=members";
+pub const CLUSTER_WITH_MEMBERS_PATH: &str = "/api/cluster?ask=members";
 const NO_LEADER: &str = "no node knows a leader with a quorum. Check that a majority of voters are running and can \
  reach each other: rs-registry cluster status";
 const TEMPORARY: &str = "the leader has just changed, or the node is overloaded. Try again in a moment";
 
 /// Queries all nodes and returns the reason along with a suggested fix.
 pub async fn why_unavailable(client: &AdminClient) -> String {
-    let answers = client.ask_each(MEMBERS_ASKED).await;
-    let answers = answers.into_iter().filter_map(|(_, answer)| answer.ok()?.good().ok());
-    reason(&answers.collect::<Vec<_>>())
+    let responses = client.get_from_all(CLUSTER_WITH_MEMBERS_PATH).await;
+    let responses = responses.into_iter().filter_map(|(_, response)| response.ok()?.into_body().ok());
+    reason(&responses.collect::<Vec<_>>())
 }
 
-fn reason(answers: &[Value]) -> String {
+fn reason(responses: &[Value]) -> String {
     let mut reasons: Vec<&str> = Vec::new();
-    for answer in answers {
-        let obstacles = answer["obstacles"].as_array().into_iter().flatten();
-        for text in obstacles.filter_map(|obstacle| obstacle["text"].as_str()) {
+    for response in responses {
+        let blockers = response["obstacles"].as_array().into_iter().flatten();
+        for text in blockers.filter_map(|blocker| blocker["text"].as_str()) {
             if !reasons.contains(&text) {
                 reasons.push(text);
             }
@@ -30,7 +30,7 @@ fn reason(answers: &[Value]) -> String {
     if !reasons.is_empty() {
         return reasons.join(". ");
     }
-    match answers.iter().any(|answer| answer["leader_id"].is_u64()) {
+    match responses.iter().any(|response| response["leader_id"].is_u64()) {
         true => TEMPORARY.to_owned(),
         false => NO_LEADER.to_owned(),
     }
@@ -43,10 +43,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_reason_is_given_once() {
+    fn reasons_are_deduplicated() {
         let node = |texts: &[&str]| {
-            let obstacles: Vec<Value> = texts.iter().map(|text| json!({"code": "c", "text": text})).collect();
-            json!({"leader_id": null, "obstacles": obstacles})
+            let blockers: Vec<Value> = texts.iter().map(|text| json!({"code": "c", "text": text})).collect();
+            json!({"leader_id": null, "obstacles": blockers})
         };
         assert_eq!(reason(&[node(&["a", "b"]), node(&["b", "c"])]), "a. b. c");
         assert_eq!(reason(&[json!({"leader_id": null})]), NO_LEADER, "an older node");

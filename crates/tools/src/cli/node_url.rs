@@ -8,7 +8,7 @@ use rs_registry_support::http_client::ServerUrl;
 /// The paths under which nodes serve the Eureka API, longest first.
 const EUREKA_PATHS: [&str; 5] = ["/eureka/v2", "/eureka/v1", "/eureka", "/v2", "/v1"];
 /// Suffix of the URLs that the Node.js client uses.
-const RESOURCE: &str = "/apps";
+const APPS_SUFFIX: &str = "/apps";
 
 /// The base URL for node paths such as `/readyz` and `/eureka/apps`. A proxy prefix is preserved.
 pub fn root(url: ServerUrl) -> ServerUrl {
@@ -30,13 +30,13 @@ pub fn without_options(url: ServerUrl) -> ServerUrl {
 
 /// The lane that clients using this URL register in.
 pub fn lane(url: &ServerUrl) -> Result<Option<LaneName>, LaneNameError> {
-    let below = eureka(url.path()).map_or("", |(root, eureka)| &url.path()[root.len() + eureka.len()..]);
-    below.split('/').find_map(|option| option.strip_prefix(LANE)).map(LaneName::parse).transpose()
+    let options = eureka(url.path()).map_or("", |(root, eureka)| &url.path()[root.len() + eureka.len()..]);
+    options.split('/').find_map(|option| option.strip_prefix(LANE)).map(LaneName::parse).transpose()
 }
 
 /// Splits a path into its prefix and the Eureka API path, dropping any trailing options.
 fn eureka(path: &str) -> Option<(&str, &'static str)> {
-    let mut path = path.strip_suffix(RESOURCE).unwrap_or(path).trim_end_matches('/');
+    let mut path = path.strip_suffix(APPS_SUFFIX).unwrap_or(path).trim_end_matches('/');
     while let Some((before, _)) = path.rsplit_once('/').filter(|(_, last)| is_option(last)) {
         path = before.trim_end_matches('/');
     }
@@ -48,7 +48,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_lane_is_an_option_after_the_path_of_eureka() {
+    fn lane_option_follows_the_eureka_path() {
         let lane = |path: &str| lane(&format!("http://node1{path}").parse().expect(path));
         let pr = LaneName::parse("pr-512").expect("a lane");
         for path in ["/eureka/lane-pr-512/", "/registry/eureka/v2/hold-1s/lane-PR-512/else-b/apps"] {
@@ -61,8 +61,8 @@ mod tests {
     }
 
     #[test]
-    fn a_url_means_the_same_with_and_without_the_path_of_eureka() {
-        for (given, root_path, api_path) in [
+    fn eureka_path_is_optional() {
+        for (path, root_path, api_path) in [
             ("", "", ""),
             ("/", "", ""),
             ("/eureka", "", "/eureka"),
@@ -80,9 +80,9 @@ mod tests {
             ("/hold-900ms", "/hold-900ms", "/hold-900ms"),
             ("/apps", "/apps", "/apps"),
         ] {
-            let url: ServerUrl = format!("https://u:p@proxy{given}").parse().expect(given);
-            assert_eq!(root(url.clone()).path(), root_path, "{given}");
-            assert_eq!(without_options(url).path(), api_path, "{given}");
+            let url: ServerUrl = format!("https://u:p@proxy{path}").parse().expect(path);
+            assert_eq!(root(url.clone()).path(), root_path, "{path}");
+            assert_eq!(without_options(url).path(), api_path, "{path}");
         }
     }
 }

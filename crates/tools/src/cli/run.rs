@@ -19,15 +19,15 @@ use std::time::Duration;
 
 use anyhow::Context;
 use clap::{ArgAction, Args};
-use rs_registry_support::input::{SecretParser, parse_duration, whole_number};
+use rs_registry_support::input::{SecretParser, integer_in_range, parse_duration};
 use rustix::process::Signal;
 use rustix::system::uname;
 
-use self::check::{Check, CheckUrl};
-use self::instance::{Address, Instance};
-use self::lifecycle::{DrainRules, Rules};
-use self::registry::Registry;
-use self::supervise::{Plan, supervise};
+use self::check::{CheckUrl, HealthCheck};
+use self::instance::{AdvertiseAddress, CommandInstance};
+use self::lifecycle::{DrainConfig, LifecycleConfig};
+use self::registry::RegistryClient;
+use self::supervise::{RunPlan, supervise};
 use super::nodes::NodesArgs;
 
 /// Run a command and keep it registered while it is healthy
@@ -50,7 +50,7 @@ pub struct RunArgs {
         long,
         value_name = "PORT",
         required_unless_present = "secure_port",
-        value_parser = whole_number::<u16>(0..=u16::MAX)
+        value_parser = integer_in_range::<u16>(0..=u16::MAX)
     )]
     port: Option<u16>,
 
@@ -59,7 +59,7 @@ pub struct RunArgs {
         long,
         value_name = "PORT",
         conflicts_with = "port",
-        value_parser = whole_number::<u16>(0..=u16::MAX)
+        value_parser = integer_in_range::<u16>(0..=u16::MAX)
     )]
     secure_port: Option<u16>,
 
@@ -71,7 +71,7 @@ pub struct RunArgs {
     check: Option<CheckUrl>,
 
     /// Interval between health checks
-    #[arg(long, value_name = "DURATION", default_value = "5s", value_parser = interval)]
+    #[arg(long, value_name = "DURATION", default_value = "5s", value_parser = parse_interval)]
     check_interval: Duration,
 
     /// Instance ID, which must be unique [default: HOST:APP:PORT]
@@ -80,7 +80,7 @@ pub struct RunArgs {
 
     /// IP address to advertise; auto uses the local address that routes to the registry
     #[arg(long, value_name = "ADDRESS", default_value = "auto")]
-    ip: Address,
+    ip: AdvertiseAddress,
 
     /// VIP address that callers use to look up the instance [default: the application name]
     #[arg(long, value_name = "NAME")]
@@ -91,20 +91,20 @@ pub struct RunArgs {
     zone: Option<String>,
 
     /// Instance metadata; can be repeated
-    #[arg(long, value_name = "KEY=VALUE", value_parser = key_and_value, action = ArgAction::Append)]
+    #[arg(long, value_name = "KEY=VALUE", value_parser = parse_key_value, action = ArgAction::Append)]
     meta: Vec<(String, String)>,
 
     /// How long to wait for client-side caches after all callers have seen the instance go out of service
-    #[arg(long, value_name = "DURATION", default_value = "40s", value_parser = patience)]
+    #[arg(long, value_name = "DURATION", default_value = "40s", value_parser = parse_timeout)]
     settle: Duration,
 
     /// Maximum time to wait for callers to fetch the change
-    #[arg(long, value_name = "DURATION", default_value = "120s", value_parser = patience)]
+    #[arg(long, value_name = "DURATION", default_value = "120s", value_parser = parse_timeout)]
     drain_timeout: Duration,
 
     /// How long to wait, within --drain-timeout, for clients of Eureka peers and other sites [default: 60s
     /// with Eureka peers, 30s with sites only]
-    #[arg(long, value_name = "DURATION", value_parser = patience)]
+    #[arg(long, value_name = "DURATION", value_parser = parse_timeout)]
     peer_wait: Option<Duration>,
 
     /// Stop the command immediately, without draining
@@ -116,7 +116,7 @@ pub struct RunArgs {
     stop_signal: Signal,
 
     /// Kill the command if it is still running this long after the stop signal
-    #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = patience)]
+    #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = parse_timeout)]
     stop_timeout: Duration,
 
     /// The command and its arguments
@@ -132,7 +132,7 @@ pub fn run(args: RunArgs) -> anyhow::Result<u8> {
         port => port,
     };
     let host = uname().nodename().to_string_lossy().into_owned();
-    let instance = Instance {
+    let instance = CommandInstance {
         id: args.id.unwrap_or_else(|| format!("{host}:{}:{port}", args.app)),
         vip: args.vip.unwrap_or_else(|| args.app.clone()),
         app: args.app,
@@ -141,13 +141,13 @@ pub fn run(args: RunArgs) -> anyhow::Result<u8> {
         is_secure,
         metadata: metadata(args.meta, args.zone),
     };
-    let drain = DrainRules { settle: args.settle, timeout: args.drain_timeout, peer_wait: args.peer_wait };
-    let plan = Plan {
+    let drain = DrainConfig { settle: args.settle, timeout: args.drain_timeout, peer_wait: args.peer_wait };
+    let plan = RunPlan {
         command: args.command,
         port,
-        check: Check::new(args.check, port, is_secure)?,
-        registry: Registry::new(args.nodes.client_by_token()?, instance, args.nodes.lane()?),
-        rules: Rules {
+        check: HealthCheck::new(args.check, port, is_secure)?,
+        registry: RegistryClient::new(args.nodes.client_preferring_token()?, instance, args.nodes.lane()?),
+        config: LifecycleConfig {
             drain: (!args.no_drain).then_some(drain),
             stop_timeout: args.stop_timeout,
             check_interval: args.check_interval,
@@ -167,25 +167,25 @@ fn free_port() -> std::io::Result<u16> {
     Ok(TcpListener::bind((Ipv4Addr::UNSPECIFIED, 0))?.local_addr()?.port())
 }
 
-fn metadata(given: Vec<(String, String)>, zone: Option<String>) -> BTreeMap<String, String> {
-    given.into_iter().chain(zone.map(|zone| ("zone".to_owned(), zone))).collect()
+fn metadata(pairs: Vec<(String, String)>, zone: Option<String>) -> BTreeMap<String, String> {
+    pairs.into_iter().chain(zone.map(|zone| ("zone".to_owned(), zone))).collect()
 }
 
-fn key_and_value(text: &str) -> Result<(String, String), &'static str> {
+fn parse_key_value(text: &str) -> Result<(String, String), &'static str> {
     let (key, value) = text.split_once('=').filter(|(key, _)| !key.is_empty()).ok_or("expected KEY=VALUE")?;
     Ok((key.to_owned(), value.to_owned()))
 }
 
 /// The maximum that nodes accept for drain durations.
-const LONGEST: Duration = Duration::from_secs(3600);
+const MAX_DURATION: Duration = Duration::from_secs(3600);
 
-fn patience(text: &str) -> Result<Duration, String> {
+fn parse_timeout(text: &str) -> Result<Duration, String> {
     let duration = parse_duration(text).map_err(|error| error.to_string())?;
-    if duration > LONGEST { Err("is longer than 60m".to_owned()) } else { Ok(duration) }
+    if duration > MAX_DURATION { Err("is longer than 60m".to_owned()) } else { Ok(duration) }
 }
 
-fn interval(text: &str) -> Result<Duration, String> {
-    let duration = patience(text)?;
+fn parse_interval(text: &str) -> Result<Duration, String> {
+    let duration = parse_timeout(text)?;
     if duration < Duration::from_millis(100) { Err("is shorter than 100ms".to_owned()) } else { Ok(duration) }
 }
 
@@ -209,28 +209,28 @@ mod tests {
     use super::*;
 
     #[derive(Debug, Parser)]
-    struct Line {
+    struct TestCli {
         #[command(flatten)]
         args: RunArgs,
     }
 
-    fn parse(words: &[&str]) -> Result<RunArgs, String> {
-        let words = ["run", "--app", "orders", "--port", "8000"].iter().chain(words);
-        Line::try_parse_from(words).map(|line| line.args).map_err(|error| error.to_string())
+    fn parse(argv: &[&str]) -> Result<RunArgs, String> {
+        let argv = ["run", "--app", "orders", "--port", "8000"].iter().chain(argv);
+        TestCli::try_parse_from(argv).map(|line| line.args).map_err(|error| error.to_string())
     }
 
     #[test]
-    fn options_of_the_command_are_its_own() {
+    fn arguments_after_the_separator_go_to_the_command() {
         let args =
             parse(&["--settle", "2m", "--", "java", "-jar", "orders.jar", "--port", "1"]).expect("good");
         assert_eq!(args.command, ["java", "-jar", "orders.jar", "--port", "1"]);
         assert_eq!((args.port, args.settle), (Some(8000), Duration::from_secs(120)));
-        assert_eq!((args.stop_signal, args.ip), (Signal::TERM, Address::Auto));
+        assert_eq!((args.stop_signal, args.ip), (Signal::TERM, AdvertiseAddress::Auto));
     }
 
     #[test]
-    fn a_wrong_option_is_explained() {
-        for (words, reason) in [
+    fn invalid_options_are_explained() {
+        for (argv, reason) in [
             (&["--settle", "40", "--", "true"][..], "use a number and a unit"),
             (&["--settle", "61m", "--", "true"], "longer than 60m"),
             (&["--check-interval", "0s", "--", "true"], "shorter than 100ms"),
@@ -242,13 +242,13 @@ mod tests {
             (&["--secure-port", "8443", "--", "true"], "cannot be used with"),
             (&[], "COMMAND"),
         ] {
-            let error = parse(words).expect_err(reason);
+            let error = parse(argv).expect_err(reason);
             assert!(error.contains(reason) && !error.contains("secret"), "{error}");
         }
     }
 
     #[test]
-    fn the_zone_is_metadata() {
+    fn zone_is_added_to_metadata() {
         let meta = vec![("version".to_owned(), "7".to_owned())];
         let both = metadata(meta, Some("eu-1a".to_owned()));
         assert_eq!(

@@ -8,14 +8,14 @@ use bytes::Bytes;
 use rs_registry_core::eureka::{DecodeError, MAX_APPLICATIONS_BYTES, decode_dump};
 use rs_registry_support::input::gunzip;
 
-use super::source::Reading;
+use super::source::SourceListing;
 
 const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
 
 #[derive(Debug)]
 pub struct Dump {
     pub path: PathBuf,
-    pub(super) reading: Reading,
+    pub(super) reading: SourceListing,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -50,7 +50,7 @@ impl Dump {
         } else {
             Bytes::from(bytes)
         };
-        let mut reading = Reading::default();
+        let mut reading = SourceListing::default();
         let decoded = decode_dump(&bytes, |entry| match entry {
             Ok(instance) => reading.add(instance),
             Err(unreadable) => reading.skipped.add_unreadable(unreadable),

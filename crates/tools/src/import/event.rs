@@ -4,25 +4,25 @@ use std::fmt;
 
 use rs_registry_support::http_client::ServerUrl;
 
-use super::merge::DOUBT;
+use super::merge::STALE_GRACE_PERIOD;
 use super::source::SourceError;
-use super::tally::Tally;
+use super::tally::ImportStats;
 use super::writer::WriteError;
 
 #[derive(Debug)]
-pub enum Event {
+pub enum ImportEvent {
     SourceLost {
         url: ServerUrl,
         reason: SourceError,
     },
-    SourceBack {
+    SourceRecovered {
         url: ServerUrl,
     },
-    NodesLost {
+    ClusterUnavailable {
         reason: WriteError,
     },
-    NodesBack,
-    Changed(Tally),
+    ClusterRecovered,
+    Changed(ImportStats),
     Skipped {
         name: String,
         reason: String,
@@ -31,31 +31,31 @@ pub enum Event {
     Status {
         instances: usize,
         renewed: usize,
-        answering: usize,
+        reachable: usize,
         sources: usize,
-        tally: Tally,
+        stats: ImportStats,
     },
 }
 
-impl fmt::Display for Event {
+impl fmt::Display for ImportEvent {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Event::SourceLost { url, reason } => write!(
+            ImportEvent::SourceLost { url, reason } => write!(
                 f,
                 "{url} is not responding; instances that only it lists are renewed for {} more minutes: {reason}",
-                DOUBT.as_secs() / 60
+                STALE_GRACE_PERIOD.as_secs() / 60
             ),
-            Event::SourceBack { url } => write!(f, "{url} is responding again"),
-            Event::NodesLost { reason } => {
+            ImportEvent::SourceRecovered { url } => write!(f, "{url} is responding again"),
+            ImportEvent::ClusterUnavailable { reason } => {
                 write!(f, "no node accepts writes; retrying: {reason}")
             }
-            Event::NodesBack => write!(f, "a node accepts writes again"),
-            Event::Changed(tally) => write!(f, "{tally}"),
-            Event::Skipped { name, reason } => write!(f, "skipped {name}: {reason}"),
-            Event::Status { instances, renewed, answering, sources, tally } => write!(
+            ImportEvent::ClusterRecovered => write!(f, "a node accepts writes again"),
+            ImportEvent::Changed(stats) => write!(f, "{stats}"),
+            ImportEvent::Skipped { name, reason } => write!(f, "skipped {name}: {reason}"),
+            ImportEvent::Status { instances, renewed, reachable, sources, stats } => write!(
                 f,
-                "{instances} instances at {answering} of {sources} servers, {renewed} of them renewed here; in the last minute: \
-                 {tally}"
+                "{instances} instances at {reachable} of {sources} servers, {renewed} of them renewed here; in the last minute: \
+                 {stats}"
             ),
         }
     }

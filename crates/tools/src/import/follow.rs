@@ -8,26 +8,26 @@ use rs_registry_core::eureka::MAX_OUTGOING_ITEMS;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, sleep};
 
-use super::event::Event;
-use super::listed::Skipped;
-use super::merge::{Merged, Outcome};
-use super::once::{Import, refusal};
-use super::source::{Reading, Source, SourceError};
-use super::tally::Tally;
-use super::writer::Writer;
+use super::event::ImportEvent;
+use super::listed::SkippedInstances;
+use super::merge::{ImportReconciler, TaskOutcome};
+use super::once::{Import, rejection_reason};
+use super::source::{ImportSource, SourceError, SourceListing};
+use super::tally::ImportStats;
+use super::writer::BatchWriter;
 
 /// Renewals that fall due within one tick are batched.
 const TICK: Duration = Duration::from_millis(250);
 
 /// Delay between attempts while no node accepts writes.
-const NODES_PAUSE: Duration = Duration::from_secs(1);
+const WRITE_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// Timeout for one batch: longer than an election, but short enough not to delay source updates.
-const WRITE_PATIENCE: Duration = Duration::from_secs(5);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A delta covers the last three minutes and may be 30 s stale. If the last successful poll is older than
 /// this, the full registry is fetched.
-const DELTA_REACH: Duration = Duration::from_secs(2 * 60);
+const MAX_DELTA_GAP: Duration = Duration::from_secs(2 * 60);
 
 const STATUS_INTERVAL: Duration = Duration::from_secs(60);
 
@@ -36,84 +36,89 @@ const MAX_REPORTED: usize = 10_000;
 
 /// Keeps the cluster in sync with the sources until dropped.
 #[derive(Debug)]
-pub struct Follower {
-    sources: Vec<Followed>,
-    merged: Merged,
-    writer: Writer,
+pub struct ContinuousImport {
+    sources: Vec<SourceState>,
+    reconciler: ImportReconciler,
+    writer: BatchWriter,
     interval: Duration,
     /// When to retry after all nodes failed a write; `None` while writes succeed.
-    nodes_lost_until: Option<Instant>,
+    retry_writes_at: Option<Instant>,
     /// Skipped instances that have already been reported.
     reported: HashSet<String>,
-    tally: Tally,
-    since_report: Tally,
+    stats: ImportStats,
+    since_report: ImportStats,
     renewed_this_minute: u64,
     status_at: Instant,
 }
 
 #[derive(Debug)]
-struct Followed {
-    source: Source,
+struct SourceState {
+    source: ImportSource,
     lost: bool,
     /// Whether the next poll must fetch the full registry because changes may have been missed.
-    needs_all: bool,
-    answered_at: Instant,
+    needs_full_fetch: bool,
+    last_success_at: Instant,
     next_poll: Instant,
     poll: Option<AbortHandle>,
 }
 
 /// The result of polling one source.
-struct Polled {
-    place: usize,
-    outcome: Result<Answer, SourceError>,
+struct PollResult {
+    index: usize,
+    outcome: Result<SourceUpdate, SourceError>,
 }
 
 /// The delta, if the source supports it, and the full registry if it was requested or there is no delta.
-struct Answer {
-    delta: Option<Reading>,
-    all: Option<Reading>,
+struct SourceUpdate {
+    delta: Option<SourceListing>,
+    all: Option<SourceListing>,
 }
 
-impl Follower {
+impl ContinuousImport {
     /// Continues from the initial import, polling each source once per `interval`.
-    pub fn new(sources: Vec<Source>, imported: Import, writer: Writer, interval: Duration) -> Self {
+    pub fn new(
+        sources: Vec<ImportSource>,
+        imported: Import,
+        writer: BatchWriter,
+        interval: Duration,
+    ) -> Self {
         let now = Instant::now();
-        let followed = |(source, outcome): (Source, &super::SourceOutcome)| Followed {
+        let state = |(source, outcome): (ImportSource, &super::SourceOutcome)| SourceState {
             source,
             lost: outcome.read.is_err(),
-            needs_all: outcome.read.is_err(),
-            answered_at: now,
+            needs_full_fetch: outcome.read.is_err(),
+            last_success_at: now,
             next_poll: now,
             poll: None,
         };
         Self {
-            sources: sources.into_iter().zip(&imported.sources).map(followed).collect(),
-            merged: imported.merged,
-            writer: writer.with_patience(WRITE_PATIENCE),
+            sources: sources.into_iter().zip(&imported.sources).map(state).collect(),
+            reconciler: imported.reconciler,
+            writer: writer.with_timeout(WRITE_TIMEOUT),
             interval,
-            nodes_lost_until: None,
+            retry_writes_at: None,
             reported: imported.skipped.reasons().map(|(name, _)| name.to_owned()).collect(),
-            tally: Tally::default(),
-            since_report: Tally::default(),
+            stats: ImportStats::default(),
+            since_report: ImportStats::default(),
             renewed_this_minute: 0,
             status_at: now + STATUS_INTERVAL,
         }
     }
 
     /// Totals since the initial import.
-    pub fn tally(&self) -> Tally {
-        let mut tally = self.tally;
-        tally.add(&self.since_report);
-        tally
+    pub fn stats(&self) -> ImportStats {
+        let mut stats = self.stats;
+        stats.merge(&self.since_report);
+        stats
     }
 
     /// Runs forever. The future may be dropped at any time.
-    pub async fn run(&mut self, mut report: impl FnMut(Event)) -> Infallible {
+    pub async fn run(&mut self, mut report: impl FnMut(ImportEvent)) -> Infallible {
         let mut polls = JoinSet::new();
         loop {
             while let Some(polled) = polls.try_join_next() {
                 // If a poll task panicked, the source is simply polled again.
-                polled.into_iter().for_each(|polled| self.take_answer(polled, &mut report));
+                polled.into_iter().for_each(|polled| self.handle_poll_result(polled, &mut report));
             }
             self.start_polls(&mut polls);
             let is_busy = self.write(&mut report).await;
@@ -121,7 +126,7 @@ impl Follower {
             if !is_busy {
                 tokio::select! {
                     Some(polled) = polls.join_next() => {
-                        polled.into_iter().for_each(|polled| self.take_answer(polled, &mut report));
+                        polled.into_iter().for_each(|polled| self.handle_poll_result(polled, &mut report));
                     }
                     () = sleep(TICK) => {}
                 }
@@ -129,140 +134,149 @@ impl Follower {
         }
     }
 
-    fn start_polls(&mut self, polls: &mut JoinSet<Polled>) {
+    fn start_polls(&mut self, polls: &mut JoinSet<PollResult>) {
         let now = Instant::now();
-        for (place, followed) in self.sources.iter_mut().enumerate() {
-            let is_polled = followed.poll.as_ref().is_some_and(|poll| !poll.is_finished());
-            if is_polled || followed.next_poll > now {
+        for (index, state) in self.sources.iter_mut().enumerate() {
+            let is_polling = state.poll.as_ref().is_some_and(|poll| !poll.is_finished());
+            if is_polling || state.next_poll > now {
                 continue;
             }
-            let all = followed.needs_all || now - followed.answered_at > DELTA_REACH;
-            let source = followed.source.clone();
-            followed.next_poll = now + self.interval;
-            followed.poll =
-                Some(polls.spawn(async move { Polled { place, outcome: ask(&source, all).await } }));
+            let all = state.needs_full_fetch || now - state.last_success_at > MAX_DELTA_GAP;
+            let source = state.source.clone();
+            state.next_poll = now + self.interval;
+            state.poll = Some(
+                polls.spawn(async move { PollResult { index, outcome: poll_source(&source, all).await } }),
+            );
         }
     }
 
-    fn take_answer(&mut self, polled: Polled, report: &mut impl FnMut(Event)) {
-        let Polled { place, outcome } = polled;
+    fn handle_poll_result(&mut self, polled: PollResult, report: &mut impl FnMut(ImportEvent)) {
+        let PollResult { index, outcome } = polled;
         let now = Instant::now();
-        let Some(followed) = self.sources.get_mut(place) else { return };
-        let url = followed.source.url().clone();
+        let Some(state) = self.sources.get_mut(index) else { return };
+        let url = state.source.url().clone();
         match outcome {
             Err(reason) => {
-                followed.needs_all = true;
-                if !std::mem::replace(&mut followed.lost, true) {
-                    self.merged.take_silence(place, now.into_std());
-                    report(Event::SourceLost { url, reason });
+                state.needs_full_fetch = true;
+                if !std::mem::replace(&mut state.lost, true) {
+                    self.reconciler.mark_source_stale(index, now.into_std());
+                    report(ImportEvent::SourceLost { url, reason });
                 }
             }
-            Ok(answer) => {
-                followed.answered_at = now;
-                if std::mem::replace(&mut followed.lost, false) {
-                    report(Event::SourceBack { url });
+            Ok(response) => {
+                state.last_success_at = now;
+                if std::mem::replace(&mut state.lost, false) {
+                    report(ImportEvent::SourceRecovered { url });
                 }
-                self.take(place, answer, now, report);
+                self.apply_update(index, response, now, report);
             }
         }
-        self.since_report.given_up += self.merged.give_up(now.into_std()) as u64;
+        self.since_report.abandoned += self.reconciler.expire_stale(now.into_std()) as u64;
     }
 
-    fn take(&mut self, place: usize, answer: Answer, now: Instant, report: &mut impl FnMut(Event)) {
-        let Answer { delta, all } = answer;
+    fn apply_update(
+        &mut self,
+        index: usize,
+        response: SourceUpdate,
+        now: Instant,
+        report: &mut impl FnMut(ImportEvent),
+    ) {
+        let SourceUpdate { delta, all } = response;
         let (has_delta, reads_all) = (delta.is_some(), all.is_some());
-        let mut skipped = Skipped::default();
-        let mut is_known = true;
-        if let Some(mut reading) = delta {
-            skipped.add_all(std::mem::take(&mut reading.skipped));
-            is_known = self.merged.take_delta(place, reading);
+        let mut skipped = SkippedInstances::default();
+        let mut in_sync = true;
+        if let Some(mut listing) = delta {
+            skipped.merge(std::mem::take(&mut listing.skipped));
+            in_sync = self.reconciler.apply_delta(index, listing);
         }
-        if let Some(mut reading) = all {
-            skipped.add_all(std::mem::take(&mut reading.skipped));
-            self.merged.take_all(place, reading, !has_delta, now.into_std());
+        if let Some(mut listing) = all {
+            skipped.merge(std::mem::take(&mut listing.skipped));
+            self.reconciler.apply_full(index, listing, !has_delta, now.into_std());
         }
-        if let Some(followed) = self.sources.get_mut(place) {
-            followed.needs_all = !is_known && !reads_all;
-            if followed.needs_all {
-                followed.next_poll = now;
+        if let Some(state) = self.sources.get_mut(index) {
+            state.needs_full_fetch = !in_sync && !reads_all;
+            if state.needs_full_fetch {
+                state.next_poll = now;
             }
         }
         self.report_skipped(&skipped, report);
     }
 
     /// Writes one batch of tasks and returns whether more are pending.
-    async fn write(&mut self, report: &mut impl FnMut(Event)) -> bool {
+    async fn write(&mut self, report: &mut impl FnMut(ImportEvent)) -> bool {
         let now = Instant::now();
-        if self.nodes_lost_until.is_some_and(|until| until > now) {
+        if self.retry_writes_at.is_some_and(|until| until > now) {
             return false;
         }
-        let tasks = self.merged.tasks(now.into_std(), MAX_OUTGOING_ITEMS);
+        let tasks = self.reconciler.tasks(now.into_std(), MAX_OUTGOING_ITEMS);
         if tasks.is_empty() {
             return false;
         }
-        let answers = match self.writer.write(&tasks).await {
-            Ok(answers) => answers,
+        let responses = match self.writer.write(&tasks).await {
+            Ok(responses) => responses,
             Err(reason) => {
-                let before = self.nodes_lost_until.replace(Instant::now() + NODES_PAUSE);
+                let before = self.retry_writes_at.replace(Instant::now() + WRITE_RETRY_DELAY);
                 if before.is_none() {
-                    report(Event::NodesLost { reason });
+                    report(ImportEvent::ClusterUnavailable { reason });
                 }
                 return false;
             }
         };
-        if self.nodes_lost_until.take().is_some() {
-            report(Event::NodesBack);
+        if self.retry_writes_at.take().is_some() {
+            report(ImportEvent::ClusterRecovered);
         }
-        let mut refused = Skipped::default();
-        for (task, answer) in tasks.iter().zip(&answers) {
-            let outcome = self.merged.answered(task, &answer.statuses, now.into_std());
-            self.since_report.count(outcome);
-            if let Outcome::Refused(status) = outcome {
-                refused.add(task.key.to_string(), refusal(status, answer.reason.as_deref()));
+        let mut rejected = SkippedInstances::default();
+        for (task, response) in tasks.iter().zip(&responses) {
+            let outcome = self.reconciler.record_result(task, &response.statuses, now.into_std());
+            self.since_report.record(outcome);
+            if let TaskOutcome::Rejected(status) = outcome {
+                rejected.add(task.key.to_string(), rejection_reason(status, response.reason.as_deref()));
             }
         }
-        self.report_skipped(&refused, report);
-        self.merged.open_count() > 0 || answers.len() < tasks.len() || tasks.len() == MAX_OUTGOING_ITEMS
+        self.report_skipped(&rejected, report);
+        self.reconciler.pending_count() > 0
+            || responses.len() < tasks.len()
+            || tasks.len() == MAX_OUTGOING_ITEMS
     }
 
-    fn report_skipped(&mut self, skipped: &Skipped, report: &mut impl FnMut(Event)) {
+    fn report_skipped(&mut self, skipped: &SkippedInstances, report: &mut impl FnMut(ImportEvent)) {
         for (name, reason) in skipped.reasons() {
             if self.reported.len() < MAX_REPORTED && self.reported.insert(name.to_owned()) {
-                report(Event::Skipped { name: name.to_owned(), reason: reason.to_owned() });
+                report(ImportEvent::Skipped { name: name.to_owned(), reason: reason.to_owned() });
             }
         }
     }
 
-    fn report_progress(&mut self, report: &mut impl FnMut(Event)) {
+    fn report_progress(&mut self, report: &mut impl FnMut(ImportEvent)) {
         let now = Instant::now();
-        let is_over = self.since_report.is_change() && self.merged.open_count() == 0;
-        if !is_over && now < self.status_at {
+        let is_settled = self.since_report.has_changes() && self.reconciler.pending_count() == 0;
+        if !is_settled && now < self.status_at {
             return;
         }
-        let tally = std::mem::take(&mut self.since_report);
-        self.tally.add(&tally);
+        let stats = std::mem::take(&mut self.since_report);
+        self.stats.merge(&stats);
         if now < self.status_at {
             // Renewals are reported once a minute.
-            self.renewed_this_minute += tally.renewed;
-            report(Event::Changed(Tally { renewed: 0, ..tally }));
+            self.renewed_this_minute += stats.renewed;
+            report(ImportEvent::Changed(ImportStats { renewed: 0, ..stats }));
             return;
         }
-        let renewed = tally.renewed + std::mem::take(&mut self.renewed_this_minute);
-        let tally = Tally { renewed, ..tally };
+        let renewed = stats.renewed + std::mem::take(&mut self.renewed_this_minute);
+        let stats = ImportStats { renewed, ..stats };
         self.status_at = now + STATUS_INTERVAL;
-        report(Event::Status {
-            instances: self.merged.instance_count(),
-            renewed: self.merged.renewed_count(),
-            answering: self.sources.iter().filter(|followed| !followed.lost).count(),
+        report(ImportEvent::Status {
+            instances: self.reconciler.instance_count(),
+            renewed: self.reconciler.renewed_count(),
+            reachable: self.sources.iter().filter(|state| !state.lost).count(),
             sources: self.sources.len(),
-            tally,
+            stats,
         });
     }
 }
 
-async fn ask(source: &Source, all: bool) -> Result<Answer, SourceError> {
+async fn poll_source(source: &ImportSource, all: bool) -> Result<SourceUpdate, SourceError> {
     // Fetch the delta even before a full read: only the delta reports deregistrations.
     let delta = source.read_delta().await?;
     let all = if all || delta.is_none() { Some(source.read().await?) } else { None };
-    Ok(Answer { delta, all })
+    Ok(SourceUpdate { delta, all })
 }

@@ -5,38 +5,40 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rs_registry_core::eureka::{
-    ListedInstance, MAX_INSTANCE_BYTES, UnreadableInstance, printable_name, stored_size,
+    InvalidInstance, ListedInstance, MAX_INSTANCE_BYTES, printable_name, stored_size,
 };
-use rs_registry_core::registry::{Action, AppName, InstanceId, Key, Lease, LeaseOwner, Registration, Status};
+use rs_registry_core::registry::{
+    Action, AppName, InstanceId, InstanceKey, Lease, LeaseOwner, Registration, Status,
+};
 
 /// How many times a lease is renewed per lease duration.
 const RENEWALS_PER_DURATION: u32 = 3;
 
 /// An instance as listed by a source. Only the timestamps needed to pick the newer entry are retained.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Listed {
+pub struct SourceInstance {
     pub registration: Registration,
 }
 
 /// Instances that are not imported, with reasons. Beyond a limit, they are only counted.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Skipped {
+pub struct SkippedInstances {
     /// Keyed by printable instance name.
     reasons: BTreeMap<String, String>,
-    more: usize,
+    overflow: usize,
 }
 
 const MAX_REASONS: usize = 1_000;
 
-impl Listed {
+impl SourceInstance {
     /// Validates an instance as if its client had registered it. The error is its name and the reason.
-    pub fn check(instance: ListedInstance) -> Result<(Key, Arc<Self>), (String, String)> {
+    pub fn validate(instance: ListedInstance) -> Result<(InstanceKey, Arc<Self>), (String, String)> {
         let ListedInstance { document, renewed_ms, .. } = instance;
         let id = document.effective_id().unwrap_or("?");
         let name = format!("{}({})", printable_name(&document.app.to_uppercase()), printable_name(id));
         let app = document.app.clone();
         let accepted =
-            document.into_registration(&app).map_err(|refusal| (name.clone(), refusal.to_string()))?;
+            document.into_registration(&app).map_err(|rejection| (name.clone(), rejection.to_string()))?;
         let bytes = stored_size(&accepted.instance);
         if bytes > MAX_INSTANCE_BYTES {
             let reason = format!("its document is {bytes} bytes; the limit is {MAX_INSTANCE_BYTES}");
@@ -77,12 +79,13 @@ impl Listed {
     }
 
     /// Whether the two are indistinguishable to clients.
-    pub fn shows_the_same(&self, other: &Self) -> bool {
-        let shown = |listed: &Self| {
+    pub fn is_equivalent(&self, other: &Self) -> bool {
+        let visible_fields = |listed: &Self| {
             let Registration { status, overridden, last_dirty_ms, .. } = listed.registration;
             (status, overridden, last_dirty_ms)
         };
-        shown(self) == shown(other) && self.registration.instance == other.registration.instance
+        visible_fields(self) == visible_fields(other)
+            && self.registration.instance == other.registration.instance
     }
 
     pub fn renewal_interval(&self) -> Duration {
@@ -91,33 +94,33 @@ impl Listed {
 }
 
 /// Parses only the key, for a deleted instance whose other fields may be invalid.
-pub fn key_of(instance: &ListedInstance) -> Option<Key> {
+pub fn key_of(instance: &ListedInstance) -> Option<InstanceKey> {
     let app = AppName::parse(&instance.document.app).ok()?;
-    Some(Key::new(app, InstanceId::parse(instance.document.effective_id()?).ok()?))
+    Some(InstanceKey::new(app, InstanceId::parse(instance.document.effective_id()?).ok()?))
 }
 
-impl Skipped {
+impl SkippedInstances {
     pub fn add(&mut self, name: String, reason: String) {
         if self.reasons.len() < MAX_REASONS || self.reasons.contains_key(&name) {
             self.reasons.insert(name, reason);
         } else {
-            self.more += 1;
+            self.overflow += 1;
         }
     }
 
-    pub fn add_unreadable(&mut self, unreadable: UnreadableInstance) {
+    pub fn add_unreadable(&mut self, unreadable: InvalidInstance) {
         self.add(unreadable.name, unreadable.reason.to_string());
     }
 
-    pub fn add_all(&mut self, others: Self) {
+    pub fn merge(&mut self, others: Self) {
         for (name, reason) in others.reasons {
             self.add(name, reason);
         }
-        self.more += others.more;
+        self.overflow += others.overflow;
     }
 
     pub fn count(&self) -> usize {
-        self.reasons.len() + self.more
+        self.reasons.len() + self.overflow
     }
 
     /// Names and reasons, excluding instances beyond the limit.

@@ -9,30 +9,30 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use rs_registry_core::eureka::StatusCounts;
-use rs_registry_core::registry::{Key, Status};
+use rs_registry_core::registry::{InstanceKey, Status};
 
-pub use self::answers::Outcome;
-use self::entry::{Claim, Entry, LocalState};
-use super::listed::Listed;
-use super::renewals::Renewals;
-use super::source::Reading;
-use super::task::Task;
+pub use self::answers::TaskOutcome;
+use self::entry::{ImportEntry, LocalState, SourceClaim};
+use super::listed::SourceInstance;
+use super::renewals::RenewalSchedule;
+use super::source::SourceListing;
+use super::task::ImportTask;
 
 /// How long an instance is still renewed after a source stops listing it without reporting a deregistration.
 /// The source may have restarted, and Eureka servers start empty.
-pub const DOUBT: Duration = Duration::from_secs(5 * 60);
+pub const STALE_GRACE_PERIOD: Duration = Duration::from_secs(5 * 60);
 
 /// A source that suddenly drops over half of its instances, and at least this many, has probably restarted.
-const MASS: usize = 5;
+const MIN_MASS_REMOVAL: usize = 5;
 
 /// Every instance that any source lists, and its state in this cluster.
 #[derive(Debug)]
-pub struct Merged {
-    entries: BTreeMap<Key, Entry>,
+pub struct ImportReconciler {
+    entries: BTreeMap<InstanceKey, ImportEntry>,
     sources: Vec<SourceCounts>,
     /// Instances whose state in this cluster differs from the sources.
-    open: BTreeSet<Key>,
-    renewals: Renewals,
+    pending: BTreeSet<InstanceKey>,
+    renewals: RenewalSchedule,
 }
 
 /// Instance counts by status for one source.
@@ -44,10 +44,15 @@ struct SourceCounts {
     surplus: Option<[i64; Status::ALL.len()]>,
 }
 
-impl Merged {
+impl ImportReconciler {
     pub fn new(sources: usize) -> Self {
         let sources = (0..sources).map(|_| SourceCounts::default()).collect();
-        Self { entries: BTreeMap::new(), sources, open: BTreeSet::new(), renewals: Renewals::default() }
+        Self {
+            entries: BTreeMap::new(),
+            sources,
+            pending: BTreeSet::new(),
+            renewals: RenewalSchedule::default(),
+        }
     }
 
     pub fn instance_count(&self) -> usize {
@@ -59,12 +64,12 @@ impl Merged {
     }
 
     /// Every instance, with the entry that would be imported.
-    pub fn newest_entries(&self) -> impl Iterator<Item = (&Key, &Listed)> {
+    pub fn newest_entries(&self) -> impl Iterator<Item = (&InstanceKey, &SourceInstance)> {
         self.entries.iter().filter_map(|(key, entry)| Some((key, &**entry.newest()?)))
     }
 
     /// The entry of each source that lists this instance.
-    pub fn all_entries(&self, key: &Key) -> impl Iterator<Item = &Listed> {
+    pub fn all_entries(&self, key: &InstanceKey) -> impl Iterator<Item = &SourceInstance> {
         self.entries.get(key).into_iter().flat_map(|entry| &entry.claims).map(|claim| &*claim.listed)
     }
 
@@ -74,127 +79,129 @@ impl Merged {
 
     /// Applies a source's full registry. If `authoritative`, as for a source without a delta, missing
     /// instances are deleted. Otherwise they are marked stale: the delta would have reported a deletion.
-    pub fn take_all(&mut self, source: usize, reading: Reading, certain: bool, now: Instant) {
+    pub fn apply_full(&mut self, source: usize, listing: SourceListing, authoritative: bool, now: Instant) {
         let before = self.sources[source].counts.total();
-        let listed: HashSet<Key> = reading.listed.iter().map(|(key, _)| key.clone()).collect();
-        for (key, listed) in reading.listed {
+        let listed: HashSet<InstanceKey> = listing.listed.iter().map(|(key, _)| key.clone()).collect();
+        for (key, listed) in listing.listed {
             self.claim(source, key, listed);
         }
-        let claimed = |entry: &Entry| entry.claims.iter().any(|claim| claim.source == source);
+        let claimed = |entry: &ImportEntry| entry.claims.iter().any(|claim| claim.source == source);
         let missing = self.entries.iter().filter(|(key, entry)| claimed(entry) && !listed.contains(*key));
-        let missing: Vec<Key> = missing.map(|(key, _)| key.clone()).collect();
-        let en_masse = missing.len() >= MASS && missing.len() as u64 * 2 > before;
+        let missing: Vec<InstanceKey> = missing.map(|(key, _)| key.clone()).collect();
+        let is_mass_removal = missing.len() >= MIN_MASS_REMOVAL && missing.len() as u64 * 2 > before;
         for key in missing {
-            if certain && !en_masse && !self.is_doubted(source, &key) {
+            if authoritative && !is_mass_removal && !self.is_stale(source, &key) {
                 self.delete(source, &key);
             } else {
-                self.doubt(source, &key, now);
+                self.mark_stale(source, &key, now);
             }
         }
-        let seen = &mut self.sources[source];
-        seen.surplus = reading.counts.map(|counts| difference(&counts, &seen.counts));
+        let tracked = &mut self.sources[source];
+        tracked.surplus = listing.counts.map(|counts| difference(&counts, &tracked.counts));
     }
 
     /// Applies a source's delta. Returns `false` if the counts do not match, so changes were missed.
-    pub fn take_delta(&mut self, source: usize, reading: Reading) -> bool {
-        for (key, listed) in reading.listed {
+    pub fn apply_delta(&mut self, source: usize, listing: SourceListing) -> bool {
+        for (key, listed) in listing.listed {
             self.claim(source, key, listed);
         }
-        for key in reading.deleted {
+        for key in listing.deleted {
             self.delete(source, &key);
         }
-        let seen = &self.sources[source];
-        match (reading.counts, seen.surplus) {
-            (Some(counts), Some(surplus)) => difference(&counts, &seen.counts) == surplus,
+        let tracked = &self.sources[source];
+        match (listing.counts, tracked.surplus) {
+            (Some(counts), Some(surplus)) => difference(&counts, &tracked.counts) == surplus,
             _ => true,
         }
     }
 
     /// Marks all claims of an unresponsive source as stale.
-    pub fn take_silence(&mut self, source: usize, now: Instant) {
-        let keys: Vec<Key> = self.entries.keys().cloned().collect();
-        keys.iter().for_each(|key| self.doubt(source, key, now));
+    pub fn mark_source_stale(&mut self, source: usize, now: Instant) {
+        let keys: Vec<InstanceKey> = self.entries.keys().cloned().collect();
+        keys.iter().for_each(|key| self.mark_stale(source, key, now));
     }
 
     /// Stops renewing instances whose grace period has ended, so their leases expire. Returns their number.
-    pub fn give_up(&mut self, now: Instant) -> usize {
+    pub fn expire_stale(&mut self, now: Instant) -> usize {
         let before = self.entries.len();
-        let (open, renewals) = (&mut self.open, &mut self.renewals);
+        let (pending, renewals) = (&mut self.pending, &mut self.renewals);
         self.entries.retain(|key, entry| {
             let claims = entry.claims.len();
-            entry.claims.retain(|claim| claim.doubted_until.is_none_or(|until| until > now));
-            let given_up = claims > 0 && entry.claims.is_empty();
-            if given_up {
-                open.remove(key);
+            entry.claims.retain(|claim| claim.stale_deadline.is_none_or(|until| until > now));
+            let expired = claims > 0 && entry.claims.is_empty();
+            if expired {
+                pending.remove(key);
                 renewals.remove(key);
             }
-            !given_up
+            !expired
         });
         before - self.entries.len()
     }
 
     /// Records how an instance was registered in this cluster before the import. Instances that no source
     /// lists are ignored.
-    pub fn find(&mut self, key: &Key, listed: Arc<Listed>) {
+    pub fn record_existing(&mut self, key: &InstanceKey, listed: Arc<SourceInstance>) {
         if let Some(entry) = self.entries.get_mut(key) {
-            entry.local = LocalState::Found(listed);
+            entry.local = LocalState::Preexisting(listed);
         }
     }
 
     /// The number of instances that already matched the sources and have not been written since.
-    pub fn found_count(&self) -> usize {
-        let found = |entry: &&Entry| match (&entry.local, entry.newest()) {
-            (LocalState::Found(found), Some(listed)) => found.shows_the_same(listed),
+    pub fn existing_count(&self) -> usize {
+        let existing = |entry: &&ImportEntry| match (&entry.local, entry.newest()) {
+            (LocalState::Preexisting(existing), Some(listed)) => existing.is_equivalent(listed),
             _ => false,
         };
-        self.entries.values().filter(found).count()
+        self.entries.values().filter(existing).count()
     }
 
     /// Returns at most `max` tasks that are due. Up to half of the batch is reserved for renewals.
-    pub fn tasks(&self, now: Instant, max: usize) -> Vec<Task> {
-        let renewals = || self.renewals.due(now).filter(|key| !self.open.contains(*key));
-        let renewals: Vec<Task> = renewals().take(max).filter_map(|key| self.renewal(key)).collect();
-        let open = self.open.len().min(max.saturating_sub(renewals.len().min(max / 2)));
-        let open = self.open.iter().take(open).filter_map(|key| self.change(key));
-        let mut tasks: Vec<Task> = open.collect();
+    pub fn tasks(&self, now: Instant, max: usize) -> Vec<ImportTask> {
+        let renewals = || self.renewals.due(now).filter(|key| !self.pending.contains(*key));
+        let renewals: Vec<ImportTask> = renewals().take(max).filter_map(|key| self.renewal(key)).collect();
+        let pending = self.pending.len().min(max.saturating_sub(renewals.len().min(max / 2)));
+        let pending = self.pending.iter().take(pending).filter_map(|key| self.change(key));
+        let mut tasks: Vec<ImportTask> = pending.collect();
         let left = max - tasks.len();
         tasks.extend(renewals.into_iter().take(left));
         tasks
     }
 
     /// The number of instances that differ from the sources.
-    pub fn open_count(&self) -> usize {
-        self.open.len()
+    pub fn pending_count(&self) -> usize {
+        self.pending.len()
     }
 
-    fn renewal(&self, key: &Key) -> Option<Task> {
+    fn renewal(&self, key: &InstanceKey) -> Option<ImportTask> {
         match &self.entries.get(key)?.local {
-            LocalState::Registered(listed) => Some(Task::renew(key.clone(), listed)),
+            LocalState::Registered(listed) => Some(ImportTask::renew(key.clone(), listed)),
             _ => None,
         }
     }
 
-    fn change(&self, key: &Key) -> Option<Task> {
+    fn change(&self, key: &InstanceKey) -> Option<ImportTask> {
         let entry = self.entries.get(key)?;
-        let Some(listed) = entry.newest() else { return Some(Task::cancel(key.clone())) };
+        let Some(listed) = entry.newest() else { return Some(ImportTask::cancel(key.clone())) };
         Some(match &entry.local {
-            LocalState::Found(found) if found.shows_the_same(listed) => Task::renew(key.clone(), listed),
-            here => {
-                let overridden = here.listed().and_then(|here| here.overridden());
-                Task::register(key.clone(), listed, overridden)
+            LocalState::Preexisting(existing) if existing.is_equivalent(listed) => {
+                ImportTask::renew(key.clone(), listed)
+            }
+            local => {
+                let overridden = local.listed().and_then(|local| local.overridden());
+                ImportTask::register(key.clone(), listed, overridden)
             }
         })
     }
 
-    fn claim(&mut self, source: usize, key: Key, listed: Arc<Listed>) {
+    fn claim(&mut self, source: usize, key: InstanceKey, listed: Arc<SourceInstance>) {
         let entry = self.entries.entry(key.clone()).or_default();
         let counts = &mut self.sources[source].counts;
         counts.add(listed.status());
-        let claim = Claim { source, listed, doubted_until: None };
+        let claim = SourceClaim { source, listed, stale_deadline: None };
         match entry.claims.iter_mut().find(|claim| claim.source == source) {
-            Some(former) => {
-                let former = std::mem::replace(former, claim);
-                former.uncount(counts);
+            Some(previous) => {
+                let previous = std::mem::replace(previous, claim);
+                previous.remove_from_counts(counts);
             }
             None => entry.claims.push(claim),
         }
@@ -202,59 +209,59 @@ impl Merged {
     }
 
     /// Drops a source's claim on a deregistered instance, along with any stale claims of other sources.
-    fn delete(&mut self, source: usize, key: &Key) {
+    fn delete(&mut self, source: usize, key: &InstanceKey) {
         let Some(entry) = self.entries.get_mut(key) else { return };
         let counts = &mut self.sources[source].counts;
         entry.claims.retain(|claim| {
-            let goes = claim.source == source || claim.doubted_until.is_some();
-            if goes {
-                claim.uncount(counts);
+            let is_dropped = claim.source == source || claim.stale_deadline.is_some();
+            if is_dropped {
+                claim.remove_from_counts(counts);
             }
-            !goes
+            !is_dropped
         });
         self.refresh(key);
     }
 
-    fn doubt(&mut self, source: usize, key: &Key, now: Instant) {
+    fn mark_stale(&mut self, source: usize, key: &InstanceKey, now: Instant) {
         let Some(entry) = self.entries.get_mut(key) else { return };
         let claim = entry.claims.iter_mut().find(|claim| claim.source == source);
-        if let Some(claim) = claim.filter(|claim| claim.doubted_until.is_none()) {
-            claim.uncount(&mut self.sources[source].counts);
-            claim.doubted_until = Some(now + DOUBT);
+        if let Some(claim) = claim.filter(|claim| claim.stale_deadline.is_none()) {
+            claim.remove_from_counts(&mut self.sources[source].counts);
+            claim.stale_deadline = Some(now + STALE_GRACE_PERIOD);
         }
         self.refresh(key);
     }
 
-    fn is_doubted(&self, source: usize, key: &Key) -> bool {
+    fn is_stale(&self, source: usize, key: &InstanceKey) -> bool {
         let claims = self.entries.get(key).map_or(&[][..], |entry| &entry.claims);
-        claims.iter().any(|claim| claim.source == source && claim.doubted_until.is_some())
+        claims.iter().any(|claim| claim.source == source && claim.stale_deadline.is_some())
     }
 
     /// Recomputes whether an instance needs a write after a change.
-    fn refresh(&mut self, key: &Key) {
+    fn refresh(&mut self, key: &InstanceKey) {
         let Some(entry) = self.entries.get(key) else { return };
-        let open = match (entry.newest(), &entry.local) {
-            (None, LocalState::Unknown | LocalState::LeftAlone(_)) => {
+        let pending = match (entry.newest(), &entry.local) {
+            (None, LocalState::Unknown | LocalState::Unmanaged(_)) => {
                 self.entries.remove(key);
                 false
             }
-            (None, LocalState::Found(_) | LocalState::Registered(_)) => true,
-            (Some(_), LocalState::Unknown | LocalState::Found(_)) => true,
-            (Some(listed), LocalState::Registered(here) | LocalState::LeftAlone(here)) => {
-                !listed.shows_the_same(here)
+            (None, LocalState::Preexisting(_) | LocalState::Registered(_)) => true,
+            (Some(_), LocalState::Unknown | LocalState::Preexisting(_)) => true,
+            (Some(listed), LocalState::Registered(local) | LocalState::Unmanaged(local)) => {
+                !listed.is_equivalent(local)
             }
         };
-        if open {
-            self.open.insert(key.clone());
+        if pending {
+            self.pending.insert(key.clone());
         } else {
-            self.open.remove(key);
+            self.pending.remove(key);
         }
     }
 }
 
-fn difference(these: &StatusCounts, those: &StatusCounts) -> [i64; Status::ALL.len()] {
+fn difference(minuend: &StatusCounts, subtrahend: &StatusCounts) -> [i64; Status::ALL.len()] {
     let signed = |count: u64| i64::try_from(count).unwrap_or(i64::MAX);
-    Status::ALL.map(|status| signed(these.count(status)).saturating_sub(signed(those.count(status))))
+    Status::ALL.map(|status| signed(minuend.count(status)).saturating_sub(signed(subtrahend.count(status))))
 }
 
 #[cfg(test)]

@@ -20,10 +20,10 @@ mod writer;
 
 pub use check::{Report, check};
 pub use dump::{Dump, DumpError};
-pub use event::Event;
-pub use follow::Follower;
-pub use listed::Skipped;
+pub use event::ImportEvent;
+pub use follow::ContinuousImport;
+pub use listed::SkippedInstances;
 pub use once::{Import, ImportError, SourceOutcome};
-pub use source::{Source, SourceError};
-pub use tally::Tally;
-pub use writer::{NodeError, WriteError, Writer};
+pub use source::{ImportSource, SourceError};
+pub use tally::ImportStats;
+pub use writer::{BatchWriter, NodeError, WriteError};

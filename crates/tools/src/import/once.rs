@@ -9,24 +9,24 @@ use rs_registry_support::http_client::ServerUrl;
 use tokio::time::Instant;
 
 use super::dump::Dump;
-use super::listed::Skipped;
-use super::merge::{Merged, Outcome};
-use super::source::{Reading, Source, SourceError};
-use super::tally::Tally;
-use super::writer::{WriteError, Writer};
+use super::listed::SkippedInstances;
+use super::merge::{ImportReconciler, TaskOutcome};
+use super::source::{ImportSource, SourceError, SourceListing};
+use super::tally::ImportStats;
+use super::writer::{BatchWriter, WriteError};
 
 /// The data read from the sources, and the result of writing it.
 #[derive(Debug)]
 pub struct Import {
-    pub(super) merged: Merged,
+    pub(super) reconciler: ImportReconciler,
     /// In command-line order.
     pub sources: Vec<SourceOutcome>,
     /// Each dump's path and number of importable instances.
     pub dumps: Vec<(PathBuf, usize)>,
     pub instances: usize,
     pub applications: usize,
-    pub skipped: Skipped,
-    pub tally: Tally,
+    pub skipped: SkippedInstances,
+    pub stats: ImportStats,
 }
 
 #[derive(Debug)]
@@ -51,78 +51,81 @@ impl Import {
     ///
     /// # Errors
     /// [`ImportError::NoSource`] if every source fails and there are no dumps.
-    pub async fn read(sources: &[Source], dumps: Vec<Dump>) -> Result<Self, ImportError> {
+    pub async fn read(sources: &[ImportSource], dumps: Vec<Dump>) -> Result<Self, ImportError> {
         let now = Instant::now().into_std();
-        let readings = join_all(sources.iter().map(Source::read)).await;
-        let (mut merged, mut skipped) = (Merged::new(sources.len() + dumps.len()), Skipped::default());
-        let mut take = |index: usize, mut reading: Reading| {
-            skipped.add_all(std::mem::take(&mut reading.skipped));
-            let count = reading.listed.len();
-            merged.take_all(index, reading, false, now);
+        let listings = join_all(sources.iter().map(ImportSource::read)).await;
+        let (mut reconciler, mut skipped) =
+            (ImportReconciler::new(sources.len() + dumps.len()), SkippedInstances::default());
+        let mut add_listing = |index: usize, mut listing: SourceListing| {
+            skipped.merge(std::mem::take(&mut listing.skipped));
+            let count = listing.listed.len();
+            reconciler.apply_full(index, listing, false, now);
             count
         };
         let mut outcomes = Vec::new();
-        for (place, (source, reading)) in sources.iter().zip(readings).enumerate() {
-            let read = reading.map(|reading| take(place, reading));
+        for (source_index, (source, listing)) in sources.iter().zip(listings).enumerate() {
+            let read = listing.map(|listing| add_listing(source_index, listing));
             outcomes.push(SourceOutcome { url: source.url().clone(), read });
         }
         let dumps = dumps.into_iter().zip(sources.len()..);
-        let dumps: Vec<_> = dumps.map(|(dump, index)| (dump.path, take(index, dump.reading))).collect();
+        let dumps: Vec<_> =
+            dumps.map(|(dump, index)| (dump.path, add_listing(index, dump.reading))).collect();
         if dumps.is_empty() && outcomes.iter().all(|outcome| outcome.read.is_err()) {
             let reasons = outcomes.iter().filter_map(|outcome| outcome.read.as_ref().err());
             let reasons: Vec<String> = reasons.map(SourceError::to_string).collect();
             return Err(ImportError::NoSource(reasons.join("; ")));
         }
-        let (instances, applications) = (merged.instance_count(), merged.application_count());
-        let tally = Tally::default();
-        Ok(Self { merged, sources: outcomes, dumps, instances, applications, skipped, tally })
+        let (instances, applications) = (reconciler.instance_count(), reconciler.application_count());
+        let stats = ImportStats::default();
+        Ok(Self { reconciler, sources: outcomes, dumps, instances, applications, skipped, stats })
     }
 
     /// Finds the instances that this cluster already has, so that they are only renewed.
-    pub async fn compare(&mut self, writer: &Writer) -> Result<(), WriteError> {
+    pub async fn compare(&mut self, writer: &BatchWriter) -> Result<(), WriteError> {
         for (key, listed) in writer.read().await?.listed {
-            self.merged.find(&key, Arc::clone(&listed));
+            self.reconciler.record_existing(&key, Arc::clone(&listed));
         }
         Ok(())
     }
 
     /// The number of instances that already match the sources. Valid after [`Import::compare`].
-    pub fn found(&self) -> usize {
-        self.merged.found_count()
+    pub fn existing_count(&self) -> usize {
+        self.reconciler.existing_count()
     }
 
     /// Writes all instances, calling `progress` with the number completed.
     pub async fn write(
         &mut self,
-        writer: &mut Writer,
+        writer: &mut BatchWriter,
         mut progress: impl FnMut(usize),
     ) -> Result<(), ImportError> {
-        while self.merged.open_count() > 0 {
+        while self.reconciler.pending_count() > 0 {
             let now = Instant::now().into_std();
-            let tasks = self.merged.tasks(now, MAX_OUTGOING_ITEMS);
-            let answers = writer.write(&tasks).await.map_err(|reason| ImportError::Unfinished {
-                done: self.instances - self.merged.open_count(),
+            let tasks = self.reconciler.tasks(now, MAX_OUTGOING_ITEMS);
+            let results = writer.write(&tasks).await.map_err(|reason| ImportError::Unfinished {
+                done: self.instances - self.reconciler.pending_count(),
                 all: self.instances,
                 reason,
             })?;
-            for (task, answer) in tasks.iter().zip(&answers) {
-                let outcome = self.merged.answered(task, &answer.statuses, now);
+            for (task, result) in tasks.iter().zip(&results) {
+                let outcome = self.reconciler.record_result(task, &result.statuses, now);
                 // Renewals occur only if the import outlasts a third of a lease, and are not counted.
-                if outcome != Outcome::Renewed {
-                    self.tally.count(outcome);
+                if outcome != TaskOutcome::Renewed {
+                    self.stats.record(outcome);
                 }
-                if let Outcome::Refused(status) = outcome {
-                    self.skipped.add(task.key.to_string(), refusal(status, answer.reason.as_deref()));
+                if let TaskOutcome::Rejected(status) = outcome {
+                    self.skipped
+                        .add(task.key.to_string(), rejection_reason(status, result.reason.as_deref()));
                 }
             }
-            progress(self.instances.saturating_sub(self.merged.open_count()));
+            progress(self.instances.saturating_sub(self.reconciler.pending_count()));
         }
         Ok(())
     }
 }
 
 /// Explains why this cluster rejected an instance, using the node's reason if it sent one.
-pub(super) fn refusal(status: u16, reason: Option<&str>) -> String {
+pub(super) fn rejection_reason(status: u16, reason: Option<&str>) -> String {
     if let Some(reason) = reason {
         return format!("the cluster returned {status}: {reason}");
     }

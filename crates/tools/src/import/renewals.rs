@@ -4,38 +4,38 @@ use std::collections::{BTreeSet, HashMap};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::{Duration, Instant};
 
-use rs_registry_core::registry::Key;
+use rs_registry_core::registry::InstanceKey;
 
 /// Leases ordered by next renewal time.
 #[derive(Debug, Default)]
-pub struct Renewals {
-    due: BTreeSet<(Instant, Key)>,
-    at: HashMap<Key, Instant>,
+pub struct RenewalSchedule {
+    due: BTreeSet<(Instant, InstanceKey)>,
+    at: HashMap<InstanceKey, Instant>,
 }
 
-impl Renewals {
+impl RenewalSchedule {
     /// Schedules a lease's first renewal within one interval from now. Leases that start together are spread
     /// over the interval.
-    pub fn begin(&mut self, key: &Key, interval: Duration, now: Instant) {
-        self.set(key, now + interval.mul_f64(share(key)));
+    pub fn schedule(&mut self, key: &InstanceKey, interval: Duration, now: Instant) {
+        self.set(key, now + interval.mul_f64(jitter_fraction(key)));
     }
 
     /// Schedules the next renewal one interval after the last was due, or starts over if that has passed.
-    pub fn go_on(&mut self, key: &Key, interval: Duration, now: Instant) {
+    pub fn reschedule(&mut self, key: &InstanceKey, interval: Duration, now: Instant) {
         match self.at.get(key).map(|at| *at + interval) {
             Some(next) if next > now => self.set(key, next),
-            _ => self.begin(key, interval, now),
+            _ => self.schedule(key, interval, now),
         }
     }
 
-    pub fn remove(&mut self, key: &Key) {
+    pub fn remove(&mut self, key: &InstanceKey) {
         if let Some(at) = self.at.remove(key) {
             self.due.remove(&(at, key.clone()));
         }
     }
 
     /// Due leases, oldest first. They stay due until [`Self::reschedule`] or [`Self::remove`] is called.
-    pub fn due(&self, now: Instant) -> impl Iterator<Item = &Key> {
+    pub fn due(&self, now: Instant) -> impl Iterator<Item = &InstanceKey> {
         self.due.iter().take_while(move |(at, _)| *at <= now).map(|(_, key)| key)
     }
 
@@ -43,7 +43,7 @@ impl Renewals {
         self.at.len()
     }
 
-    fn set(&mut self, key: &Key, at: Instant) {
+    fn set(&mut self, key: &InstanceKey, at: Instant) {
         self.remove(key);
         self.due.insert((at, key.clone()));
         self.at.insert(key.clone(), at);
@@ -51,7 +51,7 @@ impl Renewals {
 }
 
 /// A deterministic fraction in `0..=1` that places a lease's renewals within the interval.
-fn share(key: &Key) -> f64 {
+fn jitter_fraction(key: &InstanceKey) -> f64 {
     let mut hasher = DefaultHasher::new();
     key.hash(&mut hasher);
     // Use the upper 32 bits, which an `f64` represents exactly.
@@ -66,16 +66,16 @@ mod tests {
 
     const INTERVAL: Duration = Duration::from_secs(30);
 
-    fn key(number: usize) -> Key {
+    fn key(number: usize) -> InstanceKey {
         let id = InstanceId::parse(&format!("i-{number}")).expect("an id");
-        Key::new(AppName::parse("APP").expect("a name"), id)
+        InstanceKey::new(AppName::parse("APP").expect("a name"), id)
     }
 
     #[test]
-    fn leases_that_begin_together_are_spread_over_their_interval() {
+    fn simultaneous_leases_are_spread_over_the_interval() {
         let now = Instant::now();
-        let mut renewals = Renewals::default();
-        (0..3_000).for_each(|number| renewals.begin(&key(number), INTERVAL, now));
+        let mut renewals = RenewalSchedule::default();
+        (0..3_000).for_each(|number| renewals.schedule(&key(number), INTERVAL, now));
         for second in 1..=30 {
             let due = renewals.due(now + Duration::from_secs(second)).count();
             let even = usize::try_from(second * 100).expect("few");
@@ -85,27 +85,27 @@ mod tests {
     }
 
     #[test]
-    fn a_lease_is_due_an_interval_after_it_was() {
+    fn next_renewal_is_one_interval_after_the_previous_deadline() {
         let now = Instant::now();
-        let mut renewals = Renewals::default();
-        renewals.begin(&key(1), INTERVAL, now);
+        let mut renewals = RenewalSchedule::default();
+        renewals.schedule(&key(1), INTERVAL, now);
         let first = *renewals.at.get(&key(1)).expect("a time");
         assert_eq!(renewals.due(first).collect::<Vec<_>>(), [&key(1)]);
-        renewals.go_on(&key(1), INTERVAL, first + Duration::from_secs(3));
+        renewals.reschedule(&key(1), INTERVAL, first + Duration::from_secs(3));
         assert_eq!(renewals.at.get(&key(1)), Some(&(first + INTERVAL)));
         assert_eq!(renewals.due(first + Duration::from_secs(29)).count(), 0);
         // After an outage all leases are overdue, and must not stay synchronized.
         let late = first + INTERVAL * 10;
-        renewals.go_on(&key(1), INTERVAL, late);
+        renewals.reschedule(&key(1), INTERVAL, late);
         let next = *renewals.at.get(&key(1)).expect("a time");
         assert!(next >= late && next <= late + INTERVAL);
     }
 
     #[test]
-    fn what_is_removed_is_never_due() {
+    fn removed_lease_is_never_due() {
         let now = Instant::now();
-        let mut renewals = Renewals::default();
-        renewals.begin(&key(1), INTERVAL, now);
+        let mut renewals = RenewalSchedule::default();
+        renewals.schedule(&key(1), INTERVAL, now);
         renewals.remove(&key(1));
         renewals.remove(&key(2));
         assert_eq!((renewals.due(now + INTERVAL).count(), renewals.len()), (0, 0));

@@ -8,37 +8,39 @@ use hyper::{Method, StatusCode, header};
 use rs_registry_core::eureka::{
     DecodeError, ListedInstance, MAX_APPLICATIONS_BYTES, StatusCounts, decode_applications,
 };
-use rs_registry_core::registry::{Action, Key};
-use rs_registry_support::http_client::{Answer, HttpClient, HttpClientError, Request, ServerUrl};
+use rs_registry_core::registry::{Action, InstanceKey};
+use rs_registry_support::http_client::{
+    ClientRequest, ClientResponse, HttpClient, HttpClientError, ServerUrl,
+};
 use rs_registry_support::runtime::blocking;
 
-use super::listed::{Listed, Skipped, key_of};
+use super::listed::{SkippedInstances, SourceInstance, key_of};
 
 /// Long enough to download a full registry.
-const ANSWER_PATIENCE: Duration = Duration::from_secs(60);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A Eureka server to import from.
 #[derive(Debug, Clone)]
-pub struct Source {
+pub struct ImportSource {
     client: HttpClient,
     url: ServerUrl,
 }
 
 /// A decoded full registry or delta.
 #[derive(Debug, Default)]
-pub struct Reading {
-    pub listed: Vec<(Key, Arc<Listed>)>,
+pub struct SourceListing {
+    pub listed: Vec<(InstanceKey, Arc<SourceInstance>)>,
     /// Instances that a delta reports as deregistered.
-    pub deleted: Vec<Key>,
-    pub skipped: Skipped,
+    pub deleted: Vec<InstanceKey>,
+    pub skipped: SkippedInstances,
     /// The server's instance counts by status, if it reports them.
     pub counts: Option<StatusCounts>,
 }
 
-impl Reading {
+impl SourceListing {
     /// Adds the instance, or records why it cannot be registered.
     pub(super) fn add(&mut self, instance: ListedInstance) {
-        match Listed::check(instance) {
+        match SourceInstance::validate(instance) {
             Ok(listed) => self.listed.push(listed),
             Err((name, reason)) => self.skipped.add(name, reason),
         }
@@ -49,7 +51,7 @@ impl Reading {
 #[derive(Debug, thiserror::Error)]
 pub enum SourceError {
     #[error(transparent)]
-    Exchange(#[from] HttpClientError),
+    Http(#[from] HttpClientError),
     #[error(
         "{0} returned 401; check the user and password in the URL: http://USER:PASSWORD@HOST:PORT/eureka/"
     )]
@@ -65,14 +67,14 @@ pub enum SourceError {
     #[error("{url} returned {status}")]
     Status { url: ServerUrl, status: StatusCode },
     #[error("the response from {url} is not a Eureka registry: {reason}")]
-    NoRegistry { url: ServerUrl, reason: DecodeError },
+    InvalidResponse { url: ServerUrl, reason: DecodeError },
     #[error("{0} reports instances but lists none; try again")]
-    Contradiction(ServerUrl),
+    InconsistentCounts(ServerUrl),
     #[error("cannot decode the response from {url}: {reason}")]
-    Reader { url: ServerUrl, reason: std::io::Error },
+    DecodeTask { url: ServerUrl, reason: std::io::Error },
 }
 
-impl Source {
+impl ImportSource {
     /// `url` must include the API path, such as `/eureka`.
     pub fn new(client: HttpClient, url: ServerUrl) -> Self {
         Self { client, url }
@@ -83,41 +85,42 @@ impl Source {
     }
 
     /// Reads the full registry.
-    pub async fn read(&self) -> Result<Reading, SourceError> {
-        let answer = self.get("/apps/").await?;
-        match answer.status {
+    pub async fn read(&self) -> Result<SourceListing, SourceError> {
+        let response = self.get("/apps/").await?;
+        match response.status {
             StatusCode::OK => {}
-            status => return Err(self.refusal(status)),
+            status => return Err(self.status_error(status)),
         }
-        let reading = self.decode(answer.body, whole).await?;
-        let claims_some = reading.counts.is_some_and(|counts| counts.total() > 0);
-        if claims_some && reading.listed.is_empty() && reading.skipped.count() == 0 {
-            return Err(SourceError::Contradiction(self.url.clone()));
+        let listing = self.decode(response.body, decode_full).await?;
+        let reports_instances = listing.counts.is_some_and(|counts| counts.total() > 0);
+        if reports_instances && listing.listed.is_empty() && listing.skipped.count() == 0 {
+            return Err(SourceError::InconsistentCounts(self.url.clone()));
         }
-        Ok(reading)
+        Ok(listing)
     }
 
     /// Reads recent changes. Returns `None` if the server does not serve a delta.
-    pub async fn read_delta(&self) -> Result<Option<Reading>, SourceError> {
-        let answer = self.get("/apps/delta").await?;
-        match answer.status {
+    pub async fn read_delta(&self) -> Result<Option<SourceListing>, SourceError> {
+        let response = self.get("/apps/delta").await?;
+        match response.status {
             // Eureka clients also treat an empty body as no delta.
-            StatusCode::OK if answer.body.is_empty() => Ok(None),
-            StatusCode::OK => self.decode(answer.body, delta).await.map(Some),
+            StatusCode::OK if response.body.is_empty() => Ok(None),
+            StatusCode::OK => self.decode(response.body, decode_delta).await.map(Some),
             StatusCode::FORBIDDEN
             | StatusCode::NOT_FOUND
             | StatusCode::METHOD_NOT_ALLOWED
             | StatusCode::NOT_IMPLEMENTED => Ok(None),
-            status => Err(self.refusal(status)),
+            status => Err(self.status_error(status)),
         }
     }
 
-    async fn get(&self, path: &str) -> Result<Answer, HttpClientError> {
-        let request = Request::new(Method::GET, &self.url, path).header(header::ACCEPT, "application/json");
-        self.client.send(request.accept_gzip(), ANSWER_PATIENCE, MAX_APPLICATIONS_BYTES).await
+    async fn get(&self, path: &str) -> Result<ClientResponse, HttpClientError> {
+        let request =
+            ClientRequest::new(Method::GET, &self.url, path).header(header::ACCEPT, "application/json");
+        self.client.send(request.accept_gzip(), REQUEST_TIMEOUT, MAX_APPLICATIONS_BYTES).await
     }
 
-    fn refusal(&self, status: StatusCode) -> SourceError {
+    fn status_error(&self, status: StatusCode) -> SourceError {
         let url = self.url.clone();
         match status {
             StatusCode::UNAUTHORIZED => SourceError::Unauthorized(url),
@@ -130,35 +133,35 @@ impl Source {
     async fn decode(
         &self,
         body: Bytes,
-        decode: fn(&[u8]) -> Result<Reading, DecodeError>,
-    ) -> Result<Reading, SourceError> {
+        decode: fn(&[u8]) -> Result<SourceListing, DecodeError>,
+    ) -> Result<SourceListing, SourceError> {
         let url = || self.url.clone();
         let decoded = blocking(move || decode(&body)).await;
-        let decoded = decoded.map_err(|reason| SourceError::Reader { url: url(), reason })?;
-        decoded.map_err(|reason| SourceError::NoRegistry { url: url(), reason })
+        let decoded = decoded.map_err(|reason| SourceError::DecodeTask { url: url(), reason })?;
+        decoded.map_err(|reason| SourceError::InvalidResponse { url: url(), reason })
     }
 }
 
 /// Decodes a full registry. Every instance in it exists, regardless of its action type.
-pub fn whole(body: &[u8]) -> Result<Reading, DecodeError> {
-    reading(body, |_| Some(Action::Added))
+pub fn decode_full(body: &[u8]) -> Result<SourceListing, DecodeError> {
+    listing(body, |_| Some(Action::Added))
 }
 
 /// Decodes a delta. Like Eureka clients, ignores instances without a known action type.
-pub fn delta(body: &[u8]) -> Result<Reading, DecodeError> {
-    reading(body, |action| action)
+pub fn decode_delta(body: &[u8]) -> Result<SourceListing, DecodeError> {
+    listing(body, |action| action)
 }
 
-fn reading(body: &[u8], action: fn(Option<Action>) -> Option<Action>) -> Result<Reading, DecodeError> {
-    let mut reading = Reading::default();
+fn listing(body: &[u8], action: fn(Option<Action>) -> Option<Action>) -> Result<SourceListing, DecodeError> {
+    let mut listing = SourceListing::default();
     let hashcode = decode_applications(body, |instance| match instance {
-        Err(unreadable) => reading.skipped.add_unreadable(unreadable),
+        Err(unreadable) => listing.skipped.add_unreadable(unreadable),
         Ok(instance) => match action(instance.action) {
             None => {}
-            Some(Action::Deleted) => reading.deleted.extend(key_of(&instance)),
-            Some(Action::Added | Action::Modified) => reading.add(instance),
+            Some(Action::Deleted) => listing.deleted.extend(key_of(&instance)),
+            Some(Action::Added | Action::Modified) => listing.add(instance),
         },
     })?;
-    reading.counts = hashcode.and_then(|hashcode| hashcode.parse().ok());
-    Ok(reading)
+    listing.counts = hashcode.and_then(|hashcode| hashcode.parse().ok());
+    Ok(listing)
 }

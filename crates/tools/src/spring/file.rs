@@ -5,7 +5,7 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
 
-use rs_registry_support::input::{self, NotText};
+use rs_registry_support::input::{self, TextEncodingError};
 
 use super::document::{Document, SyntaxError};
 use super::{properties, yaml};
@@ -44,10 +44,10 @@ fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, FileError> {
     let text = match input::decode(bytes) {
         Ok(text) => text,
         // ISO-8859-1 is Java's encoding for .properties. It also gets past comments in other legacy code pages.
-        Err(NotText::Utf8 { .. }) => {
+        Err(TextEncodingError::Utf8 { .. }) => {
             bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes).iter().copied().map(char::from).collect()
         }
-        Err(NotText::Utf16) => return Err(FileError::Binary),
+        Err(TextEncodingError::Utf16) => return Err(FileError::Binary),
     };
     if text.contains('\0') { Err(FileError::Binary) } else { Ok(text) }
 }

@@ -6,22 +6,23 @@ use rs_registry_support::runtime::millis;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use super::NAMED;
-use super::callers::Behind;
-use crate::raft::{NodeId, USUAL_INTERVAL};
+use super::MAX_LISTED;
+use super::callers::PendingCallers;
+use crate::raft::{DEFAULT_POLL_INTERVAL, NodeId};
 use crate::readers::ReaderInfo;
 
 /// A caller counts as overdue once it is late by this much plus an eighth of its poll interval.
-const USUAL_DELAY: Duration = Duration::from_secs(1);
+const OVERDUE_GRACE: Duration = Duration::from_secs(1);
 
 /// Adds the pending callers to a progress line.
-pub fn add(line: &mut Value, behind: &Behind, is_over: bool, now: Instant) {
+pub fn add(line: &mut Value, pending: &PendingCallers, timed_out: bool, now: Instant) {
     line["behind"] =
-        behind.readers.iter().take(NAMED).map(|(node, reader)| caller(*node, reader, now)).collect();
-    line["behind_count"] = (behind.readers.len() + behind.unlisted).into();
-    let nodes = behind.nodes.iter().map(|(node, left)| json!({"node_id": node, "left_ms": millis(*left)}));
+        pending.readers.iter().take(MAX_LISTED).map(|(node, reader)| caller(*node, reader, now)).collect();
+    line["behind_count"] = (pending.readers.len() + pending.unlisted).into();
+    let nodes =
+        pending.nodes.iter().map(|(node, remaining)| json!({"node_id": node, "left_ms": millis(*remaining)}));
     line["silent_nodes"] = nodes.collect();
-    line["advice"] = advice(behind, is_over, now).into();
+    line["advice"] = advice(pending, timed_out, now).into();
 }
 
 fn caller(node: NodeId, reader: &ReaderInfo, now: Instant) -> Value {
@@ -31,42 +32,42 @@ fn caller(node: NodeId, reader: &ReaderInfo, now: Instant) -> Value {
         "agent": reader.agent,
         "node_id": node,
         "index": reader.index,
-        "read_ms_ago": millis(silence(reader, now)),
+        "read_ms_ago": millis(idle_time(reader, now)),
         "interval_ms": reader.interval.map(millis),
         "is_connected": reader.is_connected,
     })
 }
 
-fn silence(reader: &ReaderInfo, now: Instant) -> Duration {
-    now.saturating_duration_since(reader.last)
+fn idle_time(reader: &ReaderInfo, now: Instant) -> Duration {
+    now.saturating_duration_since(reader.last_read)
 }
 
 /// Returns a hint about the caller most likely to be faulty, or otherwise how long to wait.
-fn advice(behind: &Behind, is_over: bool, now: Instant) -> String {
-    let interval = |reader: &ReaderInfo| reader.interval.unwrap_or(USUAL_INTERVAL);
-    let readers = || behind.readers.iter().map(|(_, reader)| reader);
-    let is_late = |reader: &&ReaderInfo| {
-        !reader.is_connected && silence(reader, now) > interval(reader) * 9 / 8 + USUAL_DELAY
+fn advice(pending: &PendingCallers, timed_out: bool, now: Instant) -> String {
+    let interval = |reader: &ReaderInfo| reader.interval.unwrap_or(DEFAULT_POLL_INTERVAL);
+    let readers = || pending.readers.iter().map(|(_, reader)| reader);
+    let is_overdue = |reader: &&ReaderInfo| {
+        !reader.is_connected && idle_time(reader, now) > interval(reader) * 9 / 8 + OVERDUE_GRACE
     };
     if let Some(reader) = readers().find(|reader| reader.is_connected) {
         let name = reader.name();
         return format!("{name} is connected but has not accepted the change: check its log, or restart it.");
     }
-    if let Some(reader) = readers().filter(is_late).max_by_key(|reader| silence(reader, now)) {
-        let left = (2 * interval(reader)).saturating_sub(silence(reader, now));
+    if let Some(reader) = readers().filter(is_overdue).max_by_key(|reader| idle_time(reader, now)) {
+        let remaining = (2 * interval(reader)).saturating_sub(idle_time(reader, now));
         return format!(
             "{} is overdue for its next fetch: restart it if it hangs. If it has exited, the drain stops waiting for it in {}.",
             reader.name(),
-            seconds(left)
+            seconds(remaining)
         );
     }
-    let longest = readers().map(interval).max();
-    match (longest, behind.due(now).filter(|due| *due > now)) {
-        (Some(longest), _) if is_over => format!(
+    let max_interval = readers().map(interval).max();
+    match (max_interval, pending.due(now).filter(|due| *due > now)) {
+        (Some(max_interval), _) if timed_out => format!(
             "Drain again with a timeout of more than {}, the callers' fetch interval.",
-            seconds(longest)
+            seconds(max_interval)
         ),
-        (_, Some(due)) if is_over => format!("Drain again in {}.", seconds(due - now)),
+        (_, Some(due)) if timed_out => format!("Drain again in {}.", seconds(due - now)),
         (_, Some(due)) => format!("All callers should fetch again within {}.", seconds(due - now)),
         (_, None) => "The callers are about to fetch again.".to_owned(),
     }
@@ -85,9 +86,9 @@ mod tests {
     const SECOND: Duration = Duration::from_secs(1);
 
     #[test]
-    fn the_advice_fits_what_is_wrong() {
+    fn advice_matches_the_cause_of_the_delay() {
         let now = Instant::now() + 600 * SECOND;
-        let behind = |silence: u32, is_connected| {
+        let pending = |idle_time: u32, is_connected| {
             let reader = ReaderInfo {
                 reader: ReaderId::from_u64(1),
                 address: "10.0.0.9".parse().unwrap(),
@@ -97,29 +98,31 @@ mod tests {
                 instances: Vec::new(),
                 interests: vec![Interest::Everything],
                 interval: Some(30 * SECOND),
-                last: now - silence * SECOND,
+                last_read: now - idle_time * SECOND,
                 index: 7,
             };
-            Behind { readers: vec![(1, reader)], ..Behind::default() }
+            PendingCallers { readers: vec![(1, reader)], ..PendingCallers::default() }
         };
-        let of = |behind: &Behind, is_over| advice(behind, is_over, now);
-        assert_eq!(of(&behind(12, false), false), "All callers should fetch again within 18 s.");
-        assert_eq!(of(&behind(31, false), false), "The callers are about to fetch again.");
+        let advice_for = |pending: &PendingCallers, timed_out| advice(pending, timed_out, now);
+        assert_eq!(advice_for(&pending(12, false), false), "All callers should fetch again within 18 s.");
+        assert_eq!(advice_for(&pending(31, false), false), "The callers are about to fetch again.");
         assert_eq!(
-            of(&behind(12, false), true),
+            advice_for(&pending(12, false), true),
             "Drain again with a timeout of more than 30 s, the callers' fetch interval."
         );
         assert_eq!(
-            of(&behind(40, false), false),
+            advice_for(&pending(40, false), false),
             "10.0.0.9 (Java/17) is overdue for its next fetch: restart it if it hangs. If it has exited, the drain stops waiting for it in 20 s."
         );
-        assert!(of(&behind(0, true), false).contains("is connected but has not accepted the change"));
-        let restarted = Behind { nodes: vec![(2, 7 * SECOND)], ..Behind::default() };
-        assert_eq!(of(&restarted, false), "All callers should fetch again within 7 s.");
-        assert_eq!(of(&restarted, true), "Drain again in 7 s.");
+        assert!(
+            advice_for(&pending(0, true), false).contains("is connected but has not accepted the change")
+        );
+        let restarted = PendingCallers { nodes: vec![(2, 7 * SECOND)], ..PendingCallers::default() };
+        assert_eq!(advice_for(&restarted, false), "All callers should fetch again within 7 s.");
+        assert_eq!(advice_for(&restarted, true), "Drain again in 7 s.");
 
         let mut line = json!({});
-        add(&mut line, &behind(12, false), false, now);
+        add(&mut line, &pending(12, false), false, now);
         let caller = &line["behind"][0];
         assert_eq!(
             (&caller["agent"], &caller["address"], &caller["read_ms_ago"]),

@@ -10,44 +10,46 @@ use futures_util::stream;
 use http_body_util::BodyExt;
 use tokio::time::timeout;
 
-use crate::http::answer::{Answer, HeldFor, text};
+use crate::http::answer::{HttpResponse, LongPollDuration, text};
 
 /// Common proxies have an idle timeout of at least 30 s.
-const FIRST_BYTE: Duration = Duration::from_secs(25);
-const NEXT_BYTE: Duration = Duration::from_secs(10);
+const FIRST_BYTE_DEADLINE: Duration = Duration::from_secs(25);
+const PADDING_INTERVAL: Duration = Duration::from_secs(10);
 
-type Ending = Pin<Box<dyn Future<Output = Answer> + Send>>;
+type PendingResponse = Pin<Box<dyn Future<Output = HttpResponse> + Send>>;
 
-enum Step {
-    Waits(Ending),
+enum PaddingState {
+    Waiting(PendingResponse),
     /// The status line is already sent, so a failure is signaled by aborting the body.
-    Fails,
-    Over,
+    Aborting,
+    Done,
 }
 
 /// Returns the response as is if it is ready in time. Otherwise, starts a padded 200 that ends with its body.
-pub async fn begun_in_time(ending: impl Future<Output = Answer> + Send + 'static) -> Answer {
-    let mut ending: Ending = Box::pin(ending);
-    if let Ok(answer) = timeout(FIRST_BYTE, &mut ending).await {
-        return answer;
+pub async fn with_keep_alive(pending: impl Future<Output = HttpResponse> + Send + 'static) -> HttpResponse {
+    let mut pending: PendingResponse = Box::pin(pending);
+    if let Ok(response) = timeout(FIRST_BYTE_DEADLINE, &mut pending).await {
+        return response;
     }
-    let mut answer = text(StatusCode::OK, "application/json", Bytes::new());
-    *answer.body_mut() = Body::from_stream(stream::unfold(Step::Waits(ending), next));
-    answer.extensions_mut().insert(HeldFor(FIRST_BYTE));
-    answer
+    let mut response = text(StatusCode::OK, "application/json", Bytes::new());
+    *response.body_mut() = Body::from_stream(stream::unfold(PaddingState::Waiting(pending), next));
+    response.extensions_mut().insert(LongPollDuration(FIRST_BYTE_DEADLINE));
+    response
 }
 
-async fn next(step: Step) -> Option<(Result<Bytes, &'static str>, Step)> {
-    let mut ending = match step {
-        Step::Waits(ending) => ending,
-        Step::Fails => return Some((Err("operation failed after the response started"), Step::Over)),
-        Step::Over => return None,
+async fn next(state: PaddingState) -> Option<(Result<Bytes, &'static str>, PaddingState)> {
+    let mut pending = match state {
+        PaddingState::Waiting(pending) => pending,
+        PaddingState::Aborting => {
+            return Some((Err("operation failed after the response started"), PaddingState::Done));
+        }
+        PaddingState::Done => return None,
     };
-    let Ok(answer) = timeout(NEXT_BYTE, &mut ending).await else {
-        return Some((Ok(Bytes::from_static(b" ")), Step::Waits(ending)));
+    let Ok(response) = timeout(PADDING_INTERVAL, &mut pending).await else {
+        return Some((Ok(Bytes::from_static(b" ")), PaddingState::Waiting(pending)));
     };
-    let last = if answer.status().is_success() { Step::Over } else { Step::Fails };
-    let body = answer.into_body().collect().await.map(|body| body.to_bytes()).unwrap_or_default();
+    let last = if response.status().is_success() { PaddingState::Done } else { PaddingState::Aborting };
+    let body = response.into_body().collect().await.map(|body| body.to_bytes()).unwrap_or_default();
     Some((Ok(body), last))
 }
 
@@ -59,8 +61,8 @@ mod tests {
     use super::*;
     use crate::http::answer::json as json_answer;
 
-    async fn answer(status: StatusCode, after_secs: u64) -> Answer {
-        begun_in_time(async move {
+    async fn response(status: StatusCode, after_secs: u64) -> HttpResponse {
+        with_keep_alive(async move {
             sleep(Duration::from_secs(after_secs)).await;
             json_answer(status, &json!({"state": "over"}))
         })
@@ -68,23 +70,23 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_late_answer_has_begun_and_says_by_its_end_whether_it_is_good() {
-        assert_eq!(answer(StatusCode::GATEWAY_TIMEOUT, 20).await.status(), StatusCode::GATEWAY_TIMEOUT);
-        let good = answer(StatusCode::OK, 65).await;
-        let body = good.into_body().collect().await.expect("complete body").to_bytes();
+    async fn slow_response_is_padded_and_aborted_on_failure() {
+        assert_eq!(response(StatusCode::GATEWAY_TIMEOUT, 20).await.status(), StatusCode::GATEWAY_TIMEOUT);
+        let success = response(StatusCode::OK, 65).await;
+        let body = success.into_body().collect().await.expect("complete body").to_bytes();
         assert!(body.starts_with(b"   {"), "{body:?}");
         assert_eq!(serde_json::from_slice::<Value>(&body).expect("JSON"), json!({"state": "over"}));
 
-        let late = answer(StatusCode::GATEWAY_TIMEOUT, 65).await;
-        assert_eq!(late.status(), StatusCode::OK);
-        let mut body = late.into_body();
+        let failure = response(StatusCode::GATEWAY_TIMEOUT, 65).await;
+        assert_eq!(failure.status(), StatusCode::OK);
+        let mut body = failure.into_body();
         let mut received = Vec::new();
-        let broken = loop {
+        let abort_error = loop {
             match body.frame().await.expect("body should end with an error") {
                 Ok(frame) => received.extend(frame.into_data().unwrap_or_default()),
                 Err(error) => break error,
             }
         };
-        assert!(serde_json::from_slice::<Value>(&received).is_ok(), "{broken}: JSON should be complete");
+        assert!(serde_json::from_slice::<Value>(&received).is_ok(), "{abort_error}: JSON should be complete");
     }
 }

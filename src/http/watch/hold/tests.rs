@@ -12,10 +12,10 @@ use crate::changes::ChangeFeed;
 const HOLD: Duration = Duration::from_millis(900);
 
 #[test]
-fn only_reads_of_the_delta_are_held() {
+fn only_delta_reads_long_poll() {
     let is_held = |method, path| {
-        let target = Target::new(&method, path);
-        Hold::new(&target, path, &HeaderMap::new(), &LastSent::default(), false, 0).is_some()
+        let target = RouteMatch::new(&method, path);
+        LongPoll::new(&target, path, &HeaderMap::new(), &LastSentIndex::default(), false, 0).is_some()
     };
     assert!(is_held(Method::GET, "/eureka/hold-1s/apps/delta"));
     assert!(is_held(Method::GET, "/v2/only-A/hold-1s/apps/delta"));
@@ -31,18 +31,18 @@ fn only_reads_of_the_delta_are_held() {
 }
 
 /// Long poll state, and the index of the latest change.
-struct Held {
-    requests: HeldRequests,
+struct LongPollFixture {
+    requests: LongPolls,
     changes: Arc<ChangeFeed>,
     newest: AtomicU64,
     closing: Notify,
     count: Gauge,
 }
 
-impl Held {
-    fn new(most: usize) -> Self {
+impl LongPollFixture {
+    fn new(limit: usize) -> Self {
         Self {
-            requests: HeldRequests::new(most),
+            requests: LongPolls::new(limit),
             changes: Arc::new(ChangeFeed::after_entry(0, &Registry::default())),
             newest: AtomicU64::new(7),
             closing: Notify::new(),
@@ -50,16 +50,19 @@ impl Held {
         }
     }
 
-    async fn hold(&self, has: u64) -> (End, Duration) {
-        let begin = Instant::now();
-        let is_news = || self.newest.load(Ordering::Relaxed) > has;
-        let waiting =
-            Waiting { held: &self.requests, listener: self.changes.listen(&[]), count: &self.count };
-        (waiting.until(is_news, HOLD, Some(self.closing.notified())).await, begin.elapsed())
+    async fn hold(&self, client_index: u64) -> (LongPollOutcome, Duration) {
+        let start = Instant::now();
+        let has_change = || self.newest.load(Ordering::Relaxed) > client_index;
+        let waiting = LongPollWaiter {
+            long_polls: &self.requests,
+            listener: self.changes.subscribe(&[]),
+            count: &self.count,
+        };
+        (waiting.until(has_change, HOLD, Some(self.closing.notified())).await, start.elapsed())
     }
 
     /// Runs `act` halfway through the hold time, then never resolves.
-    async fn midway(&self, act: impl FnOnce()) -> (End, Duration) {
+    async fn midway(&self, act: impl FnOnce()) -> (LongPollOutcome, Duration) {
         tokio::time::sleep(HOLD / 2).await;
         act();
         pending().await
@@ -67,51 +70,61 @@ impl Held {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_hold_ends_with_a_change_or_with_its_time() {
-    let held = Held::new(9);
-    assert_eq!(held.hold(6).await, (End::AtOnce, Duration::ZERO));
-    assert_eq!(held.hold(7).await, (End::TimeOut, HOLD));
+async fn long_poll_ends_on_change_or_timeout() {
+    let fixture = LongPollFixture::new(9);
+    assert_eq!(fixture.hold(6).await, (LongPollOutcome::Immediate, Duration::ZERO));
+    assert_eq!(fixture.hold(7).await, (LongPollOutcome::TimedOut, HOLD));
     let change = || {
-        held.newest.store(8, Ordering::Relaxed);
-        held.changes.wake_all();
+        fixture.newest.store(8, Ordering::Relaxed);
+        fixture.changes.wake_all();
     };
     let changed = tokio::select! {
-        ended = held.hold(7) => ended,
-        never = held.midway(change) => never,
+        outcome = fixture.hold(7) => outcome,
+        never = fixture.midway(change) => never,
     };
-    assert_eq!(changed, (End::Change, HOLD / 2));
+    assert_eq!(changed, (LongPollOutcome::Change, HOLD / 2));
     // Woken by a change that the client already has.
     let woken = tokio::select! {
-        ended = held.hold(8) => ended,
-        never = held.midway(|| held.changes.wake_all()) => never,
+        outcome = fixture.hold(8) => outcome,
+        never = fixture.midway(|| fixture.changes.wake_all()) => never,
     };
-    assert_eq!(woken, (End::TimeOut, HOLD));
-    assert_eq!(held.count.get(), 0);
+    assert_eq!(woken, (LongPollOutcome::TimedOut, HOLD));
+    assert_eq!(fixture.count.get(), 0);
 }
 
 #[tokio::test(start_paused = true)]
-async fn requests_are_released_when_the_node_sends_its_clients_away() {
-    let held = Held::new(9);
+async fn long_polls_are_released_when_node_stops_serving() {
+    let fixture = LongPollFixture::new(9);
     let released = tokio::select! {
-        ended = held.hold(7) => ended,
-        never = held.midway(|| held.closing.notify_waiters()) => never,
+        outcome = fixture.hold(7) => outcome,
+        never = fixture.midway(|| fixture.closing.notify_waiters()) => never,
     };
-    assert_eq!(released, (End::Released, HOLD / 2));
-    let waiting = Waiting { held: &held.requests, listener: held.changes.listen(&[]), count: &held.count };
-    assert_eq!(waiting.until(|| false, HOLD, None::<std::future::Ready<()>>).await, End::AtOnce);
+    assert_eq!(released, (LongPollOutcome::Released, HOLD / 2));
+    let waiting = LongPollWaiter {
+        long_polls: &fixture.requests,
+        listener: fixture.changes.subscribe(&[]),
+        count: &fixture.count,
+    };
+    assert_eq!(
+        waiting.until(|| false, HOLD, None::<std::future::Ready<()>>).await,
+        LongPollOutcome::Immediate
+    );
 }
 
 #[tokio::test(start_paused = true)]
-async fn beyond_the_limit_requests_are_answered_at_once() {
-    let held = Held::new(2);
-    let (mut one, mut two) = (pin!(held.hold(7)), pin!(held.hold(7)));
+async fn long_polls_over_the_limit_return_immediately() {
+    let fixture = LongPollFixture::new(2);
+    let (mut one, mut two) = (pin!(fixture.hold(7)), pin!(fixture.hold(7)));
     tokio::select! {
         biased;
         _ = &mut one => panic!("request should still be waiting"),
         _ = &mut two => panic!("request should still be waiting"),
-        third = held.hold(7) => assert_eq!(third, (End::Refused, Duration::ZERO)),
+        third = fixture.hold(7) => assert_eq!(third, (LongPollOutcome::Rejected, Duration::ZERO)),
     }
-    assert_eq!(held.count.get(), 2);
-    assert_eq!(tokio::join!(one, two), ((End::TimeOut, HOLD), (End::TimeOut, HOLD)));
-    assert_eq!(held.hold(7).await, (End::TimeOut, HOLD));
+    assert_eq!(fixture.count.get(), 2);
+    assert_eq!(
+        tokio::join!(one, two),
+        ((LongPollOutcome::TimedOut, HOLD), (LongPollOutcome::TimedOut, HOLD))
+    );
+    assert_eq!(fixture.hold(7).await, (LongPollOutcome::TimedOut, HOLD));
 }

@@ -2,17 +2,17 @@
 
 use std::collections::BTreeSet;
 
-use rs_registry_core::registry::{AppName, Key};
-use rs_registry_core::view::{AppView, Named, View};
+use rs_registry_core::registry::{AppName, InstanceKey};
+use rs_registry_core::view::{AppView, NamedInstance, View};
 
-use crate::changes::Filter;
+use crate::changes::InstanceFilter;
 
 /// Iterates in key order, starting after `after`, over a superset of the instances that match `filter`.
 pub fn candidates<'v>(
     view: &'v View,
-    filter: &Filter,
-    after: Option<&Key>,
-) -> Box<dyn Iterator<Item = Named<'v>> + 'v> {
+    filter: &InstanceFilter,
+    after: Option<&InstanceKey>,
+) -> Box<dyn Iterator<Item = NamedInstance<'v>> + 'v> {
     let names: BTreeSet<&AppName> = match (filter.apps(), filter.vips()) {
         ([], []) => return Box::new(view.instances_after(after)),
         ([], vips) => vips.iter().flat_map(|vip| view.applications_with_vip(vip)).collect(),
@@ -28,7 +28,7 @@ mod tests {
     use std::sync::Arc;
 
     use rs_registry_core::registry::arbitrary::{key_of, plain_instance, plain_registration};
-    use rs_registry_core::registry::{Cause, Change, Instance, Origin, Registration};
+    use rs_registry_core::registry::{Change, ChangeCause, Instance, Origin, Registration};
 
     use super::*;
 
@@ -37,12 +37,12 @@ mod tests {
         let (vip_address, secure_vip_address) = (Some(vip.into()), Some(secure_vip.into()));
         let instance = Instance { vip_address, secure_vip_address, ..plain_instance(&key) };
         let registration = Registration { instance: instance.into(), ..plain_registration(&key) };
-        let cause = Cause::Registered(Origin::Client);
-        Change::Put { key, registration: Arc::new(registration), former: None, cause }
+        let cause = ChangeCause::Registered(Origin::Client);
+        Change::Put { key, registration: Arc::new(registration), previous: None, cause }
     }
 
     #[test]
-    fn only_applications_that_can_match_are_looked_at() {
+    fn only_candidate_applications_are_scanned() {
         let changes = [
             put("CART", "1", "Shop, x", ""),
             put("CART", "2", "other", ""),
@@ -51,8 +51,8 @@ mod tests {
             put("WEB", "1", "shop_2", "web"),
         ];
         let view = View::default().update(&changes, 1);
-        let found = |name: &str, value: &str, after: Option<&Key>| {
-            let mut filter = Filter::default();
+        let found = |name: &str, value: &str, after: Option<&InstanceKey>| {
+            let mut filter = InstanceFilter::default();
             filter.add(name, value).expect("valid filter");
             let found = candidates(&view, &filter, after).map(|(app, id, _)| format!("{app}/{id}"));
             found.collect::<Vec<_>>().join(" ")

@@ -1,12 +1,12 @@
 //! Server-sent event frames. Compact JSON contains no raw newlines, so each payload fits in one `data:` line.
 
 use axum::body::Bytes;
-use rs_registry_core::registry::{Key, Registration};
+use rs_registry_core::registry::{InstanceKey, Registration};
 use serde_json::json;
 
-use super::snapshot::Shown;
-use crate::changes::{MarkedPosition, Recorded, Seen, What};
-use crate::dashboard::at_change;
+use super::snapshot::EncodedInstance;
+use crate::changes::{ChangeKind, ChangeRecord, QualifiedPosition, WatchAction};
+use crate::dashboard::detail_at_change;
 
 const DATA: &str = "\ndata: ";
 
@@ -17,7 +17,7 @@ pub fn retry(ms: u32) -> Bytes {
 
 /// Clears the client's position. If it disconnects during the snapshot, it resumes with 0 instead of its
 /// previous position, which another node might accept as valid.
-pub fn nothing_yet() -> Bytes {
+pub fn clear_position() -> Bytes {
     Bytes::from_static(b"id: 0\n\n")
 }
 
@@ -26,15 +26,15 @@ pub fn reset() -> Bytes {
 }
 
 /// A frame that carries only a position: `end` after the snapshot, or `bookmark`.
-pub fn position(event: &str, position: MarkedPosition) -> Bytes {
+pub fn position(event: &str, position: QualifiedPosition) -> Bytes {
     format!("event: {event}\nid: {position}{DATA}{{\"position\":\"{position}\"}}\n\n").into()
 }
 
 /// A snapshot chunk built from pre-encoded instances. It has no ID, because the state is still incomplete.
-pub fn snapshot(instances: &[Shown]) -> Bytes {
+pub fn snapshot(instances: &[EncodedInstance]) -> Bytes {
     let mut frame = b"event: snapshot\ndata: {\"instances\":[".to_vec();
-    for (place, instance) in instances.iter().enumerate() {
-        if place > 0 {
+    for (index, instance) in instances.iter().enumerate() {
+        if index > 0 {
             frame.push(b',');
         }
         frame.extend_from_slice(&instance.text);
@@ -44,8 +44,8 @@ pub fn snapshot(instances: &[Shown]) -> Bytes {
 }
 
 /// The frame for a change. It is encoded once and shared by all watchers that see the same event.
-pub fn change(recorded: &Recorded, seen: Seen) -> Bytes {
-    let What::Instance { key, after, .. } = &recorded.what else {
+pub fn change(recorded: &ChangeRecord, seen: WatchAction) -> Bytes {
+    let ChangeKind::Instance { key, after, .. } = &recorded.kind else {
         return Bytes::new();
     };
     let frame = |event: &str, data: &[u8]| {
@@ -53,28 +53,28 @@ pub fn change(recorded: &Recorded, seen: Seen) -> Bytes {
         Bytes::from([head.as_bytes(), data, b"\n\n"].concat())
     };
     match (seen, after) {
-        (Seen::Put, Some(registration)) => {
+        (WatchAction::Put, Some(registration)) => {
             recorded.text(|| frame("put", &instance(key, registration))).clone()
         }
         (_, None) => recorded.text(|| frame("delete", &deleted(key))).clone(),
         // The instance still exists but no longer matches the filter.
-        (Seen::Deleted, Some(_)) => frame("delete", &deleted(key)),
+        (WatchAction::Deleted, Some(_)) => frame("delete", &deleted(key)),
     }
 }
 
 /// Extracts the payload of a frame.
 pub fn data(frame: &Bytes) -> Bytes {
-    let begin = frame.windows(DATA.len()).position(|part| part == DATA.as_bytes());
-    let begin = begin.map_or(frame.len(), |begin| begin + DATA.len());
-    frame.slice(begin..frame.len().saturating_sub(2).max(begin))
+    let start = frame.windows(DATA.len()).position(|part| part == DATA.as_bytes());
+    let start = start.map_or(frame.len(), |start| start + DATA.len());
+    frame.slice(start..frame.len().saturating_sub(2).max(start))
 }
 
 /// Encodes an instance in the format of `/api/instances/{app}/{id}`.
-pub fn instance(key: &Key, registration: &Registration) -> Bytes {
+pub fn instance(key: &InstanceKey, registration: &Registration) -> Bytes {
     // Serializing plain data cannot fail.
-    serde_json::to_vec(&at_change(key, registration)).unwrap_or_default().into()
+    serde_json::to_vec(&detail_at_change(key, registration)).unwrap_or_default().into()
 }
 
-fn deleted(key: &Key) -> Vec<u8> {
+fn deleted(key: &InstanceKey) -> Vec<u8> {
     json!({"app": key.app.as_str(), "id": key.id.as_str()}).to_string().into_bytes()
 }

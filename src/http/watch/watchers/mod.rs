@@ -17,56 +17,61 @@ use std::sync::Arc;
 
 use axum::http::request::Parts;
 use axum::http::{HeaderName, HeaderValue, StatusCode, header};
-use begin::Request;
+use begin::WatchRequest;
 pub use candidates::candidates;
-pub use progress::Progress;
+pub use progress::WatchProgress;
 
-use crate::changes::{MarkedPosition, Position};
-use crate::http::answer::{Answer, empty, text, with};
-use crate::http::request::{OnLastPlace, joined};
+use crate::changes::{FeedPosition, QualifiedPosition};
+use crate::http::answer::{HttpResponse, empty, text, with_header};
+use crate::http::request::{SingleRequestSlot, joined_header};
 use crate::http::state::AppState;
-use crate::serving::Clients;
+use crate::serving::ClientKind;
 
 /// Disables response buffering in nginx.
 const X_ACCEL_BUFFERING: HeaderName = HeaderName::from_static("x-accel-buffering");
 
-pub async fn answer(state: &Arc<AppState>, head: &Parts) -> Answer {
-    let request = match Request::parse(head, state.state_machine.cluster_mark()) {
+pub async fn handle(state: &Arc<AppState>, head: &Parts) -> HttpResponse {
+    let request = match WatchRequest::parse(head, state.state_machine.cluster_tag()) {
         Ok(request) => request,
-        Err(problem) => return text(StatusCode::BAD_REQUEST, "text/plain", problem + "\n"),
+        Err(message) => return text(StatusCode::BAD_REQUEST, "text/plain", message + "\n"),
     };
-    let accept = joined(&head.headers, &header::ACCEPT).unwrap_or_default().to_ascii_lowercase();
+    let accept = joined_header(&head.headers, &header::ACCEPT).unwrap_or_default().to_ascii_lowercase();
     let is_stream = accept.contains("text/event-stream");
-    let is_on_last_place = head.extensions.get::<OnLastPlace>().is_some();
-    let may_begin =
-        !state.standing.is_stopping() && state.standing.now().serves(Clients::Read) && !is_on_last_place;
-    match (is_stream, may_begin) {
+    let is_single_request = head.extensions.get::<SingleRequestSlot>().is_some();
+    let can_start = !state.serving.is_stopping()
+        && state.serving.current().serves(ClientKind::Polling)
+        && !is_single_request;
+    match (is_stream, can_start) {
         (true, true) => events(stream::events(state, request)),
         // EventSource gives up after an error status, but reconnects when a stream ends.
-        (true, false) => events(frames::retry(if is_on_last_place { 5000 } else { soon() }).into()),
-        (false, true) => poll::answer(state, request).await,
-        (false, false) => {
-            with(empty(StatusCode::SERVICE_UNAVAILABLE), header::RETRY_AFTER, HeaderValue::from_static("1"))
+        (true, false) => {
+            events(frames::retry(if is_single_request { 5000 } else { reconnect_jitter_ms() }).into())
         }
+        (false, true) => poll::handle(state, request).await,
+        (false, false) => with_header(
+            empty(StatusCode::SERVICE_UNAVAILABLE),
+            header::RETRY_AFTER,
+            HeaderValue::from_static("1"),
+        ),
     }
 }
 
 /// Qualifies a position with the cluster mark, for sending to clients.
-fn marked(state: &AppState, position: Position) -> MarkedPosition {
-    MarkedPosition { position, cluster: state.state_machine.cluster_mark() }
+fn marked(state: &AppState, position: FeedPosition) -> QualifiedPosition {
+    QualifiedPosition { position, cluster: state.state_machine.cluster_tag() }
 }
 
 /// Random reconnection delay, so that a node's watchers do not all hit the next node simultaneously.
-fn soon() -> u32 {
+fn reconnect_jitter_ms() -> u32 {
     rand::random_range(0..1000)
 }
 
-fn events(events: stream::Events) -> Answer {
-    let mut answer = text(StatusCode::OK, "text/event-stream", "");
-    *answer.body_mut() = events.body;
+fn events(events: stream::EventStream) -> HttpResponse {
+    let mut response = text(StatusCode::OK, "text/event-stream", "");
+    *response.body_mut() = events.body;
     if let Some(progress) = events.progress {
-        answer.extensions_mut().insert(progress);
+        response.extensions_mut().insert(progress);
     }
-    let answer = with(answer, header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
-    with(answer, X_ACCEL_BUFFERING, HeaderValue::from_static("no"))
+    let response = with_header(response, header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    with_header(response, X_ACCEL_BUFFERING, HeaderValue::from_static("no"))
 }

@@ -9,110 +9,122 @@ use futures_util::StreamExt;
 use rs_registry_support::metrics::GaugeGuard;
 use tokio::time::{Instant, timeout_at};
 
-use super::begin::{ARRIVAL, Arrival, Request, Start, arrive_at};
+use super::begin::{CATCH_UP_TIMEOUT, CatchUpOutcome, WatchRequest, WatchStart, catch_up_to};
 use super::marked;
-use super::poll_body::{END, event, head};
-use super::progress::Progress;
-use super::whole::Whole;
-use crate::changes::{ChangeFeed, Filter, Listener, Outdated, Position, Recorded, Seen};
-use crate::http::answer::{Answer, HeldFor, text, with};
+use super::poll_body::{BODY_END, event, head};
+use super::progress::WatchProgress;
+use super::whole::SnapshotBody;
+use crate::changes::{
+    ChangeFeed, ChangeListener, ChangeRecord, FeedPosition, InstanceFilter, PositionOutOfRange, WatchAction,
+};
+use crate::http::answer::{HttpResponse, LongPollDuration, text, with_header};
 use crate::http::error::HttpError;
 use crate::http::state::AppState;
-use crate::serving::Clients;
+use crate::serving::ClientKind;
 
 /// How often an idle poll advances its position. Non-matching changes do not wake it, so its position would
 /// otherwise fall out of the retained history.
-const LOOK: Duration = Duration::from_secs(15);
+const ADVANCE_INTERVAL: Duration = Duration::from_secs(15);
 
-pub async fn answer(state: &Arc<AppState>, request: Request) -> Answer {
-    let begin = Instant::now();
+pub async fn handle(state: &Arc<AppState>, request: WatchRequest) -> HttpResponse {
+    let started_at = Instant::now();
     let (listener, progress) = request.listen(state);
     let _count = GaugeGuard::new(&state.metrics.watch.watchers);
     let mut position = match request.start {
-        Start::At(position) => match arrive_at(state, position).await {
-            Arrival::Here => position,
-            Arrival::Elsewhere => return elsewhere(begin),
-            Arrival::Nowhere => return whole(state, &request, progress, begin).await,
+        WatchStart::At(position) => match catch_up_to(state, position).await {
+            CatchUpOutcome::Reached => position,
+            CatchUpOutcome::Lagging => return lagging_response(started_at),
+            CatchUpOutcome::Unreachable => {
+                return snapshot_response(state, &request, progress, started_at).await;
+            }
         },
-        Start::Empty | Start::Unknown => return whole(state, &request, progress, begin).await,
+        WatchStart::Empty | WatchStart::Unknown => {
+            return snapshot_response(state, &request, progress, started_at).await;
+        }
     };
     // End the poll when permissions change; the next request is authenticated again.
-    let deadline = |longest| request.is_allowed().then(|| begin + longest);
+    let deadline = |max_wait| request.is_allowed().then(|| started_at + max_wait);
     let changes = state.state_machine.changes();
-    let waiting = Waiting { listener: &listener, filter: &request.filter, progress: &progress };
+    let waiter = PollWaiter { listener: &listener, filter: &request.filter, progress: &progress };
     let seen = tokio::select! {
-        seen = waiting.next(changes, &mut position, || deadline(request.wait)) => seen,
-        () = state.standing.until_closed_to(Clients::Stay) => {
+        seen = waiter.next(changes, &mut position, || deadline(request.wait)) => seen,
+        () = state.serving.until_not_serving(ClientKind::Streaming) => {
             // This node may not see new changes, so shorten the wait and let the client try another node.
-            let patience = if state.standing.is_stopping() { Duration::ZERO } else { ARRIVAL };
-            waiting.next(changes, &mut position, || deadline(request.wait.min(patience))).await
+            let grace = if state.serving.is_stopping() { Duration::ZERO } else { CATCH_UP_TIMEOUT };
+            waiter.next(changes, &mut position, || deadline(request.wait.min(grace))).await
         }
     };
     let Ok(seen) = seen else {
-        return whole(state, &request, progress, begin).await;
+        return snapshot_response(state, &request, progress, started_at).await;
     };
     state.metrics.watch.events.inc_by(seen.len() as u64);
     let events: Vec<Bytes> = seen.iter().map(|(recorded, seen)| event(recorded, *seen)).collect();
-    let body = [&head(marked(state, position), false)[..], &events.join(&b","[..]), END].concat();
-    progress.taken(position.complete_index());
-    finish(text(StatusCode::OK, "application/json", body), progress, begin)
+    let body = [&head(marked(state, position), false)[..], &events.join(&b","[..]), BODY_END].concat();
+    progress.mark_taken(position.complete_index());
+    finish(text(StatusCode::OK, "application/json", body), progress, started_at)
 }
 
 /// A long poll that is waiting for changes.
-struct Waiting<'p> {
-    listener: &'p Listener,
-    filter: &'p Filter,
-    progress: &'p Progress,
+struct PollWaiter<'p> {
+    listener: &'p ChangeListener,
+    filter: &'p InstanceFilter,
+    progress: &'p WatchProgress,
 }
 
-impl Waiting<'_> {
+impl PollWaiter<'_> {
     /// Waits for matching changes after `position`, advancing it past all others. Returns no changes once
     /// `deadline` has passed or returns `None`. Fails if `position` is older than the retained history.
     async fn next(
         &self,
         changes: &ChangeFeed,
-        position: &mut Position,
+        position: &mut FeedPosition,
         deadline: impl Fn() -> Option<Instant>,
-    ) -> Result<Vec<(Arc<Recorded>, Seen)>, Outdated> {
+    ) -> Result<Vec<(Arc<ChangeRecord>, WatchAction)>, PositionOutOfRange> {
         while let Some(deadline) = deadline() {
             // Scan once more at the deadline, to return the current position.
-            let is_over = Instant::now() >= deadline;
+            let timed_out = Instant::now() >= deadline;
             let seen = changes.next(position, self.filter)?;
-            if !seen.is_empty() || is_over {
+            if !seen.is_empty() || timed_out {
                 return Ok(seen);
             }
             // Nothing up to this position matched, so the client is up to date.
-            self.progress.sent(position.complete_index());
-            let next_look = deadline.min(Instant::now() + LOOK);
-            drop(timeout_at(next_look, self.listener.changed()).await);
+            self.progress.mark_sent(position.complete_index());
+            let next_scan = deadline.min(Instant::now() + ADVANCE_INTERVAL);
+            drop(timeout_at(next_scan, self.listener.changed()).await);
         }
         Ok(Vec::new())
     }
 }
 
 /// Responds with all matching instances, for a client with no usable position.
-async fn whole(state: &Arc<AppState>, request: &Request, progress: Progress, begin: Instant) -> Answer {
-    if request.start != Start::Empty {
+async fn snapshot_response(
+    state: &Arc<AppState>,
+    request: &WatchRequest,
+    progress: WatchProgress,
+    started_at: Instant,
+) -> HttpResponse {
+    if request.start != WatchStart::Empty {
         state.metrics.watch.resets.inc();
     }
-    let pieces = state.following.snapshots.get(&state.state_machine, &request.filter);
-    let whole = Whole::new(pieces, state.state_machine.changes(), &request.filter, progress.clone()).await;
-    let mut answer = text(StatusCode::OK, "application/json", "");
-    *answer.body_mut() = Body::from_stream(whole.into_parts().fuse());
-    finish(answer, progress, begin)
+    let chunks = state.subscriptions.snapshots.get(&state.state_machine, &request.filter);
+    let snapshot =
+        SnapshotBody::new(chunks, state.state_machine.changes(), &request.filter, progress.clone()).await;
+    let mut response = text(StatusCode::OK, "application/json", "");
+    *response.body_mut() = Body::from_stream(snapshot.into_parts().fuse());
+    finish(response, progress, started_at)
 }
 
 /// A 503 that makes the client fail over, as for other reads on a lagging node.
-fn elsewhere(begin: Instant) -> Answer {
-    let mut answer = Answer::from(HttpError::Behind);
-    answer.extensions_mut().insert(HeldFor(begin.elapsed()));
-    answer
+fn lagging_response(started_at: Instant) -> HttpResponse {
+    let mut response = HttpResponse::from(HttpError::BehindClient);
+    response.extensions_mut().insert(LongPollDuration(started_at.elapsed()));
+    response
 }
 
-fn finish(mut answer: Answer, progress: Progress, begin: Instant) -> Answer {
-    answer.extensions_mut().insert(progress);
-    answer.extensions_mut().insert(HeldFor(begin.elapsed()));
-    with(answer, header::CACHE_CONTROL, HeaderValue::from_static("no-store"))
+fn finish(mut response: HttpResponse, progress: WatchProgress, started_at: Instant) -> HttpResponse {
+    response.extensions_mut().insert(progress);
+    response.extensions_mut().insert(LongPollDuration(started_at.elapsed()));
+    with_header(response, header::CACHE_CONTROL, HeaderValue::from_static("no-store"))
 }
 
 #[cfg(test)]
@@ -121,35 +133,41 @@ mod tests {
     use rs_registry_core::registry::{Origin, Registry};
 
     use super::*;
-    use crate::changes::Authors;
+    use crate::changes::ChangeAuthors;
 
     /// Changes an unrelated application every ten seconds.
     async fn change_others(changes: &ChangeFeed) {
         let mut registry = Registry::default();
         for index in 1_u32.. {
             tokio::time::sleep(Duration::from_secs(10)).await;
-            let (key, mut of_entry) = (key_of("BILLING", &format!("i-{index}")), Vec::new());
-            registry.advance(START_MS + 10_000 * i64::from(index), &mut of_entry);
-            registry.register(key.clone(), plain_instance(&key).into(), None, Origin::Client, &mut of_entry);
-            changes.record(u64::from(index), &of_entry, &Authors::default(), &registry);
+            let (key, mut entry_changes) = (key_of("BILLING", &format!("i-{index}")), Vec::new());
+            registry.advance_time(START_MS + 10_000 * i64::from(index), &mut entry_changes);
+            registry.register(
+                key.clone(),
+                plain_instance(&key).into(),
+                None,
+                Origin::Client,
+                &mut entry_changes,
+            );
+            changes.record(u64::from(index), &entry_changes, &ChangeAuthors::default(), &registry);
         }
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_quiet_application_can_be_polled_for_longer_than_the_history_reaches_back() {
+    async fn idle_poll_outlasts_history_retention() {
         let changes = Arc::new(ChangeFeed::after_entry(0, &Registry::default()));
-        let mut filter = Filter::default();
+        let mut filter = InstanceFilter::default();
         filter.add("app", "ORDERS").expect("valid filter");
-        let (listener, progress) = (changes.listen(filter.topics()), Progress::unfollowed());
-        let waiting = Waiting { listener: &listener, filter: &filter, progress: &progress };
-        let (begin, mut position) = (Instant::now(), changes.end());
+        let (listener, progress) = (changes.subscribe(filter.topics()), WatchProgress::untracked());
+        let waiter = PollWaiter { listener: &listener, filter: &filter, progress: &progress };
+        let (started_at, mut position) = (Instant::now(), changes.end());
         let wait = Duration::from_secs(605);
         let seen = tokio::select! {
-            seen = waiting.next(&changes, &mut position, || Some(begin + wait)) => seen,
+            seen = waiter.next(&changes, &mut position, || Some(started_at + wait)) => seen,
             () = change_others(&changes) => unreachable!("change_others never returns"),
         };
         assert!(seen.expect("position should still be in the history").is_empty());
-        assert_eq!((begin.elapsed(), position), (wait, Position::end_of(60)));
+        assert_eq!((started_at.elapsed(), position), (wait, FeedPosition::end_of(60)));
         assert!(progress.sent_index() >= 58, "would block drains at index {}", progress.sent_index());
     }
 }

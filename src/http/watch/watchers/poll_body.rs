@@ -3,22 +3,24 @@
 use axum::body::Bytes;
 
 use super::frames;
-use crate::changes::{MarkedPosition, Recorded, Seen};
+use crate::changes::{ChangeRecord, QualifiedPosition, WatchAction};
 
 /// Follows the last event.
-pub const END: &[u8] = b"]}\n";
+pub const BODY_END: &[u8] = b"]}\n";
 
 /// Precedes the first event.
-pub fn head(position: MarkedPosition, reset: bool) -> Bytes {
+pub fn head(position: QualifiedPosition, reset: bool) -> Bytes {
     format!("{{\"position\":\"{position}\",\"reset\":{reset},\"events\":[").into()
 }
 
-pub fn event(recorded: &Recorded, seen: Seen) -> Bytes {
+pub fn event(recorded: &ChangeRecord, seen: WatchAction) -> Bytes {
     let data = frames::data(&frames::change(recorded, seen));
     match seen {
-        Seen::Put => put(&data),
+        WatchAction::Put => put(&data),
         // Splice an `event` field into the payload object.
-        Seen::Deleted => [&b"{\"event\":\"delete\","[..], data.get(1..).unwrap_or_default()].concat().into(),
+        WatchAction::Deleted => {
+            [&b"{\"event\":\"delete\","[..], data.get(1..).unwrap_or_default()].concat().into()
+        }
     }
 }
 

@@ -3,41 +3,50 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use crate::changes::Filter;
+use crate::changes::InstanceFilter;
 use crate::http::state::AppState;
 use crate::http::watch::reading::ReaderIdentity;
-use crate::readers::{Following, Interest};
+use crate::readers::{Interest, SubscriberGuard};
 
 /// A shared handle. The watcher counts as disconnected once all clones are dropped.
 #[derive(Clone)]
-pub struct Progress(Arc<Inner>);
+pub struct WatchProgress(Arc<WatchProgressInner>);
 
-struct Inner {
+struct WatchProgressInner {
     /// hyper has taken all events up to this log index, but may still be buffering them.
     taken: AtomicU64,
     /// The socket has accepted all events up to this log index.
     sent: Arc<AtomicU64>,
-    _following: Option<Following>,
+    _subscription: Option<SubscriberGuard>,
 }
 
-impl Progress {
-    pub fn begin(state: &AppState, who: Option<&ReaderIdentity>, filter: &Filter, index: u64) -> Self {
-        let sent = Arc::new(AtomicU64::new(index));
-        let following = who.map(|who| {
-            let (sent, changes, filter) =
-                (sent.clone(), state.state_machine.changes().clone(), filter.clone());
+impl WatchProgress {
+    pub fn begin(
+        state: &AppState,
+        identity: Option<&ReaderIdentity>,
+        filter: &InstanceFilter,
+        index: u64,
+    ) -> Self {
+        let mark_sent = Arc::new(AtomicU64::new(index));
+        let subscription = identity.map(|identity| {
+            let (mark_sent, changes, filter) =
+                (mark_sent.clone(), state.state_machine.changes().clone(), filter.clone());
             let interest = interest(&filter);
             // Changes that do not match the filter count as delivered.
-            state.readers.follow(&who.requester(), interest, move || {
-                let complete = changes.complete_for(sent.load(Ordering::Relaxed), &filter);
-                sent.fetch_max(complete, Ordering::Relaxed).max(complete)
+            state.readers.subscribe(&identity.requester(), interest, move || {
+                let complete = changes.up_to_date_index(mark_sent.load(Ordering::Relaxed), &filter);
+                mark_sent.fetch_max(complete, Ordering::Relaxed).max(complete)
             })
         });
-        Self(Arc::new(Inner { taken: AtomicU64::new(index), sent, _following: following }))
+        Self(Arc::new(WatchProgressInner {
+            taken: AtomicU64::new(index),
+            sent: mark_sent,
+            _subscription: subscription,
+        }))
     }
 
     /// Records that hyper has taken all events up to this log index.
-    pub fn taken(&self, index: u64) {
+    pub fn mark_taken(&self, index: u64) {
         self.0.taken.store(index, Ordering::Relaxed);
     }
 
@@ -47,16 +56,20 @@ impl Progress {
     }
 
     /// Records that the socket has accepted all events up to this log index.
-    pub fn sent(&self, index: u64) {
+    pub fn mark_sent(&self, index: u64) {
         self.0.sent.fetch_max(index, Ordering::Relaxed);
     }
 }
 
 #[cfg(test)]
-impl Progress {
+impl WatchProgress {
     /// Progress that is not registered as a reader, so no drain waits for it.
-    pub fn unfollowed() -> Self {
-        Self(Arc::new(Inner { taken: AtomicU64::new(0), sent: Arc::default(), _following: None }))
+    pub fn untracked() -> Self {
+        Self(Arc::new(WatchProgressInner {
+            taken: AtomicU64::new(0),
+            sent: Arc::default(),
+            _subscription: None,
+        }))
     }
 
     pub fn sent_index(&self) -> u64 {
@@ -64,7 +77,7 @@ impl Progress {
     }
 }
 
-fn interest(filter: &Filter) -> Interest<'static> {
+fn interest(filter: &InstanceFilter) -> Interest<'static> {
     let names: Vec<&str> = filter.apps().iter().map(|app| app.as_str()).collect();
     match (&names[..], filter.vips()) {
         ([], [vip]) => Interest::Vip(vip.clone().into()),

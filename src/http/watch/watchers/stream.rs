@@ -11,159 +11,159 @@ use futures_util::{StreamExt, stream};
 use rs_registry_support::metrics::GaugeGuard;
 use tokio::time::{Instant, sleep_until};
 
-use super::begin::{Arrival, Request, Start, arrive_at};
-use super::progress::Progress;
-use super::snapshot::Pieces;
-use super::{frames, marked, soon};
-use crate::changes::{Listener, Outdated, Position};
+use super::begin::{CatchUpOutcome, WatchRequest, WatchStart, catch_up_to};
+use super::progress::WatchProgress;
+use super::snapshot::SnapshotCursor;
+use super::{frames, marked, reconnect_jitter_ms};
+use crate::changes::{ChangeListener, FeedPosition, PositionOutOfRange};
 use crate::http::state::AppState;
-use crate::serving::Clients;
+use crate::serving::ClientKind;
 
 /// How often an idle watcher gets a bookmark. This also keeps proxies from timing out the connection.
-const BOOKMARKS: Duration = Duration::from_secs(15);
+const BOOKMARK_INTERVAL: Duration = Duration::from_secs(15);
 /// The client's reconnection delay.
-const USUAL_RETRY_MS: u32 = 1000;
+const DEFAULT_RETRY_MS: u32 = 1000;
 
 /// The body of a watch response.
-pub struct Events {
+pub struct EventStream {
     pub body: Body,
-    pub progress: Option<Progress>,
+    pub progress: Option<WatchProgress>,
 }
 
-struct Watcher {
+struct StreamWatcher {
     state: Arc<AppState>,
-    request: Request,
-    listener: Listener,
-    progress: Progress,
-    phase: Phase,
+    request: WatchRequest,
+    listener: ChangeListener,
+    progress: WatchProgress,
+    phase: StreamPhase,
     ready: VecDeque<Bytes>,
     bookmark_at: Instant,
     _count: GaugeGuard,
 }
 
-enum Phase {
-    Begins,
-    Snapshot(Pieces),
-    Follows(Position),
-    Over,
+enum StreamPhase {
+    Starting,
+    Snapshot(SnapshotCursor),
+    Streaming(FeedPosition),
+    Finished,
 }
 
-impl From<Bytes> for Events {
-    fn from(only: Bytes) -> Self {
-        Self { body: Body::from(only), progress: None }
+impl From<Bytes> for EventStream {
+    fn from(frame: Bytes) -> Self {
+        Self { body: Body::from(frame), progress: None }
     }
 }
 
-pub fn events(state: &Arc<AppState>, request: Request) -> Events {
+pub fn events(state: &Arc<AppState>, request: WatchRequest) -> EventStream {
     // Subscribe before the first read of the history, so that no change is missed.
     let (listener, progress) = request.listen(state);
-    let watcher = Watcher {
+    let watcher = StreamWatcher {
         state: state.clone(),
         request,
         listener,
         progress: progress.clone(),
-        phase: Phase::Begins,
+        phase: StreamPhase::Starting,
         ready: VecDeque::new(),
-        bookmark_at: Instant::now() + BOOKMARKS,
+        bookmark_at: Instant::now() + BOOKMARK_INTERVAL,
         _count: GaugeGuard::new(&state.metrics.watch.watchers),
     };
     let events = stream::unfold(watcher, |mut watcher| async {
         let event = watcher.next().await?;
         Some((Ok::<_, Infallible>(event), watcher))
     });
-    Events { body: Body::from_stream(events.fuse()), progress: Some(progress) }
+    EventStream { body: Body::from_stream(events.fuse()), progress: Some(progress) }
 }
 
-impl Watcher {
+impl StreamWatcher {
     async fn next(&mut self) -> Option<Bytes> {
         loop {
             if let Some(event) = self.ready.pop_front() {
                 return Some(event);
             }
-            let is_over = matches!(self.phase, Phase::Over);
-            if !is_over && (self.state.standing.is_stopping() || !self.request.is_allowed()) {
-                self.phase = Phase::Over;
-                return Some(frames::retry(soon()));
+            let is_finished = matches!(self.phase, StreamPhase::Finished);
+            if !is_finished && (self.state.serving.is_stopping() || !self.request.is_allowed()) {
+                self.phase = StreamPhase::Finished;
+                return Some(frames::retry(reconnect_jitter_ms()));
             }
             match &mut self.phase {
-                Phase::Over => return None,
-                Phase::Begins => self.begin().await,
-                Phase::Snapshot(pieces) => match pieces.next() {
-                    Some(piece) if piece.is_empty() => tokio::task::yield_now().await,
-                    Some(piece) => return Some(frames::snapshot(&piece)),
+                StreamPhase::Finished => return None,
+                StreamPhase::Starting => self.start().await,
+                StreamPhase::Snapshot(chunks) => match chunks.next() {
+                    Some(chunk) if chunk.is_empty() => tokio::task::yield_now().await,
+                    Some(chunk) => return Some(frames::snapshot(&chunk)),
                     None => {
-                        let end = pieces.end();
-                        self.phase = Phase::Follows(end.position);
+                        let end = chunks.end();
+                        self.phase = StreamPhase::Streaming(end.position);
                         return Some(frames::position("end", end));
                     }
                 },
-                Phase::Follows(position) => {
+                StreamPhase::Streaming(position) => {
                     let mut position = *position;
-                    self.follow(&mut position).await;
-                    if let Phase::Follows(known) = &mut self.phase {
-                        *known = position;
+                    self.poll_changes(&mut position).await;
+                    if let StreamPhase::Streaming(current) = &mut self.phase {
+                        *current = position;
                     }
                 }
             }
         }
     }
 
-    async fn begin(&mut self) {
-        self.ready.push_back(frames::retry(USUAL_RETRY_MS));
+    async fn start(&mut self) {
+        self.ready.push_back(frames::retry(DEFAULT_RETRY_MS));
         match self.request.start {
-            Start::Empty => {
-                self.ready.push_back(frames::nothing_yet());
-                self.begin_anew();
+            WatchStart::Empty => {
+                self.ready.push_back(frames::clear_position());
+                self.start_snapshot();
             }
-            Start::Unknown => self.reset(),
-            Start::At(position) => match arrive_at(&self.state, position).await {
-                Arrival::Here => self.phase = Phase::Follows(position),
-                Arrival::Elsewhere => self.send_away(),
-                Arrival::Nowhere => self.reset(),
+            WatchStart::Unknown => self.reset(),
+            WatchStart::At(position) => match catch_up_to(&self.state, position).await {
+                CatchUpOutcome::Reached => self.phase = StreamPhase::Streaming(position),
+                CatchUpOutcome::Lagging => self.disconnect(),
+                CatchUpOutcome::Unreachable => self.reset(),
             },
         }
     }
 
     /// Ends the stream so that the client reconnects, possibly to a more up-to-date node.
-    fn send_away(&mut self) {
-        self.ready.push_back(frames::retry(USUAL_RETRY_MS + soon()));
-        self.phase = Phase::Over;
+    fn disconnect(&mut self) {
+        self.ready.push_back(frames::retry(DEFAULT_RETRY_MS + reconnect_jitter_ms()));
+        self.phase = StreamPhase::Finished;
     }
 
-    fn begin_anew(&mut self) {
-        self.phase = Phase::Snapshot(
-            self.state.following.snapshots.get(&self.state.state_machine, &self.request.filter),
+    fn start_snapshot(&mut self) {
+        self.phase = StreamPhase::Snapshot(
+            self.state.subscriptions.snapshots.get(&self.state.state_machine, &self.request.filter),
         );
     }
 
     fn reset(&mut self) {
         self.state.metrics.watch.resets.inc();
         self.ready.push_back(frames::reset());
-        self.begin_anew();
+        self.start_snapshot();
     }
 
     /// Queues the next events, or waits for a change or the next bookmark.
-    async fn follow(&mut self, position: &mut Position) {
+    async fn poll_changes(&mut self, position: &mut FeedPosition) {
         let changes = self.state.state_machine.changes();
         match changes.next(position, &self.request.filter) {
-            Err(Outdated) => self.reset(),
+            Err(PositionOutOfRange) => self.reset(),
             Ok(seen) if !seen.is_empty() => {
                 self.state.metrics.watch.events.inc_by(seen.len() as u64);
                 self.ready.extend(seen.iter().map(|(recorded, seen)| frames::change(recorded, *seen)));
-                self.bookmark_at = Instant::now() + BOOKMARKS;
+                self.bookmark_at = Instant::now() + BOOKMARK_INTERVAL;
             }
             // The watcher has everything that this node has. That may be the newest surviving state, so a
             // watch can always start here, but it must not stay on a node that would miss changes.
-            Ok(_) if !self.state.standing.now().serves(Clients::Stay) => self.send_away(),
+            Ok(_) if !self.state.serving.current().serves(ClientKind::Streaming) => self.disconnect(),
             Ok(_) if Instant::now() >= self.bookmark_at => {
                 self.ready.push_back(frames::position("bookmark", marked(&self.state, *position)));
-                self.bookmark_at = Instant::now() + BOOKMARKS;
+                self.bookmark_at = Instant::now() + BOOKMARK_INTERVAL;
             }
             Ok(_) => {
-                self.progress.taken(position.complete_index());
+                self.progress.mark_taken(position.complete_index());
                 tokio::select! {
                     _ = self.listener.changed() => {}
-                    () = self.state.standing.until_closed_to(Clients::Stay) => {}
+                    () = self.state.serving.until_not_serving(ClientKind::Streaming) => {}
                     // The loop checks for changes again before it sends the bookmark.
                     () = sleep_until(self.bookmark_at) => {}
                 }

@@ -5,41 +5,47 @@ use std::convert::Infallible;
 
 use axum::body::Bytes;
 use futures_util::{Stream, stream};
-use rs_registry_core::registry::Key;
+use rs_registry_core::registry::InstanceKey;
 use tokio::task::yield_now;
 
 use super::frames;
-use super::poll_body::{END, head, put};
-use super::progress::Progress;
-use super::snapshot::Pieces;
-use crate::changes::{ChangeFeed, Filter, MarkedPosition, Outdated, Position, Seen, What};
+use super::poll_body::{BODY_END, head, put};
+use super::progress::WatchProgress;
+use super::snapshot::SnapshotCursor;
+use crate::changes::{
+    ChangeFeed, ChangeKind, FeedPosition, InstanceFilter, PositionOutOfRange, QualifiedPosition, WatchAction,
+};
 
 /// A snapshot, possibly a few seconds old, merged with the changes since.
-pub struct Whole {
-    pieces: Pieces,
-    later: Later,
-    progress: Progress,
-    begun: Begun,
+pub struct SnapshotBody {
+    chunks: SnapshotCursor,
+    recent: ChangesSinceSnapshot,
+    progress: WatchProgress,
+    stage: BodyStage,
 }
 
 /// How much of the body has been emitted.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Begun {
-    Nothing,
+enum BodyStage {
+    Start,
     Head,
     Events,
-    Everything,
+    Done,
 }
 
 /// The changes since a snapshot.
-struct Later {
-    position: Position,
+struct ChangesSinceSnapshot {
+    position: FeedPosition,
     /// The current encoding of each changed instance; `None` if it was removed or no longer matches.
-    instances: BTreeMap<Key, Option<Bytes>>,
+    instances: BTreeMap<InstanceKey, Option<Bytes>>,
 }
 
-impl Later {
-    async fn after(snapshot: Position, changes: &ChangeFeed, filter: &Filter) -> Result<Self, Outdated> {
+impl ChangesSinceSnapshot {
+    async fn after(
+        snapshot: FeedPosition,
+        changes: &ChangeFeed,
+        filter: &InstanceFilter,
+    ) -> Result<Self, PositionOutOfRange> {
         let (mut position, mut instances) = (snapshot, BTreeMap::new());
         loop {
             let seen = changes.next(&mut position, filter)?;
@@ -47,8 +53,9 @@ impl Later {
                 return Ok(Self { position, instances });
             }
             for (recorded, seen) in seen {
-                if let What::Instance { key, .. } = &recorded.what {
-                    let text = (seen == Seen::Put).then(|| frames::data(&frames::change(&recorded, seen)));
+                if let ChangeKind::Instance { key, .. } = &recorded.kind {
+                    let text =
+                        (seen == WatchAction::Put).then(|| frames::data(&frames::change(&recorded, seen)));
                     instances.insert(key.clone(), text);
                 }
             }
@@ -58,61 +65,67 @@ impl Later {
     }
 }
 
-impl Whole {
-    pub async fn new(pieces: Pieces, changes: &ChangeFeed, filter: &Filter, progress: Progress) -> Self {
-        let end = pieces.end().position;
+impl SnapshotBody {
+    pub async fn new(
+        chunks: SnapshotCursor,
+        changes: &ChangeFeed,
+        filter: &InstanceFilter,
+        progress: WatchProgress,
+    ) -> Self {
+        let end = chunks.end().position;
         // If the history was just replaced, the next poll gets another full snapshot.
-        let later = Later::after(end, changes, filter)
-            .await
-            .unwrap_or_else(|Outdated| Later { position: end, instances: BTreeMap::new() });
-        Self { pieces, later, progress, begun: Begun::Nothing }
+        let recent =
+            ChangesSinceSnapshot::after(end, changes, filter).await.unwrap_or_else(|PositionOutOfRange| {
+                ChangesSinceSnapshot { position: end, instances: BTreeMap::new() }
+            });
+        Self { chunks, recent, progress, stage: BodyStage::Start }
     }
 
     /// Streams the body as non-empty parts.
     pub fn into_parts(self) -> impl Stream<Item = Result<Bytes, Infallible>> {
-        stream::unfold(self, |mut whole| async {
-            let part = whole.next().await?;
-            Some((Ok(part), whole))
+        stream::unfold(self, |mut body| async {
+            let part = body.next().await?;
+            Some((Ok(part), body))
         })
     }
 
     async fn next(&mut self) -> Option<Bytes> {
-        match self.begun {
-            Begun::Nothing => {
-                self.begun = Begun::Head;
-                let position = MarkedPosition { position: self.later.position, ..self.pieces.end() };
+        match self.stage {
+            BodyStage::Start => {
+                self.stage = BodyStage::Head;
+                let position = QualifiedPosition { position: self.recent.position, ..self.chunks.end() };
                 return Some(head(position, true));
             }
-            Begun::Everything => return None,
-            Begun::Head | Begun::Events => {}
+            BodyStage::Done => return None,
+            BodyStage::Head | BodyStage::Events => {}
         }
         loop {
             // Finding the next match can require scanning many instances.
             yield_now().await;
-            let Some(piece) = self.pieces.next() else { break };
-            let unchanged = piece.iter().filter(|shown| !self.later.instances.contains_key(&shown.key));
-            let part = events(unchanged.map(|shown| &shown.text), &mut self.begun);
+            let Some(chunk) = self.chunks.next() else { break };
+            let unchanged = chunk.iter().filter(|encoded| !self.recent.instances.contains_key(&encoded.key));
+            let part = events(unchanged.map(|encoded| &encoded.text), &mut self.stage);
             if !part.is_empty() {
                 return Some(part.into());
             }
         }
-        let mut part = events(self.later.instances.values().flatten(), &mut self.begun);
-        part.extend_from_slice(END);
+        let mut part = events(self.recent.instances.values().flatten(), &mut self.stage);
+        part.extend_from_slice(BODY_END);
         // Only at the very end: a drain must wait until the client has the complete response.
-        self.progress.taken(self.later.position.complete_index());
-        self.begun = Begun::Everything;
+        self.progress.mark_taken(self.recent.position.complete_index());
+        self.stage = BodyStage::Done;
         Some(part.into())
     }
 }
 
-fn events<'t>(instances: impl Iterator<Item = &'t Bytes>, begun: &mut Begun) -> Vec<u8> {
+fn events<'t>(instances: impl Iterator<Item = &'t Bytes>, stage: &mut BodyStage) -> Vec<u8> {
     let mut part = Vec::new();
     for instance in instances {
-        if *begun == Begun::Events {
+        if *stage == BodyStage::Events {
             part.push(b',');
         }
         part.extend_from_slice(&put(instance));
-        *begun = Begun::Events;
+        *stage = BodyStage::Events;
     }
     part
 }

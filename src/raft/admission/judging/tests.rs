@@ -7,127 +7,156 @@ fn membership(voters: &[NodeId]) -> RaftStoredMembership {
     RaftStoredMembership::new(Some(log_id(0, 0)), membership)
 }
 
-fn end(term: u64, index: u64) -> LogEnd {
-    LogEnd {
+fn log_state(term: u64, index: u64) -> PeerLogState {
+    PeerLogState {
         last_log: Some(log_id(term, index)),
         term,
         membership: membership(&[1, 2, 3]),
-        ..LogEnd::default()
+        ..PeerLogState::default()
     }
 }
 
-fn leader(end: LogEnd, confirmed: Option<RaftLogId>) -> LogEnd {
-    LogEnd { leads: Some(LeaderKnows { committed: end.last_log, confirmed }), ..end }
+fn leader(log_state: PeerLogState, confirmed: Option<RaftLogId>) -> PeerLogState {
+    PeerLogState {
+        leader_progress: Some(LeaderProgress { committed: log_state.last_log, acknowledged: confirmed }),
+        ..log_state
+    }
 }
 
-fn own(last_log: Option<RaftLogId>) -> Own {
-    Own { id: 3, last_log, has_forgotten: false, is_patience_over: false }
+fn local(last_log: Option<RaftLogId>) -> LocalLogState {
+    LocalLogState { id: 3, last_log, has_lost_state: false, has_timed_out: false }
 }
 
-fn judged(own: Own, answers: [Answer; 2]) -> Verdict {
-    judge(&own, &(1..).zip(answers).collect())
+fn decide(local: LocalLogState, results: [ProbeResult; 2]) -> AdmissionDecision {
+    decide_admission(&local, &(1..).zip(results).collect())
 }
 
-const SILENT: Answer = Answer::Silent { failed_at_once: true };
-const LATE: Answer = Answer::Silent { failed_at_once: false };
-const AT_ONCE: Verdict = Verdict::Admit { least_log: None, forgotten_term: 0 };
+const UNREACHABLE: ProbeResult = ProbeResult::Unreachable { failed_fast: true };
+const TIMED_OUT: ProbeResult = ProbeResult::Unreachable { failed_fast: false };
+const ADMIT_UNRESTRICTED: AdmissionDecision =
+    AdmissionDecision::Admit { min_log_id: None, lost_vote_term: 0 };
 
 #[test]
-fn a_node_that_has_all_it_had_confirmed_goes_on() {
+fn node_with_all_acknowledged_entries_is_admitted() {
     let last = Some(log_id(2, 50));
-    let ahead = Answer::Answered(leader(end(2, 80), last));
+    let ahead = ProbeResult::Responded(leader(log_state(2, 80), last));
     assert_eq!(
-        judged(own(last), [ahead, SILENT]),
-        Verdict::Admit { least_log: Some(log_id(2, 80)), forgotten_term: 0 }
+        decide(local(last), [ahead, UNREACHABLE]),
+        AdmissionDecision::Admit { min_log_id: Some(log_id(2, 80)), lost_vote_term: 0 }
     );
-    let level = Answer::Answered(leader(end(2, 50), last));
-    assert_eq!(judged(own(last), [level, SILENT]), AT_ONCE);
+    let up_to_date = ProbeResult::Responded(leader(log_state(2, 50), last));
+    assert_eq!(decide(local(last), [up_to_date, UNREACHABLE]), ADMIT_UNRESTRICTED);
 }
 
 #[test]
-fn without_a_leader_the_longest_log_is_the_one_to_lead() {
+fn without_leader_node_defers_to_longest_log() {
     let last = Some(log_id(2, 50));
-    let admitted = |least_log| Verdict::AdmitWithoutLeader { least_log };
-    assert_eq!(judged(own(last), [SILENT, SILENT]), admitted(None));
-    assert_eq!(judged(own(last), [Answer::Answered(end(2, 40)), SILENT]), admitted(None));
-    let ahead = Answer::Answered(end(2, 60));
-    assert_eq!(judged(own(last), [ahead.clone(), SILENT]), admitted(Some(log_id(2, 60))));
-    assert_eq!(judged(own(last), [ahead.clone(), LATE]), Verdict::AskAgain);
-    let patient = Own { is_patience_over: true, ..own(last) };
-    assert_eq!(judged(patient, [ahead, LATE]), admitted(Some(log_id(2, 60))));
+    let admitted = |least_log| AdmissionDecision::AdmitWithoutLeader { min_log_id: least_log };
+    assert_eq!(decide(local(last), [UNREACHABLE, UNREACHABLE]), admitted(None));
+    assert_eq!(decide(local(last), [ProbeResult::Responded(log_state(2, 40)), UNREACHABLE]), admitted(None));
+    let ahead = ProbeResult::Responded(log_state(2, 60));
+    assert_eq!(decide(local(last), [ahead.clone(), UNREACHABLE]), admitted(Some(log_id(2, 60))));
+    assert_eq!(decide(local(last), [ahead.clone(), TIMED_OUT]), AdmissionDecision::Retry);
+    let timed_out = LocalLogState { has_timed_out: true, ..local(last) };
+    assert_eq!(decide(timed_out, [ahead, TIMED_OUT]), admitted(Some(log_id(2, 60))));
 }
 
 #[test]
-fn a_node_with_an_older_disk_needs_a_majority_without_itself() {
-    let older = own(Some(log_id(2, 50)));
-    let knows = Answer::Answered(leader(end(2, 80), Some(log_id(2, 70))));
-    assert_eq!(judged(older, [knows.clone(), SILENT]), Verdict::Forgotten { missing: vec![2] });
+fn stale_disk_requires_majority_excluding_self() {
+    let older = local(Some(log_id(2, 50)));
+    let leader_result = ProbeResult::Responded(leader(log_state(2, 80), Some(log_id(2, 70))));
     assert_eq!(
-        judged(older, [knows, Answer::Answered(end(3, 60))]),
-        Verdict::Admit { least_log: Some(log_id(3, 60)), forgotten_term: 3 }
+        decide(older, [leader_result.clone(), UNREACHABLE]),
+        AdmissionDecision::LostState { missing: vec![2] }
+    );
+    assert_eq!(
+        decide(older, [leader_result, ProbeResult::Responded(log_state(3, 60))]),
+        AdmissionDecision::Admit { min_log_id: Some(log_id(3, 60)), lost_vote_term: 3 }
     );
 }
 
 #[test]
-fn a_node_with_an_empty_disk_needs_a_majority_without_itself() {
+fn empty_disk_requires_majority_excluding_self() {
     for empty in [None, Some(log_id(0, 0))] {
-        let forgotten = Verdict::Forgotten { missing: vec![1] };
-        assert_eq!(judged(own(empty), [SILENT, Answer::Answered(end(2, 60))]), forgotten);
-        let other = LogEnd { has_forgotten: true, ..end(2, 50) };
-        assert_eq!(judged(own(empty), [Answer::Answered(other), Answer::Answered(end(2, 60))]), forgotten);
-        let patient = Own { is_patience_over: true, ..own(empty) };
-        assert_eq!(judged(patient, [SILENT, Answer::Answered(end(2, 60))]), forgotten);
+        let lost_state = AdmissionDecision::LostState { missing: vec![1] };
+        assert_eq!(decide(local(empty), [UNREACHABLE, ProbeResult::Responded(log_state(2, 60))]), lost_state);
+        let other = PeerLogState { has_lost_state: true, ..log_state(2, 50) };
         assert_eq!(
-            judged(own(empty), [Answer::Answered(end(2, 50)), Answer::Answered(end(2, 60))]),
-            Verdict::Admit { least_log: Some(log_id(2, 60)), forgotten_term: 2 }
+            decide(local(empty), [ProbeResult::Responded(other), ProbeResult::Responded(log_state(2, 60))]),
+            lost_state
+        );
+        let timed_out = LocalLogState { has_timed_out: true, ..local(empty) };
+        assert_eq!(decide(timed_out, [UNREACHABLE, ProbeResult::Responded(log_state(2, 60))]), lost_state);
+        assert_eq!(
+            decide(
+                local(empty),
+                [ProbeResult::Responded(log_state(2, 50)), ProbeResult::Responded(log_state(2, 60))]
+            ),
+            AdmissionDecision::Admit { min_log_id: Some(log_id(2, 60)), lost_vote_term: 2 }
         );
     }
 }
 
 #[test]
-fn a_node_that_has_forgotten_founds_nothing_when_the_others_are_gone() {
+fn node_with_lost_state_never_bootstraps() {
     for last_log in [None, Some(log_id(2, 50))] {
-        let forgotten = Own { has_forgotten: true, is_patience_over: true, ..own(last_log) };
-        assert_eq!(judged(forgotten, [SILENT, SILENT]), Verdict::Forgotten { missing: vec![1, 2] });
-        let empty = Answer::Answered(LogEnd::default());
-        assert_eq!(judged(forgotten, [empty, SILENT]), Verdict::Forgotten { missing: vec![1, 2] });
+        let lost_state = LocalLogState { has_lost_state: true, has_timed_out: true, ..local(last_log) };
+        assert_eq!(
+            decide(lost_state, [UNREACHABLE, UNREACHABLE]),
+            AdmissionDecision::LostState { missing: vec![1, 2] }
+        );
+        let empty = ProbeResult::Responded(PeerLogState::default());
+        assert_eq!(
+            decide(lost_state, [empty, UNREACHABLE]),
+            AdmissionDecision::LostState { missing: vec![1, 2] }
+        );
     }
 }
 
 #[test]
-fn of_two_voters_the_other_one_is_enough() {
-    let other = LogEnd { membership: membership(&[1, 3]), ..end(2, 60) };
-    let answers = BTreeMap::from([(1, Answer::Answered(other))]);
-    let admitted = Verdict::Admit { least_log: Some(log_id(2, 60)), forgotten_term: 2 };
-    assert_eq!(judge(&own(None), &answers), admitted);
+fn one_peer_suffices_in_two_voter_cluster() {
+    let other = PeerLogState { membership: membership(&[1, 3]), ..log_state(2, 60) };
+    let results = BTreeMap::from([(1, ProbeResult::Responded(other))]);
+    let admitted = AdmissionDecision::Admit { min_log_id: Some(log_id(2, 60)), lost_vote_term: 2 };
+    assert_eq!(decide_admission(&local(None), &results), admitted);
 }
 
 #[test]
-fn who_is_no_voter_has_nothing_to_remember() {
+fn non_voter_skips_lost_state_check() {
     let alone = membership(&[1]);
-    let other = Answer::Answered(LogEnd { membership: alone.clone(), ..end(2, 60) });
-    assert_eq!(judged(own(None), [other, SILENT]), Verdict::NoVoter { membership: alone });
+    let other = ProbeResult::Responded(PeerLogState { membership: alone.clone(), ..log_state(2, 60) });
+    assert_eq!(decide(local(None), [other, UNREACHABLE]), AdmissionDecision::NotVoter { membership: alone });
 }
 
 #[test]
-fn a_cluster_is_founded_only_where_nobody_has_one() {
-    let empty = Answer::Answered(LogEnd::default());
-    let founding = Answer::Answered(LogEnd { last_log: Some(log_id(0, 0)), ..LogEnd::default() });
-    assert_eq!(judged(own(None), [empty.clone(), founding]), Verdict::NoCluster { silent: vec![] });
-    assert_eq!(judged(own(None), [empty.clone(), SILENT]), Verdict::AskAgain);
-    let patient = Own { is_patience_over: true, ..own(None) };
-    assert_eq!(judged(patient, [empty.clone(), SILENT]), Verdict::NoCluster { silent: vec![2] });
-    assert_eq!(judged(own(None), [empty, Answer::OlderProgram]), Verdict::NoCluster { silent: vec![] });
+fn bootstraps_only_if_no_peer_has_a_log() {
+    let empty = ProbeResult::Responded(PeerLogState::default());
+    let bootstrapping =
+        ProbeResult::Responded(PeerLogState { last_log: Some(log_id(0, 0)), ..PeerLogState::default() });
+    assert_eq!(
+        decide(local(None), [empty.clone(), bootstrapping]),
+        AdmissionDecision::NoCluster { unreachable: vec![] }
+    );
+    assert_eq!(decide(local(None), [empty.clone(), UNREACHABLE]), AdmissionDecision::Retry);
+    let timed_out = LocalLogState { has_timed_out: true, ..local(None) };
+    assert_eq!(
+        decide(timed_out, [empty.clone(), UNREACHABLE]),
+        AdmissionDecision::NoCluster { unreachable: vec![2] }
+    );
+    assert_eq!(
+        decide(local(None), [empty, ProbeResult::OlderVersion]),
+        AdmissionDecision::NoCluster { unreachable: vec![] }
+    );
 }
 
 /// Happens when an address is reassigned or DNS resolves to the wrong host.
 #[test]
-fn a_node_of_another_cluster_does_not_count() {
+fn ignores_node_from_another_cluster() {
     let cluster = |number| Some(ClusterId::new(number));
-    let ours = Answer::Answered(LogEnd { cluster: cluster(1), ..end(2, 60) });
-    let theirs = Answer::Answered(LogEnd { cluster: cluster(2), ..end(2, 60) });
-    let judged = judged(own(None), [ours.clone(), theirs]);
-    assert!(matches!(judged, Verdict::Forgotten { .. }), "{judged:?}");
-    let unaware = Answer::Answered(end(2, 60));
-    assert_eq!(remembering_cluster(&(1..).zip([ours, unaware]).collect()), cluster(1));
+    let ours = ProbeResult::Responded(PeerLogState { cluster: cluster(1), ..log_state(2, 60) });
+    let theirs = ProbeResult::Responded(PeerLogState { cluster: cluster(2), ..log_state(2, 60) });
+    let decision = decide(local(None), [ours.clone(), theirs]);
+    assert!(matches!(decision, AdmissionDecision::LostState { .. }), "{decision:?}");
+    let unaware = ProbeResult::Responded(log_state(2, 60));
+    assert_eq!(intact_peers_cluster_id(&(1..).zip([ours, unaware]).collect()), cluster(1));
 }

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 use openraft::EntryPayload;
 use openraft::type_config::TypeConfigExt;
-use rs_registry_core::cluster::{StorageFormat, StorageFormats};
+use rs_registry_core::cluster::{StorageFormat, StorageFormatRange};
 use rs_registry_core::encoding::EncodedBatch;
 
 use super::*;
@@ -17,7 +17,7 @@ use crate::raft::types::log_id;
 
 /// The log's complete observable state.
 #[derive(Debug, Clone, Default, PartialEq)]
-struct Contents {
+struct ObservedLog {
     purged: Option<RaftLogId>,
     last: Option<RaftLogId>,
     committed: Option<RaftLogId>,
@@ -25,9 +25,9 @@ struct Contents {
     entries: Vec<RaftEntry>,
 }
 
-async fn contents(log: &mut LogStore) -> Contents {
+async fn contents(log: &mut LogStore) -> ObservedLog {
     let state = log.get_log_state().await.unwrap();
-    Contents {
+    ObservedLog {
         purged: state.last_purged_log_id,
         last: state.last_log_id,
         committed: log.read_committed().await.unwrap(),
@@ -51,7 +51,7 @@ fn vote(term: u64, committed: bool) -> RaftVote {
 }
 
 fn open(dir: &Path) -> Result<LogStore, LogError> {
-    LogStore::open(dir, LOG_FILE_BYTES, StorageFormats::THIS, &Metrics::default())
+    LogStore::open(dir, LOG_FILE_BYTES, StorageFormatRange::SUPPORTED, &Metrics::default())
 }
 
 /// Appends entries and waits for the flush callback.
@@ -63,9 +63,9 @@ async fn append(log: &mut LogStore, entries: impl IntoIterator<Item = RaftEntry>
 }
 
 /// Waits until all records are written and purged segments are deleted.
-async fn settle(log: &LogStore) {
-    log.synced().await.unwrap();
-    log.synced().await.unwrap();
+async fn flush(log: &LogStore) {
+    log.sync().await.unwrap();
+    log.sync().await.unwrap();
 }
 
 fn files(dir: &Path) -> Vec<PathBuf> {

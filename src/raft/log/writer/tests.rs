@@ -7,26 +7,26 @@ use super::*;
 const RECORDS: [u8; 100] = [7; 100];
 
 /// A writer whose only segment is read-only and durable up to `end`.
-fn without_disk(dir: &Path, end: u64) -> (Writer, DiskFailures) {
+fn read_only_writer(dir: &Path, end: u64) -> (LogWriter, DiskFailures) {
     let path = dir.join(file_name(0));
     fs::write(&path, RECORDS).unwrap();
-    let (files, failures) = (OpenFiles::default(), DiskFailures::default());
+    let (files, failures) = (OpenSegments::default(), DiskFailures::default());
     files.add(0, Arc::new(File::open(path).unwrap()));
-    let writer = Writer::start(dir, files, end, failures.clone(), Histogram::of_seconds()).unwrap();
+    let writer = LogWriter::start(dir, files, end, failures.clone(), Histogram::for_durations()).unwrap();
     (writer, failures)
 }
 
-async fn write(writer: &Writer) -> io::Result<()> {
-    let (answer, done) = oneshot::channel();
-    writer.add(|waiting| waiting.bytes.extend(RECORDS));
-    writer.sync(Answer::Task(answer), Vec::new());
+async fn write(writer: &LogWriter) -> io::Result<()> {
+    let (done_tx, done) = oneshot::channel();
+    writer.add(|pending| pending.bytes.extend(RECORDS));
+    writer.sync(SyncReply::Task(done_tx), Vec::new());
     done.await.unwrap()
 }
 
 #[tokio::test]
-async fn nothing_is_written_after_a_failure_and_what_was_not_synced_is_cut_off() {
+async fn failure_stops_writes_and_truncates_unsynced_data() {
     let dir = tempfile::tempdir().unwrap();
-    let (writer, failures) = without_disk(dir.path(), 60);
+    let (writer, failures) = read_only_writer(dir.path(), 60);
     write(&writer).await.unwrap_err();
     let reason = failures.reason(DiskPart::Log).unwrap();
     assert!(reason.contains("the log cannot be written"), "{reason}");
@@ -37,30 +37,30 @@ async fn nothing_is_written_after_a_failure_and_what_was_not_synced_is_cut_off()
 }
 
 #[tokio::test]
-async fn records_wait_while_many_wait_for_the_disk() {
+async fn full_buffer_applies_backpressure() {
     let dir = tempfile::tempdir().unwrap();
-    let files = OpenFiles::default();
+    let files = OpenSegments::default();
     files.add(0, Arc::new(tempfile::tempfile().unwrap()));
     let writer =
-        Writer::start(dir.path(), files, 0, DiskFailures::default(), Histogram::of_seconds()).unwrap();
-    writer.has_room().await;
-    writer.add(|waiting| waiting.bytes.resize(MOST_WAITING_BYTES, 7));
-    let mut waits = Box::pin(writer.has_room());
-    assert!((&mut waits).now_or_never().is_none());
+        LogWriter::start(dir.path(), files, 0, DiskFailures::default(), Histogram::for_durations()).unwrap();
+    writer.wait_for_capacity().await;
+    writer.add(|pending| pending.bytes.resize(MAX_PENDING_BYTES, 7));
+    let mut capacity = Box::pin(writer.wait_for_capacity());
+    assert!((&mut capacity).now_or_never().is_none());
     write(&writer).await.unwrap();
-    waits.await;
+    capacity.await;
 }
 
 #[test]
-fn what_was_not_synced_is_cut_off_in_every_file() {
+fn truncation_spans_segments() {
     let dir = tempfile::tempdir().unwrap();
-    let file = |begin: u64| dir.path().join(file_name(begin));
+    let file = |start: u64| dir.path().join(file_name(start));
     for (end, lengths) in [(250, [100, 100, 50]), (200, [100, 100, 0]), (120, [100, 20, 0]), (0, [0, 0, 0])] {
-        for begin in [0, 100, 200] {
-            fs::write(file(begin), RECORDS).unwrap();
+        for start in [0, 100, 200] {
+            fs::write(file(start), RECORDS).unwrap();
         }
-        cut_off_from(dir.path(), end).unwrap();
-        let found = [0, 100, 200].map(|begin| fs::metadata(file(begin)).unwrap().len());
-        assert_eq!(found, lengths, "truncated from offset {end}");
+        truncate_from(dir.path(), end).unwrap();
+        let actual = [0, 100, 200].map(|start| fs::metadata(file(start)).unwrap().len());
+        assert_eq!(actual, lengths, "truncated from offset {end}");
     }
 }

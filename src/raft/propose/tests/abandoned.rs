@@ -9,8 +9,8 @@ use http_body_util::BodyExt;
 use serde_json::{Value, json};
 
 use crate::auth::audit::Requester;
-use crate::http::{AfterPause, HttpService};
-use crate::node::leading_node;
+use crate::http::{AfterIdle, HttpService};
+use crate::node::single_node_leader;
 use crate::raft::propose::{ClientConnection, ClientSocket};
 use crate::state_machine::StateMachine;
 
@@ -33,12 +33,12 @@ impl ClientSocket for FakeSocket {
 }
 
 /// A debug dump of all registrations and their leases.
-fn stored(machine: &StateMachine) -> String {
+fn dump_registry(machine: &StateMachine) -> String {
     machine.with_registry(|registry| format!("{:?}", registry.registrations().collect::<Vec<_>>()))
 }
 
 /// One request for each kind of client write.
-fn requests() -> Vec<(Method, String, Value)> {
+fn write_requests() -> Vec<(Method, String, Value)> {
     let instance = json!({
         "instanceId": "i-1", "app": "ORDERS", "hostName": "host", "ipAddr": "10.0.0.1", "status": "UP",
         "dataCenterInfo": {"@class": "com.netflix.appinfo.InstanceInfo$DefaultDataCenterInfo", "name": "MyOwn"},
@@ -75,48 +75,49 @@ async fn send(
     let connection = ClientConnection::new(socket);
     request.extensions_mut().insert(Requester { connection, ..Requester::default() });
     if is_deferrable {
-        request.extensions_mut().insert(AfterPause);
+        request.extensions_mut().insert(AfterIdle);
     }
-    let (head, body) = service.answer(request).await.into_parts();
+    let (head, body) = service.handle(request).await.into_parts();
     // A drain streams its response until it completes.
     body.collect().await.unwrap();
     head.status
 }
 
 #[tokio::test]
-async fn no_request_of_a_client_that_has_gone_is_carried_out() {
+async fn writes_from_disconnected_clients_are_dropped() {
     let dir = tempfile::tempdir().unwrap();
-    let node = leading_node(dir.path()).await;
+    let node = single_node_leader(dir.path()).await;
     let (service, machine) = (node.http_service(), node.state_machine());
-    let gone = &machine.metrics().proposals.failed.client_gone;
-    for (place, request) in requests().iter().enumerate() {
-        let (there, left) = (Arc::default(), Arc::new(FakeSocket::default()));
-        left.close();
-        let before = stored(machine);
+    let dropped_writes = &machine.metrics().proposals.failed.client_gone;
+    for (index, request) in write_requests().iter().enumerate() {
+        let (connected, disconnected) = (Arc::default(), Arc::new(FakeSocket::default()));
+        disconnected.close();
+        let before = dump_registry(machine);
         assert_eq!(
-            send(&service, &left, request, false).await,
+            send(&service, &disconnected, request, false).await,
             StatusCode::SERVICE_UNAVAILABLE,
             "{request:?}"
         );
-        assert_eq!(stored(machine), before, "{request:?}");
-        assert_eq!(gone.get(), place as u64 + 1);
-        let status = send(&service, &there, request, false).await;
+        assert_eq!(dump_registry(machine), before, "{request:?}");
+        assert_eq!(dropped_writes.get(), index as u64 + 1);
+        let status = send(&service, &connected, request, false).await;
         assert!(status.is_success() || status == StatusCode::GATEWAY_TIMEOUT, "{request:?}: {status}");
-        assert_ne!(stored(machine), before, "{request:?}");
+        assert_ne!(dump_registry(machine), before, "{request:?}");
     }
 }
 
 #[tokio::test]
-async fn a_client_may_go_while_its_renewal_waits_for_others() {
+async fn deferred_renewal_is_dropped_if_the_client_disconnects() {
     let dir = tempfile::tempdir().unwrap();
-    let node = leading_node(dir.path()).await;
+    let node = single_node_leader(dir.path()).await;
     let (service, machine) = (node.http_service(), node.state_machine());
     let socket = Arc::new(FakeSocket::default());
-    let requests = requests();
-    assert_eq!(send(&service, &socket, &requests[0], false).await, StatusCode::NO_CONTENT);
-    assert_eq!(send(&service, &socket, &requests[1], true).await, StatusCode::OK);
-    let before = stored(machine);
-    let (status, ()) = tokio::join!(send(&service, &socket, &requests[1], true), async { socket.close() });
+    let write_requests = write_requests();
+    assert_eq!(send(&service, &socket, &write_requests[0], false).await, StatusCode::NO_CONTENT);
+    assert_eq!(send(&service, &socket, &write_requests[1], true).await, StatusCode::OK);
+    let before = dump_registry(machine);
+    let (status, ()) =
+        tokio::join!(send(&service, &socket, &write_requests[1], true), async { socket.close() });
     assert_eq!(status, StatusCode::SERVICE_UNAVAILABLE);
-    assert_eq!(stored(machine), before);
+    assert_eq!(dump_registry(machine), before);
 }

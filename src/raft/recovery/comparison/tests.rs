@@ -6,7 +6,7 @@ const OWN: u64 = 7;
 const OTHER: u64 = 8;
 
 /// Voters `1..=voters`, all of them witnesses. `nodes` has each node's hashes at indexes 256, 512 and so on.
-fn replicas(voters: u64, nodes: &[(NodeId, &[u64])]) -> Replicas {
+fn replicas(voters: u64, nodes: &[(NodeId, &[u64])]) -> ReplicaHashes {
     let hashes = |hashes: &[u64]| StateHashes {
         checkpoints: (1..)
             .zip(hashes)
@@ -14,13 +14,13 @@ fn replicas(voters: u64, nodes: &[(NodeId, &[u64])]) -> Replicas {
             .collect(),
         independent_from: Some(0),
     };
-    Replicas {
+    ReplicaHashes {
         hashes: nodes.iter().map(|(id, own)| (*id, hashes(own))).collect(),
         voters: (1..=voters).collect(),
     }
 }
 
-impl Replicas {
+impl ReplicaHashes {
     fn node(&mut self, id: NodeId) -> &mut StateHashes {
         self.hashes.get_mut(&id).unwrap()
     }
@@ -30,17 +30,20 @@ impl Replicas {
         self
     }
 
-    fn seen_by(&self, this: NodeId) -> Comparison {
-        compare(this, self, &Differences::new())
+    fn seen_by(&self, this: NodeId) -> StateComparison {
+        compare(this, self, &StateDifferences::new())
     }
 }
 
 #[test]
 fn equal_states_are_confirmed() {
     let three = replicas(3, &[(1, &[1, 2, 3]), (2, &[1, 2, 3]), (3, &[1, 2])]);
-    assert_eq!(three.seen_by(1), Comparison { index: 768, confirmed_at: Some(768), ..Comparison::default() });
-    assert_eq!(replicas(1, &[(1, &[1, 2, 3])]).seen_by(1), Comparison::default());
-    assert_eq!(replicas(3, &[(1, &[]), (2, &[1, 2]), (3, &[1, 3])]).seen_by(1), Comparison::default());
+    assert_eq!(
+        three.seen_by(1),
+        StateComparison { index: 768, confirmed_at: Some(768), ..StateComparison::default() }
+    );
+    assert_eq!(replicas(1, &[(1, &[1, 2, 3])]).seen_by(1), StateComparison::default());
+    assert_eq!(replicas(3, &[(1, &[]), (2, &[1, 2]), (3, &[1, 3])]).seen_by(1), StateComparison::default());
 }
 
 #[test]
@@ -49,10 +52,11 @@ fn a_node_that_differs_from_a_majority_deviates() {
     let majority = BTreeSet::from([2, 3]);
     assert_eq!(
         replicas.seen_by(1).deviation,
-        Some(Deviation { index: 512, own: OWN, others: OTHER, majority })
+        Some(StateDeviation { index: 512, own: OWN, others: OTHER, majority })
     );
-    let differing = Differences::from([(1, 512)]);
-    let healthy = Comparison { index: 512, differing, confirmed_at: Some(512), ..Comparison::default() };
+    let differing = StateDifferences::from([(1, 512)]);
+    let healthy =
+        StateComparison { index: 512, differing, confirmed_at: Some(512), ..StateComparison::default() };
     assert_eq!(replicas.seen_by(2), healthy);
 }
 
@@ -67,7 +71,7 @@ fn without_a_majority_a_difference_is_a_dispute() {
         replicas(5, &[(1, &[OWN]), (2, &[OTHER]), (3, &[OTHER])]),
         replicas(5, &[(1, &[OWN]), (2, &[OWN]), (3, &[OTHER]), (4, &[OTHER]), (5, &[9])]),
     ] {
-        let Comparison { differing, disputes, deviation, confirmed_at, .. } = replicas.seen_by(1);
+        let StateComparison { differing, disputes, deviation, confirmed_at, .. } = replicas.seen_by(1);
         assert!(!disputes.is_empty(), "{:?}", replicas.hashes);
         assert_eq!((differing, deviation, confirmed_at), (disputes, None, None));
     }
@@ -89,13 +93,13 @@ fn hashes_from_before_a_confirmation_do_not_count() {
     replicas.node(3).independent_from = Some(512);
     assert_eq!(
         replicas.seen_by(1),
-        Comparison { index: 512, confirmed_at: Some(512), ..Comparison::default() }
+        StateComparison { index: 512, confirmed_at: Some(512), ..StateComparison::default() }
     );
 }
 
 #[test]
 fn a_dispute_lasts_until_it_is_settled() {
-    let disputes = Differences::from([(2, 512)]);
+    let disputes = StateDifferences::from([(2, 512)]);
     let remaining =
         |voters, nodes: &[(NodeId, &[u64])]| compare(1, &replicas(voters, nodes), &disputes).disputes;
     assert_eq!(remaining(3, &[(1, &[]), (2, &[1, OTHER])]), disputes, "a restart drops the checkpoints");
@@ -114,21 +118,24 @@ fn a_different_history_is_reported_but_not_quarantined() {
     let mut replicas = replicas(3, &[(1, &[OWN]), (2, &[OTHER]), (3, &[OTHER])]);
     replicas.node(1).checkpoints[0].term = 2;
     let comparison = replicas.seen_by(1);
-    assert_eq!((comparison.deviation, comparison.disputes), (None, Differences::from([(2, 256), (3, 256)])));
+    assert_eq!(
+        (comparison.deviation, comparison.disputes),
+        (None, StateDifferences::from([(2, 256), (3, 256)]))
+    );
 }
 
 #[test]
 fn learners_do_not_count_but_may_deviate() {
     let replicas = replicas(3, &[(1, &[OWN]), (2, &[OWN]), (4, &[OTHER]), (5, &[OTHER]), (6, &[OTHER])]);
     let of_voter = replicas.seen_by(1);
-    assert_eq!((of_voter.deviation, of_voter.differing), (None, Differences::new()));
+    assert_eq!((of_voter.deviation, of_voter.differing), (None, StateDifferences::new()));
     assert!(replicas.seen_by(4).deviation.is_some());
 }
 
 #[test]
 fn a_snapshot_does_not_replace_a_state_that_may_be_the_correct_one() {
     use UntrustedSnapshot::{Disputed, Outvoted};
-    let from = |sender, replicas: Replicas| check_source(1, sender, &replicas, &Differences::new());
+    let from = |sender, replicas: ReplicaHashes| check_source(1, sender, &replicas, &StateDifferences::new());
     let outnumbered = || replicas(3, &[(1, &[OWN]), (2, &[OTHER]), (3, &[OTHER])]);
     let alone = || replicas(3, &[(1, &[OWN]), (2, &[OTHER]), (3, &[])]);
     assert_eq!(from(2, replicas(3, &[(1, &[]), (2, &[OTHER])])), Ok(()), "no difference is known");
@@ -160,10 +167,10 @@ proptest! {
             let checkpoints = (*from..from + length).map(checkpoint).collect();
             (node, StateHashes { checkpoints, independent_from: (!is_copy(node)).then_some(0) })
         });
-        let replicas = Replicas { hashes: hashes.collect(), voters: (0..5).collect() };
+        let replicas = ReplicaHashes { hashes: hashes.collect(), voters: (0..5).collect() };
         for (this, own) in &replicas.hashes {
             let is_outvoted = |own: &Checkpoint| {
-                let healthy = replicas.at(own.index).filter(|(node, _)| !is_corrupt(*node, own.index));
+                let healthy = replicas.checkpoints_at(own.index).filter(|(node, _)| !is_corrupt(*node, own.index));
                 is_corrupt(*this, own.index) && healthy.count() > 2
             };
             let comparison = replicas.seen_by(*this);

@@ -11,25 +11,25 @@ use crate::registry::{DataCenter, Metadata};
 pub const AMAZON_CLASS: &str = "com.netflix.appinfo.AmazonInfo";
 pub const DEFAULT_CLASS: &str = "com.netflix.appinfo.InstanceInfo$DefaultDataCenterInfo";
 /// Sent by fargo and by older Java clients.
-const MY_CLASS: &str = "com.netflix.appinfo.MyDataCenterInfo";
+const MY_DATA_CENTER_CLASS: &str = "com.netflix.appinfo.MyDataCenterInfo";
 
-const MEMBER: &str = "dataCenterInfo";
+const FIELD_NAME: &str = "dataCenterInfo";
 
 /// The raw fields of `dataCenterInfo`.
 #[derive(Default)]
-struct Members<'a> {
+struct DataCenterFields<'a> {
     class: Option<Cow<'a, str>>,
     name: Option<Cow<'a, str>>,
     metadata: Option<Value<'a>>,
 }
 
 pub fn decode(value: Value<'_>) -> Result<DeclaredDataCenter, DecodeError> {
-    let members = members(value)?;
-    match members.class.as_deref() {
-        Some(AMAZON_CLASS) => amazon(members.metadata),
-        Some(DEFAULT_CLASS | MY_CLASS) => by_name(members),
+    let fields = fields(value)?;
+    match fields.class.as_deref() {
+        Some(AMAZON_CLASS) => amazon(fields.metadata),
+        Some(DEFAULT_CLASS | MY_DATA_CENTER_CLASS) => decode_by_name(fields),
         // Handwritten clients omit the Java class.
-        None if members.name.is_some() => by_name(members),
+        None if fields.name.is_some() => decode_by_name(fields),
         Some(_) => Err(DecodeError::DataCenter(
             "has an unknown @class; omit it or use com.netflix.appinfo.InstanceInfo$DefaultDataCenterInfo",
         )),
@@ -37,18 +37,18 @@ pub fn decode(value: Value<'_>) -> Result<DeclaredDataCenter, DecodeError> {
     }
 }
 
-fn members(value: Value<'_>) -> Result<Members<'_>, DecodeError> {
-    let mut members = Members::default();
-    value.each_member(MEMBER, |name, value| {
+fn fields(value: Value<'_>) -> Result<DataCenterFields<'_>, DecodeError> {
+    let mut fields = DataCenterFields::default();
+    value.for_each_field(FIELD_NAME, |name, value| {
         match &*name {
-            "@class" => members.class = value.text("@class")?,
-            "name" => members.name = value.text("name")?,
-            "metadata" => members.metadata = (!value.is_null()).then_some(value),
+            "@class" => fields.class = value.text("@class")?,
+            "name" => fields.name = value.text("name")?,
+            "metadata" => fields.metadata = (!value.is_null()).then_some(value),
             _ => {}
         }
         Ok(())
     })?;
-    Ok(members)
+    Ok(fields)
 }
 
 /// The `AmazonInfo` class implies Amazon regardless of `name`.
@@ -57,11 +57,11 @@ fn amazon(pairs: Option<Value<'_>>) -> Result<DeclaredDataCenter, DecodeError> {
     Ok(DeclaredDataCenter::Named(DataCenter::Amazon(metadata(pairs)?)))
 }
 
-fn by_name(members: Members<'_>) -> Result<DeclaredDataCenter, DecodeError> {
-    let pairs = members.metadata.map_or_else(|| Ok(Metadata::default()), metadata)?;
+fn decode_by_name(fields: DataCenterFields<'_>) -> Result<DeclaredDataCenter, DecodeError> {
+    let pairs = fields.metadata.map_or_else(|| Ok(Metadata::default()), metadata)?;
     // The name takes precedence over the class. Eureka trusts the class here, and then fails to serialize its
     // registry.
-    if members.name.as_deref() == Some("Amazon") {
+    if fields.name.as_deref() == Some("Amazon") {
         return Ok(DeclaredDataCenter::Named(DataCenter::Amazon(pairs)));
     }
     if !pairs.is_empty() {
@@ -69,7 +69,7 @@ fn by_name(members: Members<'_>) -> Result<DeclaredDataCenter, DecodeError> {
             "metadata is only allowed for Amazon; use the instance's metadata instead",
         ));
     }
-    match members.name.as_deref() {
+    match fields.name.as_deref() {
         None => Ok(DeclaredDataCenter::Unnamed),
         Some("MyOwn") => Ok(DeclaredDataCenter::Named(DataCenter::MyOwn)),
         Some("Netflix") => Ok(DeclaredDataCenter::Named(DataCenter::Netflix)),
@@ -91,17 +91,20 @@ mod tests {
     }
 
     #[test]
-    fn classes_and_names_that_eureka_knows() {
+    fn decodes_known_classes_and_names() {
         let named = |data_center| Ok(DeclaredDataCenter::Named(data_center));
         assert_eq!(read(&plain("\"MyOwn\"")), named(DataCenter::MyOwn));
         assert_eq!(read(&plain("\"Netflix\"")), named(DataCenter::Netflix));
-        assert_eq!(read(&format!(r#"{{"name":"MyOwn","@class":"{MY_CLASS}"}}"#)), named(DataCenter::MyOwn));
+        assert_eq!(
+            read(&format!(r#"{{"name":"MyOwn","@class":"{MY_DATA_CENTER_CLASS}"}}"#)),
+            named(DataCenter::MyOwn)
+        );
         assert_eq!(read(&plain("null")), Ok(DeclaredDataCenter::Unnamed));
         assert_eq!(read(&format!(r#"{{"@class":"{DEFAULT_CLASS}"}}"#)), Ok(DeclaredDataCenter::Unnamed));
     }
 
     #[test]
-    fn what_no_server_could_show_is_refused() {
+    fn rejects_invalid_data_centers() {
         for json in [
             r#"{}"#.to_owned(),
             r#"{"name":"Azure"}"#.to_owned(),
@@ -119,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_is_enough() {
+    fn class_is_optional_when_name_is_set() {
         let named = |data_center| Ok(DeclaredDataCenter::Named(data_center));
         assert_eq!(read(r#"{"name":"MyOwn"}"#), named(DataCenter::MyOwn));
         assert_eq!(read(r#"{"region":"x","name":"MyOwn","tags":[1]}"#), named(DataCenter::MyOwn));
@@ -129,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn amazon_is_known_by_class_or_by_name() {
+    fn detects_amazon_by_class_or_name() {
         let expected = |pairs: &[(&str, &str)]| {
             let pairs = Metadata::from_pairs(pairs.iter().copied());
             Ok(DeclaredDataCenter::Named(DataCenter::Amazon(pairs)))

@@ -3,39 +3,39 @@
 use super::data_center;
 use super::metadata::metadata;
 use super::value::{Value, integer};
-use crate::eureka::document::{self, Document};
+use crate::eureka::document::{self, InstanceDocument};
 use crate::eureka::error::DecodeError;
 use crate::registry::{DEFAULT_PORT, DEFAULT_SECURE_PORT, Port, Status};
 
-const ROOT: DecodeError = DecodeError::Root { expected: r#"{"instance":{…}}"# };
+const INVALID_ROOT: DecodeError = DecodeError::Root { expected: r#"{"instance":{…}}"# };
 
 /// Decodes an instance from the root's `instance` field, or from the root itself.
-pub fn decode(root: Value<'_>) -> Result<Document, DecodeError> {
+pub fn decode(root: Value<'_>) -> Result<InstanceDocument, DecodeError> {
     if !root.is_object() {
-        return Err(ROOT);
+        return Err(INVALID_ROOT);
     }
     let mut wrapped = None;
-    let mut members = 0u64;
-    root.each_member("root", |name, value| {
-        members += 1;
+    let mut fields = 0u64;
+    root.for_each_field("root", |name, value| {
+        fields += 1;
         if name == "instance" {
             wrapped = Some(value);
         }
         Ok(())
     })?;
     match wrapped {
-        None => unwrapped(root),
+        None => decode_unwrapped(root),
         // Reject siblings of `instance` rather than silently ignoring them.
-        Some(value) if members == 1 && value.is_object() => instance(value),
-        Some(_) => Err(ROOT),
+        Some(value) if fields == 1 && value.is_object() => instance(value),
+        Some(_) => Err(INVALID_ROOT),
     }
 }
 
 /// Decodes an instance without a wrapper, as sent by handwritten clients. A port is required: a JSON mapper
 /// that ignores Eureka's annotations also drops the ports, and the default of 7001 would be wrong.
-fn unwrapped(root: Value<'_>) -> Result<Document, DecodeError> {
+fn decode_unwrapped(root: Value<'_>) -> Result<InstanceDocument, DecodeError> {
     match instance(root) {
-        Err(DecodeError::MissingApp) => Err(ROOT),
+        Err(DecodeError::MissingApp) => Err(INVALID_ROOT),
         Ok(document) if document.port.is_none() && document.secure_port.is_none() => {
             Err(DecodeError::UnwrappedWithoutPort)
         }
@@ -44,15 +44,15 @@ fn unwrapped(root: Value<'_>) -> Result<Document, DecodeError> {
 }
 
 /// Decodes an instance object.
-pub fn instance(value: Value<'_>) -> Result<Document, DecodeError> {
-    let mut document = Document::default();
+pub fn instance(value: Value<'_>) -> Result<InstanceDocument, DecodeError> {
+    let mut document = InstanceDocument::default();
     let mut app = None;
-    value.each_member("instance", |name, value| {
+    value.for_each_field("instance", |name, value| {
         // `null` does not overwrite an earlier value.
         if value.is_null() {
             return Ok(());
         }
-        if let Some(slot) = document.text_slot(&name) {
+        if let Some(slot) = document.string_field_mut(&name) {
             *slot = value.text(&name)?.map(Box::from);
             return Ok(());
         }
@@ -62,7 +62,7 @@ pub fn instance(value: Value<'_>) -> Result<Document, DecodeError> {
             "overriddenStatus" | "overriddenstatus" => document.overridden_status = status(value, &name)?,
             "port" => document.port = port(value, &name, DEFAULT_PORT)?,
             "securePort" => document.secure_port = port(value, &name, DEFAULT_SECURE_PORT)?,
-            "countryId" => document.country_id = value.text(&name)?.map(|text| integer_32(&text)),
+            "countryId" => document.country_id = value.text(&name)?.map(|text| parse_i32(&text)),
             "dataCenterInfo" => document.data_center = Some(data_center::decode(value)?),
             "leaseInfo" => lease(value, &mut document)?,
             "metadata" => document.metadata = metadata(value)?,
@@ -78,24 +78,24 @@ pub fn instance(value: Value<'_>) -> Result<Document, DecodeError> {
     Ok(document)
 }
 
-fn status(value: Value<'_>, member: &str) -> Result<Option<Status>, DecodeError> {
-    Ok(value.text(member)?.map(|word| document::status(&word)))
+fn status(value: Value<'_>, field: &str) -> Result<Option<Status>, DecodeError> {
+    Ok(value.text(field)?.map(|word| document::status(&word)))
 }
 
 /// Decodes a port from an object, or from the bare number that some older clients send.
-fn port(value: Value<'_>, member: &str, default: Port) -> Result<Option<Port>, DecodeError> {
+fn port(value: Value<'_>, field: &str, default: Port) -> Result<Option<Port>, DecodeError> {
     if value.is_array() {
-        return Err(DecodeError::wrong_type(member, "a port"));
+        return Err(DecodeError::wrong_type(field, "a port"));
     }
     if !value.is_object() {
-        let number = value.text(member)?;
-        return Ok(number.map(|number| Port { number: integer_32(&number), ..default }));
+        let number = value.text(field)?;
+        return Ok(number.map(|number| Port { number: parse_i32(&number), ..default }));
     }
     let mut port = default;
-    value.each_member(member, |name, value| {
+    value.for_each_field(field, |name, value| {
         match &*name {
             // As in Jackson, an explicit null means port 0 or disabled, not the default.
-            "$" | "port" => port.number = value.text(member)?.map_or(0, |number| integer_32(&number)),
+            "$" | "port" => port.number = value.text(field)?.map_or(0, |number| parse_i32(&number)),
             "@enabled" | "enabled" => port.enabled = value.is_truthy()?,
             _ => {}
         }
@@ -104,10 +104,10 @@ fn port(value: Value<'_>, member: &str, default: Port) -> Result<Option<Port>, D
     Ok(Some(port))
 }
 
-fn lease(value: Value<'_>, document: &mut Document) -> Result<(), DecodeError> {
+fn lease(value: Value<'_>, document: &mut InstanceDocument) -> Result<(), DecodeError> {
     document.renewal_interval_secs = None;
     document.duration_secs = None;
-    value.each_member("leaseInfo", |name, value| {
+    value.for_each_field("leaseInfo", |name, value| {
         let slot = match &*name {
             "renewalIntervalInSecs" => &mut document.renewal_interval_secs,
             "durationInSecs" => &mut document.duration_secs,
@@ -119,7 +119,7 @@ fn lease(value: Value<'_>, document: &mut Document) -> Result<(), DecodeError> {
 }
 
 /// Falls back to the `instanceId` metadata key, as Spring Cloud does for its earliest clients.
-fn take_id_from_metadata(document: &mut Document) {
+fn take_id_from_metadata(document: &mut InstanceDocument) {
     if document.instance_id.is_some() {
         return;
     }
@@ -130,7 +130,7 @@ fn take_id_from_metadata(document: &mut Document) {
     document.instance_id = Some(id);
 }
 
-fn integer_32(text: &str) -> i32 {
+fn parse_i32(text: &str) -> i32 {
     integer(text).clamp(i64::from(i32::MIN), i64::from(i32::MAX)) as i32
 }
 
@@ -140,20 +140,20 @@ mod tests {
     use crate::eureka::{RequestFormat, decode_document, samples};
     use crate::registry::Metadata;
 
-    fn read(json: &str) -> Result<Document, DecodeError> {
+    fn read(json: &str) -> Result<InstanceDocument, DecodeError> {
         decode_document(RequestFormat::Json, json.as_bytes())
     }
 
-    fn with(members: &str) -> Document {
-        read(&format!(r#"{{"instance":{{"app":"A","hostName":"h.local",{members}}}}}"#)).unwrap()
+    fn decode_with(fields: &str) -> InstanceDocument {
+        read(&format!(r#"{{"instance":{{"app":"A","hostName":"h.local",{fields}}}}}"#)).unwrap()
     }
 
-    fn refused(members: &str) -> bool {
-        read(&format!(r#"{{"instance":{{"app":"A",{members}}}}}"#)).is_err()
+    fn is_rejected(fields: &str) -> bool {
+        read(&format!(r#"{{"instance":{{"app":"A",{fields}}}}}"#)).is_err()
     }
 
     #[test]
-    fn a_recorded_registration_is_read_whole() {
+    fn decodes_all_fields_of_recorded_registration() {
         let document = read(samples::REGISTER_ALL_FIELDS).unwrap();
         let text = |text: &str| Some(Box::from(text));
         assert_eq!(document.instance_id, text("all-1"));
@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn roots_are_one_instance_wrapped_or_not() {
+    fn root_must_be_a_wrapped_or_bare_instance() {
         assert_eq!(&*read(r#"{"instance":{"app":"A"}}"#).unwrap().app, "A");
         assert_eq!(&*read(r#"{"app":"A","port":80,"other":[{"app":"B"}]}"#).unwrap().app, "A");
         assert_eq!(&*read("\u{feff} {\"instance\":{\"app\":\"A\"}} garbage }").unwrap().app, "A");
@@ -192,12 +192,12 @@ mod tests {
             assert!(read(json).is_err(), "{json}");
         }
         assert_eq!(read(r#"{"instance":{"hostName":"h"}}"#), Err(DecodeError::MissingApp));
-        assert_eq!(read(r#"{"Instance":{"app":"A"}}"#), Err(ROOT));
+        assert_eq!(read(r#"{"Instance":{"app":"A"}}"#), Err(INVALID_ROOT));
         assert_eq!(&*read(r#"{"instance":{"app":""}}"#).unwrap().app, "");
     }
 
     #[test]
-    fn an_instance_without_anything_around_it_names_a_port() {
+    fn unwrapped_instance_requires_a_port() {
         for ports in
             [r#""port":{"$":8080}"#, r#""securePort":{"$":8443,"@enabled":"true"}"#, r#""port":8080"#]
         {
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn bodies_are_utf8_and_not_deep() {
+    fn rejects_invalid_utf8_and_deep_nesting() {
         let latin1 = b"{\"instance\":{\"app\":\"A\",\"ipAddr\":\"\xff\"}}";
         assert_eq!(decode_document(RequestFormat::Json, latin1), Err(DecodeError::NotUtf8 { line: 1 }));
         let deep = format!("{}1", r#"{"instance":"#.repeat(1000));
@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn ports_come_in_many_shapes() {
+    fn decodes_port_variants() {
         for (json, number, enabled) in [
             (r#"{"$":8080,"@enabled":"true"}"#, 8080, true),
             (r#"{"@enabled":false,"$":"8080"}"#, 8080, false),
@@ -232,15 +232,22 @@ mod tests {
             (r#"8080"#, 8080, true),
             (r#""8080""#, 8080, true),
         ] {
-            assert_eq!(with(&format!("\"port\":{json}")).port, Some(Port { number, enabled }), "{json}");
+            assert_eq!(
+                decode_with(&format!("\"port\":{json}")).port,
+                Some(Port { number, enabled }),
+                "{json}"
+            );
         }
-        assert_eq!(with(r#""securePort":8443"#).secure_port, Some(Port { number: 8443, enabled: false }));
-        assert_eq!(with(r#""port":null"#).port, None);
-        assert!(refused(r#""port":[8080]"#));
+        assert_eq!(
+            decode_with(r#""securePort":8443"#).secure_port,
+            Some(Port { number: 8443, enabled: false })
+        );
+        assert_eq!(decode_with(r#""port":null"#).port, None);
+        assert!(is_rejected(r#""port":[8080]"#));
     }
 
     #[test]
-    fn status_words_count_in_any_case() {
+    fn status_is_case_insensitive() {
         for (json, expected) in [
             (r#""UP""#, Some(Status::Up)),
             (r#""OUT_OF_SERVICE""#, Some(Status::OutOfService)),
@@ -250,20 +257,20 @@ mod tests {
             ("5", Some(Status::Unknown)),
             ("null", None),
         ] {
-            assert_eq!(with(&format!("\"status\":{json}")).status, expected, "{json}");
+            assert_eq!(decode_with(&format!("\"status\":{json}")).status, expected, "{json}");
         }
         for both in [
             r#""overriddenStatus":"DOWN","overriddenstatus":"UP""#,
             r#""overriddenstatus":"DOWN","overriddenStatus":"UP""#,
             r#""overriddenstatus":"UP","overriddenStatus":null"#,
         ] {
-            assert_eq!(with(both).overridden_status, Some(Status::Up));
+            assert_eq!(decode_with(both).overridden_status, Some(Status::Up));
         }
     }
 
     #[test]
-    fn metadata_values_become_text() {
-        let metadata = |json: &str| with(&format!("\"metadata\":{json}")).metadata;
+    fn metadata_values_are_stringified() {
+        let metadata = |json: &str| decode_with(&format!("\"metadata\":{json}")).metadata;
         let pairs = |pairs: &[(&str, &str)]| Metadata::from_pairs(pairs.iter().copied());
         assert_eq!(
             metadata(r#"{"n":5,"b":true,"f":1.50,"z":null,"s":"","o":{"x":1},"a":[1]}"#),
@@ -282,54 +289,56 @@ mod tests {
         assert_eq!(metadata(r#"{"a b":"1","1abc":"2","a/b":"3","a<b":"4","":"7"}"#).len(), 5);
         assert_eq!(metadata("null"), pairs(&[]));
         assert_eq!(metadata("[]"), pairs(&[]));
-        assert!(refused(r#""metadata":"x""#) && refused(r#""metadata":["x"]"#));
+        assert!(is_rejected(r#""metadata":"x""#) && is_rejected(r#""metadata":["x"]"#));
     }
 
     #[test]
-    fn leases_take_numbers_and_texts() {
+    fn lease_fields_accept_numbers_and_strings() {
         let lease = |json: &str| {
-            let document = with(&format!("\"leaseInfo\":{json}"));
+            let document = decode_with(&format!("\"leaseInfo\":{json}"));
             (document.renewal_interval_secs, document.duration_secs)
         };
         assert_eq!(lease(r#"{"renewalIntervalInSecs":"10","durationInSecs":45}"#), (Some(10), Some(45)));
         assert_eq!(lease(r#"{"renewalIntervalInSecs":"x","durationInSecs":-1}"#), (Some(0), Some(-1)));
         assert_eq!(lease(r#"{"evictionDurationInSecs":90,"whatever":{}}"#), (None, None));
         assert_eq!(lease("null"), (None, None));
-        assert!(refused(r#""leaseInfo":"x""#));
+        assert!(is_rejected(r#""leaseInfo":"x""#));
     }
 
     #[test]
-    fn scalars_of_any_type_are_text_and_the_last_of_a_name_counts() {
-        let document = with(r#""ipAddr":"10.2.2.2","ipAddr":10.9,"vipAddress":true,"homePageUrl":null"#);
+    fn scalars_are_stringified_and_last_duplicate_wins() {
+        let document =
+            decode_with(r#""ipAddr":"10.2.2.2","ipAddr":10.9,"vipAddress":true,"homePageUrl":null"#);
         assert_eq!(document.ip_addr.as_deref(), Some("10.9"));
         assert_eq!(document.vip_address.as_deref(), Some("true"));
         assert_eq!(document.home_page_url, None);
-        assert!(refused(r#""hostName":{"a":1}"#) && refused(r#""vipAddress":[]"#));
-        let unknown = with(r#""newField":"x","n":5,"other":{"a":[1,2]},"list":[1],"ipAddr":"1.2.3.4""#);
+        assert!(is_rejected(r#""hostName":{"a":1}"#) && is_rejected(r#""vipAddress":[]"#));
+        let unknown =
+            decode_with(r#""newField":"x","n":5,"other":{"a":[1,2]},"list":[1],"ipAddr":"1.2.3.4""#);
         assert_eq!(unknown.ip_addr.as_deref(), Some("1.2.3.4"));
     }
 
     #[test]
     fn null_does_not_overwrite_an_earlier_value() {
-        for member in [
+        for field in [
             r#""ipAddr":"1""#,
             r#""port":{"$":1}"#,
             r#""metadata":{"a":"b"}"#,
             r#""leaseInfo":{"durationInSecs":9}"#,
         ] {
-            let name = member.split(':').next().unwrap();
-            assert_eq!(with(&format!("{member},{name}:null")), with(member));
+            let name = field.split(':').next().unwrap();
+            assert_eq!(decode_with(&format!("{field},{name}:null")), decode_with(field));
         }
     }
 
     #[test]
-    fn group_names_are_in_capitals() {
-        assert_eq!(with(r#""appGroupName":"group-two""#).app_group_name.as_deref(), Some("GROUP-TWO"));
-        assert_eq!(with(r#""appGroupName":"""#).app_group_name.as_deref(), Some(""));
+    fn group_name_is_uppercased() {
+        assert_eq!(decode_with(r#""appGroupName":"group-two""#).app_group_name.as_deref(), Some("GROUP-TWO"));
+        assert_eq!(decode_with(r#""appGroupName":"""#).app_group_name.as_deref(), Some(""));
     }
 
     #[test]
-    fn dirty_times_that_are_no_number_count_as_none_at_all() {
+    fn non_numeric_dirty_timestamp_decodes_as_zero() {
         for (json, expected) in [
             ("1700000000007", Some(1_700_000_000_007)),
             (r#""1700000000007""#, Some(1_700_000_000_007)),
@@ -337,14 +346,18 @@ mod tests {
             (r#""abc""#, Some(0)),
             ("null", None),
         ] {
-            assert_eq!(with(&format!("\"lastDirtyTimestamp\":{json}")).last_dirty_ms, expected, "{json}");
+            assert_eq!(
+                decode_with(&format!("\"lastDirtyTimestamp\":{json}")).last_dirty_ms,
+                expected,
+                "{json}"
+            );
         }
-        assert_eq!(with(r#""x":1"#).last_dirty_ms, None);
+        assert_eq!(decode_with(r#""x":1"#).last_dirty_ms, None);
     }
 
     #[test]
-    fn ids_among_the_metadata_count_when_there_is_no_other() {
-        let id = |members: &str| with(members).instance_id;
+    fn instance_id_falls_back_to_metadata() {
+        let id = |fields: &str| decode_with(fields).instance_id;
         assert_eq!(id(r#""metadata":{"instanceId":"angel-1"}"#).as_deref(), Some("h.local:angel-1"));
         assert_eq!(id(r#""metadata":{"instanceId":"h.local-1"}"#).as_deref(), Some("h.local-1"));
         assert_eq!(id(r#""metadata":{"instanceId":"x"},"instanceId":null"#).as_deref(), Some("h.local:x"));
@@ -355,7 +368,7 @@ mod tests {
     }
 
     #[test]
-    fn shapes_of_other_clients_are_read() {
+    fn decodes_third_party_client_payloads() {
         for body in samples::OTHER_CLIENTS {
             let document = read(body).unwrap();
             let accepted = document.into_registration("billing").unwrap();
@@ -366,7 +379,7 @@ mod tests {
     }
 
     #[test]
-    fn many_members_are_all_read() {
+    fn decodes_large_metadata_objects() {
         let mut body = String::from(r#"{"instance":{"app":"A","metadata":{"#);
         let mut count = 0;
         while body.len() < 1 << 20 {

@@ -4,7 +4,7 @@
 use serde::Serialize;
 
 use super::data_center::{AMAZON_CLASS, DEFAULT_CLASS};
-use crate::eureka::vocabulary::{CLASS_KEY, COMPACT_AMAZON_KEYS, action_word, data_center_name};
+use crate::eureka::vocabulary::{CLASS_KEY, COMPACT_AMAZON_KEYS, action_name, data_center_name};
 use crate::registry::{DataCenter, Instance, Lease, Metadata, Port, Registration};
 
 /// The `@class` of empty metadata.
@@ -13,25 +13,25 @@ const EMPTY_MAP_CLASS: &str = "java.util.Collections$EmptyMap";
 /// Writes an instance with all fields.
 pub fn instance(registration: &Registration, out: &mut Vec<u8>) {
     let instance = &registration.instance.decode();
-    let mut json = Object::open(out);
+    let mut json = JsonObjectWriter::open(out);
     json.optional("instanceId", instance.instance_id.as_deref());
-    json.member("hostName", &*instance.host_name);
-    json.member("app", instance.app.as_str());
-    json.member("ipAddr", &*instance.ip_addr);
+    json.field("hostName", &*instance.host_name);
+    json.field("app", instance.app.as_str());
+    json.field("ipAddr", &*instance.ip_addr);
     json.optional("sid", instance.sid.as_deref());
-    json.member("status", registration.status.as_str());
-    json.member("overriddenStatus", registration.overridden_status().as_str());
+    json.field("status", registration.status.as_str());
+    json.field("overriddenStatus", registration.overridden_status().as_str());
     port(instance.port, json.name("port"));
     port(instance.secure_port, json.name("securePort"));
-    json.member("countryId", instance.country_id);
+    json.field("countryId", instance.country_id);
     data_center(&instance.data_center, |_| true, json.name("dataCenterInfo"));
     lease(instance, &registration.lease, json.name("leaseInfo"));
     metadata(&instance.metadata, json.name("metadata"));
     addresses(instance, &mut json);
-    json.member("isCoordinatingDiscoveryServer", "false");
-    json.digits("lastUpdatedTimestamp", registration.last_updated_ms);
-    json.digits("lastDirtyTimestamp", registration.last_dirty_ms);
-    json.member("actionType", action_word(registration.action));
+    json.field("isCoordinatingDiscoveryServer", "false");
+    json.quoted_number("lastUpdatedTimestamp", registration.last_updated_ms);
+    json.quoted_number("lastDirtyTimestamp", registration.last_dirty_ms);
+    json.field("actionType", action_name(registration.action));
     json.optional("asgName", instance.asg_name.as_deref());
     json.close();
 }
@@ -39,18 +39,18 @@ pub fn instance(registration: &Registration, out: &mut Vec<u8>) {
 /// Writes only the fields needed to connect to the instance.
 pub fn compact_instance(registration: &Registration, out: &mut Vec<u8>) {
     let instance = &registration.instance.decode();
-    let mut json = Object::open(out);
+    let mut json = JsonObjectWriter::open(out);
     json.optional("instanceId", instance.instance_id.as_deref());
-    json.member("app", instance.app.as_str());
-    json.member("ipAddr", &*instance.ip_addr);
+    json.field("app", instance.app.as_str());
+    json.field("ipAddr", &*instance.ip_addr);
     json.optional("vipAddress", instance.vip_address.as_deref());
     json.optional("secureVipAddress", instance.secure_vip_address.as_deref());
     let keep = |key: &str| COMPACT_AMAZON_KEYS.contains(&key);
     data_center(&instance.data_center, keep, json.name("dataCenterInfo"));
-    json.member("hostName", &*instance.host_name);
-    json.member("status", registration.status.as_str());
-    json.member("lastUpdatedTimestamp", registration.last_updated_ms);
-    json.member("actionType", action_word(registration.action));
+    json.field("hostName", &*instance.host_name);
+    json.field("status", registration.status.as_str());
+    json.field("lastUpdatedTimestamp", registration.last_updated_ms);
+    json.field("actionType", action_name(registration.action));
     json.optional("asgName", instance.asg_name.as_deref());
     port(instance.port, json.name("port"));
     port(instance.secure_port, json.name("securePort"));
@@ -62,7 +62,7 @@ pub fn scalar(value: impl Serialize, out: &mut Vec<u8>) {
     serde_json::to_writer(out, &value).expect("serializing a scalar to a Vec cannot fail");
 }
 
-fn addresses(instance: &Instance, json: &mut Object<'_>) {
+fn addresses(instance: &Instance, json: &mut JsonObjectWriter<'_>) {
     json.optional("appGroupName", instance.app_group_name.as_deref());
     json.optional("homePageUrl", instance.home_page_url.as_deref());
     json.optional("statusPageUrl", instance.status_page_url.as_deref());
@@ -73,19 +73,19 @@ fn addresses(instance: &Instance, json: &mut Object<'_>) {
 }
 
 fn port(port: Port, out: &mut Vec<u8>) {
-    let mut json = Object::open(out);
-    json.member("$", port.number);
-    json.member("@enabled", if port.enabled { "true" } else { "false" });
+    let mut json = JsonObjectWriter::open(out);
+    json.field("$", port.number);
+    json.field("@enabled", if port.enabled { "true" } else { "false" });
     json.close();
 }
 
 fn data_center(data_center: &DataCenter, keep: impl Fn(&str) -> bool, out: &mut Vec<u8>) {
     let amazon = matches!(data_center, DataCenter::Amazon(_));
-    let mut json = Object::open(out);
-    json.member(CLASS_KEY, if amazon { AMAZON_CLASS } else { DEFAULT_CLASS });
-    json.member("name", data_center_name(data_center));
+    let mut json = JsonObjectWriter::open(out);
+    json.field(CLASS_KEY, if amazon { AMAZON_CLASS } else { DEFAULT_CLASS });
+    json.field("name", data_center_name(data_center));
     if let DataCenter::Amazon(pairs) = data_center {
-        let mut inner = Object::open(json.name("metadata"));
+        let mut inner = JsonObjectWriter::open(json.name("metadata"));
         for (key, value) in pairs.iter().filter(|(key, _)| keep(key)) {
             inner.escaped_name(key);
             scalar(value, inner.out);
@@ -96,20 +96,20 @@ fn data_center(data_center: &DataCenter, keep: impl Fn(&str) -> bool, out: &mut 
 }
 
 fn lease(instance: &Instance, lease: &Lease, out: &mut Vec<u8>) {
-    let mut json = Object::open(out);
-    json.member("renewalIntervalInSecs", instance.renewal_interval_secs);
-    json.member("durationInSecs", instance.duration_secs);
-    json.member("registrationTimestamp", lease.registered_ms);
-    json.member("lastRenewalTimestamp", lease.renewed_ms);
-    json.member("evictionTimestamp", lease.evicted_ms);
-    json.member("serviceUpTimestamp", lease.service_up_ms);
+    let mut json = JsonObjectWriter::open(out);
+    json.field("renewalIntervalInSecs", instance.renewal_interval_secs);
+    json.field("durationInSecs", instance.duration_secs);
+    json.field("registrationTimestamp", lease.registered_ms);
+    json.field("lastRenewalTimestamp", lease.renewed_ms);
+    json.field("evictionTimestamp", lease.evicted_ms);
+    json.field("serviceUpTimestamp", lease.service_up_ms);
     json.close();
 }
 
 fn metadata(pairs: &Metadata, out: &mut Vec<u8>) {
-    let mut json = Object::open(out);
+    let mut json = JsonObjectWriter::open(out);
     if pairs.is_empty() {
-        json.member(CLASS_KEY, EMPTY_MAP_CLASS);
+        json.field(CLASS_KEY, EMPTY_MAP_CLASS);
     }
     for (key, value) in pairs.iter() {
         json.escaped_name(key);
@@ -119,12 +119,12 @@ fn metadata(pairs: &Metadata, out: &mut Vec<u8>) {
 }
 
 /// Writes the fields of a JSON object, inserting commas as needed.
-pub struct Object<'o> {
+pub struct JsonObjectWriter<'o> {
     out: &'o mut Vec<u8>,
     first: bool,
 }
 
-impl<'o> Object<'o> {
+impl<'o> JsonObjectWriter<'o> {
     pub fn open(out: &'o mut Vec<u8>) -> Self {
         out.push(b'{');
         Self { out, first: true }
@@ -134,18 +134,18 @@ impl<'o> Object<'o> {
         self.out.push(b'}');
     }
 
-    pub fn member(&mut self, name: &str, value: impl Serialize) {
+    pub fn field(&mut self, name: &str, value: impl Serialize) {
         scalar(value, self.name(name));
     }
 
     pub fn optional(&mut self, name: &str, text: Option<&str>) {
         if let Some(text) = text {
-            self.member(name, text);
+            self.field(name, text);
         }
     }
 
     /// Appends a number as a quoted string, which is what clients expect.
-    fn digits(&mut self, name: &str, number: i64) {
+    fn quoted_number(&mut self, name: &str, number: i64) {
         let out = self.name(name);
         out.push(b'"');
         scalar(number, out);

@@ -8,7 +8,7 @@ use crate::registry::Metadata;
 /// Decodes key-value pairs. Numbers, booleans and null are stringified; objects and arrays stay raw JSON.
 pub fn metadata(value: Value<'_>) -> Result<Metadata, DecodeError> {
     let mut pairs = Vec::new();
-    value.each_member("metadata", |name, value| {
+    value.for_each_field("metadata", |name, value| {
         if name != CLASS_KEY {
             pairs.push((name, value.unquoted()?));
         }

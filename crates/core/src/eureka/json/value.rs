@@ -49,12 +49,12 @@ impl<'a> Value<'a> {
     }
 
     /// Returns a string, number or boolean as text, or `None` for null. `field` is used in the error message.
-    pub fn text(self, member: &str) -> Result<Option<Cow<'a, str>>, DecodeError> {
+    pub fn text(self, field: &str) -> Result<Option<Cow<'a, str>>, DecodeError> {
         if self.is_null() {
             return Ok(None);
         }
         if self.is_object() || self.is_array() {
-            return Err(DecodeError::wrong_type(member, "a string"));
+            return Err(DecodeError::wrong_type(field, "a string"));
         }
         self.unquoted().map(Some)
     }
@@ -64,7 +64,7 @@ impl<'a> Value<'a> {
         if !self.is_string() {
             return Ok(Cow::Borrowed(self.0));
         }
-        serde_json::Deserializer::from_str(self.0).deserialize_str(Text).map_err(malformed)
+        serde_json::Deserializer::from_str(self.0).deserialize_str(CowStrVisitor).map_err(malformed)
     }
 
     /// Returns true for `true`, the string `"true"` and nonzero numbers.
@@ -77,35 +77,35 @@ impl<'a> Value<'a> {
 
     /// Calls `visit` on each field in order, stopping at the first error. `field` is used in the error
     /// message. An empty array is treated as an empty object, because PHP serializes it that way.
-    pub fn each_member(
+    pub fn for_each_field(
         self,
-        member: &str,
-        each: impl FnMut(Cow<'a, str>, Value<'a>) -> Result<(), DecodeError>,
+        field: &str,
+        visit: impl FnMut(Cow<'a, str>, Value<'a>) -> Result<(), DecodeError>,
     ) -> Result<(), DecodeError> {
         if self.is_empty_array() {
             return Ok(());
         }
         if !self.is_object() {
-            return Err(DecodeError::wrong_type(member, "an object"));
+            return Err(DecodeError::wrong_type(field, "an object"));
         }
         let mut failure = None;
-        let visitor = Members { each, failure: &mut failure };
+        let visitor = FieldsVisitor { visit, failure: &mut failure };
         let result = serde_json::Deserializer::from_str(self.0).deserialize_map(visitor);
         failure.map_or_else(|| result.map_err(malformed), Err)
     }
 
     /// Calls `visit` on each element in order, stopping at the first error. `field` is used in the error
     /// message.
-    pub fn each_element(
+    pub fn for_each_element(
         self,
-        member: &str,
-        each: impl FnMut(Value<'a>) -> Result<(), DecodeError>,
+        field: &str,
+        visit: impl FnMut(Value<'a>) -> Result<(), DecodeError>,
     ) -> Result<(), DecodeError> {
         if !self.is_array() {
-            return Err(DecodeError::wrong_type(member, "an array"));
+            return Err(DecodeError::wrong_type(field, "an array"));
         }
         let mut failure = None;
-        let visitor = Elements { each, failure: &mut failure };
+        let visitor = ElementsVisitor { visit, failure: &mut failure };
         let result = serde_json::Deserializer::from_str(self.0).deserialize_seq(visitor);
         failure.map_or_else(|| result.map_err(malformed), Err)
     }
@@ -131,19 +131,19 @@ pub fn integer(text: &str) -> i64 {
 fn nested_len(text: &str) -> Result<Option<usize>, DecodeError> {
     let bytes = text.as_bytes();
     let mut depth = 0usize;
-    let mut at = 0;
-    while let Some(found) =
-        bytes[at..].iter().position(|byte| matches!(byte, b'"' | b'{' | b'}' | b'[' | b']'))
+    let mut pos = 0;
+    while let Some(offset) =
+        bytes[pos..].iter().position(|byte| matches!(byte, b'"' | b'{' | b'}' | b'[' | b']'))
     {
-        at += found + 1;
-        match bytes[at - 1] {
-            b'"' => match string_len(&bytes[at..]) {
-                Some(len) => at += len,
+        pos += offset + 1;
+        match bytes[pos - 1] {
+            b'"' => match string_len(&bytes[pos..]) {
+                Some(len) => pos += len,
                 None => return Ok(None),
             },
             b'{' | b'[' if depth == MAX_DEPTH => return Err(DecodeError::TooDeep),
             b'{' | b'[' => depth += 1,
-            _ if depth <= 1 => return Ok(Some(at)),
+            _ if depth <= 1 => return Ok(Some(pos)),
             _ => depth -= 1,
         }
     }
@@ -152,13 +152,13 @@ fn nested_len(text: &str) -> Result<Option<usize>, DecodeError> {
 
 /// Returns the length of a string from after its opening quote through its closing quote.
 fn string_len(bytes: &[u8]) -> Option<usize> {
-    let mut at = 0;
+    let mut pos = 0;
     loop {
-        at += bytes.get(at..)?.iter().position(|byte| matches!(byte, b'"' | b'\\'))?;
-        if bytes[at] == b'"' {
-            return Some(at + 1);
+        pos += bytes.get(pos..)?.iter().position(|byte| matches!(byte, b'"' | b'\\'))?;
+        if bytes[pos] == b'"' {
+            return Some(pos + 1);
         }
-        at += 2;
+        pos += 2;
     }
 }
 
@@ -167,9 +167,9 @@ fn malformed(error: serde_json::Error) -> DecodeError {
 }
 
 /// Deserializes a string, borrowing from the input unless it contains escapes.
-struct Text;
+struct CowStrVisitor;
 
-impl<'de> Visitor<'de> for Text {
+impl<'de> Visitor<'de> for CowStrVisitor {
     type Value = Cow<'de, str>;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -185,7 +185,7 @@ impl<'de> Visitor<'de> for Text {
     }
 }
 
-impl<'de> DeserializeSeed<'de> for Text {
+impl<'de> DeserializeSeed<'de> for CowStrVisitor {
     type Value = Cow<'de, str>;
 
     fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<Self::Value, D::Error> {
@@ -193,12 +193,12 @@ impl<'de> DeserializeSeed<'de> for Text {
     }
 }
 
-struct Members<'f, F> {
-    each: F,
+struct FieldsVisitor<'f, F> {
+    visit: F,
     failure: &'f mut Option<DecodeError>,
 }
 
-impl<'de, F> Visitor<'de> for Members<'_, F>
+impl<'de, F> Visitor<'de> for FieldsVisitor<'_, F>
 where
     F: FnMut(Cow<'de, str>, Value<'de>) -> Result<(), DecodeError>,
 {
@@ -209,9 +209,9 @@ where
     }
 
     fn visit_map<A: MapAccess<'de>>(mut self, mut members: A) -> Result<(), A::Error> {
-        while let Some(name) = members.next_key_seed(Text)? {
+        while let Some(name) = members.next_key_seed(CowStrVisitor)? {
             let value: &'de RawValue = members.next_value()?;
-            if let Err(error) = (self.each)(name, Value(value.get())) {
+            if let Err(error) = (self.visit)(name, Value(value.get())) {
                 *self.failure = Some(error);
                 return Err(A::Error::custom("stopped"));
             }
@@ -220,12 +220,12 @@ where
     }
 }
 
-struct Elements<'f, F> {
-    each: F,
+struct ElementsVisitor<'f, F> {
+    visit: F,
     failure: &'f mut Option<DecodeError>,
 }
 
-impl<'de, F> Visitor<'de> for Elements<'_, F>
+impl<'de, F> Visitor<'de> for ElementsVisitor<'_, F>
 where
     F: FnMut(Value<'de>) -> Result<(), DecodeError>,
 {
@@ -237,7 +237,7 @@ where
 
     fn visit_seq<A: SeqAccess<'de>>(mut self, mut elements: A) -> Result<(), A::Error> {
         while let Some(value) = elements.next_element::<&'de RawValue>()? {
-            if let Err(error) = (self.each)(Value(value.get())) {
+            if let Err(error) = (self.visit)(Value(value.get())) {
                 *self.failure = Some(error);
                 return Err(A::Error::custom("stopped"));
             }
@@ -251,7 +251,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn scalars_keep_their_spelling() {
+    fn scalars_preserve_formatting() {
         let text = |json| root(json).unwrap().text("x").unwrap().map(Cow::into_owned);
         assert_eq!(text(r#" "a\u017c\"b" tail"#).as_deref(), Some("aż\"b"));
         for number in ["1.10", "1e3", "123456789012345678901234567890", "-0", "true"] {
@@ -263,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_are_read_as_jackson_reads_them() {
+    fn integer_parsing_matches_jackson() {
         for (text, expected) in [
             ("8080", 8080),
             (" 45 ", 45),
@@ -283,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn yes_is_true_or_a_number_other_than_none() {
+    fn true_and_nonzero_numbers_are_truthy() {
         for (json, expected) in [
             ("true", true),
             ("\"true\"", true),
@@ -302,10 +302,10 @@ mod tests {
     }
 
     #[test]
-    fn members_come_in_order_until_one_fails() {
+    fn fields_are_visited_in_order_until_first_error() {
         let value = root(r#"{"a":1,"b":[{}],"a":"\n","c":2}"#).unwrap();
         let mut seen = Vec::new();
-        let result = value.each_member("x", |name, value| {
+        let result = value.for_each_field("x", |name, value| {
             if name == "c" {
                 return Err(DecodeError::MissingApp);
             }
@@ -317,15 +317,15 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_array_is_an_object_without_members() {
-        let members = |json| root(json).unwrap().each_member("x", |_, _| Err(DecodeError::MissingApp));
+    fn empty_array_is_treated_as_empty_object() {
+        let members = |json| root(json).unwrap().for_each_field("x", |_, _| Err(DecodeError::MissingApp));
         assert_eq!(members("[]"), Ok(()));
         assert_eq!(members("[ \n]"), Ok(()));
         assert_eq!(members("[1]"), Err(DecodeError::wrong_type("x", "an object")));
     }
 
     #[test]
-    fn depth_is_bounded_and_brackets_in_strings_do_not_count() {
+    fn depth_limit_ignores_brackets_in_strings() {
         let nested = |depth: usize| format!("{}{}", "[".repeat(depth), "]".repeat(depth));
         assert!(root(&nested(MAX_DEPTH)).is_ok());
         assert_eq!(root(&nested(MAX_DEPTH + 1)).unwrap_err(), DecodeError::TooDeep);
@@ -336,7 +336,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_ends_where_its_brackets_do() {
+    fn nested_len_stops_at_closing_bracket() {
         for (text, len) in [
             (r#"{}"#, Some(2)),
             (r#"{"a":[{}]} }"#, Some(10)),
@@ -353,9 +353,9 @@ mod tests {
         for text in [r#"{"a":1] }"#, "{]}", "[}", r#"{"a":1,}"#, r#"{"a" 1}"#] {
             let value = root(text).unwrap();
             let result = if value.is_object() {
-                value.each_member("x", |_, _| Ok(()))
+                value.for_each_field("x", |_, _| Ok(()))
             } else {
-                value.each_element("x", |_| Ok(()))
+                value.for_each_element("x", |_| Ok(()))
             };
             assert!(matches!(result, Err(DecodeError::Json(_))), "{text}");
         }
@@ -366,7 +366,7 @@ mod tests {
         for json in ["", "{", "[1", "\"", "nul", "{\"a\"}", "\"\\x\"", "\"\u{1}\""] {
             let result = root(json).and_then(|value| {
                 if value.is_object() {
-                    return value.each_member("x", |_, _| Ok(()));
+                    return value.for_each_field("x", |_, _| Ok(()));
                 }
                 value.unquoted().map(drop)
             });

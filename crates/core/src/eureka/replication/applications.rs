@@ -2,7 +2,7 @@
 //! instance does not affect the others.
 
 use crate::eureka::body_text;
-use crate::eureka::document::Document;
+use crate::eureka::document::InstanceDocument;
 use crate::eureka::error::DecodeError;
 use crate::eureka::json::decode;
 use crate::eureka::json::value::{self, Value, integer};
@@ -16,12 +16,12 @@ pub const MAX_APPLICATIONS_BYTES: usize = 256 * 1024 * 1024;
 pub const MAX_LISTED_INSTANCES: usize = if cfg!(test) { 1_000 } else { 1_000_000 };
 
 /// Names in error and log messages are truncated to this many characters.
-const PRINTED_NAME_CHARS: usize = 100;
+const MAX_LOGGED_NAME_CHARS: usize = 100;
 
 /// An instance in another server's registry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ListedInstance {
-    pub document: Document,
+    pub document: InstanceDocument,
     /// The type of change in a delta. `None` if missing or unrecognized.
     pub action: Option<Action>,
     /// Last renewal time in epoch milliseconds on the remote server's clock; 0 if missing.
@@ -31,7 +31,7 @@ pub struct ListedInstance {
 /// An instance that failed to decode.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{name}: {reason}")]
-pub struct UnreadableInstance {
+pub struct InvalidInstance {
     /// Best-effort application name and instance ID.
     pub name: String,
     pub reason: DecodeError,
@@ -44,11 +44,11 @@ pub struct UnreadableInstance {
 /// Fails if the body is not a registry or exceeds a limit. `visit` may already have been called by then.
 pub fn decode_applications(
     body: &[u8],
-    mut each: impl FnMut(Result<ListedInstance, UnreadableInstance>),
+    mut visit: impl FnMut(Result<ListedInstance, InvalidInstance>),
 ) -> Result<Option<Box<str>>, DecodeError> {
     let text = body_text::utf8(body, MAX_APPLICATIONS_BYTES)?;
     let mut applications = None;
-    value::root(text)?.each_member("response", |name, value| {
+    value::root(text)?.for_each_field("response", |name, value| {
         if name == "applications" {
             applications = Some(value);
         }
@@ -56,7 +56,7 @@ pub fn decode_applications(
     })?;
     let applications = applications.ok_or(DecodeError::Applications("missing applications field"))?;
     let (mut hashcode, mut list) = (None, None);
-    applications.each_member("applications", |name, value| {
+    applications.for_each_field("applications", |name, value| {
         match &*name {
             "apps__hashcode" => hashcode = value.text(&name)?.map(Box::from),
             "application" => list = Some(value),
@@ -67,32 +67,32 @@ pub fn decode_applications(
     let Some(list) = list else {
         // Eureka's oldest codecs omit the list when the registry, and so the hash code, is empty. Reject any
         // other body without a list: treating it as empty would look as if every instance had deregistered.
-        let none = hashcode.as_deref() == Some("");
-        return none.then_some(hashcode).ok_or(DecodeError::Applications("missing application list"));
+        let is_empty = hashcode.as_deref() == Some("");
+        return is_empty.then_some(hashcode).ok_or(DecodeError::Applications("missing application list"));
     };
     let mut count = 0;
-    let mut counted = |instance: Result<ListedInstance, UnreadableInstance>| {
+    let mut visit_with_limit = |instance: Result<ListedInstance, InvalidInstance>| {
         if count == MAX_LISTED_INSTANCES {
             return Err(DecodeError::TooManyInstances { limit: MAX_LISTED_INSTANCES });
         }
         count += 1;
-        each(instance);
+        visit(instance);
         Ok(())
     };
-    each_of("application", list, |value| application(value, &mut counted))?;
+    for_each_item("application", list, |value| application(value, &mut visit_with_limit))?;
     Ok(hashcode)
 }
 
 fn application(
     value: Value<'_>,
-    each: &mut impl FnMut(Result<ListedInstance, UnreadableInstance>) -> Result<(), DecodeError>,
+    visit: &mut impl FnMut(Result<ListedInstance, InvalidInstance>) -> Result<(), DecodeError>,
 ) -> Result<(), DecodeError> {
     if !value.is_object() {
         let reason = DecodeError::wrong_type("application", "an object");
-        return each(Err(UnreadableInstance { name: "an application".to_owned(), reason }));
+        return visit(Err(InvalidInstance { name: "an application".to_owned(), reason }));
     }
     let (mut app, mut list) = (None, None);
-    value.each_member("application", |name, value| {
+    value.for_each_field("application", |name, value| {
         match &*name {
             "name" => app = value.text(&name).ok().flatten().as_deref().map(printable_name),
             "instance" => list = Some(value),
@@ -102,20 +102,19 @@ fn application(
     })?;
     let app = app.unwrap_or_else(|| "an unnamed application".to_owned());
     let Some(list) = list else { return Ok(()) };
-    each_of("instance", list, |value| {
-        let unreadable =
-            |reason| UnreadableInstance { name: format!("{app}({})", id_or_host(value)), reason };
-        each(instance(value).map_err(unreadable))
+    for_each_item("instance", list, |value| {
+        let invalid = |reason| InvalidInstance { name: format!("{app}({})", id_or_host(value)), reason };
+        visit(instance(value).map_err(invalid))
     })
 }
 
 fn instance(value: Value<'_>) -> Result<ListedInstance, DecodeError> {
     let document = decode::instance(value)?;
     let (mut action, mut renewed_ms) = (None, 0);
-    value.each_member("instance", |name, value| {
+    value.for_each_field("instance", |name, value| {
         match &*name {
-            "actionType" => action = value.text(&name)?.as_deref().and_then(known_action),
-            "leaseInfo" if value.is_object() => renewed_ms = renewed(value)?,
+            "actionType" => action = value.text(&name)?.as_deref().and_then(parse_action),
+            "leaseInfo" if value.is_object() => renewed_ms = last_renewal_ms(value)?,
             _ => {}
         }
         Ok(())
@@ -123,19 +122,19 @@ fn instance(value: Value<'_>) -> Result<ListedInstance, DecodeError> {
     Ok(ListedInstance { document, action, renewed_ms })
 }
 
-fn renewed(lease: Value<'_>) -> Result<i64, DecodeError> {
-    const MEMBER: &str = "lastRenewalTimestamp";
+fn last_renewal_ms(lease: Value<'_>) -> Result<i64, DecodeError> {
+    const FIELD_NAME: &str = "lastRenewalTimestamp";
     let mut ms = 0;
-    lease.each_member("leaseInfo", |name, value| {
-        if name == MEMBER {
-            ms = value.text(MEMBER)?.map_or(0, |text| integer(&text));
+    lease.for_each_field("leaseInfo", |name, value| {
+        if name == FIELD_NAME {
+            ms = value.text(FIELD_NAME)?.map_or(0, |text| integer(&text));
         }
         Ok(())
     })?;
     Ok(ms)
 }
 
-fn known_action(word: &str) -> Option<Action> {
+fn parse_action(word: &str) -> Option<Action> {
     Some(match word {
         "ADDED" => Action::Added,
         "MODIFIED" => Action::Modified,
@@ -145,22 +144,22 @@ fn known_action(word: &str) -> Option<Action> {
 }
 
 /// Calls `visit` on each list element. A bare object is treated as a single-element list, and null as empty.
-fn each_of<'a>(
-    member: &str,
+fn for_each_item<'a>(
+    field: &str,
     list: Value<'a>,
-    mut each: impl FnMut(Value<'a>) -> Result<(), DecodeError>,
+    mut visit: impl FnMut(Value<'a>) -> Result<(), DecodeError>,
 ) -> Result<(), DecodeError> {
     if list.is_null() {
         return Ok(());
     }
-    if list.is_object() { each(list) } else { list.each_element(member, each) }
+    if list.is_object() { visit(list) } else { list.for_each_element(field, visit) }
 }
 
 /// Returns the ID or, failing that, the host name of an invalid instance, for use in error messages.
 fn id_or_host(value: Value<'_>) -> String {
     let (mut id, mut host) = (None, None);
     // Best effort: the caller already has the instance's first error.
-    let _ = value.each_member("instance", |name, value| {
+    let _ = value.for_each_field("instance", |name, value| {
         match &*name {
             "instanceId" => id = value.text(&name)?.as_deref().map(printable_name),
             "hostName" => host = value.text(&name)?.as_deref().map(printable_name),
@@ -173,8 +172,8 @@ fn id_or_host(value: Value<'_>) -> String {
 
 /// Makes an untrusted name safe to log by truncating it and replacing control characters.
 pub fn printable_name(name: &str) -> String {
-    let plain = name.chars().map(|character| if character.is_control() { '?' } else { character });
-    plain.take(PRINTED_NAME_CHARS).collect()
+    let sanitized = name.chars().map(|character| if character.is_control() { '?' } else { character });
+    sanitized.take(MAX_LOGGED_NAME_CHARS).collect()
 }
 
 #[cfg(test)]
@@ -186,9 +185,9 @@ mod tests {
     use crate::eureka::{WireFormat, arbitrary, envelope, samples};
     use crate::registry::AppName;
 
-    type Read = (Vec<Result<ListedInstance, UnreadableInstance>>, Option<Box<str>>);
+    type DecodedRegistry = (Vec<Result<ListedInstance, InvalidInstance>>, Option<Box<str>>);
 
-    fn read(json: &str) -> Result<Read, DecodeError> {
+    fn read(json: &str) -> Result<DecodedRegistry, DecodeError> {
         let mut instances = Vec::new();
         let hashcode = decode_applications(json.as_bytes(), |instance| instances.push(instance))?;
         Ok((instances, hashcode))
@@ -196,14 +195,14 @@ mod tests {
 
     fn ids(json: &str) -> Vec<String> {
         let (instances, _) = read(json).expect(json);
-        let id = |instance: Result<ListedInstance, UnreadableInstance>| {
+        let id = |instance: Result<ListedInstance, InvalidInstance>| {
             instance.expect("instance should decode").document.effective_id().expect("missing ID").to_owned()
         };
         instances.into_iter().map(id).collect()
     }
 
     #[test]
-    fn a_recorded_registry_is_read_whole() {
+    fn decodes_recorded_registry() {
         let (mut instances, hashcode) = read(samples::APPS_JSON).unwrap();
         assert_eq!((instances.len(), hashcode.as_deref()), (1, Some("UP_1_")));
         let ListedInstance { document, action, renewed_ms } = instances.remove(0).unwrap();
@@ -213,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn lists_of_one_may_be_that_one() {
+    fn accepts_bare_object_as_single_element_list() {
         const ONE: &str = r#"{"app":"A","instanceId":"a-1"}"#;
         const TWO: &str = r#"{"app":"A","instanceId":"a-2"}"#;
         for (list, expected) in [
@@ -232,9 +231,9 @@ mod tests {
     }
 
     #[test]
-    fn the_kind_of_change_and_the_last_renewal_are_read() {
-        let one = |members: &str| {
-            let instance = format!(r#"{{"app":"A","hostName":"h",{members}}}"#);
+    fn decodes_action_type_and_last_renewal() {
+        let one = |fields: &str| {
+            let instance = format!(r#"{{"app":"A","hostName":"h",{fields}}}"#);
             let json = format!(r#"{{"applications":{{"application":{{"instance":{instance}}}}}}}"#);
             let instance = read(&json).expect(&json).0.remove(0).expect(&json);
             (instance.action, instance.renewed_ms)
@@ -249,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn the_error_of_an_unreadable_instance_names_it_and_the_others_are_read() {
+    fn invalid_instance_is_named_and_does_not_affect_others() {
         let json = r#"{"applications":{"application":[5,{"name":"A\nB","instance":[
             {"app":"A","instanceId":"a-1","port":[1]},
             {"hostName":"h-1"},
@@ -260,7 +259,7 @@ mod tests {
             .into_iter()
             .map(|instance| match instance {
                 Ok(listed) => listed.document.effective_id().unwrap().to_owned(),
-                Err(unreadable) => unreadable.to_string(),
+                Err(invalid) => invalid.to_string(),
             })
             .collect();
         assert_eq!(
@@ -276,7 +275,7 @@ mod tests {
     }
 
     #[test]
-    fn a_body_that_is_not_a_registry_is_not_an_empty_one() {
+    fn invalid_body_is_not_treated_as_empty_registry() {
         for json in [
             "",
             "{}",
@@ -317,10 +316,10 @@ mod tests {
         #![proptest_config(ProptestConfig::with_cases(256))]
 
         #[test]
-        fn what_is_listed_is_what_is_read(registrations in proptest::collection::vec(arbitrary::registration(), 0..4)) {
+        fn listed_instances_round_trip(registrations in proptest::collection::vec(arbitrary::registration(), 0..4)) {
             let mut json = envelope::applications_header(WireFormat::Json, "1", "UP_1_");
-            for (at, registration) in registrations.iter().enumerate() {
-                if at > 0 {
+            for (index, registration) in registrations.iter().enumerate() {
+                if index > 0 {
                     json.push(b',');
                 }
                 let name = AppName::parse("APP").unwrap();

@@ -2,7 +2,7 @@
 
 use crate::eureka::body_text;
 use crate::eureka::dirty_time::check_dirty_time;
-use crate::eureka::document::Document;
+use crate::eureka::document::InstanceDocument;
 use crate::eureka::error::{DecodeError, MAX_DOCUMENT_BYTES};
 use crate::eureka::json::value::{self, Value};
 use crate::eureka::json::{decode, encode};
@@ -26,17 +26,17 @@ pub enum BatchAction {
 
 /// A status field of a batch item.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum StatusWord {
-    Known(Status),
+pub enum BatchStatus {
+    Valid(Status),
     /// An unrecognized status. Only this item fails, not the batch.
-    Other(Box<str>),
+    Invalid(Box<str>),
 }
 
-impl StatusWord {
-    pub fn known(&self) -> Option<Status> {
+impl BatchStatus {
+    pub fn valid(&self) -> Option<Status> {
         match self {
-            StatusWord::Known(status) => Some(*status),
-            StatusWord::Other(_) => None,
+            BatchStatus::Valid(status) => Some(*status),
+            BatchStatus::Invalid(_) => None,
         }
     }
 }
@@ -52,16 +52,16 @@ pub struct BatchItem {
     pub action: Option<BatchAction>,
     /// Epoch milliseconds on the client's clock.
     pub last_dirty_ms: Option<i64>,
-    pub status: Option<StatusWord>,
-    pub overridden_status: Option<StatusWord>,
-    pub instance: Option<Document>,
+    pub status: Option<BatchStatus>,
+    pub overridden_status: Option<BatchStatus>,
+    pub instance: Option<InstanceDocument>,
     /// Set if a field failed to decode. The other fields are still populated.
-    pub unreadable: Option<DecodeError>,
+    pub decode_error: Option<DecodeError>,
 }
 
 /// The result of one item. Results are returned in item order.
 #[derive(Debug, Clone, Copy)]
-pub struct ItemAnswer<'r> {
+pub struct BatchItemResult<'r> {
     /// The HTTP status that the change would have received as a standalone request.
     pub status_code: u16,
     /// This server's copy of the instance, returned when the sender's copy is older.
@@ -77,7 +77,7 @@ pub struct ItemAnswer<'r> {
 pub fn decode_batch(body: &[u8]) -> Result<Vec<BatchItem>, DecodeError> {
     let text = body_text::utf8(body, MAX_BATCH_BYTES)?;
     let mut list = None;
-    value::root(text)?.each_member("batch", |name, value| {
+    value::root(text)?.for_each_field("batch", |name, value| {
         if name != "replicationList" {
             return Err(DecodeError::Batch("unexpected field other than replicationList"));
         }
@@ -86,9 +86,9 @@ pub fn decode_batch(body: &[u8]) -> Result<Vec<BatchItem>, DecodeError> {
     })?;
     let list = list.ok_or(DecodeError::Batch("missing replicationList field"))?;
     let mut items = Vec::new();
-    list.each_element("replicationList", |value| {
+    list.for_each_element("replicationList", |value| {
         if items.len() == MAX_BATCH_ITEMS {
-            return Err(DecodeError::TooMany { limit: MAX_BATCH_ITEMS });
+            return Err(DecodeError::TooManyItems { limit: MAX_BATCH_ITEMS });
         }
         items.push(item(value));
         Ok(())
@@ -97,17 +97,17 @@ pub fn decode_batch(body: &[u8]) -> Result<Vec<BatchItem>, DecodeError> {
 }
 
 /// Encodes the response body for a batch.
-pub fn encode_batch_response(answers: &[ItemAnswer<'_>]) -> Vec<u8> {
-    let mut out = Vec::with_capacity(32 + 24 * answers.len());
+pub fn encode_batch_response(results: &[BatchItemResult<'_>]) -> Vec<u8> {
+    let mut out = Vec::with_capacity(32 + 24 * results.len());
     out.extend_from_slice(b"{\"responseList\":[");
-    for (at, answer) in answers.iter().enumerate() {
-        out.extend_from_slice(if at > 0 { b",{\"statusCode\":" } else { b"{\"statusCode\":" });
-        encode::scalar(answer.status_code, &mut out);
-        if let Some(registration) = answer.entity {
+    for (index, result) in results.iter().enumerate() {
+        out.extend_from_slice(if index > 0 { b",{\"statusCode\":" } else { b"{\"statusCode\":" });
+        encode::scalar(result.status_code, &mut out);
+        if let Some(registration) = result.entity {
             out.extend_from_slice(b",\"responseEntity\":");
             encode::instance(registration, &mut out);
         }
-        if let Some(reason) = answer.reason {
+        if let Some(reason) = result.reason {
             out.extend_from_slice(b",\"reason\":");
             encode::scalar(reason, &mut out);
         }
@@ -119,22 +119,22 @@ pub fn encode_batch_response(answers: &[ItemAnswer<'_>]) -> Vec<u8> {
 
 fn item(value: Value<'_>) -> BatchItem {
     let mut item = BatchItem::default();
-    let read = value.each_member("item", |name, value| {
+    let outcome = value.for_each_field("item", |name, value| {
         // Keep decoding: the remaining fields identify the instance in the log.
-        if let Err(error) = item.read(&name, value) {
-            item.unreadable = Some(error);
+        if let Err(error) = item.decode_field(&name, value) {
+            item.decode_error = Some(error);
         }
         Ok(())
     });
-    if let Err(error) = read {
-        item.unreadable = Some(error);
+    if let Err(error) = outcome {
+        item.decode_error = Some(error);
     }
     item
 }
 
 impl BatchItem {
     /// Decodes one field. Unknown fields are ignored, as they are for instances.
-    fn read(&mut self, name: &str, value: Value<'_>) -> Result<(), DecodeError> {
+    fn decode_field(&mut self, name: &str, value: Value<'_>) -> Result<(), DecodeError> {
         match name {
             "appName" => self.app = value.text(name)?.unwrap_or_default().into(),
             "id" => self.id = value.text(name)?.unwrap_or_default().into(),
@@ -161,21 +161,21 @@ fn action(word: &str) -> Result<BatchAction, DecodeError> {
 }
 
 fn dirty_time(value: Value<'_>) -> Result<Option<i64>, DecodeError> {
-    const MEMBER: &str = "lastDirtyTimestamp";
-    let Some(text) = value.text(MEMBER)? else { return Ok(None) };
+    const FIELD_NAME: &str = "lastDirtyTimestamp";
+    let Some(text) = value.text(FIELD_NAME)? else { return Ok(None) };
     match text.trim() {
         "" => Ok(None),
         text => {
-            let ms = text.parse().map_err(|_| DecodeError::wrong_type(MEMBER, "an integer"))?;
+            let ms = text.parse().map_err(|_| DecodeError::wrong_type(FIELD_NAME, "an integer"))?;
             Ok(Some(check_dirty_time(ms)?))
         }
     }
 }
 
-fn status(value: Value<'_>, member: &str) -> Result<Option<StatusWord>, DecodeError> {
-    Ok(value.text(member)?.map(|word| match Status::from_exact(&word) {
-        Some(status) => StatusWord::Known(status),
-        None => StatusWord::Other(word.into()),
+fn status(value: Value<'_>, field: &str) -> Result<Option<BatchStatus>, DecodeError> {
+    Ok(value.text(field)?.map(|word| match Status::from_exact(&word) {
+        Some(status) => BatchStatus::Valid(status),
+        None => BatchStatus::Invalid(word.into()),
     }))
 }
 
@@ -184,13 +184,13 @@ mod tests {
     use super::*;
     use crate::eureka::samples;
 
-    fn one(members: &str) -> Result<BatchItem, DecodeError> {
-        let body = format!(r#"{{"replicationList":[{{{members}}}]}}"#);
+    fn decode_one(fields: &str) -> Result<BatchItem, DecodeError> {
+        let body = format!(r#"{{"replicationList":[{{{fields}}}]}}"#);
         decode_batch(body.as_bytes()).map(|mut items| items.remove(0))
     }
 
     #[test]
-    fn batches_of_a_real_server_are_read() {
+    fn decodes_recorded_eureka_batch() {
         let items = decode_batch(samples::BATCH_SENT.as_bytes()).unwrap();
         let actions: Vec<_> = items.iter().map(|item| item.action.unwrap()).collect();
         use BatchAction::*;
@@ -200,34 +200,34 @@ mod tests {
         assert_eq!(register.key.to_string(), "DEMO(d-1)");
         assert_eq!(register.instance.duration_secs, 90);
         assert_eq!(items[0].last_dirty_ms, Some(1_700_000_000_000));
-        assert_eq!(items[2].status, Some(StatusWord::Known(Status::OutOfService)));
+        assert_eq!(items[2].status, Some(BatchStatus::Valid(Status::OutOfService)));
         assert_eq!((items[4].last_dirty_ms, items[4].instance.is_none()), (None, true));
     }
 
     #[test]
-    fn null_members_are_absent_ones() {
-        let item = one(
+    fn null_fields_are_treated_as_absent() {
+        let item = decode_one(
             r#""appName":null,"id":"r-1","lastDirtyTimestamp":null,"overriddenStatus":null,"status":null,"instanceInfo":null,"action":null"#,
         );
         assert_eq!(item, Ok(BatchItem { id: "r-1".into(), ..BatchItem::default() }));
-        assert_eq!(one(""), Ok(BatchItem::default()));
+        assert_eq!(decode_one(""), Ok(BatchItem::default()));
         assert_eq!(decode_batch(br#"{"replicationList":[]}"#), Ok(vec![]));
     }
 
     #[test]
-    fn values_are_read_as_eureka_reads_them() {
-        assert_eq!(one(r#""status":"FOO""#).unwrap().status, Some(StatusWord::Other("FOO".into())));
-        assert_eq!(one(r#""status":"UP""#).unwrap().status.unwrap().known(), Some(Status::Up));
-        assert_eq!(one(r#""instanceInfo":{"app":"A"}"#).unwrap().instance.unwrap().app.as_ref(), "A");
-        assert_eq!(one(r#""lastDirtyTimestamp":"17""#).unwrap().last_dirty_ms, Some(17));
-        let overridden = one(r#""overriddenStatus":"OUT_OF_SERVICE""#).unwrap().overridden_status;
-        assert_eq!(overridden, Some(StatusWord::Known(Status::OutOfService)));
-        assert_eq!(one(r#""id":5"#).unwrap().id.as_ref(), "5");
-        assert_eq!(one(r#""id":"r-1","later":{"x":1}"#).unwrap().unreadable, None);
+    fn field_parsing_matches_eureka() {
+        assert_eq!(decode_one(r#""status":"FOO""#).unwrap().status, Some(BatchStatus::Invalid("FOO".into())));
+        assert_eq!(decode_one(r#""status":"UP""#).unwrap().status.unwrap().valid(), Some(Status::Up));
+        assert_eq!(decode_one(r#""instanceInfo":{"app":"A"}"#).unwrap().instance.unwrap().app.as_ref(), "A");
+        assert_eq!(decode_one(r#""lastDirtyTimestamp":"17""#).unwrap().last_dirty_ms, Some(17));
+        let overridden = decode_one(r#""overriddenStatus":"OUT_OF_SERVICE""#).unwrap().overridden_status;
+        assert_eq!(overridden, Some(BatchStatus::Valid(Status::OutOfService)));
+        assert_eq!(decode_one(r#""id":5"#).unwrap().id.as_ref(), "5");
+        assert_eq!(decode_one(r#""id":"r-1","later":{"x":1}"#).unwrap().decode_error, None);
     }
 
     #[test]
-    fn an_item_that_cannot_be_read_spoils_no_other() {
+    fn invalid_item_does_not_affect_others() {
         let good = r#"{"appName":"A","id":"g","action":"Heartbeat"}"#;
         for bad in [
             r#"{"id":"b","lastDirtyTimestamp":1766167823000000000}"#,
@@ -246,15 +246,15 @@ mod tests {
         ] {
             let body = format!(r#"{{"replicationList":[{good},{bad},{good}]}}"#);
             let items = decode_batch(body.as_bytes()).unwrap();
-            let unreadable: Vec<bool> = items.iter().map(|item| item.unreadable.is_some()).collect();
-            assert_eq!(unreadable, [false, true, false], "{bad}");
+            let decode_error: Vec<bool> = items.iter().map(|item| item.decode_error.is_some()).collect();
+            assert_eq!(decode_error, [false, true, false], "{bad}");
             assert_eq!(&*items[1].id, if bad.starts_with('{') { "b" } else { "" }, "{bad}");
             assert_eq!((&*items[2].id, items[2].action), ("g", Some(BatchAction::Heartbeat)), "{bad}");
         }
     }
 
     #[test]
-    fn what_is_no_batch_is_refused() {
+    fn rejects_malformed_batches() {
         for body in [
             "",
             "{}",
@@ -271,29 +271,29 @@ mod tests {
     }
 
     #[test]
-    fn items_are_counted() {
+    fn enforces_item_limit() {
         let batch = |count: usize| format!(r#"{{"replicationList":[{}]}}"#, vec!["{}"; count].join(","));
         assert_eq!(decode_batch(batch(MAX_BATCH_ITEMS).as_bytes()).unwrap().len(), MAX_BATCH_ITEMS);
         let error = decode_batch(batch(MAX_BATCH_ITEMS + 1).as_bytes()).unwrap_err();
-        assert_eq!(error, DecodeError::TooMany { limit: MAX_BATCH_ITEMS });
+        assert_eq!(error, DecodeError::TooManyItems { limit: MAX_BATCH_ITEMS });
     }
 
     #[test]
-    fn answers_have_a_code_and_at_most_an_instance() {
-        let answer = |status_code| ItemAnswer { status_code, entity: None, reason: None };
+    fn response_items_have_status_code_and_optional_instance() {
+        let result = |status_code| BatchItemResult { status_code, entity: None, reason: None };
         assert_eq!(encode_batch_response(&[]), br#"{"responseList":[]}"#);
         assert_eq!(
-            encode_batch_response(&[answer(200), answer(404)]),
+            encode_batch_response(&[result(200), result(404)]),
             br#"{"responseList":[{"statusCode":200},{"statusCode":404}]}"#
         );
         let registration = samples::demo();
         let mut entity = Vec::new();
         encode::instance(&registration, &mut entity);
         let entity = String::from_utf8(entity).unwrap();
-        let conflict = ItemAnswer { status_code: 409, entity: Some(&registration), reason: None };
+        let conflict = BatchItemResult { status_code: 409, entity: Some(&registration), reason: None };
         let expected = format!(
             r#"{{"responseList":[{{"statusCode":200}},{{"statusCode":409,"responseEntity":{entity}}}]}}"#
         );
-        assert_eq!(String::from_utf8(encode_batch_response(&[answer(200), conflict])).unwrap(), expected);
+        assert_eq!(String::from_utf8(encode_batch_response(&[result(200), conflict])).unwrap(), expected);
     }
 }

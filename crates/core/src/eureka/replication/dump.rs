@@ -3,15 +3,15 @@
 use encoding_rs::WINDOWS_1252;
 
 use super::applications::{
-    ListedInstance, MAX_APPLICATIONS_BYTES, MAX_LISTED_INSTANCES, UnreadableInstance, decode_applications,
+    InvalidInstance, ListedInstance, MAX_APPLICATIONS_BYTES, MAX_LISTED_INSTANCES, decode_applications,
     printable_name,
 };
 use crate::eureka::error::DecodeError;
 use crate::eureka::format::RequestFormat;
-use crate::eureka::xml::reader::{Node, XmlReader};
+use crate::eureka::xml::reader::{XmlNode, XmlReader};
 use crate::eureka::{body_text, xml};
 
-type Entry = Result<ListedInstance, UnreadableInstance>;
+type Entry = Result<ListedInstance, InvalidInstance>;
 
 /// Calls `each` with every instance of a JSON or XML dump. An unreadable instance does not affect the others.
 ///
@@ -53,7 +53,7 @@ fn decode_xml(text: &str, mut each: impl FnMut(Entry)) -> Result<(), DecodeError
             let name = read_instance_name(reader)?;
             let document = xml::decode::decode(text.get(start..reader.position()).unwrap_or_default());
             let listed = document.map(|document| ListedInstance { document, action: None, renewed_ms: 0 });
-            each(listed.map_err(|reason| UnreadableInstance { name, reason }));
+            each(listed.map_err(|reason| InvalidInstance { name, reason }));
             Ok(())
         })
     })?;
@@ -84,9 +84,9 @@ fn each_child<'a>(
     loop {
         let start = reader.position();
         match reader.next()? {
-            Node::Open(child) => each(reader, child.name().into_inner(), start)?,
-            Node::Text(_) => {}
-            Node::Close => return Ok(()),
+            XmlNode::Open(child) => each(reader, child.name().into_inner(), start)?,
+            XmlNode::Text(_) => {}
+            XmlNode::Close => return Ok(()),
         }
     }
 }

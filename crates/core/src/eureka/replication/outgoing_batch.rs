@@ -5,10 +5,10 @@ use std::borrow::Cow;
 
 use super::batch::{BatchAction, MAX_BATCH_BYTES, MAX_BATCH_ITEMS};
 use crate::eureka::body_text;
-use crate::eureka::document::Document;
+use crate::eureka::document::InstanceDocument;
 use crate::eureka::error::DecodeError;
 use crate::eureka::json::decode;
-use crate::eureka::json::encode::{self, Object};
+use crate::eureka::json::encode::{self, JsonObjectWriter};
 use crate::eureka::json::value::{self, Value};
 use crate::registry::{Registration, Status};
 
@@ -46,7 +46,7 @@ pub struct ItemResponse {
     /// The HTTP status that the change would have received as a standalone request.
     pub status_code: u16,
     /// The remote server's copy of the instance, if the response includes a valid one.
-    pub entity: Option<Document>,
+    pub entity: Option<InstanceDocument>,
     /// The rejection reason, if the response includes one.
     pub reason: Option<String>,
 }
@@ -62,13 +62,13 @@ impl OutgoingBatch {
     /// [`MAX_OUTGOING_BYTES`]. An empty batch always accepts them.
     pub fn push(&mut self, items: &[OutgoingItem<'_>]) -> bool {
         let (length_before, is_first) = (self.body.len(), self.items == 0);
-        for (at, item) in items.iter().enumerate() {
-            if at > 0 || !is_first {
+        for (index, item) in items.iter().enumerate() {
+            if index > 0 || !is_first {
                 self.body.push(b',');
             }
             encode_item(item, &mut self.body);
         }
-        let bytes = self.body.len() + END.len();
+        let bytes = self.body.len() + BATCH_SUFFIX.len();
         let fits = self.items + items.len() <= MAX_OUTGOING_ITEMS && bytes <= MAX_OUTGOING_BYTES;
         if !fits && !is_first {
             self.body.truncate(length_before);
@@ -88,12 +88,12 @@ impl OutgoingBatch {
 
     /// Returns the request body.
     pub fn finish(mut self) -> Vec<u8> {
-        self.body.extend_from_slice(END);
+        self.body.extend_from_slice(BATCH_SUFFIX);
         self.body
     }
 }
 
-const END: &[u8] = b"]}";
+const BATCH_SUFFIX: &[u8] = b"]}";
 
 /// Encodes `items` as a single batch, ignoring the size limits.
 pub fn encode_batch(items: &[OutgoingItem<'_>]) -> Vec<u8> {
@@ -107,7 +107,7 @@ pub fn encode_batch(items: &[OutgoingItem<'_>]) -> Vec<u8> {
 pub fn decode_batch_response(body: &[u8]) -> Result<Vec<ItemResponse>, DecodeError> {
     let text = body_text::utf8(body, MAX_BATCH_BYTES)?;
     let mut list = None;
-    value::root(text)?.each_member("response", |name, value| {
+    value::root(text)?.for_each_field("response", |name, value| {
         if name == "responseList" {
             list = Some(value);
         }
@@ -115,9 +115,9 @@ pub fn decode_batch_response(body: &[u8]) -> Result<Vec<ItemResponse>, DecodeErr
     })?;
     let list = list.ok_or(DecodeError::Batch("response is missing responseList"))?;
     let mut responses = Vec::new();
-    list.each_element("responseList", |value| {
+    list.for_each_element("responseList", |value| {
         if responses.len() == MAX_BATCH_ITEMS {
-            return Err(DecodeError::TooMany { limit: MAX_BATCH_ITEMS });
+            return Err(DecodeError::TooManyItems { limit: MAX_BATCH_ITEMS });
         }
         responses.push(decode_item(value)?);
         Ok(())
@@ -126,18 +126,18 @@ pub fn decode_batch_response(body: &[u8]) -> Result<Vec<ItemResponse>, DecodeErr
 }
 
 fn encode_item(item: &OutgoingItem<'_>, out: &mut Vec<u8>) {
-    let mut json = Object::open(out);
-    json.member("appName", item.app);
-    json.member("id", item.id);
+    let mut json = JsonObjectWriter::open(out);
+    json.field("appName", item.app);
+    json.field("id", item.id);
     if let Some(ms) = item.last_dirty_ms {
-        json.member("lastDirtyTimestamp", ms);
+        json.field("lastDirtyTimestamp", ms);
     }
     json.optional("overriddenStatus", item.overridden_status.map(Status::as_str));
     json.optional("status", item.status.map(Status::as_str));
     if let Some(registration) = item.instance {
         encode::instance(registration, json.name("instanceInfo"));
     }
-    json.member("action", action_word(item.action));
+    json.field("action", action_name(item.action));
     json.close();
 }
 
@@ -145,7 +145,7 @@ fn decode_item(value: Value<'_>) -> Result<ItemResponse, DecodeError> {
     const CODE: &str = "statusCode";
     const REASON: &str = "reason";
     let (mut status_code, mut entity, mut reason) = (None, None, None);
-    value.each_member("responseList", |name, value| {
+    value.for_each_field("responseList", |name, value| {
         match &*name {
             CODE => status_code = value.text(CODE)?,
             "responseEntity" if value.is_object() => entity = decode::instance(value).ok(),
@@ -160,7 +160,7 @@ fn decode_item(value: Value<'_>) -> Result<ItemResponse, DecodeError> {
     Ok(ItemResponse { status_code, entity, reason })
 }
 
-const fn action_word(action: BatchAction) -> &'static str {
+const fn action_name(action: BatchAction) -> &'static str {
     match action {
         BatchAction::Heartbeat => "Heartbeat",
         BatchAction::Register => "Register",
@@ -174,7 +174,7 @@ const fn action_word(action: BatchAction) -> &'static str {
 mod tests {
     use proptest::prelude::*;
 
-    use super::super::batch::{ItemAnswer, StatusWord, decode_batch, encode_batch_response};
+    use super::super::batch::{BatchItemResult, BatchStatus, decode_batch, encode_batch_response};
     use super::*;
     use crate::eureka::{arbitrary, samples};
 
@@ -192,12 +192,12 @@ mod tests {
     }
 
     #[test]
-    fn batches_are_a_real_servers_to_the_byte() {
+    fn batch_matches_eureka_byte_for_byte() {
         use BatchAction::*;
         let text = samples::BATCH_SENT;
         let begin = text.find("{\"instanceId\"").unwrap();
         let end = text.find(",\"action\":\"Register\"").unwrap();
-        let registration = samples::answered(&format!("{{\"instance\":{}}}", &text[begin..end]));
+        let registration = samples::from_response(&format!("{{\"instance\":{}}}", &text[begin..end]));
         let changed = |action, ms, status| OutgoingItem {
             last_dirty_ms: Some(ms),
             status: Some(status),
@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn an_override_stands_before_the_status() {
+    fn overridden_status_is_encoded_before_status() {
         let status = Some(Status::OutOfService);
         let renewed = OutgoingItem { status, overridden_status: status, ..item(BatchAction::Heartbeat) };
         assert_eq!(
@@ -229,7 +229,7 @@ mod tests {
         #![proptest_config(ProptestConfig::with_cases(256))]
 
         #[test]
-        fn what_is_sent_is_what_is_read(
+        fn batch_round_trips(
             registration in arbitrary::registration(),
             app in arbitrary::text(),
             id in arbitrary::text(),
@@ -248,8 +248,8 @@ mod tests {
             prop_assert_eq!((&*read[0].app, &*read[0].id), (app.as_str(), id.as_str()));
             prop_assert_eq!(read[0].action, Some(BatchAction::Register));
             prop_assert_eq!(read[0].last_dirty_ms, Some(registration.last_dirty_ms));
-            prop_assert_eq!(&read[0].status, &Some(StatusWord::Known(registration.status)));
-            prop_assert_eq!(&read[0].overridden_status, &registration.overridden.map(StatusWord::Known));
+            prop_assert_eq!(&read[0].status, &Some(BatchStatus::Valid(registration.status)));
+            prop_assert_eq!(&read[0].overridden_status, &registration.overridden.map(BatchStatus::Valid));
             let mut entity = Vec::new();
             encode::instance(&registration, &mut entity);
             let document = decode::instance(value::root(std::str::from_utf8(&entity).unwrap()).unwrap());
@@ -259,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_takes_what_belongs_together_or_none_of_it() {
+    fn push_is_all_or_nothing() {
         let pair = [item(BatchAction::Register), item(BatchAction::StatusUpdate)];
         let mut batch = OutgoingBatch::default();
         let pairs = (0..).take_while(|_| batch.push(&pair)).count();
@@ -269,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_is_as_long_as_it_may_be_unless_one_change_is_longer() {
+    fn size_limit_applies_except_to_first_push() {
         let id = "x".repeat(MAX_OUTGOING_BYTES / 2);
         let half = [OutgoingItem { id: &id, ..item(BatchAction::Cancel) }];
         let mut batch = OutgoingBatch::default();
@@ -285,14 +285,14 @@ mod tests {
     }
 
     #[test]
-    fn answers_are_read_with_the_instances_in_them() {
+    fn decodes_response_entities() {
         let registration = samples::demo();
-        let answers = [
-            ItemAnswer { status_code: 200, entity: None, reason: None },
-            ItemAnswer { status_code: 409, entity: Some(&registration), reason: None },
-            ItemAnswer { status_code: 403, entity: None, reason: Some("not \"yours\"") },
+        let results = [
+            BatchItemResult { status_code: 200, entity: None, reason: None },
+            BatchItemResult { status_code: 409, entity: Some(&registration), reason: None },
+            BatchItemResult { status_code: 403, entity: None, reason: Some("not \"yours\"") },
         ];
-        let read = decode_batch_response(&encode_batch_response(&answers)).unwrap();
+        let read = decode_batch_response(&encode_batch_response(&results)).unwrap();
         let codes: Vec<u16> = read.iter().map(|response| response.status_code).collect();
         assert_eq!(codes, [200, 409, 403]);
         assert_eq!((read[0].reason.as_deref(), read[2].reason.as_deref()), (None, Some("not \"yours\"")));
@@ -302,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_of_other_servers_are_read_too() {
+    fn decodes_response_variants_from_other_servers() {
         for (json, code) in [
             (r#"{"statusCode": 200}"#, 200),
             (r#"{"statusCode":"200","x":{"a":[1]}}"#, 200),
@@ -310,9 +310,9 @@ mod tests {
             (r#"{"responseEntity":"OK","statusCode":200,"reason":[]}"#, 200),
             (r#"{"responseEntity":{"hostName":"h"},"statusCode":409}"#, 409),
         ] {
-            let answer = format!(r#"{{"other":1,"responseList": [{json}]}}"#);
+            let body = format!(r#"{{"other":1,"responseList": [{json}]}}"#);
             let expected = ItemResponse { status_code: code, entity: None, reason: None };
-            assert_eq!(decode_batch_response(answer.as_bytes()), Ok(vec![expected]), "{json}");
+            assert_eq!(decode_batch_response(body.as_bytes()), Ok(vec![expected]), "{json}");
         }
         for json in [
             "",

@@ -9,8 +9,8 @@ use proptest::prelude::*;
 use crate::eureka::dirty_time::RANGE_MS;
 use crate::eureka::{MAX_DURATION_SECS, MAX_RENEWAL_INTERVAL_SECS};
 use crate::registry::{
-    Action, AppName, Author, DataCenter, Instance, Lease, LeaseOwner, Metadata, OverrideEnd, OverrideOrigin,
-    Port, Registration, Status,
+    Action, AppName, Author, DataCenter, Instance, Lease, LeaseOwner, Metadata, OverrideLifetime,
+    OverrideOrigin, Port, Registration, Status,
 };
 
 /// Arbitrary text, biased toward characters that are special in JSON or XML.
@@ -124,14 +124,18 @@ fn instance() -> impl Strategy<Value = Instance> {
 }
 
 fn override_origin() -> impl Strategy<Value = OverrideOrigin> {
-    let ends = vec![OverrideEnd::Process, OverrideEnd::Removal, OverrideEnd::Registration];
+    let ends = vec![
+        OverrideLifetime::UntilProcessExit,
+        OverrideLifetime::UntilRemoved,
+        OverrideLifetime::UntilNextRegistration,
+    ];
     (any::<i64>(), text(), text(), prop::sample::select(ends)).prop_map(
         |(since_ms, who, reason, ends_with)| {
-            let author = Author { who: who.into(), reason: reason.into() };
+            let author = Author { user: who.into(), reason: reason.into() };
             OverrideOrigin {
                 since_ms,
                 author,
-                ends_with,
+                lifetime: ends_with,
                 expires_ms: (since_ms % 2 == 1).then_some(since_ms / 2),
             }
         },
@@ -144,8 +148,8 @@ pub fn registration() -> impl Strategy<Value = Registration> {
         LeaseOwner::Client,
         LeaseOwner::Peer,
         LeaseOwner::Import,
-        LeaseOwner::Nobody,
-        LeaseOwner::MovedClient,
+        LeaseOwner::Unowned,
+        LeaseOwner::MigratedClient,
     ]);
     let times = (any::<i64>(), any::<i64>(), any::<i64>(), any::<i64>(), any::<i64>());
     let statuses = (option::of(status()), option::of(override_origin()), option::of(status()), any::<bool>());

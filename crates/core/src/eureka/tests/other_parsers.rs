@@ -11,7 +11,7 @@ use crate::eureka::xml::names;
 use crate::registry::{DataCenter, Metadata, Registration};
 
 /// Pairs of element name and text content.
-type Texts = Vec<(String, String)>;
+type LeafElements = Vec<(String, String)>;
 
 /// Parses a page with an independent XML parser.
 fn parse(xml: &str) -> Document<'_> {
@@ -24,7 +24,7 @@ fn child<'a, 'i>(node: Node<'a, 'i>, name: &str) -> Node<'a, 'i> {
 }
 
 /// Collects the child elements that contain only text.
-fn texts(node: Node<'_, '_>) -> Texts {
+fn leaf_elements(node: Node<'_, '_>) -> LeafElements {
     let leaves = node.children().filter(|child| child.is_element() && child.attributes().len() == 0);
     let leaves = leaves.filter(|child| !child.children().any(|inner| inner.is_element()));
     let text = |leaf: Node<'_, '_>| leaf.text().unwrap_or_default().to_owned();
@@ -32,16 +32,16 @@ fn texts(node: Node<'_, '_>) -> Texts {
 }
 
 /// Collects an element's metadata, decoding keys as XStream does.
-fn pairs(node: Node<'_, '_>) -> Texts {
-    texts(node).into_iter().map(|(name, text)| (names::decode(&name).into_owned(), text)).collect()
+fn pairs(node: Node<'_, '_>) -> LeafElements {
+    leaf_elements(node).into_iter().map(|(name, text)| (names::decode(&name).into_owned(), text)).collect()
 }
 
-fn pairs_expected(metadata: &Metadata) -> Texts {
+fn expected_pairs(metadata: &Metadata) -> LeafElements {
     metadata.iter().map(|(name, value)| (name.to_owned(), as_xml(value).into_string())).collect()
 }
 
 /// The expected leaf elements directly inside a full `<instance>`.
-fn texts_expected(registration: &Registration) -> Texts {
+fn expected_leaf_elements(registration: &Registration) -> LeafElements {
     let instance = &registration.instance.decode();
     let number = |number: i64| Some(number.to_string());
     let text = |text: &str| Some(as_xml(text).into_string());
@@ -75,25 +75,25 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(256))]
 
     #[test]
-    fn another_parser_finds_the_same_instance(registration in registration()) {
+    fn independent_parser_sees_same_instance(registration in registration()) {
         let xml = page(WireFormat::Xml, &registration);
         let document = parse(&xml);
         let instances: Vec<_> = document.descendants().filter(|node| node.has_tag_name("instance")).collect();
         prop_assert_eq!(instances.len(), 2);
         for instance in instances {
             let metadata = child(instance, "metadata");
-            prop_assert_eq!(pairs(metadata), pairs_expected(&registration.instance.decode().metadata));
-            let own = texts(instance).into_iter().filter(|(name, _)| name != "metadata");
-            prop_assert_eq!(own.collect::<Texts>(), texts_expected(&registration));
+            prop_assert_eq!(pairs(metadata), expected_pairs(&registration.instance.decode().metadata));
+            let fields = leaf_elements(instance).into_iter().filter(|(name, _)| name != "metadata");
+            prop_assert_eq!(fields.collect::<LeafElements>(), expected_leaf_elements(&registration));
             let data_center = child(instance, "dataCenterInfo");
             if let DataCenter::Amazon(metadata) = &registration.instance.decode().data_center {
-                prop_assert_eq!(pairs(child(data_center, "metadata")), pairs_expected(metadata));
+                prop_assert_eq!(pairs(child(data_center, "metadata")), expected_pairs(metadata));
             }
         }
     }
 
     #[test]
-    fn another_parser_reads_compact_pages(registration in registration()) {
+    fn independent_parser_accepts_compact_pages(registration in registration()) {
         let xml = page(WireFormat::CompactXml, &registration);
         let instances = parse(&xml).descendants().filter(|node| node.has_tag_name("instance")).count();
         prop_assert_eq!(instances, 2);
@@ -102,7 +102,7 @@ proptest! {
 
 /// Letters that expat (Python), Go's encoding/xml and Java's parsers accept at the start of a name. The fifth
 /// edition of XML 1.0 allows more, but these parsers do not implement it.
-fn letters_of_every_edition() -> Vec<(u32, u32)> {
+fn portable_letter_ranges() -> Vec<(u32, u32)> {
     let text = include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/xml/letters.txt"));
     let ranges = text.lines().filter(|line| !line.starts_with('#')).flat_map(str::split_whitespace);
     let code = |text: &str| u32::from_str_radix(text, 16).unwrap();
@@ -110,22 +110,22 @@ fn letters_of_every_edition() -> Vec<(u32, u32)> {
 }
 
 #[test]
-fn names_hold_only_what_every_edition_of_xml_takes() {
-    let letters = letters_of_every_edition();
+fn element_names_are_valid_in_every_xml_edition() {
+    let letters = portable_letter_ranges();
     let is_listed = |c: char| letters.iter().any(|(from, to)| (*from..=*to).contains(&u32::from(c)));
     let is_letter = |c: char| c.is_ascii_alphabetic() || (!c.is_ascii() && is_listed(c));
     let is_rest = |c: char| c.is_ascii_digit() || matches!(c, '.' | '-' | '_') || is_letter(c);
     for character in ('\0'..='\u{ffff}').chain(['\u{10000}', '😀', char::MAX]) {
         for key in [character.to_string(), format!("a{character}")] {
             let name = names::encode(&key);
-            let good = name.starts_with(|c| c == '_' || is_letter(c)) && name.chars().all(is_rest);
-            assert!(good, "{key:?} becomes {name:?}");
+            let is_valid = name.starts_with(|c| c == '_' || is_letter(c)) && name.chars().all(is_rest);
+            assert!(is_valid, "{key:?} becomes {name:?}");
         }
     }
 }
 
 #[test]
-fn names_that_namespaces_reserve_are_names_like_others() {
+fn reserved_namespace_names_round_trip() {
     for key in ["xml", "xmlns", "XML-a", "xmlns:a", "xml:lang", "a:b", ":", "a:", ":a", "a:b:c"] {
         let name = names::encode(key);
         let xml = format!("<m><{name}>v</{name}></m>");

@@ -12,10 +12,10 @@ fn expected(registration: &Registration) -> Instance {
     Instance { overridden_status: registration.overridden_status(), ..registration.instance.decode() }
 }
 
-fn read_back(format: RequestFormat, body: &[u8], app: &str) -> Accepted {
-    let shown = String::from_utf8_lossy(body);
-    let document = decode_document(format, body).unwrap_or_else(|error| panic!("{error}: {shown}"));
-    document.into_registration(app).unwrap_or_else(|refusal| panic!("{refusal}: {shown}"))
+fn read_back(format: RequestFormat, body: &[u8], app: &str) -> ValidatedInstance {
+    let text = String::from_utf8_lossy(body);
+    let document = decode_document(format, body).unwrap_or_else(|error| panic!("{error}: {text}"));
+    document.into_registration(app).unwrap_or_else(|error| panic!("{error}: {text}"))
 }
 
 /// The expected text after an XML round trip, which replaces characters that are illegal in XML.
@@ -60,8 +60,8 @@ fn instance_as_xml(instance: Instance) -> Instance {
 /// Encodes a page of two applications that each contain this instance.
 pub(super) fn page(format: WireFormat, registration: &Registration) -> String {
     let mut out = applications_header(format, "1", "UP_2_");
-    for at in 0..2 {
-        if at > 0 {
+    for index in 0..2 {
+        if index > 0 {
             out.extend_from_slice(applications_separator(format));
         }
         application_fragment(
@@ -75,7 +75,7 @@ pub(super) fn page(format: WireFormat, registration: &Registration) -> String {
     String::from_utf8(out).unwrap()
 }
 
-fn decode_every_way(body: &[u8]) {
+fn run_all_decoders(body: &[u8]) {
     for format in [RequestFormat::Json, RequestFormat::Xml] {
         if let Ok(document) = decode_document(format, body) {
             let app = document.app.clone();
@@ -89,7 +89,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(256))]
 
     #[test]
-    fn json_reads_back_as_it_was_written(registration in registration()) {
+    fn json_round_trips(registration in registration()) {
         let body = instance_document(WireFormat::Json, &registration);
         let accepted = read_back(RequestFormat::Json, &body, registration.instance.decode().app.as_str());
         prop_assert_eq!(accepted.last_dirty_ms, Some(registration.last_dirty_ms));
@@ -97,7 +97,7 @@ proptest! {
     }
 
     #[test]
-    fn xml_reads_back_as_it_was_written(registration in registration()) {
+    fn xml_round_trips(registration in registration()) {
         let body = instance_document(WireFormat::Xml, &registration);
         let instance = instance_as_xml(expected(&registration));
         let accepted = read_back(RequestFormat::Xml, &body, instance.app.as_str());
@@ -117,8 +117,8 @@ proptest! {
     }
 
     #[test]
-    fn entities_of_batches_read_back(registration in registration()) {
-        let conflict = ItemAnswer { status_code: 409, entity: Some(&registration), reason: None };
+    fn batch_entities_round_trip(registration in registration()) {
+        let conflict = BatchItemResult { status_code: 409, entity: Some(&registration), reason: None };
         let body = encode_batch_response(&[conflict]);
         let value: serde_json::Value = serde_json::from_slice(&body).unwrap();
         let entity = value["responseList"][0]["responseEntity"].to_string();
@@ -131,7 +131,7 @@ proptest! {
 
     #[test]
     fn arbitrary_bytes_do_not_panic(body in vec(any::<u8>(), 0..256)) {
-        decode_every_way(&body);
+        run_all_decoders(&body);
     }
 
     #[test]
@@ -140,6 +140,6 @@ proptest! {
         "'", "=", "<!--", "-->", "<![CDATA[", "]]>", "<?", "?>", "<!DOCTYPE", "{", "}", "[", "]", ":", ",",
         "\"instance\"", "\"app\"", "\\", "\\u", "d800", "1", "e", "-", "null", "\u{feff}", "port enabled=",
     ]), 0..40)) {
-        decode_every_way(pieces.concat().as_bytes());
+        run_all_decoders(pieces.concat().as_bytes());
     }
 }

@@ -61,17 +61,17 @@ pub fn demo() -> Registration {
     let page: Value = serde_json::from_str(APPS_JSON).unwrap();
     let raw = &APPS_JSON[APPS_JSON.find(r#"{"instanceId""#).unwrap()..APPS_JSON.rfind("]}]}}").unwrap()];
     let times = &page["applications"]["application"][0]["instance"][0];
-    shown(&format!(r#"{{"instance":{raw}}}"#), times)
+    with_recorded_timestamps(&format!(r#"{{"instance":{raw}}}"#), times)
 }
 
 /// Builds a registration from a recorded response.
-pub fn answered(answer: &str) -> Registration {
-    let document: Value = serde_json::from_str(answer).unwrap();
-    shown(answer, &document["instance"])
+pub fn from_response(response: &str) -> Registration {
+    let document: Value = serde_json::from_str(response).unwrap();
+    with_recorded_timestamps(response, &document["instance"])
 }
 
 /// Builds a registration from a recorded request.
-pub fn registered(request: &str) -> Registration {
+pub fn from_request(request: &str) -> Registration {
     let document = decode_document(RequestFormat::Json, request.as_bytes()).unwrap();
     let app = document.app.clone();
     let accepted = document.into_registration(&app).unwrap();
@@ -99,8 +99,8 @@ pub fn registered(request: &str) -> Registration {
     }
 }
 
-fn shown(answer: &str, document: &Value) -> Registration {
-    let mut registration = registered(answer);
+fn with_recorded_timestamps(response: &str, document: &Value) -> Registration {
+    let mut registration = from_request(response);
     let lease = &document["leaseInfo"];
     let time = |value: &Value| value.as_i64().unwrap();
     registration.lease.registered_ms = time(&lease["registrationTimestamp"]);

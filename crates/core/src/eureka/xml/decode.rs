@@ -3,23 +3,23 @@
 use quick_xml::events::BytesStart;
 
 use super::names;
-use super::reader::{Node, XmlReader, attribute};
-use crate::eureka::document::{self, DeclaredDataCenter, Document};
+use super::reader::{XmlNode, XmlReader, attribute};
+use crate::eureka::document::{self, DeclaredDataCenter, InstanceDocument};
 use crate::eureka::error::DecodeError;
 use crate::eureka::vocabulary::CLASS_KEY;
 use crate::registry::{DataCenter, Metadata, Port};
 
 /// Decodes the instance at the document root.
-pub fn decode(text: &str) -> Result<Document, DecodeError> {
+pub fn decode(text: &str) -> Result<InstanceDocument, DecodeError> {
     let mut xml = XmlReader::new(text)?;
     if !is_instance(&xml.root()?)? {
         return Err(DecodeError::Root { expected: "<instance>…</instance>" });
     }
-    let mut document = Document::default();
+    let mut document = InstanceDocument::default();
     let mut app = None;
-    each_child(&mut xml, |xml, child| {
+    for_each_child(&mut xml, |xml, child| {
         let name = child.name().into_inner();
-        if let Some(slot) = document.text_slot(name) {
+        if let Some(slot) = document.string_field_mut(name) {
             *slot = Some(xml.text()?.into());
             return Ok(());
         }
@@ -32,7 +32,7 @@ pub fn decode(text: &str) -> Result<Document, DecodeError> {
             // A missing or unrecognized `enabled` defaults to true for `port` and false for `securePort`.
             "port" => document.port = Some(port(xml, child, |word| word != "false")?),
             "securePort" => document.secure_port = Some(port(xml, child, |word| word == "true")?),
-            "countryId" => document.country_id = Some(whole_number(xml, name)?),
+            "countryId" => document.country_id = Some(parse_i32(xml, name)?),
             "dataCenterInfo" => document.data_center = data_center(xml)?,
             "leaseInfo" => lease(xml, &mut document)?,
             "metadata" => document.metadata = metadata(xml)?,
@@ -58,15 +58,15 @@ fn is_instance(root: &BytesStart<'_>) -> Result<bool, DecodeError> {
 }
 
 /// Calls `visit` on each child of the current element. `visit` must consume the child, including its end tag.
-fn each_child<'a>(
+fn for_each_child<'a>(
     xml: &mut XmlReader<'a>,
-    mut each: impl FnMut(&mut XmlReader<'a>, &BytesStart<'a>) -> Result<(), DecodeError>,
+    mut visit: impl FnMut(&mut XmlReader<'a>, &BytesStart<'a>) -> Result<(), DecodeError>,
 ) -> Result<(), DecodeError> {
     loop {
         match xml.next()? {
-            Node::Open(child) => each(xml, &child)?,
-            Node::Text(_) => {}
-            Node::Close => return Ok(()),
+            XmlNode::Open(child) => visit(xml, &child)?,
+            XmlNode::Text(_) => {}
+            XmlNode::Close => return Ok(()),
         }
     }
 }
@@ -74,21 +74,21 @@ fn each_child<'a>(
 fn port(
     xml: &mut XmlReader<'_>,
     start: &BytesStart<'_>,
-    is_on: impl FnOnce(&str) -> bool,
+    is_enabled: impl FnOnce(&str) -> bool,
 ) -> Result<Port, DecodeError> {
-    let enabled = is_on(&attribute(start, "enabled")?.unwrap_or_default());
-    Ok(Port { number: whole_number(xml, start.name().into_inner())?, enabled })
+    let enabled = is_enabled(&attribute(start, "enabled")?.unwrap_or_default());
+    Ok(Port { number: parse_i32(xml, start.name().into_inner())?, enabled })
 }
 
-fn whole_number(xml: &mut XmlReader<'_>, member: &str) -> Result<i32, DecodeError> {
-    xml.text()?.trim().parse().map_err(|_| DecodeError::wrong_type(member, "a 32-bit integer"))
+fn parse_i32(xml: &mut XmlReader<'_>, field: &str) -> Result<i32, DecodeError> {
+    xml.text()?.trim().parse().map_err(|_| DecodeError::wrong_type(field, "a 32-bit integer"))
 }
 
 /// Decodes `dataCenterInfo`. Only the name determines the data center; the class is ignored. An element with
 /// neither a name nor metadata is treated as absent.
 fn data_center(xml: &mut XmlReader<'_>) -> Result<Option<DeclaredDataCenter>, DecodeError> {
     let mut found = None;
-    each_child(xml, |xml, child| {
+    for_each_child(xml, |xml, child| {
         match (child.name().into_inner(), &mut found) {
             ("name", found) => *found = Some(named(&xml.text()?)?),
             ("metadata", None) => {
@@ -112,10 +112,10 @@ fn named(name: &str) -> Result<DataCenter, DecodeError> {
 }
 
 /// Decodes the lease intervals. A non-numeric value is treated as absent.
-fn lease(xml: &mut XmlReader<'_>, document: &mut Document) -> Result<(), DecodeError> {
+fn lease(xml: &mut XmlReader<'_>, document: &mut InstanceDocument) -> Result<(), DecodeError> {
     document.renewal_interval_secs = None;
     document.duration_secs = None;
-    each_child(xml, |xml, child| {
+    for_each_child(xml, |xml, child| {
         let slot = match child.name().into_inner() {
             "renewalIntervalInSecs" => &mut document.renewal_interval_secs,
             "durationInSecs" => &mut document.duration_secs,
@@ -128,7 +128,7 @@ fn lease(xml: &mut XmlReader<'_>, document: &mut Document) -> Result<(), DecodeE
 
 fn metadata(xml: &mut XmlReader<'_>) -> Result<Metadata, DecodeError> {
     let mut pairs = Vec::new();
-    each_child(xml, |xml, child| {
+    for_each_child(xml, |xml, child| {
         let key = names::decode(child.name().into_inner()).into_owned();
         let value = xml.text()?;
         // In JSON this key would be mistaken for the map's class.
@@ -146,16 +146,16 @@ mod tests {
     use crate::eureka::{RequestFormat, decode_document, samples};
     use crate::registry::Status;
 
-    fn read(xml: &str) -> Result<Document, DecodeError> {
+    fn read(xml: &str) -> Result<InstanceDocument, DecodeError> {
         decode_document(RequestFormat::Xml, xml.as_bytes())
     }
 
-    fn with(children: &str) -> Result<Document, DecodeError> {
+    fn decode_with(children: &str) -> Result<InstanceDocument, DecodeError> {
         read(&format!("<instance><app>A</app>{children}</instance>"))
     }
 
     #[test]
-    fn a_recorded_instance_is_read_whole() {
+    fn decodes_recorded_instance() {
         let document = read(samples::INSTANCE_XML).unwrap();
         let accepted = document.into_registration("META").unwrap();
         let instance = accepted.instance;
@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn what_fargo_posts_is_a_good_registration() {
+    fn accepts_fargo_registration() {
         let accepted = read(samples::FARGO_XML).unwrap().into_registration("billing").unwrap();
         let instance = accepted.instance;
         assert_eq!(accepted.key.id.as_str(), "i-1");
@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn roots_are_one_instance() {
+    fn root_must_be_a_single_instance() {
         let declared = "\u{feff}<?xml version=\"1.0\"?>\n<instance><app/></instance>\n";
         assert_eq!(&*read(declared).unwrap().app, "");
         assert!(read("<instance><app/></instance><instance/>").is_err());
@@ -192,13 +192,13 @@ mod tests {
     }
 
     #[test]
-    fn the_root_may_name_the_java_class() {
+    fn root_may_use_java_class_name() {
         for xml in [
             "<com.netflix.appinfo.InstanceInfo><app>A</app></com.netflix.appinfo.InstanceInfo>",
             r#"<info class="com.netflix.appinfo.InstanceInfo"><app>A</app></info>"#,
             r#"<info resolves-to="instance"><app>A</app></info>"#,
         ] {
-            assert_eq!(read(xml), with(""), "{xml}");
+            assert_eq!(read(xml), decode_with(""), "{xml}");
         }
         for xml in ["<InstanceInfo><app>A</app></InstanceInfo>", r#"<info class="other"><app>A</app></info>"#]
         {
@@ -207,12 +207,12 @@ mod tests {
     }
 
     #[test]
-    fn status_words_count_in_any_case() {
+    fn status_is_case_insensitive() {
         for (word, expected) in
             [("UP", Status::Up), ("up", Status::Up), ("Foo", Status::Unknown), ("", Status::Unknown)]
         {
             for name in ["status", "overriddenstatus", "overriddenStatus"] {
-                let document = with(&format!("<{name}>{word}</{name}>")).unwrap();
+                let document = decode_with(&format!("<{name}>{word}</{name}>")).unwrap();
                 let found = if name == "status" { document.status } else { document.overridden_status };
                 assert_eq!(found, Some(expected), "{name} {word}");
             }
@@ -220,12 +220,13 @@ mod tests {
     }
 
     #[test]
-    fn numbers_must_be_whole() {
-        let number = |xml: &str| with(xml).map(|document| document.port);
+    fn numeric_fields_must_be_integers() {
+        let number = |xml: &str| decode_with(xml).map(|document| document.port);
         assert_eq!(number("<port>80</port>"), Ok(Some(Port { number: 80, enabled: true })));
         assert_eq!(number("<port>\n  80\n</port>"), Ok(Some(Port { number: 80, enabled: true })));
         assert_eq!(number("<port enabled='false'>-1</port>"), Ok(Some(Port { number: -1, enabled: false })));
-        let secure = with("<securePort enabled=\"true\">443</securePort><securePort>8443</securePort>");
+        let secure =
+            decode_with("<securePort enabled=\"true\">443</securePort><securePort>8443</securePort>");
         assert_eq!(secure.unwrap().secure_port, Some(Port { number: 8443, enabled: false }));
         for xml in [
             "<port/>",
@@ -235,27 +236,27 @@ mod tests {
             "<countryId></countryId>",
             "<securePort>1.5</securePort>",
         ] {
-            assert!(matches!(with(xml), Err(DecodeError::WrongType { .. })), "{xml}");
+            assert!(matches!(decode_with(xml), Err(DecodeError::WrongType { .. })), "{xml}");
         }
-        assert_eq!(with("<countryId>44</countryId>").unwrap().country_id, Some(44));
+        assert_eq!(decode_with("<countryId>44</countryId>").unwrap().country_id, Some(44));
     }
 
     #[test]
-    fn a_port_is_on_unless_it_is_off_and_a_secure_one_off_unless_it_is_on() {
+    fn port_defaults_to_enabled_and_secure_port_to_disabled() {
         for (word, on, secure_on) in
             [("true", true, true), ("false", false, false), ("TRUE", true, false), ("", true, false)]
         {
             let ports =
                 format!("<port enabled=\"{word}\">80</port><securePort enabled=\"{word}\">443</securePort>");
-            let document = with(&ports).unwrap();
+            let document = decode_with(&ports).unwrap();
             assert_eq!(document.port, Some(Port { number: 80, enabled: on }), "{word}");
             assert_eq!(document.secure_port, Some(Port { number: 443, enabled: secure_on }), "{word}");
         }
     }
 
     #[test]
-    fn data_centers_go_by_name() {
-        let read = |xml: &str| with(&format!("<dataCenterInfo class=\"x\">{xml}</dataCenterInfo>"));
+    fn data_center_is_selected_by_name() {
+        let read = |xml: &str| decode_with(&format!("<dataCenterInfo class=\"x\">{xml}</dataCenterInfo>"));
         let named = |data_center| Some(DeclaredDataCenter::Named(data_center));
         assert_eq!(read("<name>MyOwn</name>").unwrap().data_center, named(DataCenter::MyOwn));
         let ignored = read("<name>Netflix</name><metadata><a>b</a></metadata><x><y/></x>");
@@ -270,27 +271,29 @@ mod tests {
     }
 
     #[test]
-    fn texts_stand_as_they_are_and_the_last_of_a_name_counts() {
-        let document = with("<hostName>a</hostName><hostName> b\r\n&#xd;<x>no</x></hostName><x><y>z</y></x>");
+    fn text_is_preserved_and_last_duplicate_wins() {
+        let document =
+            decode_with("<hostName>a</hostName><hostName> b\r\n&#xd;<x>no</x></hostName><x><y>z</y></x>");
         assert_eq!(document.unwrap().host_name.as_deref(), Some(" b\n\r"));
-        assert_eq!(with("<vipAddress/>").unwrap().vip_address.as_deref(), Some(""));
-        let lease = with("<leaseInfo><durationInSecs>x</durationInSecs><a/></leaseInfo><ipAddr>1</ipAddr>");
+        assert_eq!(decode_with("<vipAddress/>").unwrap().vip_address.as_deref(), Some(""));
+        let lease =
+            decode_with("<leaseInfo><durationInSecs>x</durationInSecs><a/></leaseInfo><ipAddr>1</ipAddr>");
         let lease = lease.unwrap();
         assert_eq!((lease.duration_secs, lease.ip_addr.as_deref()), (None, Some("1")));
-        let class = with("<metadata><_.0040class>x</_.0040class><k>1</k><k>2</k></metadata>").unwrap();
+        let class = decode_with("<metadata><_.0040class>x</_.0040class><k>1</k><k>2</k></metadata>").unwrap();
         assert_eq!(class.metadata, Metadata::from_pairs([("k", "2")]));
     }
 
     #[test]
-    fn group_names_stand_as_they_are() {
-        let document = with("<appGroupName>group-two</appGroupName>").unwrap();
+    fn group_name_case_is_preserved() {
+        let document = decode_with("<appGroupName>group-two</appGroupName>").unwrap();
         assert_eq!(document.app_group_name.as_deref(), Some("group-two"));
     }
 
     #[test]
-    fn dirty_times_that_are_no_number_count_as_left_out() {
+    fn non_numeric_dirty_timestamp_is_treated_as_absent() {
         let dirty = |text: &str| {
-            with(&format!("<lastDirtyTimestamp>{text}</lastDirtyTimestamp>")).unwrap().last_dirty_ms
+            decode_with(&format!("<lastDirtyTimestamp>{text}</lastDirtyTimestamp>")).unwrap().last_dirty_ms
         };
         assert_eq!(dirty("1700000000007"), Some(1_700_000_000_007));
         assert_eq!(dirty("-5"), Some(-5));
@@ -301,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn many_elements_and_attributes_are_all_read() {
+    fn handles_many_elements_and_attributes() {
         let mut body = String::from("<instance><app>A</app><metadata>");
         let mut count = 0;
         while body.len() < 1 << 20 {
@@ -313,6 +316,6 @@ mod tests {
 
         let attributes: String = (0..60_000).map(|n| format!(" a{n}='&lt;'")).collect();
         let port = format!("<port{attributes} enabled='false'>1</port>");
-        assert_eq!(with(&port).unwrap().port, Some(Port { number: 1, enabled: false }));
+        assert_eq!(decode_with(&port).unwrap().port, Some(Port { number: 1, enabled: false }));
     }
 }

@@ -2,7 +2,7 @@
 
 use super::names;
 use super::writer::XmlWriter;
-use crate::eureka::vocabulary::{COMPACT_AMAZON_KEYS, action_word, data_center_name};
+use crate::eureka::vocabulary::{COMPACT_AMAZON_KEYS, action_name, data_center_name};
 use crate::registry::{DataCenter, Instance, Lease, Metadata, Port, Registration};
 
 const AMAZON_CLASS: &str = " class=\"com.netflix.appinfo.AmazonInfo\"";
@@ -30,7 +30,7 @@ pub fn instance(registration: &Registration, xml: &mut XmlWriter<'_>) {
     xml.text("isCoordinatingDiscoveryServer", "false");
     xml.number("lastUpdatedTimestamp", registration.last_updated_ms);
     xml.number("lastDirtyTimestamp", registration.last_dirty_ms);
-    xml.text("actionType", action_word(registration.action));
+    xml.text("actionType", action_name(registration.action));
     xml.optional_text("asgName", instance.asg_name.as_deref());
     xml.close("instance");
 }
@@ -48,7 +48,7 @@ pub fn compact_instance(registration: &Registration, xml: &mut XmlWriter<'_>) {
     xml.text("hostName", &instance.host_name);
     xml.text("status", registration.status.as_str());
     xml.number("lastUpdatedTimestamp", registration.last_updated_ms);
-    xml.text("actionType", action_word(registration.action));
+    xml.text("actionType", action_name(registration.action));
     xml.optional_text("asgName", instance.asg_name.as_deref());
     port("port", instance.port, xml);
     port("securePort", instance.secure_port, xml);
@@ -93,13 +93,13 @@ fn lease(instance: &Instance, lease: &Lease, xml: &mut XmlWriter<'_>) {
 }
 
 fn metadata(pairs: &Metadata, keep: impl Fn(&str) -> bool, xml: &mut XmlWriter<'_>) {
-    let mut kept = pairs.iter().filter(|(key, _)| keep(key)).peekable();
-    if kept.peek().is_none() {
+    let mut included = pairs.iter().filter(|(key, _)| keep(key)).peekable();
+    if included.peek().is_none() {
         xml.empty("metadata", EMPTY_MAP_CLASS);
         return;
     }
     xml.open("metadata", "");
-    for (key, value) in kept {
+    for (key, value) in included {
         xml.text(&names::encode(key), value);
     }
     xml.close("metadata");

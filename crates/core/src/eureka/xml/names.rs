@@ -24,7 +24,7 @@ pub struct MetadataNameTooLong {
 }
 
 /// The element name for the empty key; no other key encodes to it. XStream writes `<>`, which is invalid XML.
-const EMPTY: &str = "_";
+const EMPTY_KEY_NAME: &str = "_";
 
 /// Checks that no metadata key encodes to more than [`MAX_ELEMENT_NAME_CHARS`] characters.
 pub fn check_metadata_names(metadata: &Metadata) -> Result<(), MetadataNameTooLong> {
@@ -38,17 +38,17 @@ pub fn check_metadata_names(metadata: &Metadata) -> Result<(), MetadataNameTooLo
 /// Encodes a key as an element name.
 pub fn encode(key: &str) -> Cow<'_, str> {
     if key.is_empty() {
-        return Cow::Borrowed(EMPTY);
+        return Cow::Borrowed(EMPTY_KEY_NAME);
     }
-    if key.char_indices().all(|(at, character)| is_literal(character, at)) {
+    if key.char_indices().all(|(pos, character)| is_literal(character, pos)) {
         return Cow::Borrowed(key);
     }
     let mut name = String::with_capacity(key.len() + 16);
-    for (at, character) in key.char_indices() {
+    for (pos, character) in key.char_indices() {
         match character {
             '_' => name.push_str("__"),
             '$' => name.push_str("_-"),
-            _ if is_literal(character, at) => name.push(character),
+            _ if is_literal(character, pos) => name.push(character),
             _ => encode_units(character, &mut name),
         }
     }
@@ -60,16 +60,16 @@ pub fn decode(name: &str) -> Cow<'_, str> {
     if !name.contains('_') {
         return Cow::Borrowed(name);
     }
-    if name == EMPTY {
+    if name == EMPTY_KEY_NAME {
         return Cow::Borrowed("");
     }
     let mut units = Vec::with_capacity(name.len());
     let mut rest = name;
-    while let Some(at) = rest.find('_') {
-        units.extend(rest[..at].encode_utf16());
-        let (unit, length) = decode_one(&rest[at..]);
+    while let Some(pos) = rest.find('_') {
+        units.extend(rest[..pos].encode_utf16());
+        let (unit, length) = decode_escape(&rest[pos..]);
         units.push(unit);
-        rest = &rest[at + length..];
+        rest = &rest[pos + length..];
     }
     units.extend(rest.encode_utf16());
     Cow::Owned(String::from_utf16_lossy(&units))
@@ -77,11 +77,11 @@ pub fn decode(name: &str) -> Cow<'_, str> {
 
 /// Decodes the escape at the start of `text`, which must begin with `_`. Returns the UTF-16 code unit and the
 /// length of the escape in bytes.
-fn decode_one(text: &str) -> (u16, usize) {
+fn decode_escape(text: &str) -> (u16, usize) {
     match text.as_bytes() {
         [_, b'_', ..] => (u16::from(b'_'), 2),
         [_, b'-', ..] => (u16::from(b'$'), 2),
-        [_, b'.', digits @ ..] => match digits.first_chunk::<4>().and_then(hexadecimal) {
+        [_, b'.', digits @ ..] => match digits.first_chunk::<4>().and_then(parse_hex) {
             Some(unit) => (unit, 6),
             None => (u16::from(b'_'), 1),
         },
@@ -89,7 +89,7 @@ fn decode_one(text: &str) -> (u16, usize) {
     }
 }
 
-fn hexadecimal(digits: &[u8; 4]) -> Option<u16> {
+fn parse_hex(digits: &[u8; 4]) -> Option<u16> {
     digits.iter().try_fold(0, |number, digit| {
         let digit = char::from(*digit).to_digit(16)?;
         Some(number * 16 + digit as u16)
@@ -97,8 +97,8 @@ fn hexadecimal(digits: &[u8; 4]) -> Option<u16> {
 }
 
 /// Whether `character` needs no escaping at byte offset `pos` of a name.
-fn is_literal(character: char, at: usize) -> bool {
-    is_name_start(character) || (at > 0 && is_name_rest(character))
+fn is_literal(character: char, pos: usize) -> bool {
+    is_name_start(character) || (pos > 0 && is_name_continuation(character))
 }
 
 fn encode_units(character: char, name: &mut String) {
@@ -131,7 +131,7 @@ fn is_name_start(character: char) -> bool {
 }
 
 /// Whether `character` is allowed in a name, but not as the first character.
-fn is_name_rest(character: char) -> bool {
+fn is_name_continuation(character: char) -> bool {
     matches!(character, '-' | '.' | '0'..='9')
 }
 
@@ -140,7 +140,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_become_the_recorded_names() {
+    fn keys_encode_to_recorded_names() {
         for (key, name) in [
             ("a b", "a_.0020b"),
             ("$x", "_-x"),
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn every_character_comes_back_from_any_place() {
+    fn every_character_round_trips_at_any_position() {
         for character in ('\0'..='\u{ffff}').chain(['\u{10000}', '😀', char::MAX]) {
             for key in [character.to_string(), format!("a{character}b")] {
                 assert_eq!(decode(&encode(&key)), key);
@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_as_long_as_java_reads_them() {
+    fn name_length_limit_matches_java() {
         let check =
             |key: String| check_metadata_names(&Metadata::from_pairs([("k".to_owned(), ""), (key, "")]));
         assert_eq!(check("a".repeat(1000)), Ok(()));
@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn names_that_are_no_code_stand_for_themselves() {
+    fn invalid_escapes_decode_literally() {
         for name in ["a_x", "x_", "_.", "_.12", "_.12g4", "_.żó"] {
             assert_eq!(decode(name), name);
         }

@@ -10,7 +10,7 @@ use quick_xml::reader::Reader;
 
 use crate::eureka::error::{DecodeError, MAX_DEPTH};
 
-pub enum Node<'a> {
+pub enum XmlNode<'a> {
     Open(BytesStart<'a>),
     Text(Cow<'a, str>),
     Close,
@@ -25,10 +25,10 @@ impl<'a> XmlReader<'a> {
     /// Fails if `text` contains a character that is illegal in XML.
     pub fn new(text: &'a str) -> Result<Self, DecodeError> {
         // Fast path for almost all bodies: a fold without short-circuiting is auto-vectorized.
-        if text.bytes().fold(false, |found, byte| found | may_be_no_xml(byte))
-            && let Some(character) = text.chars().find(|character| !is_xml(*character))
+        if text.bytes().fold(false, |found, byte| found | may_start_illegal_char(byte))
+            && let Some(character) = text.chars().find(|character| !is_xml_char(*character))
         {
-            return Err(not_xml(character));
+            return Err(illegal_char_error(character));
         }
         let mut reader = Reader::from_str(text);
         reader.config_mut().expand_empty_elements = true;
@@ -44,16 +44,16 @@ impl<'a> XmlReader<'a> {
     pub fn root(&mut self) -> Result<BytesStart<'a>, DecodeError> {
         loop {
             match self.next()? {
-                Node::Open(start) => return Ok(start),
-                Node::Text(text) if text.trim().is_empty() => {}
-                Node::Text(_) | Node::Close => {
+                XmlNode::Open(start) => return Ok(start),
+                XmlNode::Text(text) if text.trim().is_empty() => {}
+                XmlNode::Text(_) | XmlNode::Close => {
                     return Err(DecodeError::Xml("unexpected text before the root element".to_owned()));
                 }
             }
         }
     }
 
-    pub fn next(&mut self) -> Result<Node<'a>, DecodeError> {
+    pub fn next(&mut self) -> Result<XmlNode<'a>, DecodeError> {
         loop {
             return Ok(match self.reader.read_event().map_err(malformed)? {
                 Event::Start(start) | Event::Empty(start) => {
@@ -65,15 +65,15 @@ impl<'a> XmlReader<'a> {
                         return Err(DecodeError::Xml("an element has no name".to_owned()));
                     }
                     check_attributes(&start)?;
-                    Node::Open(start)
+                    XmlNode::Open(start)
                 }
                 Event::End(_) => {
                     self.depth = self.depth.saturating_sub(1);
-                    Node::Close
+                    XmlNode::Close
                 }
-                Event::Text(text) => Node::Text(text.xml10_content()),
-                Event::CData(text) => Node::Text(text.xml10_content()),
-                Event::GeneralRef(reference) => Node::Text(resolve(&reference)?),
+                Event::Text(text) => XmlNode::Text(text.xml10_content()),
+                Event::CData(text) => XmlNode::Text(text.xml10_content()),
+                Event::GeneralRef(reference) => XmlNode::Text(resolve(&reference)?),
                 Event::DocType(_) => return Err(DecodeError::DocumentType),
                 Event::Comment(_) | Event::PI(_) | Event::Decl(_) => continue,
                 Event::Eof => return Err(DecodeError::Xml("unexpected end of input".to_owned())),
@@ -83,12 +83,12 @@ impl<'a> XmlReader<'a> {
 
     /// Consumes the current element and returns its text, excluding the text of nested elements.
     pub fn text(&mut self) -> Result<String, DecodeError> {
-        let mut whole = String::new();
+        let mut content = String::new();
         loop {
             match self.next()? {
-                Node::Text(text) => whole.push_str(&text),
-                Node::Open(_) => self.skip()?,
-                Node::Close => return Ok(whole),
+                XmlNode::Text(text) => content.push_str(&text),
+                XmlNode::Open(_) => self.skip()?,
+                XmlNode::Close => return Ok(content),
             }
         }
     }
@@ -111,9 +111,9 @@ impl<'a> XmlReader<'a> {
         let mut open = 1usize;
         while open > 0 {
             match self.next()? {
-                Node::Open(_) => open += 1,
-                Node::Close => open -= 1,
-                Node::Text(_) => {}
+                XmlNode::Open(_) => open += 1,
+                XmlNode::Close => open -= 1,
+                XmlNode::Text(_) => {}
             }
         }
         Ok(())
@@ -149,24 +149,24 @@ fn check_attributes(start: &BytesStart<'_>) -> Result<(), DecodeError> {
 
 fn resolve<'a>(reference: &BytesRef<'_>) -> Result<Cow<'a, str>, DecodeError> {
     match reference.resolve_char_ref().map_err(malformed)? {
-        Some(character) if is_xml(character) => Ok(Cow::Owned(character.to_string())),
-        Some(character) => Err(not_xml(character)),
+        Some(character) if is_xml_char(character) => Ok(Cow::Owned(character.to_string())),
+        Some(character) => Err(illegal_char_error(character)),
         None => resolve_xml_entity(reference).map(Cow::Borrowed).ok_or(DecodeError::Entity),
     }
 }
 
 /// Whether XML 1.0 allows `character`, either literally or as a reference.
-fn is_xml(character: char) -> bool {
+fn is_xml_char(character: char) -> bool {
     !matches!(character, '\0'..='\u{8}' | '\u{b}' | '\u{c}' | '\u{e}'..='\u{1f}' | '\u{fffe}' | '\u{ffff}')
 }
 
 /// Whether `byte` could be the start of a character that is illegal in XML.
-fn may_be_no_xml(byte: u8) -> bool {
-    const FIRST_OF_U_FFFE: u8 = 0xef;
-    (byte < b' ' && byte != b'\t' && byte != b'\n' && byte != b'\r') || byte == FIRST_OF_U_FFFE
+fn may_start_illegal_char(byte: u8) -> bool {
+    const U_FFFE_LEAD_BYTE: u8 = 0xef;
+    (byte < b' ' && byte != b'\t' && byte != b'\n' && byte != b'\r') || byte == U_FFFE_LEAD_BYTE
 }
 
-fn not_xml(character: char) -> DecodeError {
+fn illegal_char_error(character: char) -> DecodeError {
     DecodeError::Xml(format!("U+{:04X} is not allowed in XML", u32::from(character)))
 }
 
@@ -179,14 +179,14 @@ mod tests {
     use super::*;
 
     fn text_of(xml: &str) -> Result<String, DecodeError> {
-        let mut pull = XmlReader::new(xml)?;
-        pull.root()?;
-        let text = pull.text()?;
-        pull.finish().map(|()| text)
+        let mut reader = XmlReader::new(xml)?;
+        reader.root()?;
+        let text = reader.text()?;
+        reader.finish().map(|()| text)
     }
 
     #[test]
-    fn text_is_put_together_from_its_parts() {
+    fn text_fragments_are_concatenated() {
         let xml = "<?xml version=\"1.0\"?>\n<!-- c --><a>x&lt;&#65;&#x142;<!-- c --><![CDATA[<&]]><b>no</b>\r\ny<c/></a>";
         assert_eq!(text_of(xml).as_deref(), Ok("x<Ał<&\ny"));
         assert_eq!(text_of("<a/>").as_deref(), Ok(""));
@@ -195,9 +195,9 @@ mod tests {
     }
 
     #[test]
-    fn document_types_and_foreign_entities_are_refused() {
-        let billion = "<!DOCTYPE a [<!ENTITY x \"&y;&y;\">]><a>&x;</a>";
-        assert_eq!(text_of(billion), Err(DecodeError::DocumentType));
+    fn rejects_dtds_and_custom_entities() {
+        let billion_laughs = "<!DOCTYPE a [<!ENTITY x \"&y;&y;\">]><a>&x;</a>";
+        assert_eq!(text_of(billion_laughs), Err(DecodeError::DocumentType));
         for xml in ["<a><!DOCTYPE a></a>", "<a/><!DOCTYPE a>"] {
             assert_eq!(text_of(xml), Err(DecodeError::DocumentType), "{xml}");
         }
@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn characters_that_xml_cannot_hold_are_refused() {
+    fn rejects_illegal_characters() {
         for character in ['\u{1}', '\u{b}', '\u{1f}', '\u{fffe}', '\u{ffff}'] {
             let code = u32::from(character);
             for xml in [
@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_well_formed_is_refused() {
+    fn rejects_malformed_xml() {
         for xml in [
             "",
             "x<a/>",
@@ -259,14 +259,15 @@ mod tests {
     }
 
     #[test]
-    fn attributes_are_found_whatever_else_there_is() {
-        let mut pull = XmlReader::new("<a x='1' enabled = \"tr&#117;e\" enabled='false' z=\"'\"/>").unwrap();
-        let start = pull.root().unwrap();
+    fn attribute_lookup_handles_duplicates_and_quoting() {
+        let mut reader =
+            XmlReader::new("<a x='1' enabled = \"tr&#117;e\" enabled='false' z=\"'\"/>").unwrap();
+        let start = reader.root().unwrap();
         assert_eq!(attribute(&start, "enabled"), Ok(Some("false".to_owned())));
         assert_eq!(attribute(&start, "z"), Ok(Some("'".to_owned())));
         assert_eq!(attribute(&start, "y"), Ok(None));
-        let mut pull = XmlReader::new("<a enabled/>").unwrap();
-        let start = pull.root().unwrap();
+        let mut reader = XmlReader::new("<a enabled/>").unwrap();
+        let start = reader.root().unwrap();
         assert!(matches!(attribute(&start, "enabled"), Err(DecodeError::Xml(_))));
     }
 }

@@ -15,7 +15,7 @@ impl<'o> XmlWriter<'o> {
         Self { out, level: Some(level) }
     }
 
-    pub fn on_one_line(out: &'o mut Vec<u8>) -> Self {
+    pub fn single_line(out: &'o mut Vec<u8>) -> Self {
         Self { out, level: None }
     }
 
@@ -97,8 +97,8 @@ pub fn escape(text: &str, out: &mut Vec<u8>) {
     if !text.bytes().fold(false, |found, byte| found | may_need_escape(byte)) {
         return out.extend_from_slice(text.as_bytes());
     }
-    let mut clean_from = 0;
-    for (at, character) in text.char_indices() {
+    let mut unwritten_start = 0;
+    for (pos, character) in text.char_indices() {
         let replacement = match character {
             '&' => "&amp;",
             '<' => "&lt;",
@@ -111,15 +111,15 @@ pub fn escape(text: &str, out: &mut Vec<u8>) {
             '\u{7f}'..='\u{9f}' => "",
             _ => continue,
         };
-        out.extend_from_slice(&text.as_bytes()[clean_from..at]);
-        clean_from = at + character.len_utf8();
+        out.extend_from_slice(&text.as_bytes()[unwritten_start..pos]);
+        unwritten_start = pos + character.len_utf8();
         if replacement.is_empty() {
             write!(out, "&#x{:x};", u32::from(character)).expect("writing to a Vec cannot fail");
         } else {
             out.extend_from_slice(replacement.as_bytes());
         }
     }
-    out.extend_from_slice(&text.as_bytes()[clean_from..]);
+    out.extend_from_slice(&text.as_bytes()[unwritten_start..]);
 }
 
 /// Whether `byte` could be part of a character that needs escaping.
@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn text_is_escaped_as_xstream_does() {
+    fn escaping_matches_xstream() {
         assert_eq!(escaped("<a & \"b\">"), "&lt;a &amp; &quot;b&quot;&gt;");
         assert_eq!(escaped("it's\r\n\tso"), "it&apos;s&#xd;\n\tso");
         assert_eq!(escaped("żółć ☃ 😀$_"), "żółć ☃ 😀$_");
@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn characters_are_escaped_also_where_they_stand_alone() {
+    fn fast_path_detects_every_escapable_character() {
         let changed: String =
             ('\0'..='\u{9f}').filter(|it| escaped(&it.to_string()) != it.to_string()).collect();
         let controls = |range: std::ops::RangeInclusive<char>| range.filter(|it| !matches!(it, '\t' | '\n'));
@@ -156,12 +156,12 @@ mod tests {
     }
 
     #[test]
-    fn characters_that_xml_cannot_contain_are_replaced() {
+    fn illegal_characters_are_replaced() {
         assert_eq!(escaped("a\0\u{1}\u{1f}\u{fffe}\u{ffff}b"), "a\u{fffd}\u{fffd}\u{fffd}\u{fffd}\u{fffd}b");
     }
 
     #[test]
-    fn elements_are_indented_by_two_or_not_at_all() {
+    fn writes_indented_or_single_line() {
         let write = |mut xml: XmlWriter<'_>| {
             xml.open("a", "");
             xml.text("b", "<");
@@ -175,7 +175,7 @@ mod tests {
         let expected = "  <a>\n    <b>&lt;</b>\n    <c d=\"1\">-5</c>\n    <e f=\"2\"/>\n  </a>\n";
         assert_eq!(String::from_utf8_lossy(&out), expected);
         out.clear();
-        write(XmlWriter::on_one_line(&mut out));
+        write(XmlWriter::single_line(&mut out));
         assert_eq!(out, b"<a><b>&lt;</b><c d=\"1\">-5</c><e f=\"2\"/></a>");
     }
 }

@@ -4,19 +4,19 @@ use std::collections::BTreeSet;
 
 use proptest::prelude::*;
 
-use super::model::{Answer, Model, Record};
-use crate::registry::arbitrary::{Entry, entries};
-use crate::registry::{Key, Outcome, Registration, Registry};
+use super::model::{ModelOutcome, ModelRecord, RegistryModel};
+use crate::registry::arbitrary::{TestEntry, entries};
+use crate::registry::{CommandOutcome, InstanceKey, Registration, Registry};
 use crate::view::View;
 
-fn record(registration: &Registration) -> Record {
+fn record(registration: &Registration) -> ModelRecord {
     let lease = registration.lease;
-    Record {
+    ModelRecord {
         document: registration.instance.decode(),
         status: registration.status,
         overridden: registration.overridden,
         reported: registration.reported,
-        override_end: registration.override_origin.as_ref().map(|origin| origin.ends_with),
+        override_lifetime: registration.override_origin.as_ref().map(|origin| origin.lifetime),
         drained: registration.drained,
         last_dirty_ms: registration.last_dirty_ms,
         client_dirty_ms: registration.client_dirty_ms,
@@ -33,28 +33,31 @@ fn record(registration: &Registration) -> Record {
     }
 }
 
-fn answer(outcome: Outcome, registry: &Registry) -> Answer {
+fn model_outcome(outcome: CommandOutcome, registry: &Registry) -> ModelOutcome {
     match outcome {
-        Outcome::Done => Answer::Done,
-        Outcome::NotFound => Answer::NotFound,
-        Outcome::TooLarge => Answer::TooLarge,
-        Outcome::TooManyOverrides => panic!("too few instances to reach the override limit"),
-        Outcome::Expired(count) => Answer::Expired(count),
-        Outcome::Conflict(None) => Answer::KeptByOthers,
-        Outcome::Conflict(Some(stored)) => {
+        CommandOutcome::Done => ModelOutcome::Done,
+        CommandOutcome::NotFound => ModelOutcome::NotFound,
+        CommandOutcome::TooLarge => ModelOutcome::TooLarge,
+        CommandOutcome::TooManyOverrides => panic!("too few instances to reach the override limit"),
+        CommandOutcome::Expired(count) => ModelOutcome::Expired(count),
+        CommandOutcome::Conflict(None) => ModelOutcome::Protected,
+        CommandOutcome::Conflict(Some(stored)) => {
             let mut same = registry.registrations().filter(|(_, registration)| **registration == stored);
-            Answer::Conflict(same.next().expect("conflict should carry a stored registration").0)
+            ModelOutcome::Conflict(same.next().expect("conflict should carry a stored registration").0)
         }
     }
 }
 
 /// Copies the sequences of renewed leases into the model, after checking that they are new and unique.
-fn take_sequences(model: &mut Model, registry: &Registry, before: u64) {
+fn sync_sequences(model: &mut RegistryModel, registry: &Registry, before: u64) {
     for (key, lease) in &mut model.leases {
-        let found = registry.get(key).expect("instance should be registered").lease.renew_seq;
+        let renew_seq = registry.get(key).expect("instance should be registered").lease.renew_seq;
         if model.renewed.contains(key) {
-            assert!(found > before && found <= registry.sequence(), "{key} has unexpected sequence {found}");
-            lease.renew_seq = found;
+            assert!(
+                renew_seq > before && renew_seq <= registry.sequence(),
+                "{key} has unexpected sequence {renew_seq}"
+            );
+            lease.renew_seq = renew_seq;
         }
     }
     let mut sequences = BTreeSet::new();
@@ -65,49 +68,50 @@ fn take_sequences(model: &mut Model, registry: &Registry, before: u64) {
     }
 }
 
-fn compare(registry: &Registry, model: &Model) {
-    let leases: Vec<(Key, Record)> =
+fn assert_matches_model(registry: &Registry, model: &RegistryModel) {
+    let leases: Vec<(InstanceKey, ModelRecord)> =
         registry.registrations().map(|(key, registration)| (key, record(registration))).collect();
     assert_eq!(leases, model.leases.clone().into_iter().collect::<Vec<_>>());
     assert_eq!(registry.instance_count(), model.leases.len());
     assert_eq!(registry.now_ms(), model.now_ms);
 
-    let in_force = registry.self_preservation().map(|(scope, in_force)| (scope.clone(), *in_force));
-    assert!(in_force.eq(model.self_preservation.clone()));
-    let kept = registry.kept_overrides().map(|(key, kept)| (key.clone(), kept.status));
-    assert!(kept.eq(model.kept_overrides.clone()));
+    let active = registry.self_preservation().map(|(scope, active)| (scope.clone(), *active));
+    assert!(active.eq(model.self_preservation.clone()));
+    let overrides = registry.operator_overrides().map(|(key, overrides)| (key.clone(), overrides.status));
+    assert!(overrides.eq(model.operator_overrides.clone()));
     assert_eq!(registry.peer_progress(), &model.peer_progress);
     assert_eq!(registry.cluster_id(), model.cluster_id);
 
     let entries: Vec<_> = registry.delta().entries().collect();
     assert!(entries.is_sorted_by_key(|(seq, _)| *seq));
-    let recent: Vec<(i64, Key, Option<Record>)> = entries
+    let recent: Vec<(i64, InstanceKey, Option<ModelRecord>)> = entries
         .into_iter()
         .map(|(_, entry)| (entry.at_ms, entry.key.clone(), entry.deleted.as_deref().map(record)))
         .collect();
-    assert_eq!(recent, model.recent);
+    assert_eq!(recent, model.delta);
 }
 
-fn play(entries: &[Entry]) {
-    let (mut registry, mut model, mut view) = (Registry::default(), Model::default(), View::default());
+fn check_against_model(entries: &[TestEntry]) {
+    let (mut registry, mut model, mut view) =
+        (Registry::default(), RegistryModel::default(), View::default());
     for (index, entry) in (1..).zip(entries) {
         let mut changes = Vec::new();
-        registry.advance(entry.stamped_ms, &mut changes);
+        registry.advance_time(entry.stamped_ms, &mut changes);
         model.advance(entry.stamped_ms);
-        compare(&registry, &model);
-        for act in &entry.acts {
-            let command = act.command(&registry);
+        assert_matches_model(&registry, &model);
+        for op in &entry.ops {
+            let command = op.command(&registry);
             let before = registry.sequence();
             let expected = model.apply(&command);
             let outcome = command.clone().apply(&mut registry, &mut changes);
-            take_sequences(&mut model, &registry, before);
-            compare(&registry, &model);
-            assert_eq!(answer(outcome, &registry), expected, "{command:?}");
+            sync_sequences(&mut model, &registry, before);
+            assert_matches_model(&registry, &model);
+            assert_eq!(model_outcome(outcome, &registry), expected, "{command:?}");
         }
         view = view.update(&changes, index);
         assert_eq!(view.statuses().hashcode(), model.hashcode());
         assert_eq!(view.instance_count(), model.leases.len());
-        assert_eq!(view.delta_count(), model.recent.len());
+        assert_eq!(view.delta_count(), model.delta.len());
     }
 }
 
@@ -115,7 +119,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(2000))]
 
     #[test]
-    fn any_commands_do_what_eurekas_rules_say(entries in entries(30)) {
-        play(&entries);
+    fn random_commands_match_the_model(entries in entries(30)) {
+        check_against_model(&entries);
     }
 }

@@ -3,24 +3,24 @@
 use crate::cluster::StorageFormat;
 use crate::command::Command;
 use crate::registry::arbitrary::{START_MS, key_of, plain_instance};
-use crate::registry::{Instance, Key, Origin, Outcome, Registration, Registry, Status};
+use crate::registry::{CommandOutcome, Instance, InstanceKey, Origin, Registration, Registry, Status};
 
-struct World {
+struct ClientFixture {
     registry: Registry,
-    key: Key,
+    key: InstanceKey,
 }
 
-impl World {
+impl ClientFixture {
     /// A registry at `format` with one client registered from 10.0.0.1.
     fn new(format: StorageFormat) -> Self {
-        let mut world = Self { registry: Registry::default(), key: key_of("APP", "a") };
-        world.registry.advance(START_MS, &mut Vec::new());
-        world.apply(Command::RaiseFormat { to: format });
-        world.register("10.0.0.1", START_MS, Origin::Client);
-        world
+        let mut fixture = Self { registry: Registry::default(), key: key_of("APP", "a") };
+        fixture.registry.advance_time(START_MS, &mut Vec::new());
+        fixture.apply(Command::RaiseFormat { to: format });
+        fixture.register("10.0.0.1", START_MS, Origin::Client);
+        fixture
     }
 
-    fn apply(&mut self, command: Command) -> Outcome {
+    fn apply(&mut self, command: Command) -> CommandOutcome {
         command.apply(&mut self.registry, &mut Vec::new())
     }
 
@@ -32,10 +32,10 @@ impl World {
     fn register_document(&mut self, instance: Instance, dirty_ms: i64, origin: Origin) {
         let (key, instance) = (self.key.clone(), instance.into());
         let register = Command::Register { key, instance, last_dirty_ms: Some(dirty_ms), origin };
-        assert_eq!(self.apply(register), Outcome::Done);
+        assert_eq!(self.apply(register), CommandOutcome::Done);
     }
 
-    fn renew(&mut self, dirty_ms: i64, reported: Status) -> Outcome {
+    fn renew(&mut self, dirty_ms: i64, reported: Status) -> CommandOutcome {
         self.apply(Command::Renew {
             key: self.key.clone(),
             last_dirty_ms: Some(dirty_ms),
@@ -52,10 +52,10 @@ impl World {
     }
 
     /// Removes the override and returns the resulting status.
-    fn put_back(&mut self, status: Option<Status>) -> Status {
+    fn remove_override(&mut self, status: Option<Status>) -> Status {
         let (key, origin) = (self.key.clone(), Origin::Client);
         let remove = Command::RemoveStatus { key, status, last_dirty_ms: None, origin };
-        assert_eq!(self.apply(remove), Outcome::Done);
+        assert_eq!(self.apply(remove), CommandOutcome::Done);
         assert_eq!(self.registration().overridden, None);
         self.registration().status
     }
@@ -70,56 +70,60 @@ impl World {
 }
 
 #[test]
-fn a_client_whose_clock_is_behind_gets_its_new_address_listed() {
-    let mut world = World::new(StorageFormat::TRUSTS_CLIENTS);
+fn client_with_a_slow_clock_can_update_its_address() {
+    let mut fixture = ClientFixture::new(StorageFormat::AUTHORITATIVE_CLIENTS);
     let behind_ms = START_MS - 60_000;
-    world.register("10.0.0.2", behind_ms, Origin::Client);
-    assert_eq!(world.address(), "10.0.0.2");
-    assert_eq!(world.renew(behind_ms, Status::Up), Outcome::Done);
+    fixture.register("10.0.0.2", behind_ms, Origin::Client);
+    assert_eq!(fixture.address(), "10.0.0.2");
+    assert_eq!(fixture.renew(behind_ms, Status::Up), CommandOutcome::Done);
     // Neither a stale peer nor a heartbeat from the ID's previous owner restores the old address.
-    world.register("10.0.0.1", START_MS, Origin::Replication);
-    assert_eq!(world.renew(START_MS, Status::Up), Outcome::Done);
-    assert_eq!(world.address(), "10.0.0.2");
+    fixture.register("10.0.0.1", START_MS, Origin::Replication);
+    assert_eq!(fixture.renew(START_MS, Status::Up), CommandOutcome::Done);
+    assert_eq!(fixture.address(), "10.0.0.2");
     // A newer document from a peer still wins.
-    world.register("10.0.0.3", START_MS + 60_000, Origin::Replication);
-    assert_eq!(world.address(), "10.0.0.3");
+    fixture.register("10.0.0.3", START_MS + 60_000, Origin::Replication);
+    assert_eq!(fixture.address(), "10.0.0.3");
 }
 
 #[test]
-fn in_the_first_format_the_latest_document_stays() {
-    let mut world = World::new(StorageFormat::FIRST);
-    world.register("10.0.0.2", START_MS - 1, Origin::Client);
-    assert_eq!((world.address().as_str(), world.registration().last_dirty_ms), ("10.0.0.1", START_MS));
+fn format_1_keeps_the_document_with_the_latest_timestamp() {
+    let mut fixture = ClientFixture::new(StorageFormat::FIRST);
+    fixture.register("10.0.0.2", START_MS - 1, Origin::Client);
+    assert_eq!((fixture.address().as_str(), fixture.registration().last_dirty_ms), ("10.0.0.1", START_MS));
 }
 
 #[test]
-fn an_instance_is_put_back_to_what_its_client_said_last() {
-    let mut world = World::new(StorageFormat::TRUSTS_CLIENTS);
-    world.take_out_of_service();
-    assert_eq!(world.put_back(None), Status::Up);
-    assert_eq!(world.renew(START_MS, Status::Down), Outcome::Done, "no re-registration is needed");
-    assert_eq!(world.registration().status, Status::Up, "a renewal alone does not change the status");
-    world.take_out_of_service();
-    assert_eq!(world.put_back(None), Status::Down);
-    world.register("10.0.0.1", START_MS, Origin::Client);
-    world.take_out_of_service();
-    assert_eq!(world.put_back(None), Status::Up, "registration clears the reported status");
-    world.take_out_of_service();
-    assert_eq!(world.put_back(Some(Status::Starting)), Status::Starting);
+fn removing_an_override_restores_the_last_reported_status() {
+    let mut fixture = ClientFixture::new(StorageFormat::AUTHORITATIVE_CLIENTS);
+    fixture.take_out_of_service();
+    assert_eq!(fixture.remove_override(None), Status::Up);
+    assert_eq!(fixture.renew(START_MS, Status::Down), CommandOutcome::Done, "no re-registration is needed");
+    assert_eq!(fixture.registration().status, Status::Up, "a renewal alone does not change the status");
+    fixture.take_out_of_service();
+    assert_eq!(fixture.remove_override(None), Status::Down);
+    fixture.register("10.0.0.1", START_MS, Origin::Client);
+    fixture.take_out_of_service();
+    assert_eq!(fixture.remove_override(None), Status::Up, "registration clears the reported status");
+    fixture.take_out_of_service();
+    assert_eq!(fixture.remove_override(Some(Status::Starting)), Status::Starting);
 
-    let mut world = World::new(StorageFormat::FIRST);
-    world.take_out_of_service();
-    assert_eq!(world.put_back(None), Status::Unknown);
+    let mut fixture = ClientFixture::new(StorageFormat::FIRST);
+    fixture.take_out_of_service();
+    assert_eq!(fixture.remove_override(None), Status::Unknown);
 }
 
 /// Eureka servers replicate the overridden status. Treating it as the client's own would leave the instance
 /// out of service forever.
 #[test]
-fn what_a_server_says_of_an_overridden_instance_is_not_its_clients_word() {
-    let mut world = World::new(StorageFormat::TRUSTS_CLIENTS);
+fn replicated_override_is_not_treated_as_the_client_status() {
+    let mut fixture = ClientFixture::new(StorageFormat::AUTHORITATIVE_CLIENTS);
     let (status, overridden_status) = (Status::OutOfService, Status::OutOfService);
-    let instance = Instance { status, overridden_status, ..plain_instance(&world.key) };
-    world.register_document(instance, START_MS + 1, Origin::Replication);
-    assert_eq!(world.put_back(None), Status::Unknown);
-    assert_eq!(world.renew(START_MS + 1, Status::Up), Outcome::NotFound, "the client must register again");
+    let instance = Instance { status, overridden_status, ..plain_instance(&fixture.key) };
+    fixture.register_document(instance, START_MS + 1, Origin::Replication);
+    assert_eq!(fixture.remove_override(None), Status::Unknown);
+    assert_eq!(
+        fixture.renew(START_MS + 1, Status::Up),
+        CommandOutcome::NotFound,
+        "the client must register again"
+    );
 }

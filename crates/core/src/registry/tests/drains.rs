@@ -3,32 +3,32 @@
 use crate::cluster::StorageFormat;
 use crate::command::Command;
 use crate::registry::arbitrary::{START_MS, key_of, plain_instance};
-use crate::registry::{Instance, Key, Metadata, Origin, Outcome, Registry, Status};
+use crate::registry::{CommandOutcome, Instance, InstanceKey, Metadata, Origin, Registry, Status};
 
-struct World {
+struct DrainFixture {
     registry: Registry,
-    key: Key,
+    key: InstanceKey,
 }
 
-impl World {
+impl DrainFixture {
     /// One instance that is `UP`.
     fn new() -> Self {
-        let mut world = Self { registry: Registry::default(), key: key_of("APP", "a") };
-        world.registry.advance(START_MS, &mut Vec::new());
-        world.apply(Command::RaiseFormat { to: StorageFormat::ENDS_DRAINS });
-        assert_eq!(world.register(Status::Up, Origin::Client), Status::Up);
-        world
+        let mut fixture = Self { registry: Registry::default(), key: key_of("APP", "a") };
+        fixture.registry.advance_time(START_MS, &mut Vec::new());
+        fixture.apply(Command::RaiseFormat { to: StorageFormat::DRAIN_COMPLETION });
+        assert_eq!(fixture.register(Status::Up, Origin::Client), Status::Up);
+        fixture
     }
 
     /// One instance whose drain has finished.
     fn drained() -> Self {
-        let mut world = Self::new();
-        world.set(Status::OutOfService);
-        assert_eq!(world.finish(), Outcome::Done);
-        world
+        let mut fixture = Self::new();
+        fixture.set_status(Status::OutOfService);
+        assert_eq!(fixture.finish_drain(), CommandOutcome::Done);
+        fixture
     }
 
-    fn apply(&mut self, command: Command) -> Outcome {
+    fn apply(&mut self, command: Command) -> CommandOutcome {
         command.apply(&mut self.registry, &mut Vec::new())
     }
 
@@ -40,12 +40,12 @@ impl World {
         self.status()
     }
 
-    fn set(&mut self, status: Status) {
+    fn set_status(&mut self, status: Status) {
         let (key, origin) = (self.key.clone(), Origin::Client);
         self.apply(Command::SetStatus { key, status, last_dirty_ms: None, until_removed: false, origin });
     }
 
-    fn finish(&mut self) -> Outcome {
+    fn finish_drain(&mut self) -> CommandOutcome {
         self.apply(Command::FinishDrain { key: self.key.clone() })
     }
 
@@ -55,57 +55,61 @@ impl World {
 }
 
 #[test]
-fn the_next_process_starts_in_service() {
-    let mut world = World::drained();
-    assert_eq!(world.status(), Status::OutOfService, "finishing a drain is not visible to readers");
-    assert_eq!(world.register(Status::Up, Origin::Client), Status::Up);
-    assert_eq!(world.registry.get(&world.key).unwrap().overridden, None);
-    world.set(Status::OutOfService);
-    assert_eq!(world.register(Status::Up, Origin::Client), Status::OutOfService, "a later override persists");
+fn next_process_starts_in_service() {
+    let mut fixture = DrainFixture::drained();
+    assert_eq!(fixture.status(), Status::OutOfService, "finishing a drain is not visible to readers");
+    assert_eq!(fixture.register(Status::Up, Origin::Client), Status::Up);
+    assert_eq!(fixture.registry.get(&fixture.key).unwrap().overridden, None);
+    fixture.set_status(Status::OutOfService);
+    assert_eq!(
+        fixture.register(Status::Up, Origin::Client),
+        Status::OutOfService,
+        "a later override persists"
+    );
 }
 
 #[test]
-fn a_process_that_registers_during_its_drain_stays_out_of_service() {
-    let mut world = World::new();
-    world.set(Status::OutOfService);
-    assert_eq!(world.register(Status::Up, Origin::Client), Status::OutOfService);
-    assert_eq!(world.finish(), Outcome::Done);
-    assert_eq!(world.register(Status::Up, Origin::Client), Status::Up);
+fn registering_during_a_drain_keeps_the_override() {
+    let mut fixture = DrainFixture::new();
+    fixture.set_status(Status::OutOfService);
+    assert_eq!(fixture.register(Status::Up, Origin::Client), Status::OutOfService);
+    assert_eq!(fixture.finish_drain(), CommandOutcome::Done);
+    assert_eq!(fixture.register(Status::Up, Origin::Client), Status::Up);
 }
 
 #[test]
-fn an_instance_that_was_out_of_service_by_its_own_word_is_drained_too() {
-    let mut world = World { registry: Registry::default(), key: key_of("APP", "a") };
-    assert_eq!(world.register(Status::OutOfService, Origin::Client), Status::OutOfService);
-    world.set(Status::OutOfService);
-    assert_eq!(world.finish(), Outcome::Done);
-    assert_eq!(world.register(Status::Up, Origin::Client), Status::Up);
+fn self_reported_out_of_service_instance_can_be_drained() {
+    let mut fixture = DrainFixture { registry: Registry::default(), key: key_of("APP", "a") };
+    assert_eq!(fixture.register(Status::OutOfService, Origin::Client), Status::OutOfService);
+    fixture.set_status(Status::OutOfService);
+    assert_eq!(fixture.finish_drain(), CommandOutcome::Done);
+    assert_eq!(fixture.register(Status::Up, Origin::Client), Status::Up);
 }
 
 #[test]
-fn only_the_client_ends_the_override_by_registering() {
-    let mut world = World::drained();
-    assert_eq!(world.register(Status::Up, Origin::Replication), Status::OutOfService);
+fn only_a_client_registration_clears_the_drain_override() {
+    let mut fixture = DrainFixture::drained();
+    assert_eq!(fixture.register(Status::Up, Origin::Replication), Status::OutOfService);
     let pairs = Metadata::from_pairs([("zone".to_owned(), "a".to_owned())]);
-    world.apply(Command::PutMetadata { key: world.key.clone(), pairs });
-    assert_eq!(world.status(), Status::OutOfService);
-    assert_eq!(world.register(Status::Up, Origin::Client), Status::Up);
+    fixture.apply(Command::PutMetadata { key: fixture.key.clone(), pairs });
+    assert_eq!(fixture.status(), Status::OutOfService);
+    assert_eq!(fixture.register(Status::Up, Origin::Client), Status::Up);
 }
 
 #[test]
-fn an_override_that_is_set_by_hand_after_a_drain_stays() {
-    let mut world = World::drained();
-    world.set(Status::OutOfService);
-    assert_eq!(world.register(Status::Up, Origin::Client), Status::OutOfService);
+fn manual_override_after_a_drain_persists() {
+    let mut fixture = DrainFixture::drained();
+    fixture.set_status(Status::OutOfService);
+    assert_eq!(fixture.register(Status::Up, Origin::Client), Status::OutOfService);
 }
 
 #[test]
-fn a_drain_that_was_undone_meanwhile_has_no_effect() {
-    let mut world = World::new();
-    assert_eq!(world.finish(), Outcome::NotFound);
-    world.set(Status::Down);
-    assert_eq!(world.finish(), Outcome::NotFound);
-    assert_eq!(world.register(Status::Up, Origin::Client), Status::Down);
-    world.apply(Command::Cancel { key: world.key.clone(), origin: Origin::Client });
-    assert_eq!(world.finish(), Outcome::NotFound);
+fn finishing_a_reverted_drain_is_a_no_op() {
+    let mut fixture = DrainFixture::new();
+    assert_eq!(fixture.finish_drain(), CommandOutcome::NotFound);
+    fixture.set_status(Status::Down);
+    assert_eq!(fixture.finish_drain(), CommandOutcome::NotFound);
+    assert_eq!(fixture.register(Status::Up, Origin::Client), Status::Down);
+    fixture.apply(Command::Cancel { key: fixture.key.clone(), origin: Origin::Client });
+    assert_eq!(fixture.finish_drain(), CommandOutcome::NotFound);
 }

@@ -15,25 +15,26 @@ const HOUR_MS: i64 = 3_600_000;
 
 fn registry(format: StorageFormat) -> Registry {
     let mut registry = Registry::default();
-    registry.advance(START_MS, &mut Vec::new());
+    registry.advance_time(START_MS, &mut Vec::new());
     registry.raise_format(format);
     registry
 }
 
 /// Applies a command the way the log does, through its encoding.
-fn apply(registry: &mut Registry, command: &Command) -> Outcome {
-    let (_, mut decoded) = EncodedCommands::one(command).stamped(1, registry.format()).decode().unwrap();
+fn apply(registry: &mut Registry, command: &Command) -> CommandOutcome {
+    let (_, mut decoded) =
+        EncodedCommands::single(command).into_batch(1, registry.format()).decode().unwrap();
     assert_eq!(decoded, std::slice::from_ref(command));
     decoded.remove(0).apply(registry, &mut Vec::new())
 }
 
-fn register(registry: &mut Registry, key: &Key, status: Status, metadata: &[(&str, &str)]) {
+fn register(registry: &mut Registry, key: &InstanceKey, status: Status, metadata: &[(&str, &str)]) {
     let instance =
         Instance { status, metadata: Metadata::from_pairs(metadata.iter().copied()), ..plain_instance(key) };
     registry.register(key.clone(), instance.into(), None, Origin::Client, &mut Vec::new());
 }
 
-fn expire(registry: &mut Registry, key: &Key) {
+fn expire(registry: &mut Registry, key: &InstanceKey) {
     let renew_seq = registry.get(key).unwrap().lease.renew_seq;
     registry.expire(&[(key.clone(), renew_seq)], &mut Vec::new());
 }
@@ -60,7 +61,7 @@ proptest! {
     /// The sequence may raise the format at any point, so this covers the migration too.
     #[test]
     fn histories_count_the_registered_instances(entries in entries(30), starts_in_format_7: bool) {
-        let mut registry = registry(if starts_in_format_7 { StorageFormat::ALERTS } else { StorageFormat::REMEMBERS_LOSSES });
+        let mut registry = registry(if starts_in_format_7 { StorageFormat::ALERTS } else { StorageFormat::LEGACY_ALERTS });
         entries.iter().for_each(|entry| drop(entry.apply(&mut registry)));
         registry.raise_format(StorageFormat::ALERTS);
         let mut expected: BTreeMap<AppName, (u32, u32)> = BTreeMap::new();
@@ -94,7 +95,7 @@ fn every_trace_of_an_application_ages_out_unless_it_declared_a_minimum() {
         (HOUR_MS / 4, &["CRASHED", "REQUIRED"]),
         (25 * HOUR_MS, &["REQUIRED"]),
     ] {
-        registry.advance(START_MS + age_ms, &mut Vec::new());
+        registry.advance_time(START_MS + age_ms, &mut Vec::new());
         assert_eq!(registry.health().applications.keys().map(AppName::as_str).collect::<Vec<_>>(), expected);
     }
     apply(&mut registry, &Command::ClearApplication { app: key_of("REQUIRED", "a").app });
@@ -123,9 +124,9 @@ fn a_full_store_evicts_only_for_a_more_important_alert() {
         registry.update_alert(key, AlertUpdate::Fire(notification(severity)), &mut Vec::new())
     };
     (0..MAX_ALERT_RECORDS)
-        .for_each(|number| assert_eq!(fire(&number.to_string(), Severity::Warning), Outcome::Done));
-    assert_eq!(fire("equal", Severity::Warning), Outcome::TooLarge);
-    assert_eq!(fire("worse", Severity::Critical), Outcome::Done);
+        .for_each(|number| assert_eq!(fire(&number.to_string(), Severity::Warning), CommandOutcome::Done));
+    assert_eq!(fire("equal", Severity::Warning), CommandOutcome::TooLarge);
+    assert_eq!(fire("worse", Severity::Critical), CommandOutcome::Done);
     assert_eq!(registry.health().alerts.len(), MAX_ALERT_RECORDS);
 }
 
@@ -155,16 +156,19 @@ fn a_silence_outlives_its_alert_and_an_acknowledgment_does_not() {
 
 #[test]
 fn lost_instances_and_acknowledgments_survive_an_upgrade_and_a_restore() {
-    let mut registry = registry(StorageFormat::REMEMBERS_LOSSES);
+    let mut registry = registry(StorageFormat::LEGACY_ALERTS);
     let (lost, live) = (key_of("VAULT", "a"), key_of("ORDERS", "a"));
     [&lost, &live].iter().for_each(|key| register(&mut registry, key, Status::Up, &[]));
     expire(&mut registry, &lost);
-    apply(&mut registry, &Command::TakeTrouble { key: "application VAULT".into(), who: Some("Ann".into()) });
-    let restored = registry.snapshot().belong_to(ClusterId::new(1), StorageFormat::ALERTS).unwrap();
+    apply(
+        &mut registry,
+        &Command::AcknowledgeLegacyAlert { key: "application VAULT".into(), user: Some("Ann".into()) },
+    );
+    let restored = registry.snapshot().reassign_cluster(ClusterId::new(1), StorageFormat::ALERTS).unwrap();
     registry.raise_format(StorageFormat::ALERTS);
     for snapshot in [registry.snapshot(), restored] {
         assert_eq!(
-            (snapshot.verify_hash(), snapshot.turnovers.len(), snapshot.known_troubles.len()),
+            (snapshot.verify_hash(), snapshot.churn_by_app.len(), snapshot.legacy_alerts.len()),
             (Ok(()), 0, 0)
         );
         let HealthState { applications, alerts } = snapshot.health;
@@ -180,7 +184,7 @@ fn a_timed_override_expires_unless_it_was_replaced() {
     let timed =
         Command::SetTimedOverride { key: key.clone(), status: Status::OutOfService, duration_ms: 1000 };
     let status_after_expiry = |registry: &mut Registry, now_ms| {
-        registry.advance(START_MS + now_ms, &mut Vec::new());
+        registry.advance_time(START_MS + now_ms, &mut Vec::new());
         apply(registry, &Command::ExpireOverride { key: key.clone() });
         registry.get(&key).unwrap().status
     };
@@ -198,10 +202,10 @@ fn one_user_cannot_use_up_the_override_limit() {
     let mut take_out = |who: &str, number: usize| {
         let key = key_of(&format!("{who}-{number}"), "a");
         register(&mut registry, &key, Status::Up, &[]);
-        registry.act_for(Author { who: who.into(), reason: "".into() });
+        registry.set_author(Author { user: who.into(), reason: "".into() });
         registry.set_status(&key, Status::OutOfService, None, true, Origin::Client, &mut Vec::new())
     };
-    (0..MAX_SHARED_OVERRIDES).for_each(|number| assert_eq!(take_out("greedy", number), Outcome::Done));
-    assert_eq!(take_out("greedy", MAX_SHARED_OVERRIDES), Outcome::TooManyOverrides);
-    assert_eq!(take_out("other", 0), Outcome::Done);
+    (0..MAX_SHARED_OVERRIDES).for_each(|number| assert_eq!(take_out("greedy", number), CommandOutcome::Done));
+    assert_eq!(take_out("greedy", MAX_SHARED_OVERRIDES), CommandOutcome::TooManyOverrides);
+    assert_eq!(take_out("other", 0), CommandOutcome::Done);
 }

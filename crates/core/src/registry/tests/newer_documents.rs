@@ -7,7 +7,7 @@ use prost::Message;
 
 use crate::eureka::arbitrary::{registration, text};
 use crate::registry::arbitrary::key_of;
-use crate::registry::{EncodedInstance, Instance, Metadata, Origin, Outcome, Registry};
+use crate::registry::{CommandOutcome, EncodedInstance, Instance, Metadata, Origin, Registry};
 
 /// The `Instance` message of a hypothetical newer version, with extra top-level and nested fields. Fields
 /// that are irrelevant to the test are omitted.
@@ -69,21 +69,21 @@ fn pairs() -> impl Strategy<Value = Vec<(String, String)>> {
 fn stored_after(document: EncodedInstance, pairs: &Metadata) -> EncodedInstance {
     let (mut registry, mut changes, key) = (Registry::default(), Vec::new(), key_of("APP", "a"));
     registry.register(key.clone(), document, None, Origin::Client, &mut changes);
-    assert_eq!(registry.put_metadata(key.clone(), pairs, &mut changes), Outcome::Done);
+    assert_eq!(registry.put_metadata(key.clone(), pairs, &mut changes), CommandOutcome::Done);
     registry.get(&key).unwrap().instance.clone()
 }
 
 proptest! {
     #[test]
-    fn metadata_is_put_to_a_document_of_a_newer_program_as_that_program_does_it(
+    fn metadata_update_preserves_unknown_fields(
         (region, protocol, vip) in (text(), text(), proptest::option::of(text())),
-        own in pairs(),
-        put in pairs(),
+        initial in pairs(),
+        update in pairs(),
     ) {
         let port = |number| NewerPort { number, enabled: number > 0, protocol: protocol.clone() };
-        let own = Metadata::from_pairs(own);
+        let initial = Metadata::from_pairs(initial);
         let pair = |(name, value): (&str, &str)| {
-            let weight = u32::from(own.get(name) == Some(value)) * 7;
+            let weight = u32::from(initial.get(name) == Some(value)) * 7;
             NewerPair { name: name.to_owned(), value: value.to_owned(), weight }
         };
         let document = |metadata: &Metadata| NewerInstance {
@@ -99,22 +99,22 @@ proptest! {
             more_ports: vec![port(1), port(2)],
             checksum: 1,
         };
-        let before = EncodedInstance::checked(&document(&own).encode_to_vec()).unwrap();
-        let put = Metadata::from_pairs(put);
-        let stored = stored_after(before, &put);
-        prop_assert_eq!(NewerInstance::decode(stored.bytes()).unwrap(), document(&own.merged(&put)));
-        prop_assert_eq!(stored.bytes(), document(&own.merged(&put)).encode_to_vec());
+        let before = EncodedInstance::from_untrusted(&document(&initial).encode_to_vec()).unwrap();
+        let update = Metadata::from_pairs(update);
+        let stored = stored_after(before, &update);
+        prop_assert_eq!(NewerInstance::decode(stored.bytes()).unwrap(), document(&initial.merged(&update)));
+        prop_assert_eq!(stored.bytes(), document(&initial.merged(&update)).encode_to_vec());
     }
 
     /// The state hash covers these bytes, so every version must produce the same ones.
     #[test]
-    fn a_document_without_unknown_fields_is_stored_as_it_is_encoded(
+    fn metadata_update_matches_the_canonical_encoding(
         registration in registration(),
-        put in pairs(),
+        update in pairs(),
     ) {
-        let (instance, put) = (registration.instance.decode(), Metadata::from_pairs(put));
-        let metadata = instance.metadata.merged(&put);
+        let (instance, update) = (registration.instance.decode(), Metadata::from_pairs(update));
+        let metadata = instance.metadata.merged(&update);
         let expected = EncodedInstance::from(Instance { metadata, ..instance });
-        prop_assert_eq!(stored_after(registration.instance, &put), expected);
+        prop_assert_eq!(stored_after(registration.instance, &update), expected);
     }
 }

@@ -6,40 +6,45 @@ use proptest::prelude::*;
 use prost::Message;
 
 use crate::encoding::{
-    decode_delta_entry, decode_kept_override, decode_known_trouble, decode_registration,
-    decode_self_preservation, decode_turnover, encode_delta_entry, encode_kept_override,
-    encode_known_trouble, encode_registration, encode_self_preservation, encode_turnover, message,
+    decode_churn, decode_delta_entry, decode_legacy_alert, decode_operator_override, decode_registration,
+    decode_self_preservation, encode_churn, encode_delta_entry, encode_legacy_alert,
+    encode_operator_override, encode_registration, encode_self_preservation, message,
 };
 use crate::eureka::arbitrary::registration;
-use crate::registry::arbitrary::{Entry, entries, key_of};
-use crate::registry::{HealthState, Instance, LoadError, Outcome, Registration, Registry, Snapshot};
+use crate::registry::arbitrary::{TestEntry, entries, key_of};
+use crate::registry::{
+    CommandOutcome, HealthState, Instance, Registration, Registry, RegistryLoadError, RegistrySnapshot,
+};
 
 /// A snapshot's records in encoded form.
-struct Records {
+struct EncodedRecords {
     registrations: Vec<message::Registration>,
     delta: Vec<message::DeltaEntry>,
-    kept: Vec<message::KeptOverride>,
-    turnovers: Vec<message::Turnover>,
-    troubles: Vec<message::KnownTrouble>,
+    overrides: Vec<message::KeptOverride>,
+    churn_records: Vec<message::Turnover>,
+    alerts: Vec<message::KnownTrouble>,
 }
 
-fn records(snapshot: &Snapshot) -> Records {
-    let registrations = snapshot.registrations.iter().map(|(key, held)| encode_registration(key, held));
+fn records(snapshot: &RegistrySnapshot) -> EncodedRecords {
+    let registrations = snapshot.registrations.iter().map(|(key, stored)| encode_registration(key, stored));
     let delta = snapshot.delta.iter().map(|(seq, entry)| encode_delta_entry(*seq, entry));
-    let kept = snapshot.kept_overrides.iter().map(|(key, kept)| encode_kept_override(key, Some(kept)));
-    let troubles = snapshot.known_troubles.iter().map(|(key, known)| encode_known_trouble((key, known)));
-    Records {
+    let overrides = snapshot
+        .operator_overrides
+        .iter()
+        .map(|(key, overrides)| encode_operator_override(key, Some(overrides)));
+    let alerts = snapshot.legacy_alerts.iter().map(|(key, alert)| encode_legacy_alert((key, alert)));
+    EncodedRecords {
         registrations: registrations.collect(),
         delta: delta.collect(),
-        kept: kept.collect(),
-        turnovers: snapshot.turnovers.iter().map(|(app, turnover)| encode_turnover(app, turnover)).collect(),
-        troubles: troubles.collect(),
+        overrides: overrides.collect(),
+        churn_records: snapshot.churn_by_app.iter().map(|(app, churn)| encode_churn(app, churn)).collect(),
+        alerts: alerts.collect(),
     }
 }
 
-fn self_preservation(snapshot: &Snapshot) -> Vec<message::SelfPreservation> {
-    let in_force = snapshot.self_preservation.iter().map(|(scope, in_force)| (scope, in_force));
-    in_force.map(encode_self_preservation).collect()
+fn self_preservation(snapshot: &RegistrySnapshot) -> Vec<message::SelfPreservation> {
+    let active = snapshot.self_preservation.iter().map(|(scope, active)| (scope, active));
+    active.map(encode_self_preservation).collect()
 }
 
 fn bytes(registry: &Registry) -> Vec<u8> {
@@ -48,10 +53,10 @@ fn bytes(registry: &Registry) -> Vec<u8> {
     for number in [snapshot.now_ms as u64, snapshot.sequence, snapshot.state_hash] {
         bytes.extend(number.to_be_bytes());
     }
-    let Records { registrations, delta, kept, turnovers, troubles } = records(&snapshot);
-    bytes.extend(turnovers.iter().flat_map(Message::encode_length_delimited_to_vec));
-    bytes.extend(troubles.iter().flat_map(Message::encode_length_delimited_to_vec));
-    bytes.extend(kept.iter().flat_map(Message::encode_length_delimited_to_vec));
+    let EncodedRecords { registrations, delta, overrides, churn_records, alerts } = records(&snapshot);
+    bytes.extend(churn_records.iter().flat_map(Message::encode_length_delimited_to_vec));
+    bytes.extend(alerts.iter().flat_map(Message::encode_length_delimited_to_vec));
+    bytes.extend(overrides.iter().flat_map(Message::encode_length_delimited_to_vec));
     bytes.extend(registrations.iter().flat_map(Message::encode_length_delimited_to_vec));
     bytes.extend(delta.iter().flat_map(Message::encode_length_delimited_to_vec));
     bytes.extend(self_preservation(&snapshot).iter().flat_map(Message::encode_length_delimited_to_vec));
@@ -61,27 +66,27 @@ fn bytes(registry: &Registry) -> Vec<u8> {
 /// Round-trips the registry through its encoded records.
 fn reloaded(registry: &Registry) -> Registry {
     let snapshot = registry.snapshot();
-    let Records { registrations, delta, kept, turnovers, troubles } = records(&snapshot);
+    let EncodedRecords { registrations, delta, overrides, churn_records, alerts } = records(&snapshot);
     let registration = |record| {
         let (key, registration) = decode_registration(record).unwrap();
         (key, registration.into())
     };
-    let kept_override = |record| {
-        let (key, kept) = decode_kept_override(record).unwrap();
-        (key, kept.unwrap())
+    let decode_override = |record| {
+        let (key, overrides) = decode_operator_override(record).unwrap();
+        (key, overrides.unwrap())
     };
     let mut health = HealthState::default();
     snapshot
         .health
         .records()
         .for_each(|record| health.put(message::HealthRecord::from(&record).try_into().unwrap()));
-    let decoded = Snapshot {
+    let decoded = RegistrySnapshot {
         health,
         registrations: registrations.into_iter().map(registration).collect(),
         delta: delta.into_iter().map(|record| decode_delta_entry(record).unwrap()).collect(),
-        kept_overrides: kept.into_iter().map(kept_override).collect(),
-        turnovers: turnovers.into_iter().map(|record| decode_turnover(record).unwrap()).collect(),
-        known_troubles: troubles.iter().map(decode_known_trouble).collect(),
+        operator_overrides: overrides.into_iter().map(decode_override).collect(),
+        churn_by_app: churn_records.into_iter().map(|record| decode_churn(record).unwrap()).collect(),
+        legacy_alerts: alerts.iter().map(decode_legacy_alert).collect(),
         self_preservation: decode_self_preservation(&self_preservation(&snapshot)).unwrap(),
         ..snapshot.clone()
     };
@@ -89,7 +94,7 @@ fn reloaded(registry: &Registry) -> Registry {
     Registry::from_snapshot(decoded).unwrap()
 }
 
-fn play(registry: &mut Registry, entries: &[Entry]) -> Vec<Outcome> {
+fn apply_entries(registry: &mut Registry, entries: &[TestEntry]) -> Vec<CommandOutcome> {
     entries.iter().flat_map(|entry| entry.apply(registry).0).collect()
 }
 
@@ -100,7 +105,7 @@ fn assert_same(one: &Registry, other: &Registry) {
 }
 
 /// Returns copies of `one`, each with a single field taken from `other`.
-fn one_field_each(one: &Registration, other: &Registration) -> Vec<Registration> {
+fn single_field_variants(one: &Registration, other: &Registration) -> Vec<Registration> {
     macro_rules! with {
         ($($($field:ident).+),+) => {
             vec![$({
@@ -168,15 +173,15 @@ fn one_field_each(one: &Registration, other: &Registration) -> Vec<Registration>
 
 proptest! {
     #[test]
-    fn the_same_commands_make_the_same_registry(entries in entries(30)) {
+    fn replay_is_deterministic(entries in entries(30)) {
         let (mut one, mut other) = (Registry::default(), Registry::default());
-        prop_assert_eq!(play(&mut one, &entries), play(&mut other, &entries));
+        prop_assert_eq!(apply_entries(&mut one, &entries), apply_entries(&mut other, &entries));
         assert_same(&one, &other);
     }
 
     /// The incrementally maintained hash must equal the one recomputed on load.
     #[test]
-    fn the_state_hash_is_that_of_the_state_after_every_entry(entries in entries(30)) {
+    fn incremental_hash_matches_a_reload_after_every_entry(entries in entries(30)) {
         let mut registry = Registry::default();
         for entry in &entries {
             entry.apply(&mut registry);
@@ -185,28 +190,28 @@ proptest! {
     }
 
     #[test]
-    fn a_snapshot_and_the_rest_is_the_whole(entries in entries(30), at in any::<prop::sample::Index>()) {
+    fn snapshot_plus_log_suffix_equals_full_replay(entries in entries(30), at in any::<prop::sample::Index>()) {
         let at = at.index(entries.len());
-        let mut whole = Registry::default();
-        let outcomes = play(&mut whole, &entries);
+        let mut complete = Registry::default();
+        let outcomes = apply_entries(&mut complete, &entries);
 
         let mut first = Registry::default();
-        let mut in_parts = play(&mut first, &entries[..at]);
+        let mut in_parts = apply_entries(&mut first, &entries[..at]);
         let mut second = reloaded(&first);
-        in_parts.extend(play(&mut second, &entries[at..]));
+        in_parts.extend(apply_entries(&mut second, &entries[at..]));
         prop_assert_eq!(in_parts, outcomes);
-        assert_same(&second, &whole);
+        assert_same(&second, &complete);
     }
 
     #[test]
-    fn entries_from_the_log_do_what_the_commands_did(entries in entries(30)) {
+    fn decoded_log_entries_replay_identically(entries in entries(30)) {
         let (mut written, mut replayed) = (Registry::default(), Registry::default());
         for entry in &entries {
             let batch = entry.encode(&written);
             let (stamped_ms, commands) = batch.decode().unwrap();
             for registry in [&mut written, &mut replayed] {
                 let mut changes = Vec::new();
-                registry.advance(stamped_ms, &mut changes);
+                registry.advance_time(stamped_ms, &mut changes);
                 for command in commands.clone() {
                     command.apply(registry, &mut changes);
                 }
@@ -216,74 +221,74 @@ proptest! {
     }
 
     #[test]
-    fn every_field_of_a_registration_counts(one in registration(), other in registration()) {
+    fn state_hash_covers_every_registration_field(one in registration(), other in registration()) {
         let key = key_of("APP", "a");
-        let snapshot = |held: &Registration| Snapshot {
-            registrations: vec![(key.clone(), Arc::new(held.clone()))],
-            ..Snapshot::default()
+        let snapshot = |stored: &Registration| RegistrySnapshot {
+            registrations: vec![(key.clone(), Arc::new(stored.clone()))],
+            ..RegistrySnapshot::default()
         };
-        let LoadError::HashMismatch { found, .. } = Registry::from_snapshot(snapshot(&one)).unwrap_err() else {
+        let RegistryLoadError::HashMismatch { found, .. } = Registry::from_snapshot(snapshot(&one)).unwrap_err() else {
             panic!("expected a hash mismatch")
         };
-        let whole = |held: &Registration| Snapshot { state_hash: found, ..snapshot(held) };
-        prop_assert!(Registry::from_snapshot(whole(&one)).is_ok());
-        for mixed in one_field_each(&one, &other) {
-            let loads = Registry::from_snapshot(whole(&mixed)).is_ok();
+        let complete = |stored: &Registration| RegistrySnapshot { state_hash: found, ..snapshot(stored) };
+        prop_assert!(Registry::from_snapshot(complete(&one)).is_ok());
+        for mixed in single_field_variants(&one, &other) {
+            let loads = Registry::from_snapshot(complete(&mixed)).is_ok();
             prop_assert_eq!(loads, mixed == one, "{:?}", mixed);
         }
     }
 
     /// Loading must detect any missing, duplicated or stale record.
     #[test]
-    fn records_that_do_not_belong_together_are_found_out(
+    fn inconsistent_snapshot_is_detected(
         entries in entries(30),
         at in any::<prop::sample::Index>(),
         lost in any::<prop::sample::Index>(),
     ) {
         let mut registry = Registry::default();
         let at = at.index(entries.len());
-        play(&mut registry, &entries[..at]);
-        let former = registry.snapshot();
-        play(&mut registry, &entries[at..]);
-        let whole = registry.snapshot();
+        apply_entries(&mut registry, &entries[..at]);
+        let earlier = registry.snapshot();
+        apply_entries(&mut registry, &entries[at..]);
+        let complete = registry.snapshot();
 
-        if !whole.registrations.is_empty() {
-            let mut without = whole.clone();
-            without.registrations.remove(lost.index(whole.registrations.len()));
+        if !complete.registrations.is_empty() {
+            let mut without = complete.clone();
+            without.registrations.remove(lost.index(complete.registrations.len()));
             prop_assert!(Registry::from_snapshot(without).is_err());
         }
-        if !whole.delta.is_empty() {
-            let mut without = whole.clone();
-            without.delta.remove(lost.index(whole.delta.len()));
-            let mismatch = matches!(Registry::from_snapshot(without), Err(LoadError::HashMismatch { .. }));
+        if !complete.delta.is_empty() {
+            let mut without = complete.clone();
+            without.delta.remove(lost.index(complete.delta.len()));
+            let mismatch = matches!(Registry::from_snapshot(without), Err(RegistryLoadError::HashMismatch { .. }));
             prop_assert!(mismatch);
         }
-        for (place, (key, stale)) in former.registrations.iter().enumerate() {
-            let Some((_, current)) = whole.registrations.iter().find(|(other, _)| other == key) else {
+        for (position, (key, stale)) in earlier.registrations.iter().enumerate() {
+            let Some((_, current)) = complete.registrations.iter().find(|(other, _)| other == key) else {
                 continue;
             };
             if stale != current {
-                let mut mixed = whole.clone();
-                let place_now = mixed.registrations.iter().position(|(other, _)| other == key).unwrap();
-                mixed.registrations[place_now].1 = stale.clone();
-                prop_assert!(Registry::from_snapshot(mixed).is_err(), "stale record {}", place);
+                let mut mixed = complete.clone();
+                let current_position = mixed.registrations.iter().position(|(other, _)| other == key).unwrap();
+                mixed.registrations[current_position].1 = stale.clone();
+                prop_assert!(Registry::from_snapshot(mixed).is_err(), "stale record {}", position);
             }
         }
-        if former.delta != whole.delta {
-            let mixed = Snapshot { delta: former.delta, ..whole.clone() };
+        if earlier.delta != complete.delta {
+            let mixed = RegistrySnapshot { delta: earlier.delta, ..complete.clone() };
             prop_assert!(Registry::from_snapshot(mixed).is_err());
         }
-        if former.kept_overrides != whole.kept_overrides {
-            let mixed = Snapshot { kept_overrides: former.kept_overrides, ..whole.clone() };
+        if earlier.operator_overrides != complete.operator_overrides {
+            let mixed = RegistrySnapshot { operator_overrides: earlier.operator_overrides, ..complete.clone() };
             prop_assert!(Registry::from_snapshot(mixed).is_err());
         }
-        if former.self_preservation != whole.self_preservation {
-            let self_preservation = former.self_preservation;
-            let mixed = Snapshot { self_preservation, ..whole.clone() };
+        if earlier.self_preservation != complete.self_preservation {
+            let self_preservation = earlier.self_preservation;
+            let mixed = RegistrySnapshot { self_preservation, ..complete.clone() };
             prop_assert!(Registry::from_snapshot(mixed).is_err());
         }
-        if former.now_ms != whole.now_ms {
-            let mixed = Snapshot { now_ms: former.now_ms, ..whole };
+        if earlier.now_ms != complete.now_ms {
+            let mixed = RegistrySnapshot { now_ms: earlier.now_ms, ..complete };
             prop_assert!(Registry::from_snapshot(mixed).is_err());
         }
     }

@@ -4,18 +4,18 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::registry::Registry;
-use crate::registry::arbitrary::{APPS, Entry, IDS, entries};
-use crate::view::Bulk;
+use crate::registry::arbitrary::{APPS, IDS, TestEntry, entries};
+use crate::view::FetchKind;
 
 /// Applies `entries` to a registry and a view. Occasional reads fill the caches to exercise invalidation.
-fn follow(entries: &[Entry], reads: &[bool]) -> (Registry, View) {
+fn apply_entries(entries: &[TestEntry], reads: &[bool]) -> (Registry, View) {
     let (mut registry, mut view) = (Registry::default(), View::default());
     for (index, entry) in (1..).zip(entries) {
         let (_, changes) = entry.apply(&mut registry);
         if View::is_visible(&changes) {
             view = view.update(&changes, index);
         } else {
-            view.renewed(&changes);
+            view.apply_renewals(&changes);
         }
         if reads[index as usize % reads.len()] {
             pages(&view);
@@ -28,7 +28,7 @@ fn follow(entries: &[Entry], reads: &[bool]) -> (Registry, View) {
 fn pages(view: &View) -> Vec<String> {
     let mut pages = Vec::new();
     for format in FORMATS {
-        for bulk in [Bulk::Full, Bulk::Delta] {
+        for bulk in [FetchKind::Full, FetchKind::Delta] {
             pages.push(text(view.bulk(bulk, format, false)));
             pages.push(gunzip(view.bulk(bulk, format, true)));
         }
@@ -42,11 +42,11 @@ fn pages(view: &View) -> Vec<String> {
 
 fn without_renewals(page: &str) -> String {
     let mut parts = page.split("lastRenewalTimestamp");
-    let mut kept = parts.next().unwrap_or_default().to_string();
+    let mut stripped = parts.next().unwrap_or_default().to_string();
     for part in parts {
-        kept += part.trim_start_matches(|sign: char| "\":>".contains(sign) || sign.is_ascii_digit());
+        stripped += part.trim_start_matches(|c: char| "\":>".contains(c) || c.is_ascii_digit());
     }
-    kept
+    stripped
 }
 
 fn instances(view: &View) -> Vec<String> {
@@ -60,16 +60,16 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(32))]
 
     #[test]
-    fn the_stream_of_changes_leads_to_what_the_registry_is(
+    fn incremental_view_matches_a_rebuilt_view(
         entries in entries(20),
         reads in proptest::collection::vec(any::<bool>(), 7),
     ) {
-        let (registry, followed) = follow(&entries, &reads);
-        let made = View::of(&registry, followed.index());
-        prop_assert_eq!(pages(&followed), pages(&made));
-        prop_assert_eq!(instances(&followed), instances(&made));
-        prop_assert_eq!(followed.statuses(), made.statuses());
-        prop_assert_eq!(followed.delta_count(), registry.delta().entries().len());
-        prop_assert_eq!(followed.instance_count(), registry.instance_count());
+        let (registry, updated) = apply_entries(&entries, &reads);
+        let rebuilt = View::from_registry(&registry, updated.index());
+        prop_assert_eq!(pages(&updated), pages(&rebuilt));
+        prop_assert_eq!(instances(&updated), instances(&rebuilt));
+        prop_assert_eq!(updated.statuses(), rebuilt.statuses());
+        prop_assert_eq!(updated.delta_count(), registry.delta().entries().len());
+        prop_assert_eq!(updated.instance_count(), registry.instance_count());
     }
 }

@@ -11,7 +11,7 @@ use crate::eureka::{
     instance_document,
 };
 use crate::registry::vip_names;
-use crate::view::Bulk;
+use crate::view::FetchKind;
 
 const APPS: [&str; 4] = ["A", "B", "C", "D"];
 const IDS: [&str; 4] = ["i1", "i2", "i3", "i4"];
@@ -43,23 +43,23 @@ enum Step {
 
 /// A simple registry model that computes the expected pages.
 #[derive(Default)]
-struct Model {
-    instances: BTreeMap<Key, Registration>,
-    delta: BTreeMap<u64, (Key, Registration)>,
+struct ViewModel {
+    instances: BTreeMap<InstanceKey, Registration>,
+    delta: BTreeMap<u64, (InstanceKey, Registration)>,
     next_seq: u64,
 }
 
-impl Model {
+impl ViewModel {
     fn apply(&mut self, step: &Step) -> Vec<Change> {
         match *step {
             Step::Put { app, id, status, vip, secure_vip } => {
-                let mut sample = Sample::new(APPS[app], IDS[id]).status(Status::ALL[status]);
+                let mut sample = TestInstance::new(APPS[app], IDS[id]).status(Status::ALL[status]);
                 sample.vip = vip.map(|vip| VIPS[vip].to_string());
                 sample.secure_vip = secure_vip.map(|vip| VIPS[vip].to_string());
                 let registration = sample.registration();
                 self.instances.insert(sample.key(), registration.clone());
                 let mut changes = vec![put(&sample.key(), registration.clone())];
-                self.enter_delta(sample.key(), registration, &mut changes);
+                self.add_to_delta(sample.key(), registration, &mut changes);
                 changes
             }
             Step::Remove { app, id } => {
@@ -67,7 +67,7 @@ impl Model {
                 let Some(mut registration) = self.instances.remove(&key) else { return Vec::new() };
                 let mut changes = vec![removed(key.clone(), registration.clone())];
                 registration.action = Action::Deleted;
-                self.enter_delta(key, registration, &mut changes);
+                self.add_to_delta(key, registration, &mut changes);
                 changes
             }
             Step::Renew { app, id, renewed_ms } => {
@@ -77,7 +77,7 @@ impl Model {
                 vec![Change::Renewed {
                     key,
                     lease: registration.lease,
-                    cause: Cause::Renewed(Origin::Client),
+                    cause: ChangeCause::Renewed(Origin::Client),
                 }]
             }
             Step::ExpireDelta => match self.delta.pop_first() {
@@ -88,9 +88,9 @@ impl Model {
         }
     }
 
-    fn enter_delta(&mut self, key: Key, registration: Registration, changes: &mut Vec<Change>) {
-        let former = self.delta.iter().find(|(_, (entered, _))| *entered == key).map(|(seq, _)| *seq);
-        if let Some(seq) = former {
+    fn add_to_delta(&mut self, key: InstanceKey, registration: Registration, changes: &mut Vec<Change>) {
+        let previous = self.delta.iter().find(|(_, (entry_key, _))| *entry_key == key).map(|(seq, _)| *seq);
+        if let Some(seq) = previous {
             self.delta.remove(&seq);
             changes.push(Change::DeltaDropped { seq, key: key.clone() });
         }
@@ -144,10 +144,10 @@ fn hash<'a>(registrations: impl Iterator<Item = &'a Registration>) -> String {
     counts.hashcode()
 }
 
-fn envelope(format: WireFormat, version: &str, hash: &str, all: &[(&Key, &Registration)]) -> String {
+fn envelope(format: WireFormat, version: &str, hash: &str, all: &[(&InstanceKey, &Registration)]) -> String {
     let mut body = applications_header(format, version, hash);
-    for (place, app) in all.chunk_by(|(one, _), (next, _)| one.app == next.app).enumerate() {
-        if place > 0 {
+    for (position, app) in all.chunk_by(|(one, _), (next, _)| one.app == next.app).enumerate() {
+        if position > 0 {
             body.extend_from_slice(applications_separator(format));
         }
         application_fragment(
@@ -189,14 +189,14 @@ fn entries(with_renewals: bool) -> impl Strategy<Value = Vec<Vec<Step>>> {
     proptest::collection::vec(proptest::collection::vec(step(with_renewals), 1..5), 0..12)
 }
 
-fn play(entries: &[Vec<Step>]) -> (Model, View) {
-    let (mut model, mut view) = (Model::default(), View::default());
+fn apply_entries(entries: &[Vec<Step>]) -> (ViewModel, View) {
+    let (mut model, mut view) = (ViewModel::default(), View::default());
     for (index, steps) in (1..).zip(entries) {
         let changes: Vec<Change> = steps.iter().flat_map(|step| model.apply(step)).collect();
         if View::is_visible(&changes) {
             view = view.update(&changes, index);
         } else {
-            view.renewed(&changes);
+            view.apply_renewals(&changes);
         }
         if steps.iter().any(|step| matches!(step, Step::Read)) {
             all_pages(&view);
@@ -208,7 +208,7 @@ fn play(entries: &[Vec<Step>]) -> (Model, View) {
 fn all_pages(view: &View) -> Vec<Page> {
     let mut pages = Vec::new();
     for format in FORMATS {
-        for bulk in [Bulk::Full, Bulk::Delta] {
+        for bulk in [FetchKind::Full, FetchKind::Delta] {
             pages.extend([false, true].map(|gzip| view.bulk(bulk, format, gzip)));
         }
         for name in VIP_NAMES {
@@ -228,31 +228,31 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn a_view_grown_is_a_view_made_at_once(entries in entries(false)) {
-        let (model, grown) = play(&entries);
-        let made = model.view(grown.index());
+    fn incremental_updates_match_a_single_update(entries in entries(false)) {
+        let (model, incremental) = apply_entries(&entries);
+        let rebuilt = model.view(incremental.index());
         let bodies = |view| all_pages(view).into_iter().map(Page::into_bytes).collect::<Vec<_>>();
-        prop_assert_eq!(bodies(&grown), bodies(&made));
-        prop_assert_eq!(grown.statuses().hashcode(), made.statuses().hashcode());
+        prop_assert_eq!(bodies(&incremental), bodies(&rebuilt));
+        prop_assert_eq!(incremental.statuses().hashcode(), rebuilt.statuses().hashcode());
     }
 
     #[test]
-    fn a_view_says_what_the_registry_is(entries in entries(false)) {
-        let (model, view) = play(&entries);
+    fn view_pages_match_the_model(entries in entries(false)) {
+        let (model, view) = apply_entries(&entries);
         prop_assert_eq!(view.instance_count(), model.instances.len());
         prop_assert_eq!(view.delta_count(), model.delta.len());
         prop_assert_eq!(view.statuses().hashcode(), model.hash());
-        let listed: Vec<Key> = view
+        let listed: Vec<InstanceKey> = view
             .applications()
-            .flat_map(|app| app.instances().map(|(id, _)| Key::new(app.name().clone(), id.clone())))
+            .flat_map(|app| app.instances().map(|(id, _)| InstanceKey::new(app.name().clone(), id.clone())))
             .collect();
         prop_assert_eq!(listed, model.instances.keys().cloned().collect::<Vec<_>>());
         for format in FORMATS {
-            prop_assert_eq!(text(view.bulk(Bulk::Full, format, false)), model.full(format));
-            prop_assert_eq!(gunzip(view.bulk(Bulk::Full, format, true)), model.full(format));
+            prop_assert_eq!(text(view.bulk(FetchKind::Full, format, false)), model.full(format));
+            prop_assert_eq!(gunzip(view.bulk(FetchKind::Full, format, true)), model.full(format));
             let delta = model.delta(format, view.index());
-            prop_assert_eq!(text(view.bulk(Bulk::Delta, format, false)), delta.clone());
-            prop_assert_eq!(gunzip(view.bulk(Bulk::Delta, format, true)), delta);
+            prop_assert_eq!(text(view.bulk(FetchKind::Delta, format, false)), delta.clone());
+            prop_assert_eq!(gunzip(view.bulk(FetchKind::Delta, format, true)), delta);
             for name in VIP_NAMES {
                 let vip = model.vip(format, name, |instance| instance.vip_address.as_deref());
                 prop_assert_eq!(text(view.vip(name, format)), vip);
@@ -263,8 +263,8 @@ proptest! {
     }
 
     #[test]
-    fn an_instance_says_when_it_was_renewed(entries in entries(true)) {
-        let (model, view) = play(&entries);
+    fn instance_page_shows_the_latest_renewal(entries in entries(true)) {
+        let (model, view) = apply_entries(&entries);
         for format in FORMATS {
             for (key, registration) in &model.instances {
                 let document = String::from_utf8(instance_document(format, registration)).unwrap();
@@ -274,7 +274,7 @@ proptest! {
             for id in IDS {
                 let first = model.instances.iter().find(|(key, _)| key.id.as_str() == id);
                 let document =
-                    first.map(|(_, found)| String::from_utf8(instance_document(format, found)).unwrap());
+                    first.map(|(_, registration)| String::from_utf8(instance_document(format, registration)).unwrap());
                 prop_assert_eq!(view.instance_by_id(id, format).map(text), document);
             }
         }
@@ -283,24 +283,27 @@ proptest! {
 
 /// Uses enough instances to make the tree maps gain and lose levels.
 #[test]
-fn many_instances_come_and_go() {
-    let (mut model, mut view) = (Model::default(), View::default());
+fn view_matches_the_model_under_heavy_churn() {
+    let (mut model, mut view) = (ViewModel::default(), View::default());
     let mut state = 1_u64;
     let mut random = |below: u64| {
         state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         (state >> 33) % below
     };
     for index in 1..=600 {
-        let removals_of_ten = if index <= 300 { 3 } else { 8 };
+        let removals_per_ten = if index <= 300 { 3 } else { 8 };
         let changes: Vec<Change> = (0..20)
             .map(|_| {
                 let key = key(&format!("APP{}", random(40)), &format!("i{}", random(40)));
-                if random(10) < removals_of_ten {
-                    let former = model.instances.remove(&key);
-                    return removed(key, former.unwrap_or_else(|| Sample::new("ANY", "a").registration()));
+                if random(10) < removals_per_ten {
+                    let previous = model.instances.remove(&key);
+                    return removed(
+                        key,
+                        previous.unwrap_or_else(|| TestInstance::new("ANY", "a").registration()),
+                    );
                 }
                 let registration =
-                    Sample::new("ANY", "a").vip(&format!("{0},v{0}", random(50))).registration();
+                    TestInstance::new("ANY", "a").vip(&format!("{0},v{0}", random(50))).registration();
                 model.instances.insert(key.clone(), registration.clone());
                 put(&key, registration)
             })
@@ -308,7 +311,10 @@ fn many_instances_come_and_go() {
         view = view.update(&changes, index);
         if index % 100 == 0 {
             assert_eq!(view.instance_count(), model.instances.len());
-            assert_eq!(text(view.bulk(Bulk::Full, WireFormat::Json, false)), model.full(WireFormat::Json));
+            assert_eq!(
+                text(view.bulk(FetchKind::Full, WireFormat::Json, false)),
+                model.full(WireFormat::Json)
+            );
             for name in (0..50).flat_map(|vip| [format!("{vip}"), format!("v{vip}")]) {
                 let expected = model.vip(WireFormat::Json, &name, |instance| instance.vip_address.as_deref());
                 assert_eq!(text(view.vip(&name, WireFormat::Json)), expected);

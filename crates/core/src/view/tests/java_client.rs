@@ -11,7 +11,7 @@ use super::*;
 use crate::command::Command;
 use crate::registry::arbitrary::{APPS, IDS, START_MS, key_of, plain_instance};
 use crate::registry::{DELTA_RETENTION_MS, Registry};
-use crate::view::{Bulk, Lanes};
+use crate::view::{FetchKind, LaneSelection};
 
 /// Time between log entries. A client that polls every fifth entry stays within the delta's retention.
 pub(super) const STEP_MS: i64 = 30_000;
@@ -19,30 +19,30 @@ pub(super) const MAX_ENTRIES_BETWEEN_READS: usize = 5;
 const _: () = assert!(STEP_MS * (MAX_ENTRIES_BETWEEN_READS as i64) < DELTA_RETENTION_MS);
 
 /// Maps instance ID to status.
-pub(super) type Application = BTreeMap<String, String>;
+pub(super) type CachedApplication = BTreeMap<String, String>;
 
 /// Which pages a client reads.
 #[derive(Debug, Clone)]
-pub(super) enum Pages {
+pub(super) enum ReadScope {
     All,
     Only(Vec<AppName>),
-    With(Lanes),
+    Lanes(LaneSelection),
 }
 
 /// A port of the registry cache logic in `com.netflix.discovery.DiscoveryClient`.
-pub(super) struct Client {
-    pub(super) pages: Pages,
-    pub(super) applications: BTreeMap<String, Application>,
+pub(super) struct JavaClientModel {
+    pub(super) pages: ReadScope,
+    pub(super) applications: BTreeMap<String, CachedApplication>,
 }
 
-impl Client {
+impl JavaClientModel {
     /// `fetchRegistry`: a full fetch if the cache is empty, otherwise a delta fetch.
     pub(super) fn read(&mut self, view: &View) {
         if self.applications.is_empty() {
-            self.applications = applications(&self.page(view, Bulk::Full));
+            self.applications = applications(&self.page(view, FetchKind::Full));
             return;
         }
-        let delta = self.page(view, Bulk::Delta);
+        let delta = self.page(view, FetchKind::Delta);
         self.update(&delta);
         let hash = delta["applications"]["apps__hashcode"].as_str().unwrap();
         assert_eq!(self.hash(), hash, "hash mismatch would force a full fetch after {delta:#}");
@@ -50,20 +50,20 @@ impl Client {
 
     /// `updateDelta`, with `Application.addInstance` and `removeInstance`.
     fn update(&mut self, delta: &Value) {
-        for application in listed(&delta["applications"], "application") {
-            let name = text_of(application, "name");
-            for instance in listed(application, "instance") {
-                let id = text_of(instance, "instanceId");
+        for application in array_field(&delta["applications"], "application") {
+            let name = string_field(application, "name");
+            for instance in array_field(application, "instance") {
+                let id = string_field(instance, "instanceId");
                 if instance["actionType"] == "DELETED" {
-                    let Some(known) = self.applications.get_mut(&name) else { continue };
-                    known.remove(&id);
-                    if known.is_empty() {
+                    let Some(cached) = self.applications.get_mut(&name) else { continue };
+                    cached.remove(&id);
+                    if cached.is_empty() {
                         self.applications.remove(&name);
                     }
                 } else {
-                    let all = || listed(application, "instance").map(id_and_status).collect();
-                    let known = self.applications.entry(name.clone()).or_insert_with(all);
-                    known.insert(id, text_of(instance, "status"));
+                    let all = || array_field(application, "instance").map(id_and_status).collect();
+                    let cached = self.applications.entry(name.clone()).or_insert_with(all);
+                    cached.insert(id, string_field(instance, "status"));
                 }
             }
         }
@@ -72,39 +72,39 @@ impl Client {
     /// `getReconcileHashCode`.
     fn hash(&self) -> String {
         let mut counts = BTreeMap::<&str, usize>::new();
-        for status in self.applications.values().flat_map(Application::values) {
+        for status in self.applications.values().flat_map(CachedApplication::values) {
             *counts.entry(status).or_default() += 1;
         }
         counts.iter().map(|(status, count)| format!("{status}_{count}_")).collect()
     }
 
-    pub(super) fn page(&self, view: &View, bulk: Bulk) -> Value {
+    pub(super) fn page(&self, view: &View, bulk: FetchKind) -> Value {
         let page = match &self.pages {
-            Pages::All => view.bulk(bulk, WireFormat::Json, false),
-            Pages::Only(only) => view.selected(only, bulk, WireFormat::Json, false),
-            Pages::With(lanes) => view.bulk_with(lanes, bulk, WireFormat::Json, false),
+            ReadScope::All => view.bulk(bulk, WireFormat::Json, false),
+            ReadScope::Only(only) => view.selected(only, bulk, WireFormat::Json, false),
+            ReadScope::Lanes(lanes) => view.bulk_for_lanes(lanes, bulk, WireFormat::Json, false),
         };
         serde_json::from_str(&text(page)).unwrap()
     }
 }
 
-pub(super) fn applications(document: &Value) -> BTreeMap<String, Application> {
-    let applications = listed(&document["applications"], "application");
+pub(super) fn applications(document: &Value) -> BTreeMap<String, CachedApplication> {
+    let applications = array_field(&document["applications"], "application");
     let named = |application| {
-        (text_of(application, "name"), listed(application, "instance").map(id_and_status).collect())
+        (string_field(application, "name"), array_field(application, "instance").map(id_and_status).collect())
     };
     applications.map(named).collect()
 }
 
 fn id_and_status(instance: &Value) -> (String, String) {
-    (text_of(instance, "instanceId"), text_of(instance, "status"))
+    (string_field(instance, "instanceId"), string_field(instance, "status"))
 }
 
-fn listed<'v>(parent: &'v Value, name: &str) -> impl Iterator<Item = &'v Value> + use<'v> {
+fn array_field<'v>(parent: &'v Value, name: &str) -> impl Iterator<Item = &'v Value> + use<'v> {
     parent[name].as_array().unwrap().iter()
 }
 
-fn text_of(parent: &Value, name: &str) -> String {
+fn string_field(parent: &Value, name: &str) -> String {
     parent[name].as_str().unwrap().to_string()
 }
 
@@ -129,25 +129,25 @@ fn command() -> impl Strategy<Value = Command> {
 
 proptest! {
     #[test]
-    fn deltas_are_all_that_it_needs(entries in vec(vec(command(), 1..6), 1..30)) {
-        let selections = [Pages::All, Pages::Only(vec![AppName::parse(APPS[0]).unwrap()])];
-        let client = |pages| Client { pages, applications: BTreeMap::new() };
+    fn client_stays_in_sync_using_only_deltas(entries in vec(vec(command(), 1..6), 1..30)) {
+        let selections = [ReadScope::All, ReadScope::Only(vec![AppName::parse(APPS[0]).unwrap()])];
+        let client = |pages| JavaClientModel { pages, applications: BTreeMap::new() };
         // One client per combination of selection and polling interval.
-        let mut clients: Vec<(usize, Client)> = selections
+        let mut clients: Vec<(usize, JavaClientModel)> = selections
             .into_iter()
             .flat_map(|pages| (1..=MAX_ENTRIES_BETWEEN_READS).map(move |interval| (interval, client(pages.clone()))))
             .collect();
         let (mut registry, mut view) = (Registry::default(), View::default());
         for (index, commands) in (1_usize..).zip(entries) {
             let mut changes = Vec::new();
-            registry.advance(START_MS + STEP_MS * index as i64, &mut changes);
+            registry.advance_time(START_MS + STEP_MS * index as i64, &mut changes);
             for command in commands {
                 command.apply(&mut registry, &mut changes);
             }
             view = view.update(&changes, index as u64);
             for (_, client) in clients.iter_mut().filter(|(interval, _)| index.is_multiple_of(*interval)) {
                 client.read(&view);
-                prop_assert_eq!(&client.applications, &applications(&client.page(&view, Bulk::Full)));
+                prop_assert_eq!(&client.applications, &applications(&client.page(&view, FetchKind::Full)));
             }
         }
     }

@@ -17,20 +17,20 @@ use std::sync::Arc;
 use super::{Page, View};
 use crate::eureka::WireFormat;
 use crate::registry::{
-    Action, AppName, Cause, Change, DEFAULT_COUNTRY_ID, DEFAULT_PORT, DEFAULT_SECURE_PORT, DataCenter,
-    Instance, InstanceId, Key, Lease, LeaseOwner, Metadata, Origin, Registration, Status,
+    Action, AppName, Change, ChangeCause, DEFAULT_COUNTRY_ID, DEFAULT_PORT, DEFAULT_SECURE_PORT, DataCenter,
+    Instance, InstanceId, InstanceKey, Lease, LeaseOwner, Metadata, Origin, Registration, Status,
 };
 
 const FORMATS: [WireFormat; 4] =
     [WireFormat::Json, WireFormat::Xml, WireFormat::CompactJson, WireFormat::CompactXml];
 
-fn key(app: &str, id: &str) -> Key {
-    Key::new(AppName::parse(app).unwrap(), InstanceId::parse(id).unwrap())
+fn key(app: &str, id: &str) -> InstanceKey {
+    InstanceKey::new(AppName::parse(app).unwrap(), InstanceId::parse(id).unwrap())
 }
 
 /// A builder for test instances.
 #[derive(Clone)]
-struct Sample {
+struct TestInstance {
     app: &'static str,
     id: &'static str,
     status: Status,
@@ -40,7 +40,7 @@ struct Sample {
     renewed_ms: i64,
 }
 
-impl Sample {
+impl TestInstance {
     fn new(app: &'static str, id: &'static str) -> Self {
         Self {
             app,
@@ -69,7 +69,7 @@ impl Sample {
         Self { metadata: Metadata::from_pairs([(name, value)]), ..self }
     }
 
-    fn key(&self) -> Key {
+    fn key(&self) -> InstanceKey {
         key(self.app, self.id)
     }
 
@@ -131,36 +131,36 @@ impl Sample {
     }
 }
 
-fn put(key: &Key, registration: Registration) -> Change {
+fn put(key: &InstanceKey, registration: Registration) -> Change {
     Change::Put {
         key: key.clone(),
         registration: Arc::new(registration),
-        former: None,
-        cause: Cause::Registered(Origin::Client),
+        previous: None,
+        cause: ChangeCause::Registered(Origin::Client),
     }
 }
 
-fn removed(key: Key, former: Registration) -> Change {
-    Change::Removed { key, former: Arc::new(former), cause: Cause::Cancelled(Origin::Client) }
+fn removed(key: InstanceKey, previous: Registration) -> Change {
+    Change::Removed { key, previous: Arc::new(previous), cause: ChangeCause::Cancelled(Origin::Client) }
 }
 
-fn renewed(sample: &Sample, renewed_ms: i64) -> Change {
+fn renewed(sample: &TestInstance, renewed_ms: i64) -> Change {
     let lease = Lease { renewed_ms, ..sample.registration().lease };
-    Change::Renewed { key: sample.key(), lease, cause: Cause::Renewed(Origin::Client) }
+    Change::Renewed { key: sample.key(), lease, cause: ChangeCause::Renewed(Origin::Client) }
 }
 
-fn delta_added(seq: u64, sample: &Sample) -> Change {
+fn delta_added(seq: u64, sample: &TestInstance) -> Change {
     let registration = Arc::new(sample.registration());
     Change::DeltaAdded { seq, key: sample.key(), registration }
 }
 
-fn delta_dropped(seq: u64, sample: &Sample) -> Change {
+fn delta_dropped(seq: u64, sample: &TestInstance) -> Change {
     Change::DeltaDropped { seq, key: sample.key() }
 }
 
 /// Builds a view that contains exactly these instances.
-fn view_of(samples: &[Sample]) -> View {
-    let changes: Vec<Change> = samples.iter().map(Sample::put).collect();
+fn view_of(samples: &[TestInstance]) -> View {
+    let changes: Vec<Change> = samples.iter().map(TestInstance::put).collect();
     View::default().update(&changes, 7)
 }
 
@@ -172,13 +172,13 @@ fn text(page: Page) -> String {
 /// Decompresses a page, asserting that it is exactly one gzip member with no trailing bytes.
 fn gunzip(page: Page) -> String {
     assert!(page.gzip());
-    let packed = page.into_bytes();
+    let compressed = page.into_bytes();
     let mut one_member = String::new();
-    let mut decoder = flate2::bufread::GzDecoder::new(&packed[..]);
+    let mut decoder = flate2::bufread::GzDecoder::new(&compressed[..]);
     decoder.read_to_string(&mut one_member).unwrap();
     assert_eq!(decoder.into_inner(), b"", "trailing bytes after the first gzip member");
     let mut all_members = String::new();
-    flate2::read::MultiGzDecoder::new(&packed[..]).read_to_string(&mut all_members).unwrap();
+    flate2::read::MultiGzDecoder::new(&compressed[..]).read_to_string(&mut all_members).unwrap();
     assert_eq!(all_members, one_member);
     one_member
 }

@@ -6,7 +6,7 @@ fn names_of(page: Page) -> Vec<String> {
     let json: serde_json::Value = serde_json::from_str(&text(page)).unwrap();
     assert_eq!(json["applications"]["versions__delta"], "-1");
     let apps = json["applications"]["application"].as_array().unwrap().clone();
-    let of = |app: &serde_json::Value| {
+    let app_lines = |app: &serde_json::Value| {
         let name = app["name"].as_str().unwrap().to_string();
         let instances = app["instance"].as_array().unwrap().clone();
         instances
@@ -14,7 +14,7 @@ fn names_of(page: Page) -> Vec<String> {
             .map(move |instance| format!("{name} {}", instance["hostName"].as_str().unwrap()))
             .collect::<Vec<_>>()
     };
-    apps.iter().flat_map(of).collect()
+    apps.iter().flat_map(app_lines).collect()
 }
 
 fn hash_of(page: Page) -> String {
@@ -27,12 +27,12 @@ fn vip(view: &View, name: &str) -> Vec<String> {
 }
 
 #[test]
-fn a_page_has_the_instances_that_name_it() {
+fn vip_page_lists_the_instances_with_that_vip() {
     let view = view_of(&[
-        Sample::new("LEDGER", "c").vip("shared,ledger").status(Status::Down),
-        Sample::new("BILLING", "b").vip("shared").secure_vip("safe"),
-        Sample::new("BILLING", "a").vip("shared"),
-        Sample::new("CART", "d").vip("cart"),
+        TestInstance::new("LEDGER", "c").vip("shared,ledger").status(Status::Down),
+        TestInstance::new("BILLING", "b").vip("shared").secure_vip("safe"),
+        TestInstance::new("BILLING", "a").vip("shared"),
+        TestInstance::new("CART", "d").vip("cart"),
     ]);
     let shared = ["BILLING a.example.org", "BILLING b.example.org", "LEDGER c.example.org"];
     assert_eq!(vip(&view, "shared"), shared);
@@ -44,7 +44,7 @@ fn a_page_has_the_instances_that_name_it() {
 }
 
 #[test]
-fn an_unknown_name_is_an_empty_envelope() {
+fn unknown_vip_returns_an_empty_envelope() {
     let page = View::default().vip("nosuch", WireFormat::Json);
     assert_eq!(page.media_type(), "application/json");
     assert_eq!(hash_of(page.clone()), "");
@@ -52,8 +52,8 @@ fn an_unknown_name_is_an_empty_envelope() {
 }
 
 #[test]
-fn names_are_neither_trimmed_nor_folded() {
-    let view = view_of(&[Sample::new("BILLING", "a").vip("One, two,,")]);
+fn vip_names_are_matched_exactly() {
+    let view = view_of(&[TestInstance::new("BILLING", "a").vip("One, two,,")]);
     for name in ["One", " two", ""] {
         assert_eq!(vip(&view, name), ["BILLING a.example.org"], "{name:?}");
     }
@@ -63,27 +63,29 @@ fn names_are_neither_trimmed_nor_folded() {
 }
 
 #[test]
-fn no_address_is_no_name_but_an_empty_one_is() {
-    let view = view_of(&[Sample::new("BILLING", "a"), Sample::new("LEDGER", "b").vip("")]);
+fn empty_vip_is_indexed_but_a_missing_one_is_not() {
+    let view = view_of(&[TestInstance::new("BILLING", "a"), TestInstance::new("LEDGER", "b").vip("")]);
     assert_eq!(vip(&view, ""), ["LEDGER b.example.org"]);
 }
 
 #[test]
-fn a_name_twice_counts_once() {
-    let twice = Sample::new("BILLING", "a").vip("v,v");
+fn duplicate_vip_name_counts_once() {
+    let twice = TestInstance::new("BILLING", "a").vip("v,v");
     let view = view_of(std::slice::from_ref(&twice));
     assert_eq!(hash_of(view.vip("v", WireFormat::Json)), "UP_1_");
     let down = view.update(&[twice.status(Status::Down).put()], 8);
     assert_eq!(hash_of(down.vip("v", WireFormat::Json)), "DOWN_1_");
-    let gone = down.update(&[Sample::new("BILLING", "a").removed()], 9);
-    assert_eq!(hash_of(gone.vip("v", WireFormat::Json)), "");
+    let after_removal = down.update(&[TestInstance::new("BILLING", "a").removed()], 9);
+    assert_eq!(hash_of(after_removal.vip("v", WireFormat::Json)), "");
 }
 
 #[test]
-fn an_instance_that_moves_leaves_its_former_name() {
-    let view =
-        view_of(&[Sample::new("BILLING", "a").vip("one,both"), Sample::new("BILLING", "b").vip("one")]);
-    let moved = Sample::new("BILLING", "a").vip("both,two").status(Status::Starting);
+fn changing_the_vip_removes_the_instance_from_the_old_one() {
+    let view = view_of(&[
+        TestInstance::new("BILLING", "a").vip("one,both"),
+        TestInstance::new("BILLING", "b").vip("one"),
+    ]);
+    let moved = TestInstance::new("BILLING", "a").vip("both,two").status(Status::Starting);
     let next = view.update(&[moved.put()], 8);
     assert_eq!(vip(&next, "one"), ["BILLING b.example.org"]);
     assert_eq!(vip(&next, "both"), ["BILLING a.example.org"]);
@@ -93,8 +95,8 @@ fn an_instance_that_moves_leaves_its_former_name() {
 
 /// An override changes the status without changing the document.
 #[test]
-fn a_page_shows_the_status_of_now_though_the_document_is_the_same() {
-    let sample = Sample::new("BILLING", "a").vip("v").secure_vip("s");
+fn status_override_invalidates_vip_pages() {
+    let sample = TestInstance::new("BILLING", "a").vip("v").secure_vip("s");
     let view = view_of(std::slice::from_ref(&sample));
     assert_eq!(hash_of(view.vip("v", WireFormat::Json)), "UP_1_");
     assert_eq!(hash_of(view.svip("s", WireFormat::Json)), "UP_1_");
@@ -103,7 +105,7 @@ fn a_page_shows_the_status_of_now_though_the_document_is_the_same() {
     assert_eq!(hash_of(down.vip("v", WireFormat::Json)), "DOWN_1_");
     assert_eq!(hash_of(down.svip("s", WireFormat::Json)), "DOWN_1_");
     assert_eq!(down.statuses().hashcode(), "DOWN_1_");
-    let gone = down.update(&[sample.removed()], 9);
-    assert_eq!(hash_of(gone.vip("v", WireFormat::Json)), "");
-    assert_eq!(gone.statuses().hashcode(), "");
+    let after_removal = down.update(&[sample.removed()], 9);
+    assert_eq!(hash_of(after_removal.vip("v", WireFormat::Json)), "");
+    assert_eq!(after_removal.statuses().hashcode(), "");
 }

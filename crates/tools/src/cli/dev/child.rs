@@ -12,19 +12,19 @@ use tokio::time::{sleep, timeout};
 
 use super::output::Console;
 use super::ports::NodePlan;
-use super::restart::{DEATHS_MAX, DEATHS_WINDOW, Deaths, RESTART_DELAY};
+use super::restart::{CRASH_WINDOW, CrashHistory, MAX_CRASHES, RESTART_DELAY};
 
 /// Whether the nodes should stop, and how.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Stop {
+pub enum StopRequest {
     No,
     Gracefully,
-    AtOnce,
+    Immediately,
 }
 
 /// Why supervision of a node ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Ended {
+pub enum SupervisorExit {
     /// The node was stopped on request.
     Stopped,
     /// The node crashed too often, or could not be started.
@@ -37,18 +37,18 @@ pub struct NodeProcess {
     command: Command,
     console: Console,
     pid: watch::Sender<Option<u32>>,
-    stop: watch::Receiver<Stop>,
+    stop: watch::Receiver<StopRequest>,
 }
 
 /// Longer than a node's graceful shutdown can take.
-const STOP_PATIENCE: Duration = Duration::from_secs(12);
+const STOP_TIMEOUT: Duration = Duration::from_secs(12);
 /// How long to drain the remaining output of a node that has exited.
-const LAST_LINES_PATIENCE: Duration = Duration::from_secs(1);
+const OUTPUT_DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Builds the `serve` command for `node`, a member of the cluster `all`.
-pub fn command(program: &Path, node: &NodePlan, all: &[NodePlan], data_dir: &Path) -> Command {
+pub fn command(executable: &Path, node: &NodePlan, all: &[NodePlan], data_dir: &Path) -> Command {
     let cluster: Vec<String> = all.iter().map(|member| format!("{}={}", member.id, member.peer)).collect();
-    let mut command = Command::new(program);
+    let mut command = Command::new(executable);
     command
         .arg("serve")
         .args(["--node-id", &node.id.to_string()])
@@ -79,20 +79,20 @@ impl NodeProcess {
         command: Command,
         console: Console,
         pid: watch::Sender<Option<u32>>,
-        stop: watch::Receiver<Stop>,
+        stop: watch::Receiver<StopRequest>,
     ) -> Self {
         Self { id, command, console, pid, stop }
     }
 
     /// Runs the node until it is stopped or crashes too often.
-    pub async fn run(mut self) -> Ended {
-        let mut deaths = Deaths::default();
+    pub async fn run(mut self) -> SupervisorExit {
+        let mut crashes = CrashHistory::default();
         loop {
             let mut child = match self.command.spawn() {
                 Ok(child) => child,
                 Err(error) => {
-                    self.console.say(&format!("cannot start node {}: {error}", self.id));
-                    return Ended::GaveUp;
+                    self.console.log(&format!("cannot start node {}: {error}", self.id));
+                    return SupervisorExit::GaveUp;
                 }
             };
             // Hold stdin open until the node exits. Otherwise `wait` would close it, which stops the node.
@@ -101,26 +101,26 @@ impl NodeProcess {
             let lines = self.forward_lines(&mut child);
             self.pid.send_replace(pid);
 
-            let died = tokio::select! {
+            let exit_status = tokio::select! {
                 status = child.wait() => Some(status),
-                _ = self.stop.wait_for(|stop| *stop != Stop::No) => None,
+                _ = self.stop.wait_for(|stop| *stop != StopRequest::No) => None,
             };
-            if died.is_none() {
+            if exit_status.is_none() {
                 self.stop(&mut child).await;
             }
             self.pid.send_replace(None);
             // Bounded, because an orphaned child of the node could keep the pipes open.
-            let _ = timeout(LAST_LINES_PATIENCE, lines.join_all()).await;
+            let _ = timeout(OUTPUT_DRAIN_TIMEOUT, lines.join_all()).await;
 
-            let Some(status) = died else { return Ended::Stopped };
-            let again = deaths.note(Instant::now());
-            self.console.say(&describe_death(self.id, pid, status, again));
-            if !again {
-                return Ended::GaveUp;
+            let Some(status) = exit_status else { return SupervisorExit::Stopped };
+            let will_restart = crashes.record(Instant::now());
+            self.console.log(&describe_crash(self.id, pid, status, will_restart));
+            if !will_restart {
+                return SupervisorExit::GaveUp;
             }
             tokio::select! {
                 () = sleep(RESTART_DELAY) => {}
-                _ = self.stop.wait_for(|stop| *stop != Stop::No) => return Ended::Stopped,
+                _ = self.stop.wait_for(|stop| *stop != StopRequest::No) => return SupervisorExit::Stopped,
             }
         }
     }
@@ -142,32 +142,37 @@ impl NodeProcess {
             // An error means that it has already exited.
             let _ = kill_process(pid, Signal::TERM);
         }
-        let patience = async {
+        let kill_deadline = async {
             tokio::select! {
-                () = sleep(STOP_PATIENCE) => {}
-                _ = self.stop.wait_for(|stop| *stop == Stop::AtOnce) => {}
+                () = sleep(STOP_TIMEOUT) => {}
+                _ = self.stop.wait_for(|stop| *stop == StopRequest::Immediately) => {}
             }
         };
         tokio::select! {
             _ = child.wait() => {}
-            () = patience => {
-                self.console.say(&format!("node {} has not stopped yet; killing it", self.id));
+            () = kill_deadline => {
+                self.console.log(&format!("node {} has not stopped yet; killing it", self.id));
                 let _ = child.kill().await;
             }
         }
     }
 }
 
-fn describe_death(id: u64, pid: Option<u32>, status: std::io::Result<ExitStatus>, again: bool) -> String {
+fn describe_crash(
+    id: u64,
+    pid: Option<u32>,
+    status: std::io::Result<ExitStatus>,
+    will_restart: bool,
+) -> String {
     let process = pid.map(|pid| format!(" (pid {pid})")).unwrap_or_default();
     let end = match status {
         Ok(status) => status.to_string(),
         Err(error) => format!("exit status unknown: {error}"),
     };
-    let next = if again {
+    let next = if will_restart {
         format!("restarting in {} s", RESTART_DELAY.as_secs())
     } else {
-        format!("{DEATHS_MAX} crashes within {} s, giving up", DEATHS_WINDOW.as_secs())
+        format!("{MAX_CRASHES} crashes within {} s, giving up", CRASH_WINDOW.as_secs())
     };
     format!("node {id}{process} died, {end}; {next}")
 }
@@ -177,12 +182,12 @@ mod tests {
     use std::ffi::OsStr;
     use std::os::unix::process::ExitStatusExt;
 
-    use super::super::ports::{THIS_MACHINE, plan};
+    use super::super::ports::{LOCALHOST, plan};
     use super::*;
 
     #[test]
-    fn a_node_is_started_with_its_place_in_the_cluster() {
-        let plans = plan(2, THIS_MACHINE, 8761, 9761).expect("room");
+    fn command_includes_node_id_and_cluster_membership() {
+        let plans = plan(2, LOCALHOST, 8761, 9761).expect("room");
         let command = command(Path::new("/bin/rs-registry"), &plans[1], &plans, Path::new("/data/node-2"));
         let arguments: Vec<_> = command.as_std().get_args().filter_map(OsStr::to_str).collect();
         assert_eq!(
@@ -193,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_others_reach_is_told_that_this_is_meant() {
+    fn non_loopback_listener_passes_insecure_flag() {
         let plans = plan(1, "0.0.0.0".parse().expect("an address"), 8761, 9761).expect("room");
         let command = command(Path::new("/bin/rs-registry"), &plans[0], &plans, Path::new("/data/node-1"));
         let arguments: Vec<_> = command.as_std().get_args().filter_map(OsStr::to_str).collect();
@@ -203,10 +208,10 @@ mod tests {
     }
 
     #[test]
-    fn a_death_is_one_line_with_its_cause() {
-        let killed = describe_death(1, Some(77), Ok(ExitStatus::from_raw(9)), true);
+    fn crash_message_includes_the_cause() {
+        let killed = describe_crash(1, Some(77), Ok(ExitStatus::from_raw(9)), true);
         assert_eq!(killed, "node 1 (pid 77) died, signal: 9 (SIGKILL); restarting in 1 s");
-        let failed = describe_death(1, Some(77), Ok(ExitStatus::from_raw(1 << 8)), false);
+        let failed = describe_crash(1, Some(77), Ok(ExitStatus::from_raw(1 << 8)), false);
         assert_eq!(failed, "node 1 (pid 77) died, exit status: 1; 5 crashes within 30 s, giving up");
     }
 }

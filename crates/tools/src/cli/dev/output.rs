@@ -3,7 +3,7 @@
 use std::io::{self, IsTerminal, Write};
 
 use rs_registry_support::input::escape_unprintable;
-use rs_registry_support::logging::color_is_wanted;
+use rs_registry_support::logging::color_enabled;
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, BufReader};
 
 /// Writes to stdout, prefixing each line with its source.
@@ -20,16 +20,16 @@ const NODE_COLORS: [u8; 6] = [36, 33, 32, 35, 34, 31];
 impl Console {
     /// Uses color if stdout is a terminal and `NO_COLOR` is not set.
     pub fn new() -> Self {
-        Self { color: io::stdout().is_terminal() && color_is_wanted() }
+        Self { color: io::stdout().is_terminal() && color_enabled() }
     }
 
     /// Writes a line from the supervisor.
-    pub fn say(&self, line: &str) {
+    pub fn log(&self, line: &str) {
         write(&label("dev", self.color.then_some(1), line));
     }
 
     /// Writes text without a prefix, so that it can be copied and pasted.
-    pub fn show(&self, text: &str) {
+    pub fn print_raw(&self, text: &str) {
         write(&format!("\n{text}\n"));
     }
 
@@ -72,7 +72,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_line_has_the_name_of_its_node() {
+    fn lines_are_prefixed_with_the_node_name() {
         assert_eq!(node_line(2, false, b"ready\r\n"), "node 2 | ready\n");
         assert_eq!(node_line(2, false, b"no end"), "node 2 | no end\n");
         assert_eq!(node_line(2, false, b"\xff"), "node 2 | \u{fffd}\n");
@@ -81,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn each_node_has_a_color_and_the_line_its_own() {
+    fn only_the_prefix_is_colored() {
         assert_eq!(node_line(1, true, b"ready\n"), "\x1b[36mnode 1 |\x1b[0m ready\n");
         assert_eq!(node_line(7, true, b"ready\n"), "\x1b[36mnode 7 |\x1b[0m ready\n");
         assert_eq!(node_line(2, true, b"ready\n"), "\x1b[33mnode 2 |\x1b[0m ready\n");

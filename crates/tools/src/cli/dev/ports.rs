@@ -18,9 +18,9 @@ pub struct NodePlan {
 
 impl NodePlan {
     /// The address that local clients use to reach the HTTP port.
-    pub fn http_from_here(&self) -> SocketAddr {
+    pub fn local_http_addr(&self) -> SocketAddr {
         let ip = match self.http.ip() {
-            IpAddr::V4(ip) if ip.is_unspecified() => THIS_MACHINE,
+            IpAddr::V4(ip) if ip.is_unspecified() => LOCALHOST,
             IpAddr::V6(ip) if ip.is_unspecified() => Ipv6Addr::LOCALHOST.into(),
             ip => ip,
         };
@@ -39,11 +39,11 @@ pub enum PortError {
     #[error(
         "the {purpose} port of node {id}, {address}, is in use ({cause}); free it or choose other ports with {flag}"
     )]
-    Taken { purpose: &'static str, id: u64, address: SocketAddr, flag: &'static str, cause: io::Error },
+    InUse { purpose: &'static str, id: u64, address: SocketAddr, flag: &'static str, cause: io::Error },
 }
 
 /// The default bind address for HTTP ports. Peer ports always use it.
-pub const THIS_MACHINE: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
+pub const LOCALHOST: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
 
 const HTTP_FLAG: &str = "--http-port";
 const PEER_FLAG: &str = "--peer-port";
@@ -67,13 +67,13 @@ pub fn plan(nodes: u16, listen: IpAddr, http_port: u16, peer_port: u16) -> Resul
         .map(|(id, (http, peer))| NodePlan {
             id,
             http: SocketAddr::new(listen, http),
-            peer: SocketAddr::new(THIS_MACHINE, peer),
+            peer: SocketAddr::new(LOCALHOST, peer),
         })
         .collect())
 }
 
 /// A warning that lists the addresses exposed to other machines, if there are any.
-pub fn open_to_everybody(plans: &[NodePlan]) -> Option<String> {
+pub fn exposure_warning(plans: &[NodePlan]) -> Option<String> {
     let open: Vec<String> =
         plans.iter().filter(|plan| !plan.http.ip().is_loopback()).map(|plan| plan.http.to_string()).collect();
     (!open.is_empty()).then(|| {
@@ -91,7 +91,7 @@ pub fn check_free(plans: &[NodePlan]) -> Result<(), PortError> {
         for (purpose, address, flag) in [("HTTP", plan.http, HTTP_FLAG), ("peer", plan.peer, PEER_FLAG)] {
             match TcpListener::bind(address) {
                 Ok(listener) => bound.push(listener),
-                Err(cause) => return Err(PortError::Taken { purpose, id: plan.id, address, flag, cause }),
+                Err(cause) => return Err(PortError::InUse { purpose, id: plan.id, address, flag, cause }),
             }
         }
     }
@@ -110,11 +110,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_node_has_the_next_ports() {
-        let plans = plan(3, THIS_MACHINE, 8761, 9761).expect("room");
-        let shown: Vec<_> = plans.iter().map(|p| format!("{} {} {}", p.id, p.http, p.peer)).collect();
+    fn nodes_get_consecutive_ports() {
+        let plans = plan(3, LOCALHOST, 8761, 9761).expect("room");
+        let formatted: Vec<_> = plans.iter().map(|p| format!("{} {} {}", p.id, p.http, p.peer)).collect();
         assert_eq!(
-            shown,
+            formatted,
             [
                 "1 127.0.0.1:8761 127.0.0.1:9761",
                 "2 127.0.0.1:8762 127.0.0.1:9762",
@@ -124,27 +124,21 @@ mod tests {
     }
 
     #[test]
-    fn ports_end_at_65535() {
-        assert_eq!(plan(3, THIS_MACHINE, 65533, 9761).expect("room")[2].http.port(), 65535);
-        assert!(matches!(
-            plan(3, THIS_MACHINE, 65534, 9761),
-            Err(PortError::TooHigh { flag: HTTP_FLAG, .. })
-        ));
-        assert!(matches!(
-            plan(3, THIS_MACHINE, 8761, 65535),
-            Err(PortError::TooHigh { flag: PEER_FLAG, .. })
-        ));
+    fn ports_above_65535_are_rejected() {
+        assert_eq!(plan(3, LOCALHOST, 65533, 9761).expect("room")[2].http.port(), 65535);
+        assert!(matches!(plan(3, LOCALHOST, 65534, 9761), Err(PortError::TooHigh { flag: HTTP_FLAG, .. })));
+        assert!(matches!(plan(3, LOCALHOST, 8761, 65535), Err(PortError::TooHigh { flag: PEER_FLAG, .. })));
     }
 
     #[test]
     fn http_and_peer_ports_do_not_overlap() {
-        assert!(matches!(plan(3, THIS_MACHINE, 8761, 8763), Err(PortError::Overlap { .. })));
-        assert!(matches!(plan(3, THIS_MACHINE, 8763, 8761), Err(PortError::Overlap { .. })));
-        assert_eq!(plan(3, THIS_MACHINE, 8761, 8764).expect("room").len(), 3);
+        assert!(matches!(plan(3, LOCALHOST, 8761, 8763), Err(PortError::Overlap { .. })));
+        assert!(matches!(plan(3, LOCALHOST, 8763, 8761), Err(PortError::Overlap { .. })));
+        assert_eq!(plan(3, LOCALHOST, 8761, 8764).expect("room").len(), 3);
     }
 
     #[test]
-    fn a_taken_port_is_named_with_its_flag() {
+    fn port_in_use_error_names_the_flag() {
         let taken = TcpListener::bind("127.0.0.1:0").expect("a port");
         let address = taken.local_addr().expect("an address");
         let plans = [NodePlan { id: 2, http: SocketAddr::from(([127, 0, 0, 1], 0)), peer: address }];
@@ -154,21 +148,21 @@ mod tests {
     }
 
     #[test]
-    fn only_clients_come_from_elsewhere() {
+    fn listen_address_applies_only_to_http_ports() {
         let open = plan(2, parse_listen("0.0.0.0").expect("an address"), 8761, 9761).expect("room");
-        let shown: Vec<_> =
-            open.iter().map(|p| format!("{} {} {}", p.http, p.http_from_here(), p.peer)).collect();
+        let formatted: Vec<_> =
+            open.iter().map(|p| format!("{} {} {}", p.http, p.local_http_addr(), p.peer)).collect();
         assert_eq!(
-            shown,
+            formatted,
             ["0.0.0.0:8761 127.0.0.1:8761 127.0.0.1:9761", "0.0.0.0:8762 127.0.0.1:8762 127.0.0.1:9762"]
         );
-        let warning = open_to_everybody(&open).expect("a warning");
+        let warning = exposure_warning(&open).expect("a warning");
         assert!(warning.contains("can reach 0.0.0.0:8761 or 0.0.0.0:8762 can"), "{warning}");
-        assert_eq!(open_to_everybody(&plan(2, THIS_MACHINE, 8761, 9761).expect("room")), None);
+        assert_eq!(exposure_warning(&plan(2, LOCALHOST, 8761, 9761).expect("room")), None);
     }
 
     #[test]
-    fn an_address_with_a_port_or_a_name_is_refused_with_advice() {
+    fn listen_rejects_ports_and_host_names_with_a_hint() {
         for text in ["0.0.0.0:8761", "localhost", ""] {
             let error = parse_listen(text).expect_err("no IP address");
             assert!(error.contains("such as 0.0.0.0; use --http-port for the port"), "{error}");

@@ -6,23 +6,23 @@ use std::time::{Duration, Instant};
 /// Delay before restarting a crashed node.
 pub const RESTART_DELAY: Duration = Duration::from_secs(1);
 /// A node is not restarted after this many crashes within [`CRASH_WINDOW`].
-pub const DEATHS_MAX: usize = 5;
-pub const DEATHS_WINDOW: Duration = Duration::from_secs(30);
+pub const MAX_CRASHES: usize = 5;
+pub const CRASH_WINDOW: Duration = Duration::from_secs(30);
 
 /// The recent crashes of one node.
 #[derive(Debug, Default)]
-pub struct Deaths {
+pub struct CrashHistory {
     times: VecDeque<Instant>,
 }
 
-impl Deaths {
+impl CrashHistory {
     /// Records a crash and returns whether the node may be restarted.
-    pub fn note(&mut self, now: Instant) -> bool {
+    pub fn record(&mut self, now: Instant) -> bool {
         self.times.push_back(now);
-        while self.times.front().is_some_and(|first| now.duration_since(*first) > DEATHS_WINDOW) {
+        while self.times.front().is_some_and(|first| now.duration_since(*first) > CRASH_WINDOW) {
             self.times.pop_front();
         }
-        self.times.len() < DEATHS_MAX
+        self.times.len() < MAX_CRASHES
     }
 }
 
@@ -31,18 +31,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_fifth_death_in_half_a_minute_is_the_last() {
-        let mut deaths = Deaths::default();
+    fn fifth_crash_within_the_window_stops_restarts() {
+        let mut crashes = CrashHistory::default();
         let start = Instant::now();
-        let restarts: Vec<bool> = (0..5).map(|n| deaths.note(start + n * Duration::from_secs(7))).collect();
+        let restarts: Vec<bool> =
+            (0..5).map(|n| crashes.record(start + n * Duration::from_secs(7))).collect();
         assert_eq!(restarts, [true, true, true, true, false]);
     }
 
     #[test]
-    fn deaths_further_apart_do_not_count() {
-        let mut deaths = Deaths::default();
+    fn crashes_outside_the_window_do_not_count() {
+        let mut crashes = CrashHistory::default();
         let start = Instant::now();
-        assert!((0..50).all(|n| deaths.note(start + n * Duration::from_secs(8))));
-        assert!(deaths.times.len() < DEATHS_MAX, "old crashes are pruned");
+        assert!((0..50).all(|n| crashes.record(start + n * Duration::from_secs(8))));
+        assert!(crashes.times.len() < MAX_CRASHES, "old crashes are pruned");
     }
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use hyper::Method;
-use rs_registry_support::http_client::{HttpClient, HttpClientError, Request, ServerUrl};
+use rs_registry_support::http_client::{ClientRequest, HttpClient, HttpClientError, ServerUrl};
 use serde::Deserialize;
 
 use super::ports::NodePlan;
@@ -14,16 +14,16 @@ pub struct StatusClient(HttpClient);
 
 /// A snapshot of one node's status.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Observation {
+pub struct NodeObservation {
     /// Whether `/readyz` returned 200.
     pub ready: bool,
     /// `None` if `/api/cluster` did not respond in time.
-    pub cluster: Option<ClusterStatus>,
+    pub cluster: Option<NodeClusterView>,
 }
 
 /// The subset of the `/api/cluster` response that `dev` uses.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
-pub struct ClusterStatus {
+pub struct NodeClusterView {
     pub role: String,
     pub leader_id: Option<u64>,
     pub term: u64,
@@ -31,41 +31,41 @@ pub struct ClusterStatus {
 
 /// The leader as reported by the nodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Leader {
+pub struct ObservedLeader {
     pub id: u64,
     pub term: u64,
 }
 
-const ANSWER_PATIENCE: Duration = Duration::from_secs(1);
-const ANSWER_MAX_BYTES: usize = 1024 * 1024;
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
+const MAX_RESPONSE_BYTES: usize = 1024 * 1024;
 
 impl StatusClient {
     pub fn new() -> Result<Self, HttpClientError> {
-        HttpClient::new(None, ANSWER_PATIENCE).map(Self)
+        HttpClient::new(None, REQUEST_TIMEOUT).map(Self)
     }
 
     /// Queries a node's status. A missing or malformed response is part of the observation, not an error.
-    pub async fn observe(&self, node: &NodePlan) -> Observation {
+    pub async fn observe(&self, node: &NodePlan) -> NodeObservation {
         let ready = self.get(node, "/readyz").await.is_some();
         let cluster = self.get(node, "/api/cluster").await;
-        Observation { ready, cluster: cluster.and_then(|body| serde_json::from_slice(&body).ok()) }
+        NodeObservation { ready, cluster: cluster.and_then(|body| serde_json::from_slice(&body).ok()) }
     }
 
     /// Returns the body of a successful response.
     async fn get(&self, node: &NodePlan, path: &str) -> Option<Bytes> {
-        let url: ServerUrl = format!("http://{}", node.http_from_here()).parse().ok()?;
-        let request = Request::new(Method::GET, &url, path);
-        let answer = self.0.send(request, ANSWER_PATIENCE, ANSWER_MAX_BYTES).await.ok()?;
-        answer.status.is_success().then_some(answer.body)
+        let url: ServerUrl = format!("http://{}", node.local_http_addr()).parse().ok()?;
+        let request = ClientRequest::new(Method::GET, &url, path);
+        let response = self.0.send(request, REQUEST_TIMEOUT, MAX_RESPONSE_BYTES).await.ok()?;
+        response.status.is_success().then_some(response.body)
     }
 }
 
 /// The leader with the highest term reported by any node.
-pub fn leader<'a>(observations: impl IntoIterator<Item = &'a Observation>) -> Option<Leader> {
+pub fn leader<'a>(observations: impl IntoIterator<Item = &'a NodeObservation>) -> Option<ObservedLeader> {
     observations
         .into_iter()
         .filter_map(|observation| observation.cluster.as_ref())
-        .filter_map(|cluster| Some(Leader { id: cluster.leader_id?, term: cluster.term }))
+        .filter_map(|cluster| Some(ObservedLeader { id: cluster.leader_id?, term: cluster.term }))
         .max_by_key(|leader| leader.term)
 }
 
@@ -76,22 +76,22 @@ mod tests {
 
     use super::*;
 
-    fn observation(leader_id: Option<u64>, term: u64) -> Observation {
-        let cluster = ClusterStatus { role: "follower".into(), leader_id, term };
-        Observation { ready: true, cluster: Some(cluster) }
+    fn observation(leader_id: Option<u64>, term: u64) -> NodeObservation {
+        let cluster = NodeClusterView { role: "follower".into(), leader_id, term };
+        NodeObservation { ready: true, cluster: Some(cluster) }
     }
 
     #[test]
-    fn the_latest_term_with_a_leader_counts() {
+    fn leader_with_the_highest_term_wins() {
         let stale = observation(Some(1), 3);
         let fresh = observation(Some(2), 4);
         let voting = observation(None, 5);
-        assert_eq!(leader([&stale, &fresh, &voting]), Some(Leader { id: 2, term: 4 }));
-        assert_eq!(leader([&voting, &Observation::default()]), None);
+        assert_eq!(leader([&stale, &fresh, &voting]), Some(ObservedLeader { id: 2, term: 4 }));
+        assert_eq!(leader([&voting, &NodeObservation::default()]), None);
     }
 
     /// Starts a stub node that serves a canned response for each path.
-    async fn node(answers: [(&'static str, &'static str); 2]) -> NodePlan {
+    async fn node(responses: [(&'static str, &'static str); 2]) -> NodePlan {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let http = listener.local_addr().expect("an address");
         tokio::spawn(async move {
@@ -99,16 +99,17 @@ mod tests {
                 let mut request = vec![0; 1024];
                 let read = stream.read(&mut request).await.expect("a request");
                 let request = String::from_utf8_lossy(&request[..read]).into_owned();
-                let answer = answers.iter().find(|(path, _)| request.starts_with(&format!("GET {path} ")));
-                let (_, answer) = answer.expect("a known path");
-                stream.write_all(answer.as_bytes()).await.expect("write response");
+                let response =
+                    responses.iter().find(|(path, _)| request.starts_with(&format!("GET {path} ")));
+                let (_, response) = response.expect("a known path");
+                stream.write_all(response.as_bytes()).await.expect("write response");
             }
         });
         NodePlan { id: 1, http, peer: http }
     }
 
     #[tokio::test]
-    async fn a_node_that_is_ready_is_seen_with_its_leader() {
+    async fn ready_node_is_observed_with_its_leader() {
         let node = node([
             ("/readyz", "HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: 0\r\n\r\n"),
             (
@@ -118,21 +119,27 @@ mod tests {
             ),
         ])
         .await;
-        let seen = StatusClient::new().expect("a client").observe(&node).await;
-        let cluster = ClusterStatus { role: "leader".into(), leader_id: Some(1), term: 7 };
-        assert_eq!(seen, Observation { ready: true, cluster: Some(cluster) });
+        let observed = StatusClient::new().expect("a client").observe(&node).await;
+        let cluster = NodeClusterView { role: "leader".into(), leader_id: Some(1), term: 7 };
+        assert_eq!(observed, NodeObservation { ready: true, cluster: Some(cluster) });
     }
 
     #[tokio::test]
-    async fn a_node_that_is_not_ready_or_not_there_is_seen_as_that() {
+    async fn unready_or_unreachable_node_yields_default_observation() {
         let unavailable = "HTTP/1.1 503 Unavailable\r\nconnection: close\r\ncontent-length: 0\r\n\r\n";
         let garbled = "HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: 2\r\n\r\n[]";
         let starting = node([("/readyz", unavailable), ("/api/cluster", garbled)]).await;
-        assert_eq!(StatusClient::new().expect("a client").observe(&starting).await, Observation::default());
+        assert_eq!(
+            StatusClient::new().expect("a client").observe(&starting).await,
+            NodeObservation::default()
+        );
 
         let closed =
             TcpListener::bind("127.0.0.1:0").await.expect("a port").local_addr().expect("an address");
-        let gone = NodePlan { id: 1, http: closed, peer: closed };
-        assert_eq!(StatusClient::new().expect("a client").observe(&gone).await, Observation::default());
+        let stopped = NodePlan { id: 1, http: closed, peer: closed };
+        assert_eq!(
+            StatusClient::new().expect("a client").observe(&stopped).await,
+            NodeObservation::default()
+        );
     }
 }

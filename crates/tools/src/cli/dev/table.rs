@@ -3,7 +3,7 @@
 use super::ports::NodePlan;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Row<'a> {
+pub struct NodeRow<'a> {
     pub plan: &'a NodePlan,
     /// `None` while the node is restarting.
     pub pid: Option<u32>,
@@ -11,15 +11,15 @@ pub struct Row<'a> {
     pub role: &'a str,
 }
 
-const HEAD: [&str; 4] = ["node", "URL", "pid", "role"];
+const HEADER: [&str; 4] = ["node", "URL", "pid", "role"];
 
 /// Formats the table and the example commands, without a trailing newline.
-pub fn overview(rows: &[Row<'_>]) -> String {
+pub fn overview(rows: &[NodeRow<'_>]) -> String {
     format!("{}\n\n{}", table(rows), commands_to_try(rows))
 }
 
-fn table(rows: &[Row<'_>]) -> String {
-    let mut lines = vec![HEAD.map(str::to_owned)];
+fn table(rows: &[NodeRow<'_>]) -> String {
+    let mut lines = vec![HEADER.map(str::to_owned)];
     lines.extend(rows.iter().map(|row| {
         let pid = row.pid.map_or("-".to_owned(), |pid| pid.to_string());
         [row.plan.id.to_string(), url(row.plan), pid, row.role.to_owned()]
@@ -31,7 +31,7 @@ fn table(rows: &[Row<'_>]) -> String {
     formatted.collect::<Vec<_>>().join("\n")
 }
 
-fn commands_to_try(rows: &[Row<'_>]) -> String {
+fn commands_to_try(rows: &[NodeRow<'_>]) -> String {
     let (Some(first), Some(last)) = (rows.first(), rows.last()) else { return String::new() };
     // Write to node 2 and read from node 3. Smaller clusters fall back to the nodes they have.
     let writer = rows.get(1).unwrap_or(last).plan;
@@ -45,7 +45,7 @@ fn commands_to_try(rows: &[Row<'_>]) -> String {
          curl -s -H 'Accept: application/json' {}apps/DEMO\n\n",
         writer.id,
         url(writer),
-        INSTANCE,
+        EXAMPLE_INSTANCE,
         reader.id,
         url(reader),
     );
@@ -68,28 +68,28 @@ const SPRING_TIMEOUTS: &str =
     "eureka.client.timeout.connect-timeout=2000\neureka.client.timeout.socket-timeout=2000";
 
 /// A minimal registration document with an ID, an address and a port.
-const INSTANCE: &str = "{\"instance\":{\"instanceId\":\"demo-1\",\"hostName\":\"localhost\",\"app\":\"DEMO\",\
+const EXAMPLE_INSTANCE: &str = "{\"instance\":{\"instanceId\":\"demo-1\",\"hostName\":\"localhost\",\"app\":\"DEMO\",\
     \"ipAddr\":\"127.0.0.1\",\"vipAddress\":\"demo\",\"status\":\"UP\",\"port\":{\"$\":8080,\"@enabled\":\"true\"},\
     \"dataCenterInfo\":{\"@class\":\"com.netflix.appinfo.InstanceInfo$DefaultDataCenterInfo\",\"name\":\"MyOwn\"}}}";
 
 fn url(plan: &NodePlan) -> String {
-    format!("http://{}/eureka/", plan.http_from_here())
+    format!("http://{}/eureka/", plan.local_http_addr())
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::ports::{THIS_MACHINE, plan};
+    use super::super::ports::{LOCALHOST, plan};
     use super::*;
 
-    fn rows(plans: &[NodePlan]) -> Vec<Row<'_>> {
+    fn rows(plans: &[NodePlan]) -> Vec<NodeRow<'_>> {
         let roles = ["follower", "leader", "follower"];
         let pids = [Some(9), Some(12345), None];
-        plans.iter().zip(pids).zip(roles).map(|((plan, pid), role)| Row { plan, pid, role }).collect()
+        plans.iter().zip(pids).zip(roles).map(|((plan, pid), role)| NodeRow { plan, pid, role }).collect()
     }
 
     #[test]
     fn columns_line_up() {
-        let plans = plan(3, THIS_MACHINE, 8761, 9761).expect("room");
+        let plans = plan(3, LOCALHOST, 8761, 9761).expect("room");
         assert_eq!(
             table(&rows(&plans)),
             "  node  URL                            pid    role\n\
@@ -100,8 +100,8 @@ mod tests {
     }
 
     #[test]
-    fn one_writes_another_reads_and_the_leader_dies() {
-        let plans = plan(3, THIS_MACHINE, 8761, 9761).expect("room");
+    fn examples_use_different_nodes_and_kill_the_leader() {
+        let plans = plan(3, LOCALHOST, 8761, 9761).expect("room");
         let text = commands_to_try(&rows(&plans));
         assert!(text.contains("curl -i -X POST http://127.0.0.1:8762/eureka/apps/DEMO "), "{text}");
         assert!(text.contains("json' http://127.0.0.1:8763/eureka/apps/DEMO\n"), "{text}");
@@ -111,17 +111,17 @@ mod tests {
     }
 
     #[test]
-    fn a_single_node_does_all_of_it() {
-        let plans = plan(1, THIS_MACHINE, 8761, 9761).expect("room");
+    fn examples_work_with_a_single_node() {
+        let plans = plan(1, LOCALHOST, 8761, 9761).expect("room");
         let text = commands_to_try(&rows(&plans));
         assert_eq!(text.matches("http://127.0.0.1:8761/eureka/apps/DEMO").count(), 2, "{text}");
         assert!(!text.contains("kill -9"), "{text}");
     }
 
     #[test]
-    fn the_instance_to_register_is_json_that_a_shell_leaves_alone() {
-        let parsed: serde_json::Value = serde_json::from_str(INSTANCE).expect("JSON");
+    fn example_instance_is_valid_json_and_safe_to_quote() {
+        let parsed: serde_json::Value = serde_json::from_str(EXAMPLE_INSTANCE).expect("JSON");
         assert_eq!(parsed["instance"]["port"]["$"], 8080);
-        assert!(!INSTANCE.contains('\''));
+        assert!(!EXAMPLE_INSTANCE.contains('\''));
     }
 }

@@ -11,7 +11,7 @@ use crate::cli::print_to_stderr;
 use crate::cli::table::plain;
 
 /// Maximum number of callers listed in a message.
-const NAMED: usize = 5;
+const MAX_LISTED_CALLERS: usize = 5;
 
 pub struct ProgressLine {
     bar: Option<ProgressBar>,
@@ -57,7 +57,7 @@ impl Drop for ProgressLine {
 }
 
 /// Describes what the drain is waiting for, given a progress line from the node.
-pub fn described(line: &Value) -> String {
+pub fn describe_progress(line: &Value) -> String {
     if line["state"] == "settling" {
         if let Some(left) = peer_duration(line, "left_ms").filter(|left| !left.is_zero()) {
             let seconds = left.as_millis().div_ceil(1000);
@@ -65,13 +65,13 @@ pub fn described(line: &Value) -> String {
         }
         return "all callers have the change; waiting for client-side caches".to_owned();
     }
-    format!("waiting for {}", behind(line))
+    format!("waiting for {}", describe_pending_callers(line))
 }
 
 /// Lists the callers that have not seen the change, followed by the node's advice.
-pub fn behind(line: &Value) -> String {
+pub fn describe_pending_callers(line: &Value) -> String {
     let mut names: Vec<String> =
-        line["behind"].as_array().into_iter().flatten().take(NAMED).map(caller).collect();
+        line["behind"].as_array().into_iter().flatten().take(MAX_LISTED_CALLERS).map(caller).collect();
     let count = line["behind_count"].as_u64().unwrap_or_default();
     if count > names.len() as u64 {
         names.push("…".to_owned());
@@ -83,13 +83,13 @@ pub fn behind(line: &Value) -> String {
         1 => Some(format!("1 caller: {}", names.join("; "))),
         count => Some(format!("{count} callers: {}", names.join("; "))),
     };
-    let silent = (!nodes.is_empty())
+    let unresponsive = (!nodes.is_empty())
         .then(|| format!("the callers that used node {}, which is not reporting them", nodes.join(", ")));
-    let who = callers.into_iter().chain(silent).collect::<Vec<_>>().join("; and ");
+    let pending = callers.into_iter().chain(unresponsive).collect::<Vec<_>>().join("; and ");
     match line["advice"].as_str() {
-        Some(advice) => format!("{who}. {}", plain(advice)),
+        Some(advice) => format!("{pending}. {}", plain(advice)),
         // Older nodes send no advice.
-        None => who,
+        None => pending,
     }
 }
 
@@ -112,18 +112,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn callers_and_silent_nodes_are_named() {
+    fn lists_pending_callers_and_unresponsive_nodes() {
         let billing = json!({"name": "BILLING (10.0.0.7)", "agent": "Java/17.0.15", "read_ms_ago": 12_300});
         let line = json!({"state": "waiting", "behind": [billing], "behind_count": 1, "silent_nodes": [],
                           "advice": "Wait."});
         assert_eq!(
-            described(&line),
+            describe_progress(&line),
             "waiting for 1 caller: BILLING (10.0.0.7), Java/17.0.15, which read 12 s ago. Wait."
         );
         let line = json!({"behind": [{"name": "A"}, {"name": "B\n"}], "behind_count": 30,
                           "silent_nodes": [{"node_id": 2, "left_ms": 100}]});
         assert_eq!(
-            behind(&line),
+            describe_pending_callers(&line),
             "30 callers: A; B\u{fffd}; …; and the callers that used node 2, which is not reporting them"
         );
     }

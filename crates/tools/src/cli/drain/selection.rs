@@ -9,12 +9,12 @@ use crate::cli::table::plain;
 
 /// A condition on an instance's metadata.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Match {
+pub struct MetadataMatch {
     name: String,
     value: String,
 }
 
-impl std::str::FromStr for Match {
+impl std::str::FromStr for MetadataMatch {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
@@ -26,53 +26,53 @@ impl std::str::FromStr for Match {
 
 /// An instance to drain.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Instance {
+pub struct DrainTarget {
     pub app: String,
     pub id: String,
 }
 
-impl std::fmt::Display for Instance {
+impl std::fmt::Display for DrainTarget {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{} of {}", plain(&self.id), plain(&self.app))
     }
 }
 
 #[derive(Debug, Default, PartialEq, Eq)]
-pub struct Selection {
-    pub instances: Vec<Instance>,
+pub struct DrainSelection {
+    pub instances: Vec<DrainTarget>,
     /// Applications that would be left with no UP instance.
     pub emptied: BTreeSet<String>,
 }
 
 /// Selects the instance with `id` if there is one, otherwise all instances that satisfy every match.
-pub fn select(document: &Value, id: Option<&str>, matches: &[Match]) -> Selection {
-    let mut selection = Selection::default();
-    let mut left_up = BTreeSet::new();
+pub fn select(document: &Value, id: Option<&str>, matches: &[MetadataMatch]) -> DrainSelection {
+    let mut selection = DrainSelection::default();
+    let mut still_up = BTreeSet::new();
     for instance in shown::instances(document) {
         let text = |name: &str| instance[name].as_str().unwrap_or_default().to_owned();
         let app = text("app");
-        let found_id = shown::id(instance);
+        let instance_id = shown::id(instance);
         let is_selected = match id {
-            Some(id) => found_id == id,
-            None => matches.iter().all(|wanted| is_met(wanted, &instance["metadata"])),
+            Some(id) => instance_id == id,
+            None => matches.iter().all(|condition| is_met(condition, &instance["metadata"])),
         };
         let is_up = instance["status"] == "UP";
         if is_selected {
             if is_up {
                 selection.emptied.insert(app.clone());
             }
-            selection.instances.push(Instance { app, id: found_id });
+            selection.instances.push(DrainTarget { app, id: instance_id });
         } else if is_up {
-            left_up.insert(app);
+            still_up.insert(app);
         }
     }
-    selection.emptied.retain(|app| !left_up.contains(app));
+    selection.emptied.retain(|app| !still_up.contains(app));
     selection.instances.sort_unstable();
     selection
 }
 
-fn is_met(wanted: &Match, metadata: &Value) -> bool {
-    metadata[&wanted.name].as_str() == Some(&wanted.value)
+fn is_met(condition: &MetadataMatch, metadata: &Value) -> bool {
+    metadata[&condition.name].as_str() == Some(&condition.value)
 }
 
 #[cfg(test)]
@@ -95,11 +95,11 @@ mod tests {
         ]}})
     }
 
-    fn ids(selection: &Selection) -> Vec<&str> {
+    fn ids(selection: &DrainSelection) -> Vec<&str> {
         selection.instances.iter().map(|instance| instance.id.as_str()).collect()
     }
 
-    fn matches(texts: &[&str]) -> Vec<Match> {
+    fn matches(texts: &[&str]) -> Vec<MetadataMatch> {
         texts.iter().map(|text| text.parse().unwrap()).collect()
     }
 
@@ -109,11 +109,11 @@ mod tests {
         assert!(ids(&select(&document(), Some("o-9"), &[])).is_empty());
         assert_eq!(ids(&select(&document(), None, &matches(&["zone=b"]))), ["c-2", "o-2", "o-3"]);
         assert!(ids(&select(&document(), None, &matches(&["zone=b", "version=2"]))).is_empty());
-        assert!("zone".parse::<Match>().is_err() && "=a".parse::<Match>().is_err());
+        assert!("zone".parse::<MetadataMatch>().is_err() && "=a".parse::<MetadataMatch>().is_err());
     }
 
     #[test]
-    fn an_application_is_emptied_if_its_last_instance_that_is_up_goes() {
+    fn draining_the_last_up_instance_empties_the_application() {
         let emptied = |id, matching: &[&str]| select(&document(), id, &matches(matching)).emptied;
         assert!(emptied(Some("o-1"), &[]).is_empty());
         assert_eq!(emptied(Some("c-1"), &[]), BTreeSet::from(["CART".to_owned()]));

@@ -4,13 +4,13 @@ use serde_json::Value;
 
 use crate::cli::table::{plain, table};
 
-const HEAD: [&str; 5] = ["ago", "application", "what", "by", "instances"];
+const HEADER: [&str; 5] = ["ago", "application", "what", "by", "instances"];
 
 /// Formats an `/api/changes` response.
-pub fn text(found: &Value) -> String {
-    let mut lines = vec![HEAD.map(str::to_owned)];
-    let now_ms = found["now_ms"].as_i64().unwrap_or_default();
-    lines.extend(found["changes"].as_array().into_iter().flatten().map(|change| line(change, now_ms)));
+pub fn text(response: &Value) -> String {
+    let mut lines = vec![HEADER.map(str::to_owned)];
+    let now_ms = response["now_ms"].as_i64().unwrap_or_default();
+    lines.extend(response["changes"].as_array().into_iter().flatten().map(|change| line(change, now_ms)));
     table(&lines, "")
 }
 
@@ -26,16 +26,16 @@ fn line(change: &Value, now_ms: i64) -> [String; 5] {
         (number, Some(id)) => format!("{number}, {} and others", plain(id)),
     };
     [
-        span(now_ms.saturating_sub(change["at_ms"].as_i64().unwrap_or_default())),
+        format_duration(now_ms.saturating_sub(change["at_ms"].as_i64().unwrap_or_default())),
         text("app"),
-        what(change),
+        describe_change(change),
         format!("{}{reason}", text("who")).trim_start().to_owned(),
         instances,
     ]
 }
 
 /// Formats a duration in its largest useful unit.
-pub fn span(ms: i64) -> String {
+pub fn format_duration(ms: i64) -> String {
     let seconds = ms.max(0) / 1000;
     match seconds {
         0..120 => format!("{seconds} s"),
@@ -45,7 +45,7 @@ pub fn span(ms: i64) -> String {
     }
 }
 
-fn what(change: &Value) -> String {
+fn describe_change(change: &Value) -> String {
     let word = |value: &Value| value.as_str().map_or_else(|| "none".to_owned(), plain);
     let node = || change["node_id"].to_string();
     match change["kind"].as_str().unwrap_or_default() {
@@ -80,7 +80,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_change_has_a_line_that_says_who_did_it() {
+    fn table_lists_each_change_with_its_actor() {
         let changes = json!([
             {
                 "at_ms": 0, "kind": "taken_out", "app": "ORDERS", "who": "oncall",

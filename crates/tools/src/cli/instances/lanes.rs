@@ -2,30 +2,33 @@
 
 use serde_json::Value;
 
-use super::changes::span;
+use super::changes::format_duration;
 use crate::cli::table::{plain, table};
 
-const HEAD: [&str; 3] = ["lane", "since", "applications"];
+const HEADER: [&str; 3] = ["lane", "since", "applications"];
 /// Maximum number of applications listed per lane.
-const NAMED: usize = 10;
+const MAX_LISTED_APPLICATIONS: usize = 10;
 
 /// Formats an `/api/lanes` response.
-pub fn text(found: &Value) -> String {
-    let now_ms = found["now_ms"].as_i64().unwrap_or_default();
-    let mut lines = vec![HEAD.map(str::to_owned)];
-    lines.extend(found["lanes"].as_array().into_iter().flatten().map(|lane| line(lane, now_ms)));
+pub fn text(response: &Value) -> String {
+    let now_ms = response["now_ms"].as_i64().unwrap_or_default();
+    let mut lines = vec![HEADER.map(str::to_owned)];
+    lines.extend(response["lanes"].as_array().into_iter().flatten().map(|lane| line(lane, now_ms)));
     table(&lines, "")
 }
 
 fn line(lane: &Value, now_ms: i64) -> [String; 3] {
     let applications = lane["applications"].as_array().map(Vec::as_slice).unwrap_or_default();
-    let mut names: Vec<String> = applications.iter().take(NAMED).map(application).collect();
-    if let Some(more) = applications.len().checked_sub(NAMED).filter(|more| *more > 0) {
+    let mut names: Vec<String> = applications.iter().take(MAX_LISTED_APPLICATIONS).map(application).collect();
+    if let Some(more) = applications.len().checked_sub(MAX_LISTED_APPLICATIONS).filter(|more| *more > 0) {
         names.push(format!("and {more} more"));
     }
     [
         lane["name"].as_str().map(plain).unwrap_or_default(),
-        format!("{} ago", span(now_ms.saturating_sub(lane["since_ms"].as_i64().unwrap_or_default()))),
+        format!(
+            "{} ago",
+            format_duration(now_ms.saturating_sub(lane["since_ms"].as_i64().unwrap_or_default()))
+        ),
         names.join(", "),
     ]
 }
@@ -42,7 +45,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_says_what_a_lane_has_and_since_when() {
+    fn table_lists_lane_age_and_applications() {
         let application = |name: &str, up: u64| json!({"name": name, "instances": 1, "up": up});
         let many: Vec<Value> = (0..12).map(|number| application(&format!("A{number}"), 1)).collect();
         let lanes = json!([

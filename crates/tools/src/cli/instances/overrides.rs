@@ -2,31 +2,32 @@
 
 use serde_json::Value;
 
-use super::changes::span;
+use super::changes::format_duration;
 use crate::cli::table::{plain, table};
 
-const HEAD: [&str; 6] = ["application", "instance", "status", "set", "by", "until"];
+const HEADER: [&str; 6] = ["application", "instance", "status", "set", "by", "until"];
 
 /// Formats an `/api/overrides` response.
-pub fn text(found: &Value) -> String {
-    let now_ms = found["now_ms"].as_i64().unwrap_or_default();
-    let overrides = found["overrides"].as_array().map(Vec::as_slice).unwrap_or_default();
-    let mut lines = vec![HEAD.map(str::to_owned)];
-    lines.extend(overrides.iter().map(|one| line(one, now_ms)));
+pub fn text(response: &Value) -> String {
+    let now_ms = response["now_ms"].as_i64().unwrap_or_default();
+    let overrides = response["overrides"].as_array().map(Vec::as_slice).unwrap_or_default();
+    let mut lines = vec![HEADER.map(str::to_owned)];
+    lines.extend(overrides.iter().map(|entry| line(entry, now_ms)));
     let mut text = table(&lines, "");
-    let more = found["total"].as_u64().unwrap_or_default().saturating_sub(overrides.len() as u64);
+    let more = response["total"].as_u64().unwrap_or_default().saturating_sub(overrides.len() as u64);
     if more > 0 {
         text.push_str(&format!("and {more} more\n"));
     }
     text
 }
 
-fn line(one: &Value, now_ms: i64) -> [String; 6] {
-    let text = |name: &str| one[name].as_str().map(plain).unwrap_or_default();
-    let reason = one["reason"].as_str().map(|reason| format!(" ({})", plain(reason))).unwrap_or_default();
-    let away = if one["is_away"] == true { " (instance not registered)" } else { "" };
-    let expiry = one["expires_ms"].as_i64().map(|ms| format!("it expires in {}", span(ms - now_ms)));
-    let until = match expiry.as_deref().or(one["until"].as_str()).unwrap_or_default() {
+fn line(entry: &Value, now_ms: i64) -> [String; 6] {
+    let text = |name: &str| entry[name].as_str().map(plain).unwrap_or_default();
+    let reason = entry["reason"].as_str().map(|reason| format!(" ({})", plain(reason))).unwrap_or_default();
+    let unregistered_suffix = if entry["is_away"] == true { " (instance not registered)" } else { "" };
+    let expiry =
+        entry["expires_ms"].as_i64().map(|ms| format!("it expires in {}", format_duration(ms - now_ms)));
+    let until = match expiry.as_deref().or(entry["until"].as_str()).unwrap_or_default() {
         "removed" => "it is removed",
         "process_ends" => "its process exits",
         "next_registration" => "its client registers",
@@ -36,9 +37,12 @@ fn line(one: &Value, now_ms: i64) -> [String; 6] {
         text("app"),
         text("id"),
         text("status"),
-        one["since_ms"].as_i64().map(|since| format!("{} ago", span(now_ms - since))).unwrap_or_default(),
+        entry["since_ms"]
+            .as_i64()
+            .map(|since| format!("{} ago", format_duration(now_ms - since)))
+            .unwrap_or_default(),
         format!("{}{reason}", text("who")).trim_start().to_owned(),
-        format!("{until}{away}"),
+        format!("{until}{unregistered_suffix}"),
     ]
 }
 
@@ -49,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_says_who_set_it_and_what_ends_it() {
+    fn table_lists_actor_and_end_condition() {
         let overrides = json!([
             {
                 "app": "ORDERS", "id": "o-1", "status": "OUT_OF_SERVICE", "since_ms": 0, "who": "oncall",

@@ -4,18 +4,18 @@ use serde_json::Value;
 
 use crate::cli::table::{plain, table};
 
-const HEAD: [&str; 6] = ["reader", "reads", "every", "last", "has index", "node"];
+const HEADER: [&str; 6] = ["reader", "reads", "every", "last", "has index", "node"];
 
 /// Formats an `/api/readers` response, with a line for each node that did not report its readers.
-pub fn text(found: &Value) -> String {
-    let list = |name: &str| found[name].as_array().map(Vec::as_slice).unwrap_or_default();
+pub fn text(response: &Value) -> String {
+    let list = |name: &str| response[name].as_array().map(Vec::as_slice).unwrap_or_default();
     let readers = list("readers");
-    let mut lines = vec![HEAD.map(str::to_owned)];
+    let mut lines = vec![HEADER.map(str::to_owned)];
     lines.extend(readers.iter().map(line));
     let mut text = table(&lines, "");
-    let left_out = found["total"].as_u64().unwrap_or_default().saturating_sub(readers.len() as u64);
-    if left_out > 0 {
-        text.push_str(&format!("and {left_out} more\n"));
+    let omitted = response["total"].as_u64().unwrap_or_default().saturating_sub(readers.len() as u64);
+    if omitted > 0 {
+        text.push_str(&format!("and {omitted} more\n"));
     }
     for node in list("unanswered") {
         let reason = if node["older_program"] == true {
@@ -41,9 +41,9 @@ fn line(reader: &Value) -> [String; 6] {
 }
 
 fn reads(reader: &Value) -> String {
-    let names = |list: &str, before: &str| {
+    let names = |list: &str, prefix: &str| {
         let names = reader[list].as_array().into_iter().flatten().filter_map(Value::as_str);
-        names.map(|name| format!("{before}{}", plain(name))).collect::<Vec<_>>()
+        names.map(|name| format!("{prefix}{}", plain(name))).collect::<Vec<_>>()
     };
     let everything = (reader["reads_everything"] == true).then(|| "everything".to_owned());
     let names = names("applications", "").into_iter().chain(names("vips", "VIP "));
@@ -61,7 +61,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_reader_has_a_line() {
+    fn table_lists_each_reader() {
         let billing = json!({
             "node_id": 1, "name": "BILLING (10.0.0.7)", "reads_everything": true, "applications": [], "vips": [],
             "interval_ms": 30_000, "read_ms_ago": 1250, "index": 17,
@@ -70,11 +70,11 @@ mod tests {
             "node_id": 2, "name": "10.0.0.8 (curl)", "reads_everything": false, "applications": ["ORDERS"],
             "vips": ["pay"], "interval_ms": null, "read_ms_ago": 20_500, "index": 0,
         });
-        let unanswered =
+        let unresponsive =
             json!([{"node_id": 3, "older_program": true}, {"node_id": 4, "older_program": false}]);
-        let found = json!({"readers": [billing, other], "total": 5, "unanswered": unanswered});
+        let response = json!({"readers": [billing, other], "total": 5, "unanswered": unresponsive});
         assert_eq!(
-            text(&found),
+            text(&response),
             "reader              reads            every  last       has index  node\n\
              BILLING (10.0.0.7)  everything       30 s   1.2 s ago  17         1\n\
              10.0.0.8 (curl)     ORDERS, VIP pay  ?      20 s ago   none       2\n\

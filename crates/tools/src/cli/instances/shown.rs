@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use crate::cli::table::{self, plain};
 
-const HEAD: [&str; 5] = ["application", "instance", "status", "address", "zone"];
+const HEADER: [&str; 5] = ["application", "instance", "status", "address", "zone"];
 
 /// The instances in a full registry, application or single-instance response.
 pub fn instances(document: &Value) -> Vec<&Value> {
@@ -24,7 +24,7 @@ pub fn id(instance: &Value) -> String {
 }
 
 pub fn table(instances: &[&Value]) -> String {
-    let mut lines = vec![HEAD.map(str::to_owned)];
+    let mut lines = vec![HEADER.map(str::to_owned)];
     lines.extend(instances.iter().map(|instance| line(instance)));
     table::table(&lines, "")
 }
@@ -57,7 +57,7 @@ mod tests {
     }
 
     #[test]
-    fn each_kind_of_document_is_understood() {
+    fn instances_are_extracted_from_every_response_type() {
         let one = instance("i-1", "UNKNOWN");
         let application = json!({"name": "ORDERS", "instance": [one, instance("i-2", "UP")]});
         let all = json!({"applications": {"application": [application.clone(), application.clone()]}});
@@ -68,7 +68,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_for_each_instance() {
+    fn table_lists_each_instance() {
         let (one, other) = (instance("i-1", "UNKNOWN"), instance("i\u{1b}[2J", "UP"));
         assert_eq!(
             table(&[&one, &other]),

@@ -6,13 +6,15 @@ use std::time::Duration;
 
 use hyper::http::uri::PathAndQuery;
 use hyper::{Method, header};
-use rs_registry_support::http_client::{HttpClient, HttpClientError, Request, ServerUrl, ServerUrlError};
+use rs_registry_support::http_client::{
+    ClientRequest, HttpClient, HttpClientError, ServerUrl, ServerUrlError,
+};
 use tokio::time::timeout;
 
-use super::listener::{LOOPBACK, Ports, connect};
+use super::listener::{CommandPorts, LOOPBACK, connect};
 use crate::cli::one_line;
 
-const PATIENCE: Duration = Duration::from_secs(3);
+const CHECK_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A health check URL such as `http://127.0.0.1:8000/health`, or a bare path on the command's port.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -27,7 +29,7 @@ pub enum CheckUrlError {
     #[error("is neither a path such as /health nor a URL such as http://127.0.0.1:8000/health")]
     Malformed,
     #[error("is on another machine; use 127.0.0.1, [::1] or localhost, or just a path")]
-    Elsewhere,
+    NotLoopback,
     #[error(transparent)]
     Server(#[from] ServerUrlError),
 }
@@ -43,13 +45,13 @@ impl FromStr for CheckUrl {
         let server = match server {
             "" if text.is_empty() => return Err(CheckUrlError::Malformed),
             "" => None,
-            server => Some(on_loopback(server.parse()?)?),
+            server => Some(require_loopback(server.parse()?)?),
         };
         Ok(Self { server, path: path.to_string() })
     }
 }
 
-fn on_loopback(server: ServerUrl) -> Result<ServerUrl, CheckUrlError> {
+fn require_loopback(server: ServerUrl) -> Result<ServerUrl, CheckUrlError> {
     let authority = server.authority();
     let addr = authority.parse().map(|addr: SocketAddr| addr.ip());
     let ip = addr.or_else(|_| authority.trim_matches(['[', ']']).parse());
@@ -57,11 +59,11 @@ fn on_loopback(server: ServerUrl) -> Result<ServerUrl, CheckUrlError> {
         Ok(ip) => ip.is_loopback(),
         Err(_) => authority.split(':').next().is_some_and(|host| host.eq_ignore_ascii_case("localhost")),
     };
-    if is_loopback { Ok(server) } else { Err(CheckUrlError::Elsewhere) }
+    if is_loopback { Ok(server) } else { Err(CheckUrlError::NotLoopback) }
 }
 
 #[derive(Debug, Clone)]
-pub enum Check {
+pub enum HealthCheck {
     /// Passes if the port accepts connections.
     Port(u16),
     /// Passes if the first reachable server returns 2xx for `path`.
@@ -73,56 +75,61 @@ pub enum CheckOutcome {
     Passed,
     Failed(String),
     /// The check passed, but a different process owns the port.
-    Foreign(String),
+    ForeignListener(String),
 }
 
-impl Check {
+impl HealthCheck {
     /// Creates an HTTP check for `url`, or a TCP check if there is none.
     pub fn new(url: Option<CheckUrl>, port: u16, is_secure: bool) -> anyhow::Result<Self> {
-        let Some(CheckUrl { server, path }) = url else { return Ok(Check::Port(port)) };
+        let Some(CheckUrl { server, path }) = url else { return Ok(HealthCheck::Port(port)) };
         let scheme = if is_secure { "https" } else { "http" };
-        let at = |port| LOOPBACK.map(|ip| SocketAddr::new(ip, port).to_string());
+        let loopback_addrs = |port| LOOPBACK.map(|ip| SocketAddr::new(ip, port).to_string());
         let servers = match server {
-            None => {
-                at(port).iter().map(|addr| format!("{scheme}://{addr}").parse()).collect::<Result<_, _>>()?
-            }
+            None => loopback_addrs(port)
+                .iter()
+                .map(|addr| format!("{scheme}://{addr}").parse())
+                .collect::<Result<_, _>>()?,
             // Do not resolve `localhost`: the name could map to another machine.
             Some(url) if url.authority().starts_with(|first: char| first.is_ascii_alphabetic()) => {
-                at(url.host_and_port().1).iter().map(|addr| url.clone().at(addr)).collect()
+                loopback_addrs(url.host_and_port().1)
+                    .iter()
+                    .map(|addr| url.clone().with_authority(addr))
+                    .collect()
             }
             Some(url) => vec![url],
         };
-        let client = Box::new(HttpClient::without_verification(PATIENCE)?);
-        Ok(Check::Http { client, servers, path })
+        let client = Box::new(HttpClient::without_verification(CHECK_TIMEOUT)?);
+        Ok(HealthCheck::Http { client, servers, path })
     }
 
     /// The port that the check connects to.
     pub fn port(&self) -> u16 {
         match self {
-            Check::Port(port) => *port,
-            Check::Http { servers, .. } => servers.first().map_or(0, |url| url.host_and_port().1),
+            HealthCheck::Port(port) => *port,
+            HealthCheck::Http { servers, .. } => servers.first().map_or(0, |url| url.host_and_port().1),
         }
     }
 
     /// Runs the check. With `ports`, also verifies that the listener belongs to the command.
-    pub async fn run(&self, ports: Option<&Ports>) -> CheckOutcome {
-        let answered = timeout(PATIENCE, self.ask()).await;
-        match (answered.unwrap_or_else(|_| Err(format!("no response within {PATIENCE:?}"))), ports) {
-            (Ok(()), Some(ports)) => {
-                ports.confirm().await.map_or_else(CheckOutcome::Foreign, |()| CheckOutcome::Passed)
-            }
+    pub async fn run(&self, ports: Option<&CommandPorts>) -> CheckOutcome {
+        let result = timeout(CHECK_TIMEOUT, self.probe()).await;
+        match (result.unwrap_or_else(|_| Err(format!("no response within {CHECK_TIMEOUT:?}"))), ports) {
+            (Ok(()), Some(ports)) => ports
+                .verify_owner()
+                .await
+                .map_or_else(CheckOutcome::ForeignListener, |()| CheckOutcome::Passed),
             (Ok(()), None) => CheckOutcome::Passed,
             (Err(reason), _) => CheckOutcome::Failed(reason),
         }
     }
 
-    async fn ask(&self) -> Result<(), String> {
+    async fn probe(&self) -> Result<(), String> {
         match self {
-            Check::Port(port) => connect(*port).await,
-            Check::Http { client, servers, path } => {
+            HealthCheck::Port(port) => connect(*port).await,
+            HealthCheck::Http { client, servers, path } => {
                 let mut last = Ok(());
                 for server in servers {
-                    last = ask(client, server, path).await;
+                    last = probe(client, server, path).await;
                     if !matches!(last, Err(CheckError::Request(HttpClientError::Connect { .. }))) {
                         break;
                     }
@@ -142,8 +149,8 @@ enum CheckError {
 }
 
 /// Reads only the response head, since only the status matters.
-async fn ask(client: &HttpClient, server: &ServerUrl, path: &str) -> Result<(), CheckError> {
-    let request = Request::new(Method::GET, server, path).header(header::CONNECTION, "close");
+async fn probe(client: &HttpClient, server: &ServerUrl, path: &str) -> Result<(), CheckError> {
+    let request = ClientRequest::new(Method::GET, server, path).header(header::CONNECTION, "close");
     let status = client.start(request).await.map_err(CheckError::Request)?.status();
     if status.is_success() {
         Ok(())
@@ -156,7 +163,7 @@ async fn ask(client: &HttpClient, server: &ServerUrl, path: &str) -> Result<(), 
 mod tests {
     use std::sync::Arc;
 
-    use rs_registry_testkit::test_ca::Authority;
+    use rs_registry_testkit::test_ca::TestCa;
     use rustls::ServerConfig;
     use rustls::crypto::ring;
     use rustls::pki_types::pem::PemObject;
@@ -168,10 +175,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_check_is_a_path_or_a_url_on_this_machine() {
+    fn check_url_must_be_a_path_or_a_loopback_url() {
         let parse = |text: &str| text.parse::<CheckUrl>();
-        let own = parse("/health?full=1").expect("a path");
-        assert_eq!((own.server, own.path.as_str()), (None, "/health?full=1"));
+        let path_only = parse("/health?full=1").expect("a path");
+        assert_eq!((path_only.server, path_only.path.as_str()), (None, "/health?full=1"));
         for (text, authority, path) in [
             ("http://127.0.0.1:8000/health", "127.0.0.1:8000", "/health"),
             ("http://[::1]:8000/a/b?c=d", "[::1]:8000", "/a/b?c=d"),
@@ -183,7 +190,7 @@ mod tests {
             assert_eq!(url.path, path);
         }
         for text in ["http://10.0.0.1/", "http://localhost.example.org:80/", "http://0.0.0.0:8000/health"] {
-            assert_eq!(parse(text), Err(CheckUrlError::Elsewhere), "{text}");
+            assert_eq!(parse(text), Err(CheckUrlError::NotLoopback), "{text}");
         }
         assert!(parse("https://127.0.0.1/").is_ok());
         for text in ["", "health", "127.0.0.1:8000/health", "http:///health", "/a b"] {
@@ -192,8 +199,8 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_command_that_speaks_tls_is_checked_by_https() {
-        let issued = Authority::new().issue("orders.example.org");
+    async fn tls_command_is_checked_over_https() {
+        let issued = TestCa::new().issue("orders.example.org");
         let certificate = CertificateDer::from_pem_slice(issued.cert.as_bytes()).expect("a certificate");
         let key = PrivateKeyDer::from_pem_slice(issued.key.as_bytes()).expect("a key");
         let config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
@@ -212,14 +219,14 @@ mod tests {
         });
         for url in ["/health", &format!("https://localhost:{port}/health")] {
             let url = Some(url.parse().expect("a check"));
-            assert_eq!(Check::new(url, port, true).expect("a client").ask().await, Ok(()));
+            assert_eq!(HealthCheck::new(url, port, true).expect("a client").probe().await, Ok(()));
         }
-        let plain = Check::new(Some("/health".parse().expect("a check")), port, false);
-        assert!(plain.expect("a client").ask().await.is_err());
+        let plain = HealthCheck::new(Some("/health".parse().expect("a check")), port, false);
+        assert!(plain.expect("a client").probe().await.is_err());
     }
 
     #[tokio::test]
-    async fn the_status_of_the_answer_decides() {
+    async fn response_status_determines_the_outcome() {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let port = listener.local_addr().expect("an address").port();
         // Respond with 200 to /good, and 503 otherwise.
@@ -233,7 +240,7 @@ mod tests {
         });
         let check = async |url: Option<String>| {
             let url = url.map(|url| url.parse().expect("a check"));
-            Check::new(url, port, false).expect("a client").ask().await
+            HealthCheck::new(url, port, false).expect("a client").probe().await
         };
         assert_eq!(check(None).await, Ok(()));
         assert_eq!(check(Some("/good".to_owned())).await, Ok(()));

@@ -11,26 +11,26 @@ use rustix::process::{Pid, Signal, WaitOptions, WaitStatus, kill_process, kill_p
 const NOT_FOUND: u8 = 127;
 const NOT_EXECUTABLE: u8 = 126;
 /// Shells report death by signal as this value plus the signal number.
-const KILLED: i32 = 128;
+const SIGNAL_EXIT_BASE: i32 = 128;
 
 /// The running command.
 #[derive(Debug)]
 pub struct CommandProcess {
     child: Child,
-    ended: bool,
+    exited: bool,
 }
 
 impl CommandProcess {
     /// Starts the command with its port in the `PORT` environment variable.
-    pub fn start(program: &OsString, arguments: &[OsString], port: u16) -> io::Result<Self> {
-        let mut command = Command::new(program);
+    pub fn start(executable: &OsString, arguments: &[OsString], port: u16) -> io::Result<Self> {
+        let mut command = Command::new(executable);
         // Use a separate process group so that Ctrl-C reaches only the wrapper, which drains first.
         command.args(arguments).env("PORT", port.to_string()).process_group(0);
         // A background process group that reads from the terminal would be suspended.
         if io::stdin().is_terminal() {
             command.stdin(Stdio::null());
         }
-        Ok(Self { child: command.spawn()?, ended: false })
+        Ok(Self { child: command.spawn()?, exited: false })
     }
 
     pub fn id(&self) -> u32 {
@@ -39,7 +39,7 @@ impl CommandProcess {
 
     /// Signals the command, unless it has exited.
     pub fn signal(&self, signal: Signal) {
-        if !self.ended {
+        if !self.exited {
             // An error means that it has just exited.
             let _ = kill_process(self.pid(), signal);
         }
@@ -47,7 +47,7 @@ impl CommandProcess {
 
     /// Kills the command's entire process group.
     pub fn kill(&self) {
-        if !self.ended {
+        if !self.exited {
             let _ = kill_process_group(self.pid(), Signal::KILL);
         }
     }
@@ -56,11 +56,11 @@ impl CommandProcess {
     /// container, the wrapper also inherits orphans, which would otherwise remain zombies.
     ///
     /// No other code may wait on a child, because that could consume the command's exit status.
-    pub fn collect(&mut self) -> Option<u8> {
+    pub fn reap(&mut self) -> Option<u8> {
         let mut code = None;
         while let Ok(Some((pid, status))) = wait(WaitOptions::NOHANG) {
-            if !self.ended && pid == self.pid() {
-                self.ended = true;
+            if !self.exited && pid == self.pid() {
+                self.exited = true;
                 code = Some(exit_code(status));
             }
         }
@@ -78,6 +78,6 @@ pub fn start_error_code(error: &io::Error) -> u8 {
 }
 
 fn exit_code(status: WaitStatus) -> u8 {
-    let code = status.exit_status().or_else(|| Some(KILLED + status.terminating_signal()?));
+    let code = status.exit_status().or_else(|| Some(SIGNAL_EXIT_BASE + status.terminating_signal()?));
     code.and_then(|code| u8::try_from(code).ok()).unwrap_or(u8::MAX)
 }

@@ -2,55 +2,55 @@
 
 /// The status to register the command with.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Status {
+pub enum CommandStatus {
     Up,
     Down,
 }
 
-impl Status {
+impl CommandStatus {
     /// The Eureka status name.
     pub fn name(self) -> &'static str {
         match self {
-            Status::Up => "UP",
-            Status::Down => "DOWN",
+            CommandStatus::Up => "UP",
+            CommandStatus::Down => "DOWN",
         }
     }
 }
 
 /// Consecutive failures that mark the command as down. A single failure may be just a GC pause.
-const FAILURES: u32 = 2;
+const FAILURE_THRESHOLD: u32 = 2;
 /// Consecutive passes that mark it as up again.
-const PASSES: u32 = 3;
+const SUCCESS_THRESHOLD: u32 = 3;
 
 #[derive(Debug, Default)]
-pub struct Health {
-    status: Option<Status>,
+pub struct HealthTracker {
+    status: Option<CommandStatus>,
     /// Consecutive results that contradict the current status.
-    contrary: u32,
+    streak: u32,
 }
 
-impl Health {
+impl HealthTracker {
     /// `None` until the first check has passed.
-    pub fn status(&self) -> Option<Status> {
+    pub fn status(&self) -> Option<CommandStatus> {
         self.status
     }
 
     /// Records a result and returns whether the status changed.
-    pub fn count(&mut self, passed: bool) -> bool {
+    pub fn record(&mut self, passed: bool) -> bool {
         let (next, needed) = match self.status {
-            None if passed => (Status::Up, 1),
-            Some(Status::Up) if !passed => (Status::Down, FAILURES),
-            Some(Status::Down) if passed => (Status::Up, PASSES),
+            None if passed => (CommandStatus::Up, 1),
+            Some(CommandStatus::Up) if !passed => (CommandStatus::Down, FAILURE_THRESHOLD),
+            Some(CommandStatus::Down) if passed => (CommandStatus::Up, SUCCESS_THRESHOLD),
             _ => {
-                self.contrary = 0;
+                self.streak = 0;
                 return false;
             }
         };
-        self.contrary += 1;
-        if self.contrary < needed {
+        self.streak += 1;
+        if self.streak < needed {
             return false;
         }
-        *self = Self { status: Some(next), contrary: 0 };
+        *self = Self { status: Some(next), streak: 0 };
         true
     }
 }
@@ -61,20 +61,20 @@ mod tests {
 
     /// The status after each of these results: `+` for a pass, `-` for a failure.
     fn statuses(results: &str) -> String {
-        let mut health = Health::default();
+        let mut health = HealthTracker::default();
         let status = |result| {
-            health.count(result == '+');
+            health.record(result == '+');
             match health.status() {
                 None => ' ',
-                Some(Status::Up) => 'U',
-                Some(Status::Down) => 'D',
+                Some(CommandStatus::Up) => 'U',
+                Some(CommandStatus::Down) => 'D',
             }
         };
         results.chars().map(status).collect()
     }
 
     #[test]
-    fn the_first_pass_is_enough_and_later_changes_need_several_results_in_a_row() {
+    fn first_pass_marks_up_and_later_transitions_need_a_streak() {
         assert_eq!(statuses("--+"), "  U");
         assert_eq!(statuses("+-+-+--"), "UUUUUUD");
         assert_eq!(statuses("+--++-+++"), "UUDDDDDDU");

@@ -5,11 +5,11 @@ use std::net::IpAddr;
 use serde_json::Value;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Holder {
+pub enum LeaseHolder {
     /// There is no registration, or only one that this process may replace.
-    Nobody,
+    Vacant,
     /// The latest registration of this process.
-    This,
+    ThisProcess,
     /// Same address, but not this process's latest registration: either from a previous process, or an
     /// earlier one of ours that arrived late.
     SameAddress,
@@ -19,30 +19,31 @@ pub enum Holder {
 
 /// The registration currently stored in the registry.
 #[derive(Debug)]
-pub struct Found {
-    pub holder: Holder,
+pub struct StoredRegistration {
+    pub holder: LeaseHolder,
     /// Its `lastDirtyTimestamp`; 0 if there is none.
     pub dirty_ms: i64,
     pub is_overridden: bool,
 }
 
-impl Found {
-    pub const NOTHING: Found = Found { holder: Holder::Nobody, dirty_ms: 0, is_overridden: false };
+impl StoredRegistration {
+    pub const NONE: StoredRegistration =
+        StoredRegistration { holder: LeaseHolder::Vacant, dirty_ms: 0, is_overridden: false };
 
     /// Classifies a Eureka instance document. `address` is this process's address, and `registered_ms` is the
     /// `lastDirtyTimestamp` of its latest registration, or 0 before the first.
-    pub fn of(instance: &Value, address: (IpAddr, u16), registered_ms: i64) -> Self {
+    pub fn from_document(instance: &Value, address: (IpAddr, u16), registered_ms: i64) -> Self {
         let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
         let dirty_ms = text(&instance["lastDirtyTimestamp"]).parse().unwrap_or_default();
         let (ip, port) = (text(&instance["ipAddr"]), text(&instance["port"]["$"]));
         let holder = if dirty_ms == registered_ms {
-            Holder::This
+            LeaseHolder::ThisProcess
         } else if (ip.as_str(), port.as_str()) == (&*address.0.to_string(), &*address.1.to_string()) {
-            Holder::SameAddress
+            LeaseHolder::SameAddress
         } else if registered_ms != 0 && dirty_ms > registered_ms {
-            Holder::Newer(format!("{ip}:{port}"))
+            LeaseHolder::Newer(format!("{ip}:{port}"))
         } else {
-            Holder::Nobody
+            LeaseHolder::Vacant
         };
         let overridden = instance["overriddenStatus"].as_str();
         Self { holder, dirty_ms, is_overridden: overridden.is_some_and(|status| status != "UNKNOWN") }
@@ -56,19 +57,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_registration_is_recognized_by_its_timestamp_and_its_address() {
+    fn holder_is_identified_by_timestamp_and_address() {
         let holder = |port: u16, dirty_ms: i64, registered_ms| {
             let instance = json!({
                 "ipAddr": "10.0.0.7", "port": {"$": port, "@enabled": "true"},
                 "lastDirtyTimestamp": dirty_ms.to_string(),
             });
-            Found::of(&instance, ([10, 0, 0, 7].into(), 8000), registered_ms).holder
+            StoredRegistration::from_document(&instance, ([10, 0, 0, 7].into(), 8000), registered_ms).holder
         };
-        let elsewhere = || Holder::Newer("10.0.0.7:9000".to_owned());
+        let elsewhere = || LeaseHolder::Newer("10.0.0.7:9000".to_owned());
         // A previous process may have had a different address. The first registration still replaces it.
-        assert_eq!((holder(8000, 5, 0), holder(9000, 5, 0)), (Holder::SameAddress, Holder::Nobody));
-        assert_eq!((holder(8000, 5, 5), holder(9000, 5, 5)), (Holder::This, Holder::This));
-        assert_eq!((holder(8000, 6, 5), holder(9000, 6, 5)), (Holder::SameAddress, elsewhere()));
-        assert_eq!((holder(8000, 4, 5), holder(9000, 4, 5)), (Holder::SameAddress, Holder::Nobody));
+        assert_eq!((holder(8000, 5, 0), holder(9000, 5, 0)), (LeaseHolder::SameAddress, LeaseHolder::Vacant));
+        assert_eq!(
+            (holder(8000, 5, 5), holder(9000, 5, 5)),
+            (LeaseHolder::ThisProcess, LeaseHolder::ThisProcess)
+        );
+        assert_eq!((holder(8000, 6, 5), holder(9000, 6, 5)), (LeaseHolder::SameAddress, elsewhere()));
+        assert_eq!((holder(8000, 4, 5), holder(9000, 4, 5)), (LeaseHolder::SameAddress, LeaseHolder::Vacant));
     }
 }

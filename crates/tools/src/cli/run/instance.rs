@@ -9,15 +9,15 @@ use rs_registry_support::http_client::ServerUrl;
 use serde_json::{Value, json};
 use tokio::net::{UdpSocket, lookup_host};
 
-use super::health::Status;
-use super::registration::{LEASE, RENEWAL_INTERVAL};
+use super::health::CommandStatus;
+use super::registration::{LEASE_DURATION, RENEWAL_INTERVAL};
 
 #[derive(Debug, Clone)]
-pub struct Instance {
+pub struct CommandInstance {
     pub app: String,
     pub id: String,
     pub vip: String,
-    pub address: Address,
+    pub address: AdvertiseAddress,
     pub port: u16,
     /// Whether the command serves TLS on its port.
     pub is_secure: bool,
@@ -26,7 +26,7 @@ pub struct Instance {
 
 /// The address to advertise for the command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Address {
+pub enum AdvertiseAddress {
     /// The local address that routes to the registry.
     Auto,
     Fixed(IpAddr),
@@ -36,23 +36,23 @@ pub enum Address {
 #[error("is neither an IP address nor auto")]
 pub struct AddressError;
 
-impl FromStr for Address {
+impl FromStr for AdvertiseAddress {
     type Err = AddressError;
 
     fn from_str(text: &str) -> Result<Self, AddressError> {
         match text {
-            "auto" => Ok(Address::Auto),
-            text => text.parse().map(Address::Fixed).map_err(|_| AddressError),
+            "auto" => Ok(AdvertiseAddress::Auto),
+            text => text.parse().map(AdvertiseAddress::Fixed).map_err(|_| AddressError),
         }
     }
 }
 
-impl Address {
+impl AdvertiseAddress {
     /// Returns the fixed address, or the source address of the route to `registry`.
-    pub async fn towards(self, registry: &ServerUrl) -> anyhow::Result<IpAddr> {
+    pub async fn resolve(self, registry: &ServerUrl) -> anyhow::Result<IpAddr> {
         match self {
-            Address::Fixed(ip) => Ok(ip),
-            Address::Auto => own_address(registry).await.with_context(|| {
+            AdvertiseAddress::Fixed(ip) => Ok(ip),
+            AdvertiseAddress::Auto => source_address(registry).await.with_context(|| {
                 format!(
                     "cannot determine the local address that routes to {}; pass --ip",
                     registry.authority()
@@ -63,7 +63,7 @@ impl Address {
 }
 
 /// Lets the kernel pick a route. Connecting a UDP socket sends no packets.
-async fn own_address(registry: &ServerUrl) -> anyhow::Result<IpAddr> {
+async fn source_address(registry: &ServerUrl) -> anyhow::Result<IpAddr> {
     let authority = registry.authority();
     let has_port = authority.rsplit_once(':').is_some_and(|(_, rest)| !rest.ends_with(']'));
     let authority = if has_port { authority.to_owned() } else { format!("{authority}:80") };
@@ -75,9 +75,9 @@ async fn own_address(registry: &ServerUrl) -> anyhow::Result<IpAddr> {
     Ok(socket.local_addr()?.ip())
 }
 
-impl Instance {
+impl CommandInstance {
     /// Builds the registration document. The registry stores `dirty_ms` with it.
-    pub fn document(&self, ip: IpAddr, status: Status, dirty_ms: i64) -> Value {
+    pub fn document(&self, ip: IpAddr, status: CommandStatus, dirty_ms: i64) -> Value {
         let mut document = json!({"instance": {
             "instanceId": self.id,
             "app": self.app,
@@ -94,7 +94,7 @@ impl Instance {
             },
             "leaseInfo": {
                 "renewalIntervalInSecs": RENEWAL_INTERVAL.as_secs(),
-                "durationInSecs": LEASE.as_secs(),
+                "durationInSecs": LEASE_DURATION.as_secs(),
             },
             "metadata": self.metadata,
         }});
@@ -111,25 +111,25 @@ impl Instance {
 
 #[cfg(test)]
 mod tests {
-    use rs_registry_core::eureka::{RequestFormat, decode_document_in};
+    use rs_registry_core::eureka::{RequestFormat, decode_document_with_charset};
 
     use super::*;
 
     #[test]
-    fn a_node_accepts_the_document() {
-        let mut instance = Instance {
+    fn document_is_a_valid_registration() {
+        let mut instance = CommandInstance {
             app: "orders".to_owned(),
             id: "host:orders:8000".to_owned(),
             vip: "orders".to_owned(),
-            address: Address::Auto,
+            address: AdvertiseAddress::Auto,
             port: 8000,
             is_secure: false,
             metadata: BTreeMap::from([("zone".to_owned(), "eu-1a".to_owned())]),
         };
         let ip = "10.0.0.7".parse().expect("an address");
-        let registration = |instance: &Instance| {
-            let document = instance.document(ip, Status::Down, 7).to_string();
-            let document = decode_document_in(RequestFormat::Json, None, document.as_bytes());
+        let registration = |instance: &CommandInstance| {
+            let document = instance.document(ip, CommandStatus::Down, 7).to_string();
+            let document = decode_document_with_charset(RequestFormat::Json, None, document.as_bytes());
             document.expect("a document").into_registration("orders").expect("a registration")
         };
         let accepted = registration(&instance);
@@ -147,13 +147,14 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_address_is_the_one_that_leads_to_the_registry() {
+    async fn auto_address_routes_to_the_registry() {
         for (url, ip) in [("http://127.0.0.1:8761", "127.0.0.1"), ("http://localhost", "127.0.0.1")] {
-            let found = Address::Auto.towards(&url.parse().expect("a URL")).await.expect("a route");
-            assert!(found.to_string() == ip || found.is_loopback(), "{found}");
+            let resolved =
+                AdvertiseAddress::Auto.resolve(&url.parse().expect("a URL")).await.expect("a route");
+            assert!(resolved.to_string() == ip || resolved.is_loopback(), "{resolved}");
         }
-        assert_eq!("10.0.0.7".parse(), Ok(Address::Fixed(Ipv4Addr::new(10, 0, 0, 7).into())));
-        assert_eq!("auto".parse(), Ok(Address::Auto));
-        assert_eq!("eth0".parse::<Address>(), Err(AddressError));
+        assert_eq!("10.0.0.7".parse(), Ok(AdvertiseAddress::Fixed(Ipv4Addr::new(10, 0, 0, 7).into())));
+        assert_eq!("auto".parse(), Ok(AdvertiseAddress::Auto));
+        assert_eq!("eth0".parse::<AdvertiseAddress>(), Err(AddressError));
     }
 }

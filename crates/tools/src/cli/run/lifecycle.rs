@@ -5,22 +5,22 @@
 use std::time::Duration;
 
 use super::check::CheckOutcome;
-use super::health::{Health, Status};
-use super::registration::{Registration, Wanted, Write, WriteOutcome};
+use super::health::{CommandStatus, HealthTracker};
+use super::registration::{DesiredLease, LeaseReconciler, LeaseWrite, WriteOutcome};
 use crate::cli::drain::peers::PeerWait;
 
 /// User-configurable timings.
 #[derive(Debug, Clone, Copy)]
-pub struct Rules {
+pub struct LifecycleConfig {
     /// `None` stops the command without draining.
-    pub drain: Option<DrainRules>,
+    pub drain: Option<DrainConfig>,
     /// The command is killed if it is still running this long after the stop signal.
     pub stop_timeout: Duration,
     pub check_interval: Duration,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct DrainRules {
+pub struct DrainConfig {
     /// Wait for client-side caches after all callers have fetched the change.
     pub settle: Duration,
     /// Maximum wait for callers to fetch the change.
@@ -30,57 +30,57 @@ pub struct DrainRules {
 }
 
 #[derive(Debug)]
-pub enum Event {
+pub enum LifecycleEvent {
     Checked(CheckOutcome),
-    Written(Write, WriteOutcome),
+    Written(LeaseWrite, WriteOutcome),
     Drained(DrainOutcome),
     /// The wrapper received the named stop signal.
     StopSignal(&'static str),
     /// The command exited with this code.
-    Ended(u8),
+    Exited(u8),
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum DrainOutcome {
-    AllKnow,
+    Complete,
     /// Local callers have the change, but those of peers may need `worst_case`. The settle time is still due.
     PeersPending {
         worst_case: Duration,
     },
     /// The drain timed out before the described callers saw the change.
-    Behind(String),
+    TimedOut(String),
     /// The registry cannot report what the callers have fetched.
-    Unwatched,
+    Untracked,
     Failed(String),
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Action {
+pub enum LifecycleAction {
     Check {
         /// Whether to verify that the command owns the port. Once verified, it is trusted while it stays up.
         confirm: bool,
     },
-    Write(Write),
-    Drain(DrainRules),
+    Write(LeaseWrite),
+    Drain(DrainConfig),
     /// Sends the stop signal to the command.
     Stop,
     Kill,
-    Say(String),
+    Log(String),
     Exit(u8),
 }
 
 /// Interval between checks until the first one passes.
-const FIRST_CHECKS_INTERVAL: Duration = Duration::from_millis(250);
+const STARTUP_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// The default fetch interval of Eureka clients.
-const USUAL_READ_INTERVAL: Duration = Duration::from_secs(30);
-const DRAIN_RETRY_PAUSE: Duration = Duration::from_secs(1);
+const DEFAULT_FETCH_INTERVAL: Duration = Duration::from_secs(30);
+const DRAIN_RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Some parent processes forward a signal that the terminal also delivered, so one Ctrl-C may arrive twice.
-const SAME_SIGNAL: Duration = Duration::from_secs(1);
+const SIGNAL_DEBOUNCE: Duration = Duration::from_secs(1);
 /// How long to keep trying to deregister after the command exits.
-const CANCEL_PATIENCE: Duration = Duration::from_secs(9);
+const DEREGISTER_TIMEOUT: Duration = Duration::from_secs(9);
 
 #[derive(Debug)]
-enum Phase {
+enum LifecyclePhase {
     Running,
     Draining(Drain),
     /// The command has been sent the stop signal.
@@ -89,86 +89,88 @@ enum Phase {
         /// Whether callers have seen the instance go out of service.
         drained: bool,
     },
-    Ended {
+    Exited {
         code: u8,
         /// Deadline for deregistering before the wrapper exits.
-        leave_at: Duration,
+        exit_deadline: Duration,
         /// The registry was already unreachable, so deregistration is attempted only once.
-        tries_once: bool,
+        single_attempt: bool,
     },
 }
 
 #[derive(Debug, Clone, Copy)]
 struct Drain {
-    rules: DrainRules,
-    since: Duration,
+    config: DrainConfig,
+    started_at: Duration,
     /// When the latest attempt started.
-    asked_at: Duration,
+    requested_at: Duration,
     step: DrainStep,
 }
 
 #[derive(Debug, Clone, Copy)]
 enum DrainStep {
-    AskAt(Duration),
-    Asked,
+    RequestAt(Duration),
+    InFlight,
     /// Waits a fixed time for callers whose progress cannot be observed.
     WaitUntil(Duration),
 }
 
 #[derive(Debug)]
 pub struct Lifecycle {
-    rules: Rules,
-    phase: Phase,
-    health: Health,
-    registration: Registration,
+    config: LifecycleConfig,
+    phase: LifecyclePhase,
+    health: HealthTracker,
+    registration: LeaseReconciler,
     is_checking: bool,
     check_at: Duration,
     /// Whether another process owns the command's port. Tracked so that it is logged only once.
     is_port_taken: bool,
-    signalled_at: Option<Duration>,
-    actions: Vec<Action>,
+    last_signal_at: Option<Duration>,
+    actions: Vec<LifecycleAction>,
 }
 
 impl Lifecycle {
     /// Call after starting the command. `port_conflict` describes any process that already owned its port.
-    pub fn new(rules: Rules, taken: Option<String>) -> Self {
+    pub fn new(config: LifecycleConfig, port_conflict: Option<String>) -> Self {
         Self {
-            rules,
-            phase: Phase::Running,
-            health: Health::default(),
-            registration: Registration::new(),
+            config,
+            phase: LifecyclePhase::Running,
+            health: HealthTracker::default(),
+            registration: LeaseReconciler::new(),
             is_checking: false,
             check_at: Duration::ZERO,
-            is_port_taken: taken.is_some(),
-            signalled_at: None,
-            actions: taken.into_iter().map(Action::Say).collect(),
+            is_port_taken: port_conflict.is_some(),
+            last_signal_at: None,
+            actions: port_conflict.into_iter().map(LifecycleAction::Log).collect(),
         }
     }
 
-    pub fn handle(&mut self, event: Event, now: Duration) {
+    pub fn handle(&mut self, event: LifecycleEvent, now: Duration) {
         match event {
-            Event::Checked(outcome) => self.checked(outcome, now),
-            Event::Written(write, outcome) => self.written(write, outcome, now),
-            Event::Drained(outcome) => self.drained(outcome, now),
-            Event::StopSignal(name) => self.signalled(name, now),
-            Event::Ended(code) => {
-                self.say(format!("the command exited with code {code}"));
-                self.registration.hurry();
-                let tries_once = self.registration.is_away();
-                self.phase = Phase::Ended { code, leave_at: now + CANCEL_PATIENCE, tries_once };
+            LifecycleEvent::Checked(outcome) => self.on_check_result(outcome, now),
+            LifecycleEvent::Written(write, outcome) => self.on_write_result(write, outcome, now),
+            LifecycleEvent::Drained(outcome) => self.on_drain_result(outcome, now),
+            LifecycleEvent::StopSignal(name) => self.on_stop_signal(name, now),
+            LifecycleEvent::Exited(code) => {
+                self.log(format!("the command exited with code {code}"));
+                self.registration.reset_backoff();
+                let single_attempt = self.registration.is_unreachable();
+                self.phase =
+                    LifecyclePhase::Exited { code, exit_deadline: now + DEREGISTER_TIMEOUT, single_attempt };
             }
         }
     }
 
     /// Returns the actions that are due. Call after each event, and at [`Lifecycle::wake_at`].
-    pub fn actions(&mut self, now: Duration) -> Vec<Action> {
-        self.continue_phase(now);
-        if matches!(self.phase, Phase::Running) && !self.is_checking && now >= self.check_at {
+    pub fn actions(&mut self, now: Duration) -> Vec<LifecycleAction> {
+        self.advance_phase(now);
+        if matches!(self.phase, LifecyclePhase::Running) && !self.is_checking && now >= self.check_at {
             self.is_checking = true;
-            self.actions.push(Action::Check { confirm: self.health.status() != Some(Status::Up) });
+            self.actions
+                .push(LifecycleAction::Check { confirm: self.health.status() != Some(CommandStatus::Up) });
         }
-        if let Some(write) = self.registration.next(self.wanted(), now) {
-            self.actions.push(Action::Write(write));
+        if let Some(write) = self.registration.next(self.desired_lease(), now) {
+            self.actions.push(LifecycleAction::Write(write));
         }
         std::mem::take(&mut self.actions)
     }
@@ -176,162 +178,173 @@ impl Lifecycle {
     /// The time of the next scheduled action, unless an event arrives first.
     pub fn wake_at(&self) -> Option<Duration> {
         let phase = match &self.phase {
-            Phase::Running => (!self.is_checking).then_some(self.check_at),
-            Phase::Draining(drain) => match drain.step {
-                DrainStep::AskAt(at) => (!self.registration.is_writing()).then_some(at),
-                DrainStep::Asked => None,
+            LifecyclePhase::Running => (!self.is_checking).then_some(self.check_at),
+            LifecyclePhase::Draining(drain) => match drain.step {
+                DrainStep::RequestAt(at) => (!self.registration.is_writing()).then_some(at),
+                DrainStep::InFlight => None,
                 DrainStep::WaitUntil(until) => Some(until),
             },
-            Phase::Stopping { kill_at, .. } => *kill_at,
-            Phase::Ended { leave_at, .. } => Some(*leave_at),
+            LifecyclePhase::Stopping { kill_at, .. } => *kill_at,
+            LifecyclePhase::Exited { exit_deadline, .. } => Some(*exit_deadline),
         };
-        phase.into_iter().chain(self.registration.wake_at(self.wanted())).min()
+        phase.into_iter().chain(self.registration.wake_at(self.desired_lease())).min()
     }
 
-    fn wanted(&self) -> Wanted {
+    fn desired_lease(&self) -> DesiredLease {
         match self.phase {
-            Phase::Running => self.health.status().map_or(Wanted::Nothing, Wanted::Lease),
-            Phase::Draining(_) | Phase::Stopping { drained: true, .. } => Wanted::NoChange,
-            Phase::Stopping { drained: false, .. } | Phase::Ended { .. } => Wanted::Nothing,
+            LifecyclePhase::Running => self.health.status().map_or(DesiredLease::Absent, DesiredLease::Lease),
+            LifecyclePhase::Draining(_) | LifecyclePhase::Stopping { drained: true, .. } => {
+                DesiredLease::NoChange
+            }
+            LifecyclePhase::Stopping { drained: false, .. } | LifecyclePhase::Exited { .. } => {
+                DesiredLease::Absent
+            }
         }
     }
 
     /// Performs the current phase's due work, or transitions to the next phase.
-    fn continue_phase(&mut self, now: Duration) {
+    fn advance_phase(&mut self, now: Duration) {
         match &mut self.phase {
-            Phase::Running => {}
-            Phase::Draining(drain) => match drain.step {
+            LifecyclePhase::Running => {}
+            LifecyclePhase::Draining(drain) => match drain.step {
                 // An in-flight registration would undo the drain.
-                DrainStep::AskAt(at) if now >= at && !self.registration.is_writing() => {
-                    drain.step = DrainStep::Asked;
-                    drain.asked_at = now;
-                    let left = (drain.since + drain.rules.timeout).saturating_sub(now);
-                    let rules = DrainRules { timeout: left, ..drain.rules };
-                    self.actions.push(Action::Drain(rules));
+                DrainStep::RequestAt(at) if now >= at && !self.registration.is_writing() => {
+                    drain.step = DrainStep::InFlight;
+                    drain.requested_at = now;
+                    let left = (drain.started_at + drain.config.timeout).saturating_sub(now);
+                    let config = DrainConfig { timeout: left, ..drain.config };
+                    self.actions.push(LifecycleAction::Drain(config));
                 }
                 DrainStep::WaitUntil(until) if now >= until => {
-                    self.say("finished waiting for callers".to_owned());
+                    self.log("finished waiting for callers".to_owned());
                     self.stop(true, now);
                 }
                 _ => {}
             },
-            Phase::Stopping { kill_at, .. } => {
+            LifecyclePhase::Stopping { kill_at, .. } => {
                 if kill_at.take_if(|at| now >= *at).is_some() {
-                    self.say(format!(
+                    self.log(format!(
                         "the command is still running after {:?}; killing it",
-                        self.rules.stop_timeout
+                        self.config.stop_timeout
                     ));
-                    self.actions.push(Action::Kill);
+                    self.actions.push(LifecycleAction::Kill);
                 }
             }
-            Phase::Ended { code, leave_at, .. } => {
-                if self.registration.is_gone() || now >= *leave_at {
-                    self.actions.push(Action::Exit(*code));
+            LifecyclePhase::Exited { code, exit_deadline, .. } => {
+                if self.registration.is_deregistered() || now >= *exit_deadline {
+                    self.actions.push(LifecycleAction::Exit(*code));
                 }
             }
         }
     }
 
-    fn checked(&mut self, outcome: CheckOutcome, now: Duration) {
+    fn on_check_result(&mut self, outcome: CheckOutcome, now: Duration) {
         self.is_checking = false;
-        let changed = self.health.count(outcome == CheckOutcome::Passed);
+        let changed = self.health.record(outcome == CheckOutcome::Passed);
         let was_port_taken = self.is_port_taken;
-        self.is_port_taken = matches!(outcome, CheckOutcome::Foreign(_));
+        self.is_port_taken = matches!(outcome, CheckOutcome::ForeignListener(_));
         let is_starting = self.health.status().is_none() && !self.is_port_taken;
-        self.check_at = now + if is_starting { FIRST_CHECKS_INTERVAL } else { self.rules.check_interval };
-        if !matches!(self.phase, Phase::Running) {
+        self.check_at = now + if is_starting { STARTUP_CHECK_INTERVAL } else { self.config.check_interval };
+        if !matches!(self.phase, LifecyclePhase::Running) {
             return;
         }
         match outcome {
-            CheckOutcome::Passed if changed => self.say("health check passed".to_owned()),
-            CheckOutcome::Failed(reason) if changed => self.say(format!("health check failed: {reason}")),
-            CheckOutcome::Foreign(reason) if !was_port_taken => self.say(reason),
+            CheckOutcome::Passed if changed => self.log("health check passed".to_owned()),
+            CheckOutcome::Failed(reason) if changed => self.log(format!("health check failed: {reason}")),
+            CheckOutcome::ForeignListener(reason) if !was_port_taken => self.log(reason),
             _ => {}
         }
     }
 
-    fn written(&mut self, write: Write, outcome: WriteOutcome, now: Duration) {
-        if let Some(line) = self.registration.written(write, outcome, now) {
-            self.say(line);
+    fn on_write_result(&mut self, write: LeaseWrite, outcome: WriteOutcome, now: Duration) {
+        if let Some(line) = self.registration.record_outcome(write, outcome, now) {
+            self.log(line);
         }
-        if let Phase::Ended { leave_at, tries_once: true, .. } = &mut self.phase
-            && write == Write::Cancel
+        if let LifecyclePhase::Exited { exit_deadline, single_attempt: true, .. } = &mut self.phase
+            && write == LeaseWrite::Cancel
         {
-            *leave_at = now;
+            *exit_deadline = now;
         }
     }
 
-    fn signalled(&mut self, name: &'static str, now: Duration) {
-        let last = self.signalled_at.replace(now);
-        if last.is_some_and(|last| now < last + SAME_SIGNAL) {
+    fn on_stop_signal(&mut self, name: &'static str, now: Duration) {
+        let last = self.last_signal_at.replace(now);
+        if last.is_some_and(|last| now < last + SIGNAL_DEBOUNCE) {
             return;
         }
-        match (&self.phase, self.rules.drain) {
-            (Phase::Running, Some(rules)) if self.registration.has_lease() => {
-                self.say(format!(
+        match (&self.phase, self.config.drain) {
+            (LifecyclePhase::Running, Some(config)) if self.registration.has_lease() => {
+                self.log(format!(
                     "{name}: out of service, waiting for callers to see the change; send another signal to skip the wait"
                 ));
-                self.phase =
-                    Phase::Draining(Drain { rules, since: now, asked_at: now, step: DrainStep::AskAt(now) });
+                self.phase = LifecyclePhase::Draining(Drain {
+                    config,
+                    started_at: now,
+                    requested_at: now,
+                    step: DrainStep::RequestAt(now),
+                });
             }
-            (Phase::Running | Phase::Draining(_), _) => {
-                self.say(format!("{name}: stopping the command"));
+            (LifecyclePhase::Running | LifecyclePhase::Draining(_), _) => {
+                self.log(format!("{name}: stopping the command"));
                 self.stop(false, now);
             }
-            (Phase::Stopping { .. }, _) => {
-                self.say(format!("{name}: killing the command"));
-                self.actions.push(Action::Kill);
+            (LifecyclePhase::Stopping { .. }, _) => {
+                self.log(format!("{name}: killing the command"));
+                self.actions.push(LifecycleAction::Kill);
             }
-            (Phase::Ended { .. }, _) => {}
+            (LifecyclePhase::Exited { .. }, _) => {}
         }
     }
 
-    fn drained(&mut self, outcome: DrainOutcome, now: Duration) {
-        let Phase::Draining(drain) = &mut self.phase else { return };
+    fn on_drain_result(&mut self, outcome: DrainOutcome, now: Duration) {
+        let LifecyclePhase::Draining(drain) = &mut self.phase else { return };
         match outcome {
-            DrainOutcome::AllKnow => {
-                self.say("all callers have the change; stopping the command".to_owned());
+            DrainOutcome::Complete => {
+                self.log("all callers have the change; stopping the command".to_owned());
                 self.stop(true, now);
             }
             DrainOutcome::PeersPending { worst_case } => {
                 // Time spent on failed attempts does not count: the instance may still have been in service.
-                let timeout = (drain.since + drain.rules.timeout).saturating_sub(drain.asked_at);
-                let wait = PeerWait::new(worst_case, drain.rules.peer_wait, timeout);
+                let timeout = (drain.started_at + drain.config.timeout).saturating_sub(drain.requested_at);
+                let wait = PeerWait::new(worst_case, drain.config.peer_wait, timeout);
                 drain.step =
-                    DrainStep::WaitUntil(now.max(drain.asked_at + wait.duration) + drain.rules.settle);
-                self.say(wait.warning());
+                    DrainStep::WaitUntil(now.max(drain.requested_at + wait.duration) + drain.config.settle);
+                self.log(wait.warning());
             }
-            DrainOutcome::Behind(callers) => {
-                self.say(format!(
+            DrainOutcome::TimedOut(callers) => {
+                self.log(format!(
                     "drain timed out; stopping the command, which may still be called by {callers}"
                 ));
                 self.stop(true, now);
             }
-            DrainOutcome::Unwatched => {
-                let pause = USUAL_READ_INTERVAL.min(drain.rules.timeout) + drain.rules.settle;
-                drain.step = DrainStep::WaitUntil(now + pause);
-                self.say(format!("cannot tell whether callers have seen the change; waiting {pause:?}"));
+            DrainOutcome::Untracked => {
+                let delay = DEFAULT_FETCH_INTERVAL.min(drain.config.timeout) + drain.config.settle;
+                drain.step = DrainStep::WaitUntil(now + delay);
+                self.log(format!("cannot tell whether callers have seen the change; waiting {delay:?}"));
             }
             DrainOutcome::Failed(reason) => {
-                let again = now + DRAIN_RETRY_PAUSE;
-                if again < drain.since + drain.rules.timeout {
-                    drain.step = DrainStep::AskAt(again);
+                let retry_at = now + DRAIN_RETRY_DELAY;
+                if retry_at < drain.started_at + drain.config.timeout {
+                    drain.step = DrainStep::RequestAt(retry_at);
                 } else {
-                    self.say(format!("drain timed out, stopping the command; last error: {reason}"));
+                    self.log(format!("drain timed out, stopping the command; last error: {reason}"));
                     self.stop(false, now);
                 }
             }
         }
     }
 
-    fn stop(&mut self, drained: bool, now: Duration) {
-        self.registration.hurry();
-        self.actions.push(Action::Stop);
-        self.phase = Phase::Stopping { kill_at: Some(now + self.rules.stop_timeout), drained };
+    fn stop(&mut self, on_drain_result: bool, now: Duration) {
+        self.registration.reset_backoff();
+        self.actions.push(LifecycleAction::Stop);
+        self.phase = LifecyclePhase::Stopping {
+            kill_at: Some(now + self.config.stop_timeout),
+            drained: on_drain_result,
+        };
     }
 
-    fn say(&mut self, line: String) {
-        self.actions.push(Action::Say(line));
+    fn log(&mut self, line: String) {
+        self.actions.push(LifecycleAction::Log(line));
     }
 }
 

@@ -11,31 +11,31 @@ use tokio::time::timeout;
 pub const LOOPBACK: [IpAddr; 2] = [IpAddr::V4(Ipv4Addr::LOCALHOST), IpAddr::V6(Ipv6Addr::LOCALHOST)];
 
 /// A hung process with a full backlog still owns its port, so a connect timeout counts as in use.
-const CONNECT_PATIENCE: Duration = Duration::from_secs(1);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The process listening on a local port. If there are several, the first variant in this order wins.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-enum Listener {
+enum PortOwner {
     /// The command or one of its descendants.
     Command,
     /// A process started by another `rs-registry`.
-    OtherCommand(Process),
+    OtherCommand(ProcessInfo),
     /// Ownership is unknown: a container runtime may have started the process on behalf of the command, or
     /// the process is not visible to us.
-    Unknown(Option<Process>),
+    Unknown(Option<ProcessInfo>),
     /// No listener in this network namespace.
-    Nobody,
+    NoListener,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-struct Process {
+struct ProcessInfo {
     id: i32,
     name: String,
 }
 
 /// A port that the command may listen on.
 #[derive(Debug, Clone, Copy)]
-struct Port {
+struct WatchedPort {
     number: u16,
     /// Whether it was in use before the command started.
     was_taken: bool,
@@ -43,64 +43,63 @@ struct Port {
 
 /// The command's port, and the health check's port if it differs.
 #[derive(Debug, Clone)]
-pub struct Ports {
-    own: Port,
-    of_check: Option<Port>,
+pub struct CommandPorts {
+    command: WatchedPort,
+    check: Option<WatchedPort>,
 }
 
-impl Ports {
+impl CommandPorts {
     /// Records which ports are already in use. Call before starting the command.
-    pub async fn before_start(own: u16, of_check: u16) -> Self {
+    pub async fn before_start(command: u16, check: u16) -> Self {
         let port = async |number| {
-            let refused =
-                timeout(CONNECT_PATIENCE, connect(number)).await.is_ok_and(|result| result.is_err());
-            Port { number, was_taken: !refused }
+            let refused = timeout(CONNECT_TIMEOUT, connect(number)).await.is_ok_and(|result| result.is_err());
+            WatchedPort { number, was_taken: !refused }
         };
-        let of_check = if of_check == own { None } else { Some(port(of_check).await) };
-        Self { own: port(own).await, of_check }
+        let check = if check == command { None } else { Some(port(check).await) };
+        Self { command: port(command).await, check }
     }
 
     /// Describes the conflict if the command's port was in use before it started.
-    pub async fn taken(&self) -> Option<String> {
-        if !self.own.was_taken {
+    pub async fn initial_conflict(&self) -> Option<String> {
+        if !self.command.was_taken {
             return None;
         }
-        let number = self.own.number;
-        match spawn_blocking(move || listener(number)).await.unwrap_or(Listener::Unknown(None)) {
+        let number = self.command.number;
+        match spawn_blocking(move || listener(number)).await.unwrap_or(PortOwner::Unknown(None)) {
             // The command inherits the socket from this process.
-            Listener::Command => None,
-            other => Some(self.own.taken_by(&other)),
+            PortOwner::Command => None,
+            other => Some(self.command.conflict_message(&other)),
         }
     }
 
     /// Verifies that it was the command that passed the check. The command's own port decides; if nothing
     /// listens there, the check's port does. The error names the process that responded instead.
-    pub async fn confirm(&self) -> Result<(), String> {
+    pub async fn verify_owner(&self) -> Result<(), String> {
         let ports = self.clone();
         // Scans the open file descriptors of all processes.
-        spawn_blocking(move || ports.confirm_now()).await.unwrap_or(Ok(()))
+        spawn_blocking(move || ports.verify_owner_blocking()).await.unwrap_or(Ok(()))
     }
 
-    fn confirm_now(&self) -> Result<(), String> {
-        let mut listeners = [Some(self.own), self.of_check].into_iter().flatten();
+    fn verify_owner_blocking(&self) -> Result<(), String> {
+        let mut listeners = [Some(self.command), self.check].into_iter().flatten();
         let found = listeners.find_map(|port| match listener(port.number) {
-            Listener::Nobody => None,
+            PortOwner::NoListener => None,
             listener => Some((port, listener)),
         });
         // With no local listener, the response came from another network namespace.
-        let (port, listener) = found.unwrap_or((self.own, Listener::Unknown(None)));
+        let (port, listener) = found.unwrap_or((self.command, PortOwner::Unknown(None)));
         match listener {
-            Listener::Command => Ok(()),
-            Listener::Unknown(_) if !port.was_taken => Ok(()),
-            other => Err(port.taken_by(&other)),
+            PortOwner::Command => Ok(()),
+            PortOwner::Unknown(_) if !port.was_taken => Ok(()),
+            other => Err(port.conflict_message(&other)),
         }
     }
 }
 
-impl Port {
-    fn taken_by(self, listener: &Listener) -> String {
+impl WatchedPort {
+    fn conflict_message(self, listener: &PortOwner) -> String {
         let process = match listener {
-            Listener::OtherCommand(process) | Listener::Unknown(Some(process)) => {
+            PortOwner::OtherCommand(process) | PortOwner::Unknown(Some(process)) => {
                 format!("process {} ({})", process.id, process.name)
             }
             _ => "another process".to_owned(),
@@ -126,13 +125,13 @@ pub async fn connect(port: u16) -> Result<(), String> {
 }
 
 #[cfg(not(target_os = "linux"))]
-fn listener(_port: u16) -> Listener {
-    Listener::Unknown(None)
+fn listener(_port: u16) -> PortOwner {
+    PortOwner::Unknown(None)
 }
 
 #[cfg(target_os = "linux")]
-fn listener(port: u16) -> Listener {
-    proc::listener(port).unwrap_or(Listener::Unknown(None))
+fn listener(port: u16) -> PortOwner {
+    proc::listener(port).unwrap_or(PortOwner::Unknown(None))
 }
 
 #[cfg(target_os = "linux")]
@@ -144,15 +143,15 @@ mod proc {
     use procfs::net::{TcpState, tcp, tcp6};
     use procfs::process::{FDTarget, Stat, all_processes};
 
-    use super::{Listener, Process};
+    use super::{PortOwner, ProcessInfo};
 
     /// Bounds the ancestor walk: `/proc` is not read atomically, so the parent links could form a cycle.
     const MAX_ANCESTORS: usize = 1000;
 
-    pub fn listener(port: u16) -> ProcResult<Listener> {
+    pub fn listener(port: u16) -> ProcResult<PortOwner> {
         let sockets = listening_sockets(port)?;
         if sockets.is_empty() {
-            return Ok(Listener::Nobody);
+            return Ok(PortOwner::NoListener);
         }
         let (mut processes, mut holders) = (HashMap::new(), Vec::new());
         for process in all_processes()?.flatten() {
@@ -165,7 +164,7 @@ mod proc {
             }
             processes.insert(stat.pid, stat);
         }
-        Ok(who(&holders, &processes))
+        Ok(classify_owner(&holders, &processes))
     }
 
     fn listening_sockets(port: u16) -> ProcResult<HashSet<u64>> {
@@ -176,25 +175,26 @@ mod proc {
         Ok(listening.map(|entry| entry.inode).collect())
     }
 
-    fn who(holders: &[i32], processes: &HashMap<i32, Stat>) -> Listener {
+    fn classify_owner(holders: &[i32], processes: &HashMap<i32, Stat>) -> PortOwner {
         let own = processes.get(&(std::process::id() as i32));
         let listener = |holder: &i32| {
-            let line = successors(processes.get(holder), |process| processes.get(&process.ppid));
-            let line: Vec<&Stat> = line.take(MAX_ANCESTORS).collect();
-            let process = line.first().map(|holder| Process { id: holder.pid, name: holder.comm.clone() });
-            let has = |is_same: fn(&Stat, &Stat) -> bool| {
-                own.is_some_and(|own| line.iter().any(|process| is_same(process, own)))
+            let ancestry = successors(processes.get(holder), |process| processes.get(&process.ppid));
+            let ancestry: Vec<&Stat> = ancestry.take(MAX_ANCESTORS).collect();
+            let process =
+                ancestry.first().map(|holder| ProcessInfo { id: holder.pid, name: holder.comm.clone() });
+            let any_ancestor = |is_same: fn(&Stat, &Stat) -> bool| {
+                own.is_some_and(|own| ancestry.iter().any(|process| is_same(process, own)))
             };
             match process {
                 // The command is this process's only child.
-                _ if has(|process, own| process.pid == own.pid) => Listener::Command,
-                Some(process) if has(|process, own| process.comm == own.comm) => {
-                    Listener::OtherCommand(process)
+                _ if any_ancestor(|process, own| process.pid == own.pid) => PortOwner::Command,
+                Some(process) if any_ancestor(|process, own| process.comm == own.comm) => {
+                    PortOwner::OtherCommand(process)
                 }
-                process => Listener::Unknown(process),
+                process => PortOwner::Unknown(process),
             }
         };
-        holders.iter().map(listener).min().unwrap_or(Listener::Unknown(None))
+        holders.iter().map(listener).min().unwrap_or(PortOwner::Unknown(None))
     }
 }
 
@@ -205,12 +205,12 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_socket_that_the_command_inherited_is_its_own() {
+    async fn inherited_socket_belongs_to_the_command() {
         for ip in LOOPBACK {
             let Ok(listener) = TcpListener::bind((ip, 0)) else { continue };
             let port = listener.local_addr().expect("an address").port();
-            let ports = Ports::before_start(port, port).await;
-            assert_eq!((ports.taken().await, ports.confirm().await), (None, Ok(())));
+            let ports = CommandPorts::before_start(port, port).await;
+            assert_eq!((ports.initial_conflict().await, ports.verify_owner().await), (None, Ok(())));
         }
     }
 }

@@ -3,31 +3,31 @@
 
 use std::time::Duration;
 
-use super::health::Status;
+use super::health::CommandStatus;
 
 pub const RENEWAL_INTERVAL: Duration = Duration::from_secs(10);
 /// Long enough to tolerate two missed renewals.
-pub const LEASE: Duration = Duration::from_secs(30);
+pub const LEASE_DURATION: Duration = Duration::from_secs(30);
 /// Delay before retrying a request that failed on all nodes.
-const RETRY_PAUSE: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Minimum interval between log lines about failed requests.
-const TROUBLE_PAUSE: Duration = Duration::from_secs(60);
+const FAILURE_LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The desired state of this instance in the registry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Wanted {
+pub enum DesiredLease {
     /// No lease.
-    Nothing,
+    Absent,
     /// A lease with this status.
-    Lease(Status),
+    Lease(CommandStatus),
     /// Keep renewing, but do not register again, which would undo the drain.
     NoChange,
 }
 
 /// A request that changes the registry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Write {
-    Register(Status),
+pub enum LeaseWrite {
+    Register(CommandStatus),
     Renew,
     Cancel,
 }
@@ -44,36 +44,36 @@ pub enum WriteOutcome {
 
 /// The last known state of this instance in the registry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Known {
+enum ObservedLease {
     /// A write got no response, so a lease may exist.
-    Unsure,
+    Unknown,
     NoLease,
-    Lease(Status),
+    Lease(CommandStatus),
     /// Another process holds the lease.
     Replaced,
 }
 
 #[derive(Debug)]
-pub struct Registration {
-    known: Known,
+pub struct LeaseReconciler {
+    observed: ObservedLease,
     is_writing: bool,
     renew_at: Duration,
     retry_at: Duration,
     /// Whether the last request failed on all nodes.
-    is_away: bool,
+    is_unreachable: bool,
     /// The earliest time at which to log another failure.
-    trouble_at: Duration,
+    next_failure_log_at: Duration,
 }
 
-impl Registration {
+impl LeaseReconciler {
     pub fn new() -> Self {
         Self {
-            known: Known::NoLease,
+            observed: ObservedLease::NoLease,
             is_writing: false,
             renew_at: Duration::ZERO,
             retry_at: Duration::ZERO,
-            is_away: false,
-            trouble_at: Duration::ZERO,
+            is_unreachable: false,
+            next_failure_log_at: Duration::ZERO,
         }
     }
 
@@ -81,27 +81,27 @@ impl Registration {
         self.is_writing
     }
 
-    pub fn is_away(&self) -> bool {
-        self.is_away
+    pub fn is_unreachable(&self) -> bool {
+        self.is_unreachable
     }
 
     /// Whether the registry acknowledged a lease that it has not lost since.
     pub fn has_lease(&self) -> bool {
-        matches!(self.known, Known::Lease(_))
+        matches!(self.observed, ObservedLease::Lease(_))
     }
 
-    pub fn is_gone(&self) -> bool {
-        matches!(self.known, Known::NoLease | Known::Replaced) && !self.is_writing
+    pub fn is_deregistered(&self) -> bool {
+        matches!(self.observed, ObservedLease::NoLease | ObservedLease::Replaced) && !self.is_writing
     }
 
     /// Skips the remaining retry delay.
-    pub fn hurry(&mut self) {
+    pub fn reset_backoff(&mut self) {
         self.retry_at = Duration::ZERO;
     }
 
     /// Returns the request that is due, if any. No other is returned until its outcome is recorded.
-    pub fn next(&mut self, wanted: Wanted, now: Duration) -> Option<Write> {
-        let (write, due) = self.planned(wanted)?;
+    pub fn next(&mut self, desired: DesiredLease, now: Duration) -> Option<LeaseWrite> {
+        let (write, due) = self.next_planned_write(desired)?;
         if now < due {
             return None;
         }
@@ -110,73 +110,83 @@ impl Registration {
     }
 
     /// When the next request is due.
-    pub fn wake_at(&self, wanted: Wanted) -> Option<Duration> {
-        self.planned(wanted).map(|(_, due)| due)
+    pub fn wake_at(&self, desired: DesiredLease) -> Option<Duration> {
+        self.next_planned_write(desired).map(|(_, due)| due)
     }
 
-    fn planned(&self, wanted: Wanted) -> Option<(Write, Duration)> {
+    fn next_planned_write(&self, desired: DesiredLease) -> Option<(LeaseWrite, Duration)> {
         if self.is_writing {
             return None;
         }
-        match (wanted, self.known) {
-            (Wanted::Nothing | Wanted::NoChange, Known::NoLease | Known::Replaced) => None,
-            (Wanted::Nothing, _) => Some((Write::Cancel, self.retry_at)),
+        match (desired, self.observed) {
+            (
+                DesiredLease::Absent | DesiredLease::NoChange,
+                ObservedLease::NoLease | ObservedLease::Replaced,
+            ) => None,
+            (DesiredLease::Absent, _) => Some((LeaseWrite::Cancel, self.retry_at)),
             // This is rejected until the other process's lease expires.
-            (Wanted::Lease(status), Known::Replaced) => Some((Write::Register(status), self.renew_at)),
-            (Wanted::Lease(status), known) if known != Known::Lease(status) => {
-                Some((Write::Register(status), self.retry_at))
+            (DesiredLease::Lease(status), ObservedLease::Replaced) => {
+                Some((LeaseWrite::Register(status), self.renew_at))
             }
-            (Wanted::Lease(_) | Wanted::NoChange, _) => Some((Write::Renew, self.renew_at)),
+            (DesiredLease::Lease(status), observed) if observed != ObservedLease::Lease(status) => {
+                Some((LeaseWrite::Register(status), self.retry_at))
+            }
+            (DesiredLease::Lease(_) | DesiredLease::NoChange, _) => Some((LeaseWrite::Renew, self.renew_at)),
         }
     }
 
     /// Records a request's outcome. Returns a log line if the state changed.
-    pub fn written(&mut self, write: Write, outcome: WriteOutcome, now: Duration) -> Option<String> {
+    pub fn record_outcome(
+        &mut self,
+        write: LeaseWrite,
+        outcome: WriteOutcome,
+        now: Duration,
+    ) -> Option<String> {
         self.is_writing = false;
         if let WriteOutcome::Failed(reason) = outcome {
-            return self.failed(write, &reason, now);
+            return self.record_failure(write, &reason, now);
         }
-        let was_away = std::mem::take(&mut self.is_away);
-        self.trouble_at = now;
+        let was_unreachable = std::mem::take(&mut self.is_unreachable);
+        self.next_failure_log_at = now;
         self.renew_at = now + RENEWAL_INTERVAL;
         self.retry_at = now;
         match (write, outcome) {
             (_, WriteOutcome::Replaced(address)) => {
-                let known = std::mem::replace(&mut self.known, Known::Replaced);
-                (known != Known::Replaced).then(|| {
+                let observed = std::mem::replace(&mut self.observed, ObservedLease::Replaced);
+                (observed != ObservedLease::Replaced).then(|| {
                     format!(
                         "{address} has registered with the same id; not replacing it (use --id to set a different id)"
                     )
                 })
             }
-            (Write::Register(status), _) => {
-                self.known = Known::Lease(status);
+            (LeaseWrite::Register(status), _) => {
+                self.observed = ObservedLease::Lease(status);
                 Some(format!("registered as {}", status.name()))
             }
-            (Write::Renew, WriteOutcome::NoLease) => {
-                self.known = Known::NoLease;
+            (LeaseWrite::Renew, WriteOutcome::NoLease) => {
+                self.observed = ObservedLease::NoLease;
                 Some("the lease no longer exists in the registry".to_owned())
             }
-            (Write::Renew, _) => was_away.then(|| "the registry is reachable again".to_owned()),
-            (Write::Cancel, outcome) => {
-                self.known = Known::NoLease;
+            (LeaseWrite::Renew, _) => was_unreachable.then(|| "the registry is reachable again".to_owned()),
+            (LeaseWrite::Cancel, outcome) => {
+                self.observed = ObservedLease::NoLease;
                 (outcome == WriteOutcome::Done).then(|| "the lease is cancelled".to_owned())
             }
         }
     }
 
-    fn failed(&mut self, write: Write, reason: &str, now: Duration) -> Option<String> {
-        if write == Write::Renew {
-            self.renew_at = now + RETRY_PAUSE;
+    fn record_failure(&mut self, write: LeaseWrite, reason: &str, now: Duration) -> Option<String> {
+        if write == LeaseWrite::Renew {
+            self.renew_at = now + RETRY_DELAY;
         } else {
-            self.retry_at = now + RETRY_PAUSE;
-            self.known = Known::Unsure;
+            self.retry_at = now + RETRY_DELAY;
+            self.observed = ObservedLease::Unknown;
         }
-        self.is_away = true;
-        if now < self.trouble_at {
+        self.is_unreachable = true;
+        if now < self.next_failure_log_at {
             return None;
         }
-        self.trouble_at = now + TROUBLE_PAUSE;
+        self.next_failure_log_at = now + FAILURE_LOG_INTERVAL;
         Some(format!("cannot update the registry: {reason}; retrying every second"))
     }
 }
@@ -185,88 +195,92 @@ impl Registration {
 mod tests {
     use super::*;
 
-    const UP: Wanted = Wanted::Lease(Status::Up);
+    const UP: DesiredLease = DesiredLease::Lease(CommandStatus::Up);
 
     fn secs(secs: u64) -> Duration {
         Duration::from_secs(secs)
     }
 
     /// A registration that was acknowledged at time zero.
-    fn registered() -> Registration {
-        let mut registration = Registration::new();
-        assert_eq!(registration.next(UP, secs(0)), Some(Write::Register(Status::Up)));
-        let line = registration.written(Write::Register(Status::Up), WriteOutcome::Done, secs(0));
+    fn registered() -> LeaseReconciler {
+        let mut registration = LeaseReconciler::new();
+        assert_eq!(registration.next(UP, secs(0)), Some(LeaseWrite::Register(CommandStatus::Up)));
+        let line =
+            registration.record_outcome(LeaseWrite::Register(CommandStatus::Up), WriteOutcome::Done, secs(0));
         assert_eq!(line.as_deref(), Some("registered as UP"));
         registration
     }
 
     #[test]
-    fn a_lease_is_renewed_and_registered_again_when_it_is_lost() {
+    fn lease_is_renewed_and_reregistered_when_lost() {
         let mut registration = registered();
         assert_eq!(registration.next(UP, secs(9)), None);
         assert_eq!(registration.wake_at(UP), Some(secs(10)));
-        assert_eq!(registration.next(UP, secs(10)), Some(Write::Renew));
+        assert_eq!(registration.next(UP, secs(10)), Some(LeaseWrite::Renew));
         assert_eq!((registration.next(UP, secs(99)), registration.wake_at(UP)), (None, None));
-        assert_eq!(registration.written(Write::Renew, WriteOutcome::Done, secs(10)), None);
-        assert_eq!(registration.next(UP, secs(20)), Some(Write::Renew));
-        assert!(registration.written(Write::Renew, WriteOutcome::NoLease, secs(20)).is_some());
-        assert_eq!(registration.next(Wanted::NoChange, secs(20)), None);
-        assert_eq!(registration.next(UP, secs(20)), Some(Write::Register(Status::Up)));
+        assert_eq!(registration.record_outcome(LeaseWrite::Renew, WriteOutcome::Done, secs(10)), None);
+        assert_eq!(registration.next(UP, secs(20)), Some(LeaseWrite::Renew));
+        assert!(registration.record_outcome(LeaseWrite::Renew, WriteOutcome::NoLease, secs(20)).is_some());
+        assert_eq!(registration.next(DesiredLease::NoChange, secs(20)), None);
+        assert_eq!(registration.next(UP, secs(20)), Some(LeaseWrite::Register(CommandStatus::Up)));
     }
 
     #[test]
-    fn another_status_is_registered_at_once() {
+    fn status_change_is_registered_immediately() {
         let mut registration = registered();
-        let down = Wanted::Lease(Status::Down);
-        assert_eq!(registration.next(Wanted::NoChange, secs(1)), None);
-        assert_eq!(registration.next(down, secs(1)), Some(Write::Register(Status::Down)));
+        let down = DesiredLease::Lease(CommandStatus::Down);
+        assert_eq!(registration.next(DesiredLease::NoChange, secs(1)), None);
+        assert_eq!(registration.next(down, secs(1)), Some(LeaseWrite::Register(CommandStatus::Down)));
     }
 
     #[test]
-    fn a_failed_request_is_repeated_each_second_and_reported_each_minute() {
+    fn failures_are_retried_every_second_and_logged_every_minute() {
         let mut registration = registered();
         let mut lines = 0;
         for second in 10..130 {
-            assert_eq!(registration.next(UP, secs(second)), Some(Write::Renew), "{second}");
+            assert_eq!(registration.next(UP, secs(second)), Some(LeaseWrite::Renew), "{second}");
             let outcome = WriteOutcome::Failed("no response".to_owned());
-            lines += usize::from(registration.written(Write::Renew, outcome, secs(second)).is_some());
+            lines +=
+                usize::from(registration.record_outcome(LeaseWrite::Renew, outcome, secs(second)).is_some());
         }
         assert_eq!((lines, registration.has_lease()), (2, true));
-        assert_eq!(registration.next(UP, secs(130)), Some(Write::Renew));
-        let line = registration.written(Write::Renew, WriteOutcome::Done, secs(130));
+        assert_eq!(registration.next(UP, secs(130)), Some(LeaseWrite::Renew));
+        let line = registration.record_outcome(LeaseWrite::Renew, WriteOutcome::Done, secs(130));
         assert_eq!(line.as_deref(), Some("the registry is reachable again"));
     }
 
     #[test]
-    fn what_the_registry_may_have_is_cancelled() {
-        let mut registration = Registration::new();
-        assert_eq!(registration.next(Wanted::Nothing, secs(0)), None);
-        assert!(registration.is_gone());
+    fn unacknowledged_registration_is_deregistered() {
+        let mut registration = LeaseReconciler::new();
+        assert_eq!(registration.next(DesiredLease::Absent, secs(0)), None);
+        assert!(registration.is_deregistered());
 
         // A registration that got no response may still have been applied.
-        assert_eq!(registration.next(UP, secs(9)), Some(Write::Register(Status::Up)));
+        assert_eq!(registration.next(UP, secs(9)), Some(LeaseWrite::Register(CommandStatus::Up)));
         let outcome = WriteOutcome::Failed("no response".to_owned());
-        assert!(registration.written(Write::Register(Status::Up), outcome, secs(9)).is_some());
-        assert_eq!(registration.next(Wanted::Nothing, secs(9)), None);
-        registration.hurry();
-        assert_eq!(registration.next(Wanted::Nothing, secs(9)), Some(Write::Cancel));
+        assert!(
+            registration.record_outcome(LeaseWrite::Register(CommandStatus::Up), outcome, secs(9)).is_some()
+        );
+        assert_eq!(registration.next(DesiredLease::Absent, secs(9)), None);
+        registration.reset_backoff();
+        assert_eq!(registration.next(DesiredLease::Absent, secs(9)), Some(LeaseWrite::Cancel));
     }
 
     #[test]
-    fn the_lease_of_another_process_is_left_alone_until_it_ends() {
+    fn foreign_lease_is_not_touched_until_it_expires() {
         let replaced = || WriteOutcome::Replaced("10.0.0.8:8000".to_owned());
         let mut registration = registered();
-        assert_eq!(registration.next(UP, secs(10)), Some(Write::Renew));
-        let line = registration.written(Write::Renew, replaced(), secs(10)).expect("a line");
+        assert_eq!(registration.next(UP, secs(10)), Some(LeaseWrite::Renew));
+        let line = registration.record_outcome(LeaseWrite::Renew, replaced(), secs(10)).expect("a line");
         assert!(line.contains("10.0.0.8:8000"), "{line}");
-        assert!(registration.is_gone() && !registration.has_lease());
-        assert_eq!(registration.next(Wanted::Nothing, secs(11)), None);
+        assert!(registration.is_deregistered() && !registration.has_lease());
+        assert_eq!(registration.next(DesiredLease::Absent, secs(11)), None);
 
-        let up = Write::Register(Status::Up);
+        let up = LeaseWrite::Register(CommandStatus::Up);
         assert_eq!((registration.next(UP, secs(19)), registration.next(UP, secs(20))), (None, Some(up)));
-        assert_eq!(registration.written(up, replaced(), secs(20)), None, "already logged");
+        assert_eq!(registration.record_outcome(up, replaced(), secs(20)), None, "already logged");
         assert_eq!(registration.next(UP, secs(30)), Some(up));
-        let line = registration.written(up, WriteOutcome::Done, secs(30));
+        let line = registration.record_outcome(up, WriteOutcome::Done, secs(30));
         assert_eq!(line.as_deref(), Some("registered as UP"));
     }
 }

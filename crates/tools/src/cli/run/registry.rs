@@ -10,34 +10,34 @@ use std::time::Duration;
 
 use hyper::{Method, StatusCode, header};
 use rs_registry_core::registry::LaneName;
-use rs_registry_support::http_client::{Request, ServerUrl};
+use rs_registry_support::http_client::{ClientRequest, ServerUrl};
 use rs_registry_support::runtime::WallClock;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
-use super::health::Status;
-use super::holder::{Found, Holder};
-use super::instance::Instance;
-use super::lifecycle::{DrainOutcome, DrainRules};
-use super::registration::{Write, WriteOutcome};
-use crate::cli::admin_client::{ANSWER_MAX_BYTES, AdminAnswer, AdminClient};
-use crate::cli::credentials::HOW_TO_GIVE;
+use super::health::CommandStatus;
+use super::holder::{LeaseHolder, StoredRegistration};
+use super::instance::CommandInstance;
+use super::lifecycle::{DrainConfig, DrainOutcome};
+use super::registration::{LeaseWrite, WriteOutcome};
+use crate::cli::admin_client::{AdminClient, AdminResponse, MAX_RESPONSE_BYTES};
+use crate::cli::credentials::CREDENTIALS_HINT;
 use crate::cli::drain::peers::peer_duration;
-use crate::cli::drain::progress::behind;
-use crate::cli::instances::{path_of, segment};
+use crate::cli::drain::progress::describe_pending_callers;
+use crate::cli::instances::{encode_segment, instance_path};
 use crate::cli::one_line;
 use crate::cli::table::plain;
 
 /// A node completes a write, or reports that it has no quorum, within 2 seconds.
-const PATIENCE: Duration = Duration::from_secs(4);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(4);
 /// Extra time allowed for a drain response beyond the requested timeout.
-const DRAIN_DELAY: Duration = Duration::from_secs(10);
+const DRAIN_RESPONSE_GRACE: Duration = Duration::from_secs(10);
 /// Stays below the 15 s default route timeout of an Envoy proxy in front of the registry.
-const LONGEST_DRAIN_REQUEST: Duration = Duration::from_secs(10);
+const MAX_DRAIN_REQUEST_DURATION: Duration = Duration::from_secs(10);
 
-pub struct Registry {
+pub struct RegistryClient {
     client: AdminClient,
-    instance: Instance,
+    instance: CommandInstance,
     /// The lane in which the instance is registered.
     lane: Option<LaneName>,
     /// The index of the node to try first.
@@ -46,77 +46,89 @@ pub struct Registry {
     registered_ms: AtomicI64,
 }
 
-impl Registry {
-    pub fn new(client: AdminClient, instance: Instance, lane: Option<LaneName>) -> Self {
+impl RegistryClient {
+    pub fn new(client: AdminClient, instance: CommandInstance, lane: Option<LaneName>) -> Self {
         let current = watch::Sender::new(0);
         Self { client, instance, lane, current, registered_ms: AtomicI64::new(0) }
     }
 
-    pub async fn write(&self, write: Write) -> WriteOutcome {
-        let begin = *self.current.borrow();
-        let mut last = String::new();
+    pub async fn write(&self, write: LeaseWrite) -> WriteOutcome {
+        let first = *self.current.borrow();
+        let mut last_error = String::new();
         for attempt in 0..self.client.node_count() {
-            let place = (begin + attempt) % self.client.node_count();
-            match self.write_at(place, write).await {
+            let index = (first + attempt) % self.client.node_count();
+            match self.write_at(index, write).await {
                 Ok(outcome) => {
-                    self.move_to(place);
+                    self.switch_to(index);
                     return outcome;
                 }
-                Err(error) => last = one_line(&error),
+                Err(error) => last_error = one_line(&error),
             }
         }
-        WriteOutcome::Failed(last)
+        WriteOutcome::Failed(last_error)
     }
 
-    async fn write_at(&self, place: usize, write: Write) -> anyhow::Result<WriteOutcome> {
-        let node = &self.node(place)?;
-        let ip = self.instance.address.towards(node).await?;
-        let found = self.find(node, ip).await?;
-        let request = match (write, found.holder) {
-            (_, Holder::Newer(address)) => return Ok(WriteOutcome::Replaced(address)),
-            (Write::Register(status), _) => {
-                if found.is_overridden && self.registered_ms.load(Ordering::Relaxed) == 0 {
+    async fn write_at(&self, index: usize, write: LeaseWrite) -> anyhow::Result<WriteOutcome> {
+        let node = &self.node(index)?;
+        let ip = self.instance.address.resolve(node).await?;
+        let stored = self.read_registration(node, ip).await?;
+        let request = match (write, stored.holder) {
+            (_, LeaseHolder::Newer(address)) => return Ok(WriteOutcome::Replaced(address)),
+            (LeaseWrite::Register(status), _) => {
+                if stored.is_overridden && self.registered_ms.load(Ordering::Relaxed) == 0 {
                     // The override targeted the previous process with this ID. Deregistering clears it.
-                    self.send(Request::new(Method::DELETE, node, self.path()), PATIENCE).await?;
+                    self.send(ClientRequest::new(Method::DELETE, node, self.path()), REQUEST_TIMEOUT).await?;
                 }
-                self.registering(node, ip, status, found.dirty_ms)
+                self.registration_request(node, ip, status, stored.dirty_ms)
             }
-            (Write::Renew, Holder::This) => Request::new(Method::PUT, node, self.path()),
-            (Write::Cancel, Holder::This) => Request::new(Method::DELETE, node, self.path()),
-            (Write::Renew | Write::Cancel, _) => return Ok(WriteOutcome::NoLease),
+            (LeaseWrite::Renew, LeaseHolder::ThisProcess) => {
+                ClientRequest::new(Method::PUT, node, self.path())
+            }
+            (LeaseWrite::Cancel, LeaseHolder::ThisProcess) => {
+                ClientRequest::new(Method::DELETE, node, self.path())
+            }
+            (LeaseWrite::Renew | LeaseWrite::Cancel, _) => return Ok(WriteOutcome::NoLease),
         };
-        let answer = self.send(request, PATIENCE).await?;
-        match answer.status {
+        let response = self.send(request, REQUEST_TIMEOUT).await?;
+        match response.status {
             status if status.is_success() => Ok(WriteOutcome::Done),
-            StatusCode::NOT_FOUND if !matches!(write, Write::Register(_)) => Ok(WriteOutcome::NoLease),
-            _ => Err(refusal(node, &answer)),
+            StatusCode::NOT_FOUND if !matches!(write, LeaseWrite::Register(_)) => Ok(WriteOutcome::NoLease),
+            _ => Err(status_error(node, &response)),
         }
     }
 
     /// Reads the stored registration and determines its holder. `ip` is this process's address.
-    async fn find(&self, node: &ServerUrl, ip: IpAddr) -> anyhow::Result<Found> {
+    async fn read_registration(&self, node: &ServerUrl, ip: IpAddr) -> anyhow::Result<StoredRegistration> {
         // The last write may have gone through another node.
         let path = format!("{}?consistency=linearizable", self.path());
-        let answer = self.send(Request::new(Method::GET, node, path), PATIENCE).await?;
+        let response = self.send(ClientRequest::new(Method::GET, node, path), REQUEST_TIMEOUT).await?;
         let registered_ms = self.registered_ms.load(Ordering::Relaxed);
-        match answer.status {
-            StatusCode::OK => {
-                Ok(Found::of(&answer.body["instance"], (ip, self.instance.port), registered_ms))
-            }
-            StatusCode::NOT_FOUND => Ok(Found::NOTHING),
-            _ => Err(refusal(node, &answer)),
+        match response.status {
+            StatusCode::OK => Ok(StoredRegistration::from_document(
+                &response.body["instance"],
+                (ip, self.instance.port),
+                registered_ms,
+            )),
+            StatusCode::NOT_FOUND => Ok(StoredRegistration::NONE),
+            _ => Err(status_error(node, &response)),
         }
     }
 
     /// Builds a registration whose timestamp is newer than `dirty_ms`, regardless of clock skew.
-    fn registering<'n>(&self, node: &'n ServerUrl, ip: IpAddr, status: Status, dirty_ms: i64) -> Request<'n> {
+    fn registration_request<'n>(
+        &self,
+        node: &'n ServerUrl,
+        ip: IpAddr,
+        status: CommandStatus,
+        dirty_ms: i64,
+    ) -> ClientRequest<'n> {
         let registered_ms = WallClock::system().epoch_ms().max(dirty_ms.saturating_add(1));
         // Store it first: the request may be applied even if no response arrives.
         self.registered_ms.store(registered_ms, Ordering::Relaxed);
         let document = self.instance.document(ip, status, registered_ms).to_string();
         let lane = self.lane.as_ref().map(|lane| format!("/lane-{lane}")).unwrap_or_default();
-        let path = format!("/eureka{lane}/apps/{}", segment(&self.instance.app));
-        Request::new(Method::POST, node, path).body("application/json", document)
+        let path = format!("/eureka{lane}/apps/{}", encode_segment(&self.instance.app));
+        ClientRequest::new(Method::POST, node, path).body("application/json", document)
     }
 
     /// The path of the instance. In a lane it uses the lane-qualified application name, because the lane URL
@@ -124,18 +136,18 @@ impl Registry {
     fn path(&self) -> String {
         let app = &self.instance.app;
         match &self.lane {
-            Some(lane) => path_of(&lane.application(app), &self.instance.id),
-            None => path_of(app, &self.instance.id),
+            Some(lane) => instance_path(&lane.qualify_app(app), &self.instance.id),
+            None => instance_path(app, &self.instance.id),
         }
     }
 
     /// Takes the instance out of service and waits until its callers have seen the change.
-    pub async fn drain(&self, rules: DrainRules) -> DrainOutcome {
+    pub async fn drain(&self, config: DrainConfig) -> DrainOutcome {
         let mut current = self.current.subscribe();
-        let place = *current.borrow_and_update();
+        let index = *current.borrow_and_update();
         tokio::select! {
-            drained = self.drain_at(place, rules) => drained.unwrap_or_else(|error| {
-                self.move_to((place + 1) % self.client.node_count());
+            drained = self.drain_at(index, config) => drained.unwrap_or_else(|error| {
+                self.switch_to((index + 1) % self.client.node_count());
                 DrainOutcome::Failed(one_line(&error))
             }),
             // A renewal failed over, so this node is unresponsive.
@@ -143,74 +155,81 @@ impl Registry {
         }
     }
 
-    async fn drain_at(&self, place: usize, rules: DrainRules) -> anyhow::Result<DrainOutcome> {
-        let node = self.node(place)?;
-        let ip = self.instance.address.towards(&node).await?;
-        if matches!(self.find(&node, ip).await?.holder, Holder::Nobody | Holder::Newer(_)) {
+    async fn drain_at(&self, index: usize, config: DrainConfig) -> anyhow::Result<DrainOutcome> {
+        let node = self.node(index)?;
+        let ip = self.instance.address.resolve(&node).await?;
+        if matches!(
+            self.read_registration(&node, ip).await?.holder,
+            LeaseHolder::Vacant | LeaseHolder::Newer(_)
+        ) {
             // Callers may still have the instance cached.
-            return Ok(DrainOutcome::Unwatched);
+            return Ok(DrainOutcome::Untracked);
         }
-        let deadline = Instant::now() + rules.timeout;
+        let deadline = Instant::now() + config.timeout;
         loop {
             let left = deadline.saturating_duration_since(Instant::now());
-            let timeout = left.min(LONGEST_DRAIN_REQUEST);
+            let timeout = left.min(MAX_DRAIN_REQUEST_DURATION);
             let path = format!(
                 "{}/status?value=OUT_OF_SERVICE&wait=readers&settle=0ms&peer_wait=0ms&timeout={}ms",
                 self.path(),
                 timeout.as_millis()
             );
-            let answer = self.send(Request::new(Method::PUT, &node, path), timeout + DRAIN_DELAY).await?;
-            match drain_outcome(&answer) {
-                Some(DrainOutcome::Behind(_)) if left > timeout => {}
-                Some(DrainOutcome::AllKnow) => {
-                    sleep(rules.settle).await;
-                    return Ok(DrainOutcome::AllKnow);
+            let response = self
+                .send(ClientRequest::new(Method::PUT, &node, path), timeout + DRAIN_RESPONSE_GRACE)
+                .await?;
+            match drain_outcome(&response) {
+                Some(DrainOutcome::TimedOut(_)) if left > timeout => {}
+                Some(DrainOutcome::Complete) => {
+                    sleep(config.settle).await;
+                    return Ok(DrainOutcome::Complete);
                 }
-                outcome => return outcome.ok_or_else(|| refusal(&node, &answer)),
+                outcome => return outcome.ok_or_else(|| status_error(&node, &response)),
             }
         }
     }
 
-    async fn send(&self, request: Request<'_>, patience: Duration) -> anyhow::Result<AdminAnswer> {
+    async fn send(&self, request: ClientRequest<'_>, timeout: Duration) -> anyhow::Result<AdminResponse> {
         let request = request.header(header::ACCEPT, "application/json");
-        let answer = self.client.client.send(request, patience, ANSWER_MAX_BYTES).await?;
-        Ok(AdminAnswer::new(answer.status, &answer.body))
+        let response = self.client.client.send(request, timeout, MAX_RESPONSE_BYTES).await?;
+        Ok(AdminResponse::new(response.status, &response.body))
     }
 
-    fn node(&self, place: usize) -> anyhow::Result<ServerUrl> {
-        self.client.node(place)
+    fn node(&self, index: usize) -> anyhow::Result<ServerUrl> {
+        self.client.node(index)
     }
 
-    fn move_to(&self, place: usize) {
-        self.current.send_if_modified(|current| std::mem::replace(current, place) != place);
+    fn switch_to(&self, index: usize) {
+        self.current.send_if_modified(|current| std::mem::replace(current, index) != index);
     }
 }
 
 /// Returns `None` if the response is not a drain result.
-fn drain_outcome(answer: &AdminAnswer) -> Option<DrainOutcome> {
-    match (answer.status, answer.body["state"].as_str()) {
-        (StatusCode::OK, Some("drained")) => Some(match peer_duration(&answer.body, "worst_case_ms") {
+fn drain_outcome(response: &AdminResponse) -> Option<DrainOutcome> {
+    match (response.status, response.body["state"].as_str()) {
+        (StatusCode::OK, Some("drained")) => Some(match peer_duration(&response.body, "worst_case_ms") {
             Some(worst_case) => DrainOutcome::PeersPending { worst_case },
-            None => DrainOutcome::AllKnow,
+            None => DrainOutcome::Complete,
         }),
-        (StatusCode::GATEWAY_TIMEOUT, Some("timed_out")) => Some(DrainOutcome::Behind(behind(&answer.body))),
+        (StatusCode::GATEWAY_TIMEOUT, Some("timed_out")) => {
+            Some(DrainOutcome::TimedOut(describe_pending_callers(&response.body)))
+        }
         // Eureka servers and older nodes respond immediately. A missing instance cannot be tracked either,
         // but callers may still have it cached.
-        (StatusCode::OK | StatusCode::NOT_FOUND, _) => Some(DrainOutcome::Unwatched),
+        (StatusCode::OK | StatusCode::NOT_FOUND, _) => Some(DrainOutcome::Untracked),
         _ => None,
     }
 }
 
-fn refusal(node: &ServerUrl, answer: &AdminAnswer) -> anyhow::Error {
+fn status_error(node: &ServerUrl, response: &AdminResponse) -> anyhow::Error {
     let authority = node.authority();
-    match answer.status {
+    match response.status {
         StatusCode::UNAUTHORIZED => {
-            anyhow::anyhow!("{authority} returned 401: {HOW_TO_GIVE}")
+            anyhow::anyhow!("{authority} returned 401: {CREDENTIALS_HINT}")
         }
         StatusCode::NOT_FOUND => {
             anyhow::anyhow!("{authority} returned 404; check that the URL points to a node")
         }
-        status => match answer.body.as_str().map(str::trim) {
+        status => match response.body.as_str().map(str::trim) {
             Some(text) if !text.is_empty() => {
                 anyhow::anyhow!("{authority} returned {status}: {}", plain(text))
             }
@@ -230,16 +249,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_answer_to_a_drain_says_who_does_not_know() {
-        let outcome = |status, body| drain_outcome(&AdminAnswer { status, body });
+    fn drain_response_lists_pending_callers() {
+        let outcome = |status, body| drain_outcome(&AdminResponse { status, body });
         let drained = json!({"state": "drained", "index": 7});
-        assert_eq!(outcome(StatusCode::OK, drained), Some(DrainOutcome::AllKnow));
+        assert_eq!(outcome(StatusCode::OK, drained), Some(DrainOutcome::Complete));
         let timed_out =
             json!({"state": "timed_out", "behind": [{"name": "BILLING (10.0.0.7)"}], "behind_count": 9});
-        let named = DrainOutcome::Behind("9 callers: BILLING (10.0.0.7); …".to_owned());
-        assert_eq!(outcome(StatusCode::GATEWAY_TIMEOUT, timed_out), Some(named));
-        assert_eq!(outcome(StatusCode::OK, json!("")), Some(DrainOutcome::Unwatched));
-        assert_eq!(outcome(StatusCode::NOT_FOUND, json!("")), Some(DrainOutcome::Unwatched));
+        let expected = DrainOutcome::TimedOut("9 callers: BILLING (10.0.0.7); …".to_owned());
+        assert_eq!(outcome(StatusCode::GATEWAY_TIMEOUT, timed_out), Some(expected));
+        assert_eq!(outcome(StatusCode::OK, json!("")), Some(DrainOutcome::Untracked));
+        assert_eq!(outcome(StatusCode::NOT_FOUND, json!("")), Some(DrainOutcome::Untracked));
         for status in [StatusCode::SERVICE_UNAVAILABLE, StatusCode::GATEWAY_TIMEOUT, StatusCode::CONFLICT] {
             assert_eq!(outcome(status, json!("")), None, "retryable on another node");
         }

@@ -10,7 +10,7 @@ use tokio::signal::unix::{self, SignalKind, signal};
 use crate::cli::signals::StopSignals;
 
 /// Signals that commands commonly use to reload configuration, reopen logs or dump threads.
-const PASSED_ON: [(fn() -> SignalKind, Signal); 5] = [
+const FORWARDED_SIGNALS: [(fn() -> SignalKind, Signal); 5] = [
     (SignalKind::hangup, Signal::HUP),
     (SignalKind::quit, Signal::QUIT),
     (SignalKind::user_defined1, Signal::USR1),
@@ -19,44 +19,45 @@ const PASSED_ON: [(fn() -> SignalKind, Signal); 5] = [
 ];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Received {
+pub enum SignalEvent {
     /// At least one child process has exited.
-    ChildEnded,
+    ChildExited,
     /// The wrapper received the named stop signal.
     Stop(&'static str),
     /// A signal to forward to the command.
-    PassOn(Signal),
+    Forward(Signal),
 }
 
-pub struct Signals {
-    child_ended: unix::Signal,
+pub struct SupervisorSignals {
+    child_exited: unix::Signal,
     stop: StopSignals,
-    passed_on: Vec<(unix::Signal, Signal)>,
+    forwarded: Vec<(unix::Signal, Signal)>,
 }
 
-impl Signals {
+impl SupervisorSignals {
     /// Installs the handlers. Call before starting the command, or its exit could be missed.
     pub fn listen() -> io::Result<Self> {
-        let passed_on = PASSED_ON.iter().map(|(kind, passed)| Ok((signal(kind())?, *passed)));
+        let forwarded =
+            FORWARDED_SIGNALS.iter().map(|(kind, child_signal)| Ok((signal(kind())?, *child_signal)));
         Ok(Self {
-            child_ended: signal(SignalKind::child())?,
+            child_exited: signal(SignalKind::child())?,
             stop: StopSignals::listen()?,
-            passed_on: passed_on.collect::<io::Result<_>>()?,
+            forwarded: forwarded.collect::<io::Result<_>>()?,
         })
     }
 
-    pub async fn next(&mut self) -> Received {
-        let passed_on = &mut self.passed_on;
-        let pass_on = poll_fn(|context| {
-            let mut received = passed_on
-                .iter_mut()
-                .filter_map(|(stream, passed)| stream.poll_recv(context).is_ready().then_some(*passed));
+    pub async fn next(&mut self) -> SignalEvent {
+        let forwarded = &mut self.forwarded;
+        let forward = poll_fn(|context| {
+            let mut received = forwarded.iter_mut().filter_map(|(stream, child_signal)| {
+                stream.poll_recv(context).is_ready().then_some(*child_signal)
+            });
             received.next().map_or(Poll::Pending, Poll::Ready)
         });
         tokio::select! {
-            _ = self.child_ended.recv() => Received::ChildEnded,
-            name = self.stop.next() => Received::Stop(name),
-            passed = pass_on => Received::PassOn(passed),
+            _ = self.child_exited.recv() => SignalEvent::ChildExited,
+            name = self.stop.next() => SignalEvent::Stop(name),
+            child_signal = forward => SignalEvent::Forward(child_signal),
         }
     }
 }

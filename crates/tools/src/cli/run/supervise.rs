@@ -9,39 +9,39 @@ use rustix::process::Signal;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use super::check::Check;
+use super::check::HealthCheck;
 use super::child::{CommandProcess, start_error_code};
-use super::lifecycle::{Action, Event, Lifecycle, Rules};
-use super::listener::Ports;
-use super::registry::Registry;
-use super::signals::{Received, Signals};
+use super::lifecycle::{Lifecycle, LifecycleAction, LifecycleConfig, LifecycleEvent};
+use super::listener::CommandPorts;
+use super::registry::RegistryClient;
+use super::signals::{SignalEvent, SupervisorSignals};
 use crate::cli::print_to_stderr;
 use crate::cli::table::plain;
 
 /// The command to run and its configuration.
-pub struct Plan {
+pub struct RunPlan {
     /// The executable and its arguments.
     pub command: Vec<OsString>,
     pub port: u16,
-    pub check: Check,
-    pub registry: Registry,
-    pub rules: Rules,
+    pub check: HealthCheck,
+    pub registry: RegistryClient,
+    pub config: LifecycleConfig,
     /// The signal used to stop the command.
     pub stop_signal: Signal,
 }
 
-const LONGEST_SLEEP: Duration = Duration::from_secs(3600);
+const MAX_SLEEP: Duration = Duration::from_secs(3600);
 
 /// Returns the command's exit code.
-pub async fn supervise(plan: Plan) -> anyhow::Result<u8> {
-    let Plan { command, port, check, registry, rules, stop_signal } = plan;
-    let mut signals = Signals::listen().context("cannot listen for signals")?;
-    let (program, arguments) = command.split_first().context("no command specified")?;
-    let ports = Ports::before_start(port, check.port()).await;
-    let taken = ports.taken().await;
+pub async fn supervise(plan: RunPlan) -> anyhow::Result<u8> {
+    let RunPlan { command, port, check, registry, config, stop_signal } = plan;
+    let mut signals = SupervisorSignals::listen().context("cannot listen for signals")?;
+    let (executable, arguments) = command.split_first().context("no command specified")?;
+    let ports = CommandPorts::before_start(port, check.port()).await;
+    let port_conflict = ports.initial_conflict().await;
     // Do not log the arguments: they may contain passwords.
-    let name = program.to_string_lossy();
-    let mut process = match CommandProcess::start(program, arguments, port) {
+    let name = executable.to_string_lossy();
+    let mut process = match CommandProcess::start(executable, arguments, port) {
         Ok(process) => process,
         Err(error) => {
             print_to_stderr(&format!("cannot start {name}: {error}"));
@@ -50,47 +50,47 @@ pub async fn supervise(plan: Plan) -> anyhow::Result<u8> {
     };
     print_to_stderr(&format!("started {name} as process {}; its port is {port}", process.id()));
 
-    let begin = Instant::now();
-    let mut lifecycle = Lifecycle::new(rules, taken);
+    let started = Instant::now();
+    let mut lifecycle = Lifecycle::new(config, port_conflict);
     let registry = Arc::new(registry);
-    let mut work = JoinSet::new();
+    let mut tasks = JoinSet::new();
     loop {
-        for action in lifecycle.actions(begin.elapsed()) {
+        for action in lifecycle.actions(started.elapsed()) {
             match action {
-                Action::Check { confirm } => {
+                LifecycleAction::Check { confirm } => {
                     let (check, ports) = (check.clone(), confirm.then(|| ports.clone()));
-                    work.spawn(async move { Event::Checked(check.run(ports.as_ref()).await) });
+                    tasks.spawn(async move { LifecycleEvent::Checked(check.run(ports.as_ref()).await) });
                 }
-                Action::Write(write) => {
+                LifecycleAction::Write(write) => {
                     let registry = registry.clone();
-                    work.spawn(async move { Event::Written(write, registry.write(write).await) });
+                    tasks.spawn(async move { LifecycleEvent::Written(write, registry.write(write).await) });
                 }
-                Action::Drain(rules) => {
+                LifecycleAction::Drain(config) => {
                     let registry = registry.clone();
-                    work.spawn(async move { Event::Drained(registry.drain(rules).await) });
+                    tasks.spawn(async move { LifecycleEvent::Drained(registry.drain(config).await) });
                 }
-                Action::Stop => process.signal(stop_signal),
-                Action::Kill => process.kill(),
-                Action::Say(line) => print_to_stderr(&plain(&line)),
-                Action::Exit(code) => return Ok(code),
+                LifecycleAction::Stop => process.signal(stop_signal),
+                LifecycleAction::Kill => process.kill(),
+                LifecycleAction::Log(line) => print_to_stderr(&plain(&line)),
+                LifecycleAction::Exit(code) => return Ok(code),
             }
         }
-        let pause = lifecycle.wake_at().map_or(LONGEST_SLEEP, |at| at.saturating_sub(begin.elapsed()));
+        let delay = lifecycle.wake_at().map_or(MAX_SLEEP, |at| at.saturating_sub(started.elapsed()));
         let event = tokio::select! {
             received = signals.next() => match received {
-                Received::Stop(name) => Event::StopSignal(name),
-                Received::PassOn(signal) => {
+                SignalEvent::Stop(name) => LifecycleEvent::StopSignal(name),
+                SignalEvent::Forward(signal) => {
                     process.signal(signal);
                     continue;
                 }
-                Received::ChildEnded => match process.collect() {
-                    Some(code) => Event::Ended(code),
+                SignalEvent::ChildExited => match process.reap() {
+                    Some(code) => LifecycleEvent::Exited(code),
                     None => continue,
                 },
             },
-            Some(done) = work.join_next() => done.context("a background task failed")?,
-            () = sleep(pause) => continue,
+            Some(done) = tasks.join_next() => done.context("a background task failed")?,
+            () = sleep(delay) => continue,
         };
-        lifecycle.handle(event, begin.elapsed());
+        lifecycle.handle(event, started.elapsed());
     }
 }

@@ -2,8 +2,8 @@
 
 use rs_registry_core::eureka::printable_name;
 use rs_registry_core::registry::{
-    DEFAULT_DURATION_SECS, DEFAULT_RENEWAL_INTERVAL_SECS, Instance, Key, LeaseTerms, Misconfiguration,
-    Registration, Status, redact_value,
+    DEFAULT_DURATION_SECS, DEFAULT_RENEWAL_INTERVAL_SECS, Instance, InstanceKey, LeaseTerms,
+    Misconfiguration, Registration, Status, redact_value,
 };
 
 use super::finding::{Finding, abbreviate};
@@ -11,7 +11,7 @@ use super::finding::{Finding, abbreviate};
 /// JHipster's default. Up to this interval, the common 5 s client timeout leaves no time to try a second node.
 const MAX_SHORT_INTERVAL_SECS: u32 = 5;
 
-pub fn findings(key: &Key, registration: &Registration) -> Vec<Finding> {
+pub fn findings(key: &InstanceKey, registration: &Registration) -> Vec<Finding> {
     let instance = registration.instance.decode();
     let misconfigurations =
         Misconfiguration::of(&instance).map(|it| Finding::warning(it.to_string(), it.advice()));
@@ -64,7 +64,7 @@ fn lease_lifetime(terms: LeaseTerms) -> Option<Finding> {
     ))
 }
 
-fn unresolved_placeholder(key: &Key, instance: &Instance) -> Option<Finding> {
+fn unresolved_placeholder(key: &InstanceKey, instance: &Instance) -> Option<Finding> {
     let fields = [
         ("instanceId", key.id.as_str()),
         ("hostName", &instance.host_name),
@@ -81,7 +81,7 @@ fn unresolved_placeholder(key: &Key, instance: &Instance) -> Option<Finding> {
     })
 }
 
-fn slash_in_id(key: &Key) -> Option<Finding> {
+fn slash_in_id(key: &InstanceKey) -> Option<Finding> {
     key.id.as_str().contains('/').then(|| {
         Finding::warning(
             "instance id contains a slash, so most clients cannot renew their lease",

@@ -14,12 +14,12 @@ use super::once::Import;
 
 pub fn check(import: &Import) -> Report {
     let mut report = Report::new(import.skipped.count());
-    for (key, listed) in import.merged.newest_entries() {
+    for (key, listed) in import.reconciler.newest_entries() {
         for finding in instance_rules::findings(key, &listed.registration) {
             report.add(key, finding);
         }
     }
-    registry_rules::check(&import.merged, &mut report);
+    registry_rules::check(&import.reconciler, &mut report);
     for (name, reason) in import.skipped.reasons() {
         report.add_rejected(name, reason);
     }

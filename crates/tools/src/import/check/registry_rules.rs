@@ -3,20 +3,20 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use rs_registry_core::eureka::printable_name;
-use rs_registry_core::registry::{Key, Summary, duplicate_addresses};
+use rs_registry_core::registry::{InstanceKey, InstanceSummary, duplicate_addresses};
 
 use super::finding::{Finding, abbreviate};
 use super::report::Report;
-use crate::import::merge::Merged;
+use crate::import::merge::ImportReconciler;
 
-pub fn check(merged: &Merged, report: &mut Report) {
+pub fn check(merged: &ImportReconciler, report: &mut Report) {
     shared_addresses(merged, report);
     ids_shared_by_processes(merged, report);
     ids_shared_by_applications(merged, report);
 }
 
-fn shared_addresses(merged: &Merged, report: &mut Report) {
-    let summaries: Vec<(&Key, Summary)> =
+fn shared_addresses(merged: &ImportReconciler, report: &mut Report) {
+    let summaries: Vec<(&InstanceKey, InstanceSummary)> =
         merged.newest_entries().map(|(key, listed)| (key, listed.registration.instance.summary())).collect();
     for (address, keys) in duplicate_addresses(summaries.iter().map(|(key, summary)| (*key, summary))) {
         let names = abbreviate(keys.iter().map(|key| printable_name(&key.to_string())));
@@ -31,7 +31,7 @@ fn shared_addresses(merged: &Merged, report: &mut Report) {
 }
 
 /// One server holds one registration per id, so this shows only when several servers or dumps disagree.
-fn ids_shared_by_processes(merged: &Merged, report: &mut Report) {
+fn ids_shared_by_processes(merged: &ImportReconciler, report: &mut Report) {
     for (key, _) in merged.newest_entries() {
         let summaries = merged.all_entries(key).map(|listed| listed.registration.instance.summary());
         let addresses: BTreeSet<_> =
@@ -50,8 +50,8 @@ fn ids_shared_by_processes(merged: &Merged, report: &mut Report) {
     }
 }
 
-fn ids_shared_by_applications(merged: &Merged, report: &mut Report) {
-    let mut by_id: BTreeMap<&str, Vec<&Key>> = BTreeMap::new();
+fn ids_shared_by_applications(merged: &ImportReconciler, report: &mut Report) {
+    let mut by_id: BTreeMap<&str, Vec<&InstanceKey>> = BTreeMap::new();
     for (key, _) in merged.newest_entries() {
         by_id.entry(key.id.as_str()).or_default().push(key);
     }

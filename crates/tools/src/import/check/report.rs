@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use rs_registry_core::eureka::printable_name;
-use rs_registry_core::registry::{DEFAULT_DURATION_SECS, Key};
+use rs_registry_core::registry::{DEFAULT_DURATION_SECS, InstanceKey};
 use rs_registry_support::input::printable;
 
 use super::finding::{Finding, Severity, abbreviate};
@@ -22,7 +22,7 @@ impl Report {
         Self { applications: BTreeMap::new(), unlisted_rejections: rejected_instances }
     }
 
-    pub(super) fn add(&mut self, key: &Key, finding: Finding) {
+    pub(super) fn add(&mut self, key: &InstanceKey, finding: Finding) {
         self.insert(key.app.as_str(), key.id.as_str(), finding);
     }
 

@@ -3,15 +3,15 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use rs_registry_core::registry::Key;
+use rs_registry_core::registry::InstanceKey;
 
-use super::Merged;
+use super::ImportReconciler;
 use super::entry::LocalState;
-use crate::import::listed::Listed;
-use crate::import::task::{Step, Task};
+use crate::import::listed::SourceInstance;
+use crate::import::task::{ImportStep, ImportTask};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Outcome {
+pub enum TaskOutcome {
     Registered {
         overridden: bool,
     },
@@ -19,93 +19,103 @@ pub enum Outcome {
     Confirmed,
     Renewed,
     /// The instance is no longer registered in this cluster, and will be registered again.
-    Gone,
+    NotFound,
     Cancelled,
     /// Not modified, because its own client or another server owns the lease.
-    Kept,
+    OwnedElsewhere,
     /// Rejected with this HTTP status.
-    Refused(u16),
+    Rejected(u16),
 }
 
-impl Merged {
+impl ImportReconciler {
     /// Records the HTTP status of each step of a task.
-    pub fn answered(&mut self, task: &Task, statuses: &[u16], now: Instant) -> Outcome {
+    pub fn record_result(&mut self, task: &ImportTask, statuses: &[u16], now: Instant) -> TaskOutcome {
         let steps = || task.steps.iter().zip(statuses.iter().copied());
-        let registered = steps().find_map(|(step, status)| match step {
-            Step::Register(listed) => Some((listed, status)),
+        let on_registered = steps().find_map(|(step, status)| match step {
+            ImportStep::Register(listed) => Some((listed, status)),
             _ => None,
         });
-        let outcome = match (registered, task.steps.first(), statuses.first()) {
+        let outcome = match (on_registered, task.steps.first(), statuses.first()) {
             (Some((listed, status)), ..) => {
                 let overridden =
-                    steps().any(|(step, status)| matches!(step, Step::SetStatus(_)) && status == 200);
-                self.registered(&task.key, listed, status, overridden, now)
+                    steps().any(|(step, status)| matches!(step, ImportStep::SetStatus(_)) && status == 200);
+                self.on_registered(&task.key, listed, status, overridden, now)
             }
-            (None, Some(Step::Renew(listed)), Some(status)) => self.renewed(&task.key, listed, *status, now),
-            (None, _, status) => self.cancelled(&task.key, status.copied().unwrap_or(0)),
+            (None, Some(ImportStep::Renew(listed)), Some(status)) => {
+                self.on_renewed(&task.key, listed, *status, now)
+            }
+            (None, _, status) => self.on_cancelled(&task.key, status.copied().unwrap_or(0)),
         };
         self.refresh(&task.key);
         outcome
     }
 
-    fn registered(
+    fn on_registered(
         &mut self,
-        key: &Key,
-        listed: &Arc<Listed>,
+        key: &InstanceKey,
+        listed: &Arc<SourceInstance>,
         status: u16,
         overridden: bool,
         now: Instant,
-    ) -> Outcome {
+    ) -> TaskOutcome {
         let (local, outcome) = match status {
-            200 => (LocalState::Registered(listed.clone()), Outcome::Registered { overridden }),
-            409 => (LocalState::LeftAlone(listed.clone()), Outcome::Kept),
-            status => (LocalState::LeftAlone(listed.clone()), Outcome::Refused(status)),
+            200 => (LocalState::Registered(listed.clone()), TaskOutcome::Registered { overridden }),
+            409 => (LocalState::Unmanaged(listed.clone()), TaskOutcome::OwnedElsewhere),
+            status => (LocalState::Unmanaged(listed.clone()), TaskOutcome::Rejected(status)),
         };
         match &local {
-            LocalState::Registered(listed) => self.renewals.begin(key, listed.renewal_interval(), now),
+            LocalState::Registered(listed) => self.renewals.schedule(key, listed.renewal_interval(), now),
             _ => self.renewals.remove(key),
         }
         self.set_local(key, local);
         outcome
     }
 
-    fn renewed(&mut self, key: &Key, listed: &Arc<Listed>, status: u16, now: Instant) -> Outcome {
+    fn on_renewed(
+        &mut self,
+        key: &InstanceKey,
+        listed: &Arc<SourceInstance>,
+        status: u16,
+        now: Instant,
+    ) -> TaskOutcome {
         match status {
             404 => {
                 self.renewals.remove(key);
                 self.set_local(key, LocalState::Unknown);
-                Outcome::Gone
+                TaskOutcome::NotFound
             }
             409 => {
                 self.renewals.remove(key);
-                self.set_local(key, LocalState::LeftAlone(listed.clone()));
-                Outcome::Kept
+                self.set_local(key, LocalState::Unmanaged(listed.clone()));
+                TaskOutcome::OwnedElsewhere
             }
             status => {
-                let found =
-                    self.entries.get(key).is_some_and(|entry| matches!(entry.local, LocalState::Found(_)));
-                self.renewals.go_on(key, listed.renewal_interval(), now);
+                let was_preexisting = self
+                    .entries
+                    .get(key)
+                    .is_some_and(|entry| matches!(entry.local, LocalState::Preexisting(_)));
+                self.renewals.reschedule(key, listed.renewal_interval(), now);
                 self.set_local(key, LocalState::Registered(listed.clone()));
                 match status {
-                    200 if found => Outcome::Confirmed,
-                    200 => Outcome::Renewed,
-                    status => Outcome::Refused(status),
+                    200 if was_preexisting => TaskOutcome::Confirmed,
+                    200 => TaskOutcome::Renewed,
+                    status => TaskOutcome::Rejected(status),
                 }
             }
         }
     }
 
-    fn cancelled(&mut self, key: &Key, status: u16) -> Outcome {
+    fn on_cancelled(&mut self, key: &InstanceKey, status: u16) -> TaskOutcome {
         self.renewals.remove(key);
         self.set_local(key, LocalState::Unknown);
         match status {
-            200 | 404 => Outcome::Cancelled,
-            409 => Outcome::Kept,
-            status => Outcome::Refused(status),
+            200 | 404 => TaskOutcome::Cancelled,
+            409 => TaskOutcome::OwnedElsewhere,
+            status => TaskOutcome::Rejected(status),
         }
     }
 
-    fn set_local(&mut self, key: &Key, local: LocalState) {
+    fn set_local(&mut self, key: &InstanceKey, local: LocalState) {
         if let Some(entry) = self.entries.get_mut(key) {
             entry.local = local;
         }

@@ -6,21 +6,21 @@ use std::time::Instant;
 use rs_registry_core::eureka::StatusCounts;
 use rs_registry_core::registry::Registration;
 
-use crate::import::listed::Listed;
+use crate::import::listed::SourceInstance;
 
 #[derive(Debug, Default)]
-pub struct Entry {
-    pub claims: Vec<Claim>,
+pub struct ImportEntry {
+    pub claims: Vec<SourceClaim>,
     pub local: LocalState,
 }
 
 /// One source's version of an instance.
 #[derive(Debug)]
-pub struct Claim {
+pub struct SourceClaim {
     pub source: usize,
-    pub listed: Arc<Listed>,
+    pub listed: Arc<SourceInstance>,
     /// Set if the source may no longer list the instance. The claim is dropped at this time.
-    pub doubted_until: Option<Instant>,
+    pub stale_deadline: Option<Instant>,
 }
 
 /// The state of an instance in this cluster.
@@ -29,37 +29,37 @@ pub enum LocalState {
     #[default]
     Unknown,
     /// Registered before the import, and not yet renewed by it.
-    Found(Arc<Listed>),
+    Preexisting(Arc<SourceInstance>),
     /// Registered with this data, and renewed by the import.
-    Registered(Arc<Listed>),
+    Registered(Arc<SourceInstance>),
     /// Not written again unless a source lists different data.
-    LeftAlone(Arc<Listed>),
+    Unmanaged(Arc<SourceInstance>),
 }
 
-impl Entry {
+impl ImportEntry {
     /// The newest claim: by dirty timestamp, then fresh over stale, then by last renewal.
-    pub fn newest(&self) -> Option<&Arc<Listed>> {
-        let recency = |claim: &&Claim| {
+    pub fn newest(&self) -> Option<&Arc<SourceInstance>> {
+        let recency = |claim: &&SourceClaim| {
             let Registration { last_dirty_ms, lease, .. } = &claim.listed.registration;
-            (*last_dirty_ms, claim.doubted_until.is_none(), lease.renewed_ms)
+            (*last_dirty_ms, claim.stale_deadline.is_none(), lease.renewed_ms)
         };
         self.claims.iter().max_by_key(recency).map(|claim| &claim.listed)
     }
 }
 
-impl Claim {
-    pub fn uncount(&self, counts: &mut StatusCounts) {
-        if self.doubted_until.is_none() {
+impl SourceClaim {
+    pub fn remove_from_counts(&self, counts: &mut StatusCounts) {
+        if self.stale_deadline.is_none() {
             counts.remove(self.listed.status());
         }
     }
 }
 
 impl LocalState {
-    pub fn listed(&self) -> Option<&Listed> {
+    pub fn listed(&self) -> Option<&SourceInstance> {
         match self {
-            LocalState::Unknown | LocalState::LeftAlone(_) => None,
-            LocalState::Found(listed) | LocalState::Registered(listed) => Some(listed),
+            LocalState::Unknown | LocalState::Unmanaged(_) => None,
+            LocalState::Preexisting(listed) | LocalState::Registered(listed) => Some(listed),
         }
     }
 }

@@ -1,22 +1,22 @@
 //! A torn tail is truncated. Any other corruption is an error, because acknowledged entries must never be
 //! dropped silently.
 
-use rs_registry_core::cluster::StorageFormats;
+use rs_registry_core::cluster::StorageFormatRange;
 
 use super::*;
 
 /// A single-segment log with one record of each kind, and its contents with and without the last record.
-struct Written {
+struct LogFixture {
     file: PathBuf,
     bytes: Vec<u8>,
     /// The file length and log contents before the last record.
-    before_last: (usize, Contents),
-    whole: Contents,
+    before_last: (usize, ObservedLog),
+    complete: ObservedLog,
     _dir: tempfile::TempDir,
 }
 
 #[derive(Debug, Clone, Copy)]
-enum Last {
+enum LastRecord {
     Append,
     Vote,
     Commit,
@@ -24,7 +24,7 @@ enum Last {
     Purge,
 }
 
-async fn written(last: Last) -> Written {
+async fn fixture(last: LastRecord) -> LogFixture {
     let dir = tempfile::tempdir().unwrap();
     let mut log = open(dir.path()).unwrap();
     log.save_vote(&vote(1, true)).await.unwrap();
@@ -39,18 +39,18 @@ async fn written(last: Last) -> Written {
     let [file] = &files(dir.path())[..] else { panic!("expected one file") };
     let before_last = (records(&log, file).len(), contents(&mut log).await);
     match last {
-        Last::Append => append(&mut log, [entry(2, 6, 30)]).await,
-        Last::Vote => log.save_vote(&vote(3, false)).await.unwrap(),
+        LastRecord::Append => append(&mut log, [entry(2, 6, 30)]).await,
+        LastRecord::Vote => log.save_vote(&vote(3, false)).await.unwrap(),
         // Not written until the flush below.
-        Last::Commit => log.save_committed(Some(log_id(2, 5))).await.unwrap(),
-        Last::Truncate => log.truncate_after(Some(log_id(1, 3))).await.unwrap(),
-        Last::Purge => log.purge(log_id(1, 2)).await.unwrap(),
+        LastRecord::Commit => log.save_committed(Some(log_id(2, 5))).await.unwrap(),
+        LastRecord::Truncate => log.truncate_after(Some(log_id(1, 3))).await.unwrap(),
+        LastRecord::Purge => log.purge(log_id(1, 2)).await.unwrap(),
     }
-    settle(&log).await;
-    let whole = contents(&mut log).await;
-    assert_ne!(whole, before_last.1);
+    flush(&log).await;
+    let complete = contents(&mut log).await;
+    assert_ne!(complete, before_last.1);
     let file = file.clone();
-    Written { bytes: records(&log, &file), file, before_last, whole, _dir: dir }
+    LogFixture { bytes: records(&log, &file), file, before_last, complete, _dir: dir }
 }
 
 /// The bytes of the only segment, without the preallocated zeros.
@@ -60,7 +60,7 @@ fn records(log: &LogStore, file: &Path) -> Vec<u8> {
     bytes
 }
 
-impl Written {
+impl LogFixture {
     /// Opens a log whose segment contains `bytes`.
     fn open_with(&self, bytes: &[u8]) -> (tempfile::TempDir, Result<LogStore, LogError>) {
         let dir = tempfile::tempdir().unwrap();
@@ -71,14 +71,16 @@ impl Written {
 }
 
 #[tokio::test]
-async fn a_torn_end_is_cut_off_and_everything_before_it_is_there() {
-    for last in [Last::Append, Last::Vote, Last::Commit, Last::Truncate, Last::Purge] {
-        let written = written(last).await;
-        let (start, before) = &written.before_last;
-        for length in *start..=written.bytes.len() {
-            let (dir, log) = written.open_with(&written.bytes[..length]);
+async fn torn_tail_is_truncated_and_earlier_records_survive() {
+    for last in
+        [LastRecord::Append, LastRecord::Vote, LastRecord::Commit, LastRecord::Truncate, LastRecord::Purge]
+    {
+        let fixture = fixture(last).await;
+        let (start, before) = &fixture.before_last;
+        for length in *start..=fixture.bytes.len() {
+            let (dir, log) = fixture.open_with(&fixture.bytes[..length]);
             let mut log = log.unwrap();
-            let expected = if length == written.bytes.len() { &written.whole } else { before };
+            let expected = if length == fixture.bytes.len() { &fixture.complete } else { before };
             assert_eq!(contents(&mut log).await, *expected, "{last:?}, {length} bytes of {start}..");
 
             let next = expected.last.map_or(0, |last| last.index) + 1;
@@ -94,40 +96,40 @@ async fn a_torn_end_is_cut_off_and_everything_before_it_is_there() {
 
 /// After a crash, some file systems persist the new length but not the data.
 #[tokio::test]
-async fn an_end_of_zeros_is_cut_off() {
-    let written = written(Last::Append).await;
-    let (start, before) = &written.before_last;
-    let mut bytes = written.bytes.clone();
+async fn zeroed_tail_is_truncated() {
+    let fixture = fixture(LastRecord::Append).await;
+    let (start, before) = &fixture.before_last;
+    let mut bytes = fixture.bytes.clone();
     bytes[*start..].fill(0);
-    let (_dir, log) = written.open_with(&bytes);
+    let (_dir, log) = fixture.open_with(&bytes);
     assert_eq!(contents(&mut log.unwrap()).await, *before);
 }
 
 #[tokio::test]
-async fn a_flipped_byte_before_the_last_record_is_an_error_that_names_file_and_place() {
-    let written = written(Last::Append).await;
-    let file_name = written.file.file_name().unwrap();
-    let record_ends = record_ends(&written.bytes);
-    for at in 0..written.before_last.0 {
-        let begin = record_ends.iter().rev().find(|end| **end <= at).unwrap_or(&0);
+async fn bit_flip_before_last_record_reports_file_and_offset() {
+    let fixture = fixture(LastRecord::Append).await;
+    let file_name = fixture.file.file_name().unwrap();
+    let record_ends = record_ends(&fixture.bytes);
+    for at in 0..fixture.before_last.0 {
+        let record_start = record_ends.iter().rev().find(|end| **end <= at).unwrap_or(&0);
         for (flip, zeros) in (0..8).map(|bit| (1_u8 << bit, 0)).chain([(0xff, 0), (0xff, 5000)]) {
-            let mut bytes = written.bytes.clone();
+            let mut bytes = fixture.bytes.clone();
             bytes[at] ^= flip;
             bytes.resize(bytes.len() + zeros, 0);
-            let (dir, log) = written.open_with(&bytes);
+            let (dir, log) = fixture.open_with(&bytes);
             let error = log.err().unwrap_or_else(|| panic!("byte {at} ^ {flip:02x} was not detected"));
             let file = dir.path().join(file_name);
-            let place = format!("the record at byte {begin} of {} ", file.display());
-            assert!(error.to_string().contains(&place), "byte {at} ^ {flip:02x}: {error}");
-            let kept = std::fs::read(file).unwrap();
-            assert_eq!(kept, bytes, "byte {at} ^ {flip:02x}: the corrupt file was modified");
+            let location = format!("the record at byte {record_start} of {} ", file.display());
+            assert!(error.to_string().contains(&location), "byte {at} ^ {flip:02x}: {error}");
+            let retained = std::fs::read(file).unwrap();
+            assert_eq!(retained, bytes, "byte {at} ^ {flip:02x}: the corrupt file was modified");
         }
     }
 }
 
 /// A power loss leaves zeros in unwritten sectors; corruption can look the same.
 #[tokio::test]
-async fn sectors_of_zeros_are_cut_off_unless_a_later_record_tells_that_they_were_synced() {
+async fn zeroed_sectors_are_truncated_unless_known_to_be_synced() {
     let dir = tempfile::tempdir().unwrap();
     let mut log = open(dir.path()).unwrap();
     append(&mut log, [entry(9, 1, 3000)]).await;
@@ -145,12 +147,12 @@ async fn sectors_of_zeros_are_cut_off_unless_a_later_record_tells_that_they_were
         match open(dir.path()) {
             Ok(mut log) => {
                 assert!((sector + 1) * 512 > synced, "sector {sector} was synced");
-                let left = contents(&mut log).await.entries;
-                assert_eq!(left, [entry(9, 1, 3000), entry(9, 2, 3000)][..left.len()]);
-                assert_ne!(left, []);
+                let remaining = contents(&mut log).await.entries;
+                assert_eq!(remaining, [entry(9, 1, 3000), entry(9, 2, 3000)][..remaining.len()]);
+                assert_ne!(remaining, []);
             }
             Err(error) => {
-                assert!(matches!(error, LogError::Damaged { .. }), "{error}");
+                assert!(matches!(error, LogError::Corrupt { .. }), "{error}");
                 assert!(sector * 512 < synced, "sector {sector} was not synced");
                 assert_eq!(std::fs::read(file).unwrap(), gap);
             }
@@ -160,31 +162,31 @@ async fn sectors_of_zeros_are_cut_off_unless_a_later_record_tells_that_they_were
 
 /// Simulates a killed writer, which leaves the preallocation, and a power loss that tears the last write.
 #[tokio::test]
-async fn a_file_that_goes_on_with_zeros_has_all_that_was_synced() {
+async fn preallocated_segment_retains_all_synced_records() {
     let mut last_bytes = 2000;
-    for beyond_a_sector in (1..=12).chain([100, 400]) {
-        let (.., end) = zeros_behind(last_bytes).await;
-        last_bytes += (512 + beyond_a_sector - end % 512) % 512;
-        let (file, bytes, synced, end) = zeros_behind(last_bytes).await;
-        assert_eq!(end % 512, beyond_a_sector);
+    for sector_offset in (1..=12).chain([100, 400]) {
+        let (.., end) = preallocated_segment(last_bytes).await;
+        last_bytes += (512 + sector_offset - end % 512) % 512;
+        let (file, bytes, synced, end) = preallocated_segment(last_bytes).await;
+        assert_eq!(end % 512, sector_offset);
         for cut in (synced.div_ceil(512)..=end / 512).map(|sector| sector * 512).chain([end]) {
             let mut torn = bytes.clone();
             torn[cut..].fill(0);
             let dir = tempfile::tempdir().unwrap();
             std::fs::write(dir.path().join(file.file_name().unwrap()), &torn).unwrap();
             let mut log = open(dir.path()).unwrap();
-            let whole = if cut == end { 2 } else { 1 };
+            let complete = if cut == end { 2 } else { 1 };
             let expected = [entry(9, 1, 3000), entry(9, 2, last_bytes)];
-            assert_eq!(contents(&mut log).await.entries, expected[..whole], "cut at {cut}, end at {end}");
-            append(&mut log, [entry(9, whole as u64 + 1, 7)]).await;
-            assert_eq!(contents(&mut log).await.entries.len(), whole + 1);
+            assert_eq!(contents(&mut log).await.entries, expected[..complete], "cut at {cut}, end at {end}");
+            append(&mut log, [entry(9, complete as u64 + 1, 7)]).await;
+            assert_eq!(contents(&mut log).await.entries.len(), complete + 1);
         }
     }
 }
 
 /// Captures an open segment with two entries, the second of `last_bytes` bytes. Returns its path, its
 /// bytes, and the end offsets of both entries.
-async fn zeros_behind(last_bytes: usize) -> (PathBuf, Vec<u8>, usize, usize) {
+async fn preallocated_segment(last_bytes: usize) -> (PathBuf, Vec<u8>, usize, usize) {
     let dir = tempfile::tempdir().unwrap();
     let mut log = open(dir.path()).unwrap();
     append(&mut log, [entry(9, 1, 3000)]).await;
@@ -197,15 +199,19 @@ async fn zeros_behind(last_bytes: usize) -> (PathBuf, Vec<u8>, usize, usize) {
     append(&mut log, [entry(9, 3, 3000)]).await;
     assert_eq!(std::fs::metadata(file).unwrap().len() as usize, bytes.len(), "the file grew");
     drop(log);
-    assert!(torn_end::is_whole(&std::fs::read(file).unwrap()), "a clean shutdown left trailing zeros");
+    assert!(
+        torn_end::decodes_completely(&std::fs::read(file).unwrap()),
+        "a clean shutdown left trailing zeros"
+    );
     (file.clone(), bytes, synced, end)
 }
 
 /// Rotation truncates the preallocated zeros.
 #[tokio::test]
-async fn files_before_the_last_have_no_zeros() {
+async fn sealed_segments_have_no_trailing_zeros() {
     let dir = tempfile::tempdir().unwrap();
-    let mut log = LogStore::open(dir.path(), 4096, StorageFormats::THIS, &Metrics::default()).unwrap();
+    let mut log =
+        LogStore::open(dir.path(), 4096, StorageFormatRange::SUPPORTED, &Metrics::default()).unwrap();
     for index in 1..=9 {
         append(&mut log, [entry(1, index, 1000)]).await;
     }
@@ -214,9 +220,9 @@ async fn files_before_the_last_have_no_zeros() {
     let (last, others) = files.split_last().unwrap();
     assert!(others.len() > 1);
     for file in others {
-        assert!(torn_end::is_whole(&std::fs::read(file).unwrap()), "{}", file.display());
+        assert!(torn_end::decodes_completely(&std::fs::read(file).unwrap()), "{}", file.display());
     }
-    assert!(!torn_end::is_whole(&std::fs::read(last).unwrap()));
+    assert!(!torn_end::decodes_completely(&std::fs::read(last).unwrap()));
     // Copying the open files simulates a killed process.
     let killed = tempfile::tempdir().unwrap();
     for file in &files {
@@ -226,9 +232,10 @@ async fn files_before_the_last_have_no_zeros() {
 }
 
 #[tokio::test]
-async fn damage_in_a_file_before_the_last_is_an_error_whatever_it_looks_like() {
+async fn any_corruption_in_sealed_segment_is_an_error() {
     let dir = tempfile::tempdir().unwrap();
-    let mut log = LogStore::open(dir.path(), 4096, StorageFormats::THIS, &Metrics::default()).unwrap();
+    let mut log =
+        LogStore::open(dir.path(), 4096, StorageFormatRange::SUPPORTED, &Metrics::default()).unwrap();
     for index in 1..=9 {
         append(&mut log, [entry(1, index, 1000)]).await;
     }
@@ -236,8 +243,8 @@ async fn damage_in_a_file_before_the_last_is_an_error_whatever_it_looks_like() {
     let files = files(dir.path());
     let [first, _, ..] = &files[..] else { panic!("expected several files") };
     let bytes = std::fs::read(first).unwrap();
-    for (kept, zeros) in [(2000, 0), (2000, 1000), (bytes.len() - 1, 0), (0, bytes.len())] {
-        std::fs::write(first, [&bytes[..kept], &vec![0; zeros]].concat()).unwrap();
+    for (retained, zeros) in [(2000, 0), (2000, 1000), (bytes.len() - 1, 0), (0, bytes.len())] {
+        std::fs::write(first, [&bytes[..retained], &vec![0; zeros]].concat()).unwrap();
         let error = open(dir.path()).err().expect("open should fail").to_string();
         assert!(error.contains(first.to_str().unwrap()) || error.contains("Gap"), "{error}");
     }
@@ -245,6 +252,6 @@ async fn damage_in_a_file_before_the_last_is_an_error_whatever_it_looks_like() {
 
 /// Finds the record boundaries: the prefix lengths that decode completely.
 fn record_ends(bytes: &[u8]) -> Vec<usize> {
-    let whole = |length: &usize| torn_end::is_whole(&bytes[..*length]);
-    (1..=bytes.len()).filter(whole).collect()
+    let complete = |length: &usize| torn_end::decodes_completely(&bytes[..*length]);
+    (1..=bytes.len()).filter(complete).collect()
 }

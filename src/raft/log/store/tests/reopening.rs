@@ -6,7 +6,7 @@ use proptest::sample::Index;
 use super::*;
 
 #[derive(Debug, Clone)]
-enum Step {
+enum LogOp {
     Append {
         entries: u64,
         new_term: bool,
@@ -24,15 +24,15 @@ enum Step {
     Reopen,
 }
 
-fn step() -> impl Strategy<Value = Step> {
+fn step() -> impl Strategy<Value = LogOp> {
     prop_oneof![
-        4 => (1..5_u64, any::<bool>()).prop_map(|(entries, new_term)| Step::Append { entries, new_term }),
-        2 => any::<Index>().prop_map(Step::Truncate),
-        2 => any::<Index>().prop_map(Step::Commit),
-        2 => any::<Index>().prop_map(Step::Purge),
-        1 => (1..5_u64).prop_map(|by| Step::PurgeBeyond { by }),
-        1 => any::<bool>().prop_map(|committed| Step::Vote { committed }),
-        3 => Just(Step::Reopen),
+        4 => (1..5_u64, any::<bool>()).prop_map(|(entries, new_term)| LogOp::Append { entries, new_term }),
+        2 => any::<Index>().prop_map(LogOp::Truncate),
+        2 => any::<Index>().prop_map(LogOp::Commit),
+        2 => any::<Index>().prop_map(LogOp::Purge),
+        1 => (1..5_u64).prop_map(|by| LogOp::PurgeBeyond { by }),
+        1 => any::<bool>().prop_map(|committed| LogOp::Vote { committed }),
+        3 => Just(LogOp::Reopen),
     ]
 }
 
@@ -40,7 +40,7 @@ fn index(log_id: &Option<RaftLogId>) -> u64 {
     log_id.map_or(0, |log_id| log_id.index)
 }
 
-impl Contents {
+impl ObservedLog {
     /// The log IDs after the later of the two.
     fn ids_after(&self, one: &Option<RaftLogId>, other: &Option<RaftLogId>) -> Vec<RaftLogId> {
         let from = index(one).max(index(other));
@@ -49,9 +49,9 @@ impl Contents {
     }
 }
 
-async fn take(log: &mut LogStore, expected: &mut Contents, term: &mut u64, step: Step) {
+async fn apply_step(log: &mut LogStore, expected: &mut ObservedLog, term: &mut u64, step: LogOp) {
     match step {
-        Step::Append { entries, new_term } => {
+        LogOp::Append { entries, new_term } => {
             *term += u64::from(new_term);
             let from = index(&expected.last) + 1;
             let new: Vec<_> = (from..from + entries).map(|index| entry(*term, index, 20)).collect();
@@ -59,17 +59,17 @@ async fn take(log: &mut LogStore, expected: &mut Contents, term: &mut u64, step:
             expected.entries.extend(new.clone());
             append(log, new).await;
         }
-        Step::Truncate(at) => {
-            let kept = expected.ids_after(&expected.committed, &expected.purged);
-            if kept.is_empty() {
+        LogOp::Truncate(at) => {
+            let candidates = expected.ids_after(&expected.committed, &expected.purged);
+            if candidates.is_empty() {
                 return;
             }
-            let last = *at.get(&kept);
+            let last = *at.get(&candidates);
             log.truncate_after(Some(last)).await.unwrap();
             expected.last = Some(last);
             expected.entries.retain(|entry| entry.log_id.index <= last.index);
         }
-        Step::Commit(at) => {
+        LogOp::Commit(at) => {
             let open = expected.ids_after(&expected.committed, &expected.purged);
             if open.is_empty() {
                 return;
@@ -77,30 +77,30 @@ async fn take(log: &mut LogStore, expected: &mut Contents, term: &mut u64, step:
             expected.committed = Some(*at.get(&open));
             log.save_committed(expected.committed).await.unwrap();
         }
-        Step::Purge(at) => {
+        LogOp::Purge(at) => {
             let committed = index(&expected.committed);
-            let mut kept = expected.ids_after(&expected.purged, &None);
-            kept.retain(|log_id| log_id.index <= committed);
-            if kept.is_empty() {
+            let mut candidates = expected.ids_after(&expected.purged, &None);
+            candidates.retain(|log_id| log_id.index <= committed);
+            if candidates.is_empty() {
                 return;
             }
-            purge(log, expected, *at.get(&kept)).await;
+            purge(log, expected, *at.get(&candidates)).await;
         }
-        Step::PurgeBeyond { by } => {
+        LogOp::PurgeBeyond { by } => {
             let beyond = log_id(*term, index(&expected.last) + by);
             purge(log, expected, beyond).await;
             expected.last = expected.last.max(Some(beyond));
         }
-        Step::Vote { committed } => {
+        LogOp::Vote { committed } => {
             *term += 1;
             expected.vote = Some(vote(*term, committed));
             log.save_vote(&vote(*term, committed)).await.unwrap();
         }
-        Step::Reopen => {}
+        LogOp::Reopen => {}
     }
 }
 
-async fn purge(log: &mut LogStore, expected: &mut Contents, upto: RaftLogId) {
+async fn purge(log: &mut LogStore, expected: &mut ObservedLog, upto: RaftLogId) {
     log.purge(upto).await.unwrap();
     expected.purged = Some(upto);
     expected.entries.retain(|entry| entry.log_id.index > upto.index);
@@ -111,21 +111,21 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(24))]
 
     #[test]
-    fn the_log_is_what_was_written_before_and_after_it_is_opened_again(
+    fn log_matches_model_across_reopens(
         steps in proptest::collection::vec(step(), 1..25),
     ) {
         let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
         runtime.block_on(async {
             let dir = tempfile::tempdir().unwrap();
             let mut log = open(dir.path()).unwrap();
-            let (mut expected, mut term) = (Contents::default(), 1);
+            let (mut expected, mut term) = (ObservedLog::default(), 1);
             for step in steps {
-                if let Step::Reopen = step {
-                    settle(&log).await;
+                if let LogOp::Reopen = step {
+                    flush(&log).await;
                     drop(log);
                     log = open(dir.path()).unwrap();
                 }
-                take(&mut log, &mut expected, &mut term, step).await;
+                apply_step(&mut log, &mut expected, &mut term, step).await;
                 assert_eq!(contents(&mut log).await, expected);
             }
         });
@@ -133,7 +133,7 @@ proptest! {
 }
 
 #[tokio::test]
-async fn no_change_is_answered_for_before_it_is_synced() {
+async fn changes_are_acknowledged_only_after_sync() {
     let dir = tempfile::tempdir().unwrap();
     let mut log = open(dir.path()).unwrap();
     let is_synced = |log: &LogStore| log.shared.writer.synced() == log.log().end;
@@ -151,7 +151,7 @@ async fn no_change_is_answered_for_before_it_is_synced() {
 }
 
 #[tokio::test]
-async fn files_go_when_everything_in_them_is_purged() {
+async fn fully_purged_segments_are_deleted() {
     let dir = tempfile::tempdir().unwrap();
     let mut log = open(dir.path()).unwrap();
     // Two entries per segment; the last segment has one.
@@ -163,10 +163,10 @@ async fn files_go_when_everything_in_them_is_purged() {
     assert!(written.len() > 2 && bytes > 43 * entry_bytes as u64);
     log.save_committed(Some(log_id(1, 43))).await.unwrap();
     log.purge(log_id(1, 42)).await.unwrap();
-    settle(&log).await;
-    let left = files(dir.path());
-    assert_eq!(left, written[written.len() - 1..]);
-    let on_disk: u64 = left.iter().map(|file| file.metadata().unwrap().len()).sum();
+    flush(&log).await;
+    let remaining = files(dir.path());
+    assert_eq!(remaining, written[written.len() - 1..]);
+    let on_disk: u64 = remaining.iter().map(|file| file.metadata().unwrap().len()).sum();
     let zeros = on_disk - log.disk_bytes();
     assert!(zeros <= 256 << 10, "{zeros} bytes after the last record");
 
@@ -175,7 +175,7 @@ async fn files_go_when_everything_in_them_is_purged() {
     drop(log);
     let mut log = open(dir.path()).unwrap();
     assert_eq!(contents(&mut log).await, before);
-    assert_eq!(files(dir.path()), left);
+    assert_eq!(files(dir.path()), remaining);
 }
 
 #[tokio::test]
@@ -195,19 +195,19 @@ async fn a_read_for_a_follower_is_bounded_in_bytes_but_never_empty() {
 }
 
 #[tokio::test]
-async fn a_log_that_a_newer_program_went_on_with_is_refused() {
+async fn rejects_log_written_in_newer_format() {
     let dir = tempfile::tempdir().unwrap();
-    let newer = StorageFormats::THIS.and_the_next();
+    let newer = StorageFormatRange::SUPPORTED.with_next_format();
     let open = |formats| LogStore::open(dir.path(), LOG_FILE_BYTES, formats, &Metrics::default());
     let mut log = open(newer).unwrap();
     let batch = EncodedBatch::new(Bytes::from_static(b"new"), newer.newest());
     let newest = RaftEntry { log_id: log_id(1, 2), payload: EntryPayload::Normal(batch) };
     append(&mut log, [entry(1, 1, 20), newest.clone()]).await;
-    settle(&log).await;
+    flush(&log).await;
     drop(log);
-    let refused = open(StorageFormats::THIS).map(drop).unwrap_err();
-    assert!(matches!(refused, LogError::Format { .. }), "{refused}");
-    assert!(refused.to_string().contains("upgrade to the version"), "{refused}");
+    let error = open(StorageFormatRange::SUPPORTED).map(drop).unwrap_err();
+    assert!(matches!(error, LogError::Format { .. }), "{error}");
+    assert!(error.to_string().contains("upgrade to the version"), "{error}");
     let entries = open(newer).unwrap().try_get_log_entries(2..).await.unwrap();
     assert_eq!(entries, [newest]);
 }

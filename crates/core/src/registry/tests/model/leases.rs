@@ -1,66 +1,67 @@
 //! Model rules for lease renewal and removal.
 
 use super::status::effective_status;
-use super::{Answer, Model};
-use crate::registry::{Action, Key, LeaseOwner, Origin, OverrideEnd, Status};
+use super::{ModelOutcome, RegistryModel};
+use crate::registry::{Action, InstanceKey, LeaseOwner, Origin, OverrideLifetime, Status};
 
-impl Model {
+impl RegistryModel {
     pub(super) fn renew(
         &mut self,
-        key: &Key,
+        key: &InstanceKey,
         last_dirty_ms: Option<i64>,
-        asked: Option<Status>,
+        requested_override: Option<Status>,
         origin: Origin,
-    ) -> Answer {
+    ) -> ModelOutcome {
         let now_ms = self.now_ms;
-        let Some(record) = self.leases.get_mut(key) else { return Answer::NotFound };
+        let Some(record) = self.leases.get_mut(key) else { return ModelOutcome::NotFound };
         let mut status = effective_status(record.status, record.overridden, Some(record.status), origin);
-        if record.is_held() {
+        if record.is_pinned() {
             status = record.status;
         } else if status == Status::Unknown {
-            return Answer::NotFound;
+            return ModelOutcome::NotFound;
         }
         let before = record.clone();
         record.status = status;
         record.renewed_ms = now_ms;
         record.owner = origin.into();
         record.lost_address = false;
-        let mut known_ms = record.last_dirty_ms;
-        if self.has_last_word && origin == Origin::Client {
-            known_ms = record.client_dirty_ms.unwrap_or(known_ms);
+        let mut stored_ms = record.last_dirty_ms;
+        if self.uses_status_precedence && origin == Origin::Client {
+            stored_ms = record.client_dirty_ms.unwrap_or(stored_ms);
         }
-        let mut answer = Answer::Done;
+        let mut outcome = ModelOutcome::Done;
         if let Some(incoming) = last_dirty_ms {
-            if incoming > known_ms {
-                answer = Answer::NotFound;
-                if origin != Origin::Client && asked.is_some() && !record.is_held() {
-                    record.drained &= asked == record.overridden;
-                    if asked != record.overridden {
-                        record.override_end = self.has_last_word.then_some(OverrideEnd::Process);
+            if incoming > stored_ms {
+                outcome = ModelOutcome::NotFound;
+                if origin != Origin::Client && requested_override.is_some() && !record.is_pinned() {
+                    record.drained &= requested_override == record.overridden;
+                    if requested_override != record.overridden {
+                        record.override_lifetime =
+                            self.uses_status_precedence.then_some(OverrideLifetime::UntilProcessExit);
                     }
-                    record.overridden = asked;
+                    record.overridden = requested_override;
                 }
-            } else if incoming < known_ms && origin != Origin::Client {
+            } else if incoming < stored_ms && origin != Origin::Client {
                 record.owner = before.owner;
-                answer = Answer::Conflict(key.clone());
+                outcome = ModelOutcome::Conflict(key.clone());
             }
         }
         self.renewed.insert(key.clone());
         // Eureka exposes this change late or never; here it enters the delta like any other.
         if (record.status, record.overridden) != (before.status, before.overridden) {
             record.action = Action::Modified;
-            self.changed(key, None);
+            self.push_to_delta(key, None);
         }
-        answer
+        outcome
     }
 
-    pub(super) fn cancel(&mut self, key: &Key, by: LeaseOwner) -> bool {
+    pub(super) fn cancel(&mut self, key: &InstanceKey, owner: LeaseOwner) -> bool {
         let Some(mut last) = self.leases.remove(key) else { return false };
         last.action = Action::Deleted;
         last.last_updated_ms = self.now_ms;
         last.evicted_ms = self.now_ms;
-        last.owner = by;
-        self.changed(key, Some(last));
+        last.owner = owner;
+        self.push_to_delta(key, Some(last));
         true
     }
 }

@@ -7,13 +7,13 @@ mod status;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use registrations::NewRegistration;
+use registrations::ModelRegistration;
 
 use crate::cluster::ClusterId;
 use crate::command::Command;
 use crate::registry::{
-    Action, Instance, Key, LeaseOwner, MAX_EUREKA_PEERS, Origin, OverrideEnd, PeerProgress, Scope,
-    SelfPreservation, Silence, Status,
+    Action, Instance, InstanceKey, LeaseOwner, MAX_EUREKA_PEERS, Origin, OverdueStats, OverrideLifetime,
+    PeerProgress, PreservationScope, SelfPreservation, Status,
 };
 
 const RETENTION_MS: i64 = 3 * 60 * 1000;
@@ -22,12 +22,12 @@ const YEAR_10000_MS: i64 = 253_402_300_800_000;
 
 /// An instance and its lease. The sequence is unspecified, so it is copied from the real registry.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Record {
+pub struct ModelRecord {
     pub document: Instance,
     pub status: Status,
     pub overridden: Option<Status>,
     pub reported: Option<Status>,
-    pub override_end: Option<OverrideEnd>,
+    pub override_lifetime: Option<OverrideLifetime>,
     pub drained: bool,
     pub last_dirty_ms: i64,
     pub client_dirty_ms: Option<i64>,
@@ -44,53 +44,53 @@ pub struct Record {
 }
 
 #[derive(Debug, PartialEq)]
-pub enum Answer {
+pub enum ModelOutcome {
     Done,
     NotFound,
-    Conflict(Key),
-    KeptByOthers,
+    Conflict(InstanceKey),
+    Protected,
     TooLarge,
     Expired(u32),
 }
 
 #[derive(Debug, Default)]
-pub struct Model {
+pub struct RegistryModel {
     pub now_ms: i64,
-    pub leases: BTreeMap<Key, Record>,
+    pub leases: BTreeMap<InstanceKey, ModelRecord>,
     /// The delta, oldest first: the time, the key, and the final record if the instance was removed.
-    pub recent: Vec<(i64, Key, Option<Record>)>,
-    pub self_preservation: BTreeMap<Scope, SelfPreservation>,
+    pub delta: Vec<(i64, InstanceKey, Option<ModelRecord>)>,
+    pub self_preservation: BTreeMap<PreservationScope, SelfPreservation>,
     pub peer_progress: PeerProgress,
     pub cluster_id: Option<ClusterId>,
     /// Format 7 or later.
     pub is_format_7: bool,
     /// Format 2 or later.
-    pub trusts_clients: bool,
+    pub clients_are_authoritative: bool,
     /// Format 5 or later.
-    pub has_last_word: bool,
-    pub kept_overrides: BTreeMap<Key, Status>,
+    pub uses_status_precedence: bool,
+    pub operator_overrides: BTreeMap<InstanceKey, Status>,
     /// The leases that the last command created or renewed.
-    pub renewed: BTreeSet<Key>,
+    pub renewed: BTreeSet<InstanceKey>,
 }
 
-impl Model {
+impl RegistryModel {
     pub fn advance(&mut self, stamped_ms: i64) {
         if stamped_ms > self.now_ms {
             self.now_ms = stamped_ms;
         }
         let now_ms = self.now_ms;
-        self.recent.retain(|(at_ms, _, _)| now_ms - at_ms <= RETENTION_MS);
+        self.delta.retain(|(at_ms, _, _)| now_ms - at_ms <= RETENTION_MS);
     }
 
-    pub fn apply(&mut self, command: &Command) -> Answer {
+    pub fn apply(&mut self, command: &Command) -> ModelOutcome {
         self.renewed.clear();
-        if self.is_kept_by_others(command) {
-            return Answer::KeptByOthers;
+        if self.is_protected(command) {
+            return ModelOutcome::Protected;
         }
         match command {
             Command::Register { key, instance, last_dirty_ms, origin } => {
                 let document = instance.decode();
-                let new = NewRegistration {
+                let new = ModelRegistration {
                     status: document.status,
                     overridden: document.overridden_status,
                     reported: None,
@@ -99,51 +99,51 @@ impl Model {
                     lost_address: false,
                     duration_ms: u64::from(document.duration_secs) * 1000,
                     origin: *origin,
-                    is_by_its_client: *origin == Origin::Client,
+                    is_from_client: *origin == Origin::Client,
                     owner: None,
                     document,
                 };
                 self.register(key, new);
-                Answer::Done
+                ModelOutcome::Done
             }
             Command::Renew { key, last_dirty_ms, overridden, reported, origin } => {
-                let answer = self.renew(key, *last_dirty_ms, *overridden, *origin);
-                if self.trusts_clients
-                    && !self.has_last_word
+                let outcome = self.renew(key, *last_dirty_ms, *overridden, *origin);
+                if self.clients_are_authoritative
+                    && !self.uses_status_precedence
                     && self.renewed.contains(key)
                     && let Some(status) = reported
                 {
                     self.leases.get_mut(key).unwrap().reported = Some(*status);
                 }
-                answer
+                outcome
             }
             // The client has since migrated here, so the cancellation is stale.
             Command::Cancel { key, origin: Origin::Replication }
-                if self.leases.get(key).is_some_and(|record| record.owner == LeaseOwner::MovedClient) =>
+                if self.leases.get(key).is_some_and(|record| record.owner == LeaseOwner::MigratedClient) =>
             {
                 let now_ms = self.now_ms;
                 self.leases.get_mut(key).unwrap().renewed_ms = now_ms;
                 self.renewed.insert(key.clone());
-                Answer::Done
+                ModelOutcome::Done
             }
             Command::Cancel { key, origin } => {
                 if self.cancel(key, LeaseOwner::from(*origin)) {
-                    Answer::Done
+                    ModelOutcome::Done
                 } else {
-                    Answer::NotFound
+                    ModelOutcome::NotFound
                 }
             }
             Command::CancelUnrenewed { key, renew_seq } => {
                 let unrenewed = self.leases.get(key).is_some_and(|record| record.renew_seq == *renew_seq);
                 if unrenewed && self.cancel(key, LeaseOwner::Client) {
-                    Answer::Done
+                    ModelOutcome::Done
                 } else {
-                    Answer::NotFound
+                    ModelOutcome::NotFound
                 }
             }
             Command::SetStatus { key, status, last_dirty_ms, until_removed, origin } => {
-                if self.has_last_word && *until_removed && *origin == Origin::Client {
-                    self.keep_override(key, *status, *last_dirty_ms)
+                if self.uses_status_precedence && *until_removed && *origin == Origin::Client {
+                    self.set_operator_override(key, *status, *last_dirty_ms)
                 } else {
                     self.set_status(key, *status, *last_dirty_ms)
                 }
@@ -152,71 +152,75 @@ impl Model {
                 if self.is_format_7 =>
             {
                 match self.leases.get_mut(key) {
-                    Some(record) if record.override_end == Some(OverrideEnd::Removal) => {
+                    Some(record) if record.override_lifetime == Some(OverrideLifetime::UntilRemoved) => {
                         record.renewed_ms = self.now_ms;
                         self.renewed.insert(key.clone());
-                        Answer::Done
+                        ModelOutcome::Done
                     }
                     _ => self.remove_status(key, *status, *last_dirty_ms),
                 }
             }
             Command::RemoveStatus { key, status, last_dirty_ms, origin } => {
-                let was_kept = *origin != Origin::Import && self.kept_overrides.remove(key).is_some();
+                let had_operator_override =
+                    *origin != Origin::Import && self.operator_overrides.remove(key).is_some();
                 match self.remove_status(key, *status, *last_dirty_ms) {
-                    Answer::NotFound if was_kept => Answer::Done,
-                    answer => answer,
+                    ModelOutcome::NotFound if had_operator_override => ModelOutcome::Done,
+                    outcome => outcome,
                 }
             }
             Command::FinishDrain { key } => self.finish_drain(key),
             Command::PutMetadata { key, pairs } => self.put_metadata(key, pairs),
             Command::Expire { leases } => {
                 let mut expired = 0;
-                for (key, seen) in leases {
-                    if self.leases.get(key).is_some_and(|record| record.renew_seq == *seen) {
-                        self.cancel(key, LeaseOwner::Nobody);
+                for (key, renew_seq_seen) in leases {
+                    if self.leases.get(key).is_some_and(|record| record.renew_seq == *renew_seq_seen) {
+                        self.cancel(key, LeaseOwner::Unowned);
                         expired += 1;
                     }
                 }
-                Answer::Expired(expired)
+                ModelOutcome::Expired(expired)
             }
             Command::SetTimedOverride { .. }
             | Command::ExpireOverride { .. }
             | Command::UpdateAlert { .. }
             | Command::ClearApplication { .. }
-            | Command::ForgetGone { .. }
-            | Command::NoteTrouble { .. }
-            | Command::TakeTrouble { .. } => {
+            | Command::ForgetLostInstance { .. }
+            | Command::UpdateLegacyAlert { .. }
+            | Command::AcknowledgeLegacyAlert { .. } => {
                 unreachable!("the strategies do not generate these commands, which have their own tests")
             }
-            Command::SetSelfPreservation { scope, silence } => self.set_self_preservation(scope, *silence),
+            Command::SetSelfPreservation { scope, stats } => self.set_self_preservation(scope, *stats),
             Command::SetPeerProgress { progress } => {
                 self.peer_progress = progress
                     .iter()
                     .take(MAX_EUREKA_PEERS)
                     .map(|(url, at_ms)| (url.clone(), *at_ms))
                     .collect();
-                Answer::Done
+                ModelOutcome::Done
             }
             Command::RaiseFormat { to } => {
-                self.trusts_clients |= to.number() >= 2;
-                self.has_last_word |= to.number() >= 5;
+                self.clients_are_authoritative |= to.number() >= 2;
+                self.uses_status_precedence |= to.number() >= 5;
                 self.is_format_7 |= to.number() >= 7;
-                Answer::Done
+                ModelOutcome::Done
             }
             Command::SetClusterId { id, replaces } => {
                 if self.cluster_id == *replaces {
                     self.cluster_id = Some(*id);
                 }
-                Answer::Done
+                ModelOutcome::Done
             }
         }
     }
 
     /// Whether the command is an import that targets a non-imported instance or an operator override.
-    fn is_kept_by_others(&self, command: &Command) -> bool {
+    fn is_protected(&self, command: &Command) -> bool {
         if let Command::SetStatus { key, origin: Origin::Import, .. }
         | Command::RemoveStatus { key, origin: Origin::Import, .. } = command
-            && self.leases.get(key).is_some_and(|record| record.override_end == Some(OverrideEnd::Removal))
+            && self
+                .leases
+                .get(key)
+                .is_some_and(|record| record.override_lifetime == Some(OverrideLifetime::UntilRemoved))
         {
             return true;
         }
@@ -232,27 +236,31 @@ impl Model {
             && self.leases.get(key).is_some_and(|record| record.owner != LeaseOwner::Import)
     }
 
-    fn set_self_preservation(&mut self, scope: &Scope, silence: Option<Silence>) -> Answer {
-        let is_there = match scope {
-            Scope::Cluster | Scope::Site(_) => true,
-            Scope::Application(app) => self.leases.keys().any(|key| key.app == *app),
+    fn set_self_preservation(
+        &mut self,
+        scope: &PreservationScope,
+        stats: Option<OverdueStats>,
+    ) -> ModelOutcome {
+        let scope_exists = match scope {
+            PreservationScope::Cluster | PreservationScope::Site(_) => true,
+            PreservationScope::Application(app) => self.leases.keys().any(|key| key.app == *app),
         };
         let before = self.self_preservation.remove(scope);
-        match silence {
-            Some(silence) if is_there => {
+        match stats {
+            Some(stats) if scope_exists => {
                 let since_ms = before.map_or(self.now_ms, |before| before.since_ms);
-                self.self_preservation.insert(scope.clone(), SelfPreservation { since_ms, silence });
-                Answer::Done
+                self.self_preservation.insert(scope.clone(), SelfPreservation { since_ms, stats });
+                ModelOutcome::Done
             }
-            _ if before.is_some() => Answer::Done,
-            _ => Answer::NotFound,
+            _ if before.is_some() => ModelOutcome::Done,
+            _ => ModelOutcome::NotFound,
         }
     }
 
     /// Moves an instance to the end of the delta.
-    fn changed(&mut self, key: &Key, last: Option<Record>) {
-        self.recent.retain(|(_, other, _)| other != key);
-        self.recent.push((self.now_ms, key.clone(), last));
+    fn push_to_delta(&mut self, key: &InstanceKey, last: Option<ModelRecord>) {
+        self.delta.retain(|(_, other, _)| other != key);
+        self.delta.push((self.now_ms, key.clone(), last));
     }
 
     /// Computes `apps__hashcode`.

@@ -1,143 +1,151 @@
 //! Runs the lifecycle in simulated time against a scripted command, health check and registry.
 
 use super::*;
-use crate::cli::run::health::Status;
+use crate::cli::run::health::CommandStatus;
 
 /// The environment of the state machine. Times are in milliseconds.
-struct World {
-    rules: Rules,
+struct Simulation {
+    config: LifecycleConfig,
     /// The outcome of a check started at the given time.
     check: fn(u64) -> CheckOutcome,
     /// The registry's response to a write.
-    write: fn(u64, Write) -> WriteOutcome,
+    write: fn(u64, LeaseWrite) -> WriteOutcome,
     /// The duration and outcome of a drain.
     drain: fn(u64) -> (u64, DrainOutcome),
     /// How long the command keeps running after the stop signal.
     stops_after: u64,
     /// Signals to the wrapper, and the command's exit if it exits on its own.
-    script: Vec<(u64, Event)>,
+    script: Vec<(u64, LifecycleEvent)>,
 }
 
-impl Default for World {
+impl Default for Simulation {
     fn default() -> Self {
-        let drain = DrainRules {
+        let drain = DrainConfig {
             settle: Duration::from_secs(40),
             timeout: Duration::from_secs(120),
             peer_wait: None,
         };
         Self {
-            rules: Rules {
+            config: LifecycleConfig {
                 drain: Some(drain),
                 stop_timeout: Duration::from_secs(10),
                 check_interval: Duration::from_secs(5),
             },
             check: |_| CheckOutcome::Passed,
             write: |_, _| WriteOutcome::Done,
-            drain: |_| (41_000, DrainOutcome::AllKnow),
+            drain: |_| (41_000, DrainOutcome::Complete),
             stops_after: 500,
             script: Vec::new(),
         }
     }
 }
 
-const ANSWER_MILLIS: u64 = 1;
+const RESPONSE_DELAY_MS: u64 = 1;
 
-impl World {
+impl Simulation {
     /// Runs until exit. Returns the timestamped actions, excluding checks, renewals and log lines.
-    fn run(self) -> Vec<(u64, Action)> {
-        let mut lifecycle = Lifecycle::new(self.rules, None);
-        let mut coming = self.script;
-        let mut seen = Vec::new();
+    fn run(self) -> Vec<(u64, LifecycleAction)> {
+        let mut lifecycle = Lifecycle::new(self.config, None);
+        let mut pending = self.script;
+        let mut actions = Vec::new();
         let mut now = 0;
         loop {
             for action in lifecycle.actions(Duration::from_millis(now)) {
                 match &action {
-                    Action::Check { .. } => {
-                        coming.push((now + ANSWER_MILLIS, Event::Checked((self.check)(now))));
+                    LifecycleAction::Check { .. } => {
+                        pending.push((now + RESPONSE_DELAY_MS, LifecycleEvent::Checked((self.check)(now))));
                         continue;
                     }
-                    Action::Write(write) => {
-                        coming.push((now + ANSWER_MILLIS, Event::Written(*write, (self.write)(now, *write))));
-                        if *write == Write::Renew {
+                    LifecycleAction::Write(write) => {
+                        pending.push((
+                            now + RESPONSE_DELAY_MS,
+                            LifecycleEvent::Written(*write, (self.write)(now, *write)),
+                        ));
+                        if *write == LeaseWrite::Renew {
                             continue;
                         }
                     }
-                    Action::Drain(_) => {
+                    LifecycleAction::Drain(_) => {
                         let (duration, outcome) = (self.drain)(now);
-                        coming.push((now + duration, Event::Drained(outcome)));
+                        pending.push((now + duration, LifecycleEvent::Drained(outcome)));
                     }
-                    Action::Stop => coming.push((now + self.stops_after, Event::Ended(143))),
-                    Action::Kill => {
-                        coming.retain(|(_, event)| !matches!(event, Event::Ended(_)));
-                        coming.push((now, Event::Ended(137)));
+                    LifecycleAction::Stop => {
+                        pending.push((now + self.stops_after, LifecycleEvent::Exited(143)))
                     }
-                    Action::Say(_) => continue,
-                    Action::Exit(_) => {
-                        seen.push((now, action));
-                        return seen;
+                    LifecycleAction::Kill => {
+                        pending.retain(|(_, event)| !matches!(event, LifecycleEvent::Exited(_)));
+                        pending.push((now, LifecycleEvent::Exited(137)));
+                    }
+                    LifecycleAction::Log(_) => continue,
+                    LifecycleAction::Exit(_) => {
+                        actions.push((now, action));
+                        return actions;
                     }
                 }
-                seen.push((now, action));
+                actions.push((now, action));
             }
-            let next = coming.iter().enumerate().min_by_key(|(_, (at, _))| *at);
-            let next = next.map(|(place, (at, _))| (place, *at));
+            let next = pending.iter().enumerate().min_by_key(|(_, (at, _))| *at);
+            let next = next.map(|(index, (at, _))| (index, *at));
             let wake_at = lifecycle.wake_at().map(|at| u64::try_from(at.as_millis()).expect("a short run"));
             match (next, wake_at) {
-                (Some((place, at)), wake_at) if wake_at.is_none_or(|wake_at| at <= wake_at) => {
+                (Some((index, at)), wake_at) if wake_at.is_none_or(|wake_at| at <= wake_at) => {
                     now = now.max(at);
-                    let (_, event) = coming.remove(place);
+                    let (_, event) = pending.remove(index);
                     lifecycle.handle(event, Duration::from_millis(now));
                 }
                 (_, Some(wake_at)) => {
                     assert!(wake_at >= now, "wake-up time {wake_at} is in the past at {now}");
                     now = wake_at;
                 }
-                (None, None) => panic!("deadlock after {seen:?}"),
+                (None, None) => panic!("deadlock after {actions:?}"),
                 (Some(_), None) => unreachable!("handled by the first arm"),
             }
-            assert!(now < 3_600_000, "did not exit: {seen:?}");
+            assert!(now < 3_600_000, "did not exit: {actions:?}");
         }
     }
 }
 
-const UP: Action = Action::Write(Write::Register(Status::Up));
-const DOWN: Action = Action::Write(Write::Register(Status::Down));
-const CANCEL: Action = Action::Write(Write::Cancel);
-const TERM: Event = Event::StopSignal("SIGTERM");
+const UP: LifecycleAction = LifecycleAction::Write(LeaseWrite::Register(CommandStatus::Up));
+const DOWN: LifecycleAction = LifecycleAction::Write(LeaseWrite::Register(CommandStatus::Down));
+const CANCEL: LifecycleAction = LifecycleAction::Write(LeaseWrite::Cancel);
+const TERM: LifecycleEvent = LifecycleEvent::StopSignal("SIGTERM");
 
-fn drain(timeout_millis: u64) -> Action {
+fn drain(timeout_millis: u64) -> LifecycleAction {
     let timeout = Duration::from_millis(timeout_millis);
-    Action::Drain(DrainRules { settle: Duration::from_secs(40), timeout, peer_wait: None })
+    LifecycleAction::Drain(DrainConfig { settle: Duration::from_secs(40), timeout, peer_wait: None })
 }
 
 fn passed_if(passes: bool) -> CheckOutcome {
     if passes { CheckOutcome::Passed } else { CheckOutcome::Failed("refused".to_owned()) }
 }
 
-fn away(_: u64, _: Write) -> WriteOutcome {
+fn registry_down(_: u64, _: LeaseWrite) -> WriteOutcome {
     WriteOutcome::Failed("unreachable".to_owned())
 }
 
 #[test]
-fn the_command_is_registered_when_its_check_passes_and_drained_before_it_is_stopped() {
-    let world =
-        World { check: |now| passed_if(now >= 700), script: vec![(60_000, TERM)], ..World::default() };
-    let wanted = [
+fn registers_when_healthy_and_drains_before_stopping() {
+    let simulation = Simulation {
+        check: |now| passed_if(now >= 700),
+        script: vec![(60_000, TERM)],
+        ..Simulation::default()
+    };
+    let expected = [
         (754, UP),
         (60_000, drain(120_000)),
-        (101_000, Action::Stop),
+        (101_000, LifecycleAction::Stop),
         (101_500, CANCEL),
-        (101_501, Action::Exit(143)),
+        (101_501, LifecycleAction::Exit(143)),
     ];
-    assert_eq!(world.run(), wanted);
+    assert_eq!(simulation.run(), expected);
 }
 
 #[test]
-fn the_command_outlives_the_caches_of_eureka_peers() {
+fn drain_waits_for_eureka_peer_caches() {
     const PENDING: DrainOutcome = DrainOutcome::PeersPending { worst_case: Duration::from_secs(60) };
     let stopped_at = |drain: fn(u64) -> (u64, DrainOutcome)| {
-        let seen = World { drain, script: vec![(5_000, TERM)], ..World::default() }.run();
-        seen.into_iter().find(|(_, action)| *action == Action::Stop).map(|(at, _)| at)
+        let actions = Simulation { drain, script: vec![(5_000, TERM)], ..Simulation::default() }.run();
+        actions.into_iter().find(|(_, action)| *action == LifecycleAction::Stop).map(|(at, _)| at)
     };
     assert_eq!(stopped_at(|_| (1_000, PENDING)), Some(5_000 + 60_000 + 40_000));
     assert_eq!(stopped_at(|_| (70_000, PENDING)), Some(5_000 + 70_000 + 40_000), "the waits overlap");
@@ -148,140 +156,160 @@ fn the_command_outlives_the_caches_of_eureka_peers() {
 }
 
 #[test]
-fn a_command_that_ends_by_itself_is_cancelled_at_once() {
-    let world = World { script: vec![(33_333, Event::Ended(3))], ..World::default() };
-    assert_eq!(world.run(), [(1, UP), (33_333, CANCEL), (33_334, Action::Exit(3))]);
+fn exited_command_is_deregistered_immediately() {
+    let simulation =
+        Simulation { script: vec![(33_333, LifecycleEvent::Exited(3))], ..Simulation::default() };
+    assert_eq!(simulation.run(), [(1, UP), (33_333, CANCEL), (33_334, LifecycleAction::Exit(3))]);
 }
 
 #[test]
-fn a_failing_check_sets_the_status() {
+fn failing_check_marks_the_instance_down() {
     let check = |now| passed_if(!(20_000..40_000).contains(&now));
-    let world = World { check, script: vec![(99_000, Event::Ended(0))], ..World::default() };
-    let wanted = [(1, UP), (25_006, DOWN), (50_011, UP), (99_000, CANCEL)];
-    let seen = world.run();
-    assert_eq!(seen[..4], wanted);
+    let simulation =
+        Simulation { check, script: vec![(99_000, LifecycleEvent::Exited(0))], ..Simulation::default() };
+    let expected = [(1, UP), (25_006, DOWN), (50_011, UP), (99_000, CANCEL)];
+    let actions = simulation.run();
+    assert_eq!(actions[..4], expected);
 }
 
 #[test]
-fn a_command_that_does_not_stop_is_killed() {
-    let world = World { stops_after: 60_000, script: vec![(5_000, TERM)], ..World::default() };
-    let seen = world.run();
-    let wanted =
-        [(46_000, Action::Stop), (56_000, Action::Kill), (56_000, CANCEL), (56_001, Action::Exit(137))];
-    assert_eq!(seen[seen.len() - 4..], wanted);
+fn command_is_killed_after_the_stop_timeout() {
+    let simulation = Simulation { stops_after: 60_000, script: vec![(5_000, TERM)], ..Simulation::default() };
+    let actions = simulation.run();
+    let expected = [
+        (46_000, LifecycleAction::Stop),
+        (56_000, LifecycleAction::Kill),
+        (56_000, CANCEL),
+        (56_001, LifecycleAction::Exit(137)),
+    ];
+    assert_eq!(actions[actions.len() - 4..], expected);
 }
 
 #[test]
-fn a_second_signal_ends_the_drain_and_a_third_one_kills() {
+fn second_signal_aborts_the_drain_and_third_kills() {
     let script = || vec![(5_000, TERM), (5_010, TERM), (9_000, TERM), (12_000, TERM)];
-    let world = World { stops_after: 60_000, script: script(), ..World::default() };
-    let wanted = [
+    let simulation = Simulation { stops_after: 60_000, script: script(), ..Simulation::default() };
+    let expected = [
         (5_000, drain(120_000)),
-        (9_000, Action::Stop),
+        (9_000, LifecycleAction::Stop),
         // Callers may not have seen the drain, so deregister immediately.
         (9_000, CANCEL),
-        (12_000, Action::Kill),
-        (12_000, Action::Exit(137)),
+        (12_000, LifecycleAction::Kill),
+        (12_000, LifecycleAction::Exit(137)),
     ];
-    assert_eq!(world.run()[1..], wanted);
+    assert_eq!(simulation.run()[1..], expected);
 }
 
 #[test]
-fn without_a_lease_or_a_drain_it_stops_at_once() {
-    let unregistered = World { check: |_| passed_if(false), script: vec![(5_000, TERM)], ..World::default() };
-    let wanted = [(5_000, Action::Stop), (5_500, Action::Exit(143))];
-    assert_eq!(unregistered.run(), wanted);
+fn stops_immediately_without_a_lease_or_drain() {
+    let unregistered =
+        Simulation { check: |_| passed_if(false), script: vec![(5_000, TERM)], ..Simulation::default() };
+    let expected = [(5_000, LifecycleAction::Stop), (5_500, LifecycleAction::Exit(143))];
+    assert_eq!(unregistered.run(), expected);
 
-    let mut world = World { script: vec![(5_000, TERM)], ..World::default() };
-    world.rules.drain = None;
-    let wanted = [(5_000, Action::Stop), (5_000, CANCEL), (5_500, Action::Exit(143))];
-    assert_eq!(world.run()[1..], wanted);
+    let mut simulation = Simulation { script: vec![(5_000, TERM)], ..Simulation::default() };
+    simulation.config.drain = None;
+    let expected = [(5_000, LifecycleAction::Stop), (5_000, CANCEL), (5_500, LifecycleAction::Exit(143))];
+    assert_eq!(simulation.run()[1..], expected);
 }
 
 #[test]
-fn the_command_runs_without_a_registry_and_is_registered_when_it_is_back() {
-    let write = |now, write| if now < 60_000 { away(now, write) } else { WriteOutcome::Done };
-    let world = World { write, script: vec![(90_000, Event::Ended(0))], ..World::default() };
-    let seen = world.run();
-    let wanted = [(60_061, UP), (90_000, CANCEL), (90_001, Action::Exit(0))];
-    assert_eq!(seen[seen.len() - 3..], wanted);
+fn runs_without_a_registry_and_registers_when_it_recovers() {
+    let write = |now, write| if now < 60_000 { registry_down(now, write) } else { WriteOutcome::Done };
+    let simulation =
+        Simulation { write, script: vec![(90_000, LifecycleEvent::Exited(0))], ..Simulation::default() };
+    let actions = simulation.run();
+    let expected = [(60_061, UP), (90_000, CANCEL), (90_001, LifecycleAction::Exit(0))];
+    assert_eq!(actions[actions.len() - 3..], expected);
 
     // Neither the command's exit nor a signal waits for a registry that was never reachable.
-    for event in [Event::Ended(1), TERM] {
-        let seen = World { write: away, script: vec![(5_000, event)], ..World::default() }.run();
-        assert!(seen.last().is_some_and(|(at, _)| *at < 5_600), "{seen:?}");
+    for event in [LifecycleEvent::Exited(1), TERM] {
+        let actions =
+            Simulation { write: registry_down, script: vec![(5_000, event)], ..Simulation::default() }.run();
+        assert!(actions.last().is_some_and(|(at, _)| *at < 5_600), "{actions:?}");
     }
 }
 
 #[test]
-fn the_lease_of_a_dead_command_is_cancelled_while_the_cluster_elects_a_leader() {
-    let write =
-        |now, write| if (5_000..7_500).contains(&now) { away(now, write) } else { WriteOutcome::Done };
-    let seen = World { write, script: vec![(5_500, Event::Ended(1))], ..World::default() }.run();
-    assert!(matches!(seen[..], [.., (_, CANCEL), (_, Action::Exit(1))]), "{seen:?}");
-    assert!(seen.last().is_some_and(|(at, _)| (7_500..8_600).contains(at)), "{seen:?}");
+fn deregistration_is_retried_during_a_leader_election() {
+    let write = |now, write| {
+        if (5_000..7_500).contains(&now) { registry_down(now, write) } else { WriteOutcome::Done }
+    };
+    let actions =
+        Simulation { write, script: vec![(5_500, LifecycleEvent::Exited(1))], ..Simulation::default() }.run();
+    assert!(matches!(actions[..], [.., (_, CANCEL), (_, LifecycleAction::Exit(1))]), "{actions:?}");
+    assert!(actions.last().is_some_and(|(at, _)| (7_500..8_600).contains(at)), "{actions:?}");
 }
 
 #[test]
-fn a_drain_that_fails_is_asked_for_again_until_its_time_is_over() {
+fn failed_drain_is_retried_until_the_timeout() {
     let drain_once_back: fn(u64) -> (u64, DrainOutcome) = |now| {
         if now < 8_000 {
             (10, DrainOutcome::Failed("no response".to_owned()))
         } else {
-            (50, DrainOutcome::Behind("BILLING (10.0.0.7)".to_owned()))
+            (50, DrainOutcome::TimedOut("BILLING (10.0.0.7)".to_owned()))
         }
     };
-    let world = World { drain: drain_once_back, script: vec![(6_000, TERM)], ..World::default() };
-    let wanted = [
+    let simulation =
+        Simulation { drain: drain_once_back, script: vec![(6_000, TERM)], ..Simulation::default() };
+    let expected = [
         (6_000, drain(120_000)),
         (7_010, drain(118_990)),
         (8_020, drain(117_980)),
-        (8_070, Action::Stop),
+        (8_070, LifecycleAction::Stop),
         (8_570, CANCEL),
     ];
-    assert_eq!(world.run()[1..6], wanted);
+    assert_eq!(simulation.run()[1..6], expected);
 
     let never: fn(u64) -> (u64, DrainOutcome) = |_| (0, DrainOutcome::Failed("no response".to_owned()));
-    let seen = World { drain: never, script: vec![(6_000, TERM)], ..World::default() }.run();
-    let stop = seen.iter().find(|(_, action)| *action == Action::Stop).expect("a stop");
+    let actions = Simulation { drain: never, script: vec![(6_000, TERM)], ..Simulation::default() }.run();
+    let stop = actions.iter().find(|(_, action)| *action == LifecycleAction::Stop).expect("a stop");
     assert_eq!(stop.0, 125_000);
 }
 
 #[test]
-fn a_server_that_does_not_watch_its_readers_gets_the_time_that_they_usually_need() {
-    let unwatched: fn(u64) -> (u64, DrainOutcome) = |_| (1, DrainOutcome::Unwatched);
-    let seen = World { drain: unwatched, script: vec![(6_000, TERM)], ..World::default() }.run();
-    assert_eq!(seen[2], (6_001 + 70_000, Action::Stop));
+fn untracked_drain_waits_one_default_fetch_interval() {
+    let untracked: fn(u64) -> (u64, DrainOutcome) = |_| (1, DrainOutcome::Untracked);
+    let actions = Simulation { drain: untracked, script: vec![(6_000, TERM)], ..Simulation::default() }.run();
+    assert_eq!(actions[2], (6_001 + 70_000, LifecycleAction::Stop));
 }
 
 #[test]
-fn a_command_is_not_registered_while_another_process_has_its_port() {
+fn does_not_register_while_another_process_owns_the_port() {
     let foreign = |now| {
         if now < 12_000 {
-            CheckOutcome::Foreign("port 8000 is taken".to_owned())
+            CheckOutcome::ForeignListener("port 8000 is taken".to_owned())
         } else {
             CheckOutcome::Passed
         }
     };
-    let world = World { check: foreign, script: vec![(30_000, Event::Ended(0))], ..World::default() };
-    assert_eq!(world.run(), [(15_004, UP), (30_000, CANCEL), (30_001, Action::Exit(0))]);
+    let simulation = Simulation {
+        check: foreign,
+        script: vec![(30_000, LifecycleEvent::Exited(0))],
+        ..Simulation::default()
+    };
+    assert_eq!(simulation.run(), [(15_004, UP), (30_000, CANCEL), (30_001, LifecycleAction::Exit(0))]);
 
-    let world = World { check: foreign, script: vec![(9_000, Event::Ended(1))], ..World::default() };
-    assert_eq!(world.run(), [(9_000, Action::Exit(1))]);
+    let simulation = Simulation {
+        check: foreign,
+        script: vec![(9_000, LifecycleEvent::Exited(1))],
+        ..Simulation::default()
+    };
+    assert_eq!(simulation.run(), [(9_000, LifecycleAction::Exit(1))]);
 }
 
 #[test]
-fn that_another_process_has_the_port_is_said_once() {
+fn port_conflict_is_logged_once() {
     let line = || "port 8000 is taken".to_owned();
-    let said = |taken| {
-        let mut lifecycle = Lifecycle::new(World::default().rules, taken);
+    let log_count = |taken| {
+        let mut lifecycle = Lifecycle::new(Simulation::default().config, taken);
         let mut actions = lifecycle.actions(Duration::ZERO);
         for second in 1..20 {
             let now = Duration::from_secs(second);
-            lifecycle.handle(Event::Checked(CheckOutcome::Foreign(line())), now);
+            lifecycle.handle(LifecycleEvent::Checked(CheckOutcome::ForeignListener(line())), now);
             actions.extend(lifecycle.actions(now));
         }
-        actions.into_iter().filter(|action| *action == Action::Say(line())).count()
+        actions.into_iter().filter(|action| *action == LifecycleAction::Log(line())).count()
     };
-    assert_eq!((said(Some(line())), said(None)), (1, 1));
+    assert_eq!((log_count(Some(line())), log_count(None)), (1, 1));
 }

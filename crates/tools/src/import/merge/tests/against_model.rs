@@ -6,15 +6,15 @@ use std::time::{Duration, Instant};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use rs_registry_core::command::Command;
-use rs_registry_core::registry::{DELTA_RETENTION_MS, Key, Origin, Status};
+use rs_registry_core::registry::{DELTA_RETENTION_MS, InstanceKey, Origin, Status};
 
-use super::model::{Server, key, registered};
-use crate::import::listed::Listed;
-use crate::import::merge::{DOUBT, Merged};
-use crate::import::source::Reading;
+use super::model::{ModelServer, key, register_command};
+use crate::import::listed::SourceInstance;
+use crate::import::merge::{ImportReconciler, STALE_GRACE_PERIOD};
+use crate::import::source::SourceListing;
 
 #[derive(Debug, Clone)]
-enum Event {
+enum SourceEvent {
     Register {
         id: usize,
         status: Status,
@@ -30,61 +30,70 @@ enum Event {
         id: usize,
         status: Option<Status>,
     },
-    Look,
+    Poll,
     /// The source misses one poll.
-    Silence,
+    MissedPoll,
     /// The source's delta drops all earlier changes.
     ForgetDelta,
     /// The source restarts empty.
     Restart,
 }
 
-fn event() -> impl Strategy<Value = Event> {
+fn event() -> impl Strategy<Value = SourceEvent> {
     let id = 0..6_usize;
     let status = prop::sample::select(Status::ALL.to_vec());
     prop_oneof![
-        6 => (id.clone(), status.clone()).prop_map(|(id, status)| Event::Register { id, status }),
-        3 => id.clone().prop_map(|id| Event::Cancel { id }),
-        4 => (id.clone(), status.clone()).prop_map(|(id, status)| Event::SetStatus { id, status }),
-        3 => (id, prop::option::of(status)).prop_map(|(id, status)| Event::RemoveStatus { id, status }),
-        6 => Just(Event::Look),
-        1 => Just(Event::Silence),
-        1 => Just(Event::ForgetDelta),
-        1 => Just(Event::Restart),
+        6 => (id.clone(), status.clone()).prop_map(|(id, status)| SourceEvent::Register { id, status }),
+        3 => id.clone().prop_map(|id| SourceEvent::Cancel { id }),
+        4 => (id.clone(), status.clone()).prop_map(|(id, status)| SourceEvent::SetStatus { id, status }),
+        3 => (id, prop::option::of(status)).prop_map(|(id, status)| SourceEvent::RemoveStatus { id, status }),
+        6 => Just(SourceEvent::Poll),
+        1 => Just(SourceEvent::MissedPoll),
+        1 => Just(SourceEvent::ForgetDelta),
+        1 => Just(SourceEvent::Restart),
     ]
 }
 
-struct Trial {
-    source: Server,
-    here: Server,
-    merged: Merged,
+struct ImportSimulation {
+    source: ModelServer,
+    cluster: ModelServer,
+    reconciler: ImportReconciler,
     now: Instant,
-    wants_all: bool,
+    needs_full_fetch: bool,
     has_delta: bool,
     /// Whether a deregistration may have gone unreported.
-    forgot: bool,
+    may_have_missed_deletes: bool,
     dirty_ms: i64,
 }
 
-impl Trial {
+impl ImportSimulation {
     fn new(has_delta: bool) -> Self {
-        let (source, here) = (Server::default(), Server::default());
-        let (merged, now) = (Merged::new(1), Instant::now());
-        Self { source, here, merged, now, wants_all: true, has_delta, forgot: false, dirty_ms: 0 }
+        let (source, cluster) = (ModelServer::default(), ModelServer::default());
+        let (reconciler, now) = (ImportReconciler::new(1), Instant::now());
+        Self {
+            source,
+            cluster,
+            reconciler,
+            now,
+            needs_full_fetch: true,
+            has_delta,
+            may_have_missed_deletes: false,
+            dirty_ms: 0,
+        }
     }
 
-    fn happen(&mut self, event: Event) {
+    fn apply(&mut self, event: SourceEvent) {
         let key = |id: usize| key("APP", &format!("i-{id}"));
         let (last_dirty_ms, origin) = (None, Origin::Client);
         match event {
-            Event::Register { id, status } => {
+            SourceEvent::Register { id, status } => {
                 self.dirty_ms += 1;
-                self.source.apply(registered(&format!("i-{id}"), status, self.dirty_ms));
+                self.source.apply(register_command(&format!("i-{id}"), status, self.dirty_ms));
             }
-            Event::Cancel { id } => {
+            SourceEvent::Cancel { id } => {
                 self.source.apply(Command::Cancel { key: key(id), origin });
             }
-            Event::SetStatus { id, status } => {
+            SourceEvent::SetStatus { id, status } => {
                 self.source.apply(Command::SetStatus {
                     key: key(id),
                     status,
@@ -93,59 +102,59 @@ impl Trial {
                     origin,
                 });
             }
-            Event::RemoveStatus { id, status } => {
+            SourceEvent::RemoveStatus { id, status } => {
                 self.source.apply(Command::RemoveStatus { key: key(id), status, last_dirty_ms, origin });
             }
-            Event::Look => self.look(),
-            Event::Silence => {
-                self.merged.take_silence(0, self.now);
-                self.wants_all = true;
-                self.forgot |= !self.has_delta;
+            SourceEvent::Poll => self.poll(),
+            SourceEvent::MissedPoll => {
+                self.reconciler.mark_source_stale(0, self.now);
+                self.needs_full_fetch = true;
+                self.may_have_missed_deletes |= !self.has_delta;
             }
-            Event::ForgetDelta => {
+            SourceEvent::ForgetDelta => {
                 self.source.advance(DELTA_RETENTION_MS + 1);
-                (self.wants_all, self.forgot) = (true, true);
+                (self.needs_full_fetch, self.may_have_missed_deletes) = (true, true);
             }
-            Event::Restart => {
-                self.source = Server::default();
-                self.forgot = true;
+            SourceEvent::Restart => {
+                self.source = ModelServer::default();
+                self.may_have_missed_deletes = true;
             }
         }
     }
 
     /// Polls the source as [`crate::import::Follower`] does.
-    fn look(&mut self) {
+    fn poll(&mut self) {
         self.now += Duration::from_secs(5);
         self.source.advance(5_000);
-        self.here.advance(5_000);
-        let is_known = self.has_delta && self.merged.take_delta(0, self.source.delta());
-        if self.wants_all || !is_known {
-            self.merged.take_all(0, self.source.all(), !self.has_delta, self.now);
+        self.cluster.advance(5_000);
+        let in_sync = self.has_delta && self.reconciler.apply_delta(0, self.source.delta());
+        if self.needs_full_fetch || !in_sync {
+            self.reconciler.apply_full(0, self.source.all(), !self.has_delta, self.now);
         }
-        self.wants_all = false;
-        self.here.take(&mut self.merged, self.now);
+        self.needs_full_fetch = false;
+        self.cluster.run_tasks(&mut self.reconciler, self.now);
         self.compare();
     }
 
     fn compare(&self) {
-        let (there, here) = (shown(self.source.all()), shown(self.here.all()));
-        for (key, listed) in &there {
-            let Some(found) = here.get(key) else { panic!("{key} was not imported") };
-            assert!(listed.shows_the_same(found), "{listed:?} was imported as {found:?}");
+        let (expected, cluster) = (by_key(self.source.all()), by_key(self.cluster.all()));
+        for (key, listed) in &expected {
+            let Some(imported) = cluster.get(key) else { panic!("{key} was not imported") };
+            assert!(listed.is_equivalent(imported), "{listed:?} was imported as {imported:?}");
         }
-        if !self.forgot {
+        if !self.may_have_missed_deletes {
             assert_eq!(
-                here.len(),
-                there.len(),
+                cluster.len(),
+                expected.len(),
                 "cluster has {:?}, source has {:?}",
-                here.keys(),
-                there.keys()
+                cluster.keys(),
+                expected.keys()
             );
         }
     }
 }
 
-fn shown(reading: Reading) -> BTreeMap<Key, std::sync::Arc<Listed>> {
+fn by_key(reading: SourceListing) -> BTreeMap<InstanceKey, std::sync::Arc<SourceInstance>> {
     reading.listed.into_iter().collect()
 }
 
@@ -153,16 +162,16 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(512))]
 
     #[test]
-    fn this_cluster_shows_what_the_source_shows(events in vec(event(), 0..40), has_delta in any::<bool>()) {
-        let mut trial = Trial::new(has_delta);
+    fn cluster_converges_to_the_source(events in vec(event(), 0..40), has_delta in any::<bool>()) {
+        let mut simulation = ImportSimulation::new(has_delta);
         for event in events {
-            trial.happen(event);
+            simulation.apply(event);
         }
-        trial.look();
+        simulation.poll();
         // Stale instances are renewed until the grace period ends.
-        trial.merged.give_up(trial.now + DOUBT);
-        trial.look();
-        prop_assert_eq!(trial.merged.instance_count(), trial.source.0.instance_count());
-        prop_assert_eq!(trial.merged.renewed_count(), trial.source.0.instance_count());
+        simulation.reconciler.expire_stale(simulation.now + STALE_GRACE_PERIOD);
+        simulation.poll();
+        prop_assert_eq!(simulation.reconciler.instance_count(), simulation.source.0.instance_count());
+        prop_assert_eq!(simulation.reconciler.renewed_count(), simulation.source.0.instance_count());
     }
 }

@@ -4,64 +4,66 @@ use std::time::Instant;
 
 use rs_registry_core::command::Command;
 use rs_registry_core::eureka::{
-    BatchAction, BatchItem, DeclaredDataCenter, Document, ListedInstance, MAX_OUTGOING_ITEMS, OutgoingBatch,
-    StatusCounts, WireFormat, application_fragment, applications_header, applications_trailer, decode_batch,
+    BatchAction, BatchItem, DeclaredDataCenter, InstanceDocument, ListedInstance, MAX_OUTGOING_ITEMS,
+    OutgoingBatch, StatusCounts, WireFormat, application_fragment, applications_header, applications_trailer,
+    decode_batch,
 };
 use rs_registry_core::registry::{
-    AppName, DataCenter, InstanceId, Key, Origin, Outcome as Applied, Registration, Registry, Status,
+    AppName, CommandOutcome as Applied, DataCenter, InstanceId, InstanceKey, Origin, Registration, Registry,
+    Status,
 };
 
-use crate::import::listed::Listed;
-use crate::import::merge::{Merged, Outcome};
-use crate::import::source::{self, Reading};
-use crate::import::task::Task;
+use crate::import::listed::SourceInstance;
+use crate::import::merge::{ImportReconciler, TaskOutcome};
+use crate::import::source::{self, SourceListing};
+use crate::import::task::ImportTask;
 
 #[derive(Debug, Default)]
-pub struct Server(pub Registry);
+pub struct ModelServer(pub Registry);
 
-impl Server {
+impl ModelServer {
     pub fn apply(&mut self, command: Command) -> Applied {
         command.apply(&mut self.0, &mut Vec::new())
     }
 
     pub fn advance(&mut self, ms: i64) {
         let now_ms = self.0.now_ms() + ms;
-        self.0.advance(now_ms, &mut Vec::new());
+        self.0.advance_time(now_ms, &mut Vec::new());
     }
 
     /// The response to `GET apps/`.
-    pub fn all(&self) -> Reading {
+    pub fn all(&self) -> SourceListing {
         let registrations: Vec<Registration> =
             self.0.registrations().map(|(_, registration)| (**registration).clone()).collect();
-        source::whole(&self.page(&registrations)).expect("a registry")
+        source::decode_full(&self.page(&registrations)).expect("a registry")
     }
 
     /// The response to `GET apps/delta`.
-    pub fn delta(&self) -> Reading {
-        let last = |key: &Key| self.0.get(key).map(|registration| (**registration).clone());
+    pub fn delta(&self) -> SourceListing {
+        let last = |key: &InstanceKey| self.0.get(key).map(|registration| (**registration).clone());
         let entries = self.0.delta().entries().filter_map(|(_, entry)| {
             entry.deleted.as_ref().map(|deleted| (**deleted).clone()).or_else(|| last(&entry.key))
         });
-        source::delta(&self.page(&entries.collect::<Vec<_>>())).expect("a delta")
+        source::decode_delta(&self.page(&entries.collect::<Vec<_>>())).expect("a delta")
     }
 
     /// Executes tasks until none remain.
-    pub fn take(&mut self, merged: &mut Merged, now: Instant) -> Vec<Outcome> {
+    pub fn run_tasks(&mut self, reconciler: &mut ImportReconciler, now: Instant) -> Vec<TaskOutcome> {
         let mut outcomes = Vec::new();
         loop {
-            let tasks = merged.tasks(now, MAX_OUTGOING_ITEMS);
+            let tasks = reconciler.tasks(now, MAX_OUTGOING_ITEMS);
             if tasks.is_empty() {
-                assert_eq!(merged.open_count(), 0);
+                assert_eq!(reconciler.pending_count(), 0);
                 return outcomes;
             }
             for task in tasks {
                 let statuses = self.statuses(&task);
-                outcomes.push(merged.answered(&task, &statuses, now));
+                outcomes.push(reconciler.record_result(&task, &statuses, now));
             }
         }
     }
 
-    fn statuses(&mut self, task: &Task) -> Vec<u16> {
+    fn statuses(&mut self, task: &ImportTask) -> Vec<u16> {
         let mut batch = OutgoingBatch::default();
         assert!(batch.push(&task.items()));
         let items = decode_batch(&batch.finish()).expect("a batch");
@@ -70,7 +72,7 @@ impl Server {
 
     fn status(&mut self, item: BatchItem) -> u16 {
         let key = key(&item.app, &item.id);
-        let known = |word: Option<rs_registry_core::eureka::StatusWord>| word.and_then(|word| word.known());
+        let known = |word: Option<rs_registry_core::eureka::BatchStatus>| word.and_then(|word| word.valid());
         let (origin, last_dirty_ms) = (Origin::Import, item.last_dirty_ms);
         let command = match item.action.expect("an action") {
             BatchAction::Register => {
@@ -120,12 +122,12 @@ impl Server {
     }
 }
 
-pub fn key(app: &str, id: &str) -> Key {
-    Key::new(AppName::parse(app).expect("a name"), InstanceId::parse(id).expect("an id"))
+pub fn key(app: &str, id: &str) -> InstanceKey {
+    InstanceKey::new(AppName::parse(app).expect("a name"), InstanceId::parse(id).expect("an id"))
 }
 
 /// A registration command from the instance's own client.
-pub fn registered(id: &str, status: Status, last_dirty_ms: i64) -> Command {
+pub fn register_command(id: &str, status: Status, last_dirty_ms: i64) -> Command {
     let accepted = document(id, status, last_dirty_ms).into_registration("APP").expect("valid registration");
     Command::Register {
         key: accepted.key,
@@ -141,13 +143,13 @@ pub fn listed(
     status: Status,
     last_dirty_ms: i64,
     renewed_ms: i64,
-) -> (Key, std::sync::Arc<Listed>) {
+) -> (InstanceKey, std::sync::Arc<SourceInstance>) {
     let document = document(id, status, last_dirty_ms);
-    Listed::check(ListedInstance { document, action: None, renewed_ms }).expect("valid instance")
+    SourceInstance::validate(ListedInstance { document, action: None, renewed_ms }).expect("valid instance")
 }
 
-fn document(id: &str, status: Status, last_dirty_ms: i64) -> Document {
-    Document {
+fn document(id: &str, status: Status, last_dirty_ms: i64) -> InstanceDocument {
+    InstanceDocument {
         app: "APP".into(),
         instance_id: Some(id.into()),
         host_name: Some("host".into()),
@@ -155,6 +157,6 @@ fn document(id: &str, status: Status, last_dirty_ms: i64) -> Document {
         status: Some(status),
         data_center: Some(DeclaredDataCenter::Named(DataCenter::MyOwn)),
         last_dirty_ms: Some(last_dirty_ms),
-        ..Document::default()
+        ..InstanceDocument::default()
     }
 }

@@ -3,24 +3,24 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use rs_registry_core::registry::{Key, Status};
+use rs_registry_core::registry::{InstanceKey, Status};
 
 use super::model::{key, listed};
-use crate::import::listed::Listed;
-use crate::import::merge::{DOUBT, Merged, Outcome};
-use crate::import::source::Reading;
-use crate::import::task::{Step, Task};
+use crate::import::listed::SourceInstance;
+use crate::import::merge::{ImportReconciler, STALE_GRACE_PERIOD, TaskOutcome};
+use crate::import::source::SourceListing;
+use crate::import::task::{ImportStep, ImportTask};
 
-type Instance = (Key, Arc<Listed>);
+type Instance = (InstanceKey, Arc<SourceInstance>);
 
 const SECOND: Duration = Duration::from_secs(1);
 
-fn of(listed: &[Instance]) -> Reading {
-    Reading { listed: listed.to_vec(), ..Reading::default() }
+fn listing(listed: &[Instance]) -> SourceListing {
+    SourceListing { listed: listed.to_vec(), ..SourceListing::default() }
 }
 
-fn without(ids: &[&str]) -> Reading {
-    Reading { deleted: ids.iter().map(|id| key("APP", id)).collect(), ..Reading::default() }
+fn deletions(ids: &[&str]) -> SourceListing {
+    SourceListing { deleted: ids.iter().map(|id| key("APP", id)).collect(), ..SourceListing::default() }
 }
 
 fn up(id: &str) -> Instance {
@@ -28,35 +28,35 @@ fn up(id: &str) -> Instance {
 }
 
 /// Completes all due tasks with the same status.
-fn answer(merged: &mut Merged, status: u16, now: Instant) -> Vec<Outcome> {
-    let tasks = merged.tasks(now, 100);
-    tasks.iter().map(|task| merged.answered(task, &vec![status; task.steps.len()], now)).collect()
+fn complete_tasks(reconciler: &mut ImportReconciler, status: u16, now: Instant) -> Vec<TaskOutcome> {
+    let tasks = reconciler.tasks(now, 100);
+    tasks.iter().map(|task| reconciler.record_result(task, &vec![status; task.steps.len()], now)).collect()
 }
 
 /// A reconciler for two sources whose instances have all been registered.
-fn registered(one: &[Instance], other: &[Instance], now: Instant) -> Merged {
-    let mut merged = Merged::new(2);
-    merged.take_all(0, of(one), false, now);
-    merged.take_all(1, of(other), false, now);
-    answer(&mut merged, 200, now);
-    assert_eq!(merged.open_count(), 0);
-    merged
+fn registered(one: &[Instance], other: &[Instance], now: Instant) -> ImportReconciler {
+    let mut reconciler = ImportReconciler::new(2);
+    reconciler.apply_full(0, listing(one), false, now);
+    reconciler.apply_full(1, listing(other), false, now);
+    complete_tasks(&mut reconciler, 200, now);
+    assert_eq!(reconciler.pending_count(), 0);
+    reconciler
 }
 
-fn cancelled(merged: &Merged, now: Instant) -> Vec<Key> {
-    let tasks = merged.tasks(now, 100).into_iter().filter(|task| task.steps == [Step::Cancel]);
+fn cancelled(reconciler: &ImportReconciler, now: Instant) -> Vec<InstanceKey> {
+    let tasks = reconciler.tasks(now, 100).into_iter().filter(|task| task.steps == [ImportStep::Cancel]);
     tasks.map(|task| task.key).collect()
 }
 
 #[test]
-fn of_what_several_list_the_newest_counts_and_then_what_was_renewed_last() {
+fn newest_entry_wins_with_last_renewal_as_tiebreaker() {
     let status_of = |one: &Instance, other: &Instance| {
-        let mut merged = Merged::new(2);
-        merged.take_all(0, of(std::slice::from_ref(one)), false, Instant::now());
-        merged.take_all(1, of(std::slice::from_ref(other)), false, Instant::now());
-        match &merged.tasks(Instant::now(), 100)[..] {
-            [Task { steps, .. }] => match &steps[..] {
-                [Step::Register(listed)] => listed.status(),
+        let mut reconciler = ImportReconciler::new(2);
+        reconciler.apply_full(0, listing(std::slice::from_ref(one)), false, Instant::now());
+        reconciler.apply_full(1, listing(std::slice::from_ref(other)), false, Instant::now());
+        match &reconciler.tasks(Instant::now(), 100)[..] {
+            [ImportTask { steps, .. }] => match &steps[..] {
+                [ImportStep::Register(listed)] => listed.status(),
                 steps => panic!("{steps:?}"),
             },
             tasks => panic!("{tasks:?}"),
@@ -69,17 +69,17 @@ fn of_what_several_list_the_newest_counts_and_then_what_was_renewed_last() {
 }
 
 #[test]
-fn an_override_is_set_after_the_registration_and_one_that_was_there_removed_before() {
+fn old_override_is_removed_before_and_new_one_set_after_registration() {
     let now = Instant::now();
-    let steps_from = |here: Option<Status>, status: Status, there: Option<Status>| {
+    let steps_from = |local: Option<Status>, status: Status, remote: Option<Status>| {
         let (key, listed) = listed("i", status, 1, 0);
         let mut listed = Arc::unwrap_or_clone(listed);
-        listed.registration.overridden = there;
-        let task = Task::register(key, &Arc::new(listed), here);
-        let word = |step: &Step| match step {
-            Step::Register(_) => "register".to_owned(),
-            Step::SetStatus(status) => format!("set {status}"),
-            Step::RemoveStatus(status) => format!("remove to {status}"),
+        listed.registration.overridden = remote;
+        let task = ImportTask::register(key, &Arc::new(listed), local);
+        let word = |step: &ImportStep| match step {
+            ImportStep::Register(_) => "register".to_owned(),
+            ImportStep::SetStatus(status) => format!("set {status}"),
+            ImportStep::RemoveStatus(status) => format!("remove to {status}"),
             step => panic!("{step:?}"),
         };
         task.steps.iter().map(word).collect::<Vec<_>>()
@@ -92,67 +92,80 @@ fn an_override_is_set_after_the_registration_and_one_that_was_there_removed_befo
     assert_eq!(steps_from(out, Status::Down, down), ["remove to DOWN", "register", "set DOWN"]);
     assert_eq!(steps_from(None, Status::Down, out), ["register", "set OUT_OF_SERVICE", "register"]);
     let (key, listed) = up("i");
-    let mut merged = Merged::new(1);
-    merged.take_all(0, of(&[(key.clone(), listed)]), false, now);
-    let tasks = merged.tasks(now, 100);
-    assert_eq!(merged.answered(&tasks[0], &[200], now), Outcome::Registered { overridden: false });
-    assert!(merged.tasks(now, 100).is_empty());
+    let mut reconciler = ImportReconciler::new(1);
+    reconciler.apply_full(0, listing(&[(key.clone(), listed)]), false, now);
+    let tasks = reconciler.tasks(now, 100);
+    assert_eq!(
+        reconciler.record_result(&tasks[0], &[200], now),
+        TaskOutcome::Registered { overridden: false }
+    );
+    assert!(reconciler.tasks(now, 100).is_empty());
 }
 
 #[test]
-fn an_instance_is_cancelled_when_no_source_that_answers_lists_it() {
+fn instance_is_deregistered_when_no_reachable_source_lists_it() {
     let now = Instant::now();
-    let mut merged = registered(&[up("both"), up("one")], &[up("both")], now);
-    merged.take_delta(0, without(&["both", "one"]));
-    assert_eq!(cancelled(&merged, now), [key("APP", "one")]);
-    merged.take_delta(1, without(&["both"]));
-    assert_eq!(cancelled(&merged, now), [key("APP", "both"), key("APP", "one")]);
-    assert_eq!(answer(&mut merged, 404, now), [Outcome::Cancelled; 2]);
-    assert_eq!((merged.instance_count(), merged.renewed_count()), (0, 0));
+    let mut reconciler = registered(&[up("both"), up("one")], &[up("both")], now);
+    reconciler.apply_delta(0, deletions(&["both", "one"]));
+    assert_eq!(cancelled(&reconciler, now), [key("APP", "one")]);
+    reconciler.apply_delta(1, deletions(&["both"]));
+    assert_eq!(cancelled(&reconciler, now), [key("APP", "both"), key("APP", "one")]);
+    assert_eq!(complete_tasks(&mut reconciler, 404, now), [TaskOutcome::Cancelled; 2]);
+    assert_eq!((reconciler.instance_count(), reconciler.renewed_count()), (0, 0));
 
-    let mut merged = registered(&[up("both")], &[up("both")], now);
-    merged.take_silence(1, now);
-    merged.take_delta(0, without(&["both"]));
-    assert_eq!(cancelled(&merged, now), [key("APP", "both")]);
+    let mut reconciler = registered(&[up("both")], &[up("both")], now);
+    reconciler.mark_source_stale(1, now);
+    reconciler.apply_delta(0, deletions(&["both"]));
+    assert_eq!(cancelled(&reconciler, now), [key("APP", "both")]);
 }
 
 #[test]
-fn what_a_silent_source_alone_listed_is_renewed_for_five_minutes() {
+fn instances_of_an_unreachable_source_are_renewed_for_the_grace_period() {
     let now = Instant::now();
-    let mut merged = registered(&[up("both"), up("one")], &[up("both")], now);
-    merged.take_silence(0, now);
-    assert_eq!((merged.give_up(now + DOUBT - SECOND), merged.renewed_count()), (0, 2));
-    assert_eq!(merged.tasks(now + DOUBT - SECOND, 100).len(), 2, "renewals");
+    let mut reconciler = registered(&[up("both"), up("one")], &[up("both")], now);
+    reconciler.mark_source_stale(0, now);
+    assert_eq!(
+        (reconciler.expire_stale(now + STALE_GRACE_PERIOD - SECOND), reconciler.renewed_count()),
+        (0, 2)
+    );
+    assert_eq!(reconciler.tasks(now + STALE_GRACE_PERIOD - SECOND, 100).len(), 2, "renewals");
     // Repeated failures do not extend the grace period.
-    merged.take_silence(0, now + DOUBT - SECOND);
-    assert_eq!((merged.give_up(now + DOUBT), merged.renewed_count()), (1, 1));
-    assert_eq!(cancelled(&merged, now + DOUBT), [], "the lease is left to expire");
-    merged.take_all(0, of(&[up("one")]), false, now + DOUBT);
-    assert_eq!(answer(&mut merged, 200, now + DOUBT).len(), 2, "one re-registration and one renewal");
+    reconciler.mark_source_stale(0, now + STALE_GRACE_PERIOD - SECOND);
+    assert_eq!((reconciler.expire_stale(now + STALE_GRACE_PERIOD), reconciler.renewed_count()), (1, 1));
+    assert_eq!(cancelled(&reconciler, now + STALE_GRACE_PERIOD), [], "the lease is left to expire");
+    reconciler.apply_full(0, listing(&[up("one")]), false, now + STALE_GRACE_PERIOD);
+    assert_eq!(
+        complete_tasks(&mut reconciler, 200, now + STALE_GRACE_PERIOD).len(),
+        2,
+        "one re-registration and one renewal"
+    );
 }
 
 #[test]
-fn a_source_that_comes_back_with_little_is_trusted_when_it_has_been_silent_no_more() {
+fn recovering_source_with_partial_registry_causes_no_deregistrations() {
     let now = Instant::now();
     let all: Vec<Instance> = (0..10).map(|number| up(&format!("i-{number}"))).collect();
     for (has_delta, listed) in [(true, 9), (false, 9), (true, 0), (false, 0)] {
-        let mut merged = registered(&all, &[], now);
-        merged.take_silence(0, now);
-        merged.take_all(0, of(&all[..listed]), !has_delta, now + SECOND);
-        assert_eq!(cancelled(&merged, now + SECOND), []);
-        merged.take_all(0, of(&all), !has_delta, now + SECOND * 2);
-        assert_eq!((merged.give_up(now + DOUBT * 2), merged.open_count()), (0, 0));
+        let mut reconciler = registered(&all, &[], now);
+        reconciler.mark_source_stale(0, now);
+        reconciler.apply_full(0, listing(&all[..listed]), !has_delta, now + SECOND);
+        assert_eq!(cancelled(&reconciler, now + SECOND), []);
+        reconciler.apply_full(0, listing(&all), !has_delta, now + SECOND * 2);
+        assert_eq!(
+            (reconciler.expire_stale(now + STALE_GRACE_PERIOD * 2), reconciler.pending_count()),
+            (0, 0)
+        );
     }
 }
 
 #[test]
-fn what_is_not_listed_any_more_is_gone_if_the_source_has_no_delta_that_would_tell() {
+fn missing_instances_are_deregistered_only_if_the_source_has_no_delta() {
     let now = Instant::now();
     let all: Vec<Instance> = (0..10).map(|number| up(&format!("i-{number}"))).collect();
-    let lacking = |gone: usize, has_delta: bool| {
-        let mut merged = registered(&all, &[], now);
-        merged.take_all(0, of(&all[gone..]), !has_delta, now);
-        (cancelled(&merged, now).len(), merged.give_up(now + DOUBT))
+    let lacking = |missing: usize, has_delta: bool| {
+        let mut reconciler = registered(&all, &[], now);
+        reconciler.apply_full(0, listing(&all[missing..]), !has_delta, now);
+        (cancelled(&reconciler, now).len(), reconciler.expire_stale(now + STALE_GRACE_PERIOD))
     };
     assert_eq!(lacking(5, false), (5, 0));
     assert_eq!(lacking(5, true), (0, 5));
@@ -160,62 +173,62 @@ fn what_is_not_listed_any_more_is_gone_if_the_source_has_no_delta_that_would_tel
 }
 
 #[test]
-fn what_others_keep_here_is_left_alone_until_it_changes_there() {
+fn instance_owned_elsewhere_is_skipped_until_the_source_changes_it() {
     let now = Instant::now();
-    let mut merged = Merged::new(1);
-    merged.take_all(0, of(&[up("i")]), false, now);
-    assert_eq!(answer(&mut merged, 409, now), [Outcome::Kept]);
+    let mut reconciler = ImportReconciler::new(1);
+    reconciler.apply_full(0, listing(&[up("i")]), false, now);
+    assert_eq!(complete_tasks(&mut reconciler, 409, now), [TaskOutcome::OwnedElsewhere]);
     let later = now + Duration::from_secs(100);
-    merged.take_delta(0, of(&[up("i")]));
-    assert_eq!(merged.tasks(later, 100), []);
-    merged.take_delta(0, of(&[listed("i", Status::Down, 2, 0)]));
-    assert_eq!(answer(&mut merged, 200, later), [Outcome::Registered { overridden: false }]);
+    reconciler.apply_delta(0, listing(&[up("i")]));
+    assert_eq!(reconciler.tasks(later, 100), []);
+    reconciler.apply_delta(0, listing(&[listed("i", Status::Down, 2, 0)]));
+    assert_eq!(complete_tasks(&mut reconciler, 200, later), [TaskOutcome::Registered { overridden: false }]);
     let much_later = later + Duration::from_secs(100);
-    assert_eq!(answer(&mut merged, 409, much_later), [Outcome::Kept], "a renewal");
-    merged.take_delta(0, without(&["i"]));
+    assert_eq!(complete_tasks(&mut reconciler, 409, much_later), [TaskOutcome::OwnedElsewhere], "a renewal");
+    reconciler.apply_delta(0, deletions(&["i"]));
     assert_eq!(
-        (merged.tasks(much_later, 100), merged.instance_count()),
+        (reconciler.tasks(much_later, 100), reconciler.instance_count()),
         (vec![], 0),
         "an instance owned elsewhere is not deregistered"
     );
 }
 
 #[test]
-fn what_is_lost_here_is_registered_again() {
+fn lost_instance_is_registered_again() {
     let now = Instant::now();
-    let mut merged = registered(&[up("i")], &[], now);
+    let mut reconciler = registered(&[up("i")], &[], now);
     let later = now + Duration::from_secs(30);
-    assert_eq!(answer(&mut merged, 404, later), [Outcome::Gone]);
-    assert_eq!(answer(&mut merged, 200, later), [Outcome::Registered { overridden: false }]);
-    assert_eq!(merged.tasks(later, 100), []);
-    assert_eq!(answer(&mut merged, 200, later + Duration::from_secs(30)), [Outcome::Renewed]);
+    assert_eq!(complete_tasks(&mut reconciler, 404, later), [TaskOutcome::NotFound]);
+    assert_eq!(complete_tasks(&mut reconciler, 200, later), [TaskOutcome::Registered { overridden: false }]);
+    assert_eq!(reconciler.tasks(later, 100), []);
+    assert_eq!(complete_tasks(&mut reconciler, 200, later + Duration::from_secs(30)), [TaskOutcome::Renewed]);
 }
 
 #[test]
-fn what_is_here_already_is_only_renewed() {
+fn preexisting_instance_is_only_renewed() {
     let now = Instant::now();
-    let mut merged = Merged::new(1);
-    merged.take_all(0, of(&[up("same"), up("other"), up("new")]), false, now);
+    let mut reconciler = ImportReconciler::new(1);
+    reconciler.apply_full(0, listing(&[up("same"), up("other"), up("new")]), false, now);
     for instance in [up("same"), listed("other", Status::Down, 1, 0), up("ours")] {
-        merged.find(&instance.0, instance.1);
+        reconciler.record_existing(&instance.0, instance.1);
     }
-    assert_eq!((merged.found_count(), merged.instance_count()), (1, 3));
-    let registered = Outcome::Registered { overridden: false };
-    assert_eq!(answer(&mut merged, 200, now), [registered, registered, Outcome::Confirmed]);
-    assert_eq!((merged.open_count(), merged.renewed_count()), (0, 3));
+    assert_eq!((reconciler.existing_count(), reconciler.instance_count()), (1, 3));
+    let registered = TaskOutcome::Registered { overridden: false };
+    assert_eq!(complete_tasks(&mut reconciler, 200, now), [registered, registered, TaskOutcome::Confirmed]);
+    assert_eq!((reconciler.pending_count(), reconciler.renewed_count()), (0, 3));
 }
 
 #[test]
-fn half_of_what_is_done_at_once_are_renewals_that_are_due() {
+fn half_of_a_batch_is_reserved_for_due_renewals() {
     let now = Instant::now();
     let all: Vec<Instance> = (0..10).map(|number| up(&format!("i-{number}"))).collect();
-    let mut merged = registered(&all, &[], now);
+    let mut reconciler = registered(&all, &[], now);
     let later = now + Duration::from_secs(30);
     let changed: Vec<Instance> = (20..30).map(|number| up(&format!("i-{number}"))).collect();
-    merged.take_delta(0, of(&changed));
+    reconciler.apply_delta(0, listing(&changed));
     let renewals = |max| {
-        let tasks = merged.tasks(later, max);
-        (tasks.len(), tasks.iter().filter(|task| matches!(task.steps[..], [Step::Renew(_)])).count())
+        let tasks = reconciler.tasks(later, max);
+        (tasks.len(), tasks.iter().filter(|task| matches!(task.steps[..], [ImportStep::Renew(_)])).count())
     };
     assert_eq!(renewals(8), (8, 4));
     assert_eq!(renewals(14), (14, 7));
@@ -223,22 +236,23 @@ fn half_of_what_is_done_at_once_are_renewals_that_are_due() {
 }
 
 #[test]
-fn counts_that_differ_tell_that_not_all_is_known() {
+fn count_mismatch_reveals_missed_changes() {
     let now = Instant::now();
-    let counting = |listed: &[Instance], counts: &str| Reading {
+    let counting = |listed: &[Instance], counts: &str| SourceListing {
         counts: Some(counts.parse().expect("counts")),
-        ..of(listed)
+        ..listing(listed)
     };
-    let mut merged = Merged::new(1);
+    let mut reconciler = ImportReconciler::new(1);
     // The source counts one instance that cannot be read.
-    merged.take_all(0, counting(&[up("a")], "DOWN_1_UP_1_"), false, now);
-    assert!(merged.take_delta(0, counting(&[up("b")], "DOWN_1_UP_2_")));
-    assert!(merged.take_delta(0, of(&[])), "a delta without counts is accepted");
-    assert!(!merged.take_delta(0, counting(&[], "DOWN_1_UP_3_")));
-    assert!(!merged.take_delta(0, counting(&[], "UP_3_")));
-    merged.take_all(0, counting(&[up("a"), up("b"), up("c")], "UP_3_"), false, now);
-    assert!(merged.take_delta(0, counting(&[], "UP_3_")));
-    assert!(
-        !merged.take_delta(0, Reading { counts: Some("UP_3_".parse().expect("counts")), ..without(&["a"]) })
-    );
+    reconciler.apply_full(0, counting(&[up("a")], "DOWN_1_UP_1_"), false, now);
+    assert!(reconciler.apply_delta(0, counting(&[up("b")], "DOWN_1_UP_2_")));
+    assert!(reconciler.apply_delta(0, listing(&[])), "a delta without counts is accepted");
+    assert!(!reconciler.apply_delta(0, counting(&[], "DOWN_1_UP_3_")));
+    assert!(!reconciler.apply_delta(0, counting(&[], "UP_3_")));
+    reconciler.apply_full(0, counting(&[up("a"), up("b"), up("c")], "UP_3_"), false, now);
+    assert!(reconciler.apply_delta(0, counting(&[], "UP_3_")));
+    assert!(!reconciler.apply_delta(
+        0,
+        SourceListing { counts: Some("UP_3_".parse().expect("counts")), ..deletions(&["a"]) }
+    ));
 }
